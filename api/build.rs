@@ -10,12 +10,12 @@ use std::{env, fs};
 #[derive(Default)]
 struct Nodes<'t> {
     code: Vec<String>,
-    places: BTreeMap<(String, &'t str), usize>,
+    indexes: BTreeMap<(String, &'t str), usize>,
 }
 
-type Done<T = ()> = Result<T, Box<dyn Error>>;
+type BuildResult<T = ()> = Result<T, Box<dyn Error>>;
 
-fn main() -> Done {
+fn main() -> BuildResult {
     println!("cargo::rerun-if-changed=schema.txt");
     let table = fs::read_to_string("schema.txt")?;
     let lines = table.lines().filter(|line| !line.starts_with('#'));
@@ -27,7 +27,7 @@ fn main() -> Done {
             (Some(_), None) => return Err("field line before the first type in schema.txt".into()),
             (None, _) => {
                 let (name, mark) = line.split_once(' ').unwrap_or((line, ""));
-                nodes.places.insert((name.to_owned(), ""), objects.len());
+                nodes.indexes.insert((name.to_owned(), ""), objects.len());
                 objects.push((name, mark, Vec::new()));
             }
         }
@@ -35,19 +35,19 @@ fn main() -> Done {
     // Object types take the first indexes, so that fields can refer to them before their code exists.
     nodes.code.resize(objects.len(), String::new());
     let mut types = String::new();
-    for (place, (name, mark, fields)) in objects.iter().enumerate() {
+    for (index, (name, mark, fields)) in objects.iter().enumerate() {
         let mut code = String::new();
         for field in fields {
             code += &nodes.field(field)?;
         }
         let atomic = *mark == "atomic";
-        if let Some(node) = nodes.code.get_mut(place) {
+        if let Some(node) = nodes.code.get_mut(index) {
             *node = format!(
                 "Node::Object(Object {{ name: Name::Borrowed({name:?}), is_atomic: {atomic}, \
                  fields: List::Borrowed(&[{code}]) }})"
             );
         }
-        writeln!(types, "({name:?}, Id({place})),")?;
+        writeln!(types, "({name:?}, Id({index})),")?;
     }
     let code = format!(
         "static NODES: &[Node] = &[\n{}\n];\nstatic TYPES: &[(&str, Id)] = &[\n{types}];\n",
@@ -59,7 +59,7 @@ fn main() -> Done {
 
 impl<'t> Nodes<'t> {
     /// Generates the code of a field from its line in `schema.txt`.
-    fn field(&mut self, line: &'t str) -> Done<String> {
+    fn field(&mut self, line: &'t str) -> BuildResult<String> {
         let mut words = line.split(' ');
         let mut word = || {
             words
@@ -96,10 +96,10 @@ impl<'t> Nodes<'t> {
     }
 
     /// Returns the index of a type's node, adding the node if it is new.
-    fn node(&mut self, kind: &str, list: &'t str) -> Done<usize> {
+    fn node(&mut self, kind: &str, list: &'t str) -> BuildResult<usize> {
         let key = (kind.to_owned(), list);
-        if let Some(place) = self.places.get(&key) {
-            return Ok(*place);
+        if let Some(index) = self.indexes.get(&key) {
+            return Ok(*index);
         }
         let inner = |ends: [char; 2]| kind.strip_prefix(ends[0])?.strip_suffix(ends[1]);
         let code = if let Some(item) = inner(['[', ']']) {
@@ -136,15 +136,15 @@ impl<'t> Nodes<'t> {
                 "microTime" => "MicroTime",
                 "any" => "Any",
                 // An object type. Ignore the list marker: a field may be marked atomic even if its type is not.
-                _ => match self.places.get(&(kind.to_owned(), "")) {
-                    Some(place) => return Ok(*place),
+                _ => match self.indexes.get(&(kind.to_owned(), "")) {
+                    Some(index) => return Ok(*index),
                     None => return Err(format!("unknown type in schema.txt: {kind}").into()),
                 },
             };
             format!("Node::{scalar}")
         };
         self.code.push(code);
-        self.places.insert(key, self.code.len() - 1);
+        self.indexes.insert(key, self.code.len() - 1);
         Ok(self.code.len() - 1)
     }
 }

@@ -30,12 +30,13 @@ fn main() -> io::Result<()> {
 
 /// Whether `rustc` ships LLD and uses it by default, as official Rust releases do since 1.90.
 fn links_with_lld(rustc: &str) -> bool {
-    let ask = |question| {
-        let answer = Command::new(rustc).arg(question).output().ok()?;
-        String::from_utf8(answer.stdout).ok()
+    let query_rustc = |flag| {
+        let output = Command::new(rustc).arg(flag).output().ok()?;
+        String::from_utf8(output.stdout).ok()
     };
-    let minor = ask("-V").and_then(|version| version.split('.').nth(1)?.parse::<u32>().ok());
-    let libraries = ask("--print=target-libdir").unwrap_or_default();
+    let minor =
+        query_rustc("-V").and_then(|version| version.split('.').nth(1)?.parse::<u32>().ok());
+    let libraries = query_rustc("--print=target-libdir").unwrap_or_default();
     minor >= Some(90) && Path::new(libraries.trim()).join("../bin/gcc-ld").exists()
 }
 

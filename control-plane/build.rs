@@ -16,7 +16,7 @@ fn main() {
     let is_release = env::var("PROFILE").as_deref() == Ok("release") || env::var_os("CI").is_some();
     let commit = match archived.trim() {
         line if !line.starts_with('$') => Some(line.to_owned()),
-        _ if is_release => of_checkout(),
+        _ if is_release => head_commit(),
         _ => None,
     };
     let commit = commit.unwrap_or_default();
@@ -26,7 +26,7 @@ fn main() {
 }
 
 /// The hash and Unix time of `HEAD`. `None` if git is missing or the source is vendored in another repository.
-fn of_checkout() -> Option<String> {
+fn head_commit() -> Option<String> {
     if git(&["rev-parse", "--show-prefix"])? != "control-plane/" {
         return None;
     }

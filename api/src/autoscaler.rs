@@ -20,19 +20,19 @@ pub fn utilization(resource: &str, percent: &Value) -> Value {
 
 /// The index and percentage of the first CPU utilization metric. `side` is `target` or `current`.
 fn cpu(metrics: &[Value], side: &str) -> Option<(usize, Value)> {
-    metrics.iter().enumerate().find_map(|(place, metric)| {
+    metrics.iter().enumerate().find_map(|(index, metric)| {
         let percent = metric
             .get("resource")?
             .get(side)?
             .get("averageUtilization")?;
-        (text(metric, "/resource/name") == "cpu").then(|| (place, percent.clone()))
+        (text(metric, "/resource/name") == "cpu").then(|| (index, percent.clone()))
     })
 }
 
 pub(crate) fn to_v1(value: &mut Value) {
     let target = cpu(items(value, "/spec/metrics"), "target");
     let current = cpu(items(value, "/status/currentMetrics"), "current");
-    let says_all = target.is_some() && items(value, "/spec/metrics").len() == 1;
+    let fits_v1 = target.is_some() && items(value, "/spec/metrics").len() == 1;
     if let Some(Value::Object(status)) = value.get_mut("status") {
         status.remove("conditions");
         status.remove("currentMetrics");
@@ -41,7 +41,7 @@ pub(crate) fn to_v1(value: &mut Value) {
     let mut carried = Map::new();
     if let Some(Value::Object(spec)) = value.get_mut("spec") {
         carried.extend(spec.remove_entry("behavior"));
-        carried.extend(spec.remove_entry("metrics").filter(|_| !says_all));
+        carried.extend(spec.remove_entry("metrics").filter(|_| !fits_v1));
         spec.extend(target.map(|(_, percent)| (TARGET.to_owned(), percent)));
     }
     let meta = value.get_mut("metadata").filter(|_| !carried.is_empty());
@@ -54,7 +54,7 @@ pub(crate) fn to_v2(value: &mut Value) {
     let carried = take_carried(value).unwrap_or_default();
     if let Some(Value::Object(spec)) = value.get_mut("spec") {
         let mut metrics = items(&carried, "/metrics").to_vec();
-        let old = cpu(&metrics, "target").map_or(0..0, |(place, _)| place..place + 1);
+        let old = cpu(&metrics, "target").map_or(0..0, |(index, _)| index..index + 1);
         let new = spec.remove(TARGET).filter(|percent| !percent.is_null());
         metrics.splice(old, new.map(|percent| utilization("cpu", &percent)));
         if !metrics.is_empty() {

@@ -87,15 +87,17 @@ pub struct ScalePaths {
 impl ScalePaths {
     /// Sets the desired replica count of `object`, creating missing parent fields.
     pub fn set_replicas(&self, object: &mut Value, replicas: Value) {
-        let mut place = object;
+        let mut target = object;
         for field in self.spec_replicas_path.split('.').skip(1) {
-            if !place.is_object() {
-                *place = serde_json::Map::new().into();
+            if !target.is_object() {
+                *target = serde_json::Map::new().into();
             }
-            let Value::Object(fields) = place else { return };
-            place = fields.entry(field).or_insert(Value::Null);
+            let Value::Object(fields) = target else {
+                return;
+            };
+            target = fields.entry(field).or_insert(Value::Null);
         }
-        *place = replicas;
+        *target = replicas;
     }
 }
 
@@ -139,9 +141,9 @@ impl Definition {
             "Cluster" => Scope::Cluster,
             _ => return None,
         };
-        let words = CustomKind::new(&spec.group, &spec.names.plural, &spec.names.kind, scope);
+        let custom_kind = CustomKind::new(&spec.group, &spec.names.plural, &spec.names.kind, scope);
         Some(Self {
-            kind: Kind::custom(&words)?,
+            kind: Kind::custom(&custom_kind)?,
             names: spec.names,
             versions: spec.versions,
             structures: OnceLock::new(),

@@ -34,7 +34,7 @@ impl<'a> ImageName<'a> {
     }
 
     /// Splits the name into registry and repository path.
-    fn place(&self) -> (&'a str, &'a str) {
+    fn registry_and_path(&self) -> (&'a str, &'a str) {
         match self.name.split_once('/') {
             Some((first, rest)) if first.contains(['.', ':']) || first == "localhost" => {
                 (registry(first), rest)
@@ -46,13 +46,13 @@ impl<'a> ImageName<'a> {
     /// The image's registry; `docker.io` if the reference names none.
     #[must_use]
     pub fn registry(&self) -> &'a str {
-        self.place().0
+        self.registry_and_path().0
     }
 
     /// The repository path within the registry, without Docker Hub's `library/` prefix.
     #[must_use]
     pub fn repository(&self) -> &'a str {
-        let (registry, path) = self.place();
+        let (registry, path) = self.registry_and_path();
         let official = path.strip_prefix(OFFICIAL);
         official.filter(|_| registry == DOCKER_HUB).unwrap_or(path)
     }

@@ -97,7 +97,7 @@ impl Path {
         for step in &self.0 {
             found = found
                 .into_iter()
-                .flat_map(|value| step.take(value))
+                .flat_map(|value| step.select(value))
                 .collect();
         }
         found
@@ -105,7 +105,7 @@ impl Path {
 }
 
 impl Step {
-    fn take<'a>(&self, value: &'a Value) -> Vec<&'a Value> {
+    fn select<'a>(&self, value: &'a Value) -> Vec<&'a Value> {
         match self {
             Self::Field(name) => value.get(name).into_iter().collect(),
             Self::Index(index) => {
@@ -120,10 +120,14 @@ impl Step {
             }
             Self::Slice(from, to) => {
                 let items = value.as_array().map_or(&[][..], Vec::as_slice);
-                let place = |index: isize| {
+                let resolve_index = |index: isize| {
                     usize::try_from(index).unwrap_or(items.len().saturating_add_signed(index))
                 };
-                items.iter().take(place(*to)).skip(place(*from)).collect()
+                items
+                    .iter()
+                    .take(resolve_index(*to))
+                    .skip(resolve_index(*from))
+                    .collect()
             }
             Self::All => children(value),
             Self::Where {
@@ -132,7 +136,12 @@ impl Step {
                 value: wanted,
             } => children(value)
                 .into_iter()
-                .filter(|item| path.find(item).iter().any(|found| same(found, wanted)) == *equal)
+                .filter(|item| {
+                    path.find(item)
+                        .iter()
+                        .any(|found| loosely_equal(found, wanted))
+                        == *equal
+                })
                 .collect(),
             Self::Has(path) => children(value)
                 .into_iter()
@@ -151,7 +160,7 @@ fn children(value: &Value) -> Vec<&Value> {
 }
 
 /// Compares loosely: a number equals its string form, because users write both `@.port=="80"` and `@.port==80`.
-fn same(found: &Value, wanted: &Value) -> bool {
+fn loosely_equal(found: &Value, wanted: &Value) -> bool {
     found == wanted || shown(found) == shown(wanted)
 }
 

@@ -255,10 +255,10 @@ impl Kind {
     #[must_use]
     pub fn find(api_version: &str, name: &str) -> Option<Self> {
         let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
-        let is_it =
+        let is_match =
             |info: &&KindInfo| info.group == group && info.version == version && info.name == name;
-        let found = TABLE.iter().find(is_it).map(|info| info.kind);
-        found.or_else(|| custom::discovered(|info| is_it(&info)))
+        let found = TABLE.iter().find(is_match).map(|info| info.kind);
+        found.or_else(|| custom::discovered(|info| is_match(&info)))
     }
 
     /// Finds a built-in kind by API group (empty for the core group) and `kind`. The version is ignored, because all
@@ -296,7 +296,7 @@ impl Kind {
     pub fn by_alias(alias: &str) -> Option<Self> {
         let alias = alias.to_ascii_lowercase();
         let (word, rest) = alias.split_once('.').unwrap_or((&alias, ""));
-        let is_it = |info: &KindInfo| {
+        let is_match = |info: &KindInfo| {
             let named =
                 info.plural == word || info.singular == word || info.short_names.contains(&word);
             let versioned = rest.strip_prefix(info.version);
@@ -304,10 +304,10 @@ impl Kind {
                 || versioned.and_then(|r| r.strip_prefix('.')) == Some(info.group);
             named && (rest.is_empty() || group)
         };
-        let found = TABLE.iter().find(|info| is_it(info));
+        let found = TABLE.iter().find(|info| is_match(info));
         found
             .map(|info| info.kind)
-            .or_else(|| custom::discovered(is_it))
+            .or_else(|| custom::discovered(is_match))
     }
 }
 

@@ -1,7 +1,7 @@
 //! The labels that an agent may set on its own Node; the same ones that Kubernetes allows a kubelet to set.
 
 /// The well-known Kubernetes labels that describe a machine.
-const KUBERNETES: [&str; 11] = [
+const WELL_KNOWN_LABELS: [&str; 11] = [
     "kubernetes.io/hostname",
     "kubernetes.io/os",
     "kubernetes.io/arch",
@@ -55,7 +55,7 @@ pub fn is_nodes_own_label(label: &str) -> bool {
     !is_kubernetes
         || is_below("kubelet.kubernetes.io")
         || is_below("node.kubernetes.io")
-        || KUBERNETES.contains(&label)
+        || WELL_KNOWN_LABELS.contains(&label)
 }
 
 #[cfg(test)]

@@ -58,7 +58,7 @@ struct Data {
 }
 
 /// The prefix of nearly every object's JSON, because few field names sort before `apiVersion`.
-const VERSION: &[u8] = b"{\"apiVersion\":\"";
+const API_VERSION_PREFIX: &[u8] = b"{\"apiVersion\":\"";
 
 /// The fields of a stored object that are always parsed on load.
 #[derive(Deserialize)]
@@ -144,7 +144,7 @@ impl Object {
         if value.pointer("/metadata/resourceVersion").is_some() {
             return Self::new(kind, serde_json::from_slice(json).map_err(malformed)?, None);
         }
-        let view = if View::is_of(kind) {
+        let view = if View::exists_for(kind) {
             let whole = serde_json::from_slice(json).map_err(malformed)?;
             View::read(kind, &whole)
         } else {
@@ -259,7 +259,7 @@ impl Object {
             .data
             .body
             .get(self.data.json..)?
-            .strip_prefix(VERSION)?;
+            .strip_prefix(API_VERSION_PREFIX)?;
         let end = rest.iter().position(|byte| *byte == b'"')?;
         std::str::from_utf8(rest.get(..end)?).ok()
     }

@@ -23,7 +23,7 @@ const DEPTH_MAX: usize = 64;
 /// can be two bytes of protobuf but take hundreds of bytes once decoded.
 const NAMES_MAX: usize = 3 << 20;
 /// The only media type that the envelope may declare.
-const MEDIA: &str = "application/vnd.kubernetes.protobuf";
+const MEDIA_TYPE: &str = "application/vnd.kubernetes.protobuf";
 
 /// A protobuf decoding error, with the path of the affected field.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -31,12 +31,12 @@ const MEDIA: &str = "application/vnd.kubernetes.protobuf";
 pub struct Unreadable {
     /// The field path, such as `spec.containers.image`; empty for the body itself.
     path: String,
-    fault: Fault,
+    fault: DecodeFault,
 }
 
 /// The cause of a decoding error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-enum Fault {
+enum DecodeFault {
     #[error("the body does not begin with \"k8s\\0\"")]
     Magic,
     #[error("no kind {kind:?} is registered for version {version:?}")]
@@ -64,7 +64,7 @@ enum Fault {
 }
 
 /// The remaining limits while a body is decoded.
-struct Room {
+struct DecodeLimits {
     /// Remaining nesting levels.
     levels: usize,
     /// Remaining bytes for field names, counting their quotes, colon and comma.
@@ -78,18 +78,18 @@ struct Room {
 pub fn decode(body: &[u8]) -> Result<Value, Unreadable> {
     let envelope = Envelope::read(body)?;
     let (version, kind) = (envelope.version, envelope.kind);
-    let of = schema::of(version, kind).ok_or_else(|| Fault::Kind {
+    let of = schema::of(version, kind).ok_or_else(|| DecodeFault::Kind {
         kind: kind.to_owned(),
         version: version.to_owned(),
     })?;
     let mut object = Map::new();
     object.insert("apiVersion".into(), version.into());
     object.insert("kind".into(), kind.into());
-    let mut room = Room {
+    let mut limits = DecodeLimits {
         levels: DEPTH_MAX,
         names: NAMES_MAX,
     };
-    message(envelope.object, of, 0, &mut room, &mut object)?;
+    message(envelope.object, of, 0, &mut limits, &mut object)?;
     Ok(Value::Object(object))
 }
 
@@ -102,8 +102,8 @@ struct Envelope<'b> {
 }
 
 impl<'b> Envelope<'b> {
-    fn read(body: &'b [u8]) -> Result<Self, Fault> {
-        let body = body.strip_prefix(MAGIC).ok_or(Fault::Magic)?;
+    fn read(body: &'b [u8]) -> Result<Self, DecodeFault> {
+        let body = body.strip_prefix(MAGIC).ok_or(DecodeFault::Magic)?;
         let mut envelope = Self::default();
         for field in Fields(body) {
             match field? {
@@ -111,8 +111,8 @@ impl<'b> Envelope<'b> {
                 (2, content) => envelope.object = content.bytes()?,
                 (3 | 4, content) => {
                     let word = content.text()?;
-                    if !matches!(word, "" | MEDIA) {
-                        return Err(Fault::Wrapping(word.to_owned()));
+                    if !matches!(word, "" | MEDIA_TYPE) {
+                        return Err(DecodeFault::Wrapping(word.to_owned()));
                     }
                 }
                 _ => {}
@@ -121,7 +121,7 @@ impl<'b> Envelope<'b> {
         Ok(envelope)
     }
 
-    fn read_type(&mut self, bytes: &'b [u8]) -> Result<(), Fault> {
+    fn read_type(&mut self, bytes: &'b [u8]) -> Result<(), DecodeFault> {
         for field in Fields(bytes) {
             match field? {
                 (1, content) => self.version = content.text()?,
@@ -139,25 +139,25 @@ fn message(
     bytes: &[u8],
     of: Type<'_>,
     outer: u8,
-    room: &mut Room,
+    limits: &mut DecodeLimits,
     object: &mut Map<String, Value>,
 ) -> Result<(), Unreadable> {
-    room.levels = room.levels.checked_sub(1).ok_or(Fault::Depth)?;
+    limits.levels = limits.levels.checked_sub(1).ok_or(DecodeFault::Depth)?;
     for part in Fields(bytes) {
         let (number, content) = part?;
         let mut fields = of.fields().iter();
-        let is_it = |field: &&Field| (field.number.outer, field.number.own) == (outer, number);
-        if let Some(field) = fields.clone().find(is_it) {
-            let read = set(object, field, of.at(field.node), content, room);
+        let is_match = |field: &&Field| (field.number.outer, field.number.own) == (outer, number);
+        if let Some(field) = fields.clone().find(is_match) {
+            let read = set(object, field, of.at(field.node), content, limits);
             read.map_err(|fault| fault.within(&field.name))?;
         } else if outer == 0
             && let Ok(inner) = u8::try_from(number)
             && fields.any(|field| field.number.outer == inner)
         {
-            message(content.bytes()?, of, inner, room, object)?;
+            message(content.bytes()?, of, inner, limits, object)?;
         }
     }
-    room.levels += 1;
+    limits.levels += 1;
     Ok(())
 }
 
@@ -167,14 +167,14 @@ fn set(
     field: &Field,
     of: Type<'_>,
     content: Content<'_>,
-    room: &mut Room,
+    limits: &mut DecodeLimits,
 ) -> Result<(), Unreadable> {
     let before = object.remove(&*field.name);
     if before.is_none() {
         let name = field.name.len() + 4;
-        room.names = room.names.checked_sub(name).ok_or(Fault::Fields)?;
+        limits.names = limits.names.checked_sub(name).ok_or(DecodeFault::Fields)?;
     }
-    let value = value(of, content, before, room)?;
+    let value = value(of, content, before, limits)?;
     let is_kept = field.is_pointer || field.is_required;
     let is_absent = match &value {
         Value::Null => true,
@@ -184,7 +184,7 @@ fn set(
         Value::Array(_) | Value::Object(_) => false,
     };
     if is_absent {
-        room.names += field.name.len() + 4;
+        limits.names += field.name.len() + 4;
     } else {
         object.insert(field.name.clone().into_owned(), value);
     }
@@ -196,7 +196,7 @@ fn value(
     of: Type<'_>,
     content: Content<'_>,
     before: Option<Value>,
-    room: &mut Room,
+    limits: &mut DecodeLimits,
 ) -> Result<Value, Unreadable> {
     Ok(match of.node() {
         Node::Text => content.text()?.into(),
@@ -215,17 +215,17 @@ fn value(
                 Some(Value::Array(items)) => items,
                 _ => Vec::new(),
             };
-            items.push(value(of.at(*item), content, None, room)?);
+            items.push(value(of.at(*item), content, None, limits)?);
             Value::Array(items)
         }
         Node::Map { value, .. } => {
             let mut entries = entries(before);
-            entry(content.bytes()?, of.at(*value), room, &mut entries)?;
+            entry(content.bytes()?, of.at(*value), limits, &mut entries)?;
             Value::Object(entries)
         }
         Node::Object(_) => {
             let mut fields = entries(before);
-            message(content.bytes()?, of, 0, room, &mut fields)?;
+            message(content.bytes()?, of, 0, limits, &mut fields)?;
             Value::Object(fields)
         }
     })
@@ -242,7 +242,7 @@ fn entries(before: Option<Value>) -> Map<String, Value> {
 fn entry(
     bytes: &[u8],
     of: Type<'_>,
-    room: &mut Room,
+    limits: &mut DecodeLimits,
     entries: &mut Map<String, Value>,
 ) -> Result<(), Unreadable> {
     let (mut key, mut content) = ("", Content::zero(of.node()));
@@ -258,18 +258,18 @@ fn entry(
         // A list that is a map value is wrapped in a message, as field 1.
         for field in Fields(content.bytes()?) {
             if let (1, item) = field? {
-                read = value(of, item, Some(read), room)?;
+                read = value(of, item, Some(read), limits)?;
             }
         }
     } else {
-        read = value(of, content, None, room)?;
+        read = value(of, content, None, limits)?;
     }
     entries.insert(key.to_owned(), read);
     Ok(())
 }
 
 /// Decodes a `Quantity`: a message with the amount as a string.
-fn quantity(bytes: &[u8]) -> Result<&str, Fault> {
+fn quantity(bytes: &[u8]) -> Result<&str, DecodeFault> {
     let mut text = "0";
     for field in Fields(bytes) {
         if let (1, content) = field? {
@@ -280,7 +280,7 @@ fn quantity(bytes: &[u8]) -> Result<&str, Fault> {
 }
 
 /// Decodes an `IntOrString`: a message with a type tag, an integer and a string.
-fn int_or_string(bytes: &[u8]) -> Result<Value, Fault> {
+fn int_or_string(bytes: &[u8]) -> Result<Value, DecodeFault> {
     let (mut is_text, mut number, mut text) = (false, 0, "");
     for field in Fields(bytes) {
         match field? {
@@ -294,7 +294,7 @@ fn int_or_string(bytes: &[u8]) -> Result<Value, Fault> {
 }
 
 /// Decodes a time: a message with seconds and nanoseconds. Go encodes an unset time as an empty message.
-fn time(bytes: &[u8], print: impl FnOnce(Timestamp) -> String) -> Result<Value, Fault> {
+fn time(bytes: &[u8], print: impl FnOnce(Timestamp) -> String) -> Result<Value, DecodeFault> {
     if bytes.is_empty() {
         return Ok(Value::Null);
     }
@@ -306,17 +306,18 @@ fn time(bytes: &[u8], print: impl FnOnce(Timestamp) -> String) -> Result<Value, 
             _ => {}
         }
     }
-    let at = Timestamp::new(seconds, nanos).map_err(|_| Fault::Time)?;
+    let at = Timestamp::new(seconds, nanos).map_err(|_| DecodeFault::Time)?;
     Ok(print(at).into())
 }
 
 /// Decodes a message that wraps raw JSON.
-fn embedded(bytes: &[u8]) -> Result<Value, Fault> {
+fn embedded(bytes: &[u8]) -> Result<Value, DecodeFault> {
     let mut value = Value::Null;
     for field in Fields(bytes) {
         if let (1, content) = field? {
             let json = content.bytes()?;
-            value = serde_json::from_slice(json).map_err(|err| Fault::Json(err.to_string()))?;
+            value =
+                serde_json::from_slice(json).map_err(|err| DecodeFault::Json(err.to_string()))?;
         }
     }
     Ok(value)
@@ -330,8 +331,8 @@ impl Unreadable {
     }
 }
 
-impl From<Fault> for Unreadable {
-    fn from(fault: Fault) -> Self {
+impl From<DecodeFault> for Unreadable {
+    fn from(fault: DecodeFault) -> Self {
         let path = String::new();
         Self { path, fault }
     }

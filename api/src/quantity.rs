@@ -44,17 +44,17 @@ pub fn canonical(text: &str) -> Result<String, InvalidQuantity> {
         let units = i64::try_from(value / UNIT).map_err(|_| InvalidQuantity)?;
         return Ok(format_bytes(units));
     }
-    let mut place = 0;
-    while value % 1000 == 0 && place + 1 < DECIMAL.len() {
+    let mut index = 0;
+    while value % 1000 == 0 && index + 1 < DECIMAL.len() {
         value /= 1000;
-        place += 1;
+        index += 1;
     }
     let is_exponent = suffix.len() > 1 && suffix.starts_with(['e', 'E']);
-    Ok(match DECIMAL.get(place) {
+    Ok(match DECIMAL.get(index) {
         Some(suffix) if !is_exponent || suffix.is_empty() => format!("{value}{suffix}"),
         _ => format!(
             "{value}e{}",
-            3 * i32::try_from(place).unwrap_or_default() - 9
+            3 * i32::try_from(index).unwrap_or_default() - 9
         ),
     })
 }

@@ -12,7 +12,7 @@ use std::sync::LazyLock;
 
 use crate::kind::{Kind, KindInfo};
 
-pub(crate) use conform::Place;
+pub(crate) use conform::ValuePath;
 pub use conform::WrongType;
 pub use defects::Defect;
 pub use openapi::of_openapi;
@@ -28,12 +28,12 @@ pub struct Schema {
     nodes: List<Node>,
 }
 
-/// The index of a node in its schema. Ids from [`OWN`] upward refer to the built-in Kubernetes schema.
+/// The index of a node in its schema. Ids from [`BUILT_IN_OFFSET`] upward refer to the built-in Kubernetes schema.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Id(pub u16);
 
 /// The offset added to the id of a built-in Kubernetes type when another schema refers to it.
-const OWN: u16 = 1 << 15;
+const BUILT_IN_OFFSET: u16 = 1 << 15;
 
 /// The type of a JSON value.
 #[derive(Clone, Debug, PartialEq)]
@@ -163,7 +163,7 @@ impl Schema {
     /// The type with this id; [`Node::Any`] if the id is out of range.
     #[must_use]
     pub fn at(&self, id: Id) -> Type<'_> {
-        if let Some(own) = id.0.checked_sub(OWN) {
+        if let Some(own) = id.0.checked_sub(BUILT_IN_OFFSET) {
             return KUBERNETES.at(Id(own));
         }
         let node = self.nodes.get(usize::from(id.0)).unwrap_or(&Node::Any);
@@ -206,8 +206,8 @@ impl<'s> Type<'s> {
     #[must_use]
     pub fn field(self, name: &str) -> Option<(&'s Field, Self)> {
         let fields = self.fields();
-        let place = fields.binary_search_by(|field| (*field.name).cmp(name));
-        let field = fields.get(place.ok()?)?;
+        let index = fields.binary_search_by(|field| (*field.name).cmp(name));
+        let field = fields.get(index.ok()?)?;
         Some((field, self.at(field.node)))
     }
 
@@ -236,8 +236,8 @@ impl<'s> Type<'s> {
 /// Looks up a built-in Kubernetes type by name, such as `core.v1.PodSpec`.
 #[must_use]
 pub fn kubernetes(name: &str) -> Option<Type<'static>> {
-    let place = TYPES.binary_search_by(|(other, _)| (*other).cmp(name));
-    let (_, id) = TYPES.get(place.ok()?)?;
+    let index = TYPES.binary_search_by(|(other, _)| (*other).cmp(name));
+    let (_, id) = TYPES.get(index.ok()?)?;
     Some(KUBERNETES.at(*id))
 }
 

@@ -40,31 +40,37 @@ pub fn unmet(spec: &Value, place: &str) -> Vec<Unmet> {
     /// Only the rows for ignored or refused fields, which need a warning.
     static ROWS: LazyLock<Rows> = LazyLock::new(|| {
         let mut rows = rows();
-        rows.retain(|_, row| matches!(row.verdict, Verdict::Ignored(_) | Verdict::Refused(_)));
+        rows.retain(|_, row| {
+            matches!(
+                row.verdict,
+                SupportLevel::Ignored(_) | SupportLevel::Refused(_)
+            )
+        });
         rows
     });
     let mut found = Vec::new();
     for (steps, row) in ROWS.iter() {
-        let (Verdict::Ignored(harmless) | Verdict::Refused(harmless)) = &row.verdict else {
+        let (SupportLevel::Ignored(harmless) | SupportLevel::Refused(harmless)) = &row.verdict
+        else {
             continue;
         };
-        let mut note = |at: &Place<'_>, value: &Value| {
-            if asks(value, harmless) {
+        let mut note = |at: &SpecPath<'_>, value: &Value| {
+            if is_set(value, harmless) {
                 found.push(Unmet {
                     path: at.to_string(),
                     says: row.says,
-                    is_refused: matches!(row.verdict, Verdict::Refused(_)),
+                    is_refused: matches!(row.verdict, SupportLevel::Refused(_)),
                 });
             }
         };
-        visit(&Place::Root(place), spec, steps, &mut note);
+        visit(&SpecPath::Root(place), spec, steps, &mut note);
     }
     found
 }
 
 /// The level of support for a field.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Verdict {
+enum SupportLevel {
     Honoured,
     Limited,
     /// The field has no effect. Holds the values that are equivalent to leaving it unset.
@@ -78,7 +84,7 @@ enum Verdict {
 /// The table's entry for one field.
 #[derive(Clone, Debug)]
 struct Row {
-    verdict: Verdict,
+    verdict: SupportLevel,
     says: &'static str,
 }
 
@@ -103,11 +109,11 @@ fn line(text: &'static str) -> Option<Line> {
     let (verdict, harmless) = verdict.split_once(" unless ").unwrap_or((verdict, ""));
     let harmless = harmless.split(", ").filter(|word| !word.is_empty());
     let verdict = match verdict {
-        "honoured" => Verdict::Honoured,
-        "limited" => Verdict::Limited,
-        "ignored" => Verdict::Ignored(harmless.collect()),
-        "refused" => Verdict::Refused(harmless.collect()),
-        other => Verdict::As(other.strip_prefix("as ")?),
+        "honoured" => SupportLevel::Honoured,
+        "limited" => SupportLevel::Limited,
+        "ignored" => SupportLevel::Ignored(harmless.collect()),
+        "refused" => SupportLevel::Refused(harmless.collect()),
+        other => SupportLevel::As(other.strip_prefix("as ")?),
     };
     let row = Row { verdict, says };
     Some(Line { path, fields, row })
@@ -128,7 +134,7 @@ fn rows() -> Rows {
     }
     // Resolve references in table order, because a reference may point to rows that an earlier one added.
     for Line { path, row, .. } in TABLE.lines().filter_map(line) {
-        let Verdict::As(model) = row.verdict else {
+        let SupportLevel::As(model) = row.verdict else {
             continue;
         };
         let (here, model) = (steps(path), steps(model));
@@ -144,13 +150,13 @@ fn rows() -> Rows {
 }
 
 /// A field path, kept as a linked list so that it is formatted only when a warning is needed.
-enum Place<'a> {
+enum SpecPath<'a> {
     Root(&'a str),
-    Field(&'a Place<'a>, &'a str),
-    Item(&'a Place<'a>, usize),
+    Field(&'a SpecPath<'a>, &'a str),
+    Item(&'a SpecPath<'a>, usize),
 }
 
-impl fmt::Display for Place<'_> {
+impl fmt::Display for SpecPath<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Root(path) => f.write_str(path),
@@ -162,17 +168,22 @@ impl fmt::Display for Place<'_> {
 }
 
 /// Calls `note` for every value at the path `steps`, descending into each item of any list on the way.
-fn visit(at: &Place<'_>, value: &Value, steps: &[&str], note: &mut dyn FnMut(&Place<'_>, &Value)) {
+fn visit(
+    at: &SpecPath<'_>,
+    value: &Value,
+    steps: &[&str],
+    note: &mut dyn FnMut(&SpecPath<'_>, &Value),
+) {
     match (steps, value) {
         ([], _) => note(at, value),
         (_, Value::Array(items)) => {
             for (index, item) in items.iter().enumerate() {
-                visit(&Place::Item(at, index), item, steps, note);
+                visit(&SpecPath::Item(at, index), item, steps, note);
             }
         }
         ([name, rest @ ..], Value::Object(fields)) => {
             if let Some(value) = fields.get(name.trim_matches(['[', ']'])) {
-                visit(&Place::Field(at, name), value, rest, note);
+                visit(&SpecPath::Field(at, name), value, rest, note);
             }
         }
         (_, Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_)) => {}
@@ -180,7 +191,7 @@ fn visit(at: &Place<'_>, value: &Value, steps: &[&str], note: &mut dyn FnMut(&Pl
 }
 
 /// Whether a value is set to something other than an empty or `harmless` value.
-fn asks(value: &Value, harmless: &[&str]) -> bool {
+fn is_set(value: &Value, harmless: &[&str]) -> bool {
     match value {
         Value::Null => false,
         Value::Bool(flag) if harmless.is_empty() => *flag,

@@ -133,7 +133,7 @@ pub fn tolerated(tolerations: &[Toleration], taint: &Taint) -> Option<Duration> 
 
 /// Like [`tolerated`], for the not-ready or unreachable taint `key`. Defaults to [`PATIENCE`] if no toleration applies.
 #[must_use]
-pub(crate) fn patience(tolerations: &[Toleration], key: &str) -> Option<Duration> {
+pub(crate) fn tolerated_or_default(tolerations: &[Toleration], key: &str) -> Option<Duration> {
     if !tolerations
         .iter()
         .any(|toleration| toleration.is_about(key))
@@ -227,7 +227,7 @@ mod tests {
                 .iter()
                 .map(Toleration::read)
                 .collect();
-            assert_eq!(patience(&list, UNREACHABLE), expected, "{name}");
+            assert_eq!(tolerated_or_default(&list, UNREACHABLE), expected, "{name}");
         }
     }
 }

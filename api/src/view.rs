@@ -17,7 +17,7 @@ use crate::identity::PUBLIC_KEY;
 use crate::key::Uid;
 use crate::kind::Kind;
 use crate::labels::Labels;
-use crate::taint::{NOT_READY, Taint, Toleration, UNREACHABLE, patience};
+use crate::taint::{NOT_READY, Taint, Toleration, UNREACHABLE, tolerated_or_default};
 use crate::time::Millis;
 use crate::webhook::Webhook;
 
@@ -268,7 +268,7 @@ impl Owner {
 
 impl View {
     /// Whether objects of `kind` have a kind-specific summary.
-    pub(crate) const fn is_of(kind: Kind) -> bool {
+    pub(crate) const fn exists_for(kind: Kind) -> bool {
         matches!(
             kind,
             Kind::Pod
@@ -292,7 +292,7 @@ impl View {
                 taints: items(field(object, "spec", "taints"))
                     .filter_map(Taint::read)
                     .collect(),
-                pod_cidr: some_text(field(object, "spec", "podCIDR")),
+                pod_cidr: non_empty_text(field(object, "spec", "podCIDR")),
                 back_within: back_within(field(object, "metadata", "annotations")),
                 address: items(field(object, "status", "addresses"))
                     .find(|address| text(&address["type"]) == "InternalIP")
@@ -352,12 +352,12 @@ impl PodView {
         let tolerations: Vec<Toleration> = tolerations.collect();
         let node = text(field(pod, "spec", "nodeName"));
         let requests = Requests::of_pod(&pod["spec"]);
-        let host_ports: Vec<_> = lasting(&pod["spec"])
+        let host_ports: Vec<_> = long_running_containers(&pod["spec"])
             .flat_map(HostPort::of_container)
             .collect();
         Self {
             constraints: constraints(pod, &requests, &host_ports),
-            nominated: some_text(field(pod, "status", "nominatedNodeName")).map(Into::into),
+            nominated: non_empty_text(field(pod, "status", "nominatedNodeName")).map(Into::into),
             node: (!node.is_empty()).then(|| node.into()),
             phase: Phase::parse(text(field(pod, "status", "phase"))),
             ready: ready.is_some_and(is_true),
@@ -367,13 +367,13 @@ impl PodView {
             fenced: field(pod, "metadata", "annotations")
                 .get(FENCED)
                 .is_some_and(|word| word == "true"),
-            stays_unready: patience(&tolerations, NOT_READY),
-            stays_unheard: patience(&tolerations, UNREACHABLE),
+            stays_unready: tolerated_or_default(&tolerations, NOT_READY),
+            stays_unheard: tolerated_or_default(&tolerations, UNREACHABLE),
             requests,
             host_network: field(pod, "spec", "hostNetwork").as_bool().unwrap_or(false),
             ip: text(field(pod, "status", "podIP")).parse().ok(),
             named_ports: named_ports(&pod["spec"]),
-            own_name: some_text(field(pod, "spec", "hostname")).zip(some_text(field(
+            own_name: non_empty_text(field(pod, "spec", "hostname")).zip(non_empty_text(field(
                 pod,
                 "spec",
                 "subdomain",
@@ -416,19 +416,19 @@ fn back_within(annotations: &Value) -> Option<Duration> {
 }
 
 /// The long-running containers of a pod: its regular containers and its sidecar init containers.
-fn lasting(spec: &Value) -> impl Iterator<Item = &Value> {
+fn long_running_containers(spec: &Value) -> impl Iterator<Item = &Value> {
     let sidecars = items(&spec["initContainers"])
         .filter(|container| text(&container["restartPolicy"]) == "Always");
     items(&spec["containers"]).chain(sidecars)
 }
 
 fn named_ports(spec: &Value) -> Vec<(Box<str>, u16, Box<str>)> {
-    lasting(spec)
+    long_running_containers(spec)
         .flat_map(|container| items(&container["ports"]))
         .filter_map(|port| {
             let number = u16::try_from(port["containerPort"].as_u64()?).ok()?;
             let protocol = port["protocol"].as_str().unwrap_or("TCP");
-            Some((some_text(&port["name"])?, number, protocol.into()))
+            Some((non_empty_text(&port["name"])?, number, protocol.into()))
         })
         .collect()
 }
@@ -458,7 +458,7 @@ fn text(value: &Value) -> &str {
 }
 
 /// The value as a string, if it is a non-empty string.
-fn some_text(value: &Value) -> Option<Box<str>> {
+fn non_empty_text(value: &Value) -> Option<Box<str>> {
     let text = text(value);
     (!text.is_empty()).then(|| text.into())
 }

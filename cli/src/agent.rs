@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use skiff_node_agent::images::Thresholds;
-use skiff_node_agent::machine::{Note, Whose, note};
+use skiff_node_agent::machine::{AgentId, AgentRecord, note};
 use skiff_node_agent::runtime::RuntimeError;
 use skiff_node_agent::runtime::docker::{DockerConfig, DockerRuntime};
 use skiff_node_agent::{AgentConfig, AgentError, instance};
@@ -17,7 +17,7 @@ use crate::error::CliError;
 use crate::process;
 
 /// Interval between checks for a Docker socket that does not exist yet.
-const ENGINE_RETRY: Duration = Duration::from_secs(1);
+const DOCKER_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs the agent until it fails or receives a stop signal.
 pub(crate) async fn run(args: AgentArgs) -> Result<(), CliError> {
@@ -40,7 +40,7 @@ pub(crate) async fn run(args: AgentArgs) -> Result<(), CliError> {
     config.grants = args.grants.into();
     config.labels = args.labels.into_iter().collect();
     let stop = CancellationToken::new();
-    let running = run_node(config, &args.docker_host, Traces::Stay, stop.clone());
+    let running = run_node(config, &args.docker_host, ExitCleanup::Keep, stop.clone());
     let mut node = Box::pin(running);
     tokio::select! {
         ended = &mut node => return ended,
@@ -53,18 +53,18 @@ pub(crate) async fn run(args: AgentArgs) -> Result<(), CliError> {
 
 /// What happens to containers, nftables rules and routes when the agent exits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Traces {
+pub(crate) enum ExitCleanup {
     /// They are kept for the agent's next start.
-    Stay,
+    Keep,
     /// The caller (`skiff dev`) removes them when the process exits.
-    EndWithProcess,
+    Remove,
 }
 
 /// Runs a node on the Docker daemon at `docker_host` until `stop` is cancelled.
 pub(crate) async fn run_node(
     mut config: AgentConfig,
     docker_host: &str,
-    traces: Traces,
+    cleanup: ExitCleanup,
     stop: CancellationToken,
 ) -> Result<(), CliError> {
     let doing = format!("cannot run node {}", config.name);
@@ -78,13 +78,13 @@ pub(crate) async fn run_node(
         named = instance(&config) => named.map_err(failed)?,
         () = stop.cancelled() => return Ok(()),
     };
-    let whose = Whose {
+    let whose = AgentId {
         instance: instance.clone(),
         node: config.name.clone(),
     };
-    let mut note = Note::own(whose, &config.data_dir, docker_host);
-    note.ends_with_process = traces == Traces::EndWithProcess;
-    let engine = DockerConfig {
+    let mut note = AgentRecord::own(whose, &config.data_dir, docker_host);
+    note.ends_with_process = cleanup == ExitCleanup::Remove;
+    let docker_config = DockerConfig {
         host: docker_host.to_owned(),
         instance,
         data_dir: Some(note.data_dir.clone()),
@@ -94,14 +94,14 @@ pub(crate) async fn run_node(
     match note.write() {
         Ok(()) => config.note = Some(note),
         Err(error) => {
-            tracing::info!(%error, "cannot write the agent's state file in {}", note::FOLDER)
+            tracing::info!(%error, "cannot write the agent's state file in {}", note::DIRECTORY)
         }
     }
-    let found = match traces {
+    let found = match cleanup {
         // `skiff dev` fails at once without Docker. `skiff agent` waits, because Docker may still be starting at boot.
-        Traces::EndWithProcess => DockerRuntime::connect(engine),
-        Traces::Stay => tokio::select! {
-            found = wait_for_engine(engine) => found,
+        ExitCleanup::Remove => DockerRuntime::connect(docker_config),
+        ExitCleanup::Keep => tokio::select! {
+            found = wait_for_docker(docker_config) => found,
             () = stop.cancelled() => return Ok(()),
         },
     };
@@ -127,17 +127,17 @@ fn ended(doing: &str, source: AgentError) -> CliError {
 }
 
 /// Waits until the Docker socket exists. The agent checks later whether Docker responds.
-async fn wait_for_engine(config: DockerConfig) -> Result<DockerRuntime, RuntimeError> {
-    let mut told = false;
+async fn wait_for_docker(config: DockerConfig) -> Result<DockerRuntime, RuntimeError> {
+    let mut warned = false;
     loop {
         match DockerRuntime::connect(config.clone()) {
             Err(RuntimeError::Unreachable { .. }) => {}
             found => return found,
         }
-        if !std::mem::replace(&mut told, true) {
+        if !std::mem::replace(&mut warned, true) {
             let host = &config.host;
             tracing::warn!("Docker is not running at {host}; waiting for it to start");
         }
-        tokio::time::sleep(ENGINE_RETRY).await;
+        tokio::time::sleep(DOCKER_RETRY_INTERVAL).await;
     }
 }

@@ -116,7 +116,7 @@ async fn attempt_apply(
     let Some(current) = client.get_opt::<Value>(key).await? else {
         if dry_run != DryRun::Client {
             let namespace = Some(&*key.namespace);
-            let desired = merge::with_memory(&manifest.value, "");
+            let desired = merge::with_last_applied(&manifest.value, "");
             let _: Value = client
                 .create(key.kind, namespace, &desired, &options(dry_run))
                 .await?;
@@ -131,7 +131,7 @@ async fn attempt_apply(
             merge::LAST_APPLIED,
         ));
     }
-    let desired = merge::with_memory(&manifest.value, last);
+    let desired = merge::with_last_applied(&manifest.value, last);
     let original: Option<Value> = serde_json::from_str(last).ok();
     let mut patch = merge::patch(key.kind.schema(), original.as_ref(), &desired, &current);
     if patch.as_object().is_none_or(serde_json::Map::is_empty) {

@@ -141,7 +141,7 @@ pub(crate) enum Command {
     #[command(subcommand)]
     User(UserCommand),
     #[command(flatten)]
-    Ask(Ask),
+    Ask(ApiCommand),
     /// Show the client and server versions
     Version(VersionArgs),
     /// Simulate clusters with injected faults and check their invariants
@@ -155,7 +155,7 @@ pub(crate) enum Command {
 
 /// The kubectl-style commands, all of which need a connection to a server.
 #[derive(Debug, Subcommand)]
-pub(crate) enum Ask {
+pub(crate) enum ApiCommand {
     /// Create or update objects from manifests
     Apply(ApplyArgs),
     /// Create objects from manifests

@@ -16,9 +16,9 @@ use crate::connect;
 use crate::error::CliError;
 
 /// Runs a `skiff cluster` subcommand.
-pub(crate) async fn run(connection: &Connection, verb: ClusterCommand) -> Result<(), CliError> {
+pub(crate) async fn run(connection: &Connection, command: ClusterCommand) -> Result<(), CliError> {
     let cluster = || connect::connect(connection);
-    match verb {
+    match command {
         ClusterCommand::Status(args) => status::run(&cluster()?, &args).await,
         ClusterCommand::Add(args) => add::run(&cluster()?, &args).await,
         ClusterCommand::Remove(args) => change::remove(&cluster()?, &args).await,

@@ -41,7 +41,7 @@ use crate::args::{ComposeCommand, Connection, ConvertArgs};
 use crate::error::CliError;
 use crate::{connect, print};
 use convert::Conversion;
-use project::{Project, Purpose};
+use project::{ConvertOptions, Project};
 
 /// The namespace that `convert` assumes without `--namespace`.
 const NAMESPACE: &str = "default";
@@ -50,7 +50,7 @@ const NAMESPACE: &str = "default";
 const SHARED: &str = "00-shared";
 
 /// Fields that are printed first in the YAML output, in this order.
-const FIRST: [&str; 8] = [
+const FIELD_ORDER: [&str; 8] = [
     "apiVersion",
     "kind",
     "metadata",
@@ -62,8 +62,8 @@ const FIRST: [&str; 8] = [
 ];
 
 /// Runs a `skiff compose` subcommand.
-pub(crate) async fn run(connection: &Connection, verb: &ComposeCommand) -> Result<(), CliError> {
-    match verb {
+pub(crate) async fn run(connection: &Connection, command: &ComposeCommand) -> Result<(), CliError> {
+    match command {
         ComposeCommand::Convert(args) => show(connection, args),
         ComposeCommand::Up(args) => {
             let project = Project::read(&args.target.project)?;
@@ -83,7 +83,7 @@ pub(crate) async fn run(connection: &Connection, verb: &ComposeCommand) -> Resul
 
 /// Runs `skiff compose convert`.
 fn show(connection: &Connection, args: &ConvertArgs) -> Result<(), CliError> {
-    let conversion = Project::read(&args.target.project)?.convert(Purpose {
+    let conversion = Project::read(&args.target.project)?.convert(ConvertOptions {
         namespace: connection.namespace.as_deref().unwrap_or(NAMESPACE),
         node: args.target.node.as_deref(),
         keeps_order: false,
@@ -93,16 +93,16 @@ fn show(connection: &Connection, args: &ConvertArgs) -> Result<(), CliError> {
         let texts: Vec<String> = files.into_iter().map(|(_, text)| text).collect();
         return print::text(&texts.join("---\n"));
     };
-    fs::create_dir_all(folder).map_err(|source| unwritten(folder, source))?;
+    fs::create_dir_all(folder).map_err(|source| write_error(folder, source))?;
     for (name, text) in files {
         let path = folder.join(format!("{name}.yaml"));
-        fs::write(&path, text).map_err(|source| unwritten(&path, source))?;
+        fs::write(&path, text).map_err(|source| write_error(&path, source))?;
         print::line(&format!("{} written", path.display()))?;
     }
     Ok(())
 }
 
-fn unwritten(path: &Path, source: std::io::Error) -> CliError {
+fn write_error(path: &Path, source: std::io::Error) -> CliError {
     CliError::File {
         doing: "write",
         path: path.to_owned(),
@@ -115,7 +115,7 @@ fn files_of(conversion: &Conversion) -> Vec<(&str, String)> {
     let text = |objects: &[Value]| {
         let texts = objects
             .iter()
-            .map(|object| manifest::to_yaml_with(object, &FIRST));
+            .map(|object| manifest::to_yaml_with(object, &FIELD_ORDER));
         texts.collect::<Vec<_>>().join("---\n")
     };
     let shared = (!conversion.shared.is_empty()).then(|| (SHARED, text(&conversion.shared)));

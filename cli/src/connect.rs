@@ -91,7 +91,7 @@ pub(crate) fn config(connection: &Connection) -> Result<ClientConfig, CliError> 
         Err(error) => return Err(error.into()),
     };
     if !connection.server.is_empty() {
-        name_servers(&mut config, &connection.server);
+        override_servers(&mut config, &connection.server);
     }
     if let Some(namespace) = &connection.namespace {
         config.namespace.clone_from(namespace);
@@ -139,7 +139,7 @@ fn expired(identity: &Identity) -> Option<String> {
 
 /// Replaces the kubeconfig's servers with those from `--server`. As with kubectl, its proxy and TLS server name still
 /// apply.
-fn name_servers(config: &mut ClientConfig, servers: &[Server]) {
+fn override_servers(config: &mut ClientConfig, servers: &[Server]) {
     let expected = config.servers.first();
     let proxy = expected.and_then(Server::proxy).cloned();
     let expected = expected.filter(|server| server.tls_name() != server.host());
@@ -247,7 +247,7 @@ mod tests {
         for (expected, names) in cases {
             let file = Server::at("old", 6443).with_tls_name(expected.map(str::to_owned));
             let mut config = ClientConfig::new(vec![file], Trust::System);
-            name_servers(&mut config, &given);
+            override_servers(&mut config, &given);
             let hosts: Vec<_> = config.servers.iter().map(Server::host).collect();
             assert_eq!(hosts, ["a", "b"]);
             let found: Vec<_> = config.servers.iter().map(Server::tls_name).collect();

@@ -14,7 +14,7 @@ pub(crate) async fn create(cluster: &Cluster, args: &CreateArgs) -> Result<(), C
     let mut outcome = Ok(());
     for manifest in input::read(cluster, &args.files.files).await? {
         let result = create_one(cluster, &manifest, args.dry_run).await;
-        told(result, "created", args.dry_run, &mut outcome)?;
+        print_result(result, "created", args.dry_run, &mut outcome)?;
     }
     outcome
 }
@@ -26,13 +26,13 @@ pub(crate) async fn replace(cluster: &Cluster, args: &CreateArgs) -> Result<(), 
     let mut outcome = Ok(());
     for manifest in manifests {
         let result = replace_one(cluster, &manifest, args.dry_run).await;
-        told(result, "replaced", args.dry_run, &mut outcome)?;
+        print_result(result, "replaced", args.dry_run, &mut outcome)?;
     }
     outcome
 }
 
 /// Prints the result for one object. A failure is recorded in `outcome`, so that the other objects are still processed.
-fn told(
+fn print_result(
     result: Result<String, CliError>,
     word: &str,
     dry_run: DryRun,
@@ -68,12 +68,12 @@ async fn create_one(
     }
     let options = options("kubectl-create", dry_run);
     let namespace = Some(&*key.namespace);
-    let made: Result<Value, _> = cluster
+    let created: Result<Value, _> = cluster
         .client
         .create(key.kind, namespace, &manifest.value, &options)
         .await;
-    let made = made.map_err(|error| manifest.failed(error))?;
-    Ok(resource::display_object(key.kind, &made))
+    let created = created.map_err(|error| manifest.failed(error))?;
+    Ok(resource::display_object(key.kind, &created))
 }
 
 async fn replace_one(

@@ -14,7 +14,7 @@ use crate::resource::{self, Filter, Target};
 use crate::{input, json, print};
 
 /// Interval between checks for whether an object is gone.
-pub(crate) const LOOK_INTERVAL: Duration = Duration::from_millis(200);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Runs `skiff delete`.
 pub(crate) async fn run(cluster: &Cluster, args: &DeleteArgs) -> Result<(), CliError> {
@@ -179,7 +179,7 @@ pub(crate) async fn until_gone(
             );
             return Err(CliError::Timeout { message, code: 1 });
         }
-        sleep(LOOK_INTERVAL).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 

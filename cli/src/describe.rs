@@ -77,7 +77,7 @@ async fn describe(cluster: &Cluster, kind: Kind, object: &Value) -> Result<Strin
         Kind::Endpoints => network::endpoints(object, &mut sheet),
         Kind::EndpointSlice => network::slice(object, &mut sheet),
         Kind::Ingress => {
-            let behind = ingress::behind(cluster, object).await?;
+            let behind = ingress::targets(cluster, object).await?;
             ingress::ingress(object, &behind, &mut sheet);
         }
         Kind::IngressClass => ingress::class(object, &mut sheet),

@@ -30,12 +30,12 @@ const PORTS_MAX: u16 = 100;
 pub(crate) async fn run(args: DevArgs) -> Result<(), CliError> {
     process::start_log(&args.log, LOG);
     let data_dir = connect::data_dir(args.data_dir.as_deref());
-    leave::after_others(&data_dir, &args.docker_host).await;
+    leave::remove_abandoned(&data_dir, &args.docker_host).await;
     let server = start_server(&args, &data_dir).await?;
     let gateway = match args.gateway.config("dev") {
         None => None,
         Some(mut wanted) => {
-            wanted.listen = gateway::free(wanted.listen);
+            wanted.listen = gateway::pick_free_ports(wanted.listen);
             Some(gateway::start(wanted, &server).await?)
         }
     };
@@ -44,14 +44,14 @@ pub(crate) async fn run(args: DevArgs) -> Result<(), CliError> {
     let mut nodes = start_nodes(&args, &data_dir, &server, &stop)?;
     let kubeconfig = server.kubeconfig.clone();
     let work = async {
-        greet(&server, &args)?;
+        print_banner(&server, &args)?;
         apply_all(&kubeconfig, &args.apply).await?;
         std::future::pending().await
     };
     let ended = tokio::select! {
         stopped = process::until_stopped() => stopped,
         failed = Box::pin(work) => failed,
-        ended = broken(&mut nodes) => ended,
+        ended = first_node_failure(&mut nodes) => ended,
     };
     print::note(match args.keep {
         true => "\nStopping; the containers keep running.",
@@ -66,7 +66,7 @@ pub(crate) async fn run(args: DevArgs) -> Result<(), CliError> {
         server.stop().await;
         match args.keep {
             true => Ok(()),
-            false => leave::for_good(&data_dir, &args.docker_host).await,
+            false => leave::remove_own(&data_dir, &args.docker_host).await,
         }
     };
     let removed = tokio::select! {
@@ -127,9 +127,9 @@ fn start_nodes(
     let processors = std::thread::available_parallelism().map_or(1, NonZero::get);
     // Docker handles about two concurrent starts per CPU in total, so split that among the nodes.
     let starts_max = (2 * processors / usize::from(args.nodes)).max(1);
-    let traces = match args.keep {
-        true => agent::Traces::Stay,
-        false => agent::Traces::EndWithProcess,
+    let cleanup = match args.keep {
+        true => agent::ExitCleanup::Keep,
+        false => agent::ExitCleanup::Remove,
     };
     let mut nodes = JoinSet::new();
     for number in 1..=args.nodes {
@@ -146,14 +146,14 @@ fn start_nodes(
         // Never remove images or react to disk usage on a developer's machine.
         config.disk = Thresholds::OFF;
         let (host, stop) = (args.docker_host.clone(), stop.clone());
-        nodes.spawn(async move { agent::run_node(config, &host, traces, stop).await });
+        nodes.spawn(async move { agent::run_node(config, &host, cleanup, stop).await });
     }
     Ok(nodes)
 }
 
 /// Waits for a node to fail. A node that was removed from the cluster only causes a warning, and the others keep
 /// running.
-async fn broken(nodes: &mut JoinSet<Result<(), CliError>>) -> Result<(), CliError> {
+async fn first_node_failure(nodes: &mut JoinSet<Result<(), CliError>>) -> Result<(), CliError> {
     while let Some(ended) = nodes.join_next().await {
         match ended.unwrap_or_else(|source| Err(process::process("a node's task failed", source))) {
             Err(refused @ CliError::Refused { .. }) => {
@@ -168,7 +168,7 @@ async fn broken(nodes: &mut JoinSet<Result<(), CliError>>) -> Result<(), CliErro
     std::future::pending().await
 }
 
-fn greet(server: &Server, args: &DevArgs) -> Result<(), CliError> {
+fn print_banner(server: &Server, args: &DevArgs) -> Result<(), CliError> {
     let kubeconfig = server.kubeconfig.display();
     let nodes = match args.nodes {
         1 => "1 node".to_owned(),

@@ -16,7 +16,7 @@ const AGGREGATED: &str = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGrou
 ///
 /// # Errors
 /// If the discovery request fails.
-pub(crate) async fn ask(cluster: &Cluster) -> Result<bool, ClientError> {
+pub(crate) async fn fetch_kinds(cluster: &Cluster) -> Result<bool, ClientError> {
     let request = Request::get("/apis").accept(AGGREGATED);
     let groups: Value = cluster.client.json(request).await?;
     let mut is_found = false;
@@ -25,7 +25,7 @@ pub(crate) async fn ask(cluster: &Cluster) -> Result<bool, ClientError> {
         // Versions are listed in order of preference.
         for version in items(group, "/versions") {
             for resource in items(version, "/resources") {
-                is_found |= learn(name, text(version, "/version"), resource);
+                is_found |= register_kind(name, text(version, "/version"), resource);
             }
         }
     }
@@ -33,7 +33,7 @@ pub(crate) async fn ask(cluster: &Cluster) -> Result<bool, ClientError> {
 }
 
 /// Registers a discovered resource if it is a custom kind, and returns whether it is one.
-fn learn(group: &str, version: &str, resource: &Value) -> bool {
+fn register_kind(group: &str, version: &str, resource: &Value) -> bool {
     let name = text(resource, "/responseKind/kind");
     let words = |pointer| -> Vec<&str> {
         let words = items(resource, pointer).iter();
@@ -73,7 +73,7 @@ fn scope(word: &str) -> Scope {
 }
 
 /// Registers the kind that a CustomResourceDefinition in a manifest defines.
-pub(crate) fn defined_by(definition: &Value) {
+pub(crate) fn register_definition(definition: &Value) {
     let Some(defined) = Definition::read(definition) else {
         return;
     };

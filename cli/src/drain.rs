@@ -14,7 +14,7 @@ use crate::error::CliError;
 use crate::{delete, json, print, volume};
 
 /// Delay before retrying an eviction that a disruption budget rejected.
-const REFUSED_WAIT: Duration = Duration::from_secs(2);
+const EVICTION_RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Whether to mark a node as unschedulable or schedulable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,7 +86,7 @@ pub(crate) async fn drain(cluster: &Cluster, args: &DrainArgs) -> Result<(), Cli
         let text = set_mark(cluster, name, Mark::Cordon, args.dry_run).await?;
         print::line(&format!("node/{name} {text}{}", args.dry_run.suffix()))?;
         drain_node(cluster, args, name, deadline).await?;
-        if let Some(sentence) = Box::pin(volume::kept_on(cluster, name)).await {
+        if let Some(sentence) = Box::pin(volume::node_volumes_warning(cluster, name)).await {
             print::warning(&sentence);
         }
         print::line(&format!("node/{name} drained{}", args.dry_run.suffix()))?;
@@ -106,7 +106,7 @@ async fn drain_node(
         .list::<Value>(Kind::Pod, None, &options)
         .await?
         .items;
-    let plan = plan(&pods, args);
+    let plan = actions(&pods, args);
     if !plan.refused.is_empty() {
         return Err(CliError::Usage(format!(
             "unable to drain node {node:?}, nothing was evicted: {}",
@@ -134,14 +134,14 @@ async fn drain_node(
 
 /// The pods to evict from a node, the warnings to print, and the reasons that prevent the drain.
 #[derive(Debug, Default)]
-struct Plan<'a> {
+struct DrainActions<'a> {
     evict: Vec<&'a Value>,
     notes: Vec<String>,
     refused: Vec<String>,
 }
 
-fn plan<'a>(pods: &'a [Value], args: &DrainArgs) -> Plan<'a> {
-    let mut plan = Plan::default();
+fn actions<'a>(pods: &'a [Value], args: &DrainArgs) -> DrainActions<'a> {
+    let mut plan = DrainActions::default();
     for pod in pods {
         let shown = format!("{}/{}", json::namespace(pod), json::name(pod));
         let over = matches!(json::text(pod, "/status/phase"), "Succeeded" | "Failed");
@@ -221,7 +221,7 @@ async fn evict(
                     "pod {:?} cannot be evicted yet: {error}",
                     key.name
                 ));
-                sleep(REFUSED_WAIT).await;
+                sleep(EVICTION_RETRY_INTERVAL).await;
             }
             Err(error) => return Err(error.into()),
         }
@@ -231,14 +231,14 @@ async fn evict(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::args::{Ask, Cli, Command};
+    use crate::args::{ApiCommand, Cli, Command};
     use clap::Parser;
 
     fn args(flags: &str) -> DrainArgs {
         let words = ["skiff", "drain", "n1"]
             .into_iter()
             .chain(flags.split_whitespace());
-        let Command::Ask(Ask::Drain(args)) = Cli::parse_from(words).command else {
+        let Command::Ask(ApiCommand::Drain(args)) = Cli::parse_from(words).command else {
             panic!("the words are those of drain");
         };
         args
@@ -304,7 +304,7 @@ mod tests {
         ];
         for (name, pod, flags, expected) in cases {
             let pods = [pod];
-            let plan = plan(&pods, &args(flags));
+            let plan = actions(&pods, &args(flags));
             let found = (plan.evict.len(), plan.notes.len(), plan.refused.len());
             assert_eq!(found, expected, "{name}");
         }

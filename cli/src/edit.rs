@@ -113,9 +113,9 @@ fn with_reason(edited: &str, reason: &str) -> String {
 }
 
 fn in_editor(text: &str) -> Result<String, CliError> {
-    let folder = tempfile::tempdir()
+    let temp_dir = tempfile::tempdir()
         .map_err(|source| failed("create a directory in", Path::new("/tmp"), source))?;
-    let path = folder.path().join("object.yaml");
+    let path = temp_dir.path().join("object.yaml");
     let mut file = std::fs::File::create(&path).map_err(|source| failed("write", &path, source))?;
     file.write_all(text.as_bytes())
         .map_err(|source| failed("write", &path, source))?;

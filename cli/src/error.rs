@@ -149,7 +149,7 @@ impl CliError {
     }
 
     /// Whether to print nothing, because stdout was closed or the errors were already printed.
-    pub(crate) fn is_silent(&self) -> bool {
+    pub(crate) fn is_quiet(&self) -> bool {
         matches!(self, Self::Closed | Self::Reported)
     }
 

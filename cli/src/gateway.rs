@@ -22,19 +22,19 @@ use crate::error::CliError;
 use crate::{connect, print, process};
 
 /// Interval between checks for a new admin kubeconfig. The server renews it long before it expires.
-const KUBECONFIG_LOOK: Duration = Duration::from_secs(5);
+const KUBECONFIG_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Runs a `skiff gateway` subcommand.
-pub(crate) async fn run(connection: &Connection, verb: GatewayCommand) -> Result<(), CliError> {
+pub(crate) async fn run(connection: &Connection, command: GatewayCommand) -> Result<(), CliError> {
     let cluster = connect::connect(connection)?;
-    match verb {
+    match command {
         GatewayCommand::Status(args) => status::run(&cluster, &args).await,
         GatewayCommand::Routes(args) => routes::run(&cluster, &args).await,
     }
 }
 
 /// A handle to a gateway that runs inside a server process.
-pub(crate) struct Running {
+pub(crate) struct GatewayHandle {
     serving: JoinHandle<()>,
     following: JoinHandle<()>,
     stop: CancellationToken,
@@ -43,7 +43,7 @@ pub(crate) struct Running {
 /// Picks free listen addresses if the user gave none. Tries ports 80 and 443, then ports from 8080 and 8443 upward.
 ///
 /// Explicit addresses are returned unchanged.
-pub(crate) fn free(wanted: Listen) -> Listen {
+pub(crate) fn pick_free_ports(wanted: Listen) -> Listen {
     /// Number of fallback ports to try.
     const TRIES: u16 = 100;
     let is_free = |address: &SocketAddr| TcpListener::bind(address).is_ok();
@@ -65,7 +65,7 @@ pub(crate) fn free(wanted: Listen) -> Listen {
 }
 
 /// Starts a gateway in the server's process. It uses the server's admin kubeconfig.
-pub(crate) async fn start(mut config: Config, server: &Server) -> Result<Running, CliError> {
+pub(crate) async fn start(mut config: Config, server: &Server) -> Result<GatewayHandle, CliError> {
     // The servers find the gateway's address by this name.
     config.name.clone_from(&server.name);
     let listen = config.listen;
@@ -90,7 +90,7 @@ pub(crate) async fn start(mut config: Config, server: &Server) -> Result<Running
         }
     });
     print::line(&format!("The gateway is at {listen}"))?;
-    Ok(Running {
+    Ok(GatewayHandle {
         serving,
         following,
         stop,
@@ -107,7 +107,7 @@ async fn follow_kubeconfig(client: Client, kubeconfig: PathBuf) {
     let text = || fs::read(&kubeconfig).unwrap_or_default();
     let mut known = text();
     loop {
-        tokio::time::sleep(KUBECONFIG_LOOK).await;
+        tokio::time::sleep(KUBECONFIG_POLL_INTERVAL).await;
         let now = text();
         if now == known {
             continue;
@@ -127,7 +127,7 @@ async fn follow_kubeconfig(client: Client, kubeconfig: PathBuf) {
     }
 }
 
-impl Running {
+impl GatewayHandle {
     /// Stops the gateway and waits for in-flight requests to drain.
     pub(crate) async fn stop(self) {
         self.stop.cancel();

@@ -96,7 +96,7 @@ impl View<'_> {
     }
 
     /// Builds a request for a table. With `--sort-by`, the rows must include the full objects.
-    fn ask(&self, path: String) -> Request {
+    fn table_request(&self, path: String) -> Request {
         let objects = self.args.sort_by.as_ref().map(|_| "Object");
         Request::get(path)
             .accept(TABLE)
@@ -120,17 +120,21 @@ impl View<'_> {
         let mut merged = None;
         for name in &target.names {
             let key = Key::new(target.kind, &self.cluster.namespace, name);
-            let request = self.ask(object_path(&key, None));
+            let request = self.table_request(object_path(&key, None));
             match self.cluster.client.json::<Value>(request).await {
                 Ok(table) => append(&mut merged, table),
-                Err(error) => self.tell(error, outcome)?,
+                Err(error) => self.report_not_found(error, outcome)?,
             }
         }
         Ok(merged)
     }
 
     /// Prints a NotFound error and records it in `outcome`, so that the command continues. Returns any other error.
-    fn tell(&self, error: ClientError, outcome: &mut Result<(), CliError>) -> Result<(), CliError> {
+    fn report_not_found(
+        &self,
+        error: ClientError,
+        outcome: &mut Result<(), CliError>,
+    ) -> Result<(), CliError> {
         if !error.is_not_found() {
             return Err(error.into());
         }
@@ -147,7 +151,7 @@ impl View<'_> {
         let mut merged = None;
         let mut next = String::new();
         loop {
-            let request = self.ask(collection_path(kind, scope));
+            let request = self.table_request(collection_path(kind, scope));
             let request = self.filter.options().select(request.query("limit", PAGE));
             let more = Some(next).filter(|next| !next.is_empty());
             let table: Value = self
@@ -197,7 +201,7 @@ impl View<'_> {
                 };
                 match resource::fetch(self.cluster, &[one], &self.filter).await {
                     Ok(objects) => found.extend(objects),
-                    Err(CliError::Client(error)) => self.tell(error, &mut outcome)?,
+                    Err(CliError::Client(error)) => self.report_not_found(error, &mut outcome)?,
                     Err(error) => return Err(error),
                 }
             }

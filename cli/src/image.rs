@@ -22,13 +22,13 @@ use crate::error::CliError;
 use crate::{json, print, process, progress};
 
 /// Size of each read from a file.
-const PIECE: usize = 64 << 10;
+const CHUNK_BYTES: usize = 64 << 10;
 
 type Archive = Pin<Box<dyn Stream<Item = io::Result<Bytes>> + Send>>;
 
 /// Runs a `skiff image` subcommand.
-pub(crate) async fn run(connection: &Connection, verb: ImageCommand) -> Result<(), CliError> {
-    match verb {
+pub(crate) async fn run(connection: &Connection, command: ImageCommand) -> Result<(), CliError> {
+    match command {
         ImageCommand::Load(args) => load(connection, &args).await,
     }
 }
@@ -51,10 +51,10 @@ async fn load(connection: &Connection, args: &LoadArgs) -> Result<(), CliError> 
         request = request.query("node", node);
     }
     let size = std::fs::metadata(&args.image).ok().map(|file| file.len());
-    let answer = progress::upload(&cluster.client, request, archive.boxed(), size).await?;
-    let answer: Value = serde_json::from_slice(&answer)
+    let response = progress::upload(&cluster.client, request, archive.boxed(), size).await?;
+    let response: Value = serde_json::from_slice(&response)
         .map_err(|source| process::process("cannot parse the server's response", source))?;
-    report(&answer)
+    report(&response)
 }
 
 /// Opens the image archive: standard input, a file, or an export from Docker.
@@ -83,7 +83,7 @@ async fn open(args: &LoadArgs) -> Result<Archive, CliError> {
 /// Streams a file in chunks, for use as a request body.
 pub(crate) fn pieces(file: File) -> Archive {
     let pieces = stream::try_unfold(file, async |mut file| {
-        let mut piece = BytesMut::with_capacity(PIECE);
+        let mut piece = BytesMut::with_capacity(CHUNK_BYTES);
         let read = file.read_buf(&mut piece).await?;
         Ok::<_, io::Error>((read > 0).then(|| (piece.freeze(), file)))
     });
@@ -91,8 +91,8 @@ pub(crate) fn pieces(file: File) -> Archive {
 }
 
 /// Prints the result of the load for each node.
-fn report(answer: &Value) -> Result<(), CliError> {
-    let nodes = answer.get("nodes").and_then(Value::as_array);
+fn report(response: &Value) -> Result<(), CliError> {
+    let nodes = response.get("nodes").and_then(Value::as_array);
     let nodes: Vec<&Value> = nodes.into_iter().flatten().collect();
     let (mut failed, mut latest) = (0, None);
     for node in &nodes {
@@ -146,7 +146,7 @@ mod tests {
     async fn a_file_is_read_in_pieces() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("web.tar");
-        std::fs::write(&path, vec![7; PIECE + 1]).unwrap();
+        std::fs::write(&path, vec![7; CHUNK_BYTES + 1]).unwrap();
         let args = LoadArgs {
             image: path.display().to_string(),
             nodes: Vec::new(),
@@ -154,6 +154,6 @@ mod tests {
         };
         let pieces: Vec<_> = open(&args).await.unwrap().collect().await;
         let sizes = pieces.iter().map(|piece| piece.as_ref().unwrap().len());
-        assert!(pieces.len() > 1 && sizes.sum::<usize>() == PIECE + 1);
+        assert!(pieces.len() > 1 && sizes.sum::<usize>() == CHUNK_BYTES + 1);
     }
 }

@@ -36,12 +36,12 @@ pub(crate) async fn read(cluster: &Cluster, files: &[PathBuf]) -> Result<Vec<Man
     let definitions = documents
         .iter()
         .filter(|document| document.known_kind() == Some(Kind::CustomResourceDefinition));
-    definitions.for_each(|document| discover::defined_by(&document.value));
+    definitions.for_each(|document| discover::register_definition(&document.value));
     if documents
         .iter()
         .any(|document| document.known_kind().is_none())
     {
-        discover::ask(cluster).await?;
+        discover::fetch_kinds(cluster).await?;
     }
     documents
         .into_iter()

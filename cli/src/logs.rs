@@ -52,7 +52,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &LogsArgs) -> Result<(), CliErr
         let mut outcome = Ok(());
         for source in &sources {
             if let Err(error) = lines(cluster, args, source).await {
-                tell(error, source, &mut outcome)?;
+                report_error(error, source, &mut outcome)?;
             }
         }
         return outcome;
@@ -62,12 +62,12 @@ pub(crate) async fn run(cluster: &Cluster, args: &LogsArgs) -> Result<(), CliErr
 
 /// Prints one container's error and records it in `outcome`, so that the other logs continue. Returns the error if
 /// stdout is closed.
-fn tell(
+fn report_error(
     error: CliError,
     source: &Source,
     outcome: &mut Result<(), CliError>,
 ) -> Result<(), CliError> {
-    if error.is_silent() {
+    if error.is_quiet() {
         return Err(error);
     }
     print::note(&format!("{}: {}", source.prefix().trim_end(), error.line()));
@@ -214,13 +214,13 @@ fn request(args: &LogsArgs, source: &Source) -> Request {
     let selected = args.selector.is_some().then_some(SELECTED_TAIL);
     let tail = args.tail.or(selected).filter(|lines| *lines >= 0);
     let since = args.since.map(|since| since.as_secs().max(1));
-    whole(args, source)
+    full_request(args, source)
         .query_opt("tailLines", tail.map(|lines| lines.to_string()))
         .query_opt("sinceSeconds", since.map(|seconds| seconds.to_string()))
 }
 
 /// Builds the request for a complete log, ignoring `--tail` and `--since`.
-fn whole(args: &LogsArgs, source: &Source) -> Request {
+fn full_request(args: &LogsArgs, source: &Source) -> Request {
     Request::get(object_path(&source.pod, Some(Subresource::Log)))
         .accept("*/*")
         .query("container", source.container.clone())

@@ -55,7 +55,7 @@ use std::process::ExitCode;
 use clap::{CommandFactory, Parser};
 use skiff_api::json;
 
-use args::{Ask, Cli, Command, Connection};
+use args::{ApiCommand, Cli, Command, Connection};
 use connect::Cluster;
 use error::CliError;
 
@@ -96,64 +96,66 @@ async fn run(cli: Cli) -> Result<(), CliError> {
         Command::Agent(args) => Box::pin(agent::run(args)).await,
         Command::Dns(args) => dns::run(args).await,
         Command::Watchdog => process::watchdog().await,
-        Command::Compose(verb) => compose::run(connection, &verb).await,
-        Command::Cluster(verb) => cluster::run(connection, verb).await,
-        Command::Gateway(verb) => gateway::run(connection, verb).await,
-        Command::Volume(verb) => volume::run(connection, verb).await,
-        Command::Image(verb) => image::run(connection, verb).await,
-        Command::Node(verb) => node::run(connection, verb).await,
-        Command::Token(verb) => token::run(connection, verb).await,
-        Command::User(verb) => user::run(connection, verb).await,
+        Command::Compose(command) => compose::run(connection, &command).await,
+        Command::Cluster(command) => cluster::run(connection, command).await,
+        Command::Gateway(command) => gateway::run(connection, command).await,
+        Command::Volume(command) => volume::run(connection, command).await,
+        Command::Image(command) => image::run(connection, command).await,
+        Command::Node(command) => node::run(connection, command).await,
+        Command::Token(command) => token::run(connection, command).await,
+        Command::User(command) => user::run(connection, command).await,
         Command::Sim(args) => sim::run(args).await,
         Command::Completion { shell } => complete(shell),
         Command::Version(args) => version::run(connection, &args).await,
-        Command::Ask(verb) => ask(connection, verb).await,
+        Command::Ask(command) => run_with_discovery(connection, command).await,
     }
 }
 
 /// Runs a kubectl-style command. If a kind is unknown, runs discovery and retries once.
-async fn ask(connection: &Connection, verb: Ask) -> Result<(), CliError> {
+async fn run_with_discovery(connection: &Connection, command: ApiCommand) -> Result<(), CliError> {
     let cluster = connect::connect(connection)?;
-    match answer(&cluster, &verb).await {
+    match dispatch(&cluster, &command).await {
         // Retrying is safe: every command resolves its kinds before it changes anything.
-        Err(CliError::UnknownKind(_)) if discover::ask(&cluster).await? => {
-            answer(&cluster, &verb).await
+        Err(CliError::UnknownKind(_)) if discover::fetch_kinds(&cluster).await? => {
+            dispatch(&cluster, &command).await
         }
         done => done,
     }
 }
 
-async fn answer(cluster: &Cluster, verb: &Ask) -> Result<(), CliError> {
-    match verb {
-        Ask::Apply(args) => apply::run(cluster, args).await,
-        Ask::Create(args) => create::create(cluster, args).await,
-        Ask::Replace(args) => create::replace(cluster, args).await,
-        Ask::Get(args) => get::run(cluster, args).await,
-        Ask::Explain(args) => explain::run(cluster, args).await,
-        Ask::Describe(args) => describe::run(cluster, args).await,
-        Ask::Logs(args) => logs::run(cluster, args).await,
-        Ask::Exec(args) => session::exec::run(cluster, &args.to, &args.command).await,
-        Ask::Attach(args) => session::exec::run(cluster, args, &[]).await,
-        Ask::Cp(args) => session::copy::run(cluster, args).await,
-        Ask::PortForward(args) => session::forward::run(cluster, args).await,
-        Ask::Debug(args) => session::debug::run(cluster, args).await,
-        Ask::Scale(args) => scale::run(cluster, args).await,
-        Ask::Autoscale(args) => autoscale::run(cluster, args).await,
-        Ask::Top(args) => top::run(cluster, args).await,
-        Ask::Expose(args) => expose::run(cluster, args).await,
-        Ask::Set(args) => set_image::run(cluster, args).await,
-        Ask::Rollout(args) => rollout::run(cluster, args).await,
-        Ask::Delete(args) => delete::run(cluster, args).await,
-        Ask::Cordon(args) => drain::cordon(cluster, args, drain::Mark::Cordon).await,
-        Ask::Uncordon(args) => drain::cordon(cluster, args, drain::Mark::Uncordon).await,
-        Ask::Drain(args) => drain::drain(cluster, args).await,
-        Ask::Events(args) => events::run(cluster, args).await,
-        Ask::History(args) => history::run(cluster, args).await,
-        Ask::Wait(args) => wait::run(cluster, args).await,
-        Ask::Label(args) => annotate::run(cluster, args, annotate::Field::Labels).await,
-        Ask::Annotate(args) => annotate::run(cluster, args, annotate::Field::Annotations).await,
-        Ask::Edit(args) => edit::run(cluster, args).await,
-        Ask::Patch(args) => patch::run(cluster, args).await,
+async fn dispatch(cluster: &Cluster, command: &ApiCommand) -> Result<(), CliError> {
+    match command {
+        ApiCommand::Apply(args) => apply::run(cluster, args).await,
+        ApiCommand::Create(args) => create::create(cluster, args).await,
+        ApiCommand::Replace(args) => create::replace(cluster, args).await,
+        ApiCommand::Get(args) => get::run(cluster, args).await,
+        ApiCommand::Explain(args) => explain::run(cluster, args).await,
+        ApiCommand::Describe(args) => describe::run(cluster, args).await,
+        ApiCommand::Logs(args) => logs::run(cluster, args).await,
+        ApiCommand::Exec(args) => session::exec::run(cluster, &args.to, &args.command).await,
+        ApiCommand::Attach(args) => session::exec::run(cluster, args, &[]).await,
+        ApiCommand::Cp(args) => session::copy::run(cluster, args).await,
+        ApiCommand::PortForward(args) => session::forward::run(cluster, args).await,
+        ApiCommand::Debug(args) => session::debug::run(cluster, args).await,
+        ApiCommand::Scale(args) => scale::run(cluster, args).await,
+        ApiCommand::Autoscale(args) => autoscale::run(cluster, args).await,
+        ApiCommand::Top(args) => top::run(cluster, args).await,
+        ApiCommand::Expose(args) => expose::run(cluster, args).await,
+        ApiCommand::Set(args) => set_image::run(cluster, args).await,
+        ApiCommand::Rollout(args) => rollout::run(cluster, args).await,
+        ApiCommand::Delete(args) => delete::run(cluster, args).await,
+        ApiCommand::Cordon(args) => drain::cordon(cluster, args, drain::Mark::Cordon).await,
+        ApiCommand::Uncordon(args) => drain::cordon(cluster, args, drain::Mark::Uncordon).await,
+        ApiCommand::Drain(args) => drain::drain(cluster, args).await,
+        ApiCommand::Events(args) => events::run(cluster, args).await,
+        ApiCommand::History(args) => history::run(cluster, args).await,
+        ApiCommand::Wait(args) => wait::run(cluster, args).await,
+        ApiCommand::Label(args) => annotate::run(cluster, args, annotate::Field::Labels).await,
+        ApiCommand::Annotate(args) => {
+            annotate::run(cluster, args, annotate::Field::Annotations).await
+        }
+        ApiCommand::Edit(args) => edit::run(cluster, args).await,
+        ApiCommand::Patch(args) => patch::run(cluster, args).await,
     }
 }
 

@@ -13,7 +13,7 @@ pub(crate) const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-config
 
 /// The value of the last-applied annotation for a manifest, excluding any earlier such annotation. It matches kubectl's
 /// encoding byte for byte, so neither tool sees a change in what the other wrote.
-pub(crate) fn remembered(manifest: &Value) -> String {
+pub(crate) fn last_applied(manifest: &Value) -> String {
     let mut manifest = manifest.clone();
     if let Some(meta) = json::map_at(&mut manifest, "metadata") {
         let annotations = meta
@@ -32,8 +32,8 @@ pub(crate) fn remembered(manifest: &Value) -> String {
 }
 
 /// The manifest with its last-applied annotation set. The existing value `last` is kept if it is equivalent JSON.
-pub(crate) fn with_memory(manifest: &Value, last: &str) -> Value {
-    let mut text = remembered(manifest);
+pub(crate) fn with_last_applied(manifest: &Value, last: &str) -> Value {
+    let mut text = last_applied(manifest);
     let read = |text: &str| serde_json::from_str::<Value>(text).ok();
     if text != last && read(last).is_some_and(|last| Some(last) == read(&text)) {
         last.clone_into(&mut text);

@@ -8,8 +8,8 @@ use crate::connect;
 use crate::error::CliError;
 
 /// Runs a `skiff node` subcommand.
-pub(crate) async fn run(connection: &Connection, verb: NodeCommand) -> Result<(), CliError> {
-    match verb {
+pub(crate) async fn run(connection: &Connection, command: NodeCommand) -> Result<(), CliError> {
+    match command {
         NodeCommand::Remove(args) => remove::run(&connect::connect(connection)?, &args).await,
         NodeCommand::Clean(args) => clean::run(&args).await,
     }

@@ -10,16 +10,16 @@ use crate::error::CliError;
 /// Writes a line to standard output.
 pub(crate) fn line(text: &str) -> Result<(), CliError> {
     let mut out = io::stdout().lock();
-    write(&mut out, visible(text).as_bytes()).and_then(|()| write(&mut out, b"\n"))
+    write(&mut out, escape_controls(text).as_bytes()).and_then(|()| write(&mut out, b"\n"))
 }
 
 /// Writes text to standard output without adding a newline.
 pub(crate) fn text(text: &str) -> Result<(), CliError> {
-    bytes(visible(text).as_bytes())
+    bytes(escape_controls(text).as_bytes())
 }
 
 /// Escapes control characters, as kubectl does, so that objects and logs cannot inject terminal escape sequences.
-fn visible(text: &str) -> Cow<'_, str> {
+fn escape_controls(text: &str) -> Cow<'_, str> {
     let commands = |character: char| character.is_control() && !matches!(character, '\n' | '\t');
     if !text.contains(commands) {
         return Cow::Borrowed(text);
@@ -61,7 +61,7 @@ pub(crate) fn failed(error: io::Error) -> CliError {
     reason = "a failed write to stderr cannot be reported"
 )]
 pub(crate) fn note(text: &str) {
-    let _ = writeln!(io::stderr().lock(), "{}", visible(text));
+    let _ = writeln!(io::stderr().lock(), "{}", escape_controls(text));
 }
 
 /// Prints a warning to standard error.
@@ -75,12 +75,16 @@ pub(crate) fn warning(text: &str) {
     } else {
         ("", "")
     };
-    let _ = writeln!(io::stderr().lock(), "{on}Warning:{off} {}", visible(text));
+    let _ = writeln!(
+        io::stderr().lock(),
+        "{on}Warning:{off} {}",
+        escape_controls(text)
+    );
 }
 
 /// Prints a command's error to standard error.
 pub(crate) fn error(error: &CliError) {
-    if !error.is_silent() {
+    if !error.is_quiet() {
         note(&error.line());
     }
 }
@@ -111,12 +115,12 @@ fn usage_line(text: &str) -> String {
 }
 
 /// Whether standard error is a terminal.
-pub(crate) fn is_watched() -> bool {
+pub(crate) fn stderr_is_terminal() -> bool {
     io::stderr().is_terminal()
 }
 
 fn coloured() -> bool {
-    is_watched() && std::env::var_os("NO_COLOR").is_none()
+    stderr_is_terminal() && std::env::var_os("NO_COLOR").is_none()
 }
 
 /// A progress line on standard error that is updated in place.
@@ -135,8 +139,8 @@ impl Progress {
         if text == self.shown {
             return;
         }
-        if is_watched() {
-            let _ = write!(io::stderr().lock(), "\r\x1b[2K{}", visible(text));
+        if stderr_is_terminal() {
+            let _ = write!(io::stderr().lock(), "\r\x1b[2K{}", escape_controls(text));
         } else {
             note(text);
         }
@@ -149,7 +153,7 @@ impl Progress {
         reason = "a failed write to stderr cannot be reported"
     )]
     pub(crate) fn clear(&mut self) {
-        if is_watched() && !self.shown.is_empty() {
+        if stderr_is_terminal() && !self.shown.is_empty() {
             let _ = write!(io::stderr().lock(), "\r\x1b[2K");
         }
         self.shown.clear();
@@ -176,7 +180,7 @@ mod tests {
             ("\x1b[2J\x1b]0;mine\x07", "^[[2J^[]0;mine\\u{7}"),
             ("good\rbad\u{9b}31m", "good\\rbad\\u{9b}31m"),
         ] {
-            assert_eq!(visible(text), shown);
+            assert_eq!(escape_controls(text), shown);
         }
     }
 

@@ -17,7 +17,7 @@ pub(crate) fn start_log(args: &LogArgs, default: &str) {
     let filter = EnvFilter::new(wanted.unwrap_or(default));
     let log = tracing_subscriber::fmt()
         .with_env_filter(filter)
-        .with_ansi(print::is_watched())
+        .with_ansi(print::stderr_is_terminal())
         .with_writer(std::io::stderr);
     // If logging is already set up in this process, the first setup stays.
     let started = if args.log_json {

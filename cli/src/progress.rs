@@ -37,7 +37,7 @@ impl Meter {
     pub(crate) fn new(total: Option<u64>) -> Self {
         Self {
             line: print::Progress::default(),
-            every: if print::is_watched() {
+            every: if print::stderr_is_terminal() {
                 TERMINAL_EVERY
             } else {
                 LOG_EVERY

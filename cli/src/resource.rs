@@ -78,7 +78,7 @@ pub(crate) async fn resolve(cluster: &Cluster, words: &[String]) -> Result<Vec<T
         .first()
         .is_some_and(|types| types.split(',').any(is_built_in))
     {
-        discover::ask(cluster).await?;
+        discover::fetch_kinds(cluster).await?;
     }
     parse(words)
 }

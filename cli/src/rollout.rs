@@ -17,7 +17,7 @@ use crate::error::CliError;
 use crate::{age, json, print, resource};
 
 /// Interval between polls of a rollout: short enough to look live, long enough to be cheap.
-pub(crate) const LOOK_INTERVAL: Duration = Duration::from_millis(250);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The field manager name of `kubectl rollout`.
 const MANAGER: &str = "kubectl-rollout";
@@ -28,20 +28,22 @@ pub(crate) async fn run(cluster: &Cluster, args: &Rollout) -> Result<(), CliErro
         Rollout::Status(args) => status::run(cluster, args).await,
         Rollout::History(args) => history::show(cluster, args).await,
         Rollout::Undo(args) => history::undo(cluster, args).await,
-        Rollout::Restart(target) => change(cluster, &target.resources, Turn::Restart).await,
-        Rollout::Pause(target) => change(cluster, &target.resources, Turn::Pause).await,
-        Rollout::Resume(target) => change(cluster, &target.resources, Turn::Resume).await,
+        Rollout::Restart(target) => {
+            change(cluster, &target.resources, RolloutAction::Restart).await
+        }
+        Rollout::Pause(target) => change(cluster, &target.resources, RolloutAction::Pause).await,
+        Rollout::Resume(target) => change(cluster, &target.resources, RolloutAction::Resume).await,
     }
 }
 
 #[derive(Clone, Copy)]
-enum Turn {
+enum RolloutAction {
     Restart,
     Pause,
     Resume,
 }
 
-impl Turn {
+impl RolloutAction {
     fn word(self) -> &'static str {
         match self {
             Self::Restart => "restarted",
@@ -71,11 +73,15 @@ impl Turn {
     }
 }
 
-async fn change(cluster: &Cluster, words: &[String], turn: Turn) -> Result<(), CliError> {
+async fn change(
+    cluster: &Cluster,
+    words: &[String],
+    action: RolloutAction,
+) -> Result<(), CliError> {
     for key in workloads(cluster, words)? {
         let name = resource::display(key.kind, &key.name);
         let deployment: Value = cluster.client.get(&key).await?;
-        let patch = turn.patch(&deployment).map_err(|why| {
+        let patch = action.patch(&deployment).map_err(|why| {
             CliError::Usage(format!(
                 "{} {:?} {why}",
                 key.kind.info().qualified(),
@@ -87,7 +93,7 @@ async fn change(cluster: &Cluster, words: &[String], turn: Turn) -> Result<(), C
             .client
             .patch(&key, None, &Patch::Merge(patch), &options)
             .await?;
-        print::line(&format!("{name} {}", turn.word()))?;
+        print::line(&format!("{name} {}", action.word()))?;
     }
     Ok(())
 }

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use skiff_control_plane::joining::Invitation;
+use skiff_control_plane::joining::JoinOptions;
 use skiff_control_plane::server::{Server, ServerConfig};
 use skiff_node_agent::AgentConfig;
 
@@ -24,7 +24,7 @@ pub(crate) async fn run(args: ServerArgs) -> Result<(), CliError> {
     let mut config = ServerConfig {
         advertise: args.advertise,
         name: args.name,
-        invitation: Invitation {
+        join: JoinOptions {
             servers: args.join,
             token: args.token.token,
             token_file: args.token.token_file,
@@ -44,7 +44,7 @@ pub(crate) async fn run(args: ServerArgs) -> Result<(), CliError> {
     let server = Server::start(config)
         .await
         .map_err(|source| process::process("cannot start the server", source))?;
-    print::text(&greeting(&server))?;
+    print::text(&banner(&server))?;
     let gateway = match gateway {
         None => None,
         Some(gateway) => Some(gateway::start(gateway, &server).await?),
@@ -58,7 +58,7 @@ pub(crate) async fn run(args: ServerArgs) -> Result<(), CliError> {
 }
 
 /// The startup banner. Scripts wait for its first line, so do not change that line.
-fn greeting(server: &Server) -> String {
+fn banner(server: &Server) -> String {
     let absolute = |path: &Path| {
         let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
         path.display().to_string()

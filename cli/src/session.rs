@@ -74,7 +74,7 @@ async fn connect(client: &Client, request: &Request) -> Result<Connection, CliEr
 ///
 /// # Errors
 /// [`CliError::Exited`] for a non-zero exit code.
-async fn carry(
+async fn relay_streams(
     mut server: Connection,
     input: Option<Box<dyn Read + Send>>,
     out: Option<OwnedFd>,
@@ -86,7 +86,7 @@ async fn carry(
     let mut out = file(out.map_or_else(|| io::stdout().as_fd().try_clone_to_owned(), Ok))?;
     let mut err = file(io::stderr().as_fd().try_clone_to_owned())?;
     let up = async {
-        let Some(mut pieces) = input.map(read_apart) else {
+        let Some(mut pieces) = input.map(spawn_reader) else {
             return Ok(());
         };
         while let Some(piece) = pieces.recv().await {
@@ -129,7 +129,7 @@ async fn carry(
 }
 
 /// Reads `from` on a plain thread. A read from a terminal on a runtime thread would block the runtime's shutdown.
-fn read_apart(mut from: Box<dyn Read + Send>) -> mpsc::Receiver<io::Result<Input>> {
+fn spawn_reader(mut from: Box<dyn Read + Send>) -> mpsc::Receiver<io::Result<Input>> {
     let (to, pieces) = mpsc::channel(QUEUE);
     std::thread::spawn(move || {
         loop {

@@ -22,9 +22,9 @@ const PREFIX: &str = "bootstrap-token-";
 const TYPE: &str = "bootstrap.kubernetes.io/token";
 
 /// Runs a `skiff token` subcommand.
-pub(crate) async fn run(connection: &Connection, verb: TokenCommand) -> Result<(), CliError> {
+pub(crate) async fn run(connection: &Connection, command: TokenCommand) -> Result<(), CliError> {
     let cluster = connect::connect(connection)?;
-    match verb {
+    match command {
         TokenCommand::Create(args) => create(&cluster, &args).await,
         TokenCommand::List => list(&cluster).await,
         TokenCommand::Revoke(args) => revoke(&cluster, &args).await,

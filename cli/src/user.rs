@@ -18,9 +18,9 @@ use crate::{json, print};
 const NAMESPACE: &str = "kube-system";
 
 /// Runs a `skiff user` subcommand.
-pub(crate) async fn run(connection: &Connection, verb: UserCommand) -> Result<(), CliError> {
+pub(crate) async fn run(connection: &Connection, command: UserCommand) -> Result<(), CliError> {
     let cluster = connect::connect(connection)?;
-    match verb {
+    match command {
         UserCommand::Add { name, groups, ttl } => add(&cluster, &name, &groups, ttl).await,
         UserCommand::List => list(&cluster).await,
         UserCommand::Revoke { names } => revoke(&cluster, &names).await,

@@ -20,9 +20,9 @@ use crate::{age, print};
 use data::Copied;
 
 /// Runs a `skiff volume` subcommand.
-pub(crate) async fn run(connection: &Connection, verb: VolumeCommand) -> Result<(), CliError> {
+pub(crate) async fn run(connection: &Connection, command: VolumeCommand) -> Result<(), CliError> {
     let cluster = &connect::connect(connection)?;
-    match verb {
+    match command {
         VolumeCommand::Ls { all_namespaces } => {
             list::run(cluster, cluster.scope(all_namespaces)).await
         }
@@ -163,8 +163,8 @@ impl<'a> Claim<'a> {
         Ok(())
     }
 
-    async fn schedule(&self, plan: Option<(&str, &str)>) -> Result<(), CliError> {
-        let (to, every) = plan.unzip();
+    async fn schedule(&self, target_and_interval: Option<(&str, &str)>) -> Result<(), CliError> {
+        let (to, every) = target_and_interval.unzip();
         let annotations = json!({BACKUP_TO: to, BACKUP_EVERY: every});
         self.annotate(self.volume_name()?, annotations).await?;
         print::line(&every.map_or_else(
@@ -298,7 +298,7 @@ impl<'a> Claim<'a> {
 }
 
 /// A warning about the volumes stored on `node`. `None` if there are none or the user cannot list them.
-pub(crate) async fn kept_on(cluster: &Cluster, node: &str) -> Option<String> {
+pub(crate) async fn node_volumes_warning(cluster: &Cluster, node: &str) -> Option<String> {
     let all = skiff_client::ListOptions::default();
     let volumes = cluster
         .client

@@ -6,7 +6,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::args::WaitArgs;
 use crate::connect::Cluster;
-use crate::delete::LOOK_INTERVAL;
+use crate::delete::POLL_INTERVAL;
 use crate::error::CliError;
 use crate::resource::{self, Filter};
 use crate::{json, print};
@@ -14,7 +14,7 @@ use skiff_api::jsonpath::{self, Path};
 
 /// The parsed value of `--for`.
 #[derive(Clone, Debug, PartialEq)]
-enum Fact {
+enum WaitCondition {
     /// The object is deleted.
     Deleted,
     /// A status condition has this status. Name and status are compared case-insensitively.
@@ -23,7 +23,7 @@ enum Fact {
     Field { path: Path, value: Option<String> },
 }
 
-impl Fact {
+impl WaitCondition {
     fn parse(text: &str) -> Result<Self, CliError> {
         if text == "delete" {
             return Ok(Self::Deleted);
@@ -86,10 +86,10 @@ impl Fact {
 
 /// Runs `skiff wait`.
 pub(crate) async fn run(cluster: &Cluster, args: &WaitArgs) -> Result<(), CliError> {
-    let fact = Fact::parse(&args.fact)?;
+    let fact = WaitCondition::parse(&args.fact)?;
     let deadline = Instant::now() + args.timeout;
     let keys = selected(cluster, args, &fact).await?;
-    if keys.is_empty() && fact != Fact::Deleted {
+    if keys.is_empty() && fact != WaitCondition::Deleted {
         return Err(CliError::Usage("no matching resources found".into()));
     }
     for key in keys {
@@ -109,13 +109,17 @@ pub(crate) async fn run(cluster: &Cluster, args: &WaitArgs) -> Result<(), CliErr
                 let message = format!("timed out waiting for the condition on {name}");
                 return Err(CliError::Timeout { message, code: 1 });
             }
-            sleep(LOOK_INTERVAL).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
     Ok(())
 }
 
-async fn selected(cluster: &Cluster, args: &WaitArgs, fact: &Fact) -> Result<Vec<Key>, CliError> {
+async fn selected(
+    cluster: &Cluster,
+    args: &WaitArgs,
+    fact: &WaitCondition,
+) -> Result<Vec<Key>, CliError> {
     let targets = resource::parse(&args.selection.resources)?;
     let mut keys = Vec::new();
     for target in &targets {
@@ -141,9 +145,14 @@ async fn selected(cluster: &Cluster, args: &WaitArgs, fact: &Fact) -> Result<Vec
 }
 
 /// The key of a named object. Fails if the object does not exist, unless waiting for its deletion.
-async fn existing(cluster: &Cluster, kind: Kind, name: &str, fact: &Fact) -> Result<Key, CliError> {
+async fn existing(
+    cluster: &Cluster,
+    kind: Kind,
+    name: &str,
+    fact: &WaitCondition,
+) -> Result<Key, CliError> {
     let key = Key::new(kind, &cluster.namespace, name);
-    if *fact != Fact::Deleted {
+    if *fact != WaitCondition::Deleted {
         let _: Value = cluster.client.get(&key).await?;
     }
     Ok(key)
@@ -179,12 +188,12 @@ mod tests {
         ];
         for (text, expected) in cases {
             assert_eq!(
-                Fact::parse(text).unwrap().holds(Some(&pod)),
+                WaitCondition::parse(text).unwrap().holds(Some(&pod)),
                 expected,
                 "{text}"
             );
         }
-        assert!(Fact::parse("delete").unwrap().holds(None));
-        assert!(Fact::parse("ready").is_err());
+        assert!(WaitCondition::parse("delete").unwrap().holds(None));
+        assert!(WaitCondition::parse("ready").is_err());
     }
 }

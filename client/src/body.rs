@@ -19,15 +19,15 @@ pub(crate) const ERROR_BODY_MAX: usize = 4 << 20;
 pub const LINE_MAX: usize = 16 << 20;
 
 /// Idle timeout while collecting a body.
-const STALL: Duration = Duration::from_secs(30);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Reads a whole body, up to `limit` bytes.
 pub(crate) async fn collect(mut body: Incoming, limit: usize) -> Result<Bytes, ClientError> {
     let mut collected = BytesMut::new();
     loop {
-        let frame = timeout(STALL, body.frame())
+        let frame = timeout(IDLE_TIMEOUT, body.frame())
             .await
-            .map_err(|_| ClientError::BodyStalled(STALL))?;
+            .map_err(|_| ClientError::BodyStalled(IDLE_TIMEOUT))?;
         let Some(frame) = frame else {
             return Ok(collected.freeze());
         };

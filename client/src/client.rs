@@ -24,9 +24,9 @@ pub use verbs::List;
 use crate::body::{self, BODY_MAX, ByteStream, ERROR_BODY_MAX};
 use crate::config::{ClientConfig, Server, Token, Writes};
 use crate::error::{ClientError, ConfigError};
-use crate::fleet::{Course, Fleet};
+use crate::fleet::{ServerCursor, ServerPool};
 use crate::request::{REPLY_TIMEOUT, Request};
-use crate::retry::{self, Attempts, Effect, Failure, Verdict};
+use crate::retry::{self, Attempts, Effect, Failure, RetryDecision};
 use crate::tls::{self, Identity, Trust};
 use crate::transport::{self, Body, SendError};
 use crate::warnings::OnWarning;
@@ -42,7 +42,7 @@ pub type Upload = Pin<Box<dyn Stream<Item = io::Result<Bytes>> + Send>>;
 pub struct Client(Arc<Inner>);
 
 struct Inner {
-    fleet: Fleet,
+    pool: ServerPool,
     writes: Writes,
     reply_timeout: Duration,
     authorization: RwLock<Option<HeaderValue>>,
@@ -59,9 +59,9 @@ impl Client {
     pub fn new(config: ClientConfig) -> Result<Self, ConfigError> {
         let connector = connector(&config.trust, config.identity.as_ref())?;
         let authorization = config.token.as_ref().map(Token::header).transpose()?;
-        let fleet = Fleet::new(config.servers, connector).ok_or(ConfigError::NoServer)?;
+        let pool = ServerPool::new(config.servers, connector).ok_or(ConfigError::NoServer)?;
         Ok(Self(Arc::new(Inner {
-            fleet,
+            pool,
             writes: config.writes,
             reply_timeout: config.reply_timeout,
             authorization: RwLock::new(authorization),
@@ -81,20 +81,20 @@ impl Client {
     /// The servers, in configured order.
     #[must_use]
     pub fn servers(&self) -> Vec<Server> {
-        self.0.fleet.servers()
+        self.0.pool.servers()
     }
 
     /// Replaces the server list; an empty list is ignored. Requests in flight finish on their current server.
     pub fn set_servers(&self, servers: Vec<Server>) {
-        self.0.fleet.set_servers(servers);
+        self.0.pool.set_servers(servers);
     }
 
     /// Makes the next request start at a different server, if there is one. Used when the preferred server responds but
     /// cannot serve the caller.
-    pub(crate) fn look_elsewhere(&self) {
-        let mut course = self.0.fleet.course();
-        course.turn();
-        self.0.fleet.prefer(course.current());
+    pub(crate) fn prefer_next_server(&self) {
+        let mut cursor = self.0.pool.cursor();
+        cursor.advance();
+        self.0.pool.prefer(cursor.current());
     }
 
     /// Replaces the client certificate and the trusted CAs, and drops any bearer token. Used after a certificate is
@@ -113,7 +113,7 @@ impl Client {
             .authorization
             .write()
             .unwrap_or_else(PoisonError::into_inner) = None;
-        self.0.fleet.set_tls(connector).await;
+        self.0.pool.set_tls(connector).await;
         Ok(())
     }
 
@@ -159,7 +159,7 @@ impl Client {
     /// # Errors
     /// As [`Client::json`].
     pub async fn upload(&self, request: &Request, body: Upload) -> Result<Bytes, ClientError> {
-        let transport = Arc::clone(self.0.fleet.course().current());
+        let transport = Arc::clone(self.0.pool.cursor().current());
         let frames = body.map(|piece| piece.map(Frame::data));
         let body = Body::new(StreamBody::new(frames));
         let message = self.message(transport.server(), request, body)?;
@@ -168,8 +168,8 @@ impl Client {
             Ok(response) if response.status().is_success() => {
                 body::collect(response.into_body(), BODY_MAX).await
             }
-            Ok(response) => Err(match refusal(response).await {
-                Failed::Final(error) | Failed::Maybe(_, error) => error,
+            Ok(response) => Err(match read_error_response(response).await {
+                Failed::Final(error) | Failed::Retryable(_, error) => error,
             }),
             Err(SendError::Dial(error) | SendError::Stale(error) | SendError::Lost(error)) => {
                 Err(error)
@@ -188,7 +188,7 @@ impl Client {
         protocol: &str,
         key: &str,
     ) -> Result<TokioIo<Upgraded>, ClientError> {
-        let transport = Arc::clone(self.0.fleet.course().current());
+        let transport = Arc::clone(self.0.pool.cursor().current());
         let mut message =
             self.message(transport.server(), request, transport::whole(Bytes::new()))?;
         for (name, value) in [
@@ -207,7 +207,8 @@ impl Client {
             on_warning.read(response.headers());
         }
         if response.status() != StatusCode::SWITCHING_PROTOCOLS {
-            let (Failed::Final(error) | Failed::Maybe(_, error)) = refusal(response).await;
+            let (Failed::Final(error) | Failed::Retryable(_, error)) =
+                read_error_response(response).await;
             return Err(error);
         }
         hyper::upgrade::on(response)
@@ -216,16 +217,16 @@ impl Client {
             .map_err(ClientError::Body)
     }
 
-    fn begin(&self, request: &Request) -> Trip {
+    fn begin(&self, request: &Request) -> RetryState {
         let effect = match self.0.writes {
             _ if request.is_read() => Effect::Read,
             Writes::Once => Effect::Write,
             Writes::Repeatable => Effect::RepeatableWrite,
         };
-        let course = self.0.fleet.course();
-        Trip {
-            attempts: Attempts::new(effect, course.servers()),
-            course,
+        let cursor = self.0.pool.cursor();
+        RetryState {
+            attempts: Attempts::new(effect, cursor.servers()),
+            cursor,
             began: Instant::now(),
         }
     }
@@ -234,22 +235,26 @@ impl Client {
     async fn send(
         &self,
         request: &Request,
-        trip: &mut Trip,
+        trip: &mut RetryState,
     ) -> Result<Response<Incoming>, ClientError> {
         loop {
             match self.attempt(request, trip).await {
                 Ok(response) => {
-                    self.0.fleet.prefer(trip.course.current());
+                    self.0.pool.prefer(trip.cursor.current());
                     return Ok(response);
                 }
                 Err(Failed::Final(error)) => return Err(error),
-                Err(Failed::Maybe(failure, error)) => trip.recover(failure, error).await?,
+                Err(Failed::Retryable(failure, error)) => trip.recover(failure, error).await?,
             }
         }
     }
 
-    async fn attempt(&self, request: &Request, trip: &Trip) -> Result<Response<Incoming>, Failed> {
-        let transport = trip.course.current();
+    async fn attempt(
+        &self,
+        request: &Request,
+        trip: &RetryState,
+    ) -> Result<Response<Incoming>, Failed> {
+        let transport = trip.cursor.current();
         let body = transport::whole(request.body.clone());
         let message = self
             .message(transport.server(), request, body)
@@ -265,10 +270,10 @@ impl Client {
         }
         match answer {
             Ok(response) if response.status().is_success() => Ok(response),
-            Ok(response) => Err(refusal(response).await),
-            Err(SendError::Dial(error)) => Err(Failed::Maybe(Failure::Dial, error)),
-            Err(SendError::Stale(error)) => Err(Failed::Maybe(Failure::Stale, error)),
-            Err(SendError::Lost(error)) => Err(Failed::Maybe(Failure::Lost, error)),
+            Ok(response) => Err(read_error_response(response).await),
+            Err(SendError::Dial(error)) => Err(Failed::Retryable(Failure::Dial, error)),
+            Err(SendError::Stale(error)) => Err(Failed::Retryable(Failure::Stale, error)),
+            Err(SendError::Lost(error)) => Err(Failed::Retryable(Failure::Lost, error)),
         }
     }
 
@@ -300,24 +305,27 @@ impl Client {
 }
 
 /// Retry and failover state of one request.
-struct Trip {
-    course: Course,
+struct RetryState {
+    cursor: ServerCursor,
     attempts: Attempts,
     began: Instant,
 }
 
-impl Trip {
+impl RetryState {
     /// Prepares the next attempt, or returns `error` if the request must not be retried.
     async fn recover(&mut self, failure: Failure, error: ClientError) -> Result<(), ClientError> {
         let elapsed = self.began.elapsed();
-        match self.attempts.judge(failure, elapsed, retry::chance()) {
-            Verdict::GiveUp => return Err(error),
-            Verdict::Again => {}
-            Verdict::Elsewhere => self.course.turn(),
-            Verdict::After(wait) => {
+        match self
+            .attempts
+            .decide_retry(failure, elapsed, retry::jitter())
+        {
+            RetryDecision::GiveUp => return Err(error),
+            RetryDecision::Again => {}
+            RetryDecision::Elsewhere => self.cursor.advance(),
+            RetryDecision::After(wait) => {
                 tracing::debug!(%error, ?wait, "request refused; waiting before the next attempt");
                 tokio::time::sleep(wait).await;
-                self.course.turn();
+                self.cursor.advance();
             }
         }
         Ok(())
@@ -329,11 +337,11 @@ enum Failed {
     /// Retrying would not help.
     Final(ClientError),
     /// Retrying may help, if the retry policy allows it.
-    Maybe(Failure, ClientError),
+    Retryable(Failure, ClientError),
 }
 
 /// Reads an error response and classifies it as final or retryable.
-async fn refusal(response: Response<Incoming>) -> Failed {
+async fn read_error_response(response: Response<Incoming>) -> Failed {
     let code = response.status();
     let retry_after = response
         .headers()
@@ -342,7 +350,7 @@ async fn refusal(response: Response<Incoming>) -> Failed {
         .map(Duration::from_secs);
     let body = match body::collect(response.into_body(), ERROR_BODY_MAX).await {
         Ok(body) => body,
-        Err(error) => return Failed::Maybe(Failure::Lost, error),
+        Err(error) => return Failed::Retryable(Failure::Lost, error),
     };
     let status = serde_json::from_slice::<Status>(&body)
         .ok()
@@ -358,10 +366,10 @@ async fn refusal(response: Response<Incoming>) -> Failed {
         StatusCode::GATEWAY_TIMEOUT if status.is_some() => Some(Failure::Lost),
         _ => None,
     };
-    let status = status.unwrap_or_else(|| foreign(code, &body));
+    let status = status.unwrap_or_else(|| status_from_body(code, &body));
     let error = ClientError::Status(Box::new(status));
     match failure {
-        Some(failure) => Failed::Maybe(failure, error),
+        Some(failure) => Failed::Retryable(failure, error),
         None => Failed::Final(error),
     }
 }
@@ -376,7 +384,7 @@ pub(crate) fn is_behind(status: &Status) -> bool {
 }
 
 /// Builds a `Status` for an error response whose body is not one.
-fn foreign(code: StatusCode, body: &[u8]) -> Status {
+fn status_from_body(code: StatusCode, body: &[u8]) -> Status {
     const SHOWN: usize = 200;
     let text = String::from_utf8_lossy(body.get(..SHOWN).unwrap_or(body));
     let message = format!("the server responded with {code}: {}", text.trim());

@@ -25,7 +25,7 @@ use crate::tls::Trust;
 
 /// A request received by the fake server.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Asked {
+pub(crate) struct RecordedRequest {
     pub(crate) line: String,
     pub(crate) body: String,
     pub(crate) token: Option<String>,
@@ -35,33 +35,33 @@ pub(crate) struct Asked {
 pub(crate) struct Fake {
     pub(crate) server: Server,
     pub(crate) trust: Trust,
-    asked: Arc<Mutex<Vec<Asked>>>,
+    asked: Arc<Mutex<Vec<RecordedRequest>>>,
     connections: Arc<AtomicUsize>,
     task: JoinHandle<()>,
 }
 
 /// The protocols that the fake server offers.
 #[derive(Clone, Copy)]
-pub(crate) enum Speak {
+pub(crate) enum Protocols {
     Plain,
     Tls(&'static [&'static [u8]]),
 }
 
-pub(crate) const H2: Speak = Speak::Tls(&[b"h2"]);
+pub(crate) const H2: Protocols = Protocols::Tls(&[b"h2"]);
 
 /// Status code and body of a fake response. Code 0 breaks the connection; [`OPEN`] is a success whose body never ends.
-pub(crate) type Answer = (u16, String);
+pub(crate) type FakeResponse = (u16, String);
 
 pub(crate) const OPEN: u16 = 1;
 
 impl Fake {
     pub(crate) async fn start(
-        speak: Speak,
-        answer: impl FnMut(&str) -> Answer + Send + 'static,
+        speak: Protocols,
+        answer: impl FnMut(&str) -> FakeResponse + Send + 'static,
     ) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let scheme = if matches!(speak, Speak::Plain) {
+        let scheme = if matches!(speak, Protocols::Plain) {
             "http"
         } else {
             "https"
@@ -113,7 +113,7 @@ impl Fake {
         ClientConfig::new(vec![self.server.clone()], self.trust.clone())
     }
 
-    pub(crate) fn asked(&self) -> Vec<Asked> {
+    pub(crate) fn asked(&self) -> Vec<RecordedRequest> {
         self.asked.lock().unwrap().clone()
     }
 
@@ -140,9 +140,9 @@ impl Drop for Fake {
     }
 }
 
-async fn respond<F: FnMut(&str) -> Answer>(
+async fn respond<F: FnMut(&str) -> FakeResponse>(
     request: Request<Incoming>,
-    log: Arc<Mutex<Vec<Asked>>>,
+    log: Arc<Mutex<Vec<RecordedRequest>>>,
     answers: Arc<Mutex<F>>,
 ) -> Result<Response<BoxBody<Bytes, Infallible>>, std::io::Error> {
     let target = request
@@ -155,7 +155,7 @@ async fn respond<F: FnMut(&str) -> Answer>(
     let version = request.version();
     let body = request.into_body().collect().await.unwrap().to_bytes();
     let body = String::from_utf8_lossy(&body).into_owned();
-    log.lock().unwrap().push(Asked {
+    log.lock().unwrap().push(RecordedRequest {
         line: line.clone(),
         body,
         token,
@@ -175,8 +175,8 @@ async fn respond<F: FnMut(&str) -> Answer>(
     Ok(response)
 }
 
-fn tls(speak: Speak) -> (Option<TlsAcceptor>, Trust) {
-    let Speak::Tls(alpn) = speak else {
+fn tls(speak: Protocols) -> (Option<TlsAcceptor>, Trust) {
+    let Protocols::Tls(alpn) = speak else {
         return (None, Trust::Anything);
     };
     let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
@@ -194,6 +194,6 @@ fn tls(speak: Speak) -> (Option<TlsAcceptor>, Trust) {
 }
 
 /// A 200 response with this body.
-pub(crate) fn ok(body: &str) -> Answer {
+pub(crate) fn ok(body: &str) -> FakeResponse {
     (200, body.to_owned())
 }

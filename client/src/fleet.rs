@@ -10,22 +10,22 @@ use crate::retry;
 use crate::transport::Transport;
 
 /// The server list, shared by all clones of a client.
-pub(crate) struct Fleet(RwLock<Known>);
+pub(crate) struct ServerPool(RwLock<PoolState>);
 
-struct Known {
+struct PoolState {
     /// Never empty; always contains `preferred`.
     all: Arc<[Arc<Transport>]>,
     preferred: Arc<Transport>,
     tls: TlsConnector,
 }
 
-impl Fleet {
+impl ServerPool {
     /// Returns `None` if `servers` is empty.
     pub(crate) fn new(servers: Vec<Server>, tls: TlsConnector) -> Option<Self> {
         let transport = |server| Arc::new(Transport::new(server, tls.clone()));
         let all: Arc<[_]> = servers.into_iter().map(transport).collect();
         let preferred = Arc::clone(all.first()?);
-        Some(Self(RwLock::new(Known {
+        Some(Self(RwLock::new(PoolState {
             all,
             preferred,
             tls,
@@ -70,14 +70,14 @@ impl Fleet {
 
     /// The failover order for one request. Starts at the preferred server, unless that failed recently and another did
     /// not.
-    pub(crate) fn course(&self) -> Course {
+    pub(crate) fn cursor(&self) -> ServerCursor {
         let (all, current) =
             self.read(|known| (Arc::clone(&known.all), Arc::clone(&known.preferred)));
-        let mut course = Course { all, current };
-        if course.current.in_trouble() {
+        let mut course = ServerCursor { all, current };
+        if course.current.failed_recently() {
             let stay = course.clone();
-            course.turn();
-            if course.current.in_trouble() {
+            course.advance();
+            if course.current.failed_recently() {
                 return stay;
             }
         }
@@ -95,19 +95,19 @@ impl Fleet {
         }
     }
 
-    fn read<T>(&self, read: impl FnOnce(&Known) -> T) -> T {
+    fn read<T>(&self, read: impl FnOnce(&PoolState) -> T) -> T {
         read(&self.0.read().unwrap_or_else(PoisonError::into_inner))
     }
 }
 
 /// The server that a request currently uses, and the servers it can fail over to.
 #[derive(Clone)]
-pub(crate) struct Course {
+pub(crate) struct ServerCursor {
     all: Arc<[Arc<Transport>]>,
     current: Arc<Transport>,
 }
 
-impl Course {
+impl ServerCursor {
     pub(crate) fn current(&self) -> &Arc<Transport> {
         &self.current
     }
@@ -117,10 +117,10 @@ impl Course {
     }
 
     /// Moves to the next server that has not failed recently. If all have, moves to the next one in the list.
-    pub(crate) fn turn(&mut self) {
+    pub(crate) fn advance(&mut self) {
         let here = |t: &Arc<Transport>| Arc::ptr_eq(t, &self.current);
         let at = self.all.iter().position(here).unwrap_or(0);
-        let in_trouble: Vec<bool> = self.all.iter().map(|t| t.in_trouble()).collect();
+        let in_trouble: Vec<bool> = self.all.iter().map(|t| t.failed_recently()).collect();
         if let Some(next) = self.all.get(retry::next(at, &in_trouble)) {
             self.current = Arc::clone(next);
         }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 /// Time after which a request is no longer retried. Much longer than a leader election, and about as long as a user
 /// will wait.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
+pub(crate) const RETRY_DEADLINE: Duration = Duration::from_secs(10);
 
 /// Connect timeout while other servers remain to be tried. Allows for one lost handshake packet.
 const DIAL_SHORT: Duration = Duration::from_millis(1500);
@@ -90,7 +90,7 @@ pub(crate) enum Failure {
 
 /// What to do after a failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(crate) enum RetryDecision {
     /// Return the error to the caller.
     GiveUp,
     /// Retry on the same server over a new connection.
@@ -136,26 +136,31 @@ impl Attempts {
 
     /// Decides whether and how to retry. `elapsed` is the time since the first attempt; `chance` in `0.0..1.0` is the
     /// jitter.
-    pub(crate) fn judge(&mut self, failure: Failure, elapsed: Duration, chance: f64) -> Verdict {
-        if elapsed >= PATIENCE {
-            return Verdict::GiveUp;
+    pub(crate) fn decide_retry(
+        &mut self,
+        failure: Failure,
+        elapsed: Duration,
+        chance: f64,
+    ) -> RetryDecision {
+        if elapsed >= RETRY_DEADLINE {
+            return RetryDecision::GiveUp;
         }
         match (failure, self.effect) {
-            (Failure::Lost, Effect::Write) => Verdict::GiveUp,
+            (Failure::Lost, Effect::Write) => RetryDecision::GiveUp,
             (Failure::Stale, _) if self.stale_allowed => {
                 self.stale_allowed = false;
-                Verdict::Again
+                RetryDecision::Again
             }
             (Failure::Lost, _) if self.servers == 1 && self.stale_allowed => {
                 self.stale_allowed = false;
-                Verdict::Again
+                RetryDecision::Again
             }
             (Failure::Dial | Failure::Stale | Failure::Lost, _) => {
                 if self.others == 0 {
-                    return Verdict::GiveUp;
+                    return RetryDecision::GiveUp;
                 }
                 self.others -= 1;
-                Verdict::Elsewhere
+                RetryDecision::Elsewhere
             }
             (Failure::Busy { retry_after }, _) => {
                 let wait = match retry_after {
@@ -173,24 +178,24 @@ impl Attempts {
     }
 
     /// Schedules a retry after `wait`. A response shows that the cluster is up, so every server may be tried again.
-    fn after(&mut self, wait: Duration) -> Verdict {
+    fn after(&mut self, wait: Duration) -> RetryDecision {
         self.others = self.servers.saturating_sub(1);
         self.stale_allowed = true;
-        Verdict::After(wait)
+        RetryDecision::After(wait)
     }
 }
 
 /// Index of the first healthy server after `at`, wrapping around (possibly to `at` itself). If none is healthy, the
 /// index right after `at`.
-pub(crate) fn next(at: usize, in_trouble: &[bool]) -> usize {
-    let count = in_trouble.len().max(1);
-    let well = |index: &usize| in_trouble.get(*index) == Some(&false);
+pub(crate) fn next(at: usize, unhealthy: &[bool]) -> usize {
+    let count = unhealthy.len().max(1);
+    let well = |index: &usize| unhealthy.get(*index) == Some(&false);
     let around = |step| (at + step) % count;
     (1..=count).map(around).find(well).unwrap_or(around(1))
 }
 
 /// A random number in `0.0..1.0`, used as jitter.
-pub(crate) fn chance() -> f64 {
+pub(crate) fn jitter() -> f64 {
     use ring::rand::SecureRandom;
     let mut byte = [0; 2];
     match ring::rand::SystemRandom::new().fill(&mut byte) {
@@ -205,19 +210,19 @@ mod tests {
     use super::*;
     use Effect::{Read, RepeatableWrite, Write};
     use Failure::{Dial, Lost, Stale};
-    use Verdict::{Again, Elsewhere, GiveUp};
+    use RetryDecision::{Again, Elsewhere, GiveUp};
 
     const BUSY: Failure = Failure::Busy { retry_after: None };
     const UNREADY: Failure = Failure::Unready { retry_after: None };
 
-    fn after(millis: u64) -> Verdict {
-        Verdict::After(Duration::from_millis(millis))
+    fn after(millis: u64) -> RetryDecision {
+        RetryDecision::After(Duration::from_millis(millis))
     }
 
     #[test]
     #[expect(clippy::too_many_lines, reason = "one table")]
     fn failures_are_judged() {
-        type Row<'a> = (&'a str, Effect, usize, &'a [Failure], &'a [Verdict]);
+        type Row<'a> = (&'a str, Effect, usize, &'a [Failure], &'a [RetryDecision]);
         let hour = Some(Duration::from_secs(3600));
         let cases: [Row<'_>; 12] = [
             (
@@ -315,7 +320,7 @@ mod tests {
         ];
         for (name, effect, servers, failures, expected) in cases {
             let mut attempts = Attempts::new(effect, servers);
-            let judge = |failure: &Failure| attempts.judge(*failure, Duration::ZERO, 0.0);
+            let judge = |failure: &Failure| attempts.decide_retry(*failure, Duration::ZERO, 0.0);
             let found: Vec<_> = failures.iter().map(judge).collect();
             assert_eq!(found, expected, "{name}");
         }
@@ -327,12 +332,12 @@ mod tests {
         for failure in failures {
             let mut elapsed = Duration::ZERO;
             let mut attempts = Attempts::new(Read, 3);
-            while let Verdict::After(wait) = attempts.judge(failure, elapsed, 1.0) {
+            while let RetryDecision::After(wait) = attempts.decide_retry(failure, elapsed, 1.0) {
                 elapsed += wait;
-                assert!(elapsed < PATIENCE + LONGEST_WAIT, "{failure:?}");
+                assert!(elapsed < RETRY_DEADLINE + LONGEST_WAIT, "{failure:?}");
             }
             assert_eq!(
-                Attempts::new(Read, 3).judge(failure, PATIENCE, 1.0),
+                Attempts::new(Read, 3).decide_retry(failure, RETRY_DEADLINE, 1.0),
                 GiveUp,
                 "{failure:?}"
             );
@@ -343,7 +348,7 @@ mod tests {
     fn only_the_last_server_is_dialled_patiently() {
         let mut attempts = Attempts::new(Read, 2);
         assert_eq!(attempts.dial_limit(), DIAL_SHORT);
-        attempts.judge(Dial, DIAL_SHORT, 0.0);
+        attempts.decide_retry(Dial, DIAL_SHORT, 0.0);
         assert_eq!(attempts.dial_limit(), DIAL_LONG);
         assert_eq!(Attempts::new(Read, 1).dial_limit(), DIAL_LONG);
     }
@@ -358,8 +363,8 @@ mod tests {
             ("all are in trouble", 1, &[true, true, true], 2),
             ("the only one", 0, &[true], 0),
         ];
-        for (name, at, in_trouble, expected) in cases {
-            assert_eq!(next(at, in_trouble), expected, "{name}");
+        for (name, at, unhealthy, expected) in cases {
+            assert_eq!(next(at, unhealthy), expected, "{name}");
         }
     }
 
@@ -374,6 +379,6 @@ mod tests {
 
     #[test]
     fn chance_is_a_share() {
-        assert!((0.0..1.0).contains(&chance()));
+        assert!((0.0..1.0).contains(&jitter()));
     }
 }

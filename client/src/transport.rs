@@ -22,7 +22,7 @@ use tokio_rustls::client::TlsStream;
 
 use crate::config::Server;
 use crate::error::{ClientError, TlsError};
-use crate::trouble::Trouble;
+use crate::trouble::LastFailure;
 
 /// Timeout for the TCP connect, and separately for the TLS handshake.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -36,7 +36,7 @@ const PING_INTERVAL: Duration = Duration::from_secs(2);
 const PING_TIMEOUT: Duration = Duration::from_millis(2500);
 
 /// Maximum number of pooled HTTP/1.1 connections. Additional ones are closed after use.
-const KEPT_MAX: usize = 16;
+const POOLED_MAX: usize = 16;
 
 /// HTTP/2 flow control. The stream window is much smaller than the connection window, so one slow reader cannot block
 /// other streams.
@@ -70,12 +70,12 @@ pub(crate) enum SendError {
 pub(crate) struct Transport {
     server: Server,
     tls: RwLock<TlsConnector>,
-    kept: Mutex<Kept>,
-    trouble: Arc<Trouble>,
+    pooled: Mutex<PooledConnections>,
+    last_failure: Arc<LastFailure>,
 }
 
 #[derive(Default)]
-struct Kept {
+struct PooledConnections {
     http2: Option<http2::SendRequest<Body>>,
     http1: Vec<http1::SendRequest<Body>>,
 }
@@ -90,14 +90,14 @@ impl Transport {
         Self {
             server,
             tls: RwLock::new(tls),
-            kept: Mutex::default(),
-            trouble: Arc::default(),
+            pooled: Mutex::default(),
+            last_failure: Arc::default(),
         }
     }
 
     /// Whether this server failed recently, so that others should be tried first.
-    pub(crate) fn in_trouble(&self) -> bool {
-        self.trouble.is_recent()
+    pub(crate) fn failed_recently(&self) -> bool {
+        self.last_failure.is_recent()
     }
 
     pub(crate) fn server(&self) -> &Server {
@@ -107,7 +107,7 @@ impl Transport {
     /// Replaces the TLS configuration and empties the pool. Requests in flight finish on their old connections.
     pub(crate) async fn set_tls(&self, tls: TlsConnector) {
         *self.tls.write().unwrap_or_else(PoisonError::into_inner) = tls;
-        *self.kept.lock().await = Kept::default();
+        *self.pooled.lock().await = PooledConnections::default();
     }
 
     /// Sends a request. `dial_limit` is the connect timeout, `reply_limit` the timeout for the response headers.
@@ -126,17 +126,17 @@ impl Transport {
             }),
         };
         let sender = sender.map_err(|error| {
-            self.trouble.note();
+            self.last_failure.record();
             SendError::Dial(error)
         })?;
         match timeout(reply_limit, self.send_on(sender, request)).await {
             Ok(Ok(response)) => {
-                self.trouble.clear();
+                self.last_failure.clear();
                 Ok(response)
             }
             Ok(Err(error)) => Err(error),
             Err(_) => {
-                self.trouble.note();
+                self.last_failure.record();
                 let server = self.server.to_string();
                 Err(SendError::Lost(ClientError::Timeout {
                     server,
@@ -190,7 +190,7 @@ impl Transport {
             Sender::Http1(mut sender) => {
                 let request = origin_form(request, &self.server);
                 let sent = sender.try_send_request(request).await;
-                self.keep(sender).await;
+                self.return_to_pool(sender).await;
                 sent
             }
         };
@@ -210,27 +210,27 @@ impl Transport {
     }
 
     /// Returns an HTTP/1.1 connection to the pool. It is reusable once its response body has been read.
-    async fn keep(&self, sender: http1::SendRequest<Body>) {
-        let mut kept = self.kept.lock().await;
-        if !sender.is_closed() && kept.http1.len() < KEPT_MAX {
-            kept.http1.push(sender);
+    async fn return_to_pool(&self, sender: http1::SendRequest<Body>) {
+        let mut pooled = self.pooled.lock().await;
+        if !sender.is_closed() && pooled.http1.len() < POOLED_MAX {
+            pooled.http1.push(sender);
         }
     }
 
     /// Returns a pooled connection or opens a new one. Holds the lock while connecting, so that a burst of requests
     /// causes only one handshake.
     async fn sender(&self) -> Result<Sender, ClientError> {
-        let mut kept = self.kept.lock().await;
-        if let Some(sender) = kept.http2.as_ref().filter(|sender| !sender.is_closed()) {
+        let mut pooled = self.pooled.lock().await;
+        if let Some(sender) = pooled.http2.as_ref().filter(|sender| !sender.is_closed()) {
             return Ok(Sender::Http2(sender.clone()));
         }
-        kept.http1.retain(|sender| !sender.is_closed());
-        if let Some(at) = kept.http1.iter().position(http1::SendRequest::is_ready) {
-            return Ok(Sender::Http1(kept.http1.swap_remove(at)));
+        pooled.http1.retain(|sender| !sender.is_closed());
+        if let Some(at) = pooled.http1.iter().position(http1::SendRequest::is_ready) {
+            return Ok(Sender::Http1(pooled.http1.swap_remove(at)));
         }
         let sender = self.connect().await?;
         if let Sender::Http2(sender) = &sender {
-            kept.http2 = Some(sender.clone());
+            pooled.http2 = Some(sender.clone());
         }
         Ok(sender)
     }
@@ -260,7 +260,10 @@ impl Transport {
         let (sender, connection) = http1::handshake(TokioIo::new(stream))
             .await
             .map_err(|source| self.unusable(source))?;
-        tokio::spawn(drive(connection.with_upgrades(), Arc::clone(&self.trouble)));
+        tokio::spawn(drive(
+            connection.with_upgrades(),
+            Arc::clone(&self.last_failure),
+        ));
         Ok(sender)
     }
 
@@ -278,7 +281,7 @@ impl Transport {
             .handshake(TokioIo::new(stream))
             .await
             .map_err(|source| self.unusable(source))?;
-        tokio::spawn(drive(connection, Arc::clone(&self.trouble)));
+        tokio::spawn(drive(connection, Arc::clone(&self.last_failure)));
         Ok(sender)
     }
 
@@ -308,10 +311,13 @@ fn origin_form(mut request: Request<Body>, server: &Server) -> Request<Body> {
 
 /// Drives a connection until it closes. An error marks the server as unhealthy; requests in flight get their own
 /// errors.
-async fn drive(connection: impl Future<Output = hyper::Result<()>>, trouble: Arc<Trouble>) {
+async fn drive(
+    connection: impl Future<Output = hyper::Result<()>>,
+    last_failure: Arc<LastFailure>,
+) {
     if let Err(error) = connection.await {
         tracing::debug!(%error, "connection ended");
-        trouble.note();
+        last_failure.record();
     }
 }
 

@@ -6,14 +6,14 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// How long a server is tried last after a broken connection or a failed connect.
-const TROUBLE: Duration = Duration::from_secs(5);
+const COOLDOWN: Duration = Duration::from_secs(5);
 
 /// The time of a server's last failure, if any.
 #[derive(Debug, Default)]
-pub(crate) struct Trouble(RwLock<Option<Instant>>);
+pub(crate) struct LastFailure(RwLock<Option<Instant>>);
 
-impl Trouble {
-    pub(crate) fn note(&self) {
+impl LastFailure {
+    pub(crate) fn record(&self) {
         *self.0.write().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
     }
 
@@ -23,6 +23,6 @@ impl Trouble {
 
     pub(crate) fn is_recent(&self) -> bool {
         let noted = *self.0.read().unwrap_or_else(PoisonError::into_inner);
-        noted.is_some_and(|at| at.elapsed() < TROUBLE)
+        noted.is_some_and(|at| at.elapsed() < COOLDOWN)
     }
 }

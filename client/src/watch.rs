@@ -168,7 +168,7 @@ impl Watcher {
                         };
                         Ok(None)
                     }
-                    Err(error) if expired(error.status()) => self.forget(),
+                    Err(error) if expired(error.status()) => self.relist(),
                     Err(error) if error.status().is_some_and(is_behind) => self.wait_for(error),
                     Err(error) => Err(error),
                 }
@@ -178,7 +178,7 @@ impl Watcher {
                 Ok(None) => {
                     if self.end() < SHORT {
                         // The watch ended almost at once: the server is probably shutting down or has lost its leader.
-                        self.client.look_elsewhere();
+                        self.client.prefer_next_server();
                         self.wait();
                     }
                     Ok(None)
@@ -238,10 +238,10 @@ impl Watcher {
             }
         };
         if expired(Some(&status)) {
-            return self.forget();
+            return self.relist();
         }
         self.end();
-        self.client.look_elsewhere();
+        self.client.prefer_next_server();
         let behind = is_behind(&status);
         let error = ClientError::Status(Box::new(status));
         if behind {
@@ -256,13 +256,13 @@ impl Watcher {
     fn wait_for(&mut self, error: ClientError) -> Result<Option<Event>, ClientError> {
         let since = *self.behind.get_or_insert_with(Instant::now);
         if since.elapsed() >= BEHIND_MAX {
-            return self.forget();
+            return self.relist();
         }
         Err(error)
     }
 
     /// Discards the revision, which the server cannot resume from, so that the next step lists again.
-    fn forget(&mut self) -> Result<Option<Event>, ClientError> {
+    fn relist(&mut self) -> Result<Option<Event>, ClientError> {
         self.state = State::Empty;
         self.behind = None;
         // Back off, in case the server reports every revision as expired.
@@ -288,7 +288,7 @@ impl Watcher {
     }
 
     fn wait(&mut self) {
-        self.not_before = Some(Instant::now() + self.backoff.wait(retry::chance()));
+        self.not_before = Some(Instant::now() + self.backoff.wait(retry::jitter()));
     }
 }
 

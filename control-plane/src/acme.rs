@@ -20,7 +20,9 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use skiff_api::{Key, Millis, Uid};
 use skiff_engine::event::{self, Note, Severity};
-use skiff_engine::plan::{Issued, Lacking, Stored, certificate, certificates};
+use skiff_engine::plan::{
+    IssuedCertificate, NeededCertificate, StoredCertificate, certificate, certificates,
+};
 use skiff_engine::{Outcome, Stamper, State, Write};
 use skiff_store::Store;
 use tokio::time::{MissedTickBehavior, interval};
@@ -28,16 +30,16 @@ use tokio::time::{MissedTickBehavior, interval};
 use self::certificate::Certificate;
 use self::failure::Failure;
 use self::order::{Finalized, Request};
-use self::renewal::Checks;
+use self::renewal::RenewalChecks;
 use self::settings::{Revision, Settings};
 use crate::network::gateways::Gateways;
 
 /// Interval between passes, which is also the longest delay before a new request is noticed.
-const PACE: Duration = Duration::from_secs(2);
+const INTERVAL: Duration = Duration::from_secs(2);
 
 /// The inputs of an attempt. If any of them changes, the backoff after a failure is skipped.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Circumstances {
+struct AttemptInputs {
     ingress: Uid,
     generation: i64,
     settings: Revision,
@@ -45,9 +47,9 @@ struct Circumstances {
 }
 
 /// Backoff state of a failed order.
-struct Failed {
-    under: Circumstances,
-    in_a_row: u32,
+struct FailedAttempt {
+    inputs: AttemptInputs,
+    consecutive_failures: u32,
     next: Instant,
     finalized: Option<Finalized>,
 }
@@ -55,7 +57,7 @@ struct Failed {
 /// Identifies an order by its Secret, hosts and Ingress.
 type OrderKey = (Key, BTreeSet<String>, Key);
 
-fn order_key(lacking: &Lacking) -> OrderKey {
+fn order_key(lacking: &NeededCertificate) -> OrderKey {
     let ingress = lacking.ingress.key().clone();
     (lacking.secret.clone(), lacking.hosts.clone(), ingress)
 }
@@ -64,8 +66,8 @@ fn order_key(lacking: &Lacking) -> OrderKey {
 struct Controller {
     store: Store,
     gateways: Gateways,
-    failed: BTreeMap<OrderKey, Failed>,
-    checks: Checks,
+    failed: BTreeMap<OrderKey, FailedAttempt>,
+    checks: RenewalChecks,
 }
 
 /// Runs the certificate controller until the future is dropped.
@@ -74,12 +76,12 @@ pub(crate) async fn run(store: Store, gateways: Gateways) {
         store,
         gateways,
         failed: BTreeMap::new(),
-        checks: Checks::default(),
+        checks: RenewalChecks::default(),
     };
-    let mut pace = interval(PACE);
-    pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticker = interval(INTERVAL);
+    ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        pace.tick().await;
+        ticker.tick().await;
         controller.pass().await;
     }
 }
@@ -99,7 +101,7 @@ impl Controller {
         }
         let orders: BTreeSet<OrderKey> = found.lacking.iter().map(order_key).collect();
         self.failed.retain(|order, _| orders.contains(order));
-        self.checks.follow(&self.store, &found.current);
+        self.checks.prune(&self.store, &found.current);
         Box::pin(self.checks.check_one(&self.store, &found.current)).await;
         for lacking in &found.lacking {
             Box::pin(self.attempt(lacking)).await;
@@ -107,32 +109,32 @@ impl Controller {
     }
 
     /// Orders a certificate, unless the order is still backing off after a failure.
-    async fn attempt(&mut self, lacking: &Lacking) {
+    async fn attempt(&mut self, lacking: &NeededCertificate) {
         let state = self.store.state();
-        let under = Circumstances {
+        let inputs = AttemptInputs {
             ingress: lacking.ingress.meta().uid.clone(),
             generation: lacking.ingress.meta().generation,
             settings: settings::revision(&state),
             has_gateway: !self.gateways.known(&state, Instant::now()).is_empty(),
         };
         let key = order_key(lacking);
-        let last = self.failed.get(&key).filter(|last| last.under == under);
+        let last = self.failed.get(&key).filter(|last| last.inputs == inputs);
         if last.is_some_and(|last| Instant::now() < last.next) {
             return;
         }
-        let earlier = last.map_or(0, |last| last.in_a_row);
+        let earlier = last.map_or(0, |last| last.consecutive_failures);
         let mut finalized = self.failed.remove(&key).and_then(|last| last.finalized);
-        let Err(why) = self.obtain(lacking, &under, &mut finalized).await else {
+        let Err(why) = self.obtain(lacking, &inputs, &mut finalized).await else {
             return;
         };
         let in_use = lacking.stored.as_ref().and_then(Certificate::of);
         let remaining = in_use.map_or(Duration::ZERO, |one| one.not_after.since(now()));
         let pause = schedule::pause(earlier, &why, remaining);
-        let message = complaint(lacking, &why, pause);
-        tell(&self.store, lacking, &message, Severity::Warning).await;
-        let failed = Failed {
-            under,
-            in_a_row: earlier.saturating_add(1),
+        let message = failure_message(lacking, &why, pause);
+        record_event(&self.store, lacking, &message, Severity::Warning).await;
+        let failed = FailedAttempt {
+            inputs,
+            consecutive_failures: earlier.saturating_add(1),
             next: Instant::now() + pause,
             finalized,
         };
@@ -142,15 +144,15 @@ impl Controller {
     /// Obtains a certificate and stores it in its Secret.
     async fn obtain(
         &mut self,
-        lacking: &Lacking,
-        under: &Circumstances,
+        lacking: &NeededCertificate,
+        inputs: &AttemptInputs,
         finalized: &mut Option<Finalized>,
     ) -> Result<(), Failure> {
         if let Some(why) = &lacking.refused {
             return Err(Failure::Refused(why.clone()));
         }
         let settings = Settings::read(&self.store.state())?;
-        if !under.has_gateway {
+        if !inputs.has_gateway {
             return Err(Failure::NoGateway);
         }
         finalized.take_if(|earlier| earlier.directory != settings.directory);
@@ -171,7 +173,7 @@ impl Controller {
             let why = "the ACME server's response is not a certificate for the requested key";
             return Err(Failure::Other(why.to_owned()));
         };
-        let issued = Issued {
+        let issued = IssuedCertificate {
             chain: STANDARD.encode(chain),
             key: STANDARD.encode(key.serialize_pem()),
             directory: settings.directory,
@@ -187,14 +189,14 @@ impl Controller {
         let (hosts, secret, renew_at) = (hosts.join(", "), &lacking.secret.name, issued.renew_at);
         let message =
             format!("Secret {secret} has a certificate for {hosts}, to be renewed on {renew_at}");
-        tell(&self.store, lacking, &message, Severity::Normal).await;
+        record_event(&self.store, lacking, &message, Severity::Normal).await;
         Ok(())
     }
 }
 
 /// Records the ACME directory on a Secret written by an older version, so that a later change of ACME server is
 /// detected.
-async fn mark_issuer(store: &Store, stored: &Stored, directory: &str) {
+async fn mark_issuer(store: &Store, stored: &StoredCertificate, directory: &str) {
     if !write(store, |_, _| stored.with_directory(directory)).await {
         tracing::debug!(secret = %stored.secret.key(), "cannot record the certificate's issuer; will retry");
     }
@@ -204,7 +206,7 @@ fn now() -> Millis {
     Millis::from(jiff::Timestamp::now())
 }
 
-fn complaint(lacking: &Lacking, why: &Failure, pause: Duration) -> String {
+fn failure_message(lacking: &NeededCertificate, why: &Failure, pause: Duration) -> String {
     let secret = &lacking.secret.name;
     let minutes = pause.as_secs().div_ceil(60);
     let meanwhile = if lacking.stored.is_some() {
@@ -217,7 +219,12 @@ fn complaint(lacking: &Lacking, why: &Failure, pause: Duration) -> String {
     )
 }
 
-async fn tell(store: &Store, lacking: &Lacking, message: &str, severity: Severity) {
+async fn record_event(
+    store: &Store,
+    lacking: &NeededCertificate,
+    message: &str,
+    severity: Severity,
+) {
     let note = Note {
         about: &lacking.ingress,
         severity,

@@ -18,15 +18,15 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 /// Timeout for connecting and the TLS handshake.
-const DIAL_MAX: Duration = Duration::from_secs(5);
+const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Response timeout. A membership change waits for a quorum to write it to disk.
-const ANSWER_MAX: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Response size limit. A server list with some keys is only a few KB.
 const BODY_MAX: usize = 1 << 20;
 
 /// Failure of a request to another server.
 #[derive(Debug, thiserror::Error)]
-pub enum AskError {
+pub enum ServerRequestError {
     /// The connection could not be established.
     #[error("cannot reach the server at {address}")]
     Unreachable {
@@ -41,13 +41,13 @@ pub enum AskError {
         "the certificate of the server at {address} is not valid for that name; use another of its \
              addresses, or start it with --advertise {address}"
     )]
-    Misnamed {
+    NameMismatch {
         /// Address of the other server.
         address: String,
     },
     /// The server's certificate was not issued by this cluster's CA.
     #[error("the server at {address} does not belong to this cluster")]
-    Stranger {
+    ForeignCluster {
         /// Address of the other server.
         address: String,
         /// The TLS error.
@@ -68,20 +68,20 @@ pub enum AskError {
     Refused(Box<Status>),
 }
 
-impl AskError {
+impl ServerRequestError {
     /// Whether a retry may succeed, for example because the server is down or has no leader yet.
     #[must_use]
-    pub fn is_passing(&self) -> bool {
+    pub fn is_transient(&self) -> bool {
         match self {
             Self::Unreachable { .. } | Self::Broken { .. } => true,
-            Self::Stranger { .. } | Self::Misnamed { .. } => false,
+            Self::ForeignCluster { .. } | Self::NameMismatch { .. } => false,
             Self::Refused(status) => status.code >= 500 || status.code == 429,
         }
     }
 }
 
 /// A request to another server.
-pub(crate) struct Ask<'a> {
+pub(crate) struct ServerRequest<'a> {
     /// `HOST:PORT` of the server.
     pub address: &'a str,
     /// Trusted CAs and the client certificate.
@@ -92,9 +92,9 @@ pub(crate) struct Ask<'a> {
     pub token: Option<&'a str>,
 }
 
-impl Ask<'_> {
+impl ServerRequest<'_> {
     /// Sends a `GET`.
-    pub(crate) async fn get<A: DeserializeOwned>(&self) -> Result<A, AskError> {
+    pub(crate) async fn get<A: DeserializeOwned>(&self) -> Result<A, ServerRequestError> {
         self.exchange(Method::GET, Bytes::new()).await
     }
 
@@ -102,7 +102,7 @@ impl Ask<'_> {
     pub(crate) async fn post<A: DeserializeOwned>(
         &self,
         body: &impl Serialize,
-    ) -> Result<A, AskError> {
+    ) -> Result<A, ServerRequestError> {
         let body = serde_json::to_vec(body).map_err(|err| self.broken(err))?;
         self.exchange(Method::POST, body.into()).await
     }
@@ -111,24 +111,26 @@ impl Ask<'_> {
         &self,
         method: Method,
         body: Bytes,
-    ) -> Result<A, AskError> {
-        let dialled = tokio::time::timeout(DIAL_MAX, self.dial());
+    ) -> Result<A, ServerRequestError> {
+        let dialled = tokio::time::timeout(DIAL_TIMEOUT, self.dial());
         let late = || self.unreachable(io::ErrorKind::TimedOut.into());
         let stream = dialled.await.map_err(|_| late())??;
         let talk = self.talk(stream, method, body);
-        let answered = tokio::time::timeout(ANSWER_MAX, talk).await;
+        let answered = tokio::time::timeout(RESPONSE_TIMEOUT, talk).await;
         let (code, body) =
             answered.map_err(|_| self.broken(io::Error::from(io::ErrorKind::TimedOut)))??;
         if code.is_success() {
             return serde_json::from_slice(&body).map_err(|err| self.broken(err));
         }
-        Err(AskError::Refused(Box::new(self.refusal(code, &body))))
+        Err(ServerRequestError::Refused(Box::new(
+            self.refusal(code, &body),
+        )))
     }
 
     /// Connects and completes the TLS handshake.
     pub(crate) async fn dial(
         &self,
-    ) -> Result<tokio_rustls::client::TlsStream<TcpStream>, AskError> {
+    ) -> Result<tokio_rustls::client::TlsStream<TcpStream>, ServerRequestError> {
         let host = host_of(self.address);
         let name = ServerName::try_from(host.to_owned())
             .map_err(|err| self.unreachable(io::Error::new(io::ErrorKind::InvalidInput, err)))?;
@@ -138,7 +140,7 @@ impl Ask<'_> {
         tls.alpn_protocols = vec![b"http/1.1".to_vec()];
         let connector = TlsConnector::from(Arc::new(tls));
         let connected = connector.connect(name, stream).await;
-        connected.map_err(|source| self.no_handshake(source))
+        connected.map_err(|source| self.handshake_error(source))
     }
 
     async fn talk(
@@ -146,7 +148,7 @@ impl Ask<'_> {
         stream: tokio_rustls::client::TlsStream<TcpStream>,
         method: Method,
         body: Bytes,
-    ) -> Result<(StatusCode, Bytes), AskError> {
+    ) -> Result<(StatusCode, Bytes), ServerRequestError> {
         let mut request = Request::builder()
             .method(method)
             .uri(self.path)
@@ -192,26 +194,31 @@ impl Ask<'_> {
     }
 
     /// Classifies a handshake failure as a wrong name, a foreign cluster or a connection error.
-    fn no_handshake(&self, source: io::Error) -> AskError {
+    fn handshake_error(&self, source: io::Error) -> ServerRequestError {
         use rustls::{CertificateError, Error};
         let address = self.address.to_owned();
         let inner = source.get_ref().and_then(|inner| inner.downcast_ref());
         match inner {
             Some(Error::InvalidCertificate(
                 CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
-            )) => AskError::Misnamed { address },
-            Some(Error::InvalidCertificate(_)) => AskError::Stranger { address, source },
+            )) => ServerRequestError::NameMismatch { address },
+            Some(Error::InvalidCertificate(_)) => {
+                ServerRequestError::ForeignCluster { address, source }
+            }
             Some(_) | None => self.unreachable(source),
         }
     }
 
-    fn unreachable(&self, source: io::Error) -> AskError {
+    fn unreachable(&self, source: io::Error) -> ServerRequestError {
         let address = self.address.to_owned();
-        AskError::Unreachable { address, source }
+        ServerRequestError::Unreachable { address, source }
     }
 
-    fn broken(&self, source: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> AskError {
-        AskError::Broken {
+    fn broken(
+        &self,
+        source: impl Into<Box<dyn std::error::Error + Send + Sync>>,
+    ) -> ServerRequestError {
+        ServerRequestError::Broken {
             address: self.address.to_owned(),
             source: source.into(),
         }

@@ -93,7 +93,7 @@ struct Record {
     origin: Option<Origin>,
     user: Option<Identity>,
     acting: Option<Identity>,
-    about: Option<About>,
+    about: Option<AuditTarget>,
     is_allowed: bool,
     /// Set if this server must not log the request: it was logged already, or the leader logs it.
     is_done: bool,
@@ -103,7 +103,7 @@ struct Record {
 }
 
 /// The verb and target of a resource request.
-pub(crate) struct About {
+pub(crate) struct AuditTarget {
     /// The action, with its `name` unset.
     pub(crate) action: Action<'static>,
     pub(crate) namespace: Option<String>,
@@ -137,7 +137,7 @@ impl Gate for Arc<Audit> {
         Ok((request, entry))
     }
 
-    fn answered(entry: Entry, response: &mut Response) {
+    fn on_response(entry: Entry, response: &mut Response) {
         if let Some(Denial(why)) = response.extensions_mut().remove() {
             entry.remark(why);
         }
@@ -168,7 +168,7 @@ impl Entry {
     }
 
     /// Records the verb and target of the request.
-    pub(crate) fn about(&self, about: About) {
+    pub(crate) fn about(&self, about: AuditTarget) {
         self.with(|record| record.about = Some(about));
     }
 
@@ -178,7 +178,7 @@ impl Entry {
     }
 
     /// Records whether the request was forwarded to another server, which then logs it.
-    pub(crate) fn passed_on(&self, is_so: bool) {
+    pub(crate) fn set_forwarded(&self, is_so: bool) {
         self.with(|record| record.is_done = is_so);
     }
 

@@ -31,7 +31,7 @@ use skiff_api::{Key, Kind, Millis, Object, Reason, Status, Subresource};
 use skiff_engine::State;
 use skiff_engine::rbac::{Action, Subject};
 
-pub(crate) use guard::{guard, permit, with_newest};
+pub(crate) use guard::{guard, permit, retry_on_latest_state};
 
 use crate::token::Token;
 
@@ -55,7 +55,7 @@ pub struct Origin(pub IpAddr);
 
 /// The credentials and origin of a request's sender.
 #[derive(Clone, Debug)]
-pub struct Who<'a> {
+pub struct Requester<'a> {
     /// The identity from a certificate or token. For a forwarded request, the identity that the forwarding server
     /// asserts.
     pub identity: Option<&'a Identity>,
@@ -69,7 +69,7 @@ pub struct Who<'a> {
 
 /// The operation to authorize.
 #[derive(Clone, Copy, Debug)]
-pub enum What<'a> {
+pub enum AccessRequest<'a> {
     /// A resource request, before its body is read.
     Objects(Attributes<'a>),
     /// The change that a resource request would make.
@@ -220,7 +220,7 @@ impl Identity {
     }
 }
 
-impl<'a> Who<'a> {
+impl<'a> Requester<'a> {
     /// A caller with only an identity: no source address and no join token.
     #[must_use]
     pub const fn known(identity: &'a Identity) -> Self {
@@ -258,8 +258,12 @@ pub(crate) fn bearer(headers: &HeaderMap) -> Option<&str> {
 ///
 /// # Errors
 /// A 403 `Status` in Kubernetes' wording, or a 401 if the caller is unauthenticated or the join token is invalid.
-pub fn authorize(who: &Who<'_>, what: &What<'_>, state: &State) -> Result<(), Status> {
-    if let What::Path { method, path } = *what {
+pub fn authorize(
+    who: &Requester<'_>,
+    what: &AccessRequest<'_>,
+    state: &State,
+) -> Result<(), Status> {
+    if let AccessRequest::Path { method, path } = *what {
         return paths::authorize(who, method, path, state);
     }
     let identity = who.identity.ok_or_else(unauthorized)?;
@@ -272,22 +276,34 @@ pub fn authorize(who: &Who<'_>, what: &What<'_>, state: &State) -> Result<(), St
         })
     };
     match (*what, identity.node()) {
-        (What::Objects(asked), Some(node)) if node::may_ask(node, &asked, state) => Ok(()),
-        (What::Objects(asked), _) => user::demand(identity, asked.place(), &asked.action(), state),
-        (What::Action(namespace, action), _) => user::demand(identity, namespace, &action, state),
-        (What::Change(change), Some(node)) => {
-            refuse(change.key(), node::refusal(node, who.origin, change, state))
+        (AccessRequest::Objects(asked), Some(node))
+            if node::allows_request(node, &asked, state) =>
+        {
+            Ok(())
         }
-        (What::Change(change), None) => user::change(identity, change, state),
+        (AccessRequest::Objects(asked), _) => {
+            user::demand(identity, asked.binding_namespace(), &asked.action(), state)
+        }
+        (AccessRequest::Action(namespace, action), _) => {
+            user::demand(identity, namespace, &action, state)
+        }
+        (AccessRequest::Change(change), Some(node)) => refuse(
+            change.key(),
+            node::denial_reason(node, who.origin, change, state),
+        ),
+        (AccessRequest::Change(change), None) => user::change(identity, change, state),
         (
-            What::Token {
+            AccessRequest::Token {
                 account,
                 bound,
                 audiences,
             },
             Some(node),
-        ) => refuse(account.key(), node::token_refusal(node, bound, audiences)),
-        (What::Token { .. } | What::Path { .. }, _) => Ok(()),
+        ) => refuse(
+            account.key(),
+            node::token_denial_reason(node, bound, audiences),
+        ),
+        (AccessRequest::Token { .. } | AccessRequest::Path { .. }, _) => Ok(()),
     }
 }
 
@@ -317,7 +333,7 @@ impl<'a> Attributes<'a> {
     }
 
     /// The namespace whose RoleBindings apply. For a Namespace object, that is the namespace itself.
-    fn place(&self) -> &'a str {
+    fn binding_namespace(&self) -> &'a str {
         let itself = self.name.filter(|_| self.kind == Kind::Namespace);
         self.namespace.or(itself).unwrap_or("")
     }

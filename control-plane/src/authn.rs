@@ -23,19 +23,19 @@ use skiff_store::Store;
 use tokio::sync::watch;
 
 use crate::audit::Entry;
-use crate::auth::{Identity, bearer, with_newest};
+use crate::auth::{Identity, bearer, retry_on_latest_state};
 use crate::handler::Gate;
 use crate::http::reply::{self, Refused, refuse};
 use crate::pki::Authorities;
 pub(crate) use credential::Credential;
-use credential::Known;
+use credential::CredentialCache;
 pub(crate) use jwt::BYTES_MAX as TOKEN_BYTES_MAX;
 use jwt::Jwt;
 use oidc::Oidc;
 
 /// How a request's [`Identity`] was established. Absent if the certificate alone determines the identity.
 #[derive(Clone, Debug)]
-pub(crate) struct Caller {
+pub(crate) struct Authentication {
     /// The identity in the client certificate, which is passed on when the request is forwarded to the leader.
     pub(crate) shown: Option<Identity>,
     /// The authenticated sender.
@@ -46,7 +46,7 @@ pub(crate) struct Caller {
 
 /// Response extension that marks a request with a valid token, so that its connection counts as authenticated.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Recognized;
+pub(crate) struct TokenAuthenticated;
 
 /// Verifies credentials. Cheap to clone.
 #[derive(Clone)]
@@ -54,8 +54,8 @@ pub(crate) struct Authenticator {
     store: Store,
     authorities: watch::Receiver<Arc<Authorities>>,
     oidc: Option<Arc<Oidc>>,
-    tokens: Arc<Known>,
-    users: Arc<Known>,
+    tokens: Arc<CredentialCache>,
+    users: Arc<CredentialCache>,
 }
 
 impl Gate for Authenticator {
@@ -65,7 +65,7 @@ impl Gate for Authenticator {
     async fn pass(&self, request: Request) -> Result<(Request, Self::Held), Response> {
         let shown = request.extensions().get::<Identity>();
         if shown.is_some_and(|shown| users::record_of(shown).is_none())
-            && !impersonation::is_asked(request.headers())
+            && !impersonation::is_requested(request.headers())
         {
             return Ok((request, None));
         }
@@ -76,9 +76,9 @@ impl Gate for Authenticator {
         }
     }
 
-    fn answered(by_token: Self::Held, response: &mut Response) {
+    fn on_response(by_token: Self::Held, response: &mut Response) {
         let Some(credential) = by_token else { return };
-        response.extensions_mut().insert(Recognized);
+        response.extensions_mut().insert(TokenAuthenticated);
         if let Some(warning) = credential.warning {
             reply::warn(response.headers_mut(), &[warning.to_owned()]);
         }
@@ -105,7 +105,7 @@ impl Authenticator {
     #[cfg(test)]
     pub(crate) fn of_test(store: &Store) -> Self {
         let pki = crate::pki::Pki::open(tempfile::tempdir().unwrap().path(), &Default::default());
-        Self::new(store.clone(), pki.unwrap().follow_authorities(), None)
+        Self::new(store.clone(), pki.unwrap().watch_authorities(), None)
     }
 
     /// The currently trusted CAs.
@@ -113,15 +113,16 @@ impl Authenticator {
         Arc::clone(&self.authorities.borrow())
     }
 
-    /// Attaches the [`Identity`] and [`Caller`] to a request. Returns the credential if it came from a token.
+    /// Attaches the [`Identity`] and [`Authentication`] to a request. Returns the credential if it came from a token.
     async fn identify(&self, parts: &mut Parts) -> Result<Option<Arc<Credential>>, Refused> {
         let shown = parts.extensions.remove::<Identity>();
         let real = match (&shown, bearer(&parts.headers)) {
             (Some(shown), _) => {
-                with_newest(&self.store, |state| self.of_certificate(shown, state)).await?
+                retry_on_latest_state(&self.store, |state| self.of_certificate(shown, state))
+                    .await?
             }
-            (None, Some(token)) if jwt::may_be(token) => self.of_token(token).await?,
-            (None, _) if impersonation::is_asked(&parts.headers) => {
+            (None, Some(token)) if jwt::looks_like_jwt(token) => self.of_token(token).await?,
+            (None, _) if impersonation::is_requested(&parts.headers) => {
                 return Err(unauthorized("impersonation requires an authenticated user"));
             }
             (None, _) => return Ok(None),
@@ -129,8 +130,8 @@ impl Authenticator {
         let entry = Entry::of(&parts.extensions);
         entry.sent_by(&real.identity);
         let mut acting = Arc::clone(&real);
-        if impersonation::is_asked(&parts.headers) {
-            let wanted = impersonation::Wanted::read(&parts.headers)?;
+        if impersonation::is_requested(&parts.headers) {
+            let wanted = impersonation::Impersonation::read(&parts.headers)?;
             acting = Arc::new(wanted.credential());
             entry.acting_as(&acting.identity);
             if parts.uri.path().starts_with("/skiff/") {
@@ -139,12 +140,12 @@ impl Authenticator {
                     "impersonation is not supported for paths under /skiff/",
                 ));
             }
-            with_newest(&self.store, |state| wanted.check(&real.identity, state)).await?;
+            retry_on_latest_state(&self.store, |state| wanted.check(&real.identity, state)).await?;
             parts.extensions.remove::<crate::credentials::KeyHash>();
         }
         let by_token = shown.is_none().then(|| Arc::clone(&real));
         parts.extensions.insert(acting.identity.clone());
-        parts.extensions.insert(Caller {
+        parts.extensions.insert(Authentication {
             shown,
             real,
             acting,
@@ -167,7 +168,7 @@ impl Authenticator {
         })?;
         let version = record.revision().0;
         let known = self.users.get(name, version);
-        let user = known.unwrap_or_else(|| self.users.keep(name, version, users::read(record)));
+        let user = known.unwrap_or_else(|| self.users.insert(name, version, users::read(record)));
         if user.has_expired(now()) {
             user.check(state, now())?;
         }
@@ -186,10 +187,10 @@ impl Authenticator {
             Some(known) => known,
             None => {
                 let (verified, _) = Box::pin(self.verify(token, &account::AUDIENCES)).await?;
-                self.tokens.keep(token, version, verified)
+                self.tokens.insert(token, version, verified)
             }
         };
-        with_newest(&self.store, |state| credential.check(state, now())).await?;
+        retry_on_latest_state(&self.store, |state| credential.check(state, now())).await?;
         Ok(credential)
     }
 
@@ -225,23 +226,28 @@ impl Authenticator {
                 "token audiences {own:?} is invalid for the target audiences {audiences:?}"
             )));
         }
-        with_newest(&self.store, |state| credential.check(state, now())).await?;
+        retry_on_latest_state(&self.store, |state| credential.check(state, now())).await?;
         Ok((credential, shared))
     }
 
     /// Whether the credential and impersonation of a long-running request are still valid. Expiry is ignored.
-    pub(crate) fn upholds(&self, caller: &Caller, headers: &HeaderMap, state: &State) -> bool {
+    pub(crate) fn is_still_valid(
+        &self,
+        caller: &Authentication,
+        headers: &HeaderMap,
+        state: &State,
+    ) -> bool {
         let real = &caller.real;
         let is_trusted =
             |signer: &Vec<u8>| self.authorities().public_keys().any(|key| key == *signer);
         let may_act = || {
-            impersonation::Wanted::read(headers)
+            impersonation::Impersonation::read(headers)
                 .and_then(|wanted| wanted.check(&real.identity, state))
                 .is_ok()
         };
         real.revoked_by(state, now()).is_none()
             && real.signer.as_ref().is_none_or(is_trusted)
-            && (!impersonation::is_asked(headers) || may_act())
+            && (!impersonation::is_requested(headers) || may_act())
     }
 }
 

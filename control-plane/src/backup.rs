@@ -42,19 +42,19 @@ const MEDIA: HeaderValue = HeaderValue::from_static("application/octet-stream");
 struct Backups {
     store: Store,
     pki: Arc<Pki>,
-    places: Arc<Semaphore>,
+    slots: Arc<Semaphore>,
 }
 
 /// The backup route. Requests carry their [`Identity`] as an extension.
 pub fn router(store: Store, pki: Arc<Pki>) -> Router {
-    let places = Arc::new(Semaphore::new(STREAMS_MAX));
-    let backups = Backups { store, pki, places };
+    let slots = Arc::new(Semaphore::new(STREAMS_MAX));
+    let backups = Backups { store, pki, slots };
     Router::new()
-        .route(PATH, get(answer))
+        .route(PATH, get(handle))
         .with_state(Arc::new(backups))
 }
 
-async fn answer(
+async fn handle(
     Shared(backups): Shared<Arc<Backups>>,
     identity: Option<Extension<Identity>>,
     RawQuery(query): RawQuery,
@@ -66,7 +66,7 @@ async fn answer(
 
 async fn begin(backups: &Backups, user: &str, query: Option<&str>) -> Result<Response, Refused> {
     let with_keys = wants_keys(query)?;
-    let place = backups.places.clone().try_acquire_owned().map_err(|_| {
+    let slot = backups.slots.clone().try_acquire_owned().map_err(|_| {
         let message = "too many backups are in progress";
         let busy = Status::failure(Reason::TooManyRequests, message);
         retry_after(busy, RETRY_SECONDS)
@@ -83,7 +83,7 @@ async fn begin(backups: &Backups, user: &str, query: Option<&str>) -> Result<Res
         let failed = format!("the backup cannot be encrypted: {err}");
         refuse(Reason::InternalError, failed)
     })?;
-    let body = Body::from_stream(stream_of(pieces, place));
+    let body = Body::from_stream(stream_of(pieces, slot));
     Ok(with_body(StatusCode::OK, MEDIA, body))
 }
 
@@ -130,13 +130,13 @@ impl Backups {
 /// Streams the file, producing each chunk only after the previous one was consumed.
 fn stream_of(
     pieces: impl Iterator<Item = Bytes> + Send,
-    place: OwnedSemaphorePermit,
+    slot: OwnedSemaphorePermit,
 ) -> impl stream::Stream<Item = Result<Bytes, std::convert::Infallible>> + Send {
-    stream::unfold((pieces, place), async |(mut pieces, place)| {
+    stream::unfold((pieces, slot), async |(mut pieces, slot)| {
         // Each chunk takes a fraction of a millisecond of CPU, so let other tasks on this thread run first.
         tokio::task::yield_now().await;
         let piece = pieces.next()?;
-        Some((Ok(piece), (pieces, place)))
+        Some((Ok(piece), (pieces, slot)))
     })
 }
 

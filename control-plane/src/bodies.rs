@@ -17,94 +17,99 @@ use skiff_api::{Reason, Status};
 use skiff_store::Store;
 use tokio::sync::Semaphore;
 
-use crate::auth::{Identity, What, Who, permit};
+use crate::auth::{AccessRequest, Identity, Requester, permit};
 use crate::handler::Gate;
 use crate::http::body::{self, BODY_MAX};
 use crate::http::reply::{self, Refused, retry_after};
-use room::{Part, Room};
+use room::{BodyBudget, BodyReservation};
 
 /// Timeout for receiving a request body.
-const WAIT: Duration = Duration::from_secs(60);
+const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Body timeout for unauthenticated clients, which only send join requests.
-const STRANGER_WAIT: Duration = Duration::from_secs(10);
+const ANONYMOUS_BODY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Body size limit for unauthenticated clients. A join request holds only a certificate request and some names.
-const STRANGER_BYTES_MAX: usize = 64 << 10;
+const ANONYMOUS_BYTES_MAX: usize = 64 << 10;
 /// Maximum number of concurrent unauthenticated uploads; further ones get 429.
-const STRANGERS_MAX: usize = 64;
+const ANONYMOUS_REQUESTS_MAX: usize = 64;
 /// `Retry-After` of those 429 responses.
 const RETRY_SECONDS: u32 = 1;
 
 /// Middleware that buffers request bodies, so that later stages always see a complete body.
-pub(crate) struct Intake {
+pub(crate) struct BodyReader {
     store: Store,
-    room: Arc<Room>,
-    strangers: Semaphore,
+    budget: Arc<BodyBudget>,
+    anonymous_slots: Semaphore,
 }
 
-impl Gate for Intake {
-    type Held = Option<Part>;
+impl Gate for BodyReader {
+    type Held = Option<BodyReservation>;
 
-    async fn pass(&self, request: Request) -> Result<(Request, Option<Part>), Response> {
+    async fn pass(&self, request: Request) -> Result<(Request, Option<BodyReservation>), Response> {
         if request.body().is_end_stream() {
             return Ok((request, None));
         }
-        let taken = Box::pin(self.take_in(request)).await;
+        let taken = Box::pin(self.read_body(request)).await;
         taken.map_err(|refused| reply::status(&refused))
     }
 }
 
-impl Intake {
+impl BodyReader {
     /// Creates the middleware. The store is used to verify join tokens.
     pub(crate) fn new(store: Store) -> Self {
         Self {
             store,
-            room: Arc::default(),
-            strangers: Semaphore::new(STRANGERS_MAX),
+            budget: Arc::default(),
+            anonymous_slots: Semaphore::new(ANONYMOUS_REQUESTS_MAX),
         }
     }
 
-    async fn take_in(&self, request: Request) -> Result<(Request, Option<Part>), Refused> {
+    async fn read_body(
+        &self,
+        request: Request,
+    ) -> Result<(Request, Option<BodyReservation>), Refused> {
         let (parts, body) = request.into_parts();
         let reads = matches!(parts.method, Method::GET | Method::HEAD);
         let (body, part) = match parts.extensions.get::<Identity>() {
-            Some(who) => self.of_client(who, body).await?,
+            Some(who) => self.read_authenticated(who, body).await?,
             // No handler reads this body, so skip it instead of waiting for it.
             None if reads => (Bytes::new(), None),
-            None => (self.of_stranger(&parts, body).await?, None),
+            None => (self.read_anonymous(&parts, body).await?, None),
         };
         Ok((Request::from_parts(parts, Body::from(body)), part))
     }
 
-    async fn of_client(
+    async fn read_authenticated(
         &self,
         who: &Identity,
         body: Body,
-    ) -> Result<(Bytes, Option<Part>), Refused> {
+    ) -> Result<(Bytes, Option<BodyReservation>), Refused> {
         let most = body
             .size_hint()
             .upper()
             .and_then(|most| most.try_into().ok());
         // A body of unknown length reserves the maximum size.
         let most = most.unwrap_or(BODY_MAX).min(BODY_MAX);
-        let part = Room::take(&self.room, &who.user, most);
-        let mut part = part.ok_or_else(|| crowded("too many large requests are in progress"))?;
-        let body = body::read_within(body, BODY_MAX, WAIT).await?;
-        part.keep(body.len());
+        let part = BodyBudget::reserve(&self.budget, &who.user, most);
+        let mut part =
+            part.ok_or_else(|| too_many_requests("too many large requests are in progress"))?;
+        let body = body::read_within(body, BODY_MAX, BODY_TIMEOUT).await?;
+        part.shrink_to(body.len());
         Ok((body, Some(part)))
     }
 
     /// Reads the body of an unauthenticated request, once its join token has been verified.
-    async fn of_stranger(&self, parts: &Parts, body: Body) -> Result<Bytes, Refused> {
-        let turn = self.strangers.try_acquire();
-        let _turn = turn.map_err(|_| crowded("too many join requests are in progress"))?;
-        let who = Who::of(parts, jiff::Timestamp::now().into());
+    async fn read_anonymous(&self, parts: &Parts, body: Body) -> Result<Bytes, Refused> {
+        let permit_result = self.anonymous_slots.try_acquire();
+        let _permit = permit_result
+            .map_err(|_| too_many_requests("too many join requests are in progress"))?;
+        let who = Requester::of(parts, jiff::Timestamp::now().into());
         let (method, path) = (parts.method.as_str(), parts.uri.path());
-        permit(&self.store, &who, &What::Path { method, path }).await?;
-        body::read_within(body, STRANGER_BYTES_MAX, STRANGER_WAIT).await
+        permit(&self.store, &who, &AccessRequest::Path { method, path }).await?;
+        body::read_within(body, ANONYMOUS_BYTES_MAX, ANONYMOUS_BODY_TIMEOUT).await
     }
 }
 
-fn crowded(why: &str) -> Refused {
+fn too_many_requests(why: &str) -> Refused {
     let status = Status::failure(Reason::TooManyRequests, why);
     retry_after(status, RETRY_SECONDS)
 }

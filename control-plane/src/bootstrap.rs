@@ -18,7 +18,7 @@ use skiff_store::{ProposeError, Store};
 use crate::instance;
 use crate::members::{List, Member, write_format};
 use crate::pki::{Pki, PkiError};
-use crate::token::{self, Terms, Token, Usage, expiry};
+use crate::token::{self, Token, TokenTerms, Usage, expiry};
 
 const NAMESPACES: [&str; 4] = ["default", "kube-node-lease", "kube-public", "kube-system"];
 /// A token in the data directory is replaced when this much of its lifetime remains, which happens daily. A token read
@@ -65,7 +65,7 @@ pub(crate) fn new_tokens(
     let mut writes = Vec::new();
     let [agent, server] = [Usage::Agent, Usage::Server].map(|usage| {
         let token = Token::generate(ca_hash);
-        let terms = Terms {
+        let terms = TokenTerms {
             usage,
             expires: Some(now.after(TOKEN_LIFE)),
             description: format!("{} of server {server}", usage.file()),
@@ -79,7 +79,7 @@ pub(crate) fn new_tokens(
 /// Whether the data directory has both join tokens, and they are registered and not about to expire.
 pub(crate) fn has_tokens(dir: &Path, ca_hash: &str, state: &State, now: Millis) -> bool {
     let mut usages = [Usage::Agent, Usage::Server].into_iter();
-    usages.all(|usage| is_good(dir, usage, ca_hash, state, now))
+    usages.all(|usage| has_valid_token(dir, usage, ca_hash, state, now))
 }
 
 /// Creates the initial objects that are missing. Runs on the leader. Idempotent: a conflict only means that another
@@ -109,7 +109,7 @@ pub async fn ensure(
         writes.extend(known);
         tokens.save(dir).map_err(BootstrapError::TokenFile)?;
     }
-    writes.extend(instance::keep(&state, ca_hash, &mut stamper));
+    writes.extend(instance::ensure_stored(&state, ca_hash, &mut stamper));
     let list = List::read(&state);
     writes.extend(network::writes(&state, given, &list.members, &mut stamper));
     if !list.members.contains_key(&me.id) {
@@ -142,7 +142,11 @@ fn access(state: &State, pki: &Pki, stamper: &mut Stamper) -> Vec<Write> {
 ///
 /// # Errors
 /// [`BootstrapError::Propose`].
-pub(crate) async fn keep(store: &Store, pki: &Pki, given: &Settings) -> Result<(), BootstrapError> {
+pub(crate) async fn reconcile_system_objects(
+    store: &Store,
+    pki: &Pki,
+    given: &Settings,
+) -> Result<(), BootstrapError> {
     let now = Millis::from(jiff::Timestamp::now());
     let mut stamper = Stamper::new(now, rand::random());
     let state = store.state();
@@ -156,7 +160,7 @@ pub(crate) async fn keep(store: &Store, pki: &Pki, given: &Settings) -> Result<(
 ///
 /// # Errors
 /// [`BootstrapError::Propose`].
-pub(crate) async fn keep_pod_security(
+pub(crate) async fn reconcile_pod_security(
     store: &Store,
     given: Option<Level>,
 ) -> Result<(), BootstrapError> {
@@ -201,7 +205,7 @@ fn save(dir: &Path, usage: Usage, text: &str) -> Result<(), PkiError> {
 }
 
 /// Whether the token file holds a registered token with more than `TOKEN_LEFT` of its lifetime remaining.
-fn is_good(dir: &Path, usage: Usage, ca_hash: &str, state: &State, now: Millis) -> bool {
+fn has_valid_token(dir: &Path, usage: Usage, ca_hash: &str, state: &State, now: Millis) -> bool {
     let text = std::fs::read_to_string(dir.join(usage.file()));
     let Some(token) = text.ok().and_then(|text| Token::parse(&text)) else {
         return false;

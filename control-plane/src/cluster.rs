@@ -13,7 +13,7 @@ use skiff_store::raft::RaftStatus;
 use skiff_store::{ChangeError, ProposeError, Store, TransferError};
 use tokio::sync::Mutex;
 
-use crate::ask::{Ask, AskError};
+use crate::ask::{ServerRequest, ServerRequestError};
 use crate::auth::Identity;
 use crate::join::Failure;
 use crate::members::{List, Member, Members};
@@ -26,7 +26,7 @@ mod status;
 mod succession;
 mod users;
 
-pub(crate) use join::{ANNOUNCE, Announcement, JOIN, JoinAnswer, Lacking, TOKENS};
+pub(crate) use join::{ANNOUNCE, Announcement, JOIN, ServerJoinResponse, TOKENS, TokensRequest};
 pub use reconcile::run;
 
 /// Attempts at a guarded write of the member list before the conflict is returned to the caller.
@@ -50,7 +50,7 @@ struct Inner {
 }
 
 /// The caller's identity, if the request is authenticated.
-type Who = Option<Extension<Identity>>;
+type OptionalIdentity = Option<Extension<Identity>>;
 
 impl Cluster {
     /// Creates the handle. `founders` are the initial voters of the Raft group.
@@ -78,12 +78,12 @@ impl Cluster {
             .route(ANNOUNCE, post(join::announce))
             .route(TOKENS, post(join::tokens))
             .route(status::STATUS, get(status::status))
-            .route(succession::FOLLOWED, get(succession::followed))
+            .route(succession::PROGRESS_PATH, get(succession::progress))
             .route(
                 succession::PATH,
                 get(succession::status).post(succession::change),
             )
-            .route("/skiff/v1/cluster/token", post(join::invite))
+            .route("/skiff/v1/cluster/token", post(join::create_token))
             .route("/skiff/v1/users", post(users::add))
             .route(change::REMOVE, post(change::remove))
             .route("/skiff/v1/cluster/promote", post(change::promote))
@@ -102,11 +102,11 @@ impl Cluster {
     }
 
     /// Fails unless this server is the leader.
-    fn must_lead(&self) -> Result<(), Status> {
+    fn require_leader(&self) -> Result<(), Status> {
         if self.0.store.is_leader() {
             return Ok(());
         }
-        Err(not_leading(self.leader().map(|leader| leader.address)))
+        Err(not_leader(self.leader().map(|leader| leader.address)))
     }
 
     /// The current leader, as far as this server knows.
@@ -149,7 +149,7 @@ impl Cluster {
             .propose(writes)
             .await
             .map_err(|err| match err {
-                ProposeError::NotLeader { .. } => not_leading(self.leader().map(|one| one.address)),
+                ProposeError::NotLeader { .. } => not_leader(self.leader().map(|one| one.address)),
                 ProposeError::LeadershipLost => Status::failure(Reason::Timeout, err.to_string()),
                 ProposeError::DiskFull => {
                     Status::failure(Reason::InsufficientStorage, err.to_string())
@@ -164,8 +164,8 @@ impl Cluster {
     }
 
     /// Prepares a request to another server, authenticated with this server's certificate.
-    pub(crate) fn ask<'a>(&self, address: &'a str, path: &'a str) -> Ask<'a> {
-        Ask {
+    pub(crate) fn server_request<'a>(&self, address: &'a str, path: &'a str) -> ServerRequest<'a> {
+        ServerRequest {
             address,
             tls: self.0.tls.clone(),
             path,
@@ -194,7 +194,7 @@ fn retry(reason: Reason, why: String) -> Status {
     status
 }
 
-fn not_leading(leader: Option<String>) -> Status {
+fn not_leader(leader: Option<String>) -> Status {
     let why = match leader {
         Some(address) => {
             format!("this server is not the leader; send the request to https://{address}")
@@ -204,7 +204,7 @@ fn not_leading(leader: Option<String>) -> Status {
     retry(Reason::ServiceUnavailable, why)
 }
 
-fn unchanged(err: &ChangeError) -> Status {
+fn change_error_status(err: &ChangeError) -> Status {
     let why = err.to_string();
     match err {
         ChangeError::NotLeader { .. } | ChangeError::UnderWay => {
@@ -215,7 +215,7 @@ fn unchanged(err: &ChangeError) -> Status {
     }
 }
 
-fn not_transferred(err: &TransferError) -> Status {
+fn transfer_error_status(err: &TransferError) -> Status {
     let why = err.to_string();
     match err {
         TransferError::NotLeader { .. } => retry(Reason::ServiceUnavailable, why),
@@ -225,17 +225,17 @@ fn not_transferred(err: &TransferError) -> Status {
 }
 
 /// Converts a failed request to another server into a `Status`.
-fn not_answered(err: AskError) -> Status {
+fn request_error_status(err: ServerRequestError) -> Status {
     match err {
-        AskError::Refused(status) => *status,
-        AskError::Unreachable { .. }
-        | AskError::Stranger { .. }
-        | AskError::Misnamed { .. }
-        | AskError::Broken { .. } => Status::failure(Reason::Timeout, err.to_string()),
+        ServerRequestError::Refused(status) => *status,
+        ServerRequestError::Unreachable { .. }
+        | ServerRequestError::ForeignCluster { .. }
+        | ServerRequestError::NameMismatch { .. }
+        | ServerRequestError::Broken { .. } => Status::failure(Reason::Timeout, err.to_string()),
     }
 }
 
-fn answer(body: &impl Serialize) -> Result<axum::response::Response, Failure> {
+fn ok_response(body: &impl Serialize) -> Result<axum::response::Response, Failure> {
     Ok(crate::join::json(StatusCode::OK, body))
 }
 

@@ -17,7 +17,7 @@ use crate::pki::sha256_hex;
 
 /// First format version in which servers record each node's public key. Unbound node names stay unbound while older
 /// servers exist, because those renew certificates without recording the key.
-pub(crate) const KEPT_SINCE: u16 = 3;
+pub(crate) const KEY_BINDING_SINCE: u16 = 3;
 
 /// Hex SHA-256 of a public key's DER encoding, including the algorithm.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -45,7 +45,7 @@ impl fmt::Display for KeyHash {
 
 /// The relevant fields of a client certificate.
 #[derive(Clone, Debug)]
-pub(crate) struct Presented {
+pub(crate) struct ClientCertificate {
     pub(crate) identity: Identity,
     pub(crate) key: KeyHash,
     /// The DER-encoded name of the issuing CA.
@@ -54,7 +54,7 @@ pub(crate) struct Presented {
     pub(crate) until: Millis,
 }
 
-impl Presented {
+impl ClientCertificate {
     /// Parses a certificate that was already verified against the cluster's CA.
     pub(crate) fn read(der: &[u8]) -> Option<Self> {
         let (_, x509) = x509_parser::parse_x509_certificate(der).ok()?;
@@ -75,29 +75,29 @@ impl Presented {
 
 /// Whether a key is valid for a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Standing {
-    Good,
+pub(crate) enum NodeKeyStatus {
+    Valid,
     /// The Node was created by a version that did not bind node names to keys.
     Unclaimed,
     Refused(Refusal),
 }
 
 /// Checks whether `key` may act as the node. `key` is `None` if another server has already checked it.
-pub(crate) fn standing(node: &str, key: Option<&KeyHash>, state: &State) -> Standing {
+pub(crate) fn node_key_status(node: &str, key: Option<&KeyHash>, state: &State) -> NodeKeyStatus {
     let found = state.get(&Key::cluster(Kind::Node, node));
     let Some(found) = found.filter(|found| found.meta().deletion.is_none()) else {
-        return Standing::Refused(Refusal::Removed);
+        return NodeKeyStatus::Refused(Refusal::Removed);
     };
     let keys = found.node().map_or(&[][..], |node| &node.public_keys);
     match key {
-        _ if keys.is_empty() && has_agent(found) => Standing::Unclaimed,
+        _ if keys.is_empty() && has_agent(found) => NodeKeyStatus::Unclaimed,
         // The Node was created manually for a machine that has not joined yet, so no existing certificate is valid for
         // it.
-        _ if keys.is_empty() => Standing::Refused(Refusal::Removed),
+        _ if keys.is_empty() => NodeKeyStatus::Refused(Refusal::Removed),
         Some(key) if !keys.iter().any(|known| **known == *key.0) => {
-            Standing::Refused(Refusal::OtherKey)
+            NodeKeyStatus::Refused(Refusal::OtherKey)
         }
-        Some(_) | None => Standing::Good,
+        Some(_) | None => NodeKeyStatus::Valid,
     }
 }
 
@@ -161,12 +161,12 @@ mod tests {
 
     #[test]
     fn a_name_is_its_keys_until_the_node_is_deleted() {
+        use NodeKeyStatus::{Refused, Unclaimed, Valid};
         use Refusal::{OtherKey, Removed};
-        use Standing::{Good, Refused, Unclaimed};
         let [one, two, three] = [b"1", b"2", b"3"].map(|key| KeyHash::of(key));
         let both = renewed(&one, &two);
         let cases = [
-            ("its key", "n1", one.to_string(), Some(&one), Good),
+            ("its key", "n1", one.to_string(), Some(&one), Valid),
             (
                 "another",
                 "n1",
@@ -174,8 +174,20 @@ mod tests {
                 Some(&two),
                 Refused(OtherKey),
             ),
-            ("renewed, the new one", "n1", both.clone(), Some(&two), Good),
-            ("renewed, the old one", "n1", both.clone(), Some(&one), Good),
+            (
+                "renewed, the new one",
+                "n1",
+                both.clone(),
+                Some(&two),
+                Valid,
+            ),
+            (
+                "renewed, the old one",
+                "n1",
+                both.clone(),
+                Some(&one),
+                Valid,
+            ),
             (
                 "renewed, a third",
                 "n1",
@@ -183,7 +195,7 @@ mod tests {
                 Some(&three),
                 Refused(OtherKey),
             ),
-            ("vouched for", "n1", both, None, Good),
+            ("vouched for", "n1", both, None, Valid),
             ("of nobody yet", "n1", String::new(), Some(&one), Unclaimed),
             (
                 "made for somebody else",
@@ -209,13 +221,16 @@ mod tests {
         ];
         for (name, node, keys, key, expected) in cases {
             assert_eq!(
-                standing(node, key, &state(&keys, false)),
+                node_key_status(node, key, &state(&keys, false)),
                 expected,
                 "{name}"
             );
         }
         let leaving = state(&one.to_string(), true);
-        assert_eq!(standing("n1", Some(&one), &leaving), Refused(Removed));
+        assert_eq!(
+            node_key_status("n1", Some(&one), &leaving),
+            Refused(Removed)
+        );
         assert_eq!(renewed(&one, &one), one.to_string());
     }
 }

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use crate::audit::Entry;
 use crate::auth::{Identity, Origin};
-use crate::authn::Caller;
+use crate::authn::Authentication;
 use crate::credentials::KeyHash;
 use crate::handler::Gate;
 use crate::http::body;
@@ -28,15 +28,15 @@ pub(crate) mod headers;
 /// How long a request waits for a leader. This is enough for an election.
 const LEADER_WAIT: Duration = Duration::from_secs(5);
 /// Interval at which a waiting request checks for a leader.
-const LOOK_AGAIN: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Timeout for the leader's response headers.
-const ANSWER_MAX: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// `Retry-After` for requests that fail because there is no leader.
 const RETRY_SECONDS: u32 = 1;
 /// Prefix of the routes that may accept a join token instead of an identity.
 const TOKEN_PATHS: &str = "/skiff/v1/";
 /// Route whose data exists only in the leader's memory, so even reads are forwarded.
-const LEADERS_PATH: &str = skiff_api::gateway::PATH;
+const LEADER_ONLY_PATH: &str = skiff_api::gateway::PATH;
 
 /// Middleware that forwards leader-only requests.
 pub(crate) struct Forwarder {
@@ -53,18 +53,18 @@ impl Gate for Forwarder {
         let extensions = request.extensions();
         let has_identity = extensions.get::<Identity>().is_some();
         let forwarded = extensions.get::<Forwarded>().is_some();
-        let anybody = is_for_anybody(request.method(), request.uri().path(), has_identity);
+        let anybody = is_served_locally(request.method(), request.uri().path(), has_identity);
         if anybody || step(self.role(), forwarded) == Step::Here {
             return Ok((request, ()));
         }
         let entry = Entry::of(request.extensions());
-        entry.passed_on(true);
-        match Box::pin(self.place(request, forwarded)).await {
-            Ok(Placed::Here(request)) => {
-                entry.passed_on(false);
+        entry.set_forwarded(true);
+        match Box::pin(self.route(request, forwarded)).await {
+            Ok(Routed::Here(request)) => {
+                entry.set_forwarded(false);
                 Ok((request, ()))
             }
-            Ok(Placed::Answered(response)) => Err(response),
+            Ok(Routed::Responded(response)) => Err(response),
             Err(refused) => Err(reply::status(&refused)),
         }
     }
@@ -115,9 +115,9 @@ const fn step(role: Role, forwarded: bool) -> Step {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Verdict {
     /// Relay the response to the client.
-    Answer,
+    Respond,
     /// The request had no effect, so find the leader and retry.
-    Again,
+    Retry,
     /// The request may have taken effect, so it must not be retried.
     Lost,
 }
@@ -128,19 +128,20 @@ fn verdict(attempt: &Result<Response, ForwardError>) -> Verdict {
             if response.status() == StatusCode::SERVICE_UNAVAILABLE
                 && headers::is_not_leader(response) =>
         {
-            Verdict::Again
+            Verdict::Retry
         }
-        Ok(_) => Verdict::Answer,
-        Err(ForwardError::Unreachable { .. }) => Verdict::Again,
+        Ok(_) => Verdict::Respond,
+        Err(ForwardError::Unreachable { .. }) => Verdict::Retry,
         Err(ForwardError::Lost { .. }) => Verdict::Lost,
     }
 }
 
 /// Whether a follower may handle the request itself: reads of replicated state, connections to pods, and requests that
 /// will be rejected as unauthenticated.
-fn is_for_anybody(method: &Method, path: &str, has_identity: bool) -> bool {
-    let read = matches!(*method, Method::GET | Method::HEAD) && path != LEADERS_PATH;
-    read || crate::http::leads_into_pod(path) || (!has_identity && !path.starts_with(TOKEN_PATHS))
+fn is_served_locally(method: &Method, path: &str, has_identity: bool) -> bool {
+    let read = matches!(*method, Method::GET | Method::HEAD) && path != LEADER_ONLY_PATH;
+    read || crate::http::is_pod_connection(path)
+        || (!has_identity && !path.starts_with(TOKEN_PATHS))
 }
 
 /// The response of a follower to a request that was forwarded to it.
@@ -151,11 +152,11 @@ pub(crate) fn not_leader(why: &str) -> Response {
 }
 
 /// The outcome of routing a request.
-enum Placed {
+enum Routed {
     /// This server has become the leader and handles the request itself.
     Here(Request),
     /// The response to send to the client.
-    Answered(Response),
+    Responded(Response),
 }
 
 impl Forwarder {
@@ -172,9 +173,9 @@ impl Forwarder {
     }
 
     /// Waits for a leader and forwards the request to it.
-    async fn place(&self, request: Request, forwarded: bool) -> Result<Placed, Refused> {
+    async fn route(&self, request: Request, forwarded: bool) -> Result<Routed, Refused> {
         if step(self.role(), forwarded) == Step::SendBack {
-            return Ok(Placed::Answered(send_back()));
+            return Ok(Routed::Responded(send_back()));
         }
         let (parts, body) = request.into_parts();
         // Buffer the body, because it may have to be sent more than once.
@@ -185,21 +186,21 @@ impl Forwarder {
             match step(self.role(), forwarded) {
                 Step::Here => {
                     let request = Request::from_parts(parts, Body::from(body));
-                    return Ok(Placed::Here(request));
+                    return Ok(Routed::Here(request));
                 }
-                Step::SendBack => return Ok(Placed::Answered(send_back())),
+                Step::SendBack => return Ok(Routed::Responded(send_back())),
                 Step::Wait => {}
                 Step::To(leader) => {
                     let request = to_leader(&parts, &body)?;
                     let sent = self.peers.forward(leader, request);
-                    let sent = tokio::time::timeout_at(begun + ANSWER_MAX, sent).await;
+                    let sent = tokio::time::timeout_at(begun + RESPONSE_TIMEOUT, sent).await;
                     match outcome(leader, sent.map_err(|_| lost())?)? {
-                        Ok(response) => return Ok(Placed::Answered(response)),
+                        Ok(response) => return Ok(Routed::Responded(response)),
                         Err(again) => why = again,
                     }
                 }
             }
-            tokio::time::sleep(LOOK_AGAIN).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         let message = format!("there is no leader: {why}; nothing was changed, try again");
         let status = Status::failure(Reason::ServiceUnavailable, message);
@@ -213,20 +214,20 @@ fn outcome(
     attempt: Result<Response, ForwardError>,
 ) -> Result<Result<Response, String>, Refused> {
     match (verdict(&attempt), attempt) {
-        (Verdict::Answer, Ok(mut response)) => {
+        (Verdict::Respond, Ok(mut response)) => {
             headers::strip(response.headers_mut());
             Ok(Ok(response))
         }
-        (Verdict::Again, Ok(_)) => Ok(Err(format!("server {leader} is no longer the leader"))),
-        (Verdict::Again, Err(err)) => Ok(Err(err.to_string())),
-        (Verdict::Lost | Verdict::Answer, _) => Err(lost()),
+        (Verdict::Retry, Ok(_)) => Ok(Err(format!("server {leader} is no longer the leader"))),
+        (Verdict::Retry, Err(err)) => Ok(Err(err.to_string())),
+        (Verdict::Lost | Verdict::Respond, _) => Err(lost()),
     }
 }
 
 fn to_leader(parts: &Parts, body: &Bytes) -> Result<http::Request<Bytes>, Refused> {
     // Forward the original credentials: the leader checks tokens, user records and impersonation against its own
     // state.
-    let shown = match parts.extensions.get::<Caller>() {
+    let shown = match parts.extensions.get::<Authentication>() {
         Some(caller) => caller.shown.as_ref(),
         None => parts.extensions.get(),
     };
@@ -294,25 +295,25 @@ mod tests {
         };
         let why = String::new;
         let cases = [
-            ("done", Ok(response(StatusCode::CREATED)), Verdict::Answer),
+            ("done", Ok(response(StatusCode::CREATED)), Verdict::Respond),
             (
                 "refused",
                 Ok(response(StatusCode::CONFLICT)),
-                Verdict::Answer,
+                Verdict::Respond,
             ),
             (
                 "unavailable, for another reason",
                 Ok(response(StatusCode::SERVICE_UNAVAILABLE)),
-                Verdict::Answer,
+                Verdict::Respond,
             ),
-            ("not the leader", Ok(send_back()), Verdict::Again),
+            ("not the leader", Ok(send_back()), Verdict::Retry),
             (
                 "not dialled",
                 Err(ForwardError::Unreachable {
                     member: 1,
                     why: why(),
                 }),
-                Verdict::Again,
+                Verdict::Retry,
             ),
             (
                 "broken off",
@@ -340,7 +341,7 @@ mod tests {
         ];
         for (method, path, has_identity, expected) in cases {
             let method = method.parse().unwrap();
-            let found = is_for_anybody(&method, path, has_identity);
+            let found = is_served_locally(&method, path, has_identity);
             assert_eq!(found, expected, "{method} {path}");
         }
     }

@@ -10,11 +10,11 @@ use axum::response::Response;
 use hyper::service::Service as _;
 use hyper_util::service::TowerToHyperService;
 
-type Answer = Pin<Box<dyn Future<Output = Response> + Send>>;
+type ResponseFuture = Pin<Box<dyn Future<Output = Response> + Send>>;
 
 /// A type-erased request handler. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Handler(Arc<dyn Fn(Request) -> Answer + Send + Sync>);
+pub(crate) struct Handler(Arc<dyn Fn(Request) -> ResponseFuture + Send + Sync>);
 
 /// Middleware that runs before a handler.
 pub(crate) trait Gate: Send + Sync + 'static {
@@ -28,7 +28,7 @@ pub(crate) trait Gate: Send + Sync + 'static {
     ) -> impl Future<Output = Result<(Request, Self::Held), Response>> + Send;
 
     /// Inspects or modifies the response to a request that was passed on.
-    fn answered(_held: Self::Held, _response: &mut Response) {}
+    fn on_response(_held: Self::Held, _response: &mut Response) {}
 }
 
 impl Handler {
@@ -41,7 +41,7 @@ impl Handler {
     }
 
     /// Handles a request.
-    pub(crate) fn answer(&self, request: Request) -> Answer {
+    pub(crate) fn handle(&self, request: Request) -> ResponseFuture {
         (self.0)(request)
     }
 
@@ -53,8 +53,8 @@ impl Handler {
             async move {
                 match gate.pass(request).await {
                     Ok((request, held)) => {
-                        let mut response = handler.answer(request).await;
-                        G::answered(held, &mut response);
+                        let mut response = handler.handle(request).await;
+                        G::on_response(held, &mut response);
                         response
                     }
                     Err(response) => response,
@@ -67,7 +67,7 @@ impl Handler {
     pub(crate) fn or(self, is_others: fn(&Request) -> bool, other: Self) -> Self {
         Self(Arc::new(move |request| {
             let handler = if is_others(&request) { &other } else { &self };
-            handler.answer(request)
+            handler.handle(request)
         }))
     }
 }

@@ -64,25 +64,25 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-use crate::auth::{self, Who};
+use crate::auth::{self, Requester};
 use crate::authn::Authenticator;
 use crate::nodes::Nodes;
 use crate::webhooks::Webhooks;
 use negotiate::BodyType;
-use pace::Pace;
+use pace::EventRateLimiter;
 use pages::Pages;
 use path::Route;
 use reply::{Refused, refuse};
 use request::{Call, Verb};
 use socket::Upgrade;
 
-pub(crate) use path::leads_into_pod;
+pub(crate) use path::is_pod_connection;
 
 /// Maximum number of requests with large bodies that are processed concurrently, each on its own thread.
-const HEAVY_AT_ONCE: usize = 8;
+const HEAVY_CONCURRENCY: usize = 8;
 /// Separate limit for large requests that may call admission webhooks. They mostly wait, so they must not use up the
 /// permits of the other large requests.
-const HEAVY_REVIEWED_AT_ONCE: usize = 32;
+const HEAVY_REVIEWED_CONCURRENCY: usize = 32;
 
 /// Shared state of the API handlers.
 pub struct Api {
@@ -106,9 +106,9 @@ pub struct Api {
     /// Limits concurrent requests with large bodies that may wait for webhooks.
     heavy_reviewed: Semaphore,
     /// Per-node rate limit for creating Events.
-    pace: Pace,
+    event_limiter: EventRateLimiter,
     /// Serializes the allocation of Service addresses, ports and quota.
-    services: Arc<tokio::sync::Mutex<()>>,
+    allocation_lock: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Api {
@@ -123,25 +123,25 @@ impl Api {
             nodes,
             pages: Pages::default(),
             ready: tokio::sync::Mutex::default(),
-            heavy: Semaphore::new(HEAVY_AT_ONCE),
-            heavy_reviewed: Semaphore::new(HEAVY_REVIEWED_AT_ONCE),
-            pace: Pace::default(),
-            services: Arc::default(),
+            heavy: Semaphore::new(HEAVY_CONCURRENCY),
+            heavy_reviewed: Semaphore::new(HEAVY_REVIEWED_CONCURRENCY),
+            event_limiter: EventRateLimiter::default(),
+            allocation_lock: Arc::default(),
         }
     }
 
-    async fn answer(self: Arc<Self>, request: Request) -> Result<Response, Refused> {
+    async fn response(self: Arc<Self>, request: Request) -> Result<Response, Refused> {
         let (mut parts, body) = request.into_parts();
         let upgrade = Upgrade::take(&mut parts)?;
-        let who = Who::of(&parts, request::now());
-        refuse_yaml_of_nodes(&who, &parts.headers)?;
-        let reads =
-            matches!(parts.method, Method::GET | Method::HEAD) || leads_into_pod(parts.uri.path());
+        let who = Requester::of(&parts, request::now());
+        refuse_yaml_from_nodes(&who, &parts.headers)?;
+        let reads = matches!(parts.method, Method::GET | Method::HEAD)
+            || is_pod_connection(parts.uri.path());
         if !reads {
             self.store
                 .caught_up()
                 .await
-                .map_err(|err| store::unreadable(&err))?;
+                .map_err(|err| store::read_error_status(&err))?;
         }
         let route = self.route(parts.uri.path(), &who).await?;
         let Route::Objects(target) = route else {
@@ -155,31 +155,31 @@ impl Api {
         let call = Call::begin(self, target, parts).await?;
         if let Some((method, uri)) = line {
             let answer = Box::pin(connect(&call, method, &uri, body, upgrade)).await?;
-            return Ok(lapse::end_with_rights(call, talks, answer));
+            return Ok(lapse::end_on_access_loss(call, talks, answer));
         }
         let term = call.api.store.term();
-        let answered = if is_heavy(&body) {
-            Box::pin(call.api.apart(&call, dispatch(&call, body))).await
+        let result = if is_heavy(&body) {
+            Box::pin(call.api.run_blocking(&call, dispatch(&call, body))).await
         } else {
             dispatch(&call, body).await
         };
 
-        if !reads && answered.as_ref().is_err_and(|refused| refused.code < 500) {
-            call.api.led_since(term).await?;
+        if !reads && result.as_ref().is_err_and(|refused| refused.code < 500) {
+            call.api.confirm_leadership(term).await?;
         }
-        let mut answer = answered.unwrap_or_else(|status| reply::status(&status));
+        let mut answer = result.unwrap_or_else(|status| reply::status(&status));
         reply::warn(answer.headers_mut(), &call.take_warnings());
         if let Some(socket) = upgrade.filter(|to| {
             to.is_websocket() && call.verb == Verb::Watch && answer.status().is_success()
         }) {
-            answer = socket.carry(answer);
+            answer = socket.serve_watch(answer);
         }
-        Ok(lapse::end_with_rights(call, talks, answer))
+        Ok(lapse::end_on_access_loss(call, talks, answer))
     }
 
     /// Resolves a path to a route. Before returning 404 it retries against the latest state, because clients give up on
     /// a kind that is not found.
-    async fn route(&self, path: &str, who: &Who<'_>) -> Result<Route, Refused> {
+    async fn route(&self, path: &str, who: &Requester<'_>) -> Result<Route, Refused> {
         let find = |group: &str, version: &str, plural: &str| {
             let own = Resource::by_path(group, version, plural);
             own.or_else(|| self.store.state().resource(group, version, plural))
@@ -194,25 +194,25 @@ impl Api {
     }
 
     /// Runs CPU-heavy `work` without stalling the other requests on this runtime thread.
-    async fn apart<T>(&self, call: &Call, work: impl Future<Output = T>) -> T {
+    async fn run_blocking<T>(&self, call: &Call, work: impl Future<Output = T>) -> T {
         let runtime = Handle::current();
         if runtime.runtime_flavor() == RuntimeFlavor::CurrentThread {
             return work.await;
         }
-        let turns = if call.may_be_reviewed() {
+        let permits = if call.may_be_reviewed() {
             &self.heavy_reviewed
         } else {
             &self.heavy
         };
         // `acquire` cannot fail: the semaphore is never closed.
-        let _turn = turns.acquire().await;
+        let _permit = permits.acquire().await;
         tokio::task::block_in_place(|| runtime.block_on(work))
     }
 }
 
 /// Rejects YAML bodies from nodes. Agents send JSON, and the cost of parsing YAML is hard to limit, so a compromised
 /// node could overload the server with it.
-fn refuse_yaml_of_nodes(who: &Who<'_>, headers: &http::HeaderMap) -> Result<(), Refused> {
+fn refuse_yaml_from_nodes(who: &Requester<'_>, headers: &http::HeaderMap) -> Result<(), Refused> {
     let is_node = who.identity.is_some_and(|who| who.node().is_some());
     if is_node
         && matches!(
@@ -243,7 +243,7 @@ pub(crate) fn router(api: Arc<Api>) -> Router {
 /// Handles a request directly, without a router.
 pub(crate) async fn serve(api: Arc<Api>, request: Request) -> Response {
     let is_head = request.method() == Method::HEAD;
-    let response = match api.answer(request).await {
+    let response = match api.response(request).await {
         Ok(response) => response,
         Err(status) => reply::status(&status),
     };
@@ -263,7 +263,7 @@ async fn connect(
     upgrade: Option<Upgrade>,
 ) -> Result<Response, Refused> {
     let mut answer = match call.target.subresource {
-        Some(Subresource::Proxy) => proxy::answer(call, method, uri, body, upgrade).await?,
+        Some(Subresource::Proxy) => proxy::response(call, method, uri, body, upgrade).await?,
         Some(Subresource::PortForward) => session::port_forward(call, upgrade).await?,
         _ => session::process(call, upgrade).await?,
     };
@@ -283,9 +283,9 @@ async fn dispatch(call: &Call, body: Body) -> Result<Response, Refused> {
         }
         (Verb::Get, Some(Scale)) => read::scale(call).await,
         (Verb::Get, Some(Log)) => Box::pin(pod::log(call)).await,
-        (Verb::List, None) => Box::pin(list::answer(call)).await,
-        (Verb::Watch, None) => Box::pin(watching::answer(call)).await,
-        (Verb::Create, None) => Box::pin(create::answer(call, body)).await,
+        (Verb::List, None) => Box::pin(list::handle(call)).await,
+        (Verb::Watch, None) => Box::pin(watching::handle(call)).await,
+        (Verb::Create, None) => Box::pin(create::handle(call, body)).await,
         (Verb::Create, Some(Token)) => Box::pin(token::issue(call, body)).await,
         (Verb::Create, Some(Binding)) => Box::pin(pod::bind(call, body)).await,
         (Verb::Create, Some(Eviction)) => Box::pin(pod::evict(call, body)).await,

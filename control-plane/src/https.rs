@@ -22,7 +22,7 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
 /// Timeout for one complete request and response.
-const ANSWER_MAX: Duration = Duration::from_secs(30);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Maximum response size. A certificate chain is only a few kilobytes.
 const BODY_MAX: usize = 256 * 1024;
@@ -34,7 +34,7 @@ type Failed = Box<dyn std::error::Error + Send + Sync>;
 
 /// A request failed without a response. The message includes the host name.
 #[derive(Debug)]
-pub(crate) struct Unanswered(pub(crate) String);
+pub(crate) struct HttpsError(pub(crate) String);
 
 /// The CAs in the PEM text `own`, or by default the system's trusted CAs. `None` if `own` is not valid PEM.
 pub(crate) fn roots(own: Option<&str>) -> Option<RootCertStore> {
@@ -122,15 +122,15 @@ impl Https {
         method: Method,
         address: &str,
         body: String,
-    ) -> Result<Response<Bytes>, Unanswered> {
+    ) -> Result<Response<Bytes>, HttpsError> {
         let wrong = |why: Failed| {
             let uri: Option<Uri> = address.parse().ok();
             let host = uri.as_ref().and_then(Uri::host).unwrap_or(address);
-            Unanswered(format!("request to {host} failed: {why}"))
+            HttpsError(format!("request to {host} failed: {why}"))
         };
         let exchange = exchange(self, method, address, body);
-        match timeout(ANSWER_MAX, exchange).await {
-            Ok(answered) => answered.map_err(wrong),
+        match timeout(REQUEST_TIMEOUT, exchange).await {
+            Ok(result) => result.map_err(wrong),
             Err(_) => Err(wrong("timed out".into())),
         }
     }

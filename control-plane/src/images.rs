@@ -23,11 +23,11 @@ use crate::http::reply::{status, value};
 /// The route for needed images.
 pub(crate) fn router(store: Store) -> Router {
     Router::new()
-        .route("/skiff/v1/images/needed", get(answer))
+        .route("/skiff/v1/images/needed", get(handle))
         .with_state(store)
 }
 
-async fn answer(Shared(store): Shared<Store>, RawQuery(query): RawQuery) -> Response {
+async fn handle(Shared(store): Shared<Store>, RawQuery(query): RawQuery) -> Response {
     match Query::parse(query.as_deref()) {
         Ok(query) => {
             let needed = needed(&store.state(), query.all("name"));

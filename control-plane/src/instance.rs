@@ -17,7 +17,7 @@ pub(crate) fn of(state: &State, ca_hash: &str) -> String {
 }
 
 /// Returns the write that stores the instance name, unless it is already stored.
-pub(crate) fn keep(state: &State, ca_hash: &str, stamper: &mut Stamper) -> Option<Write> {
+pub(crate) fn ensure_stored(state: &State, ca_hash: &str, stamper: &mut Stamper) -> Option<Write> {
     if state.get(&key()).is_some() {
         return None;
     }
@@ -53,10 +53,10 @@ mod tests {
             "as agents named it before"
         );
         let mut stamper = Stamper::new(Millis(0), 1);
-        let write = keep(&state, &first, &mut stamper).unwrap();
+        let write = ensure_stored(&state, &first, &mut stamper).unwrap();
         let (term, at, writes) = (1, Millis(0), vec![write]);
         state.apply(&Command { term, at, writes });
         assert_eq!(of(&state, &second), "skiff-a1b2c3");
-        assert_eq!(keep(&state, &second, &mut stamper), None);
+        assert_eq!(ensure_stored(&state, &second, &mut stamper), None);
     }
 }

@@ -21,7 +21,7 @@ use skiff_store::Store;
 
 use crate::auth::{self, Identity};
 use crate::credentials::KeyHash;
-use crate::credentials::warden::Warden;
+use crate::credentials::warden::RevocationCheck;
 use crate::instance;
 use crate::pki::{self, Authorities, Ca, Pki, PkiError};
 
@@ -38,20 +38,20 @@ pub(crate) struct Join {
     /// Signs the certificates.
     pub(crate) pki: Arc<Pki>,
     /// Its record of logged rejections is reset when a node rejoins.
-    pub(crate) warden: Warden,
+    pub(crate) warden: RevocationCheck,
 }
 
 #[derive(Deserialize)]
 struct JoinRequest {
     node: String,
     #[serde(flatten)]
-    wish: Wish,
+    wish: AgentCertificateRequest,
 }
 
 /// An agent's request for a certificate.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Wish {
+struct AgentCertificateRequest {
     csr: String,
     /// Whether the agent stores the cluster's instance name. Older agents derive it from the CA, so they would lose
     /// track of their containers if the CA changed.
@@ -108,7 +108,7 @@ async fn renew(
 ) -> Result<Response, Failure> {
     let identity = identity.ok_or_else(auth::unauthorized)?;
     let node = identity.node().ok_or_else(auth::unauthorized)?;
-    let wish: Wish = read(&body)?;
+    let wish: AgentCertificateRequest = read(&body)?;
     let asked = key_of(&wish.csr)?;
     let issuer = join.issuer(&wish)?;
     // Record the new CA only once the agent reports that it holds a certificate from it. This response may be lost, or
@@ -137,7 +137,7 @@ impl Issuer {
     fn ca(&self) -> &Ca {
         match self.is_newest {
             true => self.authorities.signing(),
-            false => self.authorities.shown(),
+            false => self.authorities.serving(),
         }
     }
 }
@@ -145,9 +145,9 @@ impl Issuer {
 impl Join {
     /// Chooses the CA for an agent. An older agent that would lose its containers with a new CA gets the old CA while
     /// that is still in use.
-    fn issuer(&self, wish: &Wish) -> Result<Issuer, Status> {
+    fn issuer(&self, wish: &AgentCertificateRequest) -> Result<Issuer, Status> {
         let authorities = self.pki.authorities();
-        let shown = authorities.shown().hash();
+        let shown = authorities.serving().hash();
         let named = instance::of(&self.store.state(), &shown);
         if !wish.keeps_instance && named != instance_of_ca(&shown) {
             let why = "the cluster's CA was rotated, and this agent is too old to support that: upgrade it";
@@ -167,7 +167,7 @@ impl Join {
                 true => issuer.authorities.bundle(),
                 false => issuer.ca().pem().to_owned(),
             },
-            instance: instance::of(&self.store.state(), &issuer.authorities.shown().hash()),
+            instance: instance::of(&self.store.state(), &issuer.authorities.serving().hash()),
         };
         Ok(json(StatusCode::OK, &joined))
     }

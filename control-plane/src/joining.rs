@@ -11,9 +11,9 @@ use std::time::Duration;
 use skiff_api::Status;
 use tokio::time::Instant;
 
-use crate::ask::{Ask, AskError};
-use crate::cluster::{JOIN, JoinAnswer};
-use crate::members::admission::Applicant;
+use crate::ask::{ServerRequest, ServerRequestError};
+use crate::cluster::{JOIN, ServerJoinResponse};
+use crate::members::admission::ServerJoinRequest;
 use crate::members::record::{Record, RecordError};
 use crate::pki::{self, Pki, PkiError};
 use crate::token::Token;
@@ -21,7 +21,7 @@ use crate::token::Token;
 pub(crate) use restart::check_restart;
 
 /// How long to keep retrying unreachable servers.
-const JOIN_MAX: Duration = Duration::from_secs(60);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 /// Initial retry delay; it doubles up to [`PAUSE_MAX`].
 const PAUSE_FIRST: Duration = Duration::from_millis(200);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
@@ -29,7 +29,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(5);
 const PORT: u16 = 6443;
 
 /// Marker file that exists while a join is unfinished. It lists the servers to join.
-const MARK: &str = "joining";
+const MARKER_FILE: &str = "joining";
 
 /// Why a server could not join or determine its membership.
 #[derive(Debug, thiserror::Error)]
@@ -100,17 +100,17 @@ pub enum JoinError {
         address: String,
         /// The TLS failure.
         #[source]
-        source: AskError,
+        source: ServerRequestError,
     },
     /// The server's certificate is not valid for the host name in `--join`.
     #[error("cannot connect to the --join address")]
-    Misnamed(#[source] AskError),
+    Misnamed(#[source] ServerRequestError),
     /// The cluster rejected the join request.
     #[error("join refused: {0}")]
     Refused(Box<Status>),
     /// No server responded before the timeout.
-    #[error("no server responded within {} s", JOIN_MAX.as_secs())]
-    Unanswered(#[source] AskError),
+    #[error("no server responded within {} s", JOIN_TIMEOUT.as_secs())]
+    NoResponse(#[source] ServerRequestError),
     /// The CA or the join tokens cannot be saved.
     #[error("cannot save the join response")]
     Store(#[from] PkiError),
@@ -124,7 +124,7 @@ pub enum JoinError {
 
 /// Which cluster to join, if any.
 #[derive(Clone, Debug, Default)]
-pub struct Invitation {
+pub struct JoinOptions {
     /// Server URLs, `https://HOST:PORT`. Empty to create a new cluster.
     pub servers: Vec<String>,
     /// A server join token.
@@ -133,7 +133,7 @@ pub struct Invitation {
     pub token_file: Option<PathBuf>,
 }
 
-impl Invitation {
+impl JoinOptions {
     fn token(&self) -> Result<Token, JoinError> {
         let text = match (&self.token, &self.token_file) {
             (Some(text), _) => text.clone(),
@@ -151,7 +151,7 @@ impl Invitation {
 
 /// How a server starts, given its data directory and command line.
 #[derive(Debug, PartialEq, Eq)]
-enum Way {
+enum StartMode {
     /// The server is already a member.
     Member(Record),
     /// The server creates a new cluster.
@@ -160,12 +160,12 @@ enum Way {
     Join,
 }
 
-fn way(record: Option<Record>, has_log: bool, invited: bool) -> Way {
+fn start_mode(record: Option<Record>, has_log: bool, has_join_servers: bool) -> StartMode {
     match record {
-        Some(record) => Way::Member(record),
+        Some(record) => StartMode::Member(record),
         // A founder saves its record only once it is serving, so a log without a record also identifies a founder.
-        None if has_log || !invited => Way::Found,
-        None => Way::Join,
+        None if has_log || !has_join_servers => StartMode::Found,
+        None => StartMode::Join,
     }
 }
 
@@ -178,35 +178,35 @@ pub(crate) fn holds_cluster(dir: &Path) -> bool {
 ///
 /// # Errors
 /// [`JoinError`]. The call is safe to repeat.
-pub(crate) async fn find_place(
+pub(crate) async fn resolve_membership(
     dir: &Path,
-    invitation: &Invitation,
-    applicant: &Applicant,
+    options: &JoinOptions,
+    applicant: &ServerJoinRequest,
 ) -> Result<Record, JoinError> {
-    let invited = !invitation.servers.is_empty();
+    let has_join_servers = !options.servers.is_empty();
     let has_log = dir.join("db").exists();
-    match way(Record::load(dir)?, has_log, invited) {
-        Way::Found => {
-            let path = dir.join(MARK);
+    match start_mode(Record::load(dir)?, has_log, has_join_servers) {
+        StartMode::Found => {
+            let path = dir.join(MARKER_FILE);
             if !has_log && path.exists() {
                 let servers = std::fs::read_to_string(&path);
                 let servers = servers.map_err(|source| JoinError::Mark { path, source })?;
                 return Err(JoinError::Unfinished { servers });
             }
-            if !has_log && (invitation.token.is_some() || invitation.token_file.is_some()) {
+            if !has_log && (options.token.is_some() || options.token_file.is_some()) {
                 return Err(JoinError::NoServers);
             }
             Ok(Record::founder(&applicant.name))
         }
-        Way::Member(record) => Ok(record),
-        Way::Join => {
-            let path = dir.join(MARK);
+        StartMode::Member(record) => Ok(record),
+        StartMode::Join => {
+            let path = dir.join(MARKER_FILE);
             let mark = |source| JoinError::Mark {
                 path: path.clone(),
                 source,
             };
-            std::fs::write(&path, invitation.servers.join(", ")).map_err(mark)?;
-            let answer = ask(invitation, applicant).await?;
+            std::fs::write(&path, options.servers.join(", ")).map_err(mark)?;
+            let answer = join_request(options, applicant).await?;
             let record = accept(dir, answer, applicant)?;
             std::fs::remove_file(&path).map_err(mark)?;
             tracing::info!(member = record.id, name = record.name, "joined the cluster");
@@ -216,18 +216,21 @@ pub(crate) async fn find_place(
 }
 
 /// Sends the join request to each server in turn until one responds.
-async fn ask(invitation: &Invitation, applicant: &Applicant) -> Result<JoinAnswer, JoinError> {
-    let token = invitation.token()?;
+async fn join_request(
+    options: &JoinOptions,
+    applicant: &ServerJoinRequest,
+) -> Result<ServerJoinResponse, JoinError> {
+    let token = options.token()?;
     let tls = Arc::new(pki::joining_tls(token.ca_hash()).map_err(JoinError::Tls)?);
-    let addresses = invitation.servers.iter().map(|url| address_of(url));
+    let addresses = options.servers.iter().map(|url| address_of(url));
     let addresses: Vec<String> = addresses.collect::<Result<_, _>>()?;
     let text = token.text();
-    let limit = Instant::now() + JOIN_MAX;
+    let limit = Instant::now() + JOIN_TIMEOUT;
     let mut pause = PAUSE_FIRST;
     loop {
         let mut unanswered = None;
         for address in &addresses {
-            let ask = Ask {
+            let ask = ServerRequest {
                 address,
                 tls: tls.clone(),
                 path: JOIN,
@@ -235,7 +238,7 @@ async fn ask(invitation: &Invitation, applicant: &Applicant) -> Result<JoinAnswe
             };
             match ask.post(applicant).await {
                 Ok(answer) => return Ok(answer),
-                Err(err) if err.is_passing() => {
+                Err(err) if err.is_transient() => {
                     tracing::warn!(address, error = %err, "cannot join yet; will retry");
                     unanswered = Some(err);
                 }
@@ -243,7 +246,7 @@ async fn ask(invitation: &Invitation, applicant: &Applicant) -> Result<JoinAnswe
             }
         }
         match unanswered {
-            Some(err) if Instant::now() + pause > limit => return Err(JoinError::Unanswered(err)),
+            Some(err) if Instant::now() + pause > limit => return Err(JoinError::NoResponse(err)),
             Some(_) => tokio::time::sleep(pause).await,
             None => return Err(JoinError::BadUrl(String::new())),
         }
@@ -251,20 +254,26 @@ async fn ask(invitation: &Invitation, applicant: &Applicant) -> Result<JoinAnswe
     }
 }
 
-fn refused(address: &str, err: AskError) -> JoinError {
+fn refused(address: &str, err: ServerRequestError) -> JoinError {
     match err {
-        AskError::Refused(status) => JoinError::Refused(status),
-        AskError::Stranger { .. } => JoinError::WrongCa {
+        ServerRequestError::Refused(status) => JoinError::Refused(status),
+        ServerRequestError::ForeignCluster { .. } => JoinError::WrongCa {
             address: address.to_owned(),
             source: err,
         },
-        AskError::Misnamed { .. } => JoinError::Misnamed(err),
-        AskError::Unreachable { .. } | AskError::Broken { .. } => JoinError::Unanswered(err),
+        ServerRequestError::NameMismatch { .. } => JoinError::Misnamed(err),
+        ServerRequestError::Unreachable { .. } | ServerRequestError::Broken { .. } => {
+            JoinError::NoResponse(err)
+        }
     }
 }
 
 /// Saves the join response. The record is written last, so the join counts as done only if everything was saved.
-fn accept(dir: &Path, answer: JoinAnswer, applicant: &Applicant) -> Result<Record, JoinError> {
+fn accept(
+    dir: &Path,
+    answer: ServerJoinResponse,
+    applicant: &ServerJoinRequest,
+) -> Result<Record, JoinError> {
     Pki::adopt_ca(dir, &answer.ca.cert, &answer.ca.key)?;
     answer.tokens.save(dir)?;
     let record = Record {
@@ -306,44 +315,54 @@ mod tests {
     fn a_data_directory_says_who_a_server_is() {
         let record = || Record::founder("a");
         let cases = [
-            ("empty, alone", None, false, false, Way::Found),
-            ("empty, invited", None, false, true, Way::Join),
-            ("a founder that died early", None, true, true, Way::Found),
+            ("empty, alone", None, false, false, StartMode::Found),
+            ("empty, invited", None, false, true, StartMode::Join),
+            (
+                "a founder that died early",
+                None,
+                true,
+                true,
+                StartMode::Found,
+            ),
             (
                 "a member, invited again",
                 Some(record()),
                 true,
                 true,
-                Way::Member(record()),
+                StartMode::Member(record()),
             ),
             (
                 "joined, and died before its log was made",
                 Some(record()),
                 false,
                 false,
-                Way::Member(record()),
+                StartMode::Member(record()),
             ),
         ];
-        for (name, record, has_log, invited, expected) in cases {
-            assert_eq!(way(record, has_log, invited), expected, "{name}");
+        for (name, record, has_log, has_join_servers, expected) in cases {
+            assert_eq!(
+                start_mode(record, has_log, has_join_servers),
+                expected,
+                "{name}"
+            );
         }
     }
 
     #[tokio::test]
     async fn who_was_to_join_founds_no_cluster() {
         let dir = tempfile::tempdir().unwrap();
-        let applicant = Applicant {
+        let applicant = ServerJoinRequest {
             name: "b".into(),
             address: "127.0.0.1:1".into(),
             formats: Formats::default(),
         };
-        let to_join = Invitation {
+        let to_join = JoinOptions {
             servers: vec!["https://10.0.0.1:6443".into()],
-            ..Invitation::default()
+            ..JoinOptions::default()
         };
-        let refused = find_place(dir.path(), &to_join, &applicant).await;
+        let refused = resolve_membership(dir.path(), &to_join, &applicant).await;
         assert!(matches!(refused, Err(JoinError::NoToken)), "{refused:?}");
-        let alone = find_place(dir.path(), &Invitation::default(), &applicant).await;
+        let alone = resolve_membership(dir.path(), &JoinOptions::default(), &applicant).await;
         let words = alone.unwrap_err().to_string();
         assert!(words.contains("https://10.0.0.1:6443"), "{words}");
     }

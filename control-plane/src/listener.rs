@@ -10,17 +10,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use skiff_api::identity::Refusal;
-use skiff_door::{Door, Limits, Patience, Place, Share};
+use skiff_door::{ConnectionLimiter, ConnectionSlot, DescriptorShare, IdleTimeouts, Limits};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
-pub(crate) use client::Talks;
+pub(crate) use client::UpgradeTasks;
 
-use crate::credentials::Presented;
-use crate::credentials::warden::{self, Warden};
+use crate::credentials::ClientCertificate;
+use crate::credentials::warden::{self, RevocationCheck};
 use crate::handler::Handler;
 use crate::nodes::{self, Nodes, TunnelError};
 use crate::peers::{self, Peers};
@@ -28,24 +28,24 @@ use crate::peers::{self, Peers};
 pub use tls::{Tls, TlsError, tls_config};
 
 /// Timeout for the TLS handshake.
-const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Limit on unauthenticated connections: health checks, joining agents, and all connections during the handshake. A
 /// flood of them does not affect authenticated clients.
-const STRANGERS_MAX: usize = 2048;
+const ANONYMOUS_CONNECTIONS_MAX: usize = 2048;
 /// Limit on authenticated connections, including agents. Connections from other servers do not count.
-const KNOWN_MAX: usize = 10_000;
+const AUTHENTICATED_CONNECTIONS_MAX: usize = 10_000;
 /// Idle timeouts. Most clients close idle connections after 90 seconds. Ours are longer, so that we do not close a
 /// connection just as a request is sent.
-const PATIENCE: Patience = Patience {
+const IDLE_TIMEOUTS: IdleTimeouts = IdleTimeouts {
     first: Duration::from_secs(15),
-    stranger: Duration::from_secs(120),
-    known: Duration::from_secs(180),
+    unauthenticated: Duration::from_secs(120),
+    authenticated: Duration::from_secs(180),
 };
 /// Percentage of the process's file descriptors that this port may use. A gateway may run in the same process.
 const SHARE_PERCENT: u64 = 50;
 
 /// The handlers for each kind of connection.
-pub(crate) struct Served {
+pub(crate) struct ConnectionHandlers {
     /// Handles API requests.
     pub(crate) handler: Handler,
     /// Handles agents' reverse connections.
@@ -53,7 +53,7 @@ pub(crate) struct Served {
     /// Handles connections from other servers.
     pub(crate) peers: Peers,
     /// Checks node certificates for revocation. If `None`, no node is rejected.
-    pub(crate) warden: Option<Warden>,
+    pub(crate) revocation: Option<RevocationCheck>,
     /// Used to look up the address of the pod bridge.
     pub(crate) store: Option<skiff_store::Store>,
 }
@@ -62,69 +62,72 @@ pub(crate) struct Served {
 pub(crate) async fn serve(
     listener: TcpListener,
     tls: Tls,
-    served: Served,
+    served: ConnectionHandlers,
     stop: CancellationToken,
 ) {
     let shared = Arc::new(Shared { tls, served });
-    let descriptors = Share::take(STRANGERS_MAX + KNOWN_MAX, SHARE_PERCENT);
-    let door = Door::new(limits(descriptors.count()));
-    let watched = door.clone();
-    let watching = tokio::spawn(async move { watched.dismiss_silent(PATIENCE).await });
-    let _until_the_end = AbortOnDropHandle::new(watching);
+    let descriptors = DescriptorShare::take(
+        ANONYMOUS_CONNECTIONS_MAX + AUTHENTICATED_CONNECTIONS_MAX,
+        SHARE_PERCENT,
+    );
+    let limiter = ConnectionLimiter::new(limits(descriptors.count()));
+    let watched = limiter.clone();
+    let watching = tokio::spawn(async move { watched.evict_idle(IDLE_TIMEOUTS).await });
+    let _idle_task = AbortOnDropHandle::new(watching);
     let connections = TaskTracker::new();
-    let take = |stream, place| {
+    let take = |stream, slot| {
         let (shared, stop) = (shared.clone(), stop.clone());
         connections.spawn(async move {
-            if let Err(err) = shared.connection(stream, place, stop).await {
+            if let Err(err) = shared.connection(stream, slot, stop).await {
                 tracing::debug!(error = %err, "connection failed");
             }
         });
     };
     let own = async {
         loop {
-            let (stream, _, place) = door.accept(&listener).await;
-            take(stream, place);
+            let (stream, _, slot) = limiter.accept(&listener).await;
+            take(stream, slot);
         }
     };
     let of_pods = async {
         if let (Some(store), Ok(address)) = (&shared.served.store, listener.local_addr())
             && address.ip().is_loopback()
         {
-            bridge::accept(store, address.port(), &door, &take).await;
+            bridge::accept(store, address.port(), &limiter, &take).await;
         }
     };
     stop.run_until_cancelled(async { tokio::join!(own, of_pods) })
         .await;
     connections.close();
     // Each connection has its own drain timeout. This one covers connections that are stuck before draining.
-    drop(tokio::time::timeout(client::DRAIN_MAX * 2, connections.wait()).await);
+    drop(tokio::time::timeout(client::DRAIN_TIMEOUT * 2, connections.wait()).await);
 }
 
 /// Splits the available file descriptors into connection limits. Authenticated clients get most of them.
 fn limits(descriptors: usize) -> Limits {
-    let strangers = STRANGERS_MAX.min(descriptors / 4);
+    let strangers = ANONYMOUS_CONNECTIONS_MAX.min(descriptors / 4);
     Limits {
-        strangers,
-        known: KNOWN_MAX.min(descriptors - strangers),
+        unauthenticated: strangers,
+        authenticated: AUTHENTICATED_CONNECTIONS_MAX.min(descriptors - strangers),
     }
 }
 
 struct Shared {
     tls: Tls,
-    served: Served,
+    served: ConnectionHandlers,
 }
 
 impl Shared {
     async fn connection(
         &self,
         stream: TcpStream,
-        place: Place,
+        slot: ConnectionSlot,
         stop: CancellationToken,
     ) -> io::Result<()> {
-        let handshake = tokio::time::timeout(HANDSHAKE_MAX, self.handshake(stream));
+        let handshake = tokio::time::timeout(HANDSHAKE_TIMEOUT, self.handshake(stream));
         let secured = tokio::select! {
             done = handshake => done.map_err(|_| io::ErrorKind::TimedOut)??,
-            () = place.dismissed() => return Ok(()),
+            () = slot.evicted() => return Ok(()),
         };
         let Some(stream) = secured else {
             return Ok(());
@@ -133,13 +136,13 @@ impl Shared {
         let shown = session
             .peer_certificates()
             .and_then(|chain| chain.first())
-            .and_then(|cert| Presented::read(cert));
+            .and_then(|cert| ClientCertificate::read(cert));
         let expired = shown.as_ref().filter(|shown| shown.has_expired());
         if shown.is_some() && expired.is_none() {
-            place.recognize();
+            slot.mark_authenticated();
         }
         if session.alpn_protocol() == Some(nodes::ALPN) {
-            self.agent(stream, shown, &place, stop).await;
+            self.agent(stream, shown, &slot, stop).await;
             return Ok(());
         }
         if session.alpn_protocol() == Some(peers::ALPN) {
@@ -149,7 +152,7 @@ impl Shared {
         let refusing = expired.map(|who| warden::refusing(&who.identity.user, Refusal::Expired));
         let handler = refusing.as_ref().unwrap_or(&self.served.handler);
         let refusal = self.refusal(shown.as_ref());
-        client::serve(stream, handler, shown.as_ref(), refusal, &place, stop).await
+        client::serve(stream, handler, shown.as_ref(), refusal, &slot, stop).await
     }
 
     /// Performs the TLS handshake. Returns `None` if the client sent plain HTTP.
@@ -161,13 +164,13 @@ impl Shared {
     }
 
     /// Waits until the connection must be closed because its certificate is no longer valid. May return immediately.
-    async fn refusal(&self, shown: Option<&Presented>) -> Refusal {
+    async fn refusal(&self, shown: Option<&ClientCertificate>) -> Refusal {
         let Some(shown) = shown else {
             return std::future::pending().await;
         };
         let of_node = async {
-            match (&self.served.warden, shown.identity.node()) {
-                (Some(warden), Some(node)) => warden.refusal(node, &shown.key).await,
+            match (&self.served.revocation, shown.identity.node()) {
+                (Some(revocation), Some(node)) => revocation.rejection(node, &shown.key).await,
                 (None, _) | (_, None) => std::future::pending().await,
             }
         };
@@ -176,15 +179,15 @@ impl Shared {
         } else {
             tokio::select! {
                 refusal = of_node => refusal,
-                () = self.tls.distrusts(&shown.issuer) => Refusal::OtherCa,
+                () = self.tls.wait_until_distrusted(&shown.issuer) => Refusal::OtherCa,
             }
         };
-        self.tell(shown, refusal)
+        self.log_rejection(shown, refusal)
     }
 
-    fn tell(&self, shown: &Presented, refusal: Refusal) -> Refusal {
-        if let Some(warden) = &self.served.warden {
-            warden.tell(&shown.identity.user, Some(&shown.key), refusal);
+    fn log_rejection(&self, shown: &ClientCertificate, refusal: Refusal) -> Refusal {
+        if let Some(revocation) = &self.served.revocation {
+            revocation.log_rejection(&shown.identity.user, Some(&shown.key), refusal);
         }
         refusal
     }
@@ -192,8 +195,8 @@ impl Shared {
     async fn agent(
         &self,
         stream: TlsStream<TcpStream>,
-        shown: Option<Presented>,
-        place: &Place,
+        shown: Option<ClientCertificate>,
+        slot: &ConnectionSlot,
         stop: CancellationToken,
     ) {
         let node = shown
@@ -204,15 +207,15 @@ impl Shared {
             return;
         };
         // Exempt from the idle timeout: agents send a heartbeat every second, and the tunnel closes if they stop.
-        let _never_silent = place.begin();
+        let _busy = slot.begin();
         // Check before serving, because an agent treats the request for heartbeats as acceptance.
-        let first = match &self.served.warden {
-            Some(warden) => warden.first_look(node, &shown.key).await,
+        let first = match &self.served.revocation {
+            Some(revocation) => revocation.check_on_connect(node, &shown.key).await,
             None => None,
         };
         let refusal = async {
             match first {
-                Some(refusal) => self.tell(shown, refusal),
+                Some(refusal) => self.log_rejection(shown, refusal),
                 None => self.refusal(Some(shown)).await,
             }
         };
@@ -222,7 +225,7 @@ impl Shared {
                 Err(TunnelError::Refused { .. }) => {}
                 Err(err) => tracing::warn!(node, error = %err, "agent disconnected"),
             },
-            () = place.dismissed() => {
+            () = slot.evicted() => {
                 tracing::warn!(node, "closed an agent's connection: too many connections from its address");
             }
             () = stop.cancelled() => {}
@@ -231,10 +234,10 @@ impl Shared {
 
     /// Serves another server's connection. It lasts until the transport stops, after the store has stopped, because the
     /// last client writes still need replication.
-    fn server(&self, stream: TlsStream<TcpStream>, shown: Option<&Presented>) {
+    fn server(&self, stream: TlsStream<TcpStream>, shown: Option<&ClientCertificate>) {
         let shown = shown.filter(|shown| !shown.has_expired() && shown.identity.is_server());
         if let Some(shown) = shown {
-            let over = self.tls.distrusts(&shown.issuer);
+            let over = self.tls.wait_until_distrusted(&shown.issuer);
             let handler = self.served.handler.clone();
             self.served.peers.serve(stream, handler, over);
         } else {

@@ -38,7 +38,7 @@ mod queue;
 mod reviews;
 mod scheduling;
 
-pub use health::{PACE as HEALTH_PACE, RECONNECT, heard_since};
+pub use health::{INTERVAL as HEALTH_INTERVAL, RECONNECT_GRACE, heartbeats_since};
 pub use keys::Keys;
 pub use pass::Pass;
 pub use scheduling::Scheduler;
@@ -55,7 +55,7 @@ pub const RETRY: Duration = Duration::from_millis(50);
 /// Inputs of the loops that are not in the replicated state. Agents and gateways report them periodically, and they are
 /// kept in memory.
 #[derive(Clone, Debug, Default)]
-pub struct Heard {
+pub struct LiveReports {
     /// The agents' heartbeats.
     pub nodes: Nodes,
     /// The gateways' status reports.
@@ -68,15 +68,15 @@ pub struct Heard {
 pub async fn run(
     store: Store,
     hub: WatchHub,
-    heard: Heard,
+    reports: LiveReports,
     pki: Arc<Pki>,
     stop: CancellationToken,
 ) {
-    let attentive = tokio::spawn({
-        let nodes = heard.nodes.clone();
-        async move { nodes.attend().await }
+    let stall_monitor = tokio::spawn({
+        let nodes = reports.nodes.clone();
+        async move { nodes.detect_pauses().await }
     });
-    let _ended_with_this_call = tokio_util::task::AbortOnDropHandle::new(attentive);
+    let _ended_with_this_call = tokio_util::task::AbortOnDropHandle::new(stall_monitor);
     let mut leadership = store.leadership();
     loop {
         let leads = async { leadership.wait_for(|leads| *leads).await.is_ok() };
@@ -87,7 +87,7 @@ pub async fn run(
         }
         tracing::info!("became leader; starting the control loops");
         let term = stop.child_token();
-        let mut loops = start(&store, &hub, &heard, &pki, &term);
+        let mut loops = start(&store, &hub, &reports, &pki, &term);
         let deposed = async { leadership.wait_for(|leads| !*leads).await.is_ok() };
         tokio::select! {
             biased;
@@ -105,13 +105,13 @@ pub async fn run(
 fn start(
     store: &Store,
     hub: &WatchHub,
-    heard: &Heard,
+    reports: &LiveReports,
     pki: &Arc<Pki>,
     stop: &CancellationToken,
 ) -> JoinSet<()> {
     let mut loops = JoinSet::new();
     let mut queues = Vec::new();
-    let webhooks = Arc::new(Webhooks::new(heard.nodes.clone()));
+    let webhooks = Arc::new(Webhooks::new(reports.nodes.clone()));
     for controller in controllers() {
         let queue = Arc::new(Queue::default());
         queues.push((controller, queue.clone()));
@@ -131,16 +131,16 @@ fn start(
         Box::pin(wake(store.clone(), hub.clone(), queues)),
         Box::pin(scheduling::run(store.clone(), hub.clone())),
         Box::pin(defects::run(store.clone())),
-        Box::pin(fencing::run(store.clone(), heard.nodes.clone())),
-        Box::pin(health::run(store.clone(), heard.nodes.clone())),
-        Box::pin(grace::run(store.clone(), heard.nodes.clone())),
-        Box::pin(canary::run(store.clone(), heard.canaries.clone())),
-        Box::pin(ingresses::run(store.clone(), heard.gateways.clone())),
-        Box::pin(autoscaling::run(store.clone(), heard.clone())),
-        Box::pin(acme::run(store.clone(), heard.gateways.clone())),
+        Box::pin(fencing::run(store.clone(), reports.nodes.clone())),
+        Box::pin(health::run(store.clone(), reports.nodes.clone())),
+        Box::pin(grace::run(store.clone(), reports.nodes.clone())),
+        Box::pin(canary::run(store.clone(), reports.canaries.clone())),
+        Box::pin(ingresses::run(store.clone(), reports.gateways.clone())),
+        Box::pin(autoscaling::run(store.clone(), reports.clone())),
+        Box::pin(acme::run(store.clone(), reports.gateways.clone())),
     ];
-    let chores = crate::volumes::chores::run(store.clone(), heard.nodes.clone());
-    for part in parts.into_iter().chain([Box::pin(chores) as _]) {
+    let volume_tasks = crate::volumes::chores::run(store.clone(), reports.nodes.clone());
+    for part in parts.into_iter().chain([Box::pin(volume_tasks) as _]) {
         let stop = stop.clone();
         loops.spawn(async move { stop.run_until_cancelled(part).await.unwrap_or(()) });
     }
@@ -213,12 +213,12 @@ impl Runner {
                 .for_each(|key| self.queue.add_in(key, RETRY));
         };
         let state = self.store.state();
-        let mut pass = Pass::plan(&self.controller, &state, keys, &mut stamper());
+        let mut pass = Pass::reconcile(&self.controller, &state, keys, &mut stamper());
         for (set, writes) in
-            pass.take_plans(|write| reviews::is_reviewed(&self.webhooks, &state, write))
+            pass.take_writes_by_key(|write| reviews::is_reviewed(&self.webhooks, &state, write))
         {
             self.under_review.insert(set.clone());
-            let pending = reviews::Pending {
+            let pending = reviews::PendingReview {
                 store: self.store.clone(),
                 webhooks: Arc::clone(&self.webhooks),
                 term,
@@ -235,7 +235,7 @@ impl Runner {
         if writes.is_empty() {
             return;
         }
-        let outcomes = told(self.store.propose_in(term, writes).await);
+        let outcomes = log_failure(self.store.propose_in(term, writes).await);
         let outcomes = outcomes.unwrap_or_default();
         for key in pass.refused(&outcomes) {
             self.queue.add_in(key, RETRY);
@@ -253,10 +253,10 @@ pub(crate) async fn propose(
     store: &Store,
     writes: Vec<Write>,
 ) -> Result<Vec<Outcome>, ProposeError> {
-    told(store.propose(writes).await)
+    log_failure(store.propose(writes).await)
 }
 
-fn told(outcomes: Result<Vec<Outcome>, ProposeError>) -> Result<Vec<Outcome>, ProposeError> {
+fn log_failure(outcomes: Result<Vec<Outcome>, ProposeError>) -> Result<Vec<Outcome>, ProposeError> {
     if let Err(err) = &outcomes {
         tracing::warn!(error = %err, "cannot commit a control loop's writes; will retry");
     }

@@ -49,28 +49,28 @@ pub fn router(store: Store, hub: WatchHub, applied: Applied) -> Router {
 }
 
 async fn pods(Shared(network): Shared<Arc<Network>>) -> Response {
-    let answer = pods::answer(&network.store, &network.hub).await;
-    answer.unwrap_or_else(|refused| status(&refused))
+    let response = pods::handle(&network.store, &network.hub).await;
+    response.unwrap_or_else(|refused| status(&refused))
 }
 
 async fn applied_by_all(
     Shared(network): Shared<Arc<Network>>,
     RawQuery(query): RawQuery,
 ) -> Response {
-    let answer = async {
+    let response = async {
         let wanted = applied::Wanted::parse(query.as_deref())?;
         Ok::<_, Refused>(network.applied.by_all(wanted).await)
     };
-    answer.await.unwrap_or_else(|refused| status(&refused))
+    response.await.unwrap_or_else(|refused| status(&refused))
 }
 
 async fn applied_by_gateway(
     Shared(network): Shared<Arc<Network>>,
     RawQuery(query): RawQuery,
 ) -> Response {
-    let answer = async {
+    let response = async {
         let wanted = applied::Wanted::parse(query.as_deref())?;
         Ok::<_, Refused>(network.applied.by_gateway(wanted).await)
     };
-    answer.await.unwrap_or_else(|refused| status(&refused))
+    response.await.unwrap_or_else(|refused| status(&refused))
 }

@@ -27,7 +27,7 @@ mod places;
 mod requests;
 mod usage;
 
-pub use attention::{Attention, PACE as ATTENTION_PACE};
+pub use attention::{INTERVAL as ATTENTION_PACE, PauseDetector};
 use link::{Incoming, Link};
 pub(crate) use requests::{Caller, Pipe, refusal};
 
@@ -35,9 +35,9 @@ pub(crate) use requests::{Caller, Pipe, refusal};
 pub const ALPN: &[u8] = b"skiff-agent/1";
 
 /// An agent's connection is closed after this long without data. Agents send a heartbeat every second.
-const SILENCE_MAX: Duration = Duration::from_secs(10);
+const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for delivering a notification to an agent.
-const TELL_MAX: Duration = Duration::from_secs(1);
+const NOTIFY_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum length of a heartbeat line.
 const LINE_MAX: usize = 4096;
 /// The next heartbeat is overdue when the last one is this old.
@@ -53,7 +53,7 @@ pub struct Nodes(Arc<Inner>);
 struct Inner {
     started: Instant,
     agents: Mutex<BTreeMap<String, Agent>>,
-    attention: Mutex<Attention>,
+    attention: Mutex<PauseDetector>,
     /// Counter for assigning connection ids.
     connections: AtomicU64,
     /// Notified whenever a node reports a new endpoint revision for its nftables rules.
@@ -64,8 +64,8 @@ struct Inner {
 struct Agent {
     /// The random id of the agent process that serves the node.
     id: String,
-    heard: Instant,
-    heard_at: Millis,
+    heartbeat: Instant,
+    heartbeat_at: Millis,
     /// When the agent sent its last heartbeat, on its own clock.
     sent: Option<Duration>,
     /// The last endpoint revision that the node reported for its nftables rules. It is kept across agent restarts,
@@ -108,9 +108,9 @@ pub enum TunnelError {
         /// The node's name.
         node: String,
     },
-    /// No heartbeat arrived within [`SILENCE_MAX`].
+    /// No heartbeat arrived within [`HEARTBEAT_TIMEOUT`].
     #[error("the agent of node {node} stopped sending heartbeats")]
-    Silent {
+    TimedOut {
         /// The node's name.
         node: String,
     },
@@ -163,7 +163,7 @@ impl Nodes {
         let served = tokio::select! {
             biased;
             refusal = refusal => Err(TunnelError::Refused { node: node.to_owned(), refusal }),
-            served = self.hear(node, connection, &sender) => served,
+            served = self.receive_heartbeats(node, connection, &sender) => served,
         };
         self.detach(node, connection);
         let refusal = match &served {
@@ -172,15 +172,20 @@ impl Nodes {
             Err(_) | Ok(()) => None,
         };
         if let Some(refusal) = refusal {
-            tell(&sender, &format!("refused/{}", refusal.word())).await;
+            notify_agent(&sender, &format!("refused/{}", refusal.word())).await;
         }
         served
     }
 
     /// Requests the heartbeat stream and processes it until it ends.
-    async fn hear(&self, node: &str, connection: u64, sender: &Link) -> Result<(), TunnelError> {
-        let asked = sender.get("/heartbeats").await;
-        let body = asked.map_err(|source| TunnelError::Http {
+    async fn receive_heartbeats(
+        &self,
+        node: &str,
+        connection: u64,
+        sender: &Link,
+    ) -> Result<(), TunnelError> {
+        let response = sender.get("/heartbeats").await;
+        let body = response.map_err(|source| TunnelError::Http {
             node: node.to_owned(),
             source,
         })?;
@@ -198,11 +203,11 @@ impl Nodes {
         let mut line = Vec::new();
         let mut welcomed = false;
         loop {
-            let silent = || TunnelError::Silent {
+            let timed_out = || TunnelError::TimedOut {
                 node: node.to_owned(),
             };
-            let frame = tokio::time::timeout(SILENCE_MAX, body.next()).await;
-            let Some(frame) = frame.map_err(|_| silent())? else {
+            let frame = tokio::time::timeout(HEARTBEAT_TIMEOUT, body.next()).await;
+            let Some(frame) = frame.map_err(|_| timed_out())? else {
                 return Ok(());
             };
             let http = |source| TunnelError::Http {
@@ -217,9 +222,9 @@ impl Nodes {
                 let beat = beat.ok_or_else(|| TunnelError::Garbled {
                     node: node.to_owned(),
                 })?;
-                self.heard(node, connection, beat, sender)?;
+                self.heartbeat(node, connection, beat, sender)?;
                 if !std::mem::replace(&mut welcomed, true) {
-                    tell(sender, "welcome").await;
+                    notify_agent(sender, "welcome").await;
                 }
             }
             if line.len() > LINE_MAX {
@@ -230,7 +235,7 @@ impl Nodes {
         }
     }
 
-    fn heard(
+    fn heartbeat(
         &self,
         node: &str,
         connection: u64,
@@ -240,7 +245,7 @@ impl Nodes {
         let mut agents = self.lock();
         let taken = |other: &Agent| {
             // A disconnected agent has exited, so its replacement may take over at once.
-            other.id != beat.agent_id && other.sender.is_some() && other.heard.elapsed() < ALIVE
+            other.id != beat.agent_id && other.sender.is_some() && other.heartbeat.elapsed() < ALIVE
         };
         if agents.get(node).is_some_and(taken) {
             return Err(TunnelError::Taken {
@@ -253,8 +258,8 @@ impl Nodes {
             applied,
             id: beat.agent_id,
             sent: beat.sent_millis.map(Duration::from_millis),
-            heard: Instant::now(),
-            heard_at: jiff::Timestamp::now().into(),
+            heartbeat: Instant::now(),
+            heartbeat_at: jiff::Timestamp::now().into(),
             connection,
             sender: Some(sender.clone()),
         };
@@ -271,9 +276,9 @@ impl Nodes {
         if let Some(agent) = self
             .lock()
             .get_mut(node)
-            .filter(|agent| agent.heard.elapsed() >= HEARTBEAT_LATE)
+            .filter(|agent| agent.heartbeat.elapsed() >= HEARTBEAT_LATE)
         {
-            agent.heard = Instant::now();
+            agent.heartbeat = Instant::now();
         }
     }
 
@@ -294,7 +299,7 @@ impl Nodes {
         let agents = self.lock();
         let heard = agents
             .iter()
-            .map(|(node, agent)| (node.clone(), agent.heard.duration_since(started)));
+            .map(|(node, agent)| (node.clone(), agent.heartbeat.duration_since(started)));
         let mut attention = self.attention();
         attention.heartbeats(started.elapsed(), heard)
     }
@@ -310,30 +315,30 @@ impl Nodes {
     /// Sends fencing leases in reply to a heartbeat. If the message is lost, the next grant replaces it.
     pub(crate) fn grant(&self, node: &str, grant: &Grant) {
         /// Maximum number of pod uids per request path; an agent accepts 16 KiB of headers.
-        const AT_ONCE: usize = 128;
+        const UIDS_PER_REQUEST: usize = 128;
         let Some(sender) = self.lock().get(node).and_then(|agent| agent.sender.clone()) else {
             return;
         };
-        for pods in grant.pods.chunks(AT_ONCE) {
+        for pods in grant.pods.chunks(UIDS_PER_REQUEST) {
             let pods: Vec<&str> = pods.iter().map(|uid| uid.as_str()).collect();
             let path = format!("lease/{}/{}", grant.sent.as_millis(), pods.join("/"));
             let sender = sender.clone();
-            tokio::spawn(async move { tell(&sender, &path).await });
+            tokio::spawn(async move { notify_agent(&sender, &path).await });
         }
     }
 
     /// Detects pauses of this process for as long as the future is polled. Must run on followers too, since a server
     /// may be elected right after a pause.
-    pub async fn attend(&self) {
-        let mut pace = tokio::time::interval(attention::PACE);
-        pace.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    pub async fn detect_pauses(&self) {
+        let mut ticker = tokio::time::interval(attention::INTERVAL);
+        ticker.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
-            pace.tick().await;
-            self.attention().look(self.0.started.elapsed());
+            ticker.tick().await;
+            self.attention().tick(self.0.started.elapsed());
         }
     }
 
-    fn attention(&self) -> MutexGuard<'_, Attention> {
+    fn attention(&self) -> MutexGuard<'_, PauseDetector> {
         let attention = &self.0.attention;
         attention.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -346,16 +351,16 @@ impl Nodes {
         let is_there = |node: &str| state.get(&Key::cluster(Kind::Node, node)).is_some();
         let beating = agents.iter().filter(|(node, _)| is_there(node));
         beating
-            .filter_map(|(node, agent)| lease::of(node, agent.heard_at))
+            .filter_map(|(node, agent)| lease::of(node, agent.heartbeat_at))
             .collect()
     }
 
     /// Prompts all connected agents to fetch the list of servers and trusted CAs now. An agent that misses this polls a
     /// little later anyway.
-    pub(crate) fn call(&self) {
+    pub(crate) fn announce_changes(&self) {
         let agents = self.lock();
         for sender in agents.values().filter_map(|agent| agent.sender.clone()) {
-            tokio::spawn(async move { tell(&sender, "news").await });
+            tokio::spawn(async move { notify_agent(&sender, "news").await });
         }
     }
 
@@ -365,8 +370,8 @@ impl Nodes {
 }
 
 /// Sends a best-effort notification to an agent, such as the reason for a refusal. Older agents may not understand it.
-async fn tell(sender: &Link, what: &str) {
-    drop(tokio::time::timeout(TELL_MAX, sender.get(&format!("/{what}"))).await);
+async fn notify_agent(sender: &Link, what: &str) {
+    drop(tokio::time::timeout(NOTIFY_TIMEOUT, sender.get(&format!("/{what}"))).await);
 }
 
 #[cfg(test)]

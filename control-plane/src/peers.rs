@@ -32,7 +32,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::handler::Handler;
 use crate::members::Members;
-use assemblies::Unfinished;
+use assemblies::PartialSnapshots;
 use dial::DialError;
 use link::Link;
 
@@ -83,7 +83,7 @@ struct Inner {
     unclaimed: Mutex<Option<mpsc::Receiver<u64>>>,
     sending: Arc<Semaphore>,
     receiving: Arc<Semaphore>,
-    unfinished: Arc<Unfinished>,
+    unfinished: Arc<PartialSnapshots>,
     stop: CancellationToken,
     tasks: TaskTracker,
 }
@@ -175,7 +175,7 @@ impl Peers {
         let unreachable = |why: String| ForwardError::Unreachable { member, why };
         let link = lock(&self.0.links).get(&member).cloned();
         let link = link.ok_or_else(|| unreachable("its address is unknown".into()))?;
-        if let Some(answered) = link.lane.ask(&link, &request).await {
+        if let Some(answered) = link.forwarding.send(&link, &request).await {
             return answered.map(|answer| answer.map(Body::from));
         }
         let request =
@@ -269,8 +269,8 @@ impl Inner {
                 address,
                 tls: self.tls.clone(),
                 queue: Arc::default(),
-                bulk: dial::Bulk::default(),
-                lane: lane::Lane::default(),
+                bulk: dial::BulkConnection::default(),
+                forwarding: lane::Forwarding::default(),
                 stop: self.stop.child_token(),
             });
             links.insert(member, link.clone());

@@ -29,15 +29,15 @@ mod tls;
 pub(crate) use authorities::Authorities;
 pub use ca::NODE_LIFE;
 pub(crate) use ca::{Ca, requested_key};
-pub(crate) use clients::AlsoExpired;
+pub(crate) use clients::AllowExpired;
 pub use error::PkiError;
-pub use tls::Current;
+pub use tls::CurrentCertificate;
 pub(crate) use tls::{bundle_tls, joining_tls, pod_tls};
 
 use crate::auth::{MASTERS, node_user};
-use crate::succession::Succession;
+use crate::succession::CaRotation;
 use certificate::{covers, is_fresh, is_issued_by};
-use kept::Kept;
+use kept::RotationState;
 
 /// File name of the admin kubeconfig in the data directory.
 const KUBECONFIG: &str = "admin.kubeconfig";
@@ -51,7 +51,7 @@ pub struct Pki {
     authorities: watch::Sender<Arc<Authorities>>,
     /// All names that the server's certificate must be valid for.
     names: Mutex<ServerNames>,
-    current: Arc<Current>,
+    current: Arc<CurrentCertificate>,
     /// Lifetime of node certificates.
     node_life: Duration,
     /// Held while files are replaced.
@@ -86,9 +86,12 @@ impl Pki {
     pub fn open(dir: &Path, names: &ServerNames) -> Result<Self, PkiError> {
         let dir = dir.join("pki");
         make_private_dir(&dir)?;
-        let kept = Kept::load(&dir)?;
+        let kept = RotationState::load(&dir)?;
         let has_ca = dir.join("ca.crt").exists() && dir.join("ca.key").exists();
-        let ca = Ca::read(files::load_or_make_ca(&dir, Ca::make)?, &dir.join("ca.crt"))?;
+        let ca = Ca::read(
+            files::load_or_create_ca(&dir, Ca::generate)?,
+            &dir.join("ca.crt"),
+        )?;
         let authorities = Authorities::new(ca, kept, &dir)?;
         if has_ca {
             pinned::check(&dir, &authorities)?;
@@ -102,7 +105,7 @@ impl Pki {
             dir,
             authorities: watch::Sender::new(Arc::new(authorities)),
             names: Mutex::new(names.clone()),
-            current: Arc::new(Current::new(shown)),
+            current: Arc::new(CurrentCertificate::new(shown)),
             node_life: NODE_LIFE,
             replacing: Mutex::new(()),
             admin: Mutex::new(None),
@@ -140,7 +143,7 @@ impl Pki {
     }
 
     /// Subscribes to changes of the CAs.
-    pub(crate) fn follow_authorities(&self) -> watch::Receiver<Arc<Authorities>> {
+    pub(crate) fn watch_authorities(&self) -> watch::Receiver<Arc<Authorities>> {
         self.authorities.subscribe()
     }
 
@@ -149,12 +152,12 @@ impl Pki {
     ///
     /// # Errors
     /// [`PkiError`] for the step that failed; the caller should retry.
-    pub(crate) fn follow(&self, to: &Succession) -> Result<bool, PkiError> {
+    pub(crate) fn apply_rotation(&self, to: &CaRotation) -> Result<bool, PkiError> {
         let _replacing = lock(&self.replacing);
-        let Some(next) = self.authorities().follow(to, &self.dir)? else {
+        let Some(next) = self.authorities().after_step(to, &self.dir)? else {
             return Ok(false);
         };
-        next.kept().save(&self.dir)?;
+        next.stored().save(&self.dir)?;
         pinned::save(&self.dir, &next)?;
         let names = self.names().clone();
         let (shown, _) = certificate_of(&self.dir, &next, &names, SystemTime::now())?;
@@ -167,7 +170,7 @@ impl Pki {
 
     /// The TLS certificate resolver, which always returns the server's latest certificate.
     #[must_use]
-    pub fn current(&self) -> Arc<Current> {
+    pub fn current(&self) -> Arc<CurrentCertificate> {
         self.current.clone()
     }
 
@@ -190,7 +193,7 @@ impl Pki {
     ///
     /// # Errors
     /// As for [`Pki::renew_if_due`].
-    pub fn cover(&self, dns: Vec<String>, ip: IpAddr) -> Result<bool, PkiError> {
+    pub fn add_names(&self, dns: Vec<String>, ip: IpAddr) -> Result<bool, PkiError> {
         {
             let mut names = self.names();
             names.dns.extend(dns);
@@ -210,19 +213,19 @@ impl Pki {
     /// The PEM certificate of the serving CA, which signs the servers' certificates.
     #[must_use]
     pub fn ca_pem(&self) -> String {
-        self.authorities().shown().pem().to_owned()
+        self.authorities().serving().pem().to_owned()
     }
 
     /// The serving CA's private key in PEM. It grants full access to the cluster.
     #[must_use]
     pub fn ca_key_pem(&self) -> String {
-        self.authorities().shown().key_pem()
+        self.authorities().serving().key_pem()
     }
 
     /// Hex SHA-256 of the serving CA's certificate, as included in join tokens.
     #[must_use]
     pub fn ca_hash(&self) -> String {
-        self.authorities().shown().hash()
+        self.authorities().serving().hash()
     }
 
     /// Issues a node certificate for the key in `csr`. Only the key is taken from the request; the caller must have
@@ -267,8 +270,8 @@ impl Pki {
         let authorities = self.authorities();
         let signing = authorities.signing();
         let ours = |pem: &str| is_fresh(pem, SystemTime::now()) && is_issued_by(pem, signing);
-        let (cert, key) = files::load_or_make(&self.dir, "admin", ours, || {
-            signing.issue_client(ADMIN, MASTERS, ca::SERVER_LIFE)
+        let (cert, key) = files::load_or_create(&self.dir, "admin", ours, || {
+            signing.issue_client(ADMIN, MASTERS, ca::SERVER_LIFETIME)
         })?;
         let text = kubeconfig::render(ADMIN, server, servers, &authorities.bundle(), &cert, &key);
         if !std::fs::read_to_string(path).is_ok_and(|found| found == text) {
@@ -285,9 +288,9 @@ fn certificate_of(
     names: &ServerNames,
     now: SystemTime,
 ) -> Result<(CertifiedKey, bool), PkiError> {
-    let (ca, mut is_new) = (authorities.shown(), false);
+    let (ca, mut is_new) = (authorities.serving(), false);
     let usable = |pem: &str| is_fresh(pem, now) && covers(pem, names) && is_issued_by(pem, ca);
-    let (cert, key) = files::load_or_make(dir, "server", usable, || {
+    let (cert, key) = files::load_or_create(dir, "server", usable, || {
         is_new = true;
         ca.issue_server(names)
     })?;

@@ -38,7 +38,7 @@ mod words;
 pub use decide::{JudgeError, Verdict, judge};
 pub use place::{DataDir, refuse_unfinished, restore_into};
 pub use rebuild::{Rebuilt, rebuild};
-pub use report::{Found, Survivor, examine};
+pub use report::{ExaminedStore, Survivor, examine};
 pub use restore::{Restored, restore};
 pub use words::explain;
 

@@ -29,7 +29,7 @@ use sigv4::Call;
 pub(crate) use upload::uploads_ended;
 
 /// Idle timeout of a connection. After it, the request is retried.
-const IDLE_MAX: Duration = Duration::from_secs(120);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 /// Size limit of an XML response.
 const XML_MAX: usize = 64 << 10;
 /// The progress of a request body is counted in chunks of this size.
@@ -49,12 +49,12 @@ pub(crate) struct S3Object {
 impl S3Object {
     /// Creates a handle to the object at `s3://BUCKET/KEY`.
     pub(crate) fn at(
-        place: &str,
+        location: &str,
         settings: impl Fn() -> Settings + Send + Sync + 'static,
         progress: Progress,
     ) -> io::Result<Arc<Self>> {
         let current = settings();
-        let url = current.url(place).map_err(io::Error::other)?;
+        let url = current.url(location).map_err(io::Error::other)?;
         current.signer().map_err(io::Error::other)?;
         let roots = roots(current.get("ca.crt"))
             .ok_or_else(|| io::Error::other("the bucket's ca.crt is not PEM"))?;
@@ -150,14 +150,14 @@ fn call(method: Method, query: impl Into<String>) -> Call {
         headers: Vec::new(),
         body: Bytes::new().into(),
         position: None,
-        idle_max: IDLE_MAX,
+        idle_max: IDLE_TIMEOUT,
         expects: "",
     }
 }
 
 async fn next_chunk(body: &mut BodyDataStream) -> Result<Option<Bytes>, Failure> {
-    let chunk = timeout(IDLE_MAX, body.next()).await;
-    let chunk = chunk.map_err(|_| Failure::transient(stalled(IDLE_MAX)))?;
+    let chunk = timeout(IDLE_TIMEOUT, body.next()).await;
+    let chunk = chunk.map_err(|_| Failure::transient(stalled(IDLE_TIMEOUT)))?;
     chunk
         .transpose()
         .map_err(|error| Failure::of_connection(&*error.into_inner()))

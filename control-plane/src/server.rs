@@ -16,13 +16,13 @@ use crate::audit::Audit;
 use crate::cluster::{self, Cluster};
 use crate::joining;
 use crate::listener;
-use crate::loops::{self, Heard};
+use crate::loops::{self, LiveReports};
 use crate::members::roster::Roster;
 use crate::members::urls;
 use crate::network::applied::Applied;
 use crate::peers::{self, Peers};
 use crate::token::Usage;
-use crate::upkeep::Upkeep;
+use crate::upkeep::Maintenance;
 
 mod config;
 mod error;
@@ -36,9 +36,9 @@ pub(crate) use opening::lock_data_dir;
 pub(crate) use place::host_name;
 
 /// How long a stopping server waits for each of its parts.
-const STOP_MAX: Duration = Duration::from_secs(5);
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for transferring leadership at shutdown.
-const HAND_OVER_MAX: Duration = Duration::from_secs(2);
+const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A running server.
 pub struct Server {
@@ -79,30 +79,30 @@ impl Server {
         let lock = opening::take_data_dir(dir)?;
         let (listener, address) = opening::listen(config.listen)?;
         let url = format!("https://{}", local_name(address));
-        let created_cluster = !joining::holds_cluster(dir) && config.invitation.servers.is_empty();
-        let (record, me) = place::find_place(&config, address).await?;
+        let created_cluster = !joining::holds_cluster(dir) && config.join.servers.is_empty();
+        let (record, me) = place::resolve_identity(&config, address).await?;
         let (roster, names) = (Roster::new(&record), place::names(&config, address));
         let (pki, unopened) = opening::read_files(&config, &record, &names).await?;
         let tls = listener::tls_config(&pki)?;
         let dialling = Arc::new(peers::tls_config(&pki)?);
-        let from_home = place::kubeconfig_url(&config, address, &url).await;
-        let kubeconfig = pki.write_admin_kubeconfig(dir, &from_home, &urls(&roster.members()))?;
+        let local_url = place::kubeconfig_url(&config, address, &url).await;
+        let kubeconfig = pki.write_admin_kubeconfig(dir, &local_url, &urls(&roster.members()))?;
         let peers = Peers::new(record.id, dialling.clone(), roster.watch());
         let (store, hub) = opening::open_store(unopened, &roster, &peers).await?;
         opening::set_up(&config, &store, &pki, &me, &network).await?;
         peers.attach(store.clone());
 
-        let (heard, stop) = (Heard::default(), CancellationToken::new());
+        let (heard, stop) = (LiveReports::default(), CancellationToken::new());
         let cluster = Cluster::new(&store, &pki, dialling, &record.founders);
         let applied = Applied::new(store.clone(), heard.nodes.clone(), peers.clone());
         let access = (Arc::clone(&audit), oidc);
         let served = routes::all(&cluster, &hub, &heard, &peers, &applied, access);
-        let upkeep = Upkeep {
+        let maintenance = Maintenance {
             cluster: cluster.clone(),
             nodes: heard.nodes.clone(),
             roster,
             dir: dir.to_owned(),
-            url: from_home,
+            url: local_url,
             me,
             network,
             pod_security: config.pod_security,
@@ -113,7 +113,7 @@ impl Server {
             tokio::spawn(listener::serve(listener, tls, served, stop.clone())),
             tokio::spawn(loops::run(store.clone(), hub, heard, pki, stop.clone())),
             tokio::spawn(cluster::run(cluster.clone(), stop.clone())),
-            tokio::spawn(upkeep.run(stop.clone())),
+            tokio::spawn(maintenance.run(stop.clone())),
         ];
         tracing::info!(%address, member = record.id, "the server is ready");
         Ok(Self {
@@ -153,15 +153,15 @@ impl Server {
         self.hand_over().await;
         self.stop.cancel();
         for task in self.tasks {
-            if tokio::time::timeout(STOP_MAX, task).await.is_err() {
+            if tokio::time::timeout(STOP_TIMEOUT, task).await.is_err() {
                 tracing::warn!("a part of the server did not stop in time");
             }
         }
-        drop(tokio::time::timeout(STOP_MAX, crate::s3::uploads_ended()).await);
+        drop(tokio::time::timeout(STOP_TIMEOUT, crate::s3::uploads_ended()).await);
         self.store.shutdown().await;
         self.peers.stop().await;
         let flushing = tokio::task::spawn_blocking(move || self.audit.flush());
-        drop(tokio::time::timeout(STOP_MAX, flushing).await);
+        drop(tokio::time::timeout(STOP_TIMEOUT, flushing).await);
     }
 
     /// Transfers leadership before stopping, so that clients need not wait for an election.
@@ -169,7 +169,7 @@ impl Server {
         if !self.store.is_leader() || self.store.status().voters.len() < 2 {
             return;
         }
-        match tokio::time::timeout(HAND_OVER_MAX, self.cluster.hand_over()).await {
+        match tokio::time::timeout(HAND_OVER_TIMEOUT, self.cluster.hand_over()).await {
             Ok(Ok(leader)) => tracing::info!(leader, "transferred leadership"),
             Ok(Err(err)) => tracing::warn!(error = %err, "cannot transfer leadership"),
             Err(_) => tracing::warn!("leadership transfer timed out"),

@@ -22,7 +22,7 @@ use crate::nodes::{Caller, Nodes, Pipe};
 /// Number of client messages buffered for the agent.
 const QUEUE: usize = 4;
 /// How long a pod may take to read the remaining input after the client has disconnected.
-const LEAVE_MAX: Duration = Duration::from_secs(10);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Identifies a pod's node and the user, for opening sessions to the pod.
 #[derive(Clone)]
@@ -116,14 +116,14 @@ impl Session {
             () = client.broken() => return None,
             () = up => {}
         }
-        drop(tokio::time::timeout(LEAVE_MAX, down).await);
+        drop(tokio::time::timeout(DRAIN_TIMEOUT, down).await);
         None
     }
 }
 
 /// Runs `reading` concurrently with `sessions`, and returns when `sessions` completes. Sessions continue after the
 /// reading has ended, to deliver the remaining input.
-async fn beside<T>(
+async fn run_with_reader<T>(
     reading: impl Future<Output = io::Result<()>>,
     sessions: impl Future<Output = T>,
 ) -> T {

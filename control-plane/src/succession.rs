@@ -20,7 +20,7 @@ use skiff_engine::{Draft, Stamper, State, Write};
 use crate::credentials::has_agent;
 
 /// First format version in which servers support CA rotation.
-pub(crate) const FOLLOWED_SINCE: u16 = 4;
+pub(crate) const CA_ROTATION_SINCE: u16 = 4;
 
 /// Namespace and name of the Secret. Nodes can never read it, even if their pods reference it.
 const SECRET: (&str, &str) = ("kube-system", "skiff-ca");
@@ -29,7 +29,7 @@ const TYPE: &str = "skiff.io/ca";
 /// The current stage and step of CA rotation. Steps are counted across all rotations. A server never goes back a step,
 /// because its state may be older than its keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Succession {
+pub(crate) struct CaRotation {
     pub(crate) step: u64,
     pub(crate) stage: Stage,
 }
@@ -61,13 +61,13 @@ pub(crate) enum Stage {
 /// Prints only the stage's name, never a key.
 impl std::fmt::Debug for Stage {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(self.word())
+        f.write_str(self.name())
     }
 }
 
 impl Stage {
     /// The stage's name, as stored in the Secret and shown to users.
-    pub(crate) const fn word(&self) -> &'static str {
+    pub(crate) const fn name(&self) -> &'static str {
         match self {
             Self::Introduced { .. } => "introduced",
             Self::InUse { .. } => "in-use",
@@ -85,7 +85,7 @@ impl Stage {
 }
 
 /// Whether this is the rotation Secret, which may hold the new CA's key.
-pub(crate) fn is_kept_in(namespace: &str, name: &str) -> bool {
+pub(crate) fn is_rotation_secret(namespace: &str, name: &str) -> bool {
     (namespace, name) == SECRET
 }
 
@@ -94,7 +94,7 @@ pub(crate) fn key() -> Key {
     Key::new(Kind::Secret, SECRET.0, SECRET.1)
 }
 
-impl Succession {
+impl CaRotation {
     /// Reads the rotation from the state; `None` if the CA has never been rotated.
     pub(crate) fn read(state: &State) -> Option<Self> {
         let secret = state.get(&key())?;
@@ -124,7 +124,7 @@ impl Succession {
             None => Draft::new(Kind::Secret, SECRET.0, SECRET.1, stamper).with("type", TYPE.into()),
         };
         let step = self.step.to_string();
-        let heads = [("step", step.as_str()), ("stage", self.stage.word())];
+        let heads = [("step", step.as_str()), ("stage", self.stage.name())];
         let entries = heads.into_iter().chain(self.stage.entries());
         let data: Map<String, Value> = entries
             .map(|(name, text)| (name.to_owned(), STANDARD.encode(text).into()))
@@ -133,7 +133,7 @@ impl Succession {
     }
 
     /// Whether a rotation is in progress.
-    pub(crate) const fn is_under_way(&self) -> bool {
+    pub(crate) const fn is_in_progress(&self) -> bool {
         match self.stage {
             Stage::Introduced { .. } | Stage::InUse { .. } => true,
             Stage::Settled { .. } => false,
@@ -149,7 +149,7 @@ pub(crate) fn certified(state: &State) -> Vec<String> {
 }
 
 /// Names of the nodes whose certificate is not from the CA with this hash.
-pub(crate) fn dependents(state: &State, ca_hash: &str) -> Vec<String> {
+pub(crate) fn nodes_on_other_ca(state: &State, ca_hash: &str) -> Vec<String> {
     let nodes = state.list(Kind::Node, None);
     let by_other = |node: &&Object| {
         is_certified(node) && annotation(node, CERTIFIED_BY).as_deref() != Some(ca_hash)
@@ -203,7 +203,10 @@ mod tests {
         ];
         let (term, at) = (1, Millis(0));
         state.apply(&Command { term, at, writes });
-        assert_eq!(dependents(&state, "new"), ["ancient", "late", "older"]);
+        assert_eq!(
+            nodes_on_other_ca(&state, "new"),
+            ["ancient", "late", "older"]
+        );
         assert_eq!(certified(&state), ["ancient", "late", "older", "renewed"]);
     }
 
@@ -222,14 +225,14 @@ mod tests {
             Stage::Settled { ca },
         ];
         let mut state = State::default();
-        assert_eq!(Succession::read(&state), None);
+        assert_eq!(CaRotation::read(&state), None);
         let mut stamper = Stamper::new(Millis(0), 1);
         for (step, stage) in (1..).zip(stages) {
-            let succession = Succession { step, stage };
+            let succession = CaRotation { step, stage };
             let write = succession.write(&state, &mut stamper).unwrap();
             let (term, at, writes) = (1, Millis(0), vec![write]);
             state.apply(&Command { term, at, writes });
-            assert_eq!(Succession::read(&state).as_ref(), Some(&succession));
+            assert_eq!(CaRotation::read(&state).as_ref(), Some(&succession));
             assert_eq!(succession.write(&state, &mut stamper), None);
             let has_key = entry(state.get(&super::key()).unwrap(), "ca.key").is_some();
             assert_eq!(has_key, step == 1, "{succession:?}");

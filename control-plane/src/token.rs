@@ -18,9 +18,9 @@ use crate::pki::sha256_hex;
 /// Name prefix of token Secrets.
 const PREFIX: &str = "bootstrap-token-";
 /// How long an expired token is kept, so that its user gets an "expired" error instead of "unknown".
-const KEPT: Duration = Duration::from_secs(24 * 3600);
+const RETENTION: Duration = Duration::from_secs(24 * 3600);
 /// Default token lifetime, as in Kubernetes.
-pub(crate) const LIFE: Duration = Duration::from_secs(24 * 3600);
+pub(crate) const DEFAULT_LIFETIME: Duration = Duration::from_secs(24 * 3600);
 /// The type of token Secrets.
 const TYPE: &str = "bootstrap.kubernetes.io/token";
 /// Secret key with the token's expiry time.
@@ -75,7 +75,7 @@ impl Usage {
 
 /// The usage, expiry and description of a new token.
 #[derive(Clone, Debug)]
-pub(crate) struct Terms {
+pub(crate) struct TokenTerms {
     /// Who may join with the token.
     pub(crate) usage: Usage,
     /// When the token expires; `None` for never.
@@ -143,7 +143,7 @@ impl Token {
 
     /// Builds the Secret that registers the token.
     #[must_use]
-    pub(crate) fn draft(&self, terms: &Terms, stamper: &mut Stamper) -> Draft {
+    pub(crate) fn draft(&self, terms: &TokenTerms, stamper: &mut Stamper) -> Draft {
         let key = self.key();
         let mut data = json!({
             "token-id": STANDARD.encode(&self.id),
@@ -208,10 +208,10 @@ pub(crate) fn sweep(state: &State, now: Millis) -> Vec<Write> {
     let tokens = secrets.filter(|secret| secret.key().name.starts_with(PREFIX));
     let old = tokens.filter_map(|secret| {
         let expires = expiry(secret)?;
-        if expires.after(KEPT) <= now {
+        if expires.after(RETENTION) <= now {
             return Some(Write::remove(secret));
         }
-        let end = now.after(LIFE);
+        let end = now.after(DEFAULT_LIFETIME);
         if expires <= end || field(secret, DESCRIPTION).is_some() {
             return None;
         }
@@ -253,7 +253,7 @@ mod tests {
     fn knowing(tokens: &[(&Token, Usage, i64)]) -> State {
         let mut stamper = Stamper::new(Millis(0), 1);
         let drafts = tokens.iter().map(|(token, usage, expires)| {
-            let terms = Terms {
+            let terms = TokenTerms {
                 usage: *usage,
                 expires: Some(Millis(*expires)),
                 description: "a test".into(),
@@ -322,7 +322,7 @@ mod tests {
             (&young, Usage::Agent, 20_000),
         ]);
         assert!(sweep(&state, Millis(20_000)).is_empty());
-        let writes = sweep(&state, Millis(10_000).after(KEPT));
+        let writes = sweep(&state, Millis(10_000).after(RETENTION));
         let keys: Vec<_> = writes.iter().map(Write::key).collect();
         assert_eq!(keys, [&old.key()]);
     }
@@ -330,7 +330,7 @@ mod tests {
     #[test]
     fn tokens_that_were_made_for_a_year_get_an_end() {
         let (old, asked_for) = (Token::generate("abc"), Token::generate("abc"));
-        let year = Millis(0).after(LIFE * 365).0;
+        let year = Millis(0).after(DEFAULT_LIFETIME * 365).0;
         let mut state = knowing(&[(&old, Usage::Agent, year), (&asked_for, Usage::Agent, year)]);
         let mut draft = Draft::of(state.get(&old.key()).unwrap());
         let data = draft.value["data"].as_object_mut().unwrap();
@@ -343,7 +343,7 @@ mod tests {
         let writes = apply(vec![draft.write().unwrap()]);
         assert!(apply(writes).is_empty());
         let end = |token: &Token| expiry(state.get(&token.key()).unwrap()).unwrap();
-        assert_eq!(end(&old), Millis(0).after(LIFE));
+        assert_eq!(end(&old), Millis(0).after(DEFAULT_LIFETIME));
         assert_eq!(end(&asked_for), Millis(year));
     }
 

@@ -16,25 +16,25 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::bootstrap::{self, Tokens};
-use crate::cluster::{ANNOUNCE, Announcement, Cluster, Lacking, TOKENS};
+use crate::cluster::{ANNOUNCE, Announcement, Cluster, TOKENS, TokensRequest};
 use crate::members::record::Record;
 use crate::members::roster::Roster;
 use crate::members::{Formats, List, Member, Members, Role, role, urls};
 use crate::nodes::Nodes;
 
 /// Interval between passes. Also limits the delay after a lost wake-up.
-const PACE: Duration = Duration::from_secs(1);
+const INTERVAL: Duration = Duration::from_secs(1);
 /// Interval for renewing certificates and deleting expired tokens. Neither is urgent.
 const RENEWAL: Duration = Duration::from_secs(3600);
 /// Warn when the CA expires within this time. A rotation takes about a day and must be scheduled.
-const CA_LEFT: Duration = Duration::from_secs(365 * 24 * 3600);
+const CA_EXPIRY_WARNING: Duration = Duration::from_secs(365 * 24 * 3600);
 /// Interval between CA expiry warnings.
 const CA_REMINDER: Duration = Duration::from_secs(24 * 3600);
 /// Time allowed for new tokens to reach this server's state before they are requested again.
-const TOKENS_MAX: Duration = Duration::from_secs(10);
+const TOKENS_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The maintenance loop of a server.
-pub(crate) struct Upkeep {
+pub(crate) struct Maintenance {
     pub cluster: Cluster,
     /// The connected agents, which are notified of CA rotation steps.
     pub nodes: Nodes,
@@ -55,10 +55,10 @@ pub(crate) struct Upkeep {
 
 /// State kept between passes, to avoid repeating writes and log lines.
 #[derive(Default)]
-struct Memory {
+struct MaintenanceState {
     /// The member list revision, members and CA rotation step that the local files were last written for.
     written: Option<(u64, Arc<Members>, u64)>,
-    trouble: Option<String>,
+    error: Option<String>,
     stage: Option<Stage>,
     renewed: Option<Instant>,
     /// When the CA expiry warning was last logged.
@@ -80,62 +80,62 @@ enum Stage {
     Removed,
 }
 
-impl Upkeep {
+impl Maintenance {
     /// Runs until `stop` is cancelled.
     pub(crate) async fn run(self, stop: CancellationToken) {
-        stop.run_until_cancelled(self.look()).await;
+        stop.run_until_cancelled(self.run_forever()).await;
     }
 
-    async fn look(self) {
+    async fn run_forever(self) {
         let mut members = self.roster.watch();
         let mut leadership = self.cluster.store().leadership();
-        let mut memory = Memory::default();
+        let mut memory = MaintenanceState::default();
         loop {
-            if let Err(trouble) = self.pass(&mut memory).await {
-                if memory.trouble.as_ref() != Some(&trouble) {
-                    tracing::warn!(error = trouble, "server maintenance failed; will retry");
+            if let Err(error) = self.pass(&mut memory).await {
+                if memory.error.as_ref() != Some(&error) {
+                    tracing::warn!(error = error, "server maintenance failed; will retry");
                 }
-                memory.trouble = Some(trouble);
+                memory.error = Some(error);
             } else {
-                memory.trouble = None;
+                memory.error = None;
             }
             // Wait for the interval or a change. A closed channel means that the server is stopping.
             tokio::select! {
-                () = tokio::time::sleep(PACE) => {}
+                () = tokio::time::sleep(INTERVAL) => {}
                 changed = members.changed() => if changed.is_err() { return },
                 changed = leadership.changed() => if changed.is_err() { return },
             }
         }
     }
 
-    async fn pass(&self, memory: &mut Memory) -> Result<(), String> {
+    async fn pass(&self, memory: &mut MaintenanceState) -> Result<(), String> {
         let store = self.cluster.store();
         let (state, status) = (store.state(), store.status());
         self.roster.observe(&state);
-        self.tell_stage(memory, &state, &status);
+        self.log_stage(memory, &state, &status);
         self.cluster
-            .follow_succession()
+            .apply_ca_rotation()
             .map_err(|err| chain(&err))?;
         self.write_files(memory)?;
-        self.be_known(memory, &state).await?;
-        self.keep_network(memory, &state).await?;
+        self.announce_if_changed(memory, &state).await?;
+        self.sync_network(memory, &state).await?;
         if memory
             .renewed
             .is_none_or(|renewed| renewed.elapsed() >= RENEWAL)
         {
             self.renew().await?;
-            self.remind(memory);
+            self.warn_if_ca_expires(memory);
             memory.renewed = Some(Instant::now());
         }
         if store.is_leader() {
-            let settled = self.cluster.settle_succession().await;
+            let settled = self.cluster.settle_ca_rotation().await;
             settled.map_err(|status| status.message)?;
         }
-        self.keep_tokens(memory, &state).await
+        self.refresh_tokens(memory, &state).await
     }
 
     /// Saves the member list to `member.json` for restarts and to the admin kubeconfig for clients.
-    fn write_files(&self, memory: &mut Memory) -> Result<(), String> {
+    fn write_files(&self, memory: &mut MaintenanceState) -> Result<(), String> {
         let step = self.cluster.pki().authorities().step();
         let now = (self.roster.revision(), self.roster.members(), step);
         if memory.written.as_ref() == Some(&now) {
@@ -155,7 +155,7 @@ impl Upkeep {
             .as_ref()
             .is_some_and(|(.., before)| *before != step)
         {
-            self.nodes.call();
+            self.nodes.announce_changes();
         }
         memory.written = Some(now);
         Ok(())
@@ -170,7 +170,11 @@ impl Upkeep {
     }
 
     /// Announces this server if its entry in the member list is missing or out of date.
-    async fn be_known(&self, memory: &mut Memory, state: &State) -> Result<(), String> {
+    async fn announce_if_changed(
+        &self,
+        memory: &mut MaintenanceState,
+        state: &State,
+    ) -> Result<(), String> {
         let leads = self.cluster.store().is_leader();
         if leads && !memory.ensured {
             self.ensure().await?;
@@ -195,19 +199,24 @@ impl Upkeep {
 
     /// On the leader, reconciles the system objects. On every server, adds the `kubernetes` Service's names to the
     /// certificate.
-    async fn keep_network(&self, memory: &mut Memory, state: &State) -> Result<(), String> {
+    async fn sync_network(
+        &self,
+        memory: &mut MaintenanceState,
+        state: &State,
+    ) -> Result<(), String> {
         let store = self.cluster.store();
         if store.is_leader() {
-            let kept = bootstrap::keep(store, self.cluster.pki(), &self.network).await;
+            let kept =
+                bootstrap::reconcile_system_objects(store, self.cluster.pki(), &self.network).await;
             kept.map_err(|err| chain(&err))?;
-            let kept = bootstrap::keep_pod_security(store, self.pod_security).await;
+            let kept = bootstrap::reconcile_pod_security(store, self.pod_security).await;
             kept.map_err(|err| chain(&err))?;
         }
         let Some(settings) = bootstrap::network::settings(state).filter(|_| !memory.named) else {
             return Ok(());
         };
         let (dns, ip) = bootstrap::network::names(&settings);
-        let covered = self.cluster.pki().cover(dns, ip);
+        let covered = self.cluster.pki().add_names(dns, ip);
         if covered.map_err(|err| chain(&err))? {
             tracing::info!(%ip, "reissued the server's certificate to cover the kubernetes Service");
         }
@@ -223,16 +232,16 @@ impl Upkeep {
         let others = members.values().filter(|one| one.id != self.me.id);
         let mut others: Vec<&Member> = others.collect();
         others.sort_by_key(|one| Some(one.id) != leader);
-        let mut trouble = Ok(());
+        let mut error = Ok(());
         for other in others {
-            let ask = self.cluster.ask(&other.address, ANNOUNCE);
+            let ask = self.cluster.server_request(&other.address, ANNOUNCE);
             match ask.post::<serde_json::Value>(announcement).await {
                 Ok(_) => return Ok(()),
-                Err(err) if err.is_passing() => trouble = Err(chain(&err)),
+                Err(err) if err.is_transient() => error = Err(chain(&err)),
                 Err(err) => return Err(chain(&err)),
             }
         }
-        trouble
+        error
     }
 
     /// The leader's entry in the latest member list.
@@ -255,10 +264,10 @@ impl Upkeep {
     }
 
     /// Logs a warning if the CA expires soon.
-    fn remind(&self, memory: &mut Memory) {
+    fn warn_if_ca_expires(&self, memory: &mut MaintenanceState) {
         let recent = memory.reminded.is_some_and(|at| at.elapsed() < CA_REMINDER);
-        let end = self.cluster.pki().authorities().signing().end();
-        let Some(end) = end.filter(|end| !recent && end.since(now()) < CA_LEFT) else {
+        let end = self.cluster.pki().authorities().signing().expires_at();
+        let Some(end) = end.filter(|end| !recent && end.since(now()) < CA_EXPIRY_WARNING) else {
             return;
         };
         memory.reminded = Some(Instant::now());
@@ -270,11 +279,17 @@ impl Upkeep {
     }
 
     /// Replaces the join tokens in the data directory if they are missing, revoked or about to expire.
-    async fn keep_tokens(&self, memory: &mut Memory, state: &State) -> Result<(), String> {
+    async fn refresh_tokens(
+        &self,
+        memory: &mut MaintenanceState,
+        state: &State,
+    ) -> Result<(), String> {
         let store = self.cluster.store();
         // A state that is still catching up may not contain the tokens yet.
         let knows = store.is_leader() || is_caught_up(&store.status());
-        let recent = memory.tokens.is_some_and(|at| at.elapsed() < TOKENS_MAX);
+        let recent = memory
+            .tokens
+            .is_some_and(|at| at.elapsed() < TOKENS_TIMEOUT);
         let now = now();
         if !knows
             || recent
@@ -289,11 +304,11 @@ impl Upkeep {
         let Some(leader) = self.leader() else {
             return Ok(());
         };
-        let lacking = Lacking {
+        let body = TokensRequest {
             server: self.me.name.clone(),
         };
-        let ask = self.cluster.ask(&leader.address, TOKENS);
-        let asked = ask.post::<Tokens>(&lacking).await;
+        let ask = self.cluster.server_request(&leader.address, TOKENS);
+        let asked = ask.post::<Tokens>(&body).await;
         let tokens = asked.map_err(|err| chain(&err))?;
         tokens.save(&self.dir).map_err(|err| chain(&err))
     }
@@ -312,7 +327,7 @@ impl Upkeep {
     }
 
     /// Logs this server's join stage whenever it changes.
-    fn tell_stage(&self, memory: &mut Memory, state: &State, status: &RaftStatus) {
+    fn log_stage(&self, memory: &mut MaintenanceState, state: &State, status: &RaftStatus) {
         let listed = crate::members::of(state);
         let found = stage(&listed, status, self.me.id);
         if found == memory.stage {

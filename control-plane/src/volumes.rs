@@ -47,13 +47,13 @@ const ATTEMPTS: usize = 5;
 
 /// The route for volume steps.
 pub(crate) fn steps(store: Store) -> Router {
-    let answer = async |Shared(store): Shared<Store>, RawQuery(query): RawQuery, body: Bytes| {
+    let handle = async |Shared(store): Shared<Store>, RawQuery(query): RawQuery, body: Bytes| {
         step(&store, query.as_deref(), &body)
             .await
             .unwrap_or_else(|refused| status(&refused))
     };
     Router::new()
-        .route("/skiff/v1/volumes/step", post(answer))
+        .route("/skiff/v1/volumes/step", post(handle))
         .with_state(store)
 }
 
@@ -63,14 +63,14 @@ pub(crate) fn data(store: Store, nodes: Nodes) -> Router {
         Transfer { store, nodes },
         Arc::new(Semaphore::new(TRANSFERS_MAX)),
     );
-    let answer = async |Shared((transfer, places)): Shared<(Transfer, Arc<Semaphore>)>,
+    let handle = async |Shared((transfer, slots)): Shared<(Transfer, Arc<Semaphore>)>,
                         RawQuery(query): RawQuery,
                         body: Body| {
-        copy(transfer, places, query.as_deref(), body)
+        copy(transfer, slots, query.as_deref(), body)
             .await
             .unwrap_or_else(|refused| status(&refused))
     };
-    Router::new().route(DATA, post(answer)).with_state(shared)
+    Router::new().route(DATA, post(handle)).with_state(shared)
 }
 
 async fn step(store: &Store, query: Option<&str>, body: &[u8]) -> Result<Response, Refused> {
@@ -82,18 +82,18 @@ async fn step(store: &Store, query: Option<&str>, body: &[u8]) -> Result<Respons
         field("claim"),
     );
     let step = serde_json::from_slice(body).map_err(bad)?;
-    let copy = take(store, &claim, &step).await.map_err(bad)?;
+    let copy = perform_step(store, &claim, &step).await.map_err(bad)?;
     Ok(value(StatusCode::OK, &json!({"copy": copy.name})))
 }
 
 async fn copy(
     transfer: Transfer,
-    places: Arc<Semaphore>,
+    slots: Arc<Semaphore>,
     query: Option<&str>,
     body: Body,
 ) -> Result<Response, Refused> {
     let query = Query::parse(query)?;
-    let place = places
+    let slot = slots
         .try_acquire_owned()
         .map_err(|_| refuse(Reason::TooManyRequests, "too many volumes are being copied"))?;
     let (from, progress) = (query.get("from").map(str::to_owned), Progress::new());
@@ -103,7 +103,7 @@ async fn copy(
             None => transfer::archive(body),
         };
         let archive = archive.inspect(move |_| {
-            let _held = &place;
+            let _held = &slot;
         });
         return Ok(with_body(
             StatusCode::OK,
@@ -113,7 +113,7 @@ async fn copy(
     };
     let watched = progress.clone();
     let copying = async move {
-        let _held = place;
+        let _held = slot;
         let source = match from {
             Some(from) => transfer.open(&from, &progress).await.map_err(bad)?,
             None => transfer::Source {
@@ -156,7 +156,7 @@ fn bad(error: impl ToString) -> Refused {
 }
 
 /// Performs a step, retrying on conflict. Returns the key of the volume copy that it wrote.
-async fn take(store: &Store, claim: &Key, step: &Step) -> io::Result<Key> {
+async fn perform_step(store: &Store, claim: &Key, step: &Step) -> io::Result<Key> {
     for _ in 0..ATTEMPTS {
         let write = copies::decide(&store.state(), claim, step, &mut stamper())
             .map_err(io::Error::other)?;

@@ -70,7 +70,7 @@ impl Review<'_> {
         old: &Value,
         new: &mut Value,
     ) -> Result<Vec<String>, Status> {
-        let verdict = self.ask(one, old, new).await?;
+        let verdict = self.call_webhook(one, old, new).await?;
         if !verdict.patch.is_empty() {
             *new = self.attempt.patched(one, new, verdict.patch)?;
             self.prepare(old, new);
@@ -91,7 +91,9 @@ impl Review<'_> {
     /// The first denial; 500 for a failed call whose `failurePolicy` is `Fail`.
     pub(crate) async fn validate(&self, old: &Value, new: &Value) -> Result<Vec<String>, Status> {
         let validating = self.matches.iter().filter(|one| !one.is_mutating);
-        let calls: Vec<_> = validating.map(|one| self.ask(one, old, new)).collect();
+        let calls: Vec<_> = validating
+            .map(|one| self.call_webhook(one, old, new))
+            .collect();
         let mut warnings = Vec::new();
         for verdict in join_all(calls).await {
             warnings.extend(verdict?.warnings);
@@ -109,7 +111,12 @@ impl Review<'_> {
         Ok(warnings)
     }
 
-    async fn ask(&self, one: &Match<'_>, old: &Value, new: &Value) -> Result<Verdict, Status> {
+    async fn call_webhook(
+        &self,
+        one: &Match<'_>,
+        old: &Value,
+        new: &Value,
+    ) -> Result<Verdict, Status> {
         if !self.attempt.is_selected(self.state, one.hook, old, new) {
             return Ok(Verdict::default());
         }

@@ -40,17 +40,17 @@ pub fn raise_limit() -> u64 {
 
 /// Descriptors allotted to one listener. Released on drop.
 #[derive(Debug)]
-pub struct Share(u64);
+pub struct DescriptorShare(u64);
 
-impl Share {
-    /// Reserves `wanted` descriptors, but at most `part` percent of the free ones.
+impl DescriptorShare {
+    /// Reserves `wanted` descriptors, but at most `percent` percent of the free ones.
     #[must_use]
-    pub fn take(wanted: usize, part: u64) -> Self {
+    pub fn take(wanted: usize, percent: u64) -> Self {
         let limit = raise_limit();
         let wanted = u64::try_from(wanted).unwrap_or(u64::MAX);
         let mut share = 0;
         let taken = TAKEN.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |taken| {
-            share = possible(limit, taken, part).min(wanted);
+            share = possible(limit, taken, percent).min(wanted);
             Some(taken + share)
         });
         if taken.is_ok() && share < wanted / 2 {
@@ -72,19 +72,19 @@ impl Share {
     }
 }
 
-impl Drop for Share {
+impl Drop for DescriptorShare {
     fn drop(&mut self) {
         TAKEN.fetch_sub(self.0, Ordering::SeqCst);
     }
 }
 
-/// The most descriptors that one listener can get: `part` percent of those not reserved or taken, but at least `LEAST`.
-fn possible(limit: u64, taken: u64, part: u64) -> u64 {
+/// The most descriptors that one listener can get: `percent` percent of those not reserved or taken, but at least `LEAST`.
+fn possible(limit: u64, taken: u64, percent: u64) -> u64 {
     /// Minimum share, so that a listener stays usable under a very low limit.
     const LEAST: u64 = 32;
     let files = FILES.min(limit / 2);
     let free = limit.saturating_sub(files).saturating_sub(taken);
-    (free / 100 * part).max(LEAST)
+    (free / 100 * percent).max(LEAST)
 }
 
 #[cfg(test)]
@@ -100,15 +100,15 @@ mod tests {
             ("very few", 256, 0, 100, 100),
             ("none are left", 1024, 1024, 100, 32),
         ];
-        for (name, limit, taken, part, expected) in cases {
-            assert_eq!(possible(limit, taken, part), expected, "{name}");
+        for (name, limit, taken, percent, expected) in cases {
+            assert_eq!(possible(limit, taken, percent), expected, "{name}");
         }
     }
 
     #[test]
     fn a_share_comes_back_when_it_is_dropped() {
         let before = TAKEN.load(Ordering::SeqCst);
-        let share = Share::take(40, 100);
+        let share = DescriptorShare::take(40, 100);
         assert_eq!(share.count(), 40);
         assert_eq!(TAKEN.load(Ordering::SeqCst), before + 40);
         drop(share);

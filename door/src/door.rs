@@ -12,38 +12,38 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use crate::Holder;
-use crate::place::{Place, Seat};
+use crate::ClientKey;
+use crate::place::{ConnectionSlot, SlotState};
 use crate::pool::{Id, Pool};
 
 /// Length of the kernel's accept queue.
 const BACKLOG: u32 = 4096;
 
 /// Delay before retrying after `accept` fails.
-const PAUSE: Duration = Duration::from_millis(20);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(20);
 
 /// Evicted connections that may still be open in addition to the limits. Beyond this, new connections wait in the
 /// kernel's accept queue.
-pub(crate) const LEAVING_MAX: usize = 64;
+pub(crate) const CLOSING_MAX: usize = 64;
 
 /// Maximum numbers of concurrent connections of one listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
     /// Limit for unauthenticated clients.
-    pub strangers: usize,
+    pub unauthenticated: usize,
     /// Limit for authenticated clients.
-    pub known: usize,
+    pub authenticated: usize,
 }
 
 /// How long a connection may be idle before it is closed.
 #[derive(Clone, Copy, Debug)]
-pub struct Patience {
+pub struct IdleTimeouts {
     /// Timeout until an unauthenticated connection's first request, including handshakes.
     pub first: Duration,
     /// Timeout between requests of an unauthenticated client.
-    pub stranger: Duration,
+    pub unauthenticated: Duration,
     /// Timeout for an authenticated client, both before its first request and between requests.
-    pub known: Duration,
+    pub authenticated: Duration,
 }
 
 /// Binds a TCP listener with `SO_REUSEADDR`, so that a recently closed port can be reused.
@@ -58,18 +58,18 @@ pub fn listen(address: SocketAddr) -> io::Result<TcpListener> {
 ///
 /// # Errors
 /// The port is in use.
-pub fn listen_ahead(address: SocketAddr) -> io::Result<TcpListener> {
+pub fn listen_freebind(address: SocketAddr) -> io::Result<TcpListener> {
     bind(address, true)
 }
 
-fn bind(address: SocketAddr, is_free: bool) -> io::Result<TcpListener> {
+fn bind(address: SocketAddr, freebind: bool) -> io::Result<TcpListener> {
     let socket = if address.is_ipv4() {
         TcpSocket::new_v4()?
     } else {
         TcpSocket::new_v6()?
     };
     socket.set_reuseaddr(true)?;
-    if is_free {
+    if freebind {
         sockopt::set_ip_freebind(&socket, true)?;
     }
     socket.bind(address)?;
@@ -79,12 +79,12 @@ fn bind(address: SocketAddr, is_free: bool) -> io::Result<TcpListener> {
 /// Enables `TCP_NODELAY` for small responses, and TCP keep-alive to detect dead peers on idle connections.
 fn prepare(stream: &TcpStream) -> io::Result<()> {
     /// Idle time before the first keep-alive probe. The next two constants are the probe interval and count.
-    const ASK_AFTER: Duration = Duration::from_secs(60);
-    const ASK_AGAIN: Duration = Duration::from_secs(15);
+    const KEEPALIVE_IDLE: Duration = Duration::from_secs(60);
+    const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(15);
     const ATTEMPTS: u32 = 4;
     stream.set_nodelay(true)?;
-    sockopt::set_tcp_keepidle(stream, ASK_AFTER)?;
-    sockopt::set_tcp_keepintvl(stream, ASK_AGAIN)?;
+    sockopt::set_tcp_keepidle(stream, KEEPALIVE_IDLE)?;
+    sockopt::set_tcp_keepintvl(stream, KEEPALIVE_INTERVAL)?;
     sockopt::set_tcp_keepcnt(stream, ATTEMPTS)?;
     sockopt::set_socket_keepalive(stream, true)?;
     Ok(())
@@ -92,26 +92,26 @@ fn prepare(stream: &TcpStream) -> io::Result<()> {
 
 /// Tracks and limits the connections of one listener. Cheap to clone.
 #[derive(Clone, Debug)]
-pub struct Door(Arc<Inner>);
+pub struct ConnectionLimiter(Arc<Inner>);
 
 #[derive(Debug)]
 pub(crate) struct Inner {
     opened: Instant,
     limits: Limits,
     numbers: AtomicU64,
-    hall: Mutex<Hall>,
+    pools: Mutex<ConnectionPools>,
     left: Notify,
 }
 
 #[derive(Debug, Default)]
-struct Hall {
-    strangers: Pool<Arc<Seat>>,
-    known: Pool<Arc<Seat>>,
+struct ConnectionPools {
+    unauthenticated: Pool<Arc<SlotState>>,
+    authenticated: Pool<Arc<SlotState>>,
     /// Evicted connections that are still open.
-    leaving: usize,
+    closing: usize,
 }
 
-impl Door {
+impl ConnectionLimiter {
     /// Creates a limiter with these limits.
     #[must_use]
     pub fn new(limits: Limits) -> Self {
@@ -119,31 +119,31 @@ impl Door {
             opened: Instant::now(),
             limits,
             numbers: AtomicU64::new(0),
-            hall: Mutex::default(),
+            pools: Mutex::default(),
             left: Notify::new(),
         }))
     }
 
     /// Accepts the next connection and assigns it a slot. Cancel-safe.
-    pub async fn accept(&self, listener: &TcpListener) -> (TcpStream, SocketAddr, Place) {
-        let mut told = false;
+    pub async fn accept(&self, listener: &TcpListener) -> (TcpStream, SocketAddr, ConnectionSlot) {
+        let mut logged = false;
         loop {
-            self.have_left().await;
+            self.wait_for_capacity().await;
             match listener.accept().await {
                 Ok((stream, from)) => {
                     if let Err(error) = prepare(&stream) {
                         // The peer has already closed the connection; its handler will notice.
                         tracing::debug!(%from, %error, "cannot set socket options on a connection");
                     }
-                    return (stream, from, self.enter(Holder::of(from.ip())));
+                    return (stream, from, self.register(ClientKey::of(from.ip())));
                 }
                 Err(error) => {
-                    if !std::mem::replace(&mut told, true) {
+                    if !std::mem::replace(&mut logged, true) {
                         tracing::warn!(%error, "cannot accept connections; will retry");
                     }
                     // Probably out of file descriptors: evict a connection, as when the limit is reached.
-                    self.0.hall().dismiss_stranger();
-                    tokio::time::sleep(PAUSE).await;
+                    self.0.pools().evict_unauthenticated();
+                    tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
                 }
             }
         }
@@ -151,19 +151,19 @@ impl Door {
 
     /// Assigns a slot to an accepted connection. At the limit, evicts an unauthenticated connection.
     #[must_use]
-    pub fn enter(&self, holder: Holder) -> Place {
-        let door = &self.0;
-        let seat = Arc::new(Seat::new(door.now_ms()));
-        let id = (holder, door.numbers.fetch_add(1, Ordering::Relaxed));
-        let mut hall = door.hall();
-        if hall.strangers.len() >= door.limits.strangers {
-            hall.dismiss_stranger();
+    pub fn register(&self, client: ClientKey) -> ConnectionSlot {
+        let limiter = &self.0;
+        let slot = Arc::new(SlotState::new(limiter.now_ms()));
+        let id = (client, limiter.numbers.fetch_add(1, Ordering::Relaxed));
+        let mut hall = limiter.pools();
+        if hall.unauthenticated.len() >= limiter.limits.unauthenticated {
+            hall.evict_unauthenticated();
         }
-        hall.strangers.add(id, Arc::clone(&seat));
+        hall.unauthenticated.add(id, Arc::clone(&slot));
         drop(hall);
-        Place {
-            door: Arc::clone(door),
-            seat,
+        ConnectionSlot {
+            limiter: Arc::clone(limiter),
+            slot,
             id,
         }
     }
@@ -171,26 +171,29 @@ impl Door {
     /// The number of open connections, including evicted ones that have not closed yet.
     #[must_use]
     pub fn connections(&self) -> usize {
-        let hall = self.0.hall();
-        hall.strangers.len() + hall.known.len() + hall.leaving
+        let hall = self.0.pools();
+        hall.unauthenticated.len() + hall.authenticated.len() + hall.closing
     }
 
     /// Evicts connections that exceed their idle timeout. Runs until the future is dropped.
-    pub async fn dismiss_silent(&self, patience: Patience) {
+    pub async fn evict_idle(&self, timeouts: IdleTimeouts) {
         /// Interval between checks, and so the longest delay past a timeout.
-        const PACE: Duration = Duration::from_secs(1);
+        const CHECK_INTERVAL: Duration = Duration::from_secs(1);
         loop {
-            tokio::time::sleep(PACE).await;
-            self.0.dismiss_overdue(patience);
+            tokio::time::sleep(CHECK_INTERVAL).await;
+            self.0.evict_overdue(timeouts);
         }
     }
 
     /// Waits until enough evicted connections have closed to accept a new one.
-    async fn have_left(&self) {
-        let Limits { strangers, known } = self.0.limits;
+    async fn wait_for_capacity(&self) {
+        let Limits {
+            unauthenticated: strangers,
+            authenticated: known,
+        } = self.0.limits;
         loop {
             let left = self.0.left.notified();
-            if self.connections() < strangers + known + LEAVING_MAX {
+            if self.connections() < strangers + known + CLOSING_MAX {
                 return;
             }
             left.await;
@@ -204,67 +207,70 @@ impl Inner {
     }
 
     /// Ignores lock poisoning: the guarded data is consistent at all times.
-    fn hall(&self) -> MutexGuard<'_, Hall> {
-        self.hall.lock().unwrap_or_else(PoisonError::into_inner)
+    fn pools(&self) -> MutexGuard<'_, ConnectionPools> {
+        self.pools.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn recognize(&self, id: Id) {
-        let mut hall = self.hall();
+    pub(crate) fn mark_authenticated(&self, id: Id) {
+        let mut hall = self.pools();
         // An evicted or already authenticated connection is not in this pool.
-        let Some(seat) = hall.strangers.remove(id) else {
+        let Some(slot) = hall.unauthenticated.remove(id) else {
             return;
         };
-        if hall.known.len() >= self.limits.known {
-            let least = hall.known.remove_least();
-            hall.dismiss(least);
+        if hall.authenticated.len() >= self.limits.authenticated {
+            let least = hall.authenticated.remove_least();
+            hall.evict(least);
         }
-        hall.known.add(id, seat);
+        hall.authenticated.add(id, slot);
     }
 
-    pub(crate) fn leave(&self, id: Id) {
-        let mut hall = self.hall();
-        let found = hall.strangers.remove(id).or_else(|| hall.known.remove(id));
+    pub(crate) fn release(&self, id: Id) {
+        let mut hall = self.pools();
+        let found = hall
+            .unauthenticated
+            .remove(id)
+            .or_else(|| hall.authenticated.remove(id));
         if found.is_none() {
-            hall.leaving = hall.leaving.saturating_sub(1);
+            hall.closing = hall.closing.saturating_sub(1);
             drop(hall);
             self.left.notify_waiters();
         }
     }
 
-    fn dismiss_overdue(&self, patience: Patience) {
+    fn evict_overdue(&self, timeouts: IdleTimeouts) {
         let now_ms = self.now_ms();
-        let Patience {
+        let IdleTimeouts {
             first,
-            stranger,
-            known,
-        } = patience;
-        let mut hall = self.hall();
-        let silent = |pool: &Pool<Arc<Seat>>, first, next| -> Vec<Id> {
+            unauthenticated: stranger,
+            authenticated: known,
+        } = timeouts;
+        let mut hall = self.pools();
+        let idle = |pool: &Pool<Arc<SlotState>>, first, next| -> Vec<Id> {
             let members = pool.iter();
-            let silent = members.filter(|(_, seat)| seat.is_overdue(now_ms, first, next));
-            silent.map(|(id, _)| id).collect()
+            let idle = members.filter(|(_, slot)| slot.is_overdue(now_ms, first, next));
+            idle.map(|(id, _)| id).collect()
         };
-        for id in silent(&hall.strangers, first, stranger) {
-            let seat = hall.strangers.remove(id);
-            hall.dismiss(seat);
+        for id in idle(&hall.unauthenticated, first, stranger) {
+            let slot = hall.unauthenticated.remove(id);
+            hall.evict(slot);
         }
-        for id in silent(&hall.known, known, known) {
-            let seat = hall.known.remove(id);
-            hall.dismiss(seat);
+        for id in idle(&hall.authenticated, known, known) {
+            let slot = hall.authenticated.remove(id);
+            hall.evict(slot);
         }
     }
 }
 
-impl Hall {
-    fn dismiss_stranger(&mut self) {
-        let least = self.strangers.remove_least();
-        self.dismiss(least);
+impl ConnectionPools {
+    fn evict_unauthenticated(&mut self) {
+        let least = self.unauthenticated.remove_least();
+        self.evict(least);
     }
 
-    fn dismiss(&mut self, seat: Option<Arc<Seat>>) {
-        if let Some(seat) = seat {
-            seat.dismiss();
-            self.leaving += 1;
+    fn evict(&mut self, slot: Option<Arc<SlotState>>) {
+        if let Some(slot) = slot {
+            slot.evict();
+            self.closing += 1;
         }
     }
 }

@@ -4,9 +4,9 @@ use std::net::IpAddr;
 
 /// One client: an IPv4 address, or the /64 network from which an IPv6 client can choose addresses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Holder(IpAddr);
+pub struct ClientKey(IpAddr);
 
-impl Holder {
+impl ClientKey {
     /// The client that an address belongs to.
     #[must_use]
     pub fn of(address: IpAddr) -> Self {
@@ -31,7 +31,7 @@ mod tests {
             ("2001:db8:1:2::1", "2001:db8:1:3::1", false),
         ];
         for (one, other, same) in cases {
-            let holder = |text: &str| Holder::of(text.parse().unwrap());
+            let holder = |text: &str| ClientKey::of(text.parse().unwrap());
             assert_eq!(holder(one) == holder(other), same, "{one} and {other}");
         }
     }

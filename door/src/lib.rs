@@ -13,7 +13,7 @@ mod holder;
 mod place;
 mod pool;
 
-pub use descriptors::{Share, raise_limit};
-pub use door::{Door, Limits, Patience, listen, listen_ahead};
-pub use holder::Holder;
-pub use place::{Place, UnderWay};
+pub use descriptors::{DescriptorShare, raise_limit};
+pub use door::{ConnectionLimiter, IdleTimeouts, Limits, listen, listen_freebind};
+pub use holder::ClientKey;
+pub use place::{ConnectionSlot, InFlightRequest};

@@ -10,22 +10,22 @@ use std::time::Duration;
 use futures_util::task::AtomicWaker;
 
 use crate::door::Inner;
-use crate::pool::{Id, Member, Worth};
+use crate::pool::{EvictionRank, Id, Member};
 
 /// Activity and eviction state of a connection, shared between its task and the limiter.
 #[derive(Debug, Default)]
-pub(crate) struct Seat {
+pub(crate) struct SlotState {
     /// Number of requests in flight.
-    under_way: AtomicU32,
+    in_flight: AtomicU32,
     /// Whether the connection has had a request.
     served: AtomicBool,
     /// Time of the last activity (accept, or start or end of a request), in milliseconds since the limiter was created.
     since_ms: AtomicU64,
-    dismissed: AtomicBool,
+    evicted: AtomicBool,
     waker: AtomicWaker,
 }
 
-impl Seat {
+impl SlotState {
     pub(crate) fn new(now_ms: u64) -> Self {
         Self {
             since_ms: AtomicU64::new(now_ms),
@@ -33,14 +33,14 @@ impl Seat {
         }
     }
 
-    pub(crate) fn dismiss(&self) {
-        self.dismissed.store(true, Ordering::Release);
+    pub(crate) fn evict(&self) {
+        self.evicted.store(true, Ordering::Release);
         self.waker.wake();
     }
 
-    fn worth(&self) -> Worth {
-        Worth {
-            under_way: self.under_way.load(Ordering::Relaxed) > 0,
+    fn worth(&self) -> EvictionRank {
+        EvictionRank {
+            in_flight: self.in_flight.load(Ordering::Relaxed) > 0,
             since_ms: self.since_ms.load(Ordering::Relaxed),
         }
     }
@@ -48,69 +48,69 @@ impl Seat {
     /// Whether the idle timeout has passed: `first` before the first request, `next` afterwards. A connection with a
     /// request in flight is never idle.
     pub(crate) fn is_overdue(&self, now_ms: u64, first: Duration, next: Duration) -> bool {
-        let Worth {
-            under_way,
+        let EvictionRank {
+            in_flight,
             since_ms,
         } = self.worth();
-        let patience = if self.served.load(Ordering::Relaxed) {
+        let timeout = if self.served.load(Ordering::Relaxed) {
             next
         } else {
             first
         };
-        !under_way && Duration::from_millis(now_ms.saturating_sub(since_ms)) >= patience
+        !in_flight && Duration::from_millis(now_ms.saturating_sub(since_ms)) >= timeout
     }
 }
 
-impl Member for Arc<Seat> {
-    fn worth(&self) -> Worth {
-        Seat::worth(self)
+impl Member for Arc<SlotState> {
+    fn rank(&self) -> EvictionRank {
+        SlotState::worth(self)
     }
 }
 
 /// The slot that a connection holds while it is open. Dropping it frees the slot.
 #[derive(Debug)]
-pub struct Place {
-    pub(crate) door: Arc<Inner>,
-    pub(crate) seat: Arc<Seat>,
+pub struct ConnectionSlot {
+    pub(crate) limiter: Arc<Inner>,
+    pub(crate) slot: Arc<SlotState>,
     pub(crate) id: Id,
 }
 
-impl Place {
+impl ConnectionSlot {
     /// Marks the client as authenticated, so that unauthenticated connections can no longer evict this one.
-    pub fn recognize(&self) {
+    pub fn mark_authenticated(&self) {
         self.touch();
-        self.door.recognize(self.id);
+        self.limiter.mark_authenticated(self.id);
     }
 
     /// Records activity, which restarts the idle timeout.
     pub fn touch(&self) {
-        let now_ms = self.door.now_ms();
-        self.seat.since_ms.store(now_ms, Ordering::Relaxed);
+        let now_ms = self.limiter.now_ms();
+        self.slot.since_ms.store(now_ms, Ordering::Relaxed);
     }
 
     /// Records the start of a request. The request ends when the returned guard is dropped.
     #[must_use]
-    pub fn begin(&self) -> UnderWay {
-        self.seat.under_way.fetch_add(1, Ordering::Relaxed);
-        self.seat.served.store(true, Ordering::Relaxed);
+    pub fn begin(&self) -> InFlightRequest {
+        self.slot.in_flight.fetch_add(1, Ordering::Relaxed);
+        self.slot.served.store(true, Ordering::Relaxed);
         self.touch();
-        UnderWay {
-            door: Arc::clone(&self.door),
-            seat: Arc::clone(&self.seat),
+        InFlightRequest {
+            limiter: Arc::clone(&self.limiter),
+            slot: Arc::clone(&self.slot),
             id: self.id,
         }
     }
 
     /// Waits until the connection is evicted, because its slot is needed or it was idle for too long. Only one task may
     /// wait at a time.
-    pub async fn dismissed(&self) {
+    pub async fn evicted(&self) {
         poll_fn(|context| {
-            if self.seat.dismissed.load(Ordering::Acquire) {
+            if self.slot.evicted.load(Ordering::Acquire) {
                 return Poll::Ready(());
             }
-            self.seat.waker.register(context.waker());
+            self.slot.waker.register(context.waker());
             // Check again: the eviction may have happened before the waker was registered.
-            if self.seat.dismissed.load(Ordering::Acquire) {
+            if self.slot.evicted.load(Ordering::Acquire) {
                 Poll::Ready(())
             } else {
                 Poll::Pending
@@ -121,36 +121,36 @@ impl Place {
 
     /// Whether the connection was evicted and must be closed.
     #[must_use]
-    pub fn is_dismissed(&self) -> bool {
-        self.seat.dismissed.load(Ordering::Acquire)
+    pub fn is_evicted(&self) -> bool {
+        self.slot.evicted.load(Ordering::Acquire)
     }
 }
 
-impl Drop for Place {
+impl Drop for ConnectionSlot {
     fn drop(&mut self) {
-        self.door.leave(self.id);
+        self.limiter.release(self.id);
     }
 }
 
 /// A guard for a request in flight.
 #[derive(Debug)]
-pub struct UnderWay {
-    door: Arc<Inner>,
-    seat: Arc<Seat>,
+pub struct InFlightRequest {
+    limiter: Arc<Inner>,
+    slot: Arc<SlotState>,
     id: Id,
 }
 
-impl UnderWay {
-    /// Marks the client as authenticated by this request; see [`Place::recognize`].
-    pub fn recognize(&self) {
-        self.door.recognize(self.id);
+impl InFlightRequest {
+    /// Marks the client as authenticated by this request; see [`ConnectionSlot::mark_authenticated`].
+    pub fn mark_authenticated(&self) {
+        self.limiter.mark_authenticated(self.id);
     }
 }
 
-impl Drop for UnderWay {
+impl Drop for InFlightRequest {
     fn drop(&mut self) {
-        let now_ms = self.door.now_ms();
-        self.seat.since_ms.store(now_ms, Ordering::Relaxed);
-        self.seat.under_way.fetch_sub(1, Ordering::Relaxed);
+        let now_ms = self.limiter.now_ms();
+        self.slot.since_ms.store(now_ms, Ordering::Relaxed);
+        self.slot.in_flight.fetch_sub(1, Ordering::Relaxed);
     }
 }

@@ -3,26 +3,26 @@
 
 use std::collections::BTreeMap;
 
-use crate::Holder;
+use crate::ClientKey;
 
 /// Eviction candidates cached per scan, so that a flood of new connections does not cause one full scan each.
-const FOUND_AT_ONCE: usize = 64;
+const CANDIDATES_PER_SCAN: usize = 64;
 
 /// Identifies a connection: its client and a unique serial number.
-pub(crate) type Id = (Holder, u64);
+pub(crate) type Id = (ClientKey, u64);
 
 /// Sort key for eviction. The lowest is evicted first: idle before busy, then least recently active.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Worth {
+pub(crate) struct EvictionRank {
     /// Whether a request is in flight.
-    pub(crate) under_way: bool,
+    pub(crate) in_flight: bool,
     /// Time of the last activity, in milliseconds.
     pub(crate) since_ms: u64,
 }
 
 /// A connection that the pool can rank for eviction.
 pub(crate) trait Member {
-    fn worth(&self) -> Worth;
+    fn rank(&self) -> EvictionRank;
 }
 
 /// Connections that share one limit.
@@ -30,10 +30,10 @@ pub(crate) trait Member {
 pub(crate) struct Pool<M> {
     members: BTreeMap<Id, M>,
     /// How many connections each client has.
-    counts: BTreeMap<Holder, usize>,
+    counts: BTreeMap<ClientKey, usize>,
     /// Cached eviction candidates, the next one last. `largest` is the highest per-client count at the time of the
     /// scan.
-    next: Vec<(Id, Worth)>,
+    next: Vec<(Id, EvictionRank)>,
     largest: usize,
 }
 
@@ -77,7 +77,7 @@ impl<M: Member> Pool<M> {
     /// Removes and returns the connection to evict.
     pub(crate) fn remove_least(&mut self) -> Option<M> {
         while let Some((id, worth)) = self.next.pop() {
-            if self.is_least_still(id, worth) {
+            if self.is_still_candidate(id, worth) {
                 return self.remove(id);
             }
         }
@@ -88,9 +88,9 @@ impl<M: Member> Pool<M> {
 
     /// Whether a cached candidate is still valid: it has had no activity since the scan, and its client still has at
     /// least 7/8 of `largest` connections.
-    fn is_least_still(&self, id: Id, worth: Worth) -> bool {
+    fn is_still_candidate(&self, id: Id, worth: EvictionRank) -> bool {
         let count = self.counts.get(&id.0).copied().unwrap_or(0);
-        let unchanged = |member: &M| member.worth() == worth;
+        let unchanged = |member: &M| member.rank() == worth;
         count * 8 >= self.largest * 7 && self.members.get(&id).is_some_and(unchanged)
     }
 
@@ -100,11 +100,11 @@ impl<M: Member> Pool<M> {
             .counts
             .iter()
             .filter(|(_, count)| **count == self.largest);
-        let of = |holder: &Holder| self.members.range((*holder, 0)..=(*holder, u64::MAX));
+        let of = |holder: &ClientKey| self.members.range((*holder, 0)..=(*holder, u64::MAX));
         let members = largest.flat_map(|(holder, _)| of(holder));
-        let mut found: Vec<_> = members.map(|(id, member)| (*id, member.worth())).collect();
+        let mut found: Vec<_> = members.map(|(id, member)| (*id, member.rank())).collect();
         found.sort_unstable_by_key(|((_, number), worth)| (*worth, *number));
-        found.truncate(FOUND_AT_ONCE);
+        found.truncate(CANDIDATES_PER_SCAN);
         found.reverse();
         self.next = found;
     }
@@ -116,26 +116,26 @@ mod tests {
 
     use super::*;
 
-    impl Member for Worth {
-        fn worth(&self) -> Worth {
+    impl Member for EvictionRank {
+        fn rank(&self) -> EvictionRank {
             *self
         }
     }
 
-    fn holder(last: u8) -> Holder {
-        Holder::of([10, 0, 0, last].into())
+    fn client(last: u8) -> ClientKey {
+        ClientKey::of([10, 0, 0, last].into())
     }
 
     /// `1:5 2:7*` are a connection of client 1 since 5, and one of client 2 since 7 with a request.
-    fn pool(text: &str) -> Pool<Worth> {
+    fn pool(text: &str) -> Pool<EvictionRank> {
         let mut pool = Pool::default();
         for (number, word) in text.split_whitespace().enumerate() {
-            let (client, since) = word.split_once(':').unwrap();
-            let worth = Worth {
-                under_way: since.ends_with('*'),
+            let (id, since) = word.split_once(':').unwrap();
+            let worth = EvictionRank {
+                in_flight: since.ends_with('*'),
                 since_ms: since.trim_end_matches('*').parse().unwrap(),
             };
-            pool.add((holder(client.parse().unwrap()), number as u64), worth);
+            pool.add((client(id.parse().unwrap()), number as u64), worth);
         }
         pool
     }
@@ -175,19 +175,19 @@ mod tests {
             newcomers in 1_usize..200,
         ) {
             let mut pool = Pool::default();
-            let since = |since_ms| Worth { under_way: false, since_ms };
+            let since = |since_ms| EvictionRank { in_flight: false, since_ms };
             for number in 0..small {
-                pool.add((holder(1), number as u64), since(0));
+                pool.add((client(1), number as u64), since(0));
             }
             for number in 0..large {
-                pool.add((holder(2), 1000 + number as u64), since(5));
+                pool.add((client(2), 1000 + number as u64), since(5));
             }
             for number in 0..newcomers {
                 let gone = pool.remove_least();
                 prop_assert_eq!(gone.map(|worth| worth.since_ms > 0), Some(true));
-                pool.add((holder(2), 2000 + number as u64), since(6 + number as u64));
+                pool.add((client(2), 2000 + number as u64), since(6 + number as u64));
             }
-            prop_assert_eq!(pool.counts.get(&holder(1)).copied(), Some(small));
+            prop_assert_eq!(pool.counts.get(&client(1)).copied(), Some(small));
             prop_assert_eq!(pool.len(), small + large);
         }
     }

@@ -61,7 +61,7 @@ fn main() -> Result<(), Malformed> {
     }
     let placed = pods - state.pods_on("").count();
     let rate = |time: Duration| (placed as f64 / time.as_secs_f64()).round();
-    let figures = json!({
+    let results = json!({
         "placed": placed,
         "deciding": rate(deciding),
         "observing": rate(observing),
@@ -71,7 +71,7 @@ fn main() -> Result<(), Malformed> {
         "waiting_kb": (waiting - empty) / pods as f64,
         "bound_kb": (resident_kb() - empty) / pods as f64,
     });
-    println!("{figures:#}");
+    println!("{results:#}");
     Ok(())
 }
 

@@ -26,10 +26,10 @@ use crate::ownership::{self, Scope as Written, Writer};
 use crate::{Stamper, State, defects, ingress_class, priority, service_account};
 
 pub use bind::bind;
-pub use delete::{DeleteOptions, Deletion, Propagation, delete, is_gone};
+pub use delete::{DeleteOptions, Deletion, Propagation, delete, is_removable};
 pub use pod_spec::{ephemeral_containers, resize};
 pub use scale::{read_scale, scale};
-pub use security::{Remarks, remarks};
+pub use security::{SecurityFindings, security_findings};
 
 use field::{At, Errors};
 use identity::{check_identity, check_namespace, check_same};
@@ -135,7 +135,7 @@ pub fn create(
         crate::volume::complete_claim(request.state, &mut value);
     }
     if kind == Kind::Ingress {
-        ingress_class::begin(request.state, &mut value);
+        ingress_class::assign_default(request.state, &mut value);
     }
     if kind == Kind::Pod {
         let refusal = service_account::refusal(request.state, namespace, &value);
@@ -173,7 +173,7 @@ pub fn update(old: &Object, mut value: Value, request: &Request<'_>) -> Result<O
     let kind = old.kind();
     let of = request.version_of(kind);
     check_same(&of, old, &value)?;
-    let before = as_kept(&of, old);
+    let before = normalized(&of, old);
     if let Some(owned) = before.get("metadata").and_then(Value::as_object) {
         metadata::restore_owned(owned, entry(&mut value, "metadata"));
     }
@@ -257,7 +257,7 @@ pub fn update_status(
 
 /// The stored object normalized to the current storage form (as Go would serialize it), so that normalization does not
 /// count as a change by the request.
-fn as_kept(of: &Resource, old: &Object) -> Value {
+fn normalized(of: &Resource, old: &Object) -> Value {
     if old.kind().is_custom() {
         let mut value = of.read(old);
         complete(of, &mut value);
@@ -309,9 +309,9 @@ fn finish_with(kind: Kind, value: Value, owners: Option<String>) -> Result<Objec
     Ok(object)
 }
 
-/// Builds the object and rejects it if it exceeds `most` bytes, unless it is no larger than `old`.
+/// Builds the object and rejects it if it exceeds `bytes_max` bytes, unless it is no larger than `old`.
 fn finish_within(
-    most: usize,
+    bytes_max: usize,
     kind: Kind,
     old: Option<&Object>,
     value: Value,
@@ -319,10 +319,10 @@ fn finish_within(
 ) -> Result<Object, Status> {
     let object = finish_with(kind, value, owners)?;
     let bytes = object.body().len();
-    if bytes <= most || old.is_some_and(|old| bytes <= old.body().len()) {
+    if bytes <= bytes_max || old.is_some_and(|old| bytes <= old.body().len()) {
         return Ok(object);
     }
-    let message = format!("the object would be {bytes} bytes, more than the limit of {most}");
+    let message = format!("the object would be {bytes} bytes, more than the limit of {bytes_max}");
     Err(Status::failure(Reason::RequestEntityTooLarge, message))
 }
 

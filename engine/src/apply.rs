@@ -94,7 +94,7 @@ impl State {
                 may.then(|| self.put(was, object, changes))
             }
             Write::Delete { expect, .. } => was
-                .filter(|was| expect.holds(found) && !self.is_needed(was))
+                .filter(|was| expect.holds(found) && !self.has_custom_resources(was))
                 .map(|was| self.delete(was, changes)),
             Write::Group(group) => self.apply_group(group, changes),
         };
@@ -122,8 +122,8 @@ impl State {
 
     /// Applies a group atomically: writes go to a copy, which replaces the state only if none of them conflicts.
     fn apply_group(&mut self, group: &Group, changes: &mut Vec<Change>) -> Option<Object> {
-        let (mut trial, mut made) = (self.clone(), Vec::new());
-        let mut apply = |write| match trial.apply_write(write, &mut made) {
+        let (mut candidate, mut made) = (self.clone(), Vec::new());
+        let mut apply = |write| match candidate.apply_write(write, &mut made) {
             Outcome::Done(object) => Some(object),
             Outcome::Conflict { .. } => None,
         };
@@ -131,7 +131,7 @@ impl State {
         for write in &group.rest {
             apply(write)?;
         }
-        *self = trial;
+        *self = candidate;
         changes.extend(made);
         Some(first)
     }
@@ -143,7 +143,7 @@ impl State {
     }
 
     /// Whether the object is a CustomResourceDefinition that still has custom resources.
-    fn is_needed(&self, object: &Object) -> bool {
+    fn has_custom_resources(&self, object: &Object) -> bool {
         let defined = object.definition();
         defined.is_some_and(|defined| self.list(defined.kind, None).next().is_some())
     }

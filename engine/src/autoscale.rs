@@ -35,7 +35,7 @@ pub(crate) use metric::{SOURCES, source_field};
 
 /// The metrics for one autoscaling pass.
 #[derive(Clone, Debug, Default)]
-pub struct Figures {
+pub struct AutoscaleMetrics {
     /// Resource usage reported by agents.
     pub usage: Measured,
     /// Request metrics, summed over all gateways.
@@ -46,10 +46,10 @@ pub struct Figures {
 
 /// The history of each autoscaler, kept in the leader's memory. A new leader starts without any.
 #[derive(Debug, Default)]
-pub struct Memory(BTreeMap<Uid, History>);
+pub struct AutoscalerHistories(BTreeMap<Uid, History>);
 
 /// The reason and the message of a condition.
-type Why = (&'static str, String);
+type ReasonMessage = (&'static str, String);
 
 /// What the autoscalers need: the nodes that must report usage, and the Services for which gateways must count or hold
 /// requests.
@@ -81,8 +81,8 @@ pub fn needs(state: &State) -> (BTreeSet<Arc<str>>, Duties) {
 /// Evaluates every autoscaler once. If several have the same target, only the oldest scales it.
 pub fn pass(
     state: &State,
-    figures: &Figures,
-    memory: &mut Memory,
+    measured: &AutoscaleMetrics,
+    memory: &mut AutoscalerHistories,
     stamper: &mut Stamper,
 ) -> Vec<Write> {
     let mut autoscalers: Vec<_> = state.list(Kind::HorizontalPodAutoscaler, None).collect();
@@ -97,14 +97,14 @@ pub fn pass(
             if first != name {
                 decision.yield_to(first);
             } else if target.replicas == 0 {
-                decision.at_zero(&target, &figures.traffic);
+                decision.at_zero(&target, &measured.traffic);
             } else {
                 let known = before
                     .remove(uid)
                     .filter(|known| known.target == target.object.meta().uid);
                 let mut history =
-                    known.unwrap_or_else(|| decision.new_history(&target, figures.clock));
-                decision.running(&target, figures, &mut history);
+                    known.unwrap_or_else(|| decision.new_history(&target, measured.clock));
+                decision.running(&target, measured, &mut history);
                 memory.0.insert(uid.clone(), history);
             }
         }
@@ -124,7 +124,7 @@ pub fn wake(state: &State, traffic: &Traffics, stamper: &mut Stamper) -> Vec<Wri
     for namespace in namespaces {
         for autoscaler in state.list(Kind::HorizontalPodAutoscaler, Some(namespace)) {
             let mut decision = Decision::new(state, autoscaler, stamper);
-            if decision.is_asleep()
+            if decision.is_scaled_to_zero()
                 && let Some(target) = decision.target().filter(|target| target.replicas == 0)
             {
                 decision.at_zero(&target, traffic);

@@ -131,7 +131,7 @@ pub fn evict(
     now: Millis,
 ) -> Result<Write, Exhausted> {
     let mut budgets = Budgets::new(state);
-    budgets.take(pod)?;
+    budgets.reserve(pod)?;
     let marked = disrupted(
         deletion,
         "EvictionByEvictionAPI",
@@ -170,7 +170,7 @@ impl<'a> Budgets<'a> {
     ///
     /// # Errors
     /// [`Exhausted`] if any budget does not allow it; nothing is reserved in that case.
-    pub(crate) fn take(&mut self, pod: &Object) -> Result<(), Exhausted> {
+    pub(crate) fn reserve(&mut self, pod: &Object) -> Result<(), Exhausted> {
         let phase = pod.pod().map(|view| view.phase).unwrap_or_default();
         if phase == Phase::Pending || phase.is_terminal() || pod.meta().deletion.is_some() {
             return Ok(());
@@ -195,7 +195,7 @@ impl<'a> Budgets<'a> {
     }
 
     /// The keys of the budgets that have reserved evictions.
-    pub(crate) fn taken(&self) -> impl Iterator<Item = &skiff_api::Key> {
+    pub(crate) fn reserved(&self) -> impl Iterator<Item = &skiff_api::Key> {
         let budgets = self.read.values().flatten();
         let taken = budgets.filter(|budget| !budget.evicted.is_empty());
         taken.map(|budget| budget.object.key())
@@ -239,11 +239,11 @@ mod tests {
             world
                 .admit(Kind::Deployment, json!({"replicas": 5}))
                 .unwrap();
-            world.obey();
+            world.run_agent();
             for _ in 0..5 {
                 let evict = |pod: &Object| {
                     let mut budgets = Budgets::new(&world.state);
-                    budgets.take(pod).ok()?;
+                    budgets.reserve(pod).ok()?;
                     Some(budgets.charge(Write::remove(pod), world.now))
                 };
                 let writes = world.active().iter().filter_map(evict).collect();

@@ -28,7 +28,7 @@ const STABLE: &str = "the stable version's";
 
 /// The observations for the current step.
 #[derive(Clone, Copy, Debug)]
-pub struct Seen<'a> {
+pub struct StepObservation<'a> {
     /// The percentage of requests routed to the canary.
     pub weight_percent: u8,
     /// How long the canary has had this weight.
@@ -86,58 +86,63 @@ pub enum Fault {
 
 /// Evaluates the current step.
 #[must_use]
-pub fn judge(settings: &Settings, seen: &Seen<'_>) -> Verdict {
-    if seen.weight_percent == 0 {
+pub fn evaluate_step(settings: &Settings, observed: &StepObservation<'_>) -> Verdict {
+    if observed.weight_percent == 0 {
         return Verdict::Wait(Pending::Paused);
     }
-    if seen.canary.requests() < settings.requests {
-        let is_over = seen.age >= settings.interval;
+    if observed.canary.requests() < settings.requests {
+        let is_over = observed.age >= settings.interval;
         return Verdict::Wait(if is_over {
             Pending::FewRequests
         } else {
             Pending::Young
         });
     }
-    let faults = [errors(settings, seen), latency(settings, seen)];
+    let faults = [errors(settings, observed), latency(settings, observed)];
     let of = |wanted| faults.iter().find(|(evidence, _)| *evidence == wanted);
     if let Some((_, fault)) = of(Evidence::Sure) {
         return Verdict::RollBack(*fault);
     }
-    if seen.age < settings.interval {
+    if observed.age < settings.interval {
         return Verdict::Wait(Pending::Young);
     }
     if let Some((_, fault)) = of(Evidence::Unclear) {
         return Verdict::Wait(Pending::Unclear(*fault));
     }
-    if seen.weight_percent >= 100 {
+    if observed.weight_percent >= 100 {
         return Verdict::Promote;
     }
-    let next = seen.weight_percent.saturating_add(settings.step_percent);
+    let next = observed
+        .weight_percent
+        .saturating_add(settings.step_percent);
     Verdict::Advance(next.min(100))
 }
 
 /// Compares error rates. If the stable version had no requests, its rate counts as zero.
-fn errors(settings: &Settings, seen: &Seen<'_>) -> (Evidence, Fault) {
-    let (canary, stable) = (failed(seen.canary), failed(seen.stable));
+fn errors(settings: &Settings, observed: &StepObservation<'_>) -> (Evidence, Fault) {
+    let (canary, stable) = (failed(observed.canary), failed(observed.stable));
     let margin = f64::from(settings.errors_basis_points) / 10_000.0;
     let fault = Fault::Errors { canary, stable };
     (weigh(canary, stable, margin), fault)
 }
 
 /// Compares latencies. If the stable version had no requests, there is no baseline and no fault.
-fn latency(settings: &Settings, seen: &Seen<'_>) -> (Evidence, Fault) {
-    let (canary_micros, stable_micros) = (p99_micros(seen.canary), p99_micros(seen.stable));
+fn latency(settings: &Settings, observed: &StepObservation<'_>) -> (Evidence, Fault) {
+    let (canary_micros, stable_micros) = (p99_micros(observed.canary), p99_micros(observed.stable));
     let fault = Fault::Latency {
         canary_micros,
         stable_micros,
     };
-    if seen.stable.requests() == 0 {
+    if observed.stable.requests() == 0 {
         return (Evidence::None, fault);
     }
     let allowed = stable_micros / 100 * u64::from(settings.latency_percent);
     let limit = stable_micros.saturating_add(allowed.max(SLOWER_MIN_MICROS));
     let slow = |counts: &Counts| Share::new(slower(counts, limit), counts.requests());
-    (weigh(slow(seen.canary), slow(seen.stable), SLOW), fault)
+    (
+        weigh(slow(observed.canary), slow(observed.stable), SLOW),
+        fault,
+    )
 }
 
 /// The upper bound of the histogram bucket that contains the p99; 0 without responses.
@@ -168,13 +173,13 @@ fn failed(counts: &Counts) -> Share {
 #[must_use]
 pub fn compared(canary: &Counts, stable: &Counts) -> String {
     let p99 = |counts| millis(p99_micros(counts));
-    let of_canary = failed(canary).in_words("its");
+    let of_canary = failed(canary).describe("its");
     let text = format!("{of_canary} requests failed (p99 {})", p99(canary));
     let of_stable = failed(stable);
-    if of_stable.is_of_nothing() {
+    if of_stable.is_empty() {
         return text;
     }
-    let of_stable = of_stable.in_words(STABLE);
+    let of_stable = of_stable.describe(STABLE);
     format!("{text}, {of_stable} (p99 {})", p99(stable))
 }
 
@@ -192,11 +197,11 @@ impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Errors { canary, stable } => {
-                write!(f, "{} requests failed, ", canary.in_words("its"))?;
-                if stable.is_of_nothing() {
+                write!(f, "{} requests failed, ", canary.describe("its"))?;
+                if stable.is_empty() {
                     return f.write_str("and the stable version received none");
                 }
-                f.write_str(&stable.in_words(STABLE))
+                f.write_str(&stable.describe(STABLE))
             }
             Self::Latency {
                 canary_micros,

@@ -33,7 +33,7 @@ impl Report {
             message: &self.message,
             source: "controller-manager",
         };
-        plan::is_open(state, &self.object.key().namespace)
+        plan::accepts_new_objects(state, &self.object.key().namespace)
             .then(|| event::record(state, &note, stamper))
     }
 }
@@ -125,7 +125,7 @@ mod tests {
             .iter()
             .filter_map(|report| report.event(&world.state, &mut stamper));
         world.apply(events.collect());
-        let said = world.said("MalformedField");
+        let said = world.event_messages("MalformedField");
         assert_eq!(said.len(), 3, "Deployment, ReplicaSet and pod: {said:?}");
         let is_named = |message: &String| {
             message.starts_with("spec.template.spec.overhead[memory]: \"1MB\"")

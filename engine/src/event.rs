@@ -111,7 +111,7 @@ fn key_of(note: &Note<'_>) -> Key {
     } else {
         &about.namespace
     };
-    let said = digest([
+    let content_hash = digest([
         note.about.meta().uid.as_str().as_bytes(),
         note.severity.word().as_bytes(),
         note.reason.as_bytes(),
@@ -122,7 +122,7 @@ fn key_of(note: &Note<'_>) -> Key {
     Key::new(
         Kind::Event,
         namespace,
-        &format!("{prefix}.{}", letters(said, 13)),
+        &format!("{prefix}.{}", letters(content_hash, 13)),
     )
 }
 

@@ -42,7 +42,7 @@ pub(crate) fn named(ingress: &Value) -> Option<&str> {
 
 /// Assigns the default class, if there is one, to a new Ingress without a class. Equivalent to Kubernetes'
 /// `DefaultIngressClass` admission.
-pub(crate) fn begin(state: &State, ingress: &mut Value) {
+pub(crate) fn assign_default(state: &State, ingress: &mut Value) {
     if named(ingress).is_some() {
         return;
     }
@@ -69,7 +69,7 @@ mod tests {
         };
         let given = |world: &World, annotations: Value, spec: Value| {
             let mut value = json!({"metadata": {"annotations": annotations}, "spec": spec});
-            begin(&world.state, &mut value);
+            assign_default(&world.state, &mut value);
             let found = value["spec"]["ingressClassName"].as_str();
             found.unwrap_or("-").to_owned()
         };

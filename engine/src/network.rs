@@ -23,7 +23,7 @@ use serde_json::{Value, json};
 use skiff_api::{Key, Kind};
 
 pub use allocate::allocate;
-pub use range::{NotRange, Range};
+pub use range::{InvalidRange, Range};
 
 use crate::draft::Draft;
 use crate::stamp::Stamper;

@@ -106,7 +106,7 @@ impl Scope<'_> {
     fn changes(&self, old: Option<&Value>, new: &Value) -> Changes {
         let changes = walk::changes(old, Some(new), self.schema());
         Changes {
-            gone: self.owned(changes.gone),
+            removed: self.owned(changes.removed),
             set: self.owned(changes.set),
         }
     }
@@ -155,14 +155,16 @@ fn updated(
     brought: Option<Value>,
 ) -> Option<String> {
     let stored = old.and_then(managed);
-    let told = brought.as_ref().filter(|told| Some(*told) != stored);
-    let has_none = told.or(stored).is_none_or(entries::is_reset);
+    let submitted = brought
+        .as_ref()
+        .filter(|submitted| Some(*submitted) != stored);
+    let has_none = submitted.or(stored).is_none_or(entries::is_reset);
     // As in Kubernetes, an existing object without `managedFields` is not tracked until its first apply.
     if old.is_some() && has_none {
         return None;
     }
     let changes = scope.changes(old, new);
-    if told.is_none() && changes.is_empty() {
+    if submitted.is_none() && changes.is_empty() {
         return stored.map(Value::to_string);
     }
     let version = scope.version();
@@ -170,7 +172,7 @@ fn updated(
         let owners = entries::read(entries, &version).ok();
         owners.filter(|owners| !owners.is_empty())
     };
-    let known = told.and_then(read).or_else(|| stored.and_then(read));
+    let known = submitted.and_then(read).or_else(|| stored.and_then(read));
     let mut owners = match old {
         Some(_) => known?,
         None => Vec::new(),
@@ -178,7 +180,7 @@ fn updated(
     release(&mut owners, &changes);
     if !changes.set.is_empty() {
         let manager = scope.manager(name, Operation::Update);
-        entries::give(&mut owners, manager, changes.set, scope.at);
+        entries::assign(&mut owners, manager, changes.set, scope.at);
         entries::cap(&mut owners);
     }
     entries::write(owners, &version)
@@ -187,7 +189,7 @@ fn updated(
 /// Removes the changed fields from all their owners.
 fn release(owners: &mut [Entry], changes: &Changes) {
     for owner in owners {
-        owner.fields.subtract(&changes.gone);
+        owner.fields.subtract(&changes.removed);
         owner.fields.subtract(&changes.set);
     }
 }

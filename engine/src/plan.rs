@@ -44,13 +44,16 @@ pub(crate) mod world;
 
 use skiff_api::{Key, Kind, Millis, Object};
 
-pub use self::canary::{Memory, Steering, auto, canary};
-pub use self::certificates::{Certificates, Issued, Lacking, Stored, certificate, certificates};
-pub(crate) use self::deletion::let_go;
-pub use self::fencing::{Fencing, Grantor};
-pub use self::ingress_status::{Reached, ingress_statuses};
+pub use self::canary::{CanaryStepStats, CanaryUpdate, auto, canary};
+pub use self::certificates::{
+    Certificates, IssuedCertificate, NeededCertificate, StoredCertificate, certificate,
+    certificates,
+};
+pub(crate) use self::deletion::remove_finalizer;
+pub use self::fencing::{FencingPass, LeaseGrantor};
+pub use self::ingress_status::{GatewayAddresses, ingress_statuses};
 pub use self::node_health::{
-    GraceMonitor, Heartbeats, Pings, ProbeRound, SILENT_AFTER, node_health,
+    GraceMonitor, Heartbeats, Pings, ProbeRound, UNREACHABLE_AFTER, node_health,
 };
 pub use self::workload::{is_claimed_by, workload};
 
@@ -63,15 +66,15 @@ use crate::state::State;
 
 /// The result of one controller pass over one key.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Plan {
+pub struct Reconciliation {
     /// The writes, to be proposed together as one command.
     pub writes: Vec<Write>,
     /// When to reconcile this key again, because the result depends on time. A time not later than now means that work
     /// remains. In every other case, a second pass after these writes are applied writes nothing.
-    pub again_at: Option<Millis>,
+    pub requeue_at: Option<Millis>,
 }
 
-impl Plan {
+impl Reconciliation {
     /// Adds the write for a draft, if the draft changed anything.
     fn change(&mut self, draft: Draft) {
         self.writes.extend(draft.write());
@@ -83,15 +86,15 @@ impl Plan {
     }
 
     /// Requeues the key immediately if there are writes, because more work may follow from them.
-    fn again_if_written(&mut self, now: Millis) {
+    fn requeue_if_written(&mut self, now: Millis) {
         if !self.writes.is_empty() {
-            self.look_again(now);
+            self.requeue(now);
         }
     }
 
     /// Requeues the key at `at`, unless an earlier time is already set.
-    fn look_again(&mut self, at: Millis) {
-        self.again_at = Some(self.again_at.map_or(at, |sooner| sooner.min(at)));
+    fn requeue(&mut self, at: Millis) {
+        self.requeue_at = Some(self.requeue_at.map_or(at, |sooner| sooner.min(at)));
     }
 }
 
@@ -109,7 +112,7 @@ pub struct Controller {
     /// Returns all keys that the controller is responsible for.
     pub resync: fn(&State) -> Vec<Key>,
     /// Computes the writes for a key. The object may no longer exist.
-    pub plan: fn(&State, &Key, &mut Stamper) -> Plan,
+    pub reconcile: fn(&State, &Key, &mut Stamper) -> Reconciliation,
 }
 
 /// All controllers whose only input is the state.
@@ -150,8 +153,8 @@ fn all(state: &State, kind: Kind) -> Vec<Key> {
 /// The key of the object's controlling owner, if that owner is of the built-in kind `kind`.
 pub(crate) fn controller_key(object: &Object, kind: Kind) -> Option<Key> {
     let owner = object.meta().controller()?;
-    let is_it = owner.served_kind() == Some(kind);
-    is_it.then(|| Key::new(kind, &object.key().namespace, &owner.name))
+    let is_match = owner.served_kind() == Some(kind);
+    is_match.then(|| Key::new(kind, &object.key().namespace, &owner.name))
 }
 
 /// The keys of the changed object's controlling owner of kind `kind`, before and after the change.
@@ -178,7 +181,7 @@ pub(crate) fn mentions(object: &Object, text: &str) -> bool {
 }
 
 /// Whether objects may be created in the namespace, that is, it is not terminating.
-pub(crate) fn is_open(state: &State, namespace: &str) -> bool {
+pub(crate) fn accepts_new_objects(state: &State, namespace: &str) -> bool {
     let namespace = state.get(&Key::cluster(Kind::Namespace, namespace));
     namespace.is_none_or(|namespace| namespace.meta().deletion.is_none())
 }

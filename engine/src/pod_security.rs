@@ -43,17 +43,17 @@ pub enum Level {
 /// The string is not a valid level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("must be one of privileged, baseline, restricted")]
-pub struct NotLevel;
+pub struct InvalidLevel;
 
 impl FromStr for Level {
-    type Err = NotLevel;
+    type Err = InvalidLevel;
 
-    fn from_str(text: &str) -> Result<Self, NotLevel> {
+    fn from_str(text: &str) -> Result<Self, InvalidLevel> {
         match text {
             "privileged" => Ok(Self::Privileged),
             "baseline" => Ok(Self::Baseline),
             "restricted" => Ok(Self::Restricted),
-            _ => Err(NotLevel),
+            _ => Err(InvalidLevel),
         }
     }
 }
@@ -158,7 +158,7 @@ pub(crate) struct Policy {
 
 /// A Pod Security label with an invalid value.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Mistake {
+pub(crate) struct InvalidLabel {
     pub(crate) label: String,
     value: String,
     pub(crate) why: String,
@@ -189,13 +189,16 @@ impl Policy {
     }
 
     /// The policy selected by a namespace's labels, and the labels that are invalid.
-    pub(crate) fn by_labels(defaults: Self, labels: &Labels) -> (Self, Vec<Mistake>) {
+    pub(crate) fn by_labels(defaults: Self, labels: &Labels) -> (Self, Vec<InvalidLabel>) {
         Self::read(defaults, |name| labels.get(&format!("{PREFIX}{name}")))
     }
 
     /// Parses the settings over `defaults`. An invalid level counts as `restricted` for `enforce`, and as `privileged`
     /// for `audit` and `warn`.
-    fn read<'a>(defaults: Self, given: impl Fn(&str) -> Option<&'a str>) -> (Self, Vec<Mistake>) {
+    fn read<'a>(
+        defaults: Self,
+        given: impl Fn(&str) -> Option<&'a str>,
+    ) -> (Self, Vec<InvalidLabel>) {
         let (mut policy, mut mistakes) = (defaults, Vec::new());
         let modes = [
             ("enforce", &mut policy.enforce, Level::Restricted),
@@ -205,10 +208,10 @@ impl Policy {
         for (name, standard, otherwise) in modes {
             let mut wrong = |name: &str, value: &str, why| {
                 let (label, value) = (format!("{PREFIX}{name}"), value.to_owned());
-                mistakes.push(Mistake { label, value, why });
+                mistakes.push(InvalidLabel { label, value, why });
             };
             if let Some(level) = given(name) {
-                standard.level = level.parse().unwrap_or_else(|error: NotLevel| {
+                standard.level = level.parse().unwrap_or_else(|error: InvalidLevel| {
                     wrong(name, level, error.to_string());
                     otherwise
                 });

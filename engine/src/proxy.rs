@@ -25,12 +25,12 @@ pub struct Destination {
     pub is_tls: bool,
 }
 
-/// Resolves a key whose name is `NAME`, `NAME:PORT` or `SCHEME:NAME:PORT`. `chance` is a random number that picks one
+/// Resolves a key whose name is `NAME`, `NAME:PORT` or `SCHEME:NAME:PORT`. `random` is a random number that picks one
 /// of a Service's pods.
 ///
 /// # Errors
 /// 400 for an invalid name or port, 404 if the object does not exist, 503 if the Service has no pod available.
-pub fn destination(state: &State, key: &Key, chance: u16) -> Result<Destination, Status> {
+pub fn destination(state: &State, key: &Key, random: u16) -> Result<Destination, Status> {
     let bad = |why: String| Status::failure(Reason::BadRequest, why);
     let (is_tls, name, wanted) = match Vec::from_iter(key.name.split(':'))[..] {
         [name] => (false, name, ""),
@@ -49,7 +49,7 @@ pub fn destination(state: &State, key: &Key, chance: u16) -> Result<Destination,
         .or(usual)
         .ok_or_else(|| bad(format!("{name:?} has no port {wanted:?}")))?;
     let (pod, port) = match key.kind {
-        Kind::Service => endpoint(state, object.key(), port, chance)
+        Kind::Service => endpoint(state, object.key(), port, random)
             .map_err(|why| Status::failure(Reason::ServiceUnavailable, why))?,
         _ => (object, port),
     };
@@ -98,7 +98,7 @@ fn endpoint<'a>(
     state: &'a State,
     service: &Key,
     port: u16,
-    chance: u16,
+    random: u16,
 ) -> Result<(&'a Object, u16), String> {
     let pods = Vec::from_iter(
         backends(state, service, port)?
@@ -109,7 +109,7 @@ fn endpoint<'a>(
             }),
     );
     let chosen = pods
-        .get(usize::from(chance) % pods.len().max(1))
+        .get(usize::from(random) % pods.len().max(1))
         .and_then(|(uid, port)| {
             let mut all = state.list(Kind::Pod, Some(&service.namespace));
             Some((all.find(|pod| pod.meta().uid == *uid)?, *port))

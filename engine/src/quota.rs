@@ -130,18 +130,18 @@ impl Quota {
         let name = &self.object.key().name;
         if old.is_none() && new.kind() == Kind::Pod {
             let pod = new.to_value();
-            let unsaid = self.limits.iter().filter_map(|limit| {
+            let unspecified = self.limits.iter().filter_map(|limit| {
                 Some(format!(
                     "{} for: {}",
                     limit.name,
-                    limit.measure.unsaid(&pod)?
+                    limit.measure.unspecified(&pod)?
                 ))
             });
-            let unsaid: Vec<String> = unsaid.collect();
-            if !unsaid.is_empty() && usage::in_scope(&self.spec, &pod) {
+            let unspecified: Vec<String> = unspecified.collect();
+            if !unspecified.is_empty() && usage::in_scope(&self.spec, &pod) {
                 return Err(format!(
                     "failed quota: {name}: must specify {}",
-                    unsaid.join("; ")
+                    unspecified.join("; ")
                 ));
             }
         }
@@ -227,7 +227,7 @@ impl Quotas {
     ///
     /// # Errors
     /// A message naming the quota that rejects it; nothing is reserved in that case.
-    pub fn take(&mut self, old: Option<&Object>, new: &Object) -> Result<(), String> {
+    pub fn reserve(&mut self, old: Option<&Object>, new: &Object) -> Result<(), String> {
         let growths: Result<Vec<_>, _> = self
             .all
             .iter()
@@ -285,7 +285,7 @@ pub fn charge(
         {
             let taken = quotas
                 .get_or_insert_with(|| Quotas::read(state, namespace))
-                .take(None, object);
+                .reserve(None, object);
             taken.map_err(|why| Status::forbidden(object.kind(), &object.key().name, &why))?;
         }
     }

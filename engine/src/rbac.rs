@@ -84,13 +84,13 @@ impl Policy {
 
     fn grants(&self, who: Subject<'_>, namespace: &str) -> impl Iterator<Item = &Grant> {
         let own = self.grants.get(namespace).filter(|_| !namespace.is_empty());
-        let places = self.grants.get("").into_iter().chain(own);
-        places.flat_map(move |place| {
+        let scopes = self.grants.get("").into_iter().chain(own);
+        scopes.flat_map(move |scope| {
             let of_groups = who
                 .groups
                 .iter()
-                .filter_map(|group| place.groups.get(group.as_str()));
-            place
+                .filter_map(|group| scope.groups.get(group.as_str()));
+            scope
                 .users
                 .get(who.user)
                 .into_iter()
@@ -144,19 +144,19 @@ impl Policy {
             binding: binding.key().clone(),
             role: role_of(&value, namespace),
         };
-        let place = self.grants.entry(Arc::clone(namespace)).or_default();
+        let scope = self.grants.entry(Arc::clone(namespace)).or_default();
         for subject in items(&value, "/subjects") {
             let name = text(subject, "/name");
             let (subjects, name): (_, Arc<str>) =
                 match (text(subject, "/kind"), text(subject, "/namespace")) {
-                    ("User", _) => (&mut place.users, name.into()),
-                    ("Group", _) => (&mut place.groups, name.into()),
+                    ("User", _) => (&mut scope.users, name.into()),
+                    ("Group", _) => (&mut scope.groups, name.into()),
                     ("ServiceAccount", "") => (
-                        &mut place.users,
+                        &mut scope.users,
                         service_account::user(namespace, name).into(),
                     ),
                     ("ServiceAccount", home) => {
-                        (&mut place.users, service_account::user(home, name).into())
+                        (&mut scope.users, service_account::user(home, name).into())
                     }
                     _ => continue,
                 };
@@ -166,7 +166,7 @@ impl Policy {
                 subjects.remove(&name);
             }
         }
-        if place.users.is_empty() && place.groups.is_empty() {
+        if scope.users.is_empty() && scope.groups.is_empty() {
             self.grants.remove(namespace);
         }
     }

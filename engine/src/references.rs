@@ -8,7 +8,7 @@ use skiff_api::{Kind, json};
 /// `imagePullSecrets`.
 pub(crate) fn config_references(pod: &Value) -> Vec<(Kind, String)> {
     let each =
-        |list: String| (0..json::len(pod, &list)).map(move |place| format!("{list}/{place}"));
+        |list: String| (0..json::len(pod, &list)).map(move |index| format!("{list}/{index}"));
     let mut found = Vec::new();
     for (kind, word, name) in [
         (Kind::ConfigMap, "configMap", "name"),
@@ -43,9 +43,9 @@ pub(crate) fn config_references(pod: &Value) -> Vec<(Kind, String)> {
 /// Whether a pod's spec references this ConfigMap or Secret, including as an image pull secret.
 #[must_use]
 pub fn names_config(pod: &Value, kind: Kind, name: &str) -> bool {
-    let mut logins = json::items(pod, "/spec/imagePullSecrets").iter();
+    let mut pull_secrets = json::items(pod, "/spec/imagePullSecrets").iter();
     config_references(pod)
         .iter()
         .any(|(of, at)| *of == kind && json::text(pod, at) == name)
-        || (kind == Kind::Secret && logins.any(|secret| secret["name"] == name))
+        || (kind == Kind::Secret && pull_secrets.any(|secret| secret["name"] == name))
 }

@@ -176,8 +176,8 @@ impl State {
         for uid in owners(&object) {
             self.owned.insert((uid, object.key().clone()));
         }
-        if let Some(place) = placement(&object) {
-            self.placed.insert(place);
+        if let Some(entry) = placement(&object) {
+            self.placed.insert(entry);
         }
         if object.pod().is_some_and(|view| view.fenced) {
             self.fenced.insert(object.key().clone());
@@ -202,8 +202,8 @@ impl State {
         for uid in owners(object) {
             self.owned.remove(&(uid, object.key().clone()));
         }
-        if let Some(place) = placement(object) {
-            self.placed.remove(&place);
+        if let Some(entry) = placement(object) {
+            self.placed.remove(&entry);
             self.fenced.remove(object.key());
         }
         if let View::Webhooks(_) = object.view() {

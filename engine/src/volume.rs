@@ -96,14 +96,14 @@ pub fn bound_volume<'a>(state: &'a State, claim: &Value) -> Option<&'a Object> {
 }
 
 /// The claim that a volume's `claimRef` refers to, if its UID matches.
-pub(crate) fn holder<'a>(state: &'a State, volume: &Value) -> Option<&'a Object> {
+pub(crate) fn bound_claim<'a>(state: &'a State, volume: &Value) -> Option<&'a Object> {
     let claim = state.get(&volume::claim_ref(volume)?)?;
     (volume["spec"]["claimRef"]["uid"] == claim.meta().uid.as_str()).then_some(claim)
 }
 
 /// The node and the directory of a managed volume.
 #[must_use]
-pub fn place(volume: &Value) -> Option<(&str, &str)> {
+pub fn managed_location(volume: &Value) -> Option<(&str, &str)> {
     volume::node(volume).zip(volume::directory(volume))
 }
 

@@ -29,7 +29,7 @@ pub enum Operation {
 
 impl Operation {
     /// The operation's name in rules and reviews, and the kind of its options object.
-    const fn words(self) -> (&'static str, Option<&'static str>) {
+    const fn names(self) -> (&'static str, Option<&'static str>) {
         match self {
             Self::Create => ("CREATE", Some("CreateOptions")),
             Self::Update => ("UPDATE", Some("UpdateOptions")),
@@ -101,7 +101,7 @@ impl Attempt<'_> {
     fn version_for(&self, hook: &Webhook) -> Option<Resource> {
         let others = self.of.versions().filter(|_| hook.matches_equivalent);
         let mut versions = std::iter::once(self.of.clone()).chain(others);
-        versions.find(|of| hook.covers(self.operation.words().0, of, self.part))
+        versions.find(|of| hook.covers(self.operation.names().0, of, self.part))
     }
 
     /// Whether a webhook's namespace and object selectors match the old or the new object.
@@ -130,7 +130,7 @@ impl Attempt<'_> {
         };
         let plural = self.of.kind().info().plural;
         let resource = |of: &Resource| json!({"group": of.group(), "version": of.version(), "resource": plural});
-        let (operation, options) = self.operation.words();
+        let (operation, options) = self.operation.names();
         let options = options.map(|kind| json!({"apiVersion": "meta.k8s.io/v1", "kind": kind}));
         let name = if self.name.is_empty() {
             json::name(new)

@@ -22,7 +22,7 @@ const QUEUE: usize = 16 * 1024;
 const TEXT_MAX: usize = 1024;
 
 /// How often the writer checks whether the file was moved away, for example by logrotate.
-const LOOK: Duration = Duration::from_secs(1);
+const ROTATION_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// One line of the access log.
 #[derive(Debug, Serialize)]
@@ -131,7 +131,7 @@ enum Output {
 
 impl Output {
     /// Reopens the path if the file was moved, replaced or deleted.
-    fn look(&mut self) -> io::Result<()> {
+    fn reopen_if_rotated(&mut self) -> io::Result<()> {
         let Self::File(path, file) = self else {
             return Ok(());
         };
@@ -168,7 +168,7 @@ fn open(path: &Path) -> io::Result<File> {
 fn write_all(lines: &Receiver<Box<Entry>>, to: Output) {
     let mut to = BufWriter::new(to);
     let mut failing = false;
-    let mut tell = |done: io::Result<()>| {
+    let mut log_failure = |done: io::Result<()>| {
         if let Err(error) = &done
             && !failing
         {
@@ -176,30 +176,30 @@ fn write_all(lines: &Receiver<Box<Entry>>, to: Output) {
         }
         failing = done.is_err();
     };
-    let mut looked = Instant::now();
+    let mut checked_at = Instant::now();
     loop {
-        let first = match lines.recv_timeout(LOOK) {
+        let first = match lines.recv_timeout(ROTATION_CHECK_INTERVAL) {
             Ok(entry) => Some(entry),
             Err(RecvTimeoutError::Timeout) => None,
             Err(RecvTimeoutError::Disconnected) => return,
         };
-        if looked.elapsed() >= LOOK {
-            looked = Instant::now();
+        if checked_at.elapsed() >= ROTATION_CHECK_INTERVAL {
+            checked_at = Instant::now();
             // The buffer holds only complete lines, so reopening never splits a line across files.
-            if let Err(error) = to.flush().and_then(|()| to.get_mut().look()) {
-                tell(Err(error));
+            if let Err(error) = to.flush().and_then(|()| to.get_mut().reopen_if_rotated()) {
+                log_failure(Err(error));
             }
         }
         let Some(first) = first else {
             continue;
         };
-        tell(write_line(&first, &mut to));
+        log_failure(write_line(&first, &mut to));
         // Limit the batch, so that the rotation check also runs under constant load.
         for entry in lines.try_iter().take(QUEUE) {
-            tell(write_line(&entry, &mut to));
+            log_failure(write_line(&entry, &mut to));
         }
         if let Err(error) = to.flush() {
-            tell(Err(error));
+            log_failure(Err(error));
         }
     }
 }

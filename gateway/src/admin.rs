@@ -16,7 +16,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use serde_json::{Value, json};
-use skiff_door::{Door, Limits, Patience, Place};
+use skiff_door::{ConnectionLimiter, ConnectionSlot, IdleTimeouts, Limits};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
@@ -25,26 +25,26 @@ use crate::serve::Shared;
 
 /// Connection limit: enough for a scraper, an operator and some spare. All clients count as unauthenticated.
 const LIMITS: Limits = Limits {
-    strangers: 32,
-    known: 0,
+    unauthenticated: 32,
+    authenticated: 0,
 };
 
 /// The idle timeout outlasts a typical scrape interval of one minute, so scrapers can reuse their connection.
-const PATIENCE: Patience = Patience {
+const TIMEOUTS: IdleTimeouts = IdleTimeouts {
     first: Duration::from_secs(5),
-    stranger: Duration::from_secs(90),
-    known: Duration::from_secs(90),
+    unauthenticated: Duration::from_secs(90),
+    authenticated: Duration::from_secs(90),
 };
 
 /// Serves the admin endpoints until the future is dropped.
 pub(crate) async fn serve(listener: TcpListener, shared: Arc<Shared>) {
-    let door = Door::new(LIMITS);
+    let limiter = ConnectionLimiter::new(LIMITS);
     let accept = async {
         let mut connections = JoinSet::new();
         loop {
             tokio::select! {
-                (stream, _, place) = door.accept(&listener) => {
-                    connections.spawn(connection(stream, place, Arc::clone(&shared)));
+                (stream, _, slot) = limiter.accept(&listener) => {
+                    connections.spawn(connection(stream, slot, Arc::clone(&shared)));
                 }
                 Some(_) = connections.join_next() => {}
             }
@@ -52,14 +52,14 @@ pub(crate) async fn serve(listener: TcpListener, shared: Arc<Shared>) {
     };
     tokio::select! {
         () = accept => {}
-        () = door.dismiss_silent(PATIENCE) => {}
+        () = limiter.evict_idle(TIMEOUTS) => {}
     }
 }
 
-async fn connection(stream: TcpStream, place: Place, shared: Arc<Shared>) {
+async fn connection(stream: TcpStream, slot: ConnectionSlot, shared: Arc<Shared>) {
     let service = service_fn(|request| {
         // Mark the request as finished at once, so that a client that does not read the response counts as idle.
-        drop(place.begin());
+        drop(slot.begin());
         let answer = answer(&shared, &request);
         async move { Ok::<_, Infallible>(answer) }
     });
@@ -70,7 +70,7 @@ async fn connection(stream: TcpStream, place: Place, shared: Arc<Shared>) {
         served = served => if let Err(error) = served {
             tracing::debug!(%error, "admin connection failed");
         },
-        () = place.dismissed() => {}
+        () = slot.evicted() => {}
     }
 }
 

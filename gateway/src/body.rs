@@ -12,19 +12,19 @@ use std::time::Duration;
 use bytes::{Buf as _, Bytes};
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 
-use self::patience::Patience;
-use crate::proxy::Account;
-use crate::upstream::{Driven, Lease, Streamed};
+use self::patience::IdleTimer;
+use crate::proxy::RequestRecord;
+use crate::upstream::{Http1Body, Http2Body, Lease};
 
 /// Why a body ended prematurely.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Stalled {
+pub(crate) enum BodyError {
     /// The sender closed the connection.
     #[error("the sender aborted the body")]
     Broken,
     /// No data arrived within the idle timeout.
     #[error("timed out waiting for body data")]
-    Silent,
+    IdleTimeout,
     /// The body exceeds the size limit.
     #[error("the body exceeds the size limit")]
     TooLarge,
@@ -37,7 +37,7 @@ pub(crate) struct Progress {
     too_large: AtomicBool,
     broke: AtomicBool,
     /// The gateway is waiting for the client to send more of the body.
-    owed: AtomicBool,
+    awaiting_client: AtomicBool,
     bytes: AtomicU64,
 }
 
@@ -59,9 +59,9 @@ impl Progress {
 
     /// Called on a timeout. If the gateway was waiting for the client, marks the body as broken and returns `true`.
     pub(crate) fn give_up(&self) -> bool {
-        let owed = self.owed.load(Ordering::Relaxed);
-        self.broke.fetch_or(owed, Ordering::Relaxed);
-        owed
+        let awaiting_client = self.awaiting_client.load(Ordering::Relaxed);
+        self.broke.fetch_or(awaiting_client, Ordering::Relaxed);
+        awaiting_client
     }
 
     /// Bytes read so far.
@@ -76,7 +76,7 @@ pub(crate) struct Payload(Option<Box<Stream>>);
 struct Stream {
     body: Incoming,
     left: Option<u64>,
-    patience: Patience,
+    idle_timer: IdleTimer,
     progress: Arc<Progress>,
 }
 
@@ -87,14 +87,14 @@ impl Payload {
     }
 
     /// Wraps a client's body with a size limit and an idle timeout.
-    pub(crate) fn of(body: Incoming, bytes_max: Option<u64>, pause_max: Duration) -> Self {
+    pub(crate) fn of(body: Incoming, bytes_max: Option<u64>, idle_timeout: Duration) -> Self {
         if body.is_end_stream() {
             return Self::none();
         }
         Self(Some(Box::new(Stream {
             body,
             left: bytes_max,
-            patience: Patience::new(pause_max),
+            idle_timer: IdleTimer::new(idle_timeout),
             progress: Arc::default(),
         })))
     }
@@ -109,31 +109,31 @@ impl Stream {
     fn poll_frame(
         &mut self,
         context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Stalled>>> {
+    ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
         self.progress.used.store(true, Ordering::Relaxed);
         let polled = Pin::new(&mut self.body).poll_frame(context);
-        let owed = &self.progress.owed;
-        owed.store(polled.is_pending(), Ordering::Relaxed);
+        let awaiting_client = &self.progress.awaiting_client;
+        awaiting_client.store(polled.is_pending(), Ordering::Relaxed);
         match polled {
             Poll::Ready(Some(Ok(frame))) => {
-                self.patience.moved();
+                self.idle_timer.moved();
                 Poll::Ready(Some(self.count(frame)))
             }
-            Poll::Ready(Some(Err(_))) => Poll::Ready(Some(Err(self.broke(Stalled::Broken)))),
+            Poll::Ready(Some(Err(_))) => Poll::Ready(Some(Err(self.broke(BodyError::Broken)))),
             Poll::Ready(None) => Poll::Ready(None),
             Poll::Pending => {
-                let over = self.patience.poll_over(context);
-                over.map(|()| Some(Err(self.broke(Stalled::Silent))))
+                let over = self.idle_timer.poll_expired(context);
+                over.map(|()| Some(Err(self.broke(BodyError::IdleTimeout))))
             }
         }
     }
 
-    fn broke(&self, why: Stalled) -> Stalled {
+    fn broke(&self, why: BodyError) -> BodyError {
         self.progress.broke.store(true, Ordering::Relaxed);
         why
     }
 
-    fn count(&mut self, frame: Frame<Bytes>) -> Result<Frame<Bytes>, Stalled> {
+    fn count(&mut self, frame: Frame<Bytes>) -> Result<Frame<Bytes>, BodyError> {
         let length = frame.data_ref().map_or(0, |data| data.remaining());
         let length = u64::try_from(length).unwrap_or(u64::MAX);
         self.progress.bytes.fetch_add(length, Ordering::Relaxed);
@@ -142,7 +142,7 @@ impl Stream {
                 Some(less) => *left = less,
                 None => {
                     self.progress.too_large.store(true, Ordering::Relaxed);
-                    return Err(Stalled::TooLarge);
+                    return Err(BodyError::TooLarge);
                 }
             }
         }
@@ -152,12 +152,12 @@ impl Stream {
 
 impl Body for Payload {
     type Data = Bytes;
-    type Error = Stalled;
+    type Error = BodyError;
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Stalled>>> {
+    ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
         match &mut self.0 {
             Some(stream) => stream.poll_frame(context),
             None => Poll::Ready(None),
@@ -181,16 +181,16 @@ impl Body for Payload {
 /// A response body that is sent to a client.
 pub(crate) enum Reply {
     /// Generated by the gateway.
-    Own(Bytes),
+    Generated(Bytes),
     /// Proxied from an endpoint.
-    Passed(Box<Passed>),
+    Proxied(Box<Proxied>),
 }
 
 /// A proxied response body, with the record that is logged when the body ends.
-pub(crate) struct Passed {
+pub(crate) struct Proxied {
     source: Source,
-    patience: Patience,
-    account: Account,
+    idle_timer: IdleTimer,
+    record: RequestRecord,
     // Counts the request at its endpoint until the body has ended.
     _lease: Lease,
 }
@@ -198,52 +198,52 @@ pub(crate) struct Passed {
 /// The upstream connection from which a response body is read.
 pub(crate) enum Source {
     /// HTTP/1.1: polling the body also drives the connection.
-    Driven(Driven),
+    Driven(Http1Body),
     /// HTTP/2: a separate task drives the connection.
-    Shared(Streamed),
+    Shared(Http2Body),
 }
 
 impl Reply {
-    pub(crate) fn passed(
+    pub(crate) fn proxied(
         source: Source,
         lease: Lease,
-        pause_max: Duration,
-        mut account: Account,
+        idle_timeout: Duration,
+        mut record: RequestRecord,
     ) -> Self {
         // Start the unread timeout before the first byte: the client's flow-control window may be zero from the start.
-        account.waits();
-        Self::Passed(Box::new(Passed {
+        record.start_waiting();
+        Self::Proxied(Box::new(Proxied {
             source,
-            patience: Patience::new(pause_max),
-            account,
+            idle_timer: IdleTimer::new(idle_timeout),
+            record,
             _lease: lease,
         }))
     }
 }
 
-impl Passed {
+impl Proxied {
     fn poll_frame(
         &mut self,
         context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Stalled>>> {
-        self.account.goes_on();
+    ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
+        self.record.stop_waiting();
         let polled = match &mut self.source {
             Source::Driven(driven) => driven.poll_frame(context),
             Source::Shared(streamed) => streamed.poll_frame(context),
         };
         match &polled {
             Poll::Ready(Some(Ok(frame))) => {
-                self.patience.moved();
+                self.idle_timer.moved();
                 let length = frame.data_ref().map_or(0, |data| data.remaining());
-                self.account.sent(length);
-                self.account.waits();
+                self.record.sent(length);
+                self.record.start_waiting();
             }
-            Poll::Ready(Some(Err(_))) => self.account.broke(),
+            Poll::Ready(Some(Err(_))) => self.record.aborted(),
             Poll::Ready(None) => {}
             Poll::Pending => {
-                if self.patience.poll_over(context).is_ready() {
-                    self.account.broke();
-                    return Poll::Ready(Some(Err(Stalled::Silent)));
+                if self.idle_timer.poll_expired(context).is_ready() {
+                    self.record.aborted();
+                    return Poll::Ready(Some(Err(BodyError::IdleTimeout)));
                 }
             }
         }
@@ -253,23 +253,23 @@ impl Passed {
 
 impl Body for Reply {
     type Data = Bytes;
-    type Error = Stalled;
+    type Error = BodyError;
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Stalled>>> {
+    ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
         match &mut *self {
-            Self::Own(bytes) if bytes.is_empty() => Poll::Ready(None),
-            Self::Own(bytes) => Poll::Ready(Some(Ok(Frame::data(std::mem::take(bytes))))),
-            Self::Passed(passed) => passed.poll_frame(context),
+            Self::Generated(bytes) if bytes.is_empty() => Poll::Ready(None),
+            Self::Generated(bytes) => Poll::Ready(Some(Ok(Frame::data(std::mem::take(bytes))))),
+            Self::Proxied(passed) => passed.poll_frame(context),
         }
     }
 
     fn is_end_stream(&self) -> bool {
         match self {
-            Self::Own(bytes) => bytes.is_empty(),
-            Self::Passed(passed) => match &passed.source {
+            Self::Generated(bytes) => bytes.is_empty(),
+            Self::Proxied(passed) => match &passed.source {
                 Source::Driven(driven) => driven.is_end_stream(),
                 Source::Shared(body) => body.is_end_stream(),
             },
@@ -278,10 +278,10 @@ impl Body for Reply {
 
     fn size_hint(&self) -> SizeHint {
         match self {
-            Self::Own(bytes) => {
+            Self::Generated(bytes) => {
                 SizeHint::with_exact(u64::try_from(bytes.len()).unwrap_or(u64::MAX))
             }
-            Self::Passed(passed) => match &passed.source {
+            Self::Proxied(passed) => match &passed.source {
                 Source::Driven(driven) => driven.size_hint(),
                 Source::Shared(body) => body.size_hint(),
             },

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use skiff_api::Revision;
 use skiff_api::usage::Duties;
 use skiff_client::Client;
-use skiff_door::Share;
+use skiff_door::DescriptorShare;
 use skiff_network::Catalog;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
@@ -22,9 +22,9 @@ use tokio_util::sync::CancellationToken;
 use crate::access_log::AccessLog;
 use crate::config::Config;
 use crate::keep::{self, NOTES_QUEUE, Objects, Sources};
-use crate::serve::{Front, Shared, Workers, listen, reject};
+use crate::serve::{HttpListener, Shared, Workers, listen, reject};
 use crate::tls::{self, Resolver};
-use crate::{admin, keep::keep, report};
+use crate::{admin, keep::sync_routes, report};
 
 /// Why a gateway failed to start.
 #[derive(Debug, thiserror::Error)]
@@ -58,7 +58,7 @@ pub enum GatewayError {
 /// A gateway whose listeners are bound but do not accept connections yet.
 pub struct Gateway {
     config: Config,
-    fronts: Vec<Front>,
+    fronts: Vec<HttpListener>,
     admin: Option<TcpListener>,
     shared: Arc<Shared>,
     resolver: Arc<Resolver>,
@@ -71,12 +71,12 @@ impl Gateway {
     /// # Errors
     /// [`GatewayError`], for example if an address is in use or permission is denied.
     pub async fn open(config: Config) -> Result<Self, GatewayError> {
-        let door = |address, tls| {
+        let bind = |address, tls| {
             listen(address, tls).map_err(|source| GatewayError::Listen { address, source })
         };
-        let mut fronts = vec![door(config.listen.http, false)?];
+        let mut fronts = vec![bind(config.listen.http, false)?];
         if let Some(https) = config.listen.https {
-            fronts.push(door(https, true)?);
+            fronts.push(bind(https, true)?);
         }
         let admin = match config.admin {
             None => None,
@@ -122,27 +122,36 @@ impl Gateway {
 
     /// Watches the API and serves requests until `stop`, then drains the requests in flight.
     ///
-    /// The watched objects are published in `shown`. Its initial value is served until a server responds.
+    /// The watched objects are published in `published`. Its initial value is served until a server responds.
     ///
     /// # Errors
     /// [`GatewayError::Worker`] if a worker thread cannot be started.
     pub async fn run(
         self,
         client: Client,
-        shown: watch::Sender<Arc<Objects>>,
+        published: watch::Sender<Arc<Objects>>,
         catalog: watch::Receiver<Arc<Catalog>>,
         applied: watch::Sender<Revision>,
         stop: CancellationToken,
     ) -> Result<(), GatewayError> {
-        let objects = shown.subscribe();
-        let (notes, told) = mpsc::channel(NOTES_QUEUE);
+        let objects = published.subscribe();
+        let (notes, note_receiver) = mpsc::channel(NOTES_QUEUE);
         let (reports, reported) = watch::channel(Arc::new(self.config.report()));
         let mut tasks = JoinSet::new();
-        tasks.spawn(keep::follow(client.clone(), shown));
-        let (asked, challenges) = watch::channel(Vec::new());
+        tasks.spawn(keep::follow(client.clone(), published));
+        let (challenge_sender, challenges) = watch::channel(Vec::new());
         let (assigned, duties) = watch::channel(Duties::new());
-        tasks.spawn(report::send(client.clone(), reported, asked, assigned));
-        tasks.spawn(keep::tell(client, self.config.name.clone(), told));
+        tasks.spawn(report::send(
+            client.clone(),
+            reported,
+            challenge_sender,
+            assigned,
+        ));
+        tasks.spawn(keep::send_events(
+            client,
+            self.config.name.clone(),
+            note_receiver,
+        ));
         let sources = Sources {
             objects,
             catalog,
@@ -167,18 +176,18 @@ impl Gateway {
         let processors = std::thread::available_parallelism().map_or(1, NonZero::get);
         let count = self.config.workers.unwrap_or(processors).max(1);
         // Reserve two file descriptors per client connection: it may need an upstream connection too.
-        let descriptors = Share::take(2 * self.config.connections_max, 100);
+        let descriptors = DescriptorShare::take(2 * self.config.connections_max, 100);
         let most = descriptors.count() / 2;
-        self.shared.places.add(most);
+        self.shared.upstream_slots.add(most);
         let workers = Workers::start(count, most, &self.shared, &self.acceptor, &stop);
         let workers = workers.map_err(GatewayError::Worker)?;
         let (ready, mut is_ready) = watch::channel(false);
         let mut tasks = JoinSet::new();
-        tasks.spawn(report::keep(
+        tasks.spawn(report::publish(
             Arc::clone(&self.shared),
             sources.reports.clone(),
         ));
-        tasks.spawn(keep(
+        tasks.spawn(sync_routes(
             Arc::clone(&self.shared),
             self.resolver,
             count,
@@ -188,18 +197,18 @@ impl Gateway {
         if let Some(listener) = self.admin {
             tasks.spawn(admin::serve(listener, Arc::clone(&self.shared)));
         }
-        let let_in = async {
+        let accept_clients = async {
             // Respond with 503 rather than 404 until the routes are loaded.
             tokio::select! {
                 ready = is_ready.wait_for(|ready| *ready) => if ready.is_err() { return },
                 never = reject(&self.fronts) => match never {},
             }
             let fronts = self.fronts.into_iter();
-            let doors = fronts.map(|front| workers.take_in(front, &stop));
-            futures_util::future::join_all(doors).await;
+            let accept_loops = fronts.map(|front| workers.accept_loop(front, &stop));
+            futures_util::future::join_all(accept_loops).await;
         };
         tokio::select! {
-            () = let_in => {}
+            () = accept_clients => {}
             () = stop.cancelled() => {}
         }
         workers.finish(self.config.drain).await;

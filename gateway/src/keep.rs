@@ -18,15 +18,15 @@ use skiff_network::Catalog;
 use tokio::sync::{mpsc, watch};
 
 use self::certificates::Keys;
-use crate::route::{self, Note};
+use crate::route::{self, IngressWarning};
 use crate::serve::Shared;
 use crate::tls::Resolver;
 
 pub(crate) use follow::follow;
-pub(crate) use notes::tell;
+pub(crate) use notes::send_events;
 
 /// Interval at which idle upstream connections are closed and certificate expiry is checked.
-const SWEEP: Duration = Duration::from_secs(5);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Capacity of the queue of warnings that are to become Events. Warnings that do not fit are queued later.
 pub(crate) const NOTES_QUEUE: usize = 256;
@@ -64,7 +64,7 @@ pub struct Sources {
     /// Services and endpoints.
     pub catalog: watch::Receiver<Arc<Catalog>>,
     /// Output: warnings about Ingresses.
-    pub notes: mpsc::Sender<Note>,
+    pub notes: mpsc::Sender<IngressWarning>,
     /// Output: the revision whose endpoints are in use.
     pub applied: watch::Sender<Revision>,
     /// Pending ACME challenges.
@@ -76,7 +76,7 @@ pub struct Sources {
 }
 
 /// Applies changes to the gateway and remembers what it applied last.
-struct Keeper {
+struct Syncer {
     shared: Arc<Shared>,
     resolver: Arc<Resolver>,
     workers: usize,
@@ -84,21 +84,21 @@ struct Keeper {
     catalog: Arc<Catalog>,
     keys: Keys,
     /// Warnings from building the current routes.
-    notes: BTreeSet<Note>,
-    told: BTreeSet<Note>,
+    notes: BTreeSet<IngressWarning>,
+    reported: BTreeSet<IngressWarning>,
     /// Whether some warnings did not fit into the queue.
     is_behind: bool,
 }
 
 /// Applies changes from `sources` until the future is dropped. Sets `ready` once requests can be served.
-pub(crate) async fn keep(
+pub(crate) async fn sync_routes(
     shared: Arc<Shared>,
     resolver: Arc<Resolver>,
     workers: usize,
     mut sources: Sources,
     ready: watch::Sender<bool>,
 ) {
-    let mut keeper = Keeper {
+    let mut syncer = Syncer {
         shared,
         resolver,
         workers,
@@ -106,15 +106,15 @@ pub(crate) async fn keep(
         catalog: Arc::default(),
         keys: Keys::default(),
         notes: BTreeSet::new(),
-        told: BTreeSet::new(),
+        reported: BTreeSet::new(),
         is_behind: false,
     };
-    let mut sweep = tokio::time::interval(SWEEP);
+    let mut sweep = tokio::time::interval(SWEEP_INTERVAL);
     loop {
         let objects = Arc::clone(&sources.objects.borrow_and_update());
         let catalog = Arc::clone(&sources.catalog.borrow_and_update());
         if objects.synced && catalog.synced {
-            keeper.take_over(objects, catalog, &sources);
+            syncer.apply(objects, catalog, &sources);
             ready.send_replace(true);
         }
         let woken = tokio::select! {
@@ -122,16 +122,16 @@ pub(crate) async fn keep(
             woken = sources.catalog.changed() => woken,
             woken = sources.challenges.changed() => {
                 let challenges = sources.challenges.borrow_and_update().clone();
-                keeper.resolver.prove(&challenges);
-                keeper.shared.proofs.set(challenges);
+                syncer.resolver.set_challenges(&challenges);
+                syncer.shared.challenges.set(challenges);
                 woken
             }
             Ok(()) = sources.duties.changed() => {
-                keeper.shared.live().assign(&sources.duties.borrow());
+                syncer.shared.live().assign(&sources.duties.borrow());
                 Ok(())
             }
             _ = sweep.tick() => {
-                keeper.sweep(&sources.notes);
+                syncer.sweep(&sources.notes);
                 Ok(())
             }
         };
@@ -142,28 +142,28 @@ pub(crate) async fn keep(
     }
 }
 
-impl Keeper {
-    fn take_over(&mut self, objects: Arc<Objects>, catalog: Arc<Catalog>, sources: &Sources) {
+impl Syncer {
+    fn apply(&mut self, objects: Arc<Objects>, catalog: Arc<Catalog>, sources: &Sources) {
         let now = self.shared.clock.tick();
         let live = self.shared.live();
         if !Arc::ptr_eq(&catalog, &self.catalog) {
             let changed = catalog.changed_since(&self.catalog);
             for upstream in live.upstreams() {
                 if changed.contains(&upstream.backend.service) {
-                    upstream.take_over(&catalog, self.workers, now);
+                    upstream.update_endpoints(&catalog, self.workers, now);
                 }
             }
         }
         if !Arc::ptr_eq(&objects, &self.objects) {
             let (table, mut notes) = route::build(&objects.ingresses, &objects.classes);
             // Install the passwords before the routes that require them.
-            notes.extend(accounts::take_over(&self.shared.logins, &objects));
+            notes.extend(accounts::install(&self.shared.logins, &objects));
             let next = Arc::new(live.next(table, &catalog, self.workers, now));
             next.assign(&sources.duties.borrow());
             self.shared.set_live(Arc::clone(&next));
-            live.retire_but(&next);
+            live.retire_unused(&next);
             self.notes = notes;
-            self.judge(&objects, seconds(), &sources.notes);
+            self.refresh_certificates(&objects, unix_seconds(), &sources.notes);
         }
         let revision = catalog.revision;
         (self.objects, self.catalog) = (objects, catalog);
@@ -175,41 +175,50 @@ impl Keeper {
     }
 
     /// Installs the certificates that are valid at `now`, and reports new warnings.
-    fn judge(&mut self, objects: &Objects, now: i64, to: &mpsc::Sender<Note>) {
+    fn refresh_certificates(
+        &mut self,
+        objects: &Objects,
+        now: i64,
+        to: &mpsc::Sender<IngressWarning>,
+    ) {
         let (certificates, bad) = self.keys.choose(objects, now);
         self.resolver.set(Arc::new(certificates));
         let notes = self.notes.iter().cloned().chain(bad);
-        self.tell(notes.collect(), to);
+        self.report_warnings(notes.collect(), to);
     }
 
     /// Logs and queues each warning that has not been reported yet. If the queue is full, the next call sends the rest.
-    fn tell(&mut self, mut notes: BTreeSet<Note>, to: &mpsc::Sender<Note>) {
-        self.told.retain(|note| notes.remove(note));
+    fn report_warnings(
+        &mut self,
+        mut notes: BTreeSet<IngressWarning>,
+        to: &mpsc::Sender<IngressWarning>,
+    ) {
+        self.reported.retain(|note| notes.remove(note));
         for note in notes {
             self.is_behind = to.try_send(note.clone()).is_err();
             if self.is_behind {
                 return;
             }
             tracing::warn!(ingress = %note.ingress, reason = note.reason, "{}", note.message);
-            self.told.insert(note);
+            self.reported.insert(note);
         }
         self.is_behind = false;
     }
 
-    fn sweep(&mut self, to: &mpsc::Sender<Note>) {
+    fn sweep(&mut self, to: &mpsc::Sender<IngressWarning>) {
         let now = self.shared.clock.tick();
         for upstream in self.shared.live().upstreams() {
             upstream.sweep(now);
         }
-        let now = seconds();
+        let now = unix_seconds();
         if self.is_behind || self.keys.is_due(now) {
             let objects = Arc::clone(&self.objects);
-            self.judge(&objects, now, to);
+            self.refresh_certificates(&objects, now, to);
         }
     }
 }
 
 /// Wall-clock time in Unix seconds, for checking the validity of certificates.
-fn seconds() -> i64 {
+fn unix_seconds() -> i64 {
     jiff::Timestamp::now().as_second()
 }

@@ -43,4 +43,4 @@ mod upstream;
 pub use config::{Config, Listen};
 pub use gateway::{Gateway, GatewayError};
 pub use keep::{Objects, Pair, Sources};
-pub use upstream::{Protocol, Resolved, Trouble, resolve};
+pub use upstream::{BackendError, Protocol, Resolved, resolve};

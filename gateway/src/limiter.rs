@@ -5,13 +5,13 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use skiff_door::Holder;
+use skiff_door::ClientKey;
 
 use crate::balance::limit::{self, Nanos};
 use crate::route::Rate;
 
 /// Number of shards in a table.
-const PARTS: usize = 16;
+const SHARDS: usize = 16;
 
 /// Maximum clients per shard, so that a flood of addresses cannot exhaust memory: 65,536 in total, about 4 MB. A full
 /// shard first drops clients whose bucket is full, and is cleared if that frees nothing.
@@ -22,7 +22,7 @@ const CLIENTS_MAX: usize = 4096;
 pub(crate) struct Limiter {
     rate: Rate,
     hasher: RandomState,
-    parts: [Mutex<HashMap<Holder, Nanos>>; PARTS],
+    shards: [Mutex<HashMap<ClientKey, Nanos>>; SHARDS],
 }
 
 impl Limiter {
@@ -30,27 +30,27 @@ impl Limiter {
         Self {
             rate,
             hasher: RandomState::new(),
-            parts: Default::default(),
+            shards: Default::default(),
         }
     }
 
     /// Admits a client's request, or returns how long the client should wait.
-    pub(crate) fn pass(&self, client: Holder, now: Nanos) -> Result<(), Duration> {
-        let parts = u64::try_from(PARTS).unwrap_or(1);
-        let index = usize::try_from(self.hasher.hash_one(client) % parts).unwrap_or(0);
-        let Some(part) = self.parts.get(index) else {
+    pub(crate) fn pass(&self, client: ClientKey, now: Nanos) -> Result<(), Duration> {
+        let shards = u64::try_from(SHARDS).unwrap_or(1);
+        let index = usize::try_from(self.hasher.hash_one(client) % shards).unwrap_or(0);
+        let Some(shard) = self.shards.get(index) else {
             return Ok(());
         };
-        let mut part = part.lock().unwrap_or_else(PoisonError::into_inner);
-        let before = part.get(&client).copied().unwrap_or(0);
+        let mut shard = shard.lock().unwrap_or_else(PoisonError::into_inner);
+        let before = shard.get(&client).copied().unwrap_or(0);
         let next = limit::pass(before, now, self.rate)?;
-        if part.len() >= CLIENTS_MAX && !part.contains_key(&client) {
-            part.retain(|_, full_at| !limit::is_full(*full_at, now));
-            if part.len() >= CLIENTS_MAX {
-                part.clear();
+        if shard.len() >= CLIENTS_MAX && !shard.contains_key(&client) {
+            shard.retain(|_, full_at| !limit::is_full(*full_at, now));
+            if shard.len() >= CLIENTS_MAX {
+                shard.clear();
             }
         }
-        part.insert(client, next);
+        shard.insert(client, next);
         Ok(())
     }
 }
@@ -67,10 +67,13 @@ mod tests {
         };
         let limiter = Limiter::new(rate);
         for number in 0..200_000_u32 {
-            let client = Holder::of(number.to_be_bytes().into());
+            let client = ClientKey::of(number.to_be_bytes().into());
             limiter.pass(client, 1).unwrap();
         }
-        let sizes = limiter.parts.iter().map(|part| part.lock().unwrap().len());
+        let sizes = limiter
+            .shards
+            .iter()
+            .map(|shard| shard.lock().unwrap().len());
         assert!(sizes.max().unwrap() <= CLIENTS_MAX);
     }
 }

@@ -8,11 +8,11 @@ use skiff_api::usage::Duties;
 use skiff_network::Catalog;
 
 use crate::balance::Tick;
-use crate::balance::again::Again;
+use crate::balance::again::Affinity;
 use crate::limiter::Limiter;
 use crate::metrics::{RouteStats, Version};
 use crate::route::{Ambiguous, Backend, IngressRef, Rate, Route, RouteId, Table};
-use crate::trial::Trial;
+use crate::trial::CanaryStats;
 use crate::upstream::Upstream;
 
 /// A route and its runtime state.
@@ -24,7 +24,7 @@ pub(crate) struct LiveRoute {
     pub(crate) stats: Arc<RouteStats>,
     pub(crate) limiter: Option<Arc<Limiter>>,
     /// Present while automatic canary analysis is running.
-    pub(crate) trial: Option<Arc<Trial>>,
+    pub(crate) canary_stats: Option<Arc<CanaryStats>>,
 }
 
 impl LiveRoute {
@@ -35,7 +35,7 @@ impl LiveRoute {
 
     /// The version (stable or canary) of the endpoint in a session cookie, so that a session stays with its version.
     /// `None` unless both versions receive traffic.
-    pub(crate) fn version_of(&self, endpoint: Again) -> Option<Version> {
+    pub(crate) fn version_of(&self, endpoint: Affinity) -> Option<Version> {
         let canary = self.route.canary.as_ref()?;
         let both = (1..100).contains(&canary.weight_percent);
         let has = |upstream: &Option<Arc<Upstream>>| {
@@ -51,16 +51,16 @@ impl LiveRoute {
 
 /// The routing table and the runtime state of all routes.
 #[derive(Debug, Default)]
-pub(crate) struct Live {
+pub(crate) struct LiveTable {
     table: Table,
     routes: Vec<Arc<LiveRoute>>,
     upstreams: HashMap<Backend, Arc<Upstream>>,
     limiters: HashMap<(IngressRef, Rate), Arc<Limiter>>,
     /// Keyed by Ingress and canary service.
-    trials: HashMap<(IngressRef, String), Arc<Trial>>,
+    canary_stats_by_service: HashMap<(IngressRef, String), Arc<CanaryStats>>,
 }
 
-impl Live {
+impl LiveTable {
     /// Builds the state for a new table. Reuses the upstreams, counters and limiters that are still needed.
     pub(crate) fn next(&self, table: Table, catalog: &Catalog, workers: usize, now: Tick) -> Self {
         let mut next = Self::default();
@@ -76,7 +76,7 @@ impl Live {
                     Some(known) => Arc::clone(known),
                     None => {
                         let new = Arc::new(Upstream::new(backend.clone()));
-                        new.take_over(catalog, workers, now);
+                        new.update_endpoints(catalog, workers, now);
                         new
                     }
                 });
@@ -95,7 +95,7 @@ impl Live {
                     all.or_insert_with(|| known.unwrap_or_else(|| Arc::new(Limiter::new(rate)))),
                 )
             });
-            let trial = self.trial(route, &mut next.trials);
+            let trial = self.canary_stats(route, &mut next.canary_stats_by_service);
             let stats = RouteStats::new(route);
             let stats = known
                 .get(&stats.label)
@@ -107,7 +107,7 @@ impl Live {
                 canary,
                 stats,
                 limiter,
-                trial,
+                canary_stats: trial,
             }));
         }
         next.table = table;
@@ -116,17 +116,17 @@ impl Live {
 
     /// The statistics of a route's canary while analysis is running. All routes of an Ingress share them, and they
     /// survive table rebuilds.
-    fn trial(
+    fn canary_stats(
         &self,
         route: &Route,
-        next: &mut HashMap<(IngressRef, String), Arc<Trial>>,
-    ) -> Option<Arc<Trial>> {
+        next: &mut HashMap<(IngressRef, String), Arc<CanaryStats>>,
+    ) -> Option<Arc<CanaryStats>> {
         let auto = route.canary.as_ref()?.auto.as_ref()?;
         if auto.verdict().is_some() {
             return None;
         }
         let key = (route.ingress.clone(), auto.step.service.clone());
-        let known = self.trials.get(&key).cloned();
+        let known = self.canary_stats_by_service.get(&key).cloned();
         let trial = next.entry(key).or_insert_with(|| known.unwrap_or_default());
         Some(Arc::clone(trial))
     }
@@ -140,7 +140,7 @@ impl Live {
     }
 
     /// Closes the connections of the upstreams that `next` no longer uses.
-    pub(crate) fn retire_but(&self, next: &Self) {
+    pub(crate) fn retire_unused(&self, next: &Self) {
         for (backend, upstream) in &self.upstreams {
             if !next.upstreams.contains_key(backend) {
                 upstream.retire();

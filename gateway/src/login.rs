@@ -40,7 +40,7 @@ pub(crate) struct Accounts {
 #[derive(Debug)]
 pub(crate) struct Logins {
     accounts: RwLock<HashMap<Name, Arc<Accounts>>>,
-    turns: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     /// Random per process, so that the cached digests are useless elsewhere.
     salt: [u8; 16],
 }
@@ -49,7 +49,7 @@ pub(crate) struct Logins {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Denied {
     /// The credentials are missing or wrong.
-    Unknown,
+    BadCredentials,
     /// Too many passwords are being checked.
     Busy,
     /// The Secret with the passwords is unavailable.
@@ -82,7 +82,7 @@ impl Accounts {
     }
 
     /// Whether these accounts were parsed from `file`.
-    pub(crate) fn is_of(&self, file: &[u8]) -> bool {
+    pub(crate) fn is_parsed_from(&self, file: &[u8]) -> bool {
         self.file == file
     }
 }
@@ -91,7 +91,7 @@ impl Default for Logins {
     fn default() -> Self {
         Self {
             accounts: RwLock::default(),
-            turns: Arc::new(Semaphore::new(CHECKS_MAX)),
+            permits: Arc::new(Semaphore::new(CHECKS_MAX)),
             salt: rand::random(),
         }
     }
@@ -115,9 +115,13 @@ impl Logins {
     /// Verifies the request's basic auth credentials against the Secret `name`.
     pub(crate) async fn check(&self, name: &Name, headers: &HeaderMap) -> Result<(), Denied> {
         let accounts = self.get(name).ok_or(Denied::NoAccounts)?;
-        let (user, password) = brought(headers).ok_or(Denied::Unknown)?;
-        let hash = accounts.users.get(&*user).ok_or(Denied::Unknown)?.clone();
-        let proof = self.proof(&password);
+        let (user, password) = basic_credentials(headers).ok_or(Denied::BadCredentials)?;
+        let hash = accounts
+            .users
+            .get(&*user)
+            .ok_or(Denied::BadCredentials)?
+            .clone();
+        let proof = self.fingerprint(&password);
         let known = || {
             accounts
                 .known
@@ -127,23 +131,23 @@ impl Logins {
         if known().get(&*user) == Some(&proof) {
             return Ok(());
         }
-        let turn = timeout(WAIT_MAX, Arc::clone(&self.turns).acquire_owned());
-        let Ok(Ok(turn)) = turn.await else {
+        let permit = timeout(WAIT_MAX, Arc::clone(&self.permits).acquire_owned());
+        let Ok(Ok(permit)) = permit.await else {
             return Err(Denied::Busy);
         };
         let checked = tokio::task::spawn_blocking(move || {
-            let is_right = hash.is_of(&password);
-            drop(turn);
+            let is_right = hash.verify(&password);
+            drop(permit);
             is_right
         });
         if !matches!(checked.await, Ok(true)) {
-            return Err(Denied::Unknown);
+            return Err(Denied::BadCredentials);
         }
         known().insert(user.into(), proof);
         Ok(())
     }
 
-    fn proof(&self, password: &[u8]) -> [u8; 32] {
+    fn fingerprint(&self, password: &[u8]) -> [u8; 32] {
         let mut context = digest::Context::new(&digest::SHA256);
         context.update(&self.salt);
         context.update(password);
@@ -154,7 +158,7 @@ impl Logins {
 }
 
 /// Parses the user and password from the `Authorization` header (RFC 7617, 2).
-fn brought(headers: &HeaderMap) -> Option<(String, Vec<u8>)> {
+fn basic_credentials(headers: &HeaderMap) -> Option<(String, Vec<u8>)> {
     let value = headers.get(AUTHORIZATION)?.to_str().ok()?;
     let (scheme, pair) = value.split_once(' ')?;
     if !scheme.eq_ignore_ascii_case("basic") {
@@ -193,11 +197,11 @@ mod tests {
         let cases = [
             (basic("ann:secret:1"), Ok(())),
             (basic("ann:secret:1"), Ok(())),
-            (basic("ann:secret"), Err(Denied::Unknown)),
-            (basic("eve:unknown"), Err(Denied::Unknown)),
-            (basic("ann"), Err(Denied::Unknown)),
-            (headers("Bearer x"), Err(Denied::Unknown)),
-            (HeaderMap::new(), Err(Denied::Unknown)),
+            (basic("ann:secret"), Err(Denied::BadCredentials)),
+            (basic("eve:unknown"), Err(Denied::BadCredentials)),
+            (basic("ann"), Err(Denied::BadCredentials)),
+            (headers("Bearer x"), Err(Denied::BadCredentials)),
+            (HeaderMap::new(), Err(Denied::BadCredentials)),
         ];
         for (headers, expected) in cases {
             assert_eq!(logins.check(&name, &headers).await, expected, "{headers:?}");

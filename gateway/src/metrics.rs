@@ -89,7 +89,7 @@ impl RouteStats {
 
 impl Counts {
     /// Records a response's status and the latency until its headers arrived.
-    pub(crate) fn answered(&self, code: http::StatusCode, after: Duration) {
+    pub(crate) fn record_response(&self, code: http::StatusCode, after: Duration) {
         let class = usize::from(code.as_u16() / 100).saturating_sub(1);
         if let Some(counter) = self.codes.get(class) {
             counter.fetch_add(1, Ordering::Relaxed);

@@ -19,9 +19,9 @@ pub(crate) const ALPN: &[u8] = b"acme-tls/1";
 
 /// The pending ACME challenges. Usually empty.
 #[derive(Debug, Default)]
-pub(crate) struct Proofs(RwLock<Vec<Challenge>>);
+pub(crate) struct AcmeChallenges(RwLock<Vec<Challenge>>);
 
-impl Proofs {
+impl AcmeChallenges {
     pub(crate) fn set(&self, challenges: Vec<Challenge>) {
         *self.0.write().unwrap_or_else(PoisonError::into_inner) = challenges;
     }
@@ -42,15 +42,15 @@ impl Proofs {
 /// Creates the self-signed certificate for a TLS-ALPN-01 challenge.
 pub(crate) fn certificate(challenge: &Challenge) -> Option<Arc<CertifiedKey>> {
     let answer = digest(&SHA256, challenge.answer.as_bytes());
-    let mut asked = rcgen::CertificateParams::new([challenge.host.clone()]).ok()?;
+    let mut params = rcgen::CertificateParams::new([challenge.host.clone()]).ok()?;
     let extension = rcgen::CustomExtension::new_acme_identifier(answer.as_ref());
-    asked.custom_extensions = vec![extension];
+    params.custom_extensions = vec![extension];
     let key = rcgen::KeyPair::generate().ok()?;
-    let made = asked.self_signed(&key).ok()?;
+    let signed = params.self_signed(&key).ok()?;
     let key = PrivatePkcs8KeyDer::from(key.serialize_der());
     // Skip the check that the key matches the certificate: rustls cannot parse the critical ACME extension.
     let key = default_provider().key_provider.load_private_key(key.into());
-    let chain = vec![made.der().clone()];
+    let chain = vec![signed.der().clone()];
     Some(Arc::new(CertifiedKey::new(chain, key.ok()?)))
 }
 

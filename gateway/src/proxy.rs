@@ -18,21 +18,21 @@ use http::header::{self, HeaderValue};
 use http::request::Parts;
 use http::{HeaderMap, Method, Request, Response, StatusCode, Uri, Version};
 use hyper::body::{Body as _, Incoming};
-use skiff_door::Holder;
+use skiff_door::ClientKey;
 
 use crate::balance::Tick;
-use crate::balance::again::Again;
+use crate::balance::again::Affinity;
 use crate::body::{Payload, Reply};
 use crate::live::LiveRoute;
 use crate::metrics;
 use crate::route::{Ambiguous, Canary, without_dots};
 use crate::serve::{Activity, Worker};
-use crate::upstream::{Protocol, Trouble, Upstream};
+use crate::upstream::{BackendError, Protocol, Upstream};
 
-pub(crate) use account::Account;
-pub(crate) use answer::Refusal;
+pub(crate) use account::RequestRecord;
+pub(crate) use answer::LocalResponse;
 use headers::Via;
-pub(crate) use upgrade::{Tunnel, carry};
+pub(crate) use upgrade::{Tunnel, run_tunnel};
 
 /// State shared by all requests on a client connection.
 pub(crate) struct Connection {
@@ -60,28 +60,28 @@ pub(crate) async fn serve(
     request: Request<Incoming>,
 ) -> Result<Response<Reply>, Infallible> {
     let (mut head, body) = request.into_parts();
-    let mut account = Account::begin(&connection, &head);
+    let mut record = RequestRecord::begin(&connection, &head);
     let is_head = head.method == Method::HEAD;
     let mut added = HeaderMap::new();
-    let answer = match route(&connection, &mut head, &mut account) {
+    let answer = match route(&connection, &mut head, &mut record) {
         Ok(routed) if routed.live.is_special() => {
             let request = (head, body);
-            let served = special::serve(&connection, &routed, request, &mut account, &mut added);
+            let served = special::serve(&connection, &routed, request, &mut record, &mut added);
             Box::pin(served).await
         }
-        Ok(routed) => forward(&connection, &routed, head, body, &mut account).await,
-        Err(refusal) => Err(refusal),
+        Ok(routed) => forward(&connection, &routed, head, body, &mut record).await,
+        Err(local) => Err(local),
     };
     let mut response = match answer {
         Ok(passed) => {
-            account.answered(passed.response.status());
-            passed.finish(account)
+            record.responded(passed.response.status());
+            passed.finish(record)
         }
-        Err(refusal) => {
-            account.refused(&refusal);
-            let answer = refusal.answer(is_head);
-            if let Reply::Own(words) = answer.body() {
-                account.sent(words.len());
+        Err(local) => {
+            record.responded_locally(&local);
+            let answer = local.answer(is_head);
+            if let Reply::Generated(text) = answer.body() {
+                record.sent(text.len());
             }
             answer
         }
@@ -98,44 +98,44 @@ struct Routed {
     upstream: Arc<Upstream>,
     host: HeaderValue,
     /// The request's session affinity, if any.
-    again: Option<Again>,
+    affinity: Option<Affinity>,
 }
 
 /// Finds the request's route and upstream. Applies the HTTPS redirect, rate limit and body size limit.
 fn route(
     connection: &Connection,
     head: &mut Parts,
-    account: &mut Account,
-) -> Result<Routed, Refusal> {
+    record: &mut RequestRecord,
+) -> Result<Routed, LocalResponse> {
     if head.method == Method::CONNECT {
-        return Err(Refusal::Method);
+        return Err(LocalResponse::Method);
     }
-    let host = headers::host(head).ok_or(Refusal::Host)?;
-    let name = host.to_str().map_err(|_| Refusal::Host)?;
+    let host = headers::host(head).ok_or(LocalResponse::Host)?;
+    let name = host.to_str().map_err(|_| LocalResponse::Host)?;
     clean_path(&mut head.uri)?;
-    let proofs = &connection.worker.shared.proofs;
-    if let Some(answer) = proofs.answer(name, head.uri.path()) {
-        return Err(Refusal::Proof(answer));
+    let challenges = &connection.worker.shared.challenges;
+    if let Some(answer) = challenges.answer(name, head.uri.path()) {
+        return Err(LocalResponse::AcmeChallenge(answer));
     }
     let seen = connection.worker.seen();
     let live = seen.live().find(name, head.uri.path());
-    let live = live.map_err(|Ambiguous| Refusal::Path)?;
-    let live = live.ok_or(Refusal::NoRoute)?;
-    account.routed(live);
+    let live = live.map_err(|Ambiguous| LocalResponse::Path)?;
+    let live = live.ok_or(LocalResponse::NoRoute)?;
+    record.routed(live);
     let settings = &live.route.settings;
     if settings.redirect_https && !connection.via.tls {
-        return Err(Refusal::Redirect(https(name, &head.uri)));
+        return Err(LocalResponse::Redirect(https(name, &head.uri)));
     }
     if let Some(limiter) = &live.limiter {
         let now = connection.worker.shared.clock.nanos();
         limiter
-            .pass(Holder::of(connection.client), now)
-            .map_err(Refusal::Limited)?;
+            .pass(ClientKey::of(connection.client), now)
+            .map_err(LocalResponse::Limited)?;
     }
-    let again = special::again(connection.client, live, head);
+    let affinity = special::affinity(connection.client, live, head);
     let version = match &live.route.canary {
-        Some(canary) => again
-            .and_then(|again| live.version_of(again))
+        Some(canary) => affinity
+            .and_then(|affinity| live.version_of(affinity))
             .unwrap_or_else(|| version(canary, &head.headers, rand::random())),
         None => metrics::Version::Stable,
     };
@@ -148,21 +148,21 @@ fn route(
     if let (Some(most), Some(length)) = (bytes_max, content_length(&head.headers))
         && length > most
     {
-        return Err(Refusal::TooLarge);
+        return Err(LocalResponse::TooLarge);
     }
-    account.version(version);
+    record.version(version);
     let Some(upstream) = upstream else {
         let why = live.route.backend.as_ref().err().cloned();
-        return Err(Refusal::Nobody(
+        return Err(LocalResponse::Unavailable(
             None,
-            Trouble::Refused(why.unwrap_or_default()),
+            BackendError::Refused(why.unwrap_or_default()),
         ));
     };
     Ok(Routed {
         live: Arc::clone(live),
         upstream: Arc::clone(upstream),
         host,
-        again,
+        affinity,
     })
 }
 
@@ -173,24 +173,24 @@ fn is_stream(head: &Parts, upstream: &Upstream) -> bool {
 }
 
 /// Removes dot segments from the URI, so that the routing rules and the service see the same path.
-fn clean_path(uri: &mut Uri) -> Result<(), Refusal> {
+fn clean_path(uri: &mut Uri) -> Result<(), LocalResponse> {
     let clean = match without_dots(uri.path()) {
         Ok(Cow::Borrowed(_)) => return Ok(()),
         Ok(Cow::Owned(clean)) => clean,
-        Err(Ambiguous) => return Err(Refusal::Path),
+        Err(Ambiguous) => return Err(LocalResponse::Path),
     };
     let whole = match uri.query() {
         Some(query) => format!("{clean}?{query}"),
         None => clean,
     };
     let mut parts = std::mem::take(uri).into_parts();
-    parts.path_and_query = Some(whole.parse().map_err(|_| Refusal::Path)?);
-    *uri = Uri::from_parts(parts).map_err(|_| Refusal::Path)?;
+    parts.path_and_query = Some(whole.parse().map_err(|_| LocalResponse::Path)?);
+    *uri = Uri::from_parts(parts).map_err(|_| LocalResponse::Path)?;
     Ok(())
 }
 
-/// Chooses the stable or canary version, by header or else by weight. `chance` is a random number.
-fn version(canary: &Canary, headers: &HeaderMap, chance: u32) -> metrics::Version {
+/// Chooses the stable or canary version, by header or else by weight. `random` is a random number.
+fn version(canary: &Canary, headers: &HeaderMap, random: u32) -> metrics::Version {
     if let Some((name, wanted)) = &canary.header
         && let Some(value) = headers.get(name)
     {
@@ -201,7 +201,7 @@ fn version(canary: &Canary, headers: &HeaderMap, chance: u32) -> metrics::Versio
             return metrics::Version::Stable;
         }
     }
-    let drawn = (u64::from(chance) * 100) >> 32;
+    let drawn = (u64::from(random) * 100) >> 32;
     if drawn < u64::from(canary.weight_percent) {
         metrics::Version::Canary
     } else {
@@ -235,28 +235,28 @@ async fn forward(
     routed: &Routed,
     mut head: Parts,
     body: Incoming,
-    account: &mut Account,
-) -> Result<attempt::Passing, Refusal> {
+    record: &mut RequestRecord,
+) -> Result<attempt::ProxiedResponse, LocalResponse> {
     let settings = &routed.live.route.settings;
     let wants_tunnel = upgrade::is_wanted(&head);
     // The body would be ambiguous: one side could read it as tunnel data and the other as the next request.
     if wants_tunnel && !body.is_end_stream() {
-        return Err(Refusal::UpgradeBody);
+        return Err(LocalResponse::UpgradeBody);
     }
     let upstream = &routed.upstream;
-    let nobody = |trouble| Refusal::Nobody(Some(upstream.backend.clone()), trouble);
+    let unavailable = |error| LocalResponse::Unavailable(Some(upstream.backend.clone()), error);
     let _stopwatch = upstream
         .demand
         .admit(&connection.worker.shared.urgent)
         .await
-        .map_err(nobody)?;
+        .map_err(unavailable)?;
     let is_stream = is_stream(&head, upstream);
     let bytes_max = settings.body_max.filter(|_| !is_stream);
     headers::forward(
         &mut head,
         &connection.via,
         &routed.host,
-        account.request_id(),
+        record.request_id(),
     );
     let body = Payload::of(body, bytes_max, settings.idle_timeout);
     headers::frame(&mut head.headers, body.size_hint().exact());
@@ -266,8 +266,8 @@ async fn forward(
         live: &routed.live,
         upstream,
         host: &routed.host,
-        again: routed.again,
-        head_max: if is_stream {
+        again: routed.affinity,
+        response_timeout: if is_stream {
             settings.idle_timeout
         } else {
             settings.response_timeout
@@ -275,9 +275,9 @@ async fn forward(
     };
     let request = Request::from_parts(head, body);
     if wants_tunnel {
-        return upgrade::switch(connection, &attempts, request, account).await;
+        return upgrade::switch(connection, &attempts, request, record).await;
     }
-    attempts.send(request, account).await
+    attempts.send(request, record).await
 }
 
 /// The current time and the route's slow-start period, as endpoint selection needs them.

@@ -16,10 +16,10 @@ use crate::serve::Shared;
 use crate::trial;
 
 /// Interval between reports. Also the maximum delay before the servers see a failing canary.
-const EVERY: Duration = Duration::from_secs(2);
+const INTERVAL: Duration = Duration::from_secs(2);
 
 /// Minimum time between reports. Applies when a held request triggers an immediate report.
-const GAP: Duration = Duration::from_millis(50);
+const INTERVAL_MIN: Duration = Duration::from_millis(50);
 
 /// Request counts since the gateway started, including routes that no longer exist.
 #[derive(Debug, Default)]
@@ -30,7 +30,7 @@ pub(crate) struct Totals {
 
 impl Totals {
     /// Counts one response.
-    pub(crate) fn answered(&self, code: StatusCode) {
+    pub(crate) fn record_response(&self, code: StatusCode) {
         self.requests.fetch_add(1, Ordering::Relaxed);
         if code.is_server_error() {
             self.errors.fetch_add(1, Ordering::Relaxed);
@@ -39,9 +39,9 @@ impl Totals {
 }
 
 /// Publishes a new report at each interval until the future is dropped.
-pub(crate) async fn keep(shared: Arc<Shared>, shown: watch::Sender<Arc<Report>>) {
+pub(crate) async fn publish(shared: Arc<Shared>, published: watch::Sender<Arc<Report>>) {
     let instance = format!("{:016x}", rand::random::<u64>());
-    let mut ticks = interval(EVERY);
+    let mut ticks = interval(INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {
@@ -54,18 +54,18 @@ pub(crate) async fn keep(shared: Arc<Shared>, shown: watch::Sender<Arc<Report>>)
                 traffic.add(upstream.backend.service.to_string(), more);
             }
         }
-        let mut gateway = shown.borrow().gateway.clone();
+        let mut gateway = published.borrow().gateway.clone();
         let connections = shared.connections.load(Ordering::Relaxed);
         gateway.connections = u64::try_from(connections).unwrap_or(u64::MAX);
         gateway.requests = shared.totals.requests.load(Ordering::Relaxed);
         gateway.errors = shared.totals.errors.load(Ordering::Relaxed);
-        shown.send_replace(Arc::new(Report {
+        published.send_replace(Arc::new(Report {
             instance: instance.clone(),
             gateway,
             canaries: trial::observed(&shared.live()),
             traffic,
         }));
-        tokio::time::sleep(GAP).await;
+        tokio::time::sleep(INTERVAL_MIN).await;
     }
 }
 
@@ -74,7 +74,7 @@ pub(crate) async fn keep(shared: Arc<Shared>, shown: watch::Sender<Arc<Report>>)
 pub(crate) async fn send(
     client: Client,
     mut reports: watch::Receiver<Arc<Report>>,
-    shown: watch::Sender<Vec<Challenge>>,
+    published: watch::Sender<Vec<Challenge>>,
     duties: watch::Sender<Duties>,
 ) {
     let mut failing = false;
@@ -86,16 +86,16 @@ pub(crate) async fn send(
             Err(error) => Err(error),
         };
         match sent {
-            Ok(said) => {
+            Ok(response) => {
                 failing = false;
                 // An older server may respond in a different format.
-                let said: Told = serde_json::from_slice(&said).unwrap_or_default();
-                if let Some(new) = said.duties.filter(|new| *new != *duties.borrow()) {
+                let response: Told = serde_json::from_slice(&response).unwrap_or_default();
+                if let Some(new) = response.duties.filter(|new| *new != *duties.borrow()) {
                     duties.send_replace(new);
                 }
-                shown.send_if_modified(|known| {
-                    let is_new = *known != said.challenges;
-                    *known = said.challenges;
+                published.send_if_modified(|known| {
+                    let is_new = *known != response.challenges;
+                    *known = response.challenges;
                     is_new
                 });
             }

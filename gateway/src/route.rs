@@ -21,7 +21,7 @@ use skiff_network::ServiceKey;
 
 pub use build::{build, login_secrets, tls_secrets};
 pub use class::{elsewhere, is_ours};
-pub use extras::{AddressRules, Cors, Extras, Grouping, Login, Session};
+pub use extras::{AddressRules, BasicAuth, Cors, Extras, HashBy, Session};
 pub use path::{Ambiguous, without_dots};
 pub use pattern::{Pattern, Rewrite};
 pub use table::Table;
@@ -93,7 +93,7 @@ impl fmt::Display for IngressRef {
 
 /// A warning about an Ingress. It is published as an Event.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Note {
+pub struct IngressWarning {
     /// The affected Ingress.
     pub ingress: IngressRef,
     /// The Event's reason.

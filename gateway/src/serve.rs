@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use skiff_door::Place;
+use skiff_door::ConnectionSlot;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
@@ -23,15 +23,15 @@ use tokio_util::sync::CancellationToken;
 
 use crate::access_log::AccessLog;
 use crate::clock::Clock;
-use crate::live::Live;
+use crate::live::LiveTable;
 use crate::login::Logins;
-use crate::proof::{self, Proofs};
-use crate::proxy::{Connection, carry};
+use crate::proof::{self, AcmeChallenges};
+use crate::proxy::{Connection, run_tunnel};
 use crate::report::Totals;
-use crate::upstream::Places;
+use crate::upstream::UpstreamSlots;
 
-pub(crate) use accept::{Front, Workers, listen};
-pub(crate) use activity::{Activity, Turn};
+pub(crate) use accept::{HttpListener, Workers, listen};
+pub(crate) use activity::{Activity, StallPeriod};
 use tracked::Io;
 pub(crate) use tracked::Tracked;
 pub(crate) use unavailable::reject;
@@ -43,7 +43,7 @@ const HEAD_TIME_MAX: Duration = Duration::from_secs(15);
 const IDLE_MAX: Duration = Duration::from_secs(120);
 
 /// How often a busy connection is checked for timeouts.
-const LOOK: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Maximum size of a request head in bytes. Larger requests get status 431.
 const HEAD_MAX: usize = 32 * 1024;
@@ -53,7 +53,7 @@ const PREFACE: &[u8] = b"PRI";
 
 /// State shared by all workers.
 pub(crate) struct Shared {
-    live: RwLock<Arc<Live>>,
+    live: RwLock<Arc<LiveTable>>,
     /// Incremented whenever `live` is replaced.
     changes: AtomicU64,
     pub(crate) clock: Clock,
@@ -62,13 +62,13 @@ pub(crate) struct Shared {
     /// Notified to trigger a report before the next interval.
     pub(crate) urgent: tokio::sync::Notify,
     pub(crate) logins: Logins,
-    pub(crate) proofs: Proofs,
+    pub(crate) challenges: AcmeChallenges,
     /// Number of requests that matched no route.
     pub(crate) unrouted: AtomicU64,
     /// Number of open client connections.
     pub(crate) connections: AtomicUsize,
     /// Limits upstream connections separately, because one client connection can carry many requests.
-    pub(crate) places: Places,
+    pub(crate) upstream_slots: UpstreamSlots,
 }
 
 impl Shared {
@@ -81,18 +81,18 @@ impl Shared {
             totals: Totals::default(),
             urgent: tokio::sync::Notify::new(),
             logins: Logins::default(),
-            proofs: Proofs::default(),
+            challenges: AcmeChallenges::default(),
             unrouted: AtomicU64::new(0),
             connections: AtomicUsize::new(0),
-            places: Places::default(),
+            upstream_slots: UpstreamSlots::default(),
         }
     }
 
-    pub(crate) fn live(&self) -> Arc<Live> {
+    pub(crate) fn live(&self) -> Arc<LiveTable> {
         Arc::clone(&self.live.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    pub(crate) fn set_live(&self, live: Arc<Live>) {
+    pub(crate) fn set_live(&self, live: Arc<LiveTable>) {
         *self.live.write().unwrap_or_else(PoisonError::into_inner) = live;
         self.changes.fetch_add(1, Ordering::SeqCst);
     }
@@ -104,31 +104,31 @@ pub(crate) struct Worker {
     pub(crate) shared: Arc<Shared>,
     pub(crate) stop: CancellationToken,
     pub(crate) tls: TlsAcceptor,
-    seen: Mutex<Seen>,
+    seen: Mutex<CachedTable>,
 }
 
 /// A worker's cached reference to the routing table. Taking the shared lock for every request would bounce its cache
 /// line between CPUs.
 #[derive(Default)]
-pub(crate) struct Seen {
+pub(crate) struct CachedTable {
     changes: u64,
-    live: Arc<Live>,
+    live: Arc<LiveTable>,
 }
 
-impl Seen {
-    pub(crate) fn live(&self) -> &Live {
+impl CachedTable {
+    pub(crate) fn live(&self) -> &LiveTable {
         &self.live
     }
 }
 
 impl Worker {
     /// Returns the current routing table, refreshing the worker's cache if needed.
-    pub(crate) fn seen(&self) -> MutexGuard<'_, Seen> {
+    pub(crate) fn seen(&self) -> MutexGuard<'_, CachedTable> {
         let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
         // Read the counter before the table. A concurrent update then causes only one redundant refresh.
         let changes = self.shared.changes.load(Ordering::SeqCst);
         if changes != seen.changes {
-            *seen = Seen {
+            *seen = CachedTable {
                 changes,
                 live: self.shared.live(),
             };
@@ -140,7 +140,7 @@ impl Worker {
 /// How serving HTTP/1.1 on a connection ended.
 enum Served {
     /// The connection is closed.
-    Over,
+    Closed,
     /// The connection is idle. Holds the stream and any bytes of the next request that were already read.
     Idle(Io, Bytes),
 }
@@ -150,22 +150,22 @@ pub(crate) async fn connection(
     worker: Arc<Worker>,
     stream: TcpStream,
     (client, tls): (IpAddr, bool),
-    place: &Place,
+    slot: &ConnectionSlot,
 ) {
     worker.shared.connections.fetch_add(1, Ordering::Relaxed);
     let connection = Arc::new(Connection::new(Arc::clone(&worker), client, tls));
     let served = async {
         if tls {
-            secure(&connection, stream, place).await;
+            secure(&connection, stream, slot).await;
         } else {
-            plain(&connection, stream, place).await;
+            plain(&connection, stream, slot).await;
         }
     };
     // `served` boxes its large futures internally, to keep the task of an idle connection small.
     tokio::select! {
         biased;
         () = served => {}
-        () = place.dismissed() => {
+        () = slot.evicted() => {
             tracing::debug!(%client, "connection closed: evicted at the connection limit");
         }
     }
@@ -174,7 +174,7 @@ pub(crate) async fn connection(
     worker.shared.connections.fetch_sub(1, Ordering::Relaxed);
 }
 
-async fn plain(connection: &Arc<Connection>, stream: TcpStream, place: &Place) {
+async fn plain(connection: &Arc<Connection>, stream: TcpStream, slot: &ConnectionSlot) {
     let waited = timeout(IDLE_MAX, first_bytes(&stream));
     let is_http2 = tokio::select! {
         waited = waited => match waited {
@@ -184,9 +184,9 @@ async fn plain(connection: &Arc<Connection>, stream: TcpStream, place: &Place) {
         () = connection.worker.stop.cancelled() => return,
     };
     if is_http2 {
-        Box::pin(http2::serve(connection, Io::Plain(stream), place)).await;
+        Box::pin(http2::serve(connection, Io::Plain(stream), slot)).await;
     } else {
-        http1_with_pauses(connection, Io::Plain(stream), place).await;
+        serve_http1(connection, Io::Plain(stream), slot).await;
     }
 }
 
@@ -195,7 +195,7 @@ async fn first_bytes(stream: &TcpStream) -> std::io::Result<bool> {
     /// Delay between peeks while the bytes so far could be either protocol.
     const PAUSE: Duration = Duration::from_millis(5);
     let mut buffer = [0; PREFACE.len()];
-    let mut looks = HEAD_TIME_MAX.as_millis() / PAUSE.as_millis();
+    let mut peeks_left = HEAD_TIME_MAX.as_millis() / PAUSE.as_millis();
     loop {
         let count = stream.peek(&mut buffer).await?;
         let seen = buffer.get(..count).unwrap_or_default();
@@ -208,20 +208,22 @@ async fn first_bytes(stream: &TcpStream) -> std::io::Result<bool> {
         if !PREFACE.starts_with(seen) {
             return Ok(false);
         }
-        looks = looks.checked_sub(1).ok_or(std::io::ErrorKind::TimedOut)?;
+        peeks_left = peeks_left
+            .checked_sub(1)
+            .ok_or(std::io::ErrorKind::TimedOut)?;
         tokio::time::sleep(PAUSE).await;
     }
 }
 
-async fn secure(connection: &Arc<Connection>, stream: TcpStream, place: &Place) {
+async fn secure(connection: &Arc<Connection>, stream: TcpStream, slot: &ConnectionSlot) {
     // Box the handshake future. Inline, it would enlarge the task of every idle connection, even those without TLS.
     let Some((io, is_http2)) = Box::pin(handshake(connection, stream)).await else {
         return;
     };
     if is_http2 {
-        Box::pin(http2::serve(connection, io, place)).await;
+        Box::pin(http2::serve(connection, io, slot)).await;
     } else {
-        http1_with_pauses(connection, io, place).await;
+        serve_http1(connection, io, slot).await;
     }
 }
 
@@ -250,11 +252,11 @@ async fn handshake(connection: &Arc<Connection>, stream: TcpStream) -> Option<(I
 }
 
 /// Serves HTTP/1.1, releasing hyper's buffers whenever the connection is idle.
-async fn http1_with_pauses(connection: &Arc<Connection>, mut io: Io, place: &Place) {
+async fn serve_http1(connection: &Arc<Connection>, mut io: Io, slot: &ConnectionSlot) {
     let mut early = Bytes::new();
     loop {
-        match Box::pin(http1::serve(connection, io, early, place)).await {
-            Served::Over => return,
+        match Box::pin(http1::serve(connection, io, early, slot)).await {
+            Served::Closed => return,
             Served::Idle(back, bytes) => (io, early) = (back, bytes),
         }
         if !early.is_empty() {

@@ -76,7 +76,7 @@ impl Certificates {
 
 /// The validity period of a certificate in Unix seconds. Both ends are inclusive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Life {
+pub struct ValidityPeriod {
     /// The certificate's `notBefore` time.
     pub begin: i64,
     /// The certificate's `notAfter` time.
@@ -89,21 +89,21 @@ pub enum Validity {
     /// Not valid yet.
     NotYet,
     /// Valid.
-    Now,
+    Valid,
     /// Expired.
-    Over,
+    Expired,
 }
 
-impl Life {
+impl ValidityPeriod {
     /// Whether the certificate is valid at `now`.
     #[must_use]
     pub fn at(self, now: i64) -> Validity {
         if now < self.begin {
             Validity::NotYet
         } else if now <= self.end {
-            Validity::Now
+            Validity::Valid
         } else {
-            Validity::Over
+            Validity::Expired
         }
     }
 }
@@ -112,14 +112,14 @@ impl Life {
 ///
 /// # Errors
 /// [`BadSecret`] if either cannot be parsed or they do not match. Expiry is not checked.
-pub fn read_pair(chain: &[u8], key: &[u8]) -> Result<(CertifiedKey, Life), BadSecret> {
+pub fn read_pair(chain: &[u8], key: &[u8]) -> Result<(CertifiedKey, ValidityPeriod), BadSecret> {
     let chain: Vec<_> = CertificateDer::pem_slice_iter(chain)
         .collect::<Result<_, _>>()
         .map_err(|_| BadSecret::Pem("tls.crt"))?;
     let first = chain.first().ok_or(BadSecret::Pem("tls.crt"))?;
     let (_, parsed) = X509Certificate::from_der(first).map_err(|_| BadSecret::Pem("tls.crt"))?;
     let life = parsed.validity();
-    let life = Life {
+    let life = ValidityPeriod {
         begin: life.not_before.timestamp(),
         end: life.not_after.timestamp(),
     };
@@ -133,7 +133,7 @@ pub fn read_pair(chain: &[u8], key: &[u8]) -> Result<(CertifiedKey, Life), BadSe
 pub(crate) struct Resolver {
     certificates: RwLock<Arc<Certificates>>,
     /// Certificates for pending TLS-ALPN-01 challenges.
-    proofs: RwLock<Certificates>,
+    challenge_certificates: RwLock<Certificates>,
 }
 
 impl Resolver {
@@ -142,14 +142,17 @@ impl Resolver {
         *known.unwrap_or_else(PoisonError::into_inner) = certificates;
     }
 
-    pub(crate) fn prove(&self, challenges: &[Challenge]) {
-        let mut proofs = Certificates::default();
+    pub(crate) fn set_challenges(&self, challenges: &[Challenge]) {
+        let mut challenge_certificates = Certificates::default();
         for challenge in challenges {
             if let Some(key) = proof::certificate(challenge) {
-                proofs.add(Some(&challenge.host), &key);
+                challenge_certificates.add(Some(&challenge.host), &key);
             }
         }
-        *self.proofs.write().unwrap_or_else(PoisonError::into_inner) = proofs;
+        *self
+            .challenge_certificates
+            .write()
+            .unwrap_or_else(PoisonError::into_inner) = challenge_certificates;
     }
 }
 
@@ -157,8 +160,11 @@ impl ResolvesServerCert for Resolver {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let mut protocols = hello.alpn().into_iter().flatten();
         if protocols.next() == Some(proof::ALPN) && protocols.next().is_none() {
-            let proofs = self.proofs.read().unwrap_or_else(PoisonError::into_inner);
-            return proofs.find(hello.server_name());
+            let challenge_certificates = self
+                .challenge_certificates
+                .read()
+                .unwrap_or_else(PoisonError::into_inner);
+            return challenge_certificates.find(hello.server_name());
         }
         let certificates = self.certificates.read();
         let certificates = certificates.unwrap_or_else(PoisonError::into_inner);

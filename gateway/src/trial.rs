@@ -8,12 +8,12 @@ use std::time::Duration;
 use http::StatusCode;
 use skiff_api::canary::{BUCKETS, Counts, Observed, bucket};
 
-use crate::live::Live;
+use crate::live::LiveTable;
 use crate::metrics::Version;
 
 /// The statistics of one Ingress's canary, summed over all of its routes.
 #[derive(Debug, Default)]
-pub(crate) struct Trial {
+pub(crate) struct CanaryStats {
     stable: Tally,
     canary: Tally,
 }
@@ -33,9 +33,9 @@ impl Default for Tally {
     }
 }
 
-impl Trial {
+impl CanaryStats {
     /// Records a response's status and the latency until its headers arrived.
-    pub(crate) fn answered(&self, version: Version, code: StatusCode, after: Duration) {
+    pub(crate) fn record_response(&self, version: Version, code: StatusCode, after: Duration) {
         let tally = match version {
             Version::Stable => &self.stable,
             Version::Canary => &self.canary,
@@ -62,12 +62,12 @@ impl Tally {
 }
 
 /// The statistics of all canaries under analysis, for the report to the servers.
-pub(crate) fn observed(live: &Live) -> Vec<Observed> {
+pub(crate) fn observed(live: &LiveTable) -> Vec<Observed> {
     let mut found = BTreeMap::new();
     for route in live.routes() {
         let canary = route.route.canary.as_ref();
         let auto = canary.and_then(|canary| canary.auto.as_ref());
-        let (Some(auto), Some(trial)) = (auto, &route.trial) else {
+        let (Some(auto), Some(stats)) = (auto, &route.canary_stats) else {
             continue;
         };
         let ingress = &route.route.ingress;
@@ -76,8 +76,8 @@ pub(crate) fn observed(live: &Live) -> Vec<Observed> {
             name: ingress.name.to_string(),
             uid: ingress.uid.to_string(),
             step: auto.step.clone(),
-            stable: trial.stable.counts(),
-            canary: trial.canary.counts(),
+            stable: stats.stable.counts(),
+            canary: stats.canary.counts(),
         });
     }
     found.into_values().collect()

@@ -18,17 +18,17 @@ use skiff_api::usage::Traffic;
 use skiff_network::Catalog;
 
 use crate::balance::Tick;
-use crate::balance::again::Again;
-use crate::balance::eject::Ending;
+use crate::balance::again::Affinity;
+use crate::balance::eject::Outcome;
 use crate::balance::pick::{self, Load};
 use crate::balance::retry::Budget;
 use crate::route::Backend;
 
 pub(crate) use endpoint::Endpoint;
-pub(crate) use h2::{Shared, Stream, Streamed};
-pub(crate) use link::{Driven, Link, Unsent};
-pub use resolve::{Protocol, Resolved, Trouble, resolve};
-pub(crate) use socket::{Places, Socket};
+pub(crate) use h2::{Http2Body, Http2Connection, Stream};
+pub(crate) use link::{Http1Body, Http1Connection, Unsent};
+pub use resolve::{BackendError, Protocol, Resolved, resolve};
+pub(crate) use socket::{Socket, UpstreamSlots};
 
 /// Maximum attempts to pick an endpoint that was not removed concurrently. Each repeat requires another endpoint
 /// update, so reaching this limit indicates a bug.
@@ -50,7 +50,7 @@ struct State {
     endpoints: Vec<Arc<Endpoint>>,
     /// When the oldest endpoint was added.
     oldest: Tick,
-    trouble: Option<Trouble>,
+    error: Option<BackendError>,
 }
 
 /// A request's use of an endpoint. It counts toward the endpoint's load until dropped.
@@ -61,7 +61,7 @@ pub(crate) struct Lease {
 }
 
 impl Upstream {
-    /// Creates an upstream without endpoints. `take_over` adds them.
+    /// Creates an upstream without endpoints. `update_endpoints` adds them.
     pub(crate) fn new(backend: Backend) -> Self {
         Self {
             backend,
@@ -73,13 +73,13 @@ impl Upstream {
 
     /// Updates the endpoints from the catalog. After this returns, removed endpoints get no new requests and their
     /// pooled connections are closed.
-    pub(crate) fn take_over(&self, catalog: &Catalog, workers: usize, now: Tick) {
+    pub(crate) fn update_endpoints(&self, catalog: &Catalog, workers: usize, now: Tick) {
         self.replace_endpoints(catalog, workers, now);
         let mut all = catalog
             .slices_of(&self.backend.service)
             .flat_map(|slice| &slice.endpoints);
         self.demand
-            .set_ready(all.any(|endpoint| endpoint.takes_new()));
+            .set_ready(all.any(|endpoint| endpoint.accepts_new_connections()));
     }
 
     /// Takes a sample for a report, if the backend has an autoscaler.
@@ -94,11 +94,11 @@ impl Upstream {
 
     fn replace_endpoints(&self, catalog: &Catalog, workers: usize, now: Tick) {
         let before = self.state();
-        let (resolved, trouble) = match resolve(catalog, &self.backend) {
+        let (resolved, error) = match resolve(catalog, &self.backend) {
             Ok(resolved) => (resolved, None),
-            Err(trouble) => (Resolved::default(), Some(trouble)),
+            Err(error) => (Resolved::default(), Some(error)),
         };
-        let is_same = before.protocol == resolved.protocol && before.trouble == trouble;
+        let is_same = before.protocol == resolved.protocol && before.error == error;
         let addresses = before.endpoints.iter().map(|endpoint| endpoint.address);
         if is_same && addresses.eq(resolved.addresses.iter().copied()) {
             return;
@@ -116,15 +116,15 @@ impl Upstream {
             .iter()
             .map(|address| known(address).unwrap_or_else(|| make(address)))
             .collect();
-        let gone = before
+        let removed = before
             .endpoints
             .iter()
             .filter(|one| !endpoints.iter().any(|kept| Arc::ptr_eq(kept, one)));
-        let gone: Vec<_> = gone.cloned().collect();
-        let next = State::new(resolved.protocol, endpoints, trouble);
+        let removed: Vec<_> = removed.cloned().collect();
+        let next = State::new(resolved.protocol, endpoints, error);
         // Publish the new state before retiring endpoints, so that a request that picked a retired one can pick again.
         self.set_state(next);
-        for endpoint in &gone {
+        for endpoint in &removed {
             endpoint.retire();
         }
     }
@@ -153,10 +153,10 @@ impl Upstream {
     }
 
     /// Whether a session cookie refers to one of this backend's endpoints.
-    pub(crate) fn has(&self, endpoint: Again) -> bool {
+    pub(crate) fn has(&self, endpoint: Affinity) -> bool {
         let state = self.state.read().unwrap_or_else(PoisonError::into_inner);
         let mut all = state.endpoints.iter();
-        all.any(|one| endpoint.names(one.address))
+        all.any(|one| endpoint.refers_to(one.address))
     }
 
     /// Picks an endpoint for a request. Prefers the one that `again` selects, unless it is removed, ejected or equal to
@@ -165,8 +165,8 @@ impl Upstream {
         &self,
         (now, slow_start): (Tick, Tick),
         avoid: Option<SocketAddr>,
-        again: Option<Again>,
-    ) -> Result<Lease, Trouble> {
+        affinity: Option<Affinity>,
+    ) -> Result<Lease, BackendError> {
         for _ in 0..PICKS_MAX {
             // Hold the read lock instead of cloning the `Arc`, whose reference count all workers would contend on.
             let state = self.state.read().unwrap_or_else(PoisonError::into_inner);
@@ -183,15 +183,15 @@ impl Upstream {
                 all.position(|endpoint| endpoint.address == address)
             });
             let times = (now, pick::slow_start(slow_start, now, state.oldest));
-            let known = again.and_then(|again| {
-                let fit = |place| at(place).ejected_until <= now && avoid != Some(place);
-                again.choose(state.endpoints.iter().map(|one| one.address), fit)
+            let known = affinity.and_then(|affinity| {
+                let fit = |position| at(position).ejected_until <= now && avoid != Some(position);
+                affinity.choose(state.endpoints.iter().map(|one| one.address), fit)
             });
             let count = state.endpoints.len();
             let chosen = known.or_else(|| pick::choose(count, at, times, avoid, rand::random));
             let Some(endpoint) = chosen.and_then(|index| state.endpoints.get(index)) else {
-                let trouble = state.trouble.clone();
-                return Err(trouble.unwrap_or(Trouble::NoEndpoints));
+                let error = state.error.clone();
+                return Err(error.unwrap_or(BackendError::NoEndpoints));
             };
             endpoint.enter();
             let lease = Lease {
@@ -203,12 +203,12 @@ impl Upstream {
                 return Ok(lease);
             }
         }
-        Err(Trouble::NoEndpoints)
+        Err(BackendError::NoEndpoints)
     }
 
     /// Records the outcome of a request, which may eject the endpoint.
-    pub(crate) fn ended(&self, lease: &Lease, ending: Ending, now: Tick) {
-        lease.endpoint.ended(ending, now, || {
+    pub(crate) fn record_outcome(&self, lease: &Lease, outcome: Outcome, now: Tick) {
+        lease.endpoint.record_outcome(outcome, now, || {
             let state = self.state();
             let all = &state.endpoints;
             let others = all.iter().filter(|one| !Arc::ptr_eq(one, &lease.endpoint));
@@ -258,19 +258,19 @@ impl Upstream {
 }
 
 impl State {
-    fn new(protocol: Protocol, endpoints: Vec<Arc<Endpoint>>, trouble: Option<Trouble>) -> Self {
+    fn new(protocol: Protocol, endpoints: Vec<Arc<Endpoint>>, error: Option<BackendError>) -> Self {
         let since = endpoints.iter().map(|endpoint| endpoint.load().since);
         Self {
             protocol,
             oldest: since.min().unwrap_or(0),
             endpoints,
-            trouble,
+            error,
         }
     }
 
     fn empty() -> Self {
-        let trouble = Some(Trouble::NoEndpoints);
-        Self::new(Protocol::default(), Vec::new(), trouble)
+        let error = Some(BackendError::NoEndpoints);
+        Self::new(Protocol::default(), Vec::new(), error)
     }
 }
 

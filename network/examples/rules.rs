@@ -22,7 +22,7 @@ use serde_json::json;
 use skiff_api::{Kind, Revision};
 use skiff_client::Event;
 use skiff_network::Catalog;
-use skiff_network::rules::{Keeper, NodeView, Policies};
+use skiff_network::rules::{NodeView, Policies, RuleSyncer};
 use tokio::sync::watch;
 
 const SERVICES: u32 = 1000;
@@ -54,8 +54,8 @@ async fn measure() {
     let (show, seen) = watch::channel(Arc::new(Catalog::default()));
     let (_unchanged, policies) = watch::channel(Arc::new(Policies::default()));
     let (applied, mut done) = watch::channel(Revision(0));
-    let (state, _told) = watch::channel(Ok(()));
-    let keeper = Keeper {
+    let (state, _state_receiver) = watch::channel(Ok(()));
+    let syncer = RuleSyncer {
         node: view(),
         catalog: seen,
         policies,
@@ -63,7 +63,7 @@ async fn measure() {
         enforced: watch::Sender::new(None),
         state,
     };
-    let keeping = tokio::spawn(keeper.run());
+    let syncing = tokio::spawn(syncer.run());
 
     let began = Instant::now();
     show.send_replace(Arc::new(catalog.clone()));
@@ -92,7 +92,7 @@ async fn measure() {
     println!("one endpoint changed: p50 {:?}, p99 {:?}", at(50), at(99));
     let each = (cpu() - before) / u32::try_from(CHANGES).unwrap();
     println!("CPU per change, including nft: {each:?}");
-    keeping.abort();
+    syncing.abort();
 }
 
 /// CPU time used by this process and its reaped children.

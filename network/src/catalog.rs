@@ -63,7 +63,7 @@ pub enum Protocol {
 impl Protocol {
     /// The lower-case name, as used in nftables rules and SRV records.
     #[must_use]
-    pub const fn word(self) -> &'static str {
+    pub const fn as_str(self) -> &'static str {
         match self {
             Self::Tcp => "tcp",
             Self::Udp => "udp",
@@ -172,7 +172,7 @@ impl Endpoint {
     /// Whether the endpoint may receive new connections. A terminating pod may not, even with
     /// `publishNotReadyAddresses`, because its containers are about to be stopped.
     #[must_use]
-    pub const fn takes_new(&self) -> bool {
+    pub const fn accepts_new_connections(&self) -> bool {
         self.ready && !self.terminating
     }
 }
@@ -316,7 +316,7 @@ impl Catalog {
     /// none, the terminating ones that still serve.
     #[must_use]
     pub fn backends(&self, service: &ServiceKey, port: &Port) -> Vec<Backend> {
-        let ready = self.pick(service, port, Endpoint::takes_new);
+        let ready = self.pick(service, port, Endpoint::accepts_new_connections);
         if !ready.is_empty() {
             return ready;
         }
@@ -330,7 +330,7 @@ impl Catalog {
     pub fn backends_on(&self, node: &str, service: &ServiceKey, port: &Port) -> Vec<Backend> {
         let here = |endpoint: &Endpoint| endpoint.node.as_deref() == Some(node);
         let ready = self.pick(service, port, |endpoint| {
-            endpoint.takes_new() && here(endpoint)
+            endpoint.accepts_new_connections() && here(endpoint)
         });
         if !ready.is_empty() {
             return ready;
@@ -367,7 +367,7 @@ impl Catalog {
     /// Whether a terminating pod is still an endpoint that receives new connections. If not, includes the revision that
     /// every node must apply before the pod can stop.
     #[must_use]
-    pub fn leaving(&self, namespace: &str, pod_uid: &str) -> Leaving {
+    pub fn drain_state(&self, namespace: &str, pod_uid: &str) -> DrainState {
         let mut last: Option<Revision> = None;
         let first = (ServiceKey::new(namespace, ""), Arc::from(""));
         let slices = self
@@ -383,22 +383,22 @@ impl Catalog {
             if here.peek().is_none() {
                 continue;
             }
-            if here.any(Endpoint::takes_new) {
-                return Leaving::StillWanted;
+            if here.any(Endpoint::accepts_new_connections) {
+                return DrainState::StillReceiving;
             }
             last = Some(last.map_or(slice.revision, |last| last.max(slice.revision)));
         }
-        last.map_or(Leaving::NoEndpoint, Leaving::SeenAt)
+        last.map_or(DrainState::NoEndpoint, DrainState::DrainingSince)
     }
 }
 
 /// How far a pod's removal from its services has progressed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Leaving {
+pub enum DrainState {
     /// The pod is in no EndpointSlice.
     NoEndpoint,
     /// Some slice still directs new connections to the pod.
-    StillWanted,
+    StillReceiving,
     /// As of this revision, no slice directs new connections to the pod.
-    SeenAt(Revision),
+    DrainingSince(Revision),
 }

@@ -35,28 +35,28 @@ pub async fn ping(
     // A raw socket uses the same system calls as a UDP socket, so tokio's `UdpSocket` can drive it.
     let socket = UdpSocket::from_std(raw.into())?;
     let token: Token = rand::random();
-    let (request, mut silent) = (icmp::request(token.0, token.1, 0), addresses.clone());
+    let (request, mut pending) = (icmp::request(token.0, token.1, 0), addresses.clone());
     for _ in 0..ATTEMPTS {
         let attempt = async {
-            for address in &silent {
+            for address in &pending {
                 // Ignore send errors: an address without a route simply gets no reply.
                 socket.send_to(&request, (*address, 0)).await.ok();
             }
             let mut packet = [0; 128];
-            while !silent.is_empty() {
+            while !pending.is_empty() {
                 let length = socket.recv(&mut packet).await?;
                 if let Some(sender) = packet
                     .get(..length)
                     .and_then(|packet| sender(packet, token))
                 {
-                    silent.remove(&sender);
+                    pending.remove(&sender);
                 }
             }
             io::Result::Ok(())
         };
         timeout(limit / ATTEMPTS, attempt).await.unwrap_or(Ok(()))?;
     }
-    Ok(addresses - &silent)
+    Ok(addresses - &pending)
 }
 
 /// The source of an IP packet, if it is the reply to our request.

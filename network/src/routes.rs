@@ -15,7 +15,7 @@ use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
 
-pub use keep::{Keeper, Seen, remove};
+pub use keep::{RouteStatus, RouteSyncer, remove};
 pub use netlink::{Kernel, KernelError, Step as KernelStep};
 
 use crate::catalog::Cidr;
@@ -51,7 +51,7 @@ pub enum Mode {
 impl Mode {
     /// The name used in flags and annotations.
     #[must_use]
-    pub const fn word(self) -> &'static str {
+    pub const fn as_str(self) -> &'static str {
         match self {
             Self::Auto => "auto",
             Self::Direct => "direct",
@@ -73,22 +73,22 @@ impl Mode {
 
 impl fmt::Display for Mode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.word())
+        f.write_str(self.as_str())
     }
 }
 
 /// The error for an invalid network mode.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("invalid network mode {0:?}; expected auto, direct or vxlan")]
-pub struct NotMode(String);
+pub struct ParseModeError(String);
 
 impl FromStr for Mode {
-    type Err = NotMode;
+    type Err = ParseModeError;
 
-    fn from_str(text: &str) -> Result<Self, NotMode> {
+    fn from_str(text: &str) -> Result<Self, ParseModeError> {
         let all = [Self::Auto, Self::Direct, Self::Vxlan];
-        let found = all.into_iter().find(|mode| mode.word() == text);
-        found.ok_or_else(|| NotMode(text.to_owned()))
+        let found = all.into_iter().find(|mode| mode.as_str() == text);
+        found.ok_or_else(|| ParseModeError(text.to_owned()))
     }
 }
 
@@ -130,13 +130,13 @@ impl fmt::Display for Mac {
 /// The error for an invalid MAC address.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0:?} is not a valid MAC address")]
-pub struct NotMac(String);
+pub struct ParseMacError(String);
 
 impl FromStr for Mac {
-    type Err = NotMac;
+    type Err = ParseMacError;
 
-    fn from_str(text: &str) -> Result<Self, NotMac> {
-        let refuse = || NotMac(text.to_owned());
+    fn from_str(text: &str) -> Result<Self, ParseMacError> {
+        let refuse = || ParseMacError(text.to_owned());
         let octets = text.split(':').map(|part| u8::from_str_radix(part, 16));
         let octets: Vec<u8> = octets.collect::<Result<_, _>>().map_err(|_| refuse())?;
         octets.try_into().map(Self).map_err(|_| refuse())

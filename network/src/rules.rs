@@ -38,11 +38,11 @@ use std::sync::Arc;
 
 use crate::catalog::{Catalog, Cidr};
 
-pub use self::keeper::{Keeper, remove, tables};
-pub use self::nft::Failed;
+pub use self::keeper::{RuleSyncer, remove, tables};
+pub use self::nft::NftError;
 pub use self::policies::{OwnPod, OwnPods, Policies, follow_policies};
 pub use self::table::{Change, Table, diff};
-pub use self::text::{transaction, whole};
+pub use self::text::{replace_table, transaction};
 
 /// The node settings that the rules depend on.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -13,20 +13,20 @@ pub(crate) const VOLUME: &str = "kube.api-access";
 const PATH: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 /// Lifetime of the default token. Long, as in Kubernetes, because some programs read the token only once. The token
 /// always expires with its pod.
-const LIFE_SECONDS: i64 = 365 * 24 * 3600;
+const LIFETIME_SECONDS: i64 = 365 * 24 * 3600;
 /// A token is renewed at 80% of its lifetime or at this age, whichever comes first.
 const AGE_MAX: Duration = Duration::from_secs(3600);
 
 /// Parameters of a token request.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Terms {
+pub struct TokenSpec {
     /// The token's audience; `None` means the API server.
     pub audience: Option<String>,
     /// The token's lifetime.
-    pub life: Duration,
+    pub lifetime: Duration,
 }
 
-impl Terms {
+impl TokenSpec {
     /// Reads the parameters of a projected token.
     pub(crate) fn of(source: &ServiceAccountTokenProjection) -> Self {
         Self {
@@ -34,18 +34,18 @@ impl Terms {
                 .audience
                 .clone()
                 .filter(|audience| !audience.is_empty()),
-            life: source.expiration_seconds.map_or(AGE_MAX, seconds),
+            lifetime: source.expiration_seconds.map_or(AGE_MAX, seconds),
         }
     }
 
     /// Whether a token issued at `issued` needs renewal at `now`.
     pub(crate) fn is_due(&self, issued: Millis, now: Millis) -> bool {
-        now < issued || now.since(issued) >= AGE_MAX.min(self.life / 5 * 4)
+        now < issued || now.since(issued) >= AGE_MAX.min(self.lifetime / 5 * 4)
     }
 }
 
 /// The tokens that a pod's projected volumes request.
-pub(crate) fn wanted(pod: &DesiredPod) -> Vec<Terms> {
+pub(crate) fn wanted(pod: &DesiredPod) -> Vec<TokenSpec> {
     let spec = pod.spec();
     let projected = spec
         .volumes
@@ -55,7 +55,7 @@ pub(crate) fn wanted(pod: &DesiredPod) -> Vec<Terms> {
     let sources = projected.flat_map(|projected| projected.sources.iter().flatten());
     sources
         .filter_map(|source| source.service_account_token.as_ref())
-        .map(Terms::of)
+        .map(TokenSpec::of)
         .collect()
 }
 
@@ -65,7 +65,7 @@ pub(crate) fn automount(spec: &mut PodSpec) {
         return;
     }
     let volume = serde_json::json!({"name": VOLUME, "projected": {"sources": [
-        {"serviceAccountToken": {"path": "token", "expirationSeconds": LIFE_SECONDS}},
+        {"serviceAccountToken": {"path": "token", "expirationSeconds": LIFETIME_SECONDS}},
         {"configMap": {"name": ROOT_CA, "items": [{"key": "ca.crt", "path": "ca.crt"}]}},
         {"downwardAPI": {"items": [{"path": "namespace", "fieldRef": {"fieldPath": "metadata.namespace"}}]}},
     ]}});
@@ -80,13 +80,13 @@ pub(crate) fn automount(spec: &mut PodSpec) {
     {
         let mounts = container.volume_mounts.get_or_insert_default();
         // `/var/run` links to `/run` in most images, and a mount point cannot be created inside a read-only volume.
-        let is_in_the_way = |mount: &VolumeMount| {
+        let conflicts = |mount: &VolumeMount| {
             matches!(
                 mount.mount_path.trim_end_matches('/'),
                 PATH | "/run/secrets"
             )
         };
-        if !mounts.iter().any(is_in_the_way) {
+        if !mounts.iter().any(conflicts) {
             mounts.push(VolumeMount {
                 name: VOLUME.into(),
                 mount_path: PATH.into(),

@@ -40,22 +40,22 @@ use tokio_util::sync::CancellationToken;
 use self::tasks::Agent;
 use crate::chain::Chain;
 use crate::config::AgentConfig;
-use crate::directory::Known;
-use crate::identity::{Home, Identity, IdentityError, USER};
+use crate::directory::KnownServers;
+use crate::identity::{Identity, IdentityError, IdentityStore, USER};
 use crate::join::{self, JoinError};
 use crate::last_state::LastState;
-use crate::machine::Whose;
+use crate::machine::AgentId;
 use crate::network::forward;
-use crate::node::{self, Facts};
+use crate::node::{self, NodeFacts};
 use crate::refusal;
-use crate::runtime::{EngineInfo, Runtime};
+use crate::runtime::{Runtime, RuntimeInfo};
 use crate::token::JoinToken;
 
 /// Interval between attempts to reach Docker at startup.
-const ENGINE_RETRY: Duration = Duration::from_secs(1);
+const DOCKER_RETRY: Duration = Duration::from_secs(1);
 
 /// Timeout for a server's response. After it, the client tries another server.
-const ANSWER_MAX: Duration = Duration::from_secs(10);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Why the agent failed to start or had to exit.
 #[derive(Debug, thiserror::Error)]
@@ -70,7 +70,7 @@ pub enum AgentError {
     #[error(transparent)]
     Join(Box<JoinError>),
     /// The servers reject this agent.
-    #[error("{}", refusal::words(node, *why))]
+    #[error("{}", refusal::message(node, *why))]
     Refused {
         /// The node's name.
         node: String,
@@ -126,18 +126,18 @@ pub async fn run(
     config.data_dir = std::path::absolute(&config.data_dir).unwrap_or(config.data_dir);
     // Bind the gateway's ports first, so that a port conflict is reported immediately.
     let gateway = gateway::open(&config).await?;
-    forward::tell_missing();
-    let home = Home::open(&config.data_dir)?;
-    let servers = Known::new(config.servers.clone(), home.servers()?);
+    forward::warn_missing_programs();
+    let home = IdentityStore::open(&config.data_dir)?;
+    let servers = KnownServers::new(config.servers.clone(), home.servers()?);
     config.servers = servers.given_first();
     let (identity, engine) = tokio::select! {
-        begun = gateway::rejecting(gateway.as_ref(), begin(&config, &home, &*runtime)) => begun?,
+        begun = gateway::rejecting(gateway.as_ref(), initialize(&config, &home, &*runtime)) => begun?,
         () = shutdown.cancelled() => return Ok(()),
     };
     let overlay = Overlay::of(&identity.instance);
     let last_state = LastState::new(&config.data_dir, &identity.instance);
     let client = client(servers.all(), &identity)?;
-    let facts = Facts::read(&config, engine, node::address(&config));
+    let facts = NodeFacts::read(&config, engine, node::address(&config));
     let (known, identity) = watch::channel(Arc::new(identity));
     let (refused, authorities) = (watch::Sender::new(None), watch::Sender::new(Vec::new()));
     let renewal = renew::Renewal {
@@ -147,14 +147,14 @@ pub async fn run(
         config: config.clone(),
         refused: refused.subscribe(),
         authorities: authorities.subscribe(),
-        waits: false,
+        warned: false,
     };
     let name = config.name.clone();
     let (shown, catalog) = watch::channel(Arc::new(Catalog::default()));
     let mut lasting = JoinSet::new();
     lasting.spawn(follow_network(client.clone(), shown));
     lasting.spawn(async move { renewal.run(&name).await });
-    last_state.keep_network(client.clone(), catalog.clone());
+    last_state.save_network(client.clone(), catalog.clone());
     let gateway = gateway::start(gateway, &client, &catalog, &last_state);
     let mut agent = Agent {
         process: format!("{:032x}", rand::random::<u128>()),
@@ -168,7 +168,7 @@ pub async fn run(
         identity,
         refused,
         authorities,
-        welcome: watch::Sender::new(false),
+        accepted: watch::Sender::new(false),
         servers: watch::Sender::new(Arc::new(servers)),
         catalog,
         last_state,
@@ -176,22 +176,22 @@ pub async fn run(
         pods: None,
         tasks: JoinSet::new(),
     };
-    let ended = keep(&mut agent, &mut lasting, &shutdown).await;
-    end(&mut agent, gateway, ended).await
+    let ended = supervise(&mut agent, &mut lasting, &shutdown).await;
+    shut_down(&mut agent, gateway, ended).await
 }
 
 /// Stops the agent's components in order.
-async fn end(
+async fn shut_down(
     agent: &mut Agent,
-    gateway: Option<gateway::Running>,
+    gateway: Option<gateway::GatewayHandle>,
     ended: Result<(), AgentError>,
 ) -> Result<(), AgentError> {
     if ended.is_ok() {
-        agent.leave().await;
+        agent.send_shutdown_notice().await;
     }
     agent.last_state.finish().await;
     if ended.as_ref().is_err_and(AgentError::is_refusal) {
-        agent.last_state.forget_gateway();
+        agent.last_state.delete_gateway_file();
     }
     if let Some(gateway) = gateway {
         gateway.stop().await;
@@ -200,17 +200,17 @@ async fn end(
 }
 
 /// Obtains the two prerequisites for everything else: the node's identity and a reachable Docker daemon.
-async fn begin(
+async fn initialize(
     config: &AgentConfig,
-    home: &Home,
+    home: &IdentityStore,
     runtime: &dyn Runtime,
-) -> Result<(Identity, EngineInfo), AgentError> {
-    Ok((identity(config, home).await?, engine(runtime).await))
+) -> Result<(Identity, RuntimeInfo), AgentError> {
+    Ok((identity(config, home).await?, docker(runtime).await))
 }
 
 /// Runs the agent's tasks until `shutdown`, and restarts them whenever the machine's IP address changes. A restart
 /// adopts the running containers and keeps the gateway's client connections open.
-async fn keep(
+async fn supervise(
     agent: &mut Agent,
     lasting: &mut JoinSet<AgentError>,
     shutdown: &CancellationToken,
@@ -222,16 +222,16 @@ async fn keep(
         let address = tokio::select! {
             biased;
             () = shutdown.cancelled() => return Ok(()),
-            Some(ended) = agent.tasks.join_next() => return Err(early(ended)),
+            Some(ended) = agent.tasks.join_next() => return Err(unexpected_exit(ended)),
             Some(ended) = lasting.join_next() => {
                 let ended = ended.unwrap_or_else(|error| AgentError::Ended(error.to_string()));
                 let removed = matches!(ended, AgentError::Refused { why: Refusal::Removed, .. });
                 if let Some(pods) = agent.pods.take().filter(|_| removed) {
-                    shutdown.run_until_cancelled(pods.release()).await;
+                    shutdown.run_until_cancelled(pods.stop_all_pods()).await;
                 }
                 return Err(ended);
             }
-            address = node::other_address(&agent.config, &servers, agent.facts.ip) => address,
+            address = node::address_changed(&agent.config, &servers, agent.facts.ip) => address,
         };
         tracing::warn!(
             old = ?agent.facts.ip,
@@ -239,8 +239,8 @@ async fn keep(
             "the machine's IP address changed; restarting the agent's tasks"
         );
         agent.tasks.shutdown().await;
-        let engine = agent.facts.engine.clone();
-        agent.facts = Facts::read(&agent.config, engine, Some(address));
+        let engine = agent.facts.docker.clone();
+        agent.facts = NodeFacts::read(&agent.config, engine, Some(address));
     }
 }
 
@@ -251,7 +251,7 @@ async fn follow_network(client: Client, shown: watch::Sender<Arc<Catalog>>) -> A
 }
 
 /// The error for a task that exited although it should run forever.
-fn early(ended: Result<(), task::JoinError>) -> AgentError {
+fn unexpected_exit(ended: Result<(), task::JoinError>) -> AgentError {
     AgentError::Ended(match ended {
         Ok(()) => "a task returned".into(),
         Err(error) => error.to_string(),
@@ -265,7 +265,7 @@ fn early(ended: Result<(), task::JoinError>) -> AgentError {
 /// [`AgentError`] if the agent cannot join or the data directory is unusable.
 pub async fn instance(config: &AgentConfig) -> Result<String, AgentError> {
     config.check()?;
-    let home = Home::open(&config.data_dir)?;
+    let home = IdentityStore::open(&config.data_dir)?;
     Ok(identity(config, &home).await?.instance)
 }
 
@@ -273,13 +273,13 @@ pub async fn instance(config: &AgentConfig) -> Result<String, AgentError> {
 ///
 /// # Errors
 /// The directory exists, but its identity cannot be read.
-pub(crate) fn owner(data_dir: &Path) -> Result<Option<Whose>, AgentError> {
-    let Some((user, identity)) = Home::at(data_dir).joined()? else {
+pub(crate) fn owner(data_dir: &Path) -> Result<Option<AgentId>, AgentError> {
+    let Some((user, identity)) = IdentityStore::at(data_dir).joined()? else {
         return Ok(None);
     };
     let node = user.strip_prefix(USER).unwrap_or(&user).to_owned();
     let instance = identity.instance;
-    Ok(Some(Whose { instance, node }))
+    Ok(Some(AgentId { instance, node }))
 }
 
 /// The configured join token, given as text or in a file.
@@ -298,34 +298,34 @@ fn token(config: &AgentConfig) -> Result<JoinToken, JoinError> {
 }
 
 /// Loads the stored identity, or joins with the token to get a new one.
-async fn identity(config: &AgentConfig, home: &Home) -> Result<Identity, AgentError> {
+async fn identity(config: &AgentConfig, home: &IdentityStore) -> Result<Identity, AgentError> {
     if let Some(identity) = home.identity(&config.name)? {
         // Older agents did not store the instance name.
-        home.keep_instance(&identity.instance)?;
+        home.store_instance(&identity.instance)?;
         return Ok(identity);
     }
     let token = token(config)?;
     let identity = join::join(&config.servers, &token, &config.name, home.key()?).await?;
-    home.keep(&identity)?;
+    home.store(&identity)?;
     tracing::info!(node = config.name, "joined the cluster");
     Ok(identity)
 }
 
 /// Waits until Docker responds, and returns its system information.
-async fn engine(runtime: &dyn Runtime) -> EngineInfo {
-    let mut told = false;
+async fn docker(runtime: &dyn Runtime) -> RuntimeInfo {
+    let mut logged = false;
     loop {
         match runtime.info().await {
             Ok(info) => return info,
-            Err(error) if told => {
+            Err(error) if logged => {
                 tracing::debug!(error = %Chain(&error), "Docker is still unreachable")
             }
             Err(error) => {
-                told = true;
+                logged = true;
                 tracing::error!(error = %Chain(&error), "cannot reach Docker; waiting for it");
             }
         }
-        tokio::time::sleep(ENGINE_RETRY).await;
+        tokio::time::sleep(DOCKER_RETRY).await;
     }
 }
 
@@ -337,7 +337,7 @@ fn client(servers: Vec<Server>, identity: &Identity) -> Result<Client, AgentErro
     client.identity = Some(own);
     // The agent's writes are safe to retry: each has a uid precondition, uses a unique name, or sets absolute values.
     client.writes = Writes::Repeatable;
-    client.reply_timeout = ANSWER_MAX;
+    client.reply_timeout = RESPONSE_TIMEOUT;
     client.user_agent = concat!("skiff-agent/", env!("CARGO_PKG_VERSION")).to_owned();
     Client::new(client).map_err(AgentError::Client)
 }

@@ -11,7 +11,7 @@ use tokio::io::AsyncReadExt;
 use tokio::sync::Mutex;
 
 use crate::config::{AgentConfig, Grants};
-use crate::runtime::EngineInfo;
+use crate::runtime::RuntimeInfo;
 
 /// Sysctls that cannot affect other pods. Same list as in Kubernetes.
 const SAFE_SYSCTLS: [&str; 14] = [
@@ -37,7 +37,7 @@ const PROFILE_MAX: u64 = 1 << 20;
 
 /// The host features that this node's pods may use.
 #[derive(Clone, Debug, Default)]
-pub struct Allowance {
+pub struct NodePolicy {
     /// What the node's administrator has allowed.
     pub grants: Grants,
     /// Docker's enabled security features: `apparmor`, `seccomp`, `selinux`, `userns`.
@@ -45,18 +45,18 @@ pub struct Allowance {
     /// The directory of `Localhost` seccomp profiles.
     pub profiles: PathBuf,
     /// Serializes device allocation.
-    pub choosing: Arc<Mutex<()>>,
+    pub device_lock: Arc<Mutex<()>>,
 }
 
-impl Allowance {
+impl NodePolicy {
     /// Builds the policy from the agent's configuration and Docker's capabilities.
     #[must_use]
-    pub fn of(config: &AgentConfig, engine: &EngineInfo) -> Self {
+    pub fn of(config: &AgentConfig, docker: &RuntimeInfo) -> Self {
         Self {
             grants: config.grants.clone(),
-            security: engine.security.clone(),
+            security: docker.security.clone(),
             profiles: config.data_dir.join("seccomp"),
-            choosing: Arc::default(),
+            device_lock: Arc::default(),
         }
     }
 
@@ -133,12 +133,12 @@ mod tests {
 
     #[test]
     fn a_node_takes_what_it_can_and_may_do() {
-        let allowance = Allowance {
+        let allowance = NodePolicy {
             grants: Grants {
                 sysctls: vec!["net.core.*".into(), "kernel.msgmax".into()],
                 ..Grants::default()
             },
-            ..Allowance::default()
+            ..NodePolicy::default()
         };
         let sysctl =
             |name: &str| json!({"securityContext": {"sysctls": [{"name": name, "value": "1"}]}});
@@ -182,7 +182,7 @@ mod tests {
                 expected,
                 "{name}"
             );
-            let able = Allowance {
+            let able = NodePolicy {
                 security: vec!["apparmor".into(), "userns".into()],
                 ..allowance.clone()
             };

@@ -11,10 +11,10 @@ use skiff_api::k8s_openapi::api::core::v1::{Container as WireContainer, Containe
 pub use limits::resources;
 pub use security::{SecurityError, seccomp_file, security};
 
-use crate::allowance::Allowance;
+use crate::allowance::NodePolicy;
 use crate::devices::Device;
 use crate::env::expand;
-use crate::fields::Place;
+use crate::fields::NodeContext;
 use crate::hosts::hostname;
 use crate::pod::DesiredPod;
 use crate::report::qos;
@@ -25,7 +25,7 @@ use crate::runtime::{
 
 /// The values that must be resolved before a container can be created.
 #[derive(Clone, Debug)]
-pub struct Found<'a> {
+pub struct ContainerInputs<'a> {
     /// The sandbox that the container joins.
     pub sandbox: &'a SandboxId,
     /// The container's environment variables.
@@ -35,9 +35,9 @@ pub struct Found<'a> {
     /// The container's image.
     pub image: &'a ImageInfo,
     /// The node's properties.
-    pub place: &'a Place,
+    pub node: &'a NodeContext,
     /// The host features that the container may use.
-    pub allowance: &'a Allowance,
+    pub policy: &'a NodePolicy,
     /// The content of the container's seccomp profile; see [`seccomp_file`].
     pub seccomp: Option<String>,
     /// The devices allocated to the container.
@@ -108,7 +108,7 @@ pub fn container(
     pod: &DesiredPod,
     wire: &WireContainer,
     attempt: u32,
-    found: Found<'_>,
+    inputs: ContainerInputs<'_>,
 ) -> Result<ContainerSpec, SecurityError> {
     let spec = pod.spec();
     let id = Container {
@@ -116,29 +116,29 @@ pub fn container(
         name: wire.name.as_str().into(),
         attempt,
     };
-    let words = |list: &Option<Vec<String>>| {
+    let expand_args = |list: &Option<Vec<String>>| {
         let list = list.as_ref().filter(|list| !list.is_empty())?;
-        Some(expand(list, &found.env))
+        Some(expand(list, &inputs.env))
     };
     let image = wire.image.clone().unwrap_or_default();
     Ok(ContainerSpec {
-        entrypoint: words(&wire.command),
-        args: words(&wire.args),
+        entrypoint: expand_args(&wire.command),
+        args: expand_args(&wire.args),
         working_dir: wire.working_dir.clone().filter(|dir| !dir.is_empty()),
         stop_signal: wire
             .lifecycle
             .as_ref()
             .and_then(|lifecycle| lifecycle.stop_signal.clone()),
         resources: Resources {
-            pids: found.allowance.grants.pids_limit.0,
+            pids: inputs.policy.grants.pids_limit.0,
             ..resources(
                 wire,
                 spec.resources.as_ref(),
                 qos::class(&spec),
-                found.place.memory_bytes,
+                inputs.node.memory_bytes,
             )
         },
-        security: security(&spec, wire, found.image, found.seccomp)?,
+        security: security(&spec, wire, inputs.image, inputs.seccomp)?,
         processes: processes(&spec),
         runtime: spec.runtime_class_name.clone(),
         host_users: host_users(&spec),
@@ -152,10 +152,10 @@ pub fn container(
             .part(&wire.name)
             .map(|part| part.hash.to_string())
             .unwrap_or_default(),
-        env: found.env,
-        mounts: found.mounts,
-        devices: found.devices,
-        ..ContainerSpec::new(id, SandboxId(Arc::clone(&found.sandbox.0)), image)
+        env: inputs.env,
+        mounts: inputs.mounts,
+        devices: inputs.devices,
+        ..ContainerSpec::new(id, SandboxId(Arc::clone(&inputs.sandbox.0)), image)
     })
 }
 

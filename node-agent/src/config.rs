@@ -13,7 +13,7 @@ use skiff_network::routes::Mode;
 
 use crate::devices::Device;
 use crate::images::Thresholds;
-use crate::machine::Note;
+use crate::machine::AgentRecord;
 
 /// Default interval between heartbeats.
 pub const HEARTBEAT: Duration = Duration::from_secs(1);
@@ -117,7 +117,7 @@ pub struct AgentConfig {
     /// The gateway's configuration; `None` if the node runs no gateway.
     pub gateway: Option<skiff_gateway::Config>,
     /// This agent's record in `/run/skiff`. The agent adds the cluster's address ranges to it.
-    pub note: Option<Note>,
+    pub note: Option<AgentRecord>,
 }
 
 /// Overrides of the node's capacity, for tests and for machines that run several agents.

@@ -15,12 +15,12 @@ pub struct Device {
     /// The extended resource name that pods request, such as `example.com/camera`.
     pub resource: String,
     /// The device on the host.
-    pub part: Part,
+    pub part: HostDevice,
 }
 
 /// Identifies a device on the host.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Part {
+pub enum HostDevice {
     /// A file under `/dev`, which appears at the same path in the container.
     Path(PathBuf),
     /// A GPU that Docker passes through with its driver, by index or UUID.
@@ -31,8 +31,8 @@ pub enum Part {
 impl fmt::Display for Device {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.part {
-            Part::Path(path) => write!(f, "{}={}", self.resource, path.display()),
-            Part::Gpu(id) => write!(f, "{}=gpu:{id}", self.resource),
+            HostDevice::Path(path) => write!(f, "{}={}", self.resource, path.display()),
+            HostDevice::Gpu(id) => write!(f, "{}=gpu:{id}", self.resource),
         }
     }
 }
@@ -49,8 +49,8 @@ impl FromStr for Device {
             return Err("must begin with a resource name such as example.com/camera");
         }
         let part = match part.strip_prefix("gpu:") {
-            Some(id) if !id.is_empty() => Part::Gpu(id.to_owned()),
-            _ if part.starts_with("/dev/") => Part::Path(part.into()),
+            Some(id) if !id.is_empty() => HostDevice::Gpu(id.to_owned()),
+            _ if part.starts_with("/dev/") => HostDevice::Path(part.into()),
             Some(_) | None => {
                 return Err("must name a path below /dev, or a GPU such as gpu:0");
             }

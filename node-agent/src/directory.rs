@@ -1,6 +1,6 @@
 //! Server discovery: combines the configured servers with those that the cluster reports. The reported list is stored
-//! in the data directory, so the agent finds the cluster even if all configured servers are gone. [`Known`] holds the
-//! pure logic; [`Directory`] fetches and stores the list.
+//! in the data directory, so the agent finds the cluster even if all configured servers are gone. [`KnownServers`] holds the
+//! pure logic; [`ServerDiscovery`] fetches and stores the list.
 
 #[cfg(test)]
 mod tests;
@@ -15,7 +15,7 @@ use skiff_client::{Client, ClientError, ConfigError, Request, Server};
 use tokio::sync::{Notify, watch};
 
 use crate::chain::Chain;
-use crate::identity::{Home, IdentityError};
+use crate::identity::{IdentityError, IdentityStore};
 
 /// Interval between refreshes of the server list, with ±25% jitter.
 const REFRESH: Duration = Duration::from_secs(30);
@@ -24,23 +24,23 @@ const REFRESH: Duration = Duration::from_secs(30);
 const RETRY: Duration = Duration::from_secs(2);
 
 /// Minimum interval between refreshes, however often connections open and close.
-const PACE: Duration = Duration::from_secs(1);
+const REFRESH_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 /// Timeout of the request. The response is small.
-const ANSWER_MAX: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Sanity limit on the length of the list, since the agent connects to every server.
 const SERVERS_MAX: usize = 64;
 
 /// The configured and the discovered servers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Known {
+pub struct KnownServers {
     given: Vec<Server>,
     /// The list that a server last reported, possibly to an earlier process; empty if none ever did.
     learned: Vec<Server>,
 }
 
-impl Known {
+impl KnownServers {
     /// Creates the list from the configured servers and the stored, discovered ones.
     #[must_use]
     pub fn new(given: Vec<Server>, learned: Vec<Server>) -> Self {
@@ -86,7 +86,7 @@ impl Known {
 
 /// Why the server list could not be refreshed.
 #[derive(Debug, thiserror::Error)]
-pub enum DirectoryError {
+pub enum DiscoveryError {
     /// No server responded.
     #[error("cannot fetch the server list")]
     Ask(#[source] ClientError),
@@ -107,7 +107,7 @@ pub enum DirectoryError {
     Keep(#[from] IdentityError),
 }
 
-impl DirectoryError {
+impl DiscoveryError {
     /// Whether the servers reject this agent's certificate. The renewal task logs that case.
     fn is_refusal(&self) -> bool {
         matches!(self, Self::Refused(status) if status.is(Reason::Unauthorized))
@@ -115,65 +115,65 @@ impl DirectoryError {
 }
 
 #[derive(Deserialize)]
-struct Answer {
-    servers: Vec<Named>,
+struct ServerList {
+    servers: Vec<ServerEntry>,
     /// Hashes of the CAs that the servers trust. Older servers omit this field.
     #[serde(default)]
     authorities: Vec<String>,
 }
 
 #[derive(Deserialize)]
-struct Named {
+struct ServerEntry {
     address: String,
 }
 
-fn read(answer: &Answer) -> Result<Vec<Server>, DirectoryError> {
-    let count = answer.servers.len();
+fn read(response: &ServerList) -> Result<Vec<Server>, DiscoveryError> {
+    let count = response.servers.len();
     if count == 0 || count > SERVERS_MAX {
-        return Err(DirectoryError::Count { count });
+        return Err(DiscoveryError::Count { count });
     }
-    let over_tls = |named: &Named| {
+    let over_tls = |named: &ServerEntry| {
         let server: Server = named.address.parse()?;
         let text = named.address.clone();
         let why = "servers must use TLS";
         let plain = || ConfigError::Server { text, why };
         server.tls().then_some(server).ok_or_else(plain)
     };
-    let addresses = answer.servers.iter().map(over_tls);
+    let addresses = response.servers.iter().map(over_tls);
     addresses
         .collect::<Result<_, _>>()
-        .map_err(DirectoryError::Address)
+        .map_err(DiscoveryError::Address)
 }
 
 /// The task that keeps the server list up to date.
-pub struct Directory {
+pub struct ServerDiscovery {
     /// Fetches the list. Its own server list is updated from the result.
     pub client: Client,
     /// The data directory, where the list is stored.
-    pub home: Home,
+    pub home: IdentityStore,
     /// Publishes the list to other tasks.
-    pub known: watch::Sender<Arc<Known>>,
+    pub known: watch::Sender<Arc<KnownServers>>,
     /// Publishes the CAs that the servers trust.
     pub authorities: watch::Sender<Vec<String>>,
     /// Notified when a server signals that the server list or the CAs have changed.
-    pub news: Arc<Notify>,
+    pub servers_changed: Arc<Notify>,
 }
 
-impl Directory {
+impl ServerDiscovery {
     /// Refreshes the list periodically, and whenever a connection opens or closes. Runs until dropped.
     pub async fn run(self, mut connected: watch::Receiver<BTreeSet<Server>>) {
         let mut failing = false;
         loop {
             let passed = self.pass().await;
             let wait = match &passed {
-                Err(DirectoryError::Ask(_)) => RETRY,
+                Err(DiscoveryError::Ask(_)) => RETRY,
                 // Retrying soon would only get the same response.
                 Ok(())
                 | Err(
-                    DirectoryError::Address(_)
-                    | DirectoryError::Count { .. }
-                    | DirectoryError::Refused(_)
-                    | DirectoryError::Keep(_),
+                    DiscoveryError::Address(_)
+                    | DiscoveryError::Count { .. }
+                    | DiscoveryError::Refused(_)
+                    | DiscoveryError::Keep(_),
                 ) => REFRESH,
             };
             match passed {
@@ -186,10 +186,10 @@ impl Directory {
                     tracing::warn!(error = %Chain(&error), "cannot refresh the server list; will retry");
                 }
             }
-            tokio::time::sleep(PACE).await;
+            tokio::time::sleep(REFRESH_INTERVAL_MIN).await;
             tokio::select! {
                 () = tokio::time::sleep(wait.mul_f64(rand::random_range(0.75..1.25))) => {}
-                () = self.news.notified() => {}
+                () = self.servers_changed.notified() => {}
                 changed = connected.changed() => if changed.is_err() { return },
             }
         }
@@ -199,21 +199,21 @@ impl Directory {
     ///
     /// # Errors
     /// The step that failed. The list is published even if it cannot be stored.
-    pub async fn pass(&self) -> Result<(), DirectoryError> {
+    pub async fn pass(&self) -> Result<(), DiscoveryError> {
         let mut request = Request::get("/skiff/v1/servers");
-        request.timeout = ANSWER_MAX;
-        let answer: Answer = match self.client.json(request).await {
-            Ok(answer) => answer,
+        request.timeout = RESPONSE_TIMEOUT;
+        let response: ServerList = match self.client.json(request).await {
+            Ok(response) => response,
             // Older servers do not provide the list, so keep the current one.
             Err(error) if error.is_not_found() => return Ok(()),
             Err(ClientError::Status(status)) if status.code < 500 => {
-                return Err(DirectoryError::Refused(status));
+                return Err(DiscoveryError::Refused(status));
             }
-            Err(error) => return Err(DirectoryError::Ask(error)),
+            Err(error) => return Err(DiscoveryError::Ask(error)),
         };
-        let learned = read(&answer)?;
+        let learned = read(&response)?;
         // Published on every pass, even if unchanged, so that a failed renewal is retried.
-        self.authorities.send_replace(answer.authorities);
+        self.authorities.send_replace(response.authorities);
         let known = self.known.borrow().with(learned);
         if **self.known.borrow() != known {
             tracing::info!(servers = ?addresses(&known.learned), "updated the server list");
@@ -221,7 +221,7 @@ impl Directory {
             self.known.send_replace(Arc::new(known.clone()));
         }
         if self.home.servers()? != known.learned {
-            self.home.keep_servers(&known.learned)?;
+            self.home.store_servers(&known.learned)?;
         }
         Ok(())
     }

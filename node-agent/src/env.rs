@@ -10,9 +10,9 @@ use skiff_api::k8s_openapi::api::core::v1::{Container, EnvVar, EnvVarSource};
 
 pub use services::services;
 
-use crate::fields::{self, FieldError, Place};
+use crate::fields::{self, FieldError, NodeContext};
 use crate::pod::DesiredPod;
-use crate::refs::{Ref, RefKind, Refs, Wanted};
+use crate::refs::{Ref, RefKind, RefSet, Refs};
 
 /// Size limit of the environment, above what Linux allows for `exec`. Needed because variables that reference each
 /// other can double in size with each entry.
@@ -22,7 +22,7 @@ const BYTES_MAX: usize = 8 << 20;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EnvError {
     /// A referenced object does not exist.
-    #[error("{} \"{name}\" not found", kind.word())]
+    #[error("{} \"{name}\" not found", kind.label())]
     Missing {
         /// ConfigMap or Secret.
         kind: RefKind,
@@ -42,7 +42,7 @@ pub enum EnvError {
         key: String,
     },
     /// A referenced value is not valid UTF-8.
-    #[error("key {key} in {} {name} is not UTF-8 text", kind.word())]
+    #[error("key {key} in {} {name} is not UTF-8 text", kind.label())]
     NotText {
         /// ConfigMap or Secret.
         kind: RefKind,
@@ -80,8 +80,8 @@ const fn title(kind: RefKind) -> &'static str {
 
 /// The objects that a container's environment refers to.
 #[must_use]
-pub fn wanted(container: &Container) -> Wanted {
-    let mut wanted = Wanted::new();
+pub fn wanted(container: &Container) -> RefSet {
+    let mut wanted = RefSet::new();
     let mut want = |kind, name: &str| {
         wanted.insert(Ref {
             kind,
@@ -121,14 +121,14 @@ pub fn build(
     container: &Container,
     pod: &DesiredPod,
     refs: &Refs,
-    place: &Place,
+    node: &NodeContext,
     services: Vec<(String, String)>,
 ) -> Result<Vec<(String, String)>, EnvError> {
     let mut builder = Builder {
         container,
         pod,
         refs,
-        place,
+        node,
         env: Env::default(),
     };
     for (name, value) in services {
@@ -152,13 +152,13 @@ pub fn expand(words: &[String], env: &[(String, String)]) -> Vec<String> {
         .iter()
         .map(|(name, value)| (name.as_str(), value.as_str()))
         .collect();
-    let (find, mut room) = (
+    let (find, mut budget) = (
         |name: &str| values.get(name).map(|value| (*value).to_owned()),
         BYTES_MAX,
     );
     words
         .iter()
-        .map(|word| expand_with(word, &find, &mut room))
+        .map(|word| expand_with(word, &find, &mut budget))
         .collect()
 }
 
@@ -191,9 +191,9 @@ pub fn expand_all(text: &str, env: &[(String, String)]) -> Result<String, Vec<St
     }
 }
 
-/// `room` is the byte budget for substituted values. Substitution stops when it is used up, since the text is then too
+/// `budget` is the byte budget for substituted values. Substitution stops when it is used up, since the text is then too
 /// long for any program.
-fn expand_with(text: &str, find: &dyn Fn(&str) -> Option<String>, room: &mut usize) -> String {
+fn expand_with(text: &str, find: &dyn Fn(&str) -> Option<String>, budget: &mut usize) -> String {
     let mut out = String::with_capacity(text.len());
     let mut rest = text;
     while let Some((before, after)) = rest.split_once('$') {
@@ -205,9 +205,9 @@ fn expand_with(text: &str, find: &dyn Fn(&str) -> Option<String>, room: &mut usi
             .strip_prefix('(')
             .and_then(|open| open.split_once(')'))
         {
-            match (*room > 0).then(|| find(name)).flatten() {
+            match (*budget > 0).then(|| find(name)).flatten() {
                 Some(value) => {
-                    *room = room.saturating_sub(value.len());
+                    *budget = budget.saturating_sub(value.len());
                     out.push_str(&value);
                 }
                 None => out.push_str(&format!("$({name})")),
@@ -259,7 +259,7 @@ struct Builder<'a> {
     container: &'a Container,
     pod: &'a DesiredPod,
     refs: &'a Refs,
-    place: &'a Place,
+    node: &'a NodeContext,
     env: Env,
 }
 
@@ -307,12 +307,12 @@ impl Builder<'_> {
             source,
         };
         if let Some(field) = &source.field_ref {
-            return fields::field(&field.field_path, self.pod, self.place)
+            return fields::field(&field.field_path, self.pod, self.node)
                 .map(Some)
                 .map_err(wrong);
         }
         if let Some(resource) = &source.resource_field_ref {
-            return fields::resource(resource, Some(self.container), self.pod, self.place)
+            return fields::resource(resource, Some(self.container), self.pod, self.node)
                 .map(Some)
                 .map_err(wrong);
         }

@@ -20,17 +20,17 @@ use crate::servers::{Presence, Servers};
 const QUEUE: usize = 512;
 
 /// Maximum number of sent events to remember for deduplication. Above it, the oldest are forgotten.
-const KNOWN_MAX: usize = 1024;
+const SENT_MAX: usize = 1024;
 
 /// A repeat within this time of the last occurrence increments the count; a later one creates a new Event.
-const SAME: Duration = Duration::from_secs(3600);
+const DEDUP_WINDOW: Duration = Duration::from_secs(3600);
 
 /// Maximum length of an Event message in bytes, as in Kubernetes.
 const MESSAGE_MAX: usize = 1024;
 
 /// The `type` of an Event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Tone {
+pub enum EventType {
     /// Normal operation.
     Normal,
     /// A problem that may need attention.
@@ -39,11 +39,11 @@ pub enum Tone {
 
 /// The content of an Event. Also the key for deduplication.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Note {
+pub struct PodEvent {
     pod: PodRef,
     /// The affected part of the pod, such as `spec.containers{web}`; empty for the whole pod.
     field_path: String,
-    tone: Tone,
+    event_type: EventType,
     reason: &'static str,
     message: String,
 }
@@ -51,13 +51,13 @@ pub struct Note {
 /// The sending end of the event queue. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Events {
-    queue: mpsc::Sender<Note>,
+    queue: mpsc::Sender<PodEvent>,
 }
 
 /// The receiving end of the event queue.
 #[derive(Debug)]
 pub struct Outbox {
-    queue: mpsc::Receiver<Note>,
+    queue: mpsc::Receiver<PodEvent>,
 }
 
 /// Creates the event queue.
@@ -69,15 +69,15 @@ pub fn channel() -> (Events, Outbox) {
 
 impl Events {
     /// Records an Event about a pod.
-    pub fn pod(&self, pod: &PodRef, tone: Tone, reason: &'static str, message: String) {
-        self.tell(pod, String::new(), tone, reason, message);
+    pub fn pod(&self, pod: &PodRef, event_type: EventType, reason: &'static str, message: String) {
+        self.enqueue(pod, String::new(), event_type, reason, message);
     }
 
     /// Records an Event about one of a pod's containers.
     pub fn container(
         &self,
         (pod, name): (&DesiredPod, &str),
-        tone: Tone,
+        event_type: EventType,
         reason: &'static str,
         message: String,
     ) {
@@ -89,23 +89,23 @@ impl Events {
         });
         let field_path = list.map(|list| format!("spec.{list}{{{name}}}"));
         let field_path = field_path.unwrap_or_default();
-        self.tell(&pod.pod, field_path, tone, reason, message);
+        self.enqueue(&pod.pod, field_path, event_type, reason, message);
     }
 
-    fn tell(
+    fn enqueue(
         &self,
         pod: &PodRef,
         field_path: String,
-        tone: Tone,
+        event_type: EventType,
         reason: &'static str,
         message: String,
     ) {
         tracing::debug!(%pod, reason, "{message}");
-        let message = cut(message);
-        let note = Note {
+        let message = truncate(message);
+        let note = PodEvent {
             pod: pod.clone(),
             field_path,
-            tone,
+            event_type,
             reason,
             message,
         };
@@ -115,7 +115,7 @@ impl Events {
     }
 }
 
-fn cut(mut message: String) -> String {
+fn truncate(mut message: String) -> String {
     if message.len() > MESSAGE_MAX {
         let end = (0..=MESSAGE_MAX - 3)
             .rev()
@@ -128,7 +128,7 @@ fn cut(mut message: String) -> String {
 
 /// An Event that was already created on the servers.
 #[derive(Clone, Debug)]
-struct Known {
+struct SentEvent {
     name: String,
     count: u32,
     last: Millis,
@@ -136,12 +136,12 @@ struct Known {
 
 /// Sends queued events until all [`Events`] handles are dropped.
 pub async fn send(mut outbox: Outbox, servers: Arc<dyn Servers>, node: &str) {
-    let mut known: BTreeMap<Note, Known> = BTreeMap::new();
+    let mut known: BTreeMap<PodEvent, SentEvent> = BTreeMap::new();
     while let Some(note) = outbox.queue.recv().await {
         let now = wall_clock();
         let before = known
             .get(&note)
-            .filter(|known| now.since(known.last) < SAME)
+            .filter(|known| now.since(known.last) < DEDUP_WINDOW)
             .cloned();
         let sent = match before {
             Some(before) => repeat(&*servers, &note, before, now).await,
@@ -154,7 +154,7 @@ pub async fn send(mut outbox: Outbox, servers: Arc<dyn Servers>, node: &str) {
         if let Some(sent) = sent {
             known.insert(note, sent);
         }
-        if known.len() > KNOWN_MAX {
+        if known.len() > SENT_MAX {
             let mut times: Vec<Millis> = known.values().map(|known| known.last).collect();
             times.sort_unstable();
             let middle = times.get(times.len() / 2).copied().unwrap_or(now);
@@ -164,12 +164,17 @@ pub async fn send(mut outbox: Outbox, servers: Arc<dyn Servers>, node: &str) {
 }
 
 /// Increments an Event's count. Returns `None` if the Event no longer exists.
-async fn repeat(servers: &dyn Servers, note: &Note, before: Known, now: Millis) -> Option<Known> {
+async fn repeat(
+    servers: &dyn Servers,
+    note: &PodEvent,
+    before: SentEvent,
+    now: Millis,
+) -> Option<SentEvent> {
     let count = before.count.saturating_add(1);
     let key = Key::new(Kind::Event, &note.pod.namespace, &before.name);
     let patch = json!({"count": count, "lastTimestamp": now.rfc3339()});
     match servers.patch_event(&key, patch).await {
-        Ok(Presence::Known) => Some(Known {
+        Ok(Presence::Known) => Some(SentEvent {
             count,
             last: now,
             ..before
@@ -182,11 +187,16 @@ async fn repeat(servers: &dyn Servers, note: &Note, before: Known, now: Millis) 
     }
 }
 
-async fn first(servers: &dyn Servers, note: &Note, node: &str, now: Millis) -> Option<Known> {
+async fn first(
+    servers: &dyn Servers,
+    note: &PodEvent,
+    node: &str,
+    now: Millis,
+) -> Option<SentEvent> {
     let name = format!("{}.{:016x}", note.pod.name, rand::random::<u64>());
     let event = object(note, &name, node, now);
     match servers.create_event(&note.pod.namespace, event).await {
-        Ok(()) => Some(Known {
+        Ok(()) => Some(SentEvent {
             name,
             count: 1,
             last: now,
@@ -198,7 +208,7 @@ async fn first(servers: &dyn Servers, note: &Note, node: &str, now: Millis) -> O
     }
 }
 
-fn object(note: &Note, name: &str, node: &str, now: Millis) -> Value {
+fn object(note: &PodEvent, name: &str, node: &str, now: Millis) -> Value {
     let at = now.rfc3339();
     let mut event = json!({
         "apiVersion": "v1",
@@ -211,7 +221,7 @@ fn object(note: &Note, name: &str, node: &str, now: Millis) -> Value {
             "name": &*note.pod.name,
             "uid": &*note.pod.uid,
         },
-        "type": match note.tone { Tone::Normal => "Normal", Tone::Warning => "Warning" },
+        "type": match note.event_type { EventType::Normal => "Normal", EventType::Warning => "Warning" },
         "reason": note.reason,
         "message": note.message,
         "source": {"component": "kubelet", "host": node},
@@ -243,7 +253,7 @@ mod tests {
             ("wide characters", "é".repeat(MESSAGE_MAX), MESSAGE_MAX),
         ];
         for (name, message, most) in cases {
-            assert!(cut(message).len() <= most, "{name}");
+            assert!(truncate(message).len() <= most, "{name}");
         }
     }
 }

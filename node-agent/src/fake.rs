@@ -13,13 +13,13 @@ use tokio_util::task::AbortOnDropHandle;
 
 /// Starts the server on a local TCP port. It stops when the handle is dropped.
 pub(crate) async fn server(
-    mut answer: impl FnMut(&str) -> (u16, String) + Send + 'static,
+    mut respond: impl FnMut(&str) -> (u16, String) + Send + 'static,
 ) -> (Server, AbortOnDropHandle<()>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let task = tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
-            exchange(stream, &mut answer).await;
+            exchange(stream, &mut respond).await;
         }
     });
     let server = format!("http://{address}").parse().unwrap();
@@ -29,22 +29,22 @@ pub(crate) async fn server(
 /// Starts the server on a Unix socket. It stops when the handle is dropped.
 pub(crate) fn unix(
     path: &Path,
-    mut answer: impl FnMut(&str) -> (u16, String) + Send + 'static,
+    mut respond: impl FnMut(&str) -> (u16, String) + Send + 'static,
 ) -> AbortOnDropHandle<()> {
     let listener = UnixListener::bind(path).unwrap();
     AbortOnDropHandle::new(tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
-            exchange(stream, &mut answer).await;
+            exchange(stream, &mut respond).await;
         }
     }))
 }
 
 async fn exchange(
     stream: impl AsyncRead + AsyncWrite + Unpin,
-    mut answer: impl FnMut(&str) -> (u16, String),
+    mut respond: impl FnMut(&str) -> (u16, String),
 ) {
     let mut stream = BufReader::new(stream);
-    let (code, body) = answer(&read(&mut stream).await);
+    let (code, body) = respond(&read(&mut stream).await);
     let length = body.len();
     let head = format!("HTTP/1.1 {code} X\r\ncontent-length: {length}");
     let whole = format!("{head}\r\nconnection: close\r\n\r\n{body}");

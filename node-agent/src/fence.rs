@@ -13,16 +13,16 @@ use skiff_api::fence::{FENCED, Grant, LEASE};
 use tokio::sync::{Mutex, watch};
 
 pub use self::leases::Leases;
-use self::watchdog::{Order, Watchdog, now};
+use self::watchdog::{Watchdog, WatchdogCommand, now};
 use crate::config::AgentConfig;
-use crate::events::Tone;
+use crate::events::EventType;
 use crate::pod::DesiredPod;
 use crate::reconcile::View;
 use crate::runtime::{ContainerId, ContainerState};
-use crate::work::Tools;
+use crate::work::PodServices;
 
 /// Interval between updates to the watchdog while there are fenced containers.
-const PACE: Duration = Duration::from_millis(500);
+const INTERVAL: Duration = Duration::from_millis(500);
 /// A started container that is not in Docker's list after this time is assumed not to exist.
 const UNSEEN_MAX: Duration = Duration::from_secs(120);
 
@@ -41,11 +41,11 @@ pub struct Fence {
     leases: watch::Sender<Leases>,
     /// The fenced containers, each with its pod's uid and the time it was first tracked. Locked while the watchdog is
     /// updated.
-    held: Mutex<Held>,
+    held: Mutex<FencedContainers>,
     watchdog: Watchdog,
 }
 
-type Held = BTreeMap<ContainerId, (Arc<str>, Duration)>;
+type FencedContainers = BTreeMap<ContainerId, (Arc<str>, Duration)>;
 
 impl Fence {
     /// Takes over from a previous agent, and revokes the lease extension which that agent made when it stopped.
@@ -55,7 +55,10 @@ impl Fence {
             socket: config.data_dir.join("watchdog"),
         };
         // Errors are ignored: usually no watchdog is running.
-        watchdog.tell(&Order::Shorten(now() + LEASE)).await.ok();
+        watchdog
+            .send(&WatchdogCommand::Shorten(now() + LEASE))
+            .await
+            .ok();
         Self {
             watchdog,
             ..Self::default()
@@ -72,7 +75,7 @@ impl Fence {
         self.leases.send_modify(|leases| leases.extend(by, now()));
         let held = self.held.lock().await;
         if !held.is_empty()
-            && let Err(error) = self.order(&held).await
+            && let Err(error) = self.update_watchdog(&held).await
         {
             tracing::error!(%error, "cannot send the restart grace to the watchdog; fenced pods will be killed");
         }
@@ -87,50 +90,50 @@ impl Fence {
         }
         let mut held = self.held.lock().await;
         held.insert(id.clone(), (Arc::clone(pod), now()));
-        self.order(&held)
+        self.update_watchdog(&held)
             .await
             .map_err(|error| format!("cannot start the fencing watchdog: {error}"))
     }
 
-    async fn order(&self, held: &Held) -> io::Result<()> {
+    async fn update_watchdog(&self, held: &FencedContainers) -> io::Result<()> {
         let ends = held
             .iter()
             .filter_map(|(id, (pod, _))| Some((id.to_string(), self.leases.borrow().end(pod)?)));
         self.watchdog
-            .tell_or_start(&Order::Hold(ends.collect()))
+            .send_or_start(&WatchdogCommand::Hold(ends.collect()))
             .await
     }
 
     /// Keeps the watchdog up to date, and kills containers whose lease has expired. Runs until dropped.
-    pub(crate) async fn keep(tools: Arc<Tools>, mut view: watch::Receiver<View>) {
+    pub(crate) async fn run(tools: Arc<PodServices>, mut view: watch::Receiver<View>) {
         let fence = &tools.fence;
         let (mut renewed, begun) = (fence.leases.subscribe(), now());
-        let mut told = BTreeSet::new();
+        let mut reported = BTreeSet::new();
         loop {
             let seen = view.borrow_and_update().clone();
             let mut held = fence.held.lock().await;
-            follow(&mut held, &seen);
+            track_containers(&mut held, &seen);
             fence.leases.send_if_modified(|leases| {
                 leases.prune(now(), |uid| held.values().any(|(pod, _)| &**pod == uid));
                 false
             });
             if !held.is_empty()
-                && let Err(error) = fence.order(&held).await
+                && let Err(error) = fence.update_watchdog(&held).await
             {
                 tracing::warn!(%error, "the fencing watchdog does not respond");
             }
-            let is_over =
+            let is_expired =
                 |pod: &str| fence.leases.borrow().end(pod).unwrap_or(begun + LEASE) <= now();
-            for (id, (pod, _)) in held.iter().filter(|(_, (pod, _))| is_over(pod)) {
-                kill(&tools, &seen, pod, id, told.insert(id.clone()));
+            for (id, (pod, _)) in held.iter().filter(|(_, (pod, _))| is_expired(pod)) {
+                kill(&tools, &seen, pod, id, reported.insert(id.clone()));
             }
-            told.retain(|id| held.contains_key(id));
+            reported.retain(|id| held.contains_key(id));
             let is_idle = held.is_empty();
             drop(held);
             tokio::select! {
                 Ok(()) = renewed.changed() => {}
                 Ok(()) = view.changed(), if is_idle => {}
-                () = tokio::time::sleep(PACE), if !is_idle => {}
+                () = tokio::time::sleep(INTERVAL), if !is_idle => {}
                 else => return,
             }
         }
@@ -138,40 +141,53 @@ impl Fence {
 }
 
 /// Tracks fenced containers that a previous agent started, and drops containers that have exited.
-fn follow(held: &mut Held, view: &View) {
+fn track_containers(held: &mut FencedContainers, view: &View) {
     for (uid, _) in view.desired.pods.iter().filter(|(_, pod)| is_fenced(pod)) {
         for container in view
-            .sights
+            .observed_pods
             .get(uid)
             .into_iter()
-            .flat_map(|sight| sight.all())
+            .flat_map(|observed| observed.all())
         {
             held.entry(container.id.clone())
                 .or_insert_with(|| (Arc::clone(uid), now()));
         }
     }
-    held.retain(
-        |id, (pod, since)| match view.sights.get(pod).and_then(|sight| sight.by_id(id)) {
+    held.retain(|id, (pod, since)| {
+        match view
+            .observed_pods
+            .get(pod)
+            .and_then(|observed| observed.by_id(id))
+        {
             Some(container) => !matches!(container.state, ContainerState::Exited { .. }),
             None => view.desired.pods.contains_key(pod) && now() < *since + UNSEEN_MAX,
-        },
-    );
+        }
+    });
 }
 
 /// Also kills the container through Docker, in case the watchdog lacks the permission.
-fn kill(tools: &Arc<Tools>, view: &View, pod: &str, id: &ContainerId, is_news: bool) {
-    let Some(sight) = view
-        .sights
+fn kill(
+    tools: &Arc<PodServices>,
+    view: &View,
+    pod: &str,
+    id: &ContainerId,
+    is_first_attempt: bool,
+) {
+    let Some(observed) = view
+        .observed_pods
         .get(pod)
-        .filter(|sight| sight.by_id(id).is_some_and(crate::sight::is_running))
+        .filter(|observed| observed.by_id(id).is_some_and(crate::sight::is_running))
     else {
         return;
     };
     let message = "Killing the pod's containers: no leader has renewed its lease";
-    if is_news {
-        tools
-            .events
-            .pod(&sight.pod, Tone::Warning, "LeaseExpired", message.into());
+    if is_first_attempt {
+        tools.events.pod(
+            &observed.pod,
+            EventType::Warning,
+            "LeaseExpired",
+            message.into(),
+        );
     }
     let (runtime, id) = (Arc::clone(&tools.runtime), id.clone());
     // On failure, the next iteration retries.

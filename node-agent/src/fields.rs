@@ -10,7 +10,7 @@ use crate::pod::DesiredPod;
 
 /// Downward API values that are not in the Pod object.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Place {
+pub struct NodeContext {
     /// The node's name.
     pub node: String,
     /// The node's IP address.
@@ -43,7 +43,7 @@ pub enum FieldError {
 ///
 /// # Errors
 /// [`FieldError::Field`] for an unsupported path.
-pub fn field(path: &str, pod: &DesiredPod, place: &Place) -> Result<String, FieldError> {
+pub fn field(path: &str, pod: &DesiredPod, node: &NodeContext) -> Result<String, FieldError> {
     let ip = |ip: Option<IpAddr>| ip.map(|ip| ip.to_string()).unwrap_or_default();
     if let Some(value) = keyed(path, &pod.wire.metadata) {
         return Ok(value);
@@ -54,17 +54,17 @@ pub fn field(path: &str, pod: &DesiredPod, place: &Place) -> Result<String, Fiel
         "metadata.uid" => pod.pod.uid.to_string(),
         "metadata.labels" => lines(pod.wire.metadata.labels.as_ref()),
         "metadata.annotations" => lines(pod.wire.metadata.annotations.as_ref()),
-        "spec.nodeName" => place.node.clone(),
+        "spec.nodeName" => node.node.clone(),
         "spec.serviceAccountName" => pod
             .spec()
             .service_account_name
             .clone()
             .unwrap_or_else(|| "default".into()),
-        "status.hostIP" | "status.hostIPs" => ip(place.host_ip),
+        "status.hostIP" | "status.hostIPs" => ip(node.host_ip),
         "status.podIP" | "status.podIPs" => ip(if pod.host_network() {
-            place.host_ip
+            node.host_ip
         } else {
-            place.pod_ip
+            node.pod_ip
         }),
         _ => return Err(FieldError::Field(path.to_owned())),
     })
@@ -122,7 +122,7 @@ pub fn resource(
     selector: &ResourceFieldSelector,
     own: Option<&Container>,
     pod: &DesiredPod,
-    place: &Place,
+    node: &NodeContext,
 ) -> Result<String, FieldError> {
     let container = match selector
         .container_name
@@ -151,9 +151,9 @@ pub fn resource(
         quantity::units
     };
     let spare = match (list, name) {
-        ("limits", "cpu") => place.cpu_millicores,
-        ("limits", "memory") => place.memory_bytes,
-        ("limits", "ephemeral-storage") => place.disk_bytes,
+        ("limits", "cpu") => node.cpu_millicores,
+        ("limits", "memory") => node.memory_bytes,
+        ("limits", "ephemeral-storage") => node.disk_bytes,
         (_, "cpu" | "memory" | "ephemeral-storage") => 0,
         _ => return Err(unknown()),
     };

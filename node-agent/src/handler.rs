@@ -14,11 +14,11 @@ use skiff_api::k8s_openapi::api::core::v1::{
 use skiff_api::k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use tokio::net::TcpStream;
 
-pub use self::http::{Get, Wanted};
+pub use self::http::{Get, SuccessCriterion};
 use crate::runtime::{ContainerId, Runtime};
 
 /// Maximum number of response bytes to read. They may be quoted in an Event.
-const ANSWER_MAX: usize = 1024;
+const RESPONSE_BYTES_MAX: usize = 1024;
 
 /// Same as the kubelet's, because applications filter on `kube-probe` in their logs and metrics.
 const USER_AGENT: &str = "kube-probe/1.33";
@@ -47,16 +47,16 @@ pub enum Handler {
     /// Wait for the given time.
     Sleep(Duration),
     /// An invalid handler. Every run fails with this message.
-    Impossible(String),
+    Invalid(String),
 }
 
 /// The result of a handler that succeeded.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum HandlerSuccess {
     /// Plain success.
     Good,
     /// Success, with a warning message for the user.
-    Doubtful(String),
+    Warning(String),
 }
 
 /// Why a handler did not succeed, with a message for the user.
@@ -104,14 +104,14 @@ impl Handler {
             return Self::Exec(exec.command.clone().unwrap_or_default());
         }
         if let Some(http) = &probe.http_get {
-            return Self::http(http, container, Wanted::Healthy);
+            return Self::http(http, container, SuccessCriterion::Healthy);
         }
         if let Some(grpc) = &probe.grpc {
             return Self::grpc(grpc, container);
         }
         match &probe.tcp_socket {
             Some(tcp) => Self::tcp(tcp, container),
-            None => Self::Impossible("the probe has no handler that this node supports".into()),
+            None => Self::Invalid("the probe has no handler that this node supports".into()),
         }
     }
 
@@ -122,7 +122,7 @@ impl Handler {
             return Self::Exec(exec.command.clone().unwrap_or_default());
         }
         if let Some(http) = &hook.http_get {
-            return Self::http(http, container, Wanted::Any);
+            return Self::http(http, container, SuccessCriterion::Any);
         }
         if let Some(sleep) = &hook.sleep {
             return Self::Sleep(Duration::from_secs(
@@ -131,11 +131,11 @@ impl Handler {
         }
         match &hook.tcp_socket {
             Some(tcp) => Self::tcp(tcp, container),
-            None => Self::Impossible("the hook has no handler".into()),
+            None => Self::Invalid("the hook has no handler".into()),
         }
     }
 
-    fn http(action: &HTTPGetAction, container: &Container, wanted: Wanted) -> Self {
+    fn http(action: &HTTPGetAction, container: &Container, wanted: SuccessCriterion) -> Self {
         let path = action.path.as_deref().unwrap_or("/");
         let path = if path.starts_with('/') {
             path.to_owned()
@@ -150,9 +150,9 @@ impl Handler {
                 port,
                 path,
                 headers: headers.map(|h| (h.name.clone(), h.value.clone())).collect(),
-                wanted,
+                success: wanted,
             }),
-            Err(why) => Self::Impossible(why),
+            Err(why) => Self::Invalid(why),
         }
     }
 
@@ -162,7 +162,7 @@ impl Handler {
                 port,
                 service: action.service.clone().unwrap_or_default(),
             },
-            Err(why) => Self::Impossible(why),
+            Err(why) => Self::Invalid(why),
         }
     }
 
@@ -170,7 +170,7 @@ impl Handler {
         let host = action.host.clone().filter(|host| !host.is_empty());
         match port(&action.port, container) {
             Ok(port) => Self::Tcp { host, port },
-            Err(why) => Self::Impossible(why),
+            Err(why) => Self::Invalid(why),
         }
     }
 
@@ -178,7 +178,11 @@ impl Handler {
     ///
     /// # Errors
     /// [`HandlerError::Failed`] if the container failed, [`HandlerError::Unknown`] if the runtime did.
-    pub async fn run(&self, target: &Target, limit: Duration) -> Result<Answer, HandlerError> {
+    pub async fn run(
+        &self,
+        target: &Target,
+        limit: Duration,
+    ) -> Result<HandlerSuccess, HandlerError> {
         let done = match self {
             // Exec and gRPC apply the timeout themselves, so that they can report which step timed out.
             Self::Exec(command) => return exec::run(target, command, limit).await,
@@ -186,35 +190,35 @@ impl Handler {
                 Ok(address) => grpc::check(address, service, limit).await,
                 Err(why) => Err(why),
             },
-            Self::Http(get) => within(limit, get.run(target)).await,
+            Self::Http(get) => with_timeout(limit, get.run(target)).await,
             Self::Tcp { host, port } => {
-                within(limit, connect(target, host.as_deref(), *port)).await
+                with_timeout(limit, connect(target, host.as_deref(), *port)).await
             }
             Self::Sleep(pause) => {
                 let slept = async {
                     tokio::time::sleep(*pause).await;
-                    Ok(Answer::Good)
+                    Ok(HandlerSuccess::Good)
                 };
-                within(limit, slept).await
+                with_timeout(limit, slept).await
             }
-            Self::Impossible(why) => Err(why.clone()),
+            Self::Invalid(why) => Err(why.clone()),
         };
         done.map_err(HandlerError::Failed)
     }
 }
 
-async fn within(
+async fn with_timeout(
     limit: Duration,
-    work: impl Future<Output = Result<Answer, String>>,
-) -> Result<Answer, String> {
+    work: impl Future<Output = Result<HandlerSuccess, String>>,
+) -> Result<HandlerSuccess, String> {
     let done = tokio::time::timeout(limit, work).await;
     done.unwrap_or_else(|_| Err(format!("no response within {}s", limit.as_secs())))
 }
 
-async fn connect(target: &Target, host: Option<&str>, port: u16) -> Result<Answer, String> {
+async fn connect(target: &Target, host: Option<&str>, port: u16) -> Result<HandlerSuccess, String> {
     let stream = dial(&target.authority(host, port)?).await?;
     drop(stream);
-    Ok(Answer::Good)
+    Ok(HandlerSuccess::Good)
 }
 
 async fn dial(address: &str) -> Result<TcpStream, String> {

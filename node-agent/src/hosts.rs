@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use skiff_api::k8s_openapi::api::core::v1::PodSpec;
 
 use crate::pod::DesiredPod;
-use crate::resolv_conf::NoResolver;
+use crate::resolv_conf::NoDnsServer;
 use crate::resolver::ClusterDns;
 
 /// Maximum length of one label of a host name.
@@ -40,12 +40,12 @@ impl Hostname {
     /// Derives a pod's host name and domain.
     ///
     /// # Errors
-    /// [`NoResolver`] if the pod has a subdomain and the cluster domain is not known yet.
-    pub fn of(pod: &DesiredPod, cluster: Option<&ClusterDns>) -> Result<Self, NoResolver> {
+    /// [`NoDnsServer`] if the pod has a subdomain and the cluster domain is not known yet.
+    pub fn of(pod: &DesiredPod, cluster: Option<&ClusterDns>) -> Result<Self, NoDnsServer> {
         let spec = pod.spec();
         let subdomain = spec.subdomain.as_deref().filter(|name| !name.is_empty());
         let domain = |subdomain| {
-            let cluster = &cluster.ok_or(NoResolver)?.domain;
+            let cluster = &cluster.ok_or(NoDnsServer)?.domain;
             Ok(format!("{subdomain}.{}.svc.{cluster}", pod.pod.namespace))
         };
         Ok(Self {

@@ -19,10 +19,10 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 /// TCP connect timeout; allows for one lost packet.
-const CONNECT_MAX: Duration = Duration::from_secs(2);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// TLS handshake timeout. Generous, because all agents reconnect at once after a server restarts.
-const HANDSHAKE_MAX: Duration = Duration::from_secs(5);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Why a connection or request failed.
 #[derive(Debug, thiserror::Error)]
@@ -58,7 +58,7 @@ pub(crate) enum HttpsError {
 
 impl HttpsError {
     /// Whether either side does not trust the CA of the other's certificate.
-    pub(crate) fn is_of_other_ca(&self) -> bool {
+    pub(crate) fn is_ca_mismatch(&self) -> bool {
         let Self::Tls { source, .. } = self else {
             return false;
         };
@@ -93,12 +93,12 @@ pub(crate) async fn connect(
     };
     let late = |_| io::Error::from(io::ErrorKind::TimedOut);
     let connecting = TcpStream::connect((server.host(), server.port()));
-    let connected = timeout(CONNECT_MAX, connecting).await.map_err(late);
+    let connected = timeout(CONNECT_TIMEOUT, connecting).await.map_err(late);
     let tcp = connected.and_then(|tcp| tcp).map_err(failed)?;
     // Disable Nagle's algorithm, which would delay heartbeats and small responses.
     tcp.set_nodelay(true).map_err(failed)?;
     let shaking = TlsConnector::from(tls).connect(name, tcp);
-    let shaken = timeout(HANDSHAKE_MAX, shaking).await.map_err(late);
+    let shaken = timeout(HANDSHAKE_TIMEOUT, shaking).await.map_err(late);
     shaken
         .and_then(|stream| stream)
         .map_err(|source| HttpsError::Tls {
@@ -112,12 +112,12 @@ pub(crate) async fn connect(
 ///
 /// # Errors
 /// [`HttpsError::Tls`].
-pub(crate) async fn heard(
+pub(crate) async fn await_first_bytes(
     stream: &mut TlsStream<TcpStream>,
     server: &Server,
 ) -> Result<(), HttpsError> {
     let late = |_| io::Error::from(io::ErrorKind::TimedOut);
-    let begun = timeout(HANDSHAKE_MAX, stream.fill_buf()).await;
+    let begun = timeout(HANDSHAKE_TIMEOUT, stream.fill_buf()).await;
     let begun = begun.map_err(late).and_then(|begun| begun.map(drop));
     begun.map_err(|source| HttpsError::Tls {
         address: server.authority(),

@@ -123,7 +123,7 @@ pub struct Identity {
 impl Identity {
     /// The hex SHA-256 of each trusted CA certificate.
     #[must_use]
-    pub fn authorities(&self) -> Vec<String> {
+    pub fn ca_hashes(&self) -> Vec<String> {
         let chain = tls::certificates("the CA", self.ca.as_bytes()).unwrap_or_default();
         chain.iter().map(|ca| sha256_hex(ca)).collect()
     }
@@ -166,11 +166,11 @@ impl Validity {
 
 /// The agent's data directory, where its identity is stored.
 #[derive(Clone, Debug)]
-pub struct Home {
+pub struct IdentityStore {
     dir: PathBuf,
 }
 
-impl Home {
+impl IdentityStore {
     /// Opens the directory, creating it if necessary.
     ///
     /// # Errors
@@ -203,15 +203,15 @@ impl Home {
     /// # Errors
     /// The key cannot be generated or written.
     pub fn new_key(&self) -> Result<String, IdentityError> {
-        self.make_key(PAIR)
+        self.generate_key(PAIR)
     }
 
     /// A private key for rejoining, PEM, different from the current one. It stays on disk until
-    /// [`Home::forget_next_key`], because the agent may crash right after the servers bind the node's name to it.
+    /// [`IdentityStore::forget_next_key`], because the agent may crash right after the servers bind the node's name to it.
     pub(crate) fn next_key(&self) -> Result<String, IdentityError> {
         match self.read(NEXT_KEY)? {
             Some(key) if key != self.key()? => Ok(key),
-            Some(_) | None => self.make_key(NEXT_KEY),
+            Some(_) | None => self.generate_key(NEXT_KEY),
         }
     }
 
@@ -226,7 +226,7 @@ impl Home {
         }
     }
 
-    fn make_key(&self, file: &str) -> Result<String, IdentityError> {
+    fn generate_key(&self, file: &str) -> Result<String, IdentityError> {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(IdentityError::Make)?;
         let key = key.serialize_pem();
         self.write(file, &key)?;
@@ -253,7 +253,7 @@ impl Home {
         let instance = match self.read(INSTANCE)? {
             Some(name) => name.trim().to_owned(),
             // Older agents did not store the name. They derived it from the CA, which could not be rotated then.
-            None => named_after(&ca).map_err(IdentityError::Certificate)?,
+            None => instance_from_ca(&ca).map_err(IdentityError::Certificate)?,
         };
         let identity = Identity { pair, ca, instance };
         Ok(Some((common_name(&identity.pair)?, identity)))
@@ -283,8 +283,8 @@ impl Home {
     ///
     /// # Errors
     /// [`IdentityError::OtherCluster`] if the directory belongs to another cluster, or [`IdentityError::Write`].
-    pub fn keep(&self, identity: &Identity) -> Result<(), IdentityError> {
-        self.keep_instance(&identity.instance)?;
+    pub fn store(&self, identity: &Identity) -> Result<(), IdentityError> {
+        self.store_instance(&identity.instance)?;
         self.write(CA, &identity.ca)?;
         self.write(PAIR, &identity.pair)
     }
@@ -292,8 +292,8 @@ impl Home {
     /// Stores the instance name of the joined cluster, unless it is already stored.
     ///
     /// # Errors
-    /// As for [`Home::keep`].
-    pub fn keep_instance(&self, joined: &str) -> Result<(), IdentityError> {
+    /// As for [`IdentityStore::store`].
+    pub fn store_instance(&self, joined: &str) -> Result<(), IdentityError> {
         let Some(found) = self.read(INSTANCE)? else {
             return self.write(INSTANCE, joined);
         };
@@ -322,7 +322,7 @@ impl Home {
     ///
     /// # Errors
     /// [`IdentityError::Write`].
-    pub fn keep_servers(&self, servers: &[Server]) -> Result<(), IdentityError> {
+    pub fn store_servers(&self, servers: &[Server]) -> Result<(), IdentityError> {
         let addresses: Vec<String> = servers.iter().map(ToString::to_string).collect();
         self.write(SERVERS, &serde_json::json!(addresses).to_string())
     }
@@ -362,7 +362,7 @@ impl Home {
 ///
 /// # Errors
 /// The text contains no certificate.
-pub(crate) fn named_after(ca: &str) -> Result<String, TlsError> {
+pub(crate) fn instance_from_ca(ca: &str) -> Result<String, TlsError> {
     let chain = tls::certificates("the CA", ca.as_bytes())?;
     let hash = chain.first().map(|ca| sha256_hex(ca)).unwrap_or_default();
     Ok(instance_of_ca(&hash))

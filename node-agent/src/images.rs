@@ -10,9 +10,9 @@ use skiff_api::image::ImageName;
 use skiff_api::k8s_openapi::api::core::v1::Container;
 
 pub use collect::{LOADED, Thresholds};
-pub use keeper::{ImageKeeper, Means, Room};
+pub use keeper::{ImageManager, ImageManagerDeps, SpaceReclaimer};
 pub use loader::Loader;
-pub use logins::{Login, logins, refusal};
+pub use logins::{Login, logins, pull_error_message};
 pub use pulls::Pulls;
 
 /// `imagePullPolicy`.

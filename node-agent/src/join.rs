@@ -12,7 +12,7 @@ use skiff_api::{Reason, Status};
 use skiff_client::{Client, ClientConfig, ClientError, Request, Server, Trust, Writes, tls};
 
 use crate::chain::Chain;
-use crate::identity::{Identity, IdentityError, KeyAndRequest, named_after, request};
+use crate::identity::{Identity, IdentityError, KeyAndRequest, instance_from_ca, request};
 use crate::token::JoinToken;
 
 /// Initial retry delay when no server responds. Doubles up to [`RETRY_MAX`].
@@ -22,7 +22,7 @@ const RETRY_FIRST: Duration = Duration::from_millis(500);
 const RETRY_MAX: Duration = Duration::from_secs(10);
 
 /// Timeout for a server's response. After it, the client tries another server.
-const ANSWER_MAX: Duration = Duration::from_secs(10);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Why an agent could not join.
 #[derive(Debug, thiserror::Error)]
@@ -43,7 +43,7 @@ pub enum JoinError {
     },
     /// The token is malformed.
     #[error(transparent)]
-    BadToken(#[from] crate::token::NoToken),
+    BadToken(#[from] crate::token::InvalidToken),
     /// The server's CA does not match the hash in the token.
     #[error(
         "the CA of {servers} does not match the join token: wrong server, or the connection is being intercepted"
@@ -81,7 +81,7 @@ pub enum JoinError {
 }
 
 #[derive(Deserialize)]
-struct Joined {
+struct JoinResponse {
     certificate: String,
     ca: String,
     /// The cluster's instance name. Older servers omit it, and it is then derived from the CA.
@@ -99,10 +99,10 @@ pub async fn join(
     node: &str,
     key: String,
 ) -> Result<Identity, JoinError> {
-    let made = request(node, key)?;
+    let key_and_csr = request(node, key)?;
     let (mut wait, mut told) = (RETRY_FIRST, false);
     loop {
-        match attempt(servers, token, node, &made).await {
+        match attempt(servers, token, node, &key_and_csr).await {
             Err(JoinError::Ask(error)) if error.status().is_none_or(|s| s.code >= 500) => {
                 if told {
                     tracing::debug!(error = %Chain(&error), "still cannot join");
@@ -123,7 +123,7 @@ async fn attempt(
     servers: &[Server],
     token: &JoinToken,
     node: &str,
-    made: &KeyAndRequest,
+    key_and_csr: &KeyAndRequest,
 ) -> Result<Identity, JoinError> {
     let ca = fetch_ca(servers, token).await?;
     let trust = Trust::from_pem(ca.as_bytes()).map_err(JoinError::Answer)?;
@@ -131,17 +131,17 @@ async fn attempt(
     config.token = Some(skiff_client::Token::new(token.text()));
     // Joining is idempotent for a given key, so it is safe to retry.
     config.writes = Writes::Repeatable;
-    config.reply_timeout = ANSWER_MAX;
+    config.reply_timeout = RESPONSE_TIMEOUT;
     let client = Client::new(config).map_err(JoinError::Client)?;
-    let body = json!({"node": node, "csr": made.csr, "keepsInstance": true});
+    let body = json!({"node": node, "csr": key_and_csr.csr, "keepsInstance": true});
     let post = Request::new(Method::POST, "/skiff/v1/join")
         .json("application/json", &body)
         .map_err(JoinError::Ask)?;
-    let joined: Joined = client
+    let joined: JoinResponse = client
         .json(post)
         .await
         .map_err(|error| refusal(error, node))?;
-    identity(joined, &made.key)
+    identity(joined, &key_and_csr.key)
 }
 
 /// Fetches the CA over an unverified connection, then checks it against the hash in the token.
@@ -155,7 +155,7 @@ async fn fetch_ca(servers: &[Server], token: &JoinToken) -> Result<String, JoinE
     let found = tls::certificates("the CA", &pem).map_err(JoinError::Answer)?;
     if !found
         .iter()
-        .all(|certificate| token.vouches_for(certificate))
+        .all(|certificate| token.matches_ca(certificate))
     {
         let names: Vec<String> = servers.iter().map(ToString::to_string).collect();
         return Err(JoinError::WrongCa {
@@ -187,25 +187,25 @@ pub async fn renew(
     key: String,
     held: &Identity,
 ) -> Result<Identity, JoinError> {
-    let made = request(node, key)?;
+    let key_and_csr = request(node, key)?;
     let post = Request::new(Method::POST, "/skiff/v1/renew")
         .json(
             "application/json",
-            &json!({"csr": made.csr, "keepsInstance": true, "holds": held.signer()}),
+            &json!({"csr": key_and_csr.csr, "keepsInstance": true, "holds": held.signer()}),
         )
         .map_err(JoinError::Ask)?;
-    let renewed: Joined = client.json(post).await.map_err(JoinError::Ask)?;
-    identity(renewed, &made.key)
+    let renewed: JoinResponse = client.json(post).await.map_err(JoinError::Ask)?;
+    identity(renewed, &key_and_csr.key)
 }
 
 /// Builds the identity from the response, and verifies that the certificate matches the key.
-fn identity(joined: Joined, key: &str) -> Result<Identity, JoinError> {
-    let Joined {
+fn identity(joined: JoinResponse, key: &str) -> Result<Identity, JoinError> {
+    let JoinResponse {
         certificate,
         ca,
         instance,
     } = joined;
-    let named = named_after(&ca).map_err(JoinError::Answer)?;
+    let named = instance_from_ca(&ca).map_err(JoinError::Answer)?;
     let instance = instance.filter(|told| is_instance(told)).unwrap_or(named);
     let pair = format!("{}\n{key}", certificate.trim_end());
     let found = skiff_client::Identity::from_pem(pair.as_bytes(), pair.as_bytes())
@@ -221,9 +221,12 @@ mod tests {
 
     #[tokio::test]
     async fn a_dead_server_stops_nobody_from_joining() {
-        let made = rcgen::generate_simple_self_signed(["skiff".to_owned()]).expect("a CA");
-        let ca = made.cert.pem();
-        let token = format!("id.secret.{}", crate::token::sha256_hex(made.cert.der()));
+        let key_and_csr = rcgen::generate_simple_self_signed(["skiff".to_owned()]).expect("a CA");
+        let ca = key_and_csr.cert.pem();
+        let token = format!(
+            "id.secret.{}",
+            crate::token::sha256_hex(key_and_csr.cert.der())
+        );
         let token: JoinToken = token.parse().expect("a token");
         let (dead, ended) = fake::server(|_| (200, String::new())).await;
         drop(ended);
@@ -239,7 +242,7 @@ mod tests {
             &[dead, live],
             &token,
             "n1",
-            made.signing_key.serialize_pem(),
+            key_and_csr.signing_key.serialize_pem(),
         )
         .await;
         assert!(

@@ -109,7 +109,7 @@ impl LastState {
     }
 
     /// Saves the catalog whenever it changes.
-    pub(crate) fn keep_network(&self, client: Client, catalog: watch::Receiver<Arc<Catalog>>) {
+    pub(crate) fn save_network(&self, client: Client, catalog: watch::Receiver<Arc<Catalog>>) {
         let (file, stop) = (self.network.clone(), self.stop.clone());
         self.writers.spawn(async move {
             let read = Box::pin(settings::read(&client));
@@ -122,21 +122,21 @@ impl LastState {
                     catalog: catalog.into(),
                 })
             };
-            keep(&file, catalog, saved, &stop).await;
+            save_changes(&file, catalog, saved, &stop).await;
         });
     }
 
     /// Saves the gateway's objects whenever they change.
-    pub(crate) fn keep_gateway(&self, objects: watch::Receiver<Arc<Objects>>) {
+    pub(crate) fn save_gateway(&self, objects: watch::Receiver<Arc<Objects>>) {
         let (file, stop) = (self.gateway.clone(), self.stop.clone());
         self.writers.spawn(async move {
             let saved = |objects: &Objects| objects.synced.then(|| SavedGateway::of(objects));
-            keep(&file, objects, saved, &stop).await;
+            save_changes(&file, objects, saved, &stop).await;
         });
     }
 
     /// Deletes the gateway's file, which contains TLS keys.
-    pub(crate) fn forget_gateway(&self) {
+    pub(crate) fn delete_gateway_file(&self) {
         self.gateway.remove();
     }
 
@@ -149,7 +149,7 @@ impl LastState {
 }
 
 /// Saves the latest value whenever it changes, with a pause between writes, and a final time at `stop`.
-async fn keep<T: PartialEq, S: Serialize + Send + 'static>(
+async fn save_changes<T: PartialEq, S: Serialize + Send + 'static>(
     file: &StateFile,
     mut values: watch::Receiver<Arc<T>>,
     saved: impl Fn(&T) -> Option<S>,

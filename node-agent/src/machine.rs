@@ -19,21 +19,21 @@ pub mod ranges;
 mod remove;
 pub mod traces;
 
-pub use look::{LookError, all_are_known, look};
-pub use note::Note;
+pub use look::{ScanError, check_all_agents_recorded, scan};
+pub use note::AgentRecord;
 pub use remove::remove;
-pub use traces::{Standing, Traces};
+pub use traces::{AgentResources, AgentStatus};
 
 /// Uniquely identifies an agent by its cluster's instance name and its node name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
-pub struct Whose {
+pub struct AgentId {
     /// The cluster's name, as returned by [`instance`](crate::instance).
     pub instance: String,
     /// The node's name.
     pub node: String,
 }
 
-impl Whose {
+impl AgentId {
     /// Parses the name of a Docker network or nftables table, such as `skiff-a1b2c3-node-1`.
     #[must_use]
     pub fn parse(name: &str) -> Option<Self> {
@@ -48,7 +48,7 @@ impl Whose {
 }
 
 /// The name of the agent's Docker network and nftables table.
-impl std::fmt::Display for Whose {
+impl std::fmt::Display for AgentId {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{}-{}", self.instance, self.node)
     }

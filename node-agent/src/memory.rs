@@ -8,9 +8,9 @@ use std::time::Duration;
 use skiff_api::Millis;
 use tokio::time::Instant;
 
-use crate::pod::Part;
+use crate::pod::ContainerSummary;
 use crate::runtime::ContainerId;
-use crate::sight::Sights;
+use crate::sight::ObservedPods;
 
 /// Initial back-off after a failed start or an early container exit, as in Kubernetes.
 pub const BACKOFF_FIRST: Duration = Duration::from_secs(10);
@@ -137,7 +137,7 @@ impl Failures {
     }
 
     /// Records a failure, and increments the count if the previous one was of the same kind.
-    pub fn note(&mut self, uid: &Arc<str>, container: &Arc<str>, failure: Failure) {
+    pub fn record(&mut self, uid: &Arc<str>, container: &Arc<str>, failure: Failure) {
         let pod = self.0.entry(Arc::clone(uid)).or_default();
         let before = pod
             .get(container)
@@ -154,7 +154,7 @@ impl Failures {
     }
 
     /// Clears all failures caused by a missing image. Called after new images are loaded.
-    pub fn forgive_images(&mut self) {
+    pub fn clear_image_failures(&mut self) {
         for pod in self.0.values_mut() {
             pod.retain(|_, failure| {
                 !matches!(failure.kind, FailureKind::Image | FailureKind::ImageNever)
@@ -172,7 +172,7 @@ impl Failures {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Health {
     /// The probe results.
-    pub verdicts: BTreeMap<ContainerId, Verdict>,
+    pub verdicts: BTreeMap<ContainerId, ProbeResults>,
     /// Containers that the runtime reported as exited, with the time of the report, while its list still shows them as
     /// running.
     pub ended: BTreeMap<ContainerId, Instant>,
@@ -182,20 +182,20 @@ pub struct Health {
 
 /// The current results of a container's probes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Verdict {
+pub struct ProbeResults {
     /// The startup probe has succeeded.
     pub started: bool,
     /// The readiness probe is passing.
     pub ready: bool,
     /// Set if the liveness or startup probe has failed.
-    pub condemned: Option<Condemned>,
+    pub failure: Option<ProbeFailure>,
 }
 
 /// A probe failure that requires killing the container.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Condemned {
+pub struct ProbeFailure {
     /// The message for the Event.
-    pub words: Arc<str>,
+    pub message: Arc<str>,
     /// The probe's own `terminationGracePeriodSeconds`, if set.
     pub grace: Option<Duration>,
 }
@@ -203,11 +203,11 @@ pub struct Condemned {
 impl Health {
     /// The probe results of a running container. A container without probes counts as started and ready.
     #[must_use]
-    pub fn of(&self, part: &Part, id: &ContainerId) -> Verdict {
-        let unknown = || Verdict {
+    pub fn of(&self, part: &ContainerSummary, id: &ContainerId) -> ProbeResults {
+        let unknown = || ProbeResults {
             started: !part.has_startup,
             ready: !part.has_startup && !part.has_readiness,
-            condemned: None,
+            failure: None,
         };
         let mut verdict = self.verdicts.get(id).cloned().unwrap_or_else(unknown);
         let hooked = self.hooked.contains(id);
@@ -220,37 +220,37 @@ impl Health {
 /// Containers that the agent stops in order to restart them. Their exit code does not affect the pod's outcome. Cheap
 /// to clone.
 #[derive(Clone, Debug, Default)]
-pub struct Renewed(Arc<Mutex<BTreeSet<ContainerId>>>);
+pub struct PendingRestarts(Arc<Mutex<BTreeSet<ContainerId>>>);
 
-impl Renewed {
+impl PendingRestarts {
     /// Records that a container is about to be stopped for a restart.
-    pub fn note(&self, id: ContainerId) {
+    pub fn record(&self, id: ContainerId) {
         let mut ids = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         ids.insert(id);
     }
 
     /// Marks these containers in the observed state, and forgets those that no longer exist.
-    pub fn mark(&self, sights: &mut Sights) {
+    pub fn mark(&self, observed_pods: &mut ObservedPods) {
         let mut ids = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if ids.is_empty() {
             return;
         }
         let mut left = BTreeSet::new();
-        for sight in sights.values_mut() {
-            let here = sight.all().map(|container| &container.id);
-            sight.renewed = here.filter(|id| ids.contains(*id)).cloned().collect();
-            left.extend(sight.renewed.iter().cloned());
+        for observed in observed_pods.values_mut() {
+            let here = observed.all().map(|container| &container.id);
+            observed.pending_restarts = here.filter(|id| ids.contains(*id)).cloned().collect();
+            left.extend(observed.pending_restarts.iter().cloned());
         }
         *ids = left;
     }
 }
 
 /// The final output of each exited container.
-pub type LastWords = BTreeMap<ContainerId, LastWord>;
+pub type TerminationMessages = BTreeMap<ContainerId, TerminationMessage>;
 
 /// The final output of an exited container.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct LastWord {
+pub struct TerminationMessage {
     /// The content of its termination message file.
     pub message: Arc<str>,
     /// The end of its log, if it failed without writing a termination message.

@@ -32,9 +32,9 @@ use tokio::sync::{Notify, watch};
 
 pub use isolation::{Enforcement, Isolation};
 pub use settings::Settings;
-pub use state::{NetworkState, Part};
+pub use state::{NetworkComponent, NetworkState};
 
-use crate::machine::Note;
+use crate::machine::AgentRecord;
 use crate::runtime::Runtime;
 
 /// The task that sets up and maintains the node's networking.
@@ -62,7 +62,7 @@ pub(crate) struct Network {
     /// The channels for enforcing network policies.
     pub(crate) enforcement: Enforcement,
     /// This agent's record, to which the cluster's address ranges are added.
-    pub(crate) note: Option<Note>,
+    pub(crate) note: Option<AgentRecord>,
     /// Wakes the reconciler when pods can start or need a new address.
     pub(crate) wake: Arc<Notify>,
 }
@@ -75,20 +75,20 @@ impl Network {
         let rest = async {
             let settings = settings.await;
             if let Some(note) = &self.note {
-                note.learn(&settings);
+                note.record_ranges(&settings);
             }
-            let forward = forward::keep(&settings, &self.state);
+            let forward = forward::maintain(&settings, &self.state);
             let Enforcement { own, policies, .. } = &self.enforcement;
             let following = follow_policies(self.client.clone(), own.clone(), policies);
-            let rules = rules::keep(&self, &settings);
-            let checks = Box::pin(check::keep(&self, &settings));
+            let rules = rules::maintain(&self, &settings);
+            let checks = Box::pin(check::run_checks(&self, &settings));
             tokio::join!(self.routes(&settings), rules, forward, following, checks);
         };
-        tokio::join!(bridge::keep(&self), firewall::watch(&self), rest);
+        tokio::join!(bridge::maintain(&self), firewall::watch(&self), rest);
     }
 
-    fn me(&self, address: IpAddr, settings: &Settings) -> plan::Me {
-        plan::Me {
+    fn me(&self, address: IpAddr, settings: &Settings) -> plan::LocalNode {
+        plan::LocalNode {
             name: Arc::clone(&self.node),
             address,
             mode: self.mode,
@@ -101,25 +101,25 @@ impl Network {
     async fn routes(&self, settings: &Settings) {
         let Some(address) = self.address else {
             let why = "the node has no IP address: start the agent with --node-ip";
-            state::trouble(&self.state, Part::Routes, Some(why.to_owned()));
+            state::set_error(&self.state, NetworkComponent::Routes, Some(why.to_owned()));
             return;
         };
-        let keeper = routes::Keeper {
+        let syncer = routes::RouteSyncer {
             me: self.me(address, settings),
         };
-        let (told, mut seen) = watch::channel(routes::Seen::default());
-        let tell = async {
+        let (sender, mut seen) = watch::channel(routes::RouteStatus::default());
+        let report = async {
             while seen.changed().await.is_ok() {
                 let seen = seen.borrow_and_update().clone();
-                state::trouble(&self.state, Part::Routes, words(&seen));
+                state::set_error(&self.state, NetworkComponent::Routes, route_error(&seen));
             }
         };
-        tokio::join!(keeper.run(self.catalog.clone(), told), tell);
+        tokio::join!(syncer.run(self.catalog.clone(), sender), report);
     }
 }
 
 /// An error message about the routes, or `None` if they are all in place.
-fn words(seen: &routes::Seen) -> Option<String> {
+fn route_error(seen: &routes::RouteStatus) -> Option<String> {
     if let Some(error) = &seen.error {
         return Some(error.clone());
     }
@@ -139,7 +139,7 @@ pub fn annotations(mode: Mode, address: Option<IpAddr>) -> BTreeMap<String, Opti
     // In direct mode, publish no VTEP address, so that other nodes do not send VXLAN traffic.
     let mac = address.filter(|_| mode != Mode::Direct).map(Mac::of);
     BTreeMap::from([
-        (key(plan::MODE), Some(mode.word().to_owned())),
+        (key(plan::MODE), Some(mode.as_str().to_owned())),
         (key(plan::VTEP), mac.map(|mac| mac.to_string())),
     ])
 }

@@ -20,15 +20,15 @@ use skiff_client::{Client, ClientError, ListOptions, Patch, Server, Watcher, Wri
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-pub use address::{address, other_address};
-pub use conditions::Health;
-pub use facts::{Facts, Pressure};
+pub use address::{address, address_changed};
+pub use conditions::NodeHealth;
+pub use facts::{NodeFacts, Pressure};
 pub use object::{changes, status};
 
 use crate::chain::Chain;
 use crate::identity::wall_clock;
 use crate::network::NetworkState;
-use crate::reconcile::EngineState;
+use crate::reconcile::DockerState;
 use crate::servers::MANAGER;
 
 /// Maximum interval between checks of the Node object, even without watch events.
@@ -38,13 +38,13 @@ const RESYNC: Duration = Duration::from_secs(60);
 const RETRY: Duration = Duration::from_secs(2);
 
 /// The task that keeps the Node object up to date.
-pub struct NodeKeeper {
+pub struct NodeSyncer {
     /// The API client.
     pub client: Client,
     /// The machine's properties to report.
-    pub facts: Facts,
+    pub facts: NodeFacts,
     /// Whether Docker is reachable.
-    pub engine: watch::Receiver<EngineState>,
+    pub docker: watch::Receiver<DockerState>,
     /// The status of the pod network.
     pub network: watch::Receiver<NetworkState>,
     /// Whether the node is under disk pressure.
@@ -53,7 +53,7 @@ pub struct NodeKeeper {
     pub told: bool,
 }
 
-impl NodeKeeper {
+impl NodeSyncer {
     /// Runs until `stop`. A reconnect to a server triggers an immediate check, because the servers may have changed the
     /// Node while it was unreachable.
     pub async fn run(
@@ -80,11 +80,11 @@ impl NodeKeeper {
             }
             tokio::select! {
                 () = stop.cancelled() => return,
-                changed = another(&mut connected, &mut reached) => if changed.is_err() { return },
+                changed = new_connection(&mut connected, &mut reached) => if changed.is_err() { return },
                 event = watcher.next() => if let Err(error) = event {
                     tracing::debug!(error = %Chain(&error), "cannot watch the Node object");
                 },
-                changed = self.engine.changed() => if changed.is_err() { return },
+                changed = self.docker.changed() => if changed.is_err() { return },
                 changed = self.network.changed() => if changed.is_err() { return },
                 changed = self.disk.changed() => if changed.is_err() { return },
                 () = tokio::time::sleep(wait) => {}
@@ -106,8 +106,8 @@ impl NodeKeeper {
                 .patch::<Value>(&key, None, &patch, &options)
                 .await?;
         }
-        let health = Health {
-            engine: self.engine.borrow_and_update().clone(),
+        let health = NodeHealth {
+            docker: self.docker.borrow_and_update().clone(),
             network: self.network.borrow_and_update().clone(),
             pressure: Pressure {
                 memory: facts::is_short_of_memory(),
@@ -121,12 +121,12 @@ impl NodeKeeper {
                 .await?;
             self.report_network_check(&health, &found).await;
         }
-        self.tell_of_gateway(&found).await
+        self.warn_if_gateway_unapproved(&found).await
     }
 
     /// Creates an Event if the result of the network checks has changed. A failure is not retried, because the
     /// condition holds the same information.
-    async fn report_network_check(&self, health: &Health, found: &Value) {
+    async fn report_network_check(&self, health: &NodeHealth, found: &Value) {
         let Some((type_, reason, message)) = network_check::event(&health.network.verdict, found)
         else {
             return;
@@ -144,10 +144,10 @@ impl NodeKeeper {
     }
 
     /// Warns once, in the log and in an Event, that the node's gateway needs an administrator's approval.
-    async fn tell_of_gateway(&mut self, found: &Value) -> Result<(), ClientError> {
+    async fn warn_if_gateway_unapproved(&mut self, found: &Value) -> Result<(), ClientError> {
         let unapproved = gateway::unapproved(&self.facts, found);
-        let was_told = std::mem::replace(&mut self.told, unapproved.is_some());
-        let Some(message) = unapproved.filter(|_| !was_told) else {
+        let was_warned = std::mem::replace(&mut self.told, unapproved.is_some());
+        let Some(message) = unapproved.filter(|_| !was_warned) else {
             return Ok(());
         };
         tracing::warn!("{message}");
@@ -165,7 +165,7 @@ impl NodeKeeper {
 }
 
 /// Waits until a previously disconnected server connects. Cancel-safe.
-async fn another(
+async fn new_connection(
     connected: &mut watch::Receiver<BTreeSet<Server>>,
     before: &mut BTreeSet<Server>,
 ) -> Result<(), watch::error::RecvError> {

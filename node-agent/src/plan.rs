@@ -15,12 +15,12 @@ use std::time::Duration;
 use skiff_api::Millis;
 
 pub use backoff::restart_due;
-pub use done::{init_is_done, is_finished, last_exit, returns};
+pub use done::{awaits_restart, init_is_done, is_finished, last_exit};
 
-use crate::memory::{Condemned, Failures, Health};
+use crate::memory::{Failures, Health, ProbeFailure};
 use crate::pod::{DesiredPod, Pods, Role};
 use crate::runtime::{ContainerId, ContainerState, ObservedContainer, Resources, SandboxId};
-use crate::sight::{Sight, Sights, is_running};
+use crate::sight::{ObservedPod, ObservedPods, is_running};
 
 /// Grace period for a pod that was deleted from the API while this agent was not watching. Short, because its
 /// replacement may already be running.
@@ -37,13 +37,13 @@ const ATTEMPTS_KEPT: usize = 2;
 
 /// All inputs needed to compute the actions.
 #[derive(Clone, Copy, Debug)]
-pub struct World<'a> {
+pub struct ActionInputs<'a> {
     /// The pods bound to this node.
     pub desired: &'a Pods,
     /// Pods that were force-deleted.
     pub killed: &'a BTreeSet<Arc<str>>,
     /// The existing sandboxes and containers.
-    pub sights: &'a Sights,
+    pub observed_pods: &'a ObservedPods,
     /// Recent failed starts.
     pub failures: &'a Failures,
     /// The probe results.
@@ -54,7 +54,7 @@ pub struct World<'a> {
 
 /// The ordered actions for one pod. When one fails, the actions that depend on it are skipped.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct PodPlan {
+pub struct PodActions {
     /// The actions, in execution order.
     pub actions: Vec<Action>,
     /// When to recompute the actions even if nothing else changes, such as at the end of a back-off.
@@ -107,18 +107,18 @@ pub struct Stop {
     /// The grace period, including the `preStop` hook.
     pub grace: Duration,
     /// The reason for stopping it.
-    pub why: Why,
+    pub why: StopReason,
 }
 
 /// Why a container must stop.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Why {
+pub enum StopReason {
     /// Its pod is being deleted.
     Deleted,
     /// Its pod no longer exists in the API.
     Orphaned,
     /// Its liveness or startup probe failed.
-    Unhealthy(Condemned),
+    Unhealthy(ProbeFailure),
     /// Its definition has changed.
     Changed,
     /// Its pod has finished, was evicted or has reached its deadline.
@@ -126,101 +126,105 @@ pub enum Why {
     /// Its sandbox has died, so it has no network.
     SandboxLost,
     /// It is an old attempt that was restarted outside the agent after a newer attempt replaced it.
-    Doubled,
+    Duplicate,
 }
 
 /// Computes the actions for all pods. Omits pods that need neither an action nor a wake-up.
 #[must_use]
-pub fn plan(world: &World<'_>) -> BTreeMap<Arc<str>, PodPlan> {
-    let desired = world.desired.iter().map(|(uid, pod)| {
-        let missing = Sight::empty(pod.pod.clone());
-        let sight = world.sights.get(uid).unwrap_or(&missing);
-        (Arc::clone(uid), plan_pod(world, pod, sight))
+pub fn next_actions(inputs: &ActionInputs<'_>) -> BTreeMap<Arc<str>, PodActions> {
+    let desired = inputs.desired.iter().map(|(uid, pod)| {
+        let missing = ObservedPod::empty(pod.pod.clone());
+        let observed = inputs.observed_pods.get(uid).unwrap_or(&missing);
+        (Arc::clone(uid), next_pod_actions(inputs, pod, observed))
     });
-    let orphans = world
-        .sights
+    let orphans = inputs
+        .observed_pods
         .iter()
-        .filter(|(uid, _)| !world.desired.contains_key(*uid))
-        .map(|(uid, sight)| {
+        .filter(|(uid, _)| !inputs.desired.contains_key(*uid))
+        .map(|(uid, observed)| {
             (
                 Arc::clone(uid),
-                orphan(sight, orphan_grace(world.killed, uid)),
+                orphan(observed, orphan_grace(inputs.killed, uid)),
             )
         });
     desired
         .chain(orphans)
-        .filter(|(_, plan)| *plan != PodPlan::default())
+        .filter(|(_, actions)| *actions != PodActions::default())
         .collect()
 }
 
 /// Computes the actions for one pod that is bound to this node.
 #[must_use]
-pub fn plan_pod(world: &World<'_>, pod: &DesiredPod, sight: &Sight) -> PodPlan {
+pub fn next_pod_actions(
+    inputs: &ActionInputs<'_>,
+    pod: &DesiredPod,
+    observed: &ObservedPod,
+) -> PodActions {
     if let Some(grace) = pod.deletion {
-        return delete(pod, sight, grace);
+        return delete(pod, observed, grace);
     }
-    if is_over(pod, sight, world.now) {
-        return settle(pod, sight);
+    if is_terminated(pod, observed, inputs.now) {
+        return finalize(pod, observed);
     }
-    let mut plan = start::containers(world, pod, sight);
-    plan.actions.extend(garbage(sight));
+    let mut result = start::containers(inputs, pod, observed);
+    result.actions.extend(remove_old_attempts(observed));
     let deadline = pod.deadline;
-    plan.wake_at = [plan.wake_at, deadline].into_iter().flatten().min();
-    plan
+    result.wake_at = [result.wake_at, deadline].into_iter().flatten().min();
+    result
 }
 
 /// Whether the pod has terminated, so that none of its containers will start again.
 #[must_use]
-pub fn is_over(pod: &DesiredPod, sight: &Sight, now: Millis) -> bool {
+pub fn is_terminated(pod: &DesiredPod, observed: &ObservedPod, now: Millis) -> bool {
     pod.terminal
         || pod.evicted.is_some()
         || pod.deadline.is_some_and(|deadline| deadline <= now)
-        || has_failed_init(pod, sight)
-        || has_run_out(pod, sight)
+        || has_failed_init(pod, observed)
+        || all_mains_finished(pod, observed)
 }
 
 /// Whether an init container has failed and will not be retried.
 #[must_use]
-pub fn has_failed_init(pod: &DesiredPod, sight: &Sight) -> bool {
+pub fn has_failed_init(pod: &DesiredPod, observed: &ObservedPod) -> bool {
     pod.parts
         .iter()
         .filter(|part| part.role == Role::Init)
-        .any(|part| last_exit(sight, part) != Some(0) && is_finished(pod, sight, part))
+        .any(|part| last_exit(observed, part) != Some(0) && is_finished(pod, observed, part))
 }
 
 /// Whether all main containers have exited and none will be restarted.
 #[must_use]
-pub fn has_run_out(pod: &DesiredPod, sight: &Sight) -> bool {
+pub fn all_mains_finished(pod: &DesiredPod, observed: &ObservedPod) -> bool {
     let mut mains = pod
         .parts
         .iter()
         .filter(|part| part.role == Role::Main)
         .peekable();
-    mains.peek().is_some() && mains.all(|part| is_finished(pod, sight, part))
+    mains.peek().is_some() && mains.all(|part| is_finished(pod, observed, part))
 }
 
 /// Stops the remaining containers of a terminated pod and removes its sandbox. Exited containers are kept for their
 /// logs until the pod is deleted.
-fn settle(pod: &DesiredPod, sight: &Sight) -> PodPlan {
+fn finalize(pod: &DesiredPod, observed: &ObservedPod) -> PodActions {
     let grace = match pod.evicted {
         Some(_) => pod.grace.min(EVICTION_GRACE),
         None => pod.grace,
     };
-    let mut actions = stop_all(Some(pod), sight, grace, &Why::Finished);
-    if actions.is_empty() && is_given_up(pod, sight) {
+    let mut actions = stop_all(Some(pod), observed, grace, &StopReason::Finished);
+    if actions.is_empty() && can_remove_evicted(pod, observed) {
         actions.push(Action::RemoveVolumes);
-        actions.extend(remove_all(sight));
-        return PodPlan {
+        actions.extend(remove_all(observed));
+        return PodActions {
             actions,
             wake_at: None,
         };
     }
-    actions.extend(remove_sandboxes(sight));
-    let created = sight
+    actions.extend(remove_sandboxes(observed));
+    let created = observed
         .all()
         .filter(|container| container.state == ContainerState::Created);
     actions.extend(created.map(|container| Action::RemoveContainer(container.id.clone())));
-    PodPlan {
+    PodActions {
         actions,
         wake_at: None,
     }
@@ -228,7 +232,7 @@ fn settle(pod: &DesiredPod, sight: &Sight) -> PodPlan {
 
 /// Whether an evicted pod's containers and volumes can now be removed. This deletes its logs too, as in Kubernetes, so
 /// the servers must first have its containers' final states.
-fn is_given_up(pod: &DesiredPod, sight: &Sight) -> bool {
+fn can_remove_evicted(pod: &DesiredPod, observed: &ObservedPod) -> bool {
     let status = pod.wire.status.as_ref();
     let reason = status.and_then(|status| status.reason.as_deref());
     let is_known = |container: &ObservedContainer| {
@@ -236,30 +240,30 @@ fn is_given_up(pod: &DesiredPod, sight: &Sight) -> bool {
         let state = known.and_then(|known| known.state.as_ref());
         state.is_some_and(|state| state.terminated.is_some())
     };
-    let mut ended = sight.all().filter(|one| exit_code(one).is_some());
-    pod.terminal && reason == Some(EVICTED) && !sight.is_empty() && ended.all(is_known)
+    let mut ended = observed.all().filter(|one| exit_code(one).is_some());
+    pod.terminal && reason == Some(EVICTED) && !observed.is_empty() && ended.all(is_known)
 }
 
 /// Stops a deleted pod, then removes it. These are separate passes, so that the containers' exit statuses can be
 /// reported in between.
-fn delete(pod: &DesiredPod, sight: &Sight, grace: Duration) -> PodPlan {
-    let mut actions = stop_all(Some(pod), sight, grace, &Why::Deleted);
+fn delete(pod: &DesiredPod, observed: &ObservedPod, grace: Duration) -> PodActions {
+    let mut actions = stop_all(Some(pod), observed, grace, &StopReason::Deleted);
     if actions.is_empty() {
-        actions = remove_all(sight);
+        actions = remove_all(observed);
         actions.extend([Action::RemoveVolumes, Action::ConfirmDeletion]);
     }
-    PodPlan {
+    PodActions {
         actions,
         wake_at: None,
     }
 }
 
 /// Stops and removes the containers of a pod that is no longer in the desired state.
-fn orphan(sight: &Sight, grace: Duration) -> PodPlan {
-    let mut actions = stop_all(None, sight, grace, &Why::Orphaned);
-    actions.extend(remove_all(sight));
+fn orphan(observed: &ObservedPod, grace: Duration) -> PodActions {
+    let mut actions = stop_all(None, observed, grace, &StopReason::Orphaned);
+    actions.extend(remove_all(observed));
     actions.push(Action::RemoveVolumes);
-    PodPlan {
+    PodActions {
         actions,
         wake_at: None,
     }
@@ -276,7 +280,12 @@ pub fn orphan_grace(killed: &BTreeSet<Arc<str>>, uid: &str) -> Duration {
 }
 
 /// Stops all non-sidecar containers together, then the sidecars one by one in reverse start order.
-fn stop_all(pod: Option<&DesiredPod>, sight: &Sight, grace: Duration, why: &Why) -> Vec<Action> {
+fn stop_all(
+    pod: Option<&DesiredPod>,
+    observed: &ObservedPod,
+    grace: Duration,
+    why: &StopReason,
+) -> Vec<Action> {
     let role = |container: &ObservedContainer| {
         let name = &container.container.name;
         pod.and_then(|pod| pod.part(name))
@@ -288,7 +297,7 @@ fn stop_all(pod: Option<&DesiredPod>, sight: &Sight, grace: Duration, why: &Why)
         grace,
         why: why.clone(),
     };
-    let running = || sight.all().filter(|container| is_running(container));
+    let running = || observed.all().filter(|container| is_running(container));
     let first: Vec<Stop> = running()
         .filter(|c| role(c) != Role::Sidecar)
         .map(stop)
@@ -304,23 +313,23 @@ fn stop_all(pod: Option<&DesiredPod>, sight: &Sight, grace: Duration, why: &Why)
         .collect()
 }
 
-fn remove_all(sight: &Sight) -> Vec<Action> {
-    let containers = sight
+fn remove_all(observed: &ObservedPod) -> Vec<Action> {
+    let containers = observed
         .all()
         .map(|container| Action::RemoveContainer(container.id.clone()));
-    containers.chain(remove_sandboxes(sight)).collect()
+    containers.chain(remove_sandboxes(observed)).collect()
 }
 
-fn remove_sandboxes(sight: &Sight) -> impl Iterator<Item = Action> {
-    sight
+fn remove_sandboxes(observed: &ObservedPod) -> impl Iterator<Item = Action> {
+    observed
         .sandboxes
         .iter()
         .map(|sandbox| Action::RemoveSandbox(sandbox.id.clone()))
 }
 
 /// Removes the non-running attempts that are older than the newest `ATTEMPTS_KEPT`.
-fn garbage(sight: &Sight) -> impl Iterator<Item = Action> {
-    sight.containers.values().flat_map(|attempts| {
+fn remove_old_attempts(observed: &ObservedPod) -> impl Iterator<Item = Action> {
+    observed.containers.values().flat_map(|attempts| {
         let old = attempts.len().saturating_sub(ATTEMPTS_KEPT);
         let dead = attempts
             .iter()

@@ -9,7 +9,7 @@ use ring::digest;
 use skiff_api::k8s_openapi::api::core::v1::{Container, ContainerStatus, Pod, PodSpec, PodStatus};
 use skiff_api::{Millis, Unmet};
 
-use crate::resize::Pending;
+use crate::resize::PendingResize;
 use crate::runtime::PodRef;
 
 /// Kubernetes' default for `terminationGracePeriodSeconds`.
@@ -28,7 +28,7 @@ pub struct DesiredPod {
     /// The pod's restart policy.
     pub restart: RestartPolicy,
     /// The pod's containers in start order: init containers and sidecars, main containers, ephemeral containers.
-    pub parts: Vec<Part>,
+    pub parts: Vec<ContainerSummary>,
     /// The pod's ephemeral containers, converted to the regular `Container` type.
     pub ephemeral: Vec<Container>,
     /// The deletion grace period; set only while the pod is being deleted.
@@ -44,7 +44,7 @@ pub struct DesiredPod {
     /// The eviction message, if this node is evicting the pod.
     pub evicted: Option<Arc<str>>,
     /// Why a requested resize is not granted, if one is pending.
-    pub pending: Option<Pending>,
+    pub pending: Option<PendingResize>,
 }
 
 /// `restartPolicy`.
@@ -71,7 +71,7 @@ pub enum Role {
 
 /// The properties of a container that are needed to compute actions.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Part {
+pub struct ContainerSummary {
     /// The container's name in the pod.
     pub name: Arc<str>,
     /// The container's role.
@@ -148,7 +148,7 @@ impl DesiredPod {
 
     /// Looks up a container's summary by name.
     #[must_use]
-    pub fn part(&self, name: &str) -> Option<&Part> {
+    pub fn part(&self, name: &str) -> Option<&ContainerSummary> {
         self.parts.iter().find(|part| &*part.name == name)
     }
 
@@ -187,7 +187,11 @@ impl DesiredPod {
     }
 }
 
-fn parts(spec: &PodSpec, ephemeral: &[Container], status: Option<&PodStatus>) -> Vec<Part> {
+fn parts(
+    spec: &PodSpec,
+    ephemeral: &[Container],
+    status: Option<&PodStatus>,
+) -> Vec<ContainerSummary> {
     let inits = spec.init_containers.iter().flatten().map(|container| {
         let sidecar = container.restart_policy.as_deref() == Some("Always");
         (container, if sidecar { Role::Sidecar } else { Role::Init })
@@ -203,9 +207,9 @@ fn parts(spec: &PodSpec, ephemeral: &[Container], status: Option<&PodStatus>) ->
         .collect()
 }
 
-fn part(container: &Container, role: Role, status: Option<&PodStatus>) -> Part {
+fn part(container: &Container, role: Role, status: Option<&PodStatus>) -> ContainerSummary {
     let known = known(status, &container.name);
-    Part {
+    ContainerSummary {
         name: container.name.as_str().into(),
         role,
         hash: fingerprint(container).into(),

@@ -12,18 +12,18 @@ use skiff_api::k8s_openapi::api::core::v1::{Container, Probe};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-pub use board::{Endings, Hooked, Hooks, Probes};
-pub use tally::{Tally, Thresholds};
+pub use board::{ExitRecorder, HookGuard, Hooks, Probes};
+pub use tally::{ProbeThresholds, Tally};
 
-use crate::events::{Events, Tone};
-use crate::handler::{Answer, Handler, HandlerError, Target};
-use crate::memory::{Condemned, Verdict};
+use crate::events::{EventType, Events};
+use crate::handler::{Handler, HandlerError, HandlerSuccess, Target};
+use crate::memory::{ProbeFailure, ProbeResults};
 use crate::pod::{DesiredPod, seconds};
-use board::Board;
+use board::ProbeResultStore;
 
 /// Retry delays after the first failures of a new container's readiness probe. Most programs start listening within
 /// moments and should not wait a full period. Kubernetes also probes unready containers early.
-const FIRST_PAUSES: [Duration; 3] = [
+const INITIAL_RETRY_DELAYS: [Duration; 3] = [
     Duration::from_millis(100),
     Duration::from_millis(200),
     Duration::from_millis(400),
@@ -31,14 +31,14 @@ const FIRST_PAUSES: [Duration; 3] = [
 
 /// The kind of a probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Purpose {
+enum ProbeKind {
     Startup,
     Liveness,
     Readiness,
 }
 
-impl Purpose {
-    const fn word(self) -> &'static str {
+impl ProbeKind {
+    const fn name(self) -> &'static str {
         match self {
             Self::Startup => "Startup",
             Self::Liveness => "Liveness",
@@ -49,15 +49,15 @@ impl Purpose {
 
 /// A probe's settings with defaults applied.
 #[derive(Clone, Debug)]
-struct Plan {
+struct ProbeSettings {
     handler: Handler,
     initial_delay: Duration,
     period: Duration,
     timeout: Duration,
-    thresholds: Thresholds,
+    thresholds: ProbeThresholds,
 }
 
-impl Plan {
+impl ProbeSettings {
     fn read(probe: &Probe, container: &Container) -> Self {
         let seconds = |value: Option<i32>, default: u64| {
             let value = value.and_then(|value| u64::try_from(value).ok());
@@ -72,7 +72,7 @@ impl Plan {
             initial_delay: seconds(probe.initial_delay_seconds, 0),
             period: seconds(probe.period_seconds, 10),
             timeout: seconds(probe.timeout_seconds, 1),
-            thresholds: Thresholds {
+            thresholds: ProbeThresholds {
                 success: count(probe.success_threshold, 1),
                 failure: count(probe.failure_threshold, 3),
             },
@@ -88,23 +88,23 @@ struct Prober {
     /// How long the container had been running when the prober was created.
     age: Duration,
     /// When the prober was created.
-    made: Instant,
+    created_at: Instant,
     events: Events,
-    board: Arc<Board>,
+    results: Arc<ProbeResultStore>,
     /// Notified when a ready container must pass its readiness probe again immediately.
     recheck: Arc<Notify>,
 }
 
 impl Prober {
     /// Runs all of the container's probes until dropped.
-    async fn run(self, known: Verdict) {
+    async fn run(self, known: ProbeResults) {
         if let (Some(probe), false) = (&self.container.startup_probe, known.started) {
-            self.watch(Purpose::Startup, probe, &[], Tally::default())
+            self.watch(ProbeKind::Startup, probe, &[], Tally::default())
                 .await;
         }
         let liveness = async {
             if let Some(probe) = &self.container.liveness_probe {
-                self.watch(Purpose::Liveness, probe, &[], Tally::default())
+                self.watch(ProbeKind::Liveness, probe, &[], Tally::default())
                     .await;
             }
         };
@@ -112,7 +112,7 @@ impl Prober {
             match &self.container.readiness_probe {
                 Some(probe) => self.watch_readiness(probe, known.ready).await,
                 None => self
-                    .board
+                    .results
                     .change(&self.target.id, |verdict| verdict.ready = true),
             }
         };
@@ -121,13 +121,13 @@ impl Prober {
 
     /// Runs the readiness probe forever, restarting it on each recheck.
     async fn watch_readiness(&self, probe: &Probe, is_ready: bool) {
-        let mut pauses: &[Duration] = if is_ready { &[] } else { &FIRST_PAUSES };
+        let mut pauses: &[Duration] = if is_ready { &[] } else { &INITIAL_RETRY_DELAYS };
         let mut tally = Tally::default();
         loop {
             tokio::select! {
                 biased;
-                () = self.recheck.notified() => (pauses, tally) = (&FIRST_PAUSES, Tally::passing()),
-                () = self.watch(Purpose::Readiness, probe, pauses, tally) => return,
+                () = self.recheck.notified() => (pauses, tally) = (&INITIAL_RETRY_DELAYS, Tally::passing()),
+                () = self.watch(ProbeKind::Readiness, probe, pauses, tally) => return,
             }
         }
     }
@@ -136,67 +136,70 @@ impl Prober {
     /// `pauses` replace the period.
     async fn watch(
         &self,
-        purpose: Purpose,
+        kind: ProbeKind,
         probe: &Probe,
         mut pauses: &[Duration],
         mut tally: Tally,
     ) {
-        let plan = Plan::read(probe, &self.container);
-        let age = self.age + self.made.elapsed();
-        tokio::time::sleep(plan.initial_delay.saturating_sub(age)).await;
-        let mut pace = tokio::time::interval(plan.period);
-        pace.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let settings = ProbeSettings::read(probe, &self.container);
+        let age = self.age + self.created_at.elapsed();
+        tokio::time::sleep(settings.initial_delay.saturating_sub(age)).await;
+        let mut ticker = tokio::time::interval(settings.period);
+        ticker.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
-            pace.tick().await;
-            let result = plan.handler.run(&self.target, plan.timeout).await;
-            let news = match &result {
+            ticker.tick().await;
+            let result = settings.handler.run(&self.target, settings.timeout).await;
+            let event = match &result {
                 // Do not count this result: the runtime failed, not the container.
                 Err(HandlerError::Unknown(why)) => {
                     tracing::debug!(pod = %self.pod.pod, why, "cannot run a probe");
                     continue;
                 }
-                Ok(Answer::Good) => None,
-                Ok(Answer::Doubtful(why)) => Some(("ProbeWarning", format!("warning: {why}"))),
+                Ok(HandlerSuccess::Good) => None,
+                Ok(HandlerSuccess::Warning(why)) => {
+                    Some(("ProbeWarning", format!("warning: {why}")))
+                }
                 Err(HandlerError::Failed(why)) => Some(("Unhealthy", format!("failed: {why}"))),
             };
             if result.is_ok() {
                 pauses = &[];
             } else if let Some(pause) = pauses.split_off_first() {
-                pace.reset_after(*pause);
+                ticker.reset_after(*pause);
             }
-            if let Some((reason, what)) = news {
-                let message = format!("{} probe {what}", purpose.word());
-                let whose = (&*self.pod, self.container.name.as_str());
-                self.events.container(whose, Tone::Warning, reason, message);
+            if let Some((reason, what)) = event {
+                let message = format!("{} probe {what}", kind.name());
+                let subject = (&*self.pod, self.container.name.as_str());
+                self.events
+                    .container(subject, EventType::Warning, reason, message);
             }
-            let Some(healthy) = tally.count(result.is_ok(), plan.thresholds) else {
+            let Some(healthy) = tally.count(result.is_ok(), settings.thresholds) else {
                 continue;
             };
-            self.conclude(purpose, probe, healthy);
-            if purpose == Purpose::Startup && healthy {
+            self.conclude(kind, probe, healthy);
+            if kind == ProbeKind::Startup && healthy {
                 return;
             }
         }
     }
 
-    fn conclude(&self, purpose: Purpose, probe: &Probe, healthy: bool) {
-        let condemned = || Condemned {
-            words: format!(
+    fn conclude(&self, kind: ProbeKind, probe: &Probe, healthy: bool) {
+        let failure = || ProbeFailure {
+            message: format!(
                 "Container {} failed {} probe, will be restarted",
                 self.container.name,
-                purpose.word().to_lowercase()
+                kind.name().to_lowercase()
             )
             .into(),
             grace: probe.termination_grace_period_seconds.map(seconds),
         };
-        self.board
-            .change(&self.target.id, |verdict| match (purpose, healthy) {
-                (Purpose::Startup, true) => verdict.started = true,
-                (Purpose::Liveness, true) => {}
-                (Purpose::Startup | Purpose::Liveness, false) => {
-                    verdict.condemned = Some(condemned());
+        self.results
+            .change(&self.target.id, |verdict| match (kind, healthy) {
+                (ProbeKind::Startup, true) => verdict.started = true,
+                (ProbeKind::Liveness, true) => {}
+                (ProbeKind::Startup | ProbeKind::Liveness, false) => {
+                    verdict.failure = Some(failure());
                 }
-                (Purpose::Readiness, healthy) => verdict.ready = healthy,
+                (ProbeKind::Readiness, healthy) => verdict.ready = healthy,
             });
     }
 }

@@ -19,33 +19,33 @@ use tokio_util::sync::CancellationToken;
 
 use crate::chain::Chain;
 use crate::desired::Desired;
-use crate::events::Tone;
-use crate::plan::{Action, World, is_over, orphan_grace, plan};
+use crate::events::EventType;
+use crate::plan::{Action, ActionInputs, is_terminated, next_actions, orphan_grace};
 use crate::pod::DesiredPod;
 use crate::probe::Probes;
-use crate::report::{self, DEADLINE_EXCEEDED, Facts, OVERDUE};
+use crate::report::{self, DEADLINE_EXCEEDED, OVERDUE, StatusInputs};
 use crate::resize;
 use crate::runtime::RuntimeError;
-use crate::sight::{Sight, Sights, sort};
+use crate::sight::{ObservedPod, ObservedPods, group_by_pod};
 use crate::statuses::Statuses;
-use crate::work::{Outcome, Tools, Work};
-use flights::Flights;
+use crate::work::{Outcome, PodServices, PodWorker};
+use flights::PodTasks;
 use outage::Outage;
 pub(crate) use outage::listen;
-use repeats::Repeats;
-use words::Words;
+use repeats::RepeatBackoff;
+use words::TerminationCache;
 
 /// Maximum interval between passes. Limits the delay after a lost wake-up.
 const RESYNC: Duration = Duration::from_secs(10);
 
 /// Retry interval while Docker is unreachable.
-const ENGINE_RETRY: Duration = Duration::from_secs(1);
+const DOCKER_RETRY: Duration = Duration::from_secs(1);
 
 /// Minimum interval between passes. Coalesces wake-ups, because each pass lists every container.
 const PASS_GAP: Duration = Duration::from_millis(50);
 
 /// Extra passes run at these delays after a wake-up, because Docker reports an exit before its list shows it.
-const SECOND_LOOKS: [Duration; 2] = [Duration::from_millis(250), Duration::from_secs(1)];
+const RECHECK_DELAYS: [Duration; 2] = [Duration::from_millis(250), Duration::from_secs(1)];
 
 /// The interval between passes is at least this multiple of a pass's duration. Limits the load on a slow Docker daemon,
 /// especially while it starts many containers.
@@ -58,7 +58,7 @@ const PASS_GAP_MAX: Duration = Duration::from_secs(1);
 const REFRESH: Duration = Duration::from_secs(30);
 
 /// Whether Docker is reachable, for the node's Ready condition; `None` before the first pass.
-pub type EngineState = Option<Result<(), String>>;
+pub type DockerState = Option<Result<(), String>>;
 
 /// The state seen by the latest pass, published to the rest of the agent.
 #[derive(Clone, Debug, Default)]
@@ -66,13 +66,13 @@ pub struct View {
     /// The desired state.
     pub desired: Desired,
     /// The existing sandboxes and containers.
-    pub sights: Arc<Sights>,
+    pub observed_pods: Arc<ObservedPods>,
 }
 
 /// The reconcile loop with its inputs and outputs.
 pub struct Reconciler {
     /// The shared dependencies for executing actions.
-    pub tools: Arc<Tools>,
+    pub tools: Arc<PodServices>,
     /// The desired state.
     pub desired: watch::Receiver<Desired>,
     /// Notified when something may have changed.
@@ -86,15 +86,15 @@ pub struct Reconciler {
     /// Publishes the state seen by the latest pass.
     pub view: watch::Sender<View>,
     /// Publishes whether Docker is reachable.
-    pub engine: watch::Sender<EngineState>,
+    pub docker: watch::Sender<DockerState>,
 }
 
 /// State kept between passes, such as running tasks and termination messages. Never the container list.
 #[derive(Default)]
-struct Between {
-    flights: Flights,
-    repeats: Repeats,
-    words: Words,
+struct LoopState {
+    tasks: PodTasks,
+    repeats: RepeatBackoff,
+    terminations: TerminationCache,
     outage: Outage,
     /// Pods whose deletion this agent has confirmed, until the watch reports them as gone.
     confirmed: BTreeSet<Arc<str>>,
@@ -108,28 +108,28 @@ struct Between {
 impl Reconciler {
     /// Runs until `stop`. Containers keep running afterwards.
     pub async fn run(mut self, stop: CancellationToken) {
-        let mut between = Between::default();
+        let mut state = LoopState::default();
         loop {
             let began = Instant::now();
-            let next = match self.pass(&mut between).await {
+            let next = match self.pass(&mut state).await {
                 Ok(next) => next,
                 Err(error) => {
                     tracing::debug!(error = %Chain(&error), "reconcile pass failed; will retry");
-                    ENGINE_RETRY
+                    DOCKER_RETRY
                 }
             };
-            let next = between
-                .second_look(began)
-                .map_or(next, |look| next.min(look));
+            let next = state
+                .next_recheck(began)
+                .map_or(next, |recheck| next.min(recheck));
             let gap = (began.elapsed() * PASS_SHARE).clamp(PASS_GAP, PASS_GAP_MAX);
             tokio::select! {
                 () = stop.cancelled() => return,
                 () = self.wake.notified() => {
-                    between.woken = Some(Instant::now());
-                    self.report_ends(&between);
+                    state.woken = Some(Instant::now());
+                    self.report_exits(&state);
                 }
                 changed = self.desired.changed() => if changed.is_err() { return },
-                landed = between.flights.landed() => between.note(landed),
+                finished = state.tasks.finished() => state.record_finished(finished),
                 () = tokio::time::sleep_until(began + next) => {}
             }
             tokio::time::sleep_until(began + gap).await;
@@ -137,38 +137,43 @@ impl Reconciler {
     }
 
     /// Runs one pass. Returns the delay until the next pass is needed even without a wake-up.
-    async fn pass(&mut self, between: &mut Between) -> Result<Duration, RuntimeError> {
-        let mut sights = sort(self.list(between).await?);
-        self.tools.network.borrow().condemn(&mut sights);
-        self.tools.renewed.mark(&mut sights);
+    async fn pass(&mut self, state: &mut LoopState) -> Result<Duration, RuntimeError> {
+        let mut observed_pods = group_by_pod(self.list(state).await?);
+        self.tools
+            .network
+            .borrow()
+            .invalidate_sandboxes(&mut observed_pods);
+        self.tools.pending_restarts.mark(&mut observed_pods);
         let mut desired = self.desired.borrow_and_update().clone();
         self.tools.evicted.mark(&mut desired.pods);
-        resize::settle(&mut desired.pods, &self.tools.place);
+        resize::admit(&mut desired.pods, &self.tools.node);
         let now = (self.tools.clock)();
         if desired.synced {
-            let busy = |uid: &str| between.flights.is_under_way(uid);
-            self.tools.isolation.show(&desired.pods, &sights, busy);
+            let busy = |uid: &str| state.tasks.is_running(uid);
+            self.tools
+                .isolation
+                .publish_pods(&desired.pods, &observed_pods, busy);
         }
         self.probes
-            .sync(&desired.pods, &sights, self.tools.place.host_ip, now);
-        between
-            .words
-            .gather(&self.tools, &desired, &sights, now)
+            .sync(&desired.pods, &observed_pods, self.tools.node.host_ip, now);
+        state
+            .terminations
+            .gather(&self.tools, &desired, &observed_pods, now)
             .await;
         let wake_at = if desired.synced {
-            self.work(between, &desired, &sights, now)
+            self.work(state, &desired, &observed_pods, now)
         } else {
             None
         };
-        self.report(between, &desired, &sights, now);
-        self.tell_deadlines(between, &desired, now);
+        self.report(state, &desired, &observed_pods, now);
+        self.record_deadline_events(state, &desired, now);
         if desired.synced {
-            self.forget(between, &desired, &sights);
-            self.refresh(between, &desired);
+            self.forget(state, &desired, &observed_pods);
+            self.refresh(state, &desired);
         }
         self.view.send_replace(View {
             desired,
-            sights: Arc::new(sights),
+            observed_pods: Arc::new(observed_pods),
         });
         Ok(wake_at.map_or(RESYNC, |at| at.since(now).min(RESYNC)))
     }
@@ -177,104 +182,121 @@ impl Reconciler {
     /// wake-up time.
     fn work(
         &self,
-        between: &mut Between,
+        state: &mut LoopState,
         desired: &Desired,
-        sights: &Sights,
+        observed_pods: &ObservedPods,
         now: Millis,
     ) -> Option<Millis> {
         let health = self.probes.health();
         let failures = self.tools.failures().clone();
-        let plans = plan(&World {
+        let actions_by_pod = next_actions(&ActionInputs {
             desired: &desired.pods,
             killed: &desired.killed,
-            sights,
+            observed_pods,
             failures: &failures,
             health: &health,
             now,
         });
         let (mut wake_at, at) = (None, Instant::now());
-        let planned = |uid: &str| plans.get(uid).is_some_and(|plan| !plan.actions.is_empty());
-        between.repeats.retain(planned);
-        for (uid, plan) in plans {
-            wake_at = [wake_at, plan.wake_at].into_iter().flatten().min();
-            if plan.actions.is_empty() || between.confirmed.contains(&uid) {
+        let has_actions = |uid: &str| {
+            actions_by_pod
+                .get(uid)
+                .is_some_and(|pod_actions| !pod_actions.actions.is_empty())
+        };
+        state.repeats.retain(has_actions);
+        for (uid, pod_actions) in actions_by_pod {
+            wake_at = [wake_at, pod_actions.wake_at].into_iter().flatten().min();
+            if pod_actions.actions.is_empty() || state.confirmed.contains(&uid) {
                 continue;
             }
             let pod = desired.pods.get(&uid).cloned();
-            let missing = || pod.as_ref().map(|pod| Sight::empty(pod.pod.clone()));
-            let Some(sight) = sights.get(&uid).cloned().or_else(missing) else {
+            let missing = || pod.as_ref().map(|pod| ObservedPod::empty(pod.pod.clone()));
+            let Some(observed) = observed_pods.get(&uid).cloned().or_else(missing) else {
                 continue;
             };
             let end = match &pod {
-                Some(pod) if is_over(pod, &sight, now) => Some(pod.deletion.unwrap_or(pod.grace)),
+                Some(pod) if is_terminated(pod, &observed, now) => {
+                    Some(pod.deletion.unwrap_or(pod.grace))
+                }
                 Some(pod) => pod.deletion,
                 None => Some(orphan_grace(&desired.killed, &uid)),
             };
-            if !between.flights.may_begin(&uid, end) {
+            if !state.tasks.may_begin(&uid, end) {
                 continue;
             }
-            if let Some(due) = between.repeats.due(&uid, &plan.actions, at) {
+            if let Some(due) = state.repeats.due(&uid, &pod_actions.actions, at) {
                 let due = now.after(due.saturating_duration_since(at));
                 wake_at = [wake_at, Some(due)].into_iter().flatten().min();
                 continue;
             }
-            let work = Work {
+            let work = PodWorker {
                 tools: Arc::clone(&self.tools),
-                pod: sight.pod.clone(),
+                pod: observed.pod.clone(),
                 desired: pod,
-                sight,
+                observed,
                 isolated: false,
-                ending: None,
+                stop_started: None,
             };
-            between.repeats.begun(&uid, &plan.actions, at);
-            let patience = patience(&plan.actions);
-            between
-                .flights
-                .begin(uid, patience, work.carry_out(plan.actions));
+            state.repeats.begun(&uid, &pod_actions.actions, at);
+            let patience = longest_grace(&pod_actions.actions);
+            state
+                .tasks
+                .begin(uid, patience, work.execute(pod_actions.actions));
         }
         wake_at
     }
 
     /// Reports pods with exited containers as unready right away, using the previous list. Docker is slow to list while
     /// it handles an exit, and Services would keep sending traffic to the pod meanwhile.
-    fn report_ends(&self, between: &Between) {
-        if self.probes.take_ends() && !between.outage.is_on() {
+    fn report_exits(&self, state: &LoopState) {
+        if self.probes.take_exits() && !state.outage.is_active() {
             let view = self.view.borrow().clone();
-            self.report(between, &view.desired, &view.sights, (self.tools.clock)());
+            self.report(
+                state,
+                &view.desired,
+                &view.observed_pods,
+                (self.tools.clock)(),
+            );
         }
     }
 
-    fn report(&self, between: &Between, desired: &Desired, sights: &Sights, now: Millis) {
+    fn report(
+        &self,
+        state: &LoopState,
+        desired: &Desired,
+        observed_pods: &ObservedPods,
+        now: Millis,
+    ) {
         let pods = desired.pods.values().map(|pod| &**pod);
-        for (pod, status) in self.statuses_of(between, pods, sights, now) {
-            self.statuses.tell(pod, status);
+        for (pod, status) in self.statuses_of(state, pods, observed_pods, now) {
+            self.statuses.enqueue(pod, status);
         }
         self.statuses.retain(|uid| desired.pods.contains_key(uid));
     }
 
     fn statuses_of<'a>(
         &self,
-        between: &Between,
+        state: &LoopState,
         pods: impl Iterator<Item = &'a DesiredPod>,
-        sights: &Sights,
+        observed_pods: &ObservedPods,
         now: Millis,
     ) -> Vec<(&'a DesiredPod, PodStatus)> {
         let health = self.probes.health();
         let failures = self.tools.failures().clone();
         let statuses = pods.filter_map(|pod| {
-            let missing = Sight::empty(pod.pod.clone());
-            let sight = sights.get(&pod.pod.uid).unwrap_or(&missing);
+            let missing = ObservedPod::empty(pod.pod.clone());
+            let observed = observed_pods.get(&pod.pod.uid).unwrap_or(&missing);
             // A deleted pod with no containers left has no status to report.
-            if pod.deletion.is_some() && sight.is_empty() {
+            if pod.deletion.is_some() && observed.is_empty() {
                 return None;
             }
-            let status = report::status(&Facts {
+            let status = report::status(&StatusInputs {
                 pod,
-                sight,
+                observed,
                 failures: &failures,
                 health: &health,
-                last_words: between.words.all(),
-                node_ip: self.tools.place.host_ip,
+                termination_messages: state.terminations.all(),
+                node_ip: self.tools.node.host_ip,
                 scheme: &self.scheme,
                 now,
             });
@@ -284,31 +306,34 @@ impl Reconciler {
     }
 
     /// Records one Event for each pod that exceeds its `activeDeadlineSeconds`.
-    fn tell_deadlines(&self, between: &mut Between, desired: &Desired, now: Millis) {
-        between.overdue.retain(|uid| desired.pods.contains_key(uid));
+    fn record_deadline_events(&self, state: &mut LoopState, desired: &Desired, now: Millis) {
+        state.overdue.retain(|uid| desired.pods.contains_key(uid));
         for (uid, pod) in &desired.pods {
             let is_overdue = !pod.terminal && pod.deadline.is_some_and(|at| at <= now);
-            if is_overdue && between.overdue.insert(Arc::clone(uid)) {
+            if is_overdue && state.overdue.insert(Arc::clone(uid)) {
                 let events = &self.tools.events;
-                events.pod(&pod.pod, Tone::Normal, DEADLINE_EXCEEDED, OVERDUE.into());
+                events.pod(
+                    &pod.pod,
+                    EventType::Normal,
+                    DEADLINE_EXCEEDED,
+                    OVERDUE.into(),
+                );
             }
         }
     }
 
     /// Drops the state kept for pods that no longer exist.
-    fn forget(&self, between: &mut Between, desired: &Desired, sights: &Sights) {
+    fn forget(&self, state: &mut LoopState, desired: &Desired, observed_pods: &ObservedPods) {
         self.tools
             .failures()
             .retain(|uid| desired.pods.contains_key(uid));
-        between
-            .confirmed
-            .retain(|uid| desired.pods.contains_key(uid));
-        if between.refreshed.is_some() {
+        state.confirmed.retain(|uid| desired.pods.contains_key(uid));
+        if state.refreshed.is_some() {
             return;
         }
         // On the first pass, remove the directories of pods that were deleted while no agent was running.
         for uid in self.tools.volumes.stored() {
-            if !desired.pods.contains_key(&*uid) && !sights.contains_key(&*uid) {
+            if !desired.pods.contains_key(&*uid) && !observed_pods.contains_key(&*uid) {
                 let tools = Arc::clone(&self.tools);
                 tokio::spawn(async move { tools.remove_old_volumes(uid.into()).await });
             }
@@ -316,15 +341,13 @@ impl Reconciler {
     }
 
     /// Refreshes volume files in background tasks, at most once per `REFRESH`.
-    fn refresh(&self, between: &mut Between, desired: &Desired) {
-        let due = between
-            .refreshed
-            .is_none_or(|last| last.elapsed() >= REFRESH);
+    fn refresh(&self, state: &mut LoopState, desired: &Desired) {
+        let due = state.refreshed.is_none_or(|last| last.elapsed() >= REFRESH);
         if !due {
             return;
         }
-        between.refreshed = Some(Instant::now());
-        self.tools.last_read.retain(&desired.pods);
+        state.refreshed = Some(Instant::now());
+        self.tools.config_cache.retain(&desired.pods);
         self.tools.tokens.retain(&desired.pods);
         let pods = desired
             .pods
@@ -339,17 +362,17 @@ impl Reconciler {
             });
         for pod in pods {
             let (tools, uid) = (Arc::clone(&self.tools), &pod.pod.uid);
-            if !between.flights.is_under_way(uid) {
+            if !state.tasks.is_running(uid) {
                 let pod = Arc::clone(pod);
                 let refresh = async move { tools.refresh_volumes(pod).await };
-                between.flights.aside(uid, refresh);
+                state.tasks.background(uid, refresh);
             }
         }
     }
 }
 
 /// The longest grace period among the stop actions; `None` if the actions start anything.
-fn patience(actions: &[Action]) -> Option<Duration> {
+fn longest_grace(actions: &[Action]) -> Option<Duration> {
     let mut longest = Duration::ZERO;
     for action in actions {
         match action {
@@ -371,23 +394,24 @@ fn patience(actions: &[Action]) -> Option<Duration> {
     Some(longest)
 }
 
-impl Between {
-    /// The delay from the start of `pass` to the next extra pass in `SECOND_LOOKS`, if any remains.
-    fn second_look(&self, pass: Instant) -> Option<Duration> {
+impl LoopState {
+    /// The delay from the start of `pass` to the next extra pass in `RECHECK_DELAYS`, if any remains.
+    fn next_recheck(&self, pass: Instant) -> Option<Duration> {
         let woken = self.woken?;
-        let looks = SECOND_LOOKS.iter().map(|after| woken + *after);
+        let looks = RECHECK_DELAYS.iter().map(|after| woken + *after);
         looks.filter(|at| *at > pass).map(|at| at - pass).min()
     }
 
     /// Records the outcomes of finished pod tasks.
-    fn note(&mut self, landed: Vec<flights::Landed>) {
+    fn record_finished(&mut self, finished: Vec<flights::FinishedTask>) {
         let now = Instant::now();
-        for ended in &landed {
+        for ended in &finished {
             self.repeats.ended(&ended.uid, now);
         }
-        let confirmed = landed
+        let confirmed = finished
             .into_iter()
-            .filter(|landed| landed.outcome == Some(Outcome::Confirmed));
-        self.confirmed.extend(confirmed.map(|landed| landed.uid));
+            .filter(|finished| finished.outcome == Some(Outcome::Confirmed));
+        self.confirmed
+            .extend(confirmed.map(|finished| finished.uid));
     }
 }

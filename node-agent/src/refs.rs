@@ -7,7 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
 use skiff_api::Kind;
 
-use crate::account::Terms;
+use crate::account::TokenSpec;
 
 /// A reference to a ConfigMap or Secret in the pod's namespace.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,7 +39,7 @@ impl RefKind {
 
     /// The kind's name in error messages.
     #[must_use]
-    pub const fn word(self) -> &'static str {
+    pub const fn label(self) -> &'static str {
         match self {
             Self::ConfigMap => "configmap",
             Self::Secret => "secret",
@@ -52,7 +52,7 @@ pub type Data = BTreeMap<String, Vec<u8>>;
 
 /// The decoded data fields of an object.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Held {
+struct ObjectData {
     /// The `data` field, used by both environment variables and volumes.
     data: Data,
     /// A ConfigMap's `binaryData`, used only by volumes.
@@ -62,9 +62,9 @@ struct Held {
 /// The fetched objects. An object that does not exist is recorded as missing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Refs {
-    objects: BTreeMap<Ref, Option<Held>>,
+    objects: BTreeMap<Ref, Option<ObjectData>>,
     /// The tokens of the pod's ServiceAccount.
-    pub(crate) tokens: BTreeMap<Terms, String>,
+    pub(crate) tokens: BTreeMap<TokenSpec, String>,
 }
 
 impl Refs {
@@ -88,16 +88,16 @@ impl Refs {
         Some(all.map(|(key, bytes)| (&**key, &**bytes)).collect())
     }
 
-    fn find(&self, kind: RefKind, name: &str) -> Option<&Held> {
+    fn find(&self, kind: RefKind, name: &str) -> Option<&ObjectData> {
         let name = name.to_owned();
         self.objects.get(&Ref { kind, name })?.as_ref()
     }
 }
 
 /// A set of objects to fetch.
-pub type Wanted = BTreeSet<Ref>;
+pub type RefSet = BTreeSet<Ref>;
 
-fn held(kind: RefKind, object: &Value) -> Held {
+fn held(kind: RefKind, object: &Value) -> ObjectData {
     let read = |field: &str, decode: fn(&str) -> Vec<u8>| {
         let entries = object[field].as_object().into_iter().flatten();
         entries
@@ -106,11 +106,11 @@ fn held(kind: RefKind, object: &Value) -> Held {
     };
     let encoded = |text: &str| STANDARD.decode(text).unwrap_or_default();
     match kind {
-        RefKind::ConfigMap => Held {
+        RefKind::ConfigMap => ObjectData {
             data: read("data", |text| text.into()),
             binary: read("binaryData", encoded),
         },
-        RefKind::Secret => Held {
+        RefKind::Secret => ObjectData {
             data: read("data", encoded),
             binary: Data::new(),
         },

@@ -8,12 +8,12 @@ pub struct Refused {
     /// The reason for the rejection.
     pub why: Refusal,
     /// Whether the server had accepted this process earlier.
-    pub worked: bool,
+    pub was_accepted: bool,
 }
 
 /// The local facts that determine how to handle a rejection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Means {
+pub struct RejectionContext {
     /// Whether the agent has a join token that could fix the rejection.
     pub has_token: bool,
     /// Whether the certificate has expired according to the local clock.
@@ -28,7 +28,7 @@ pub enum Remedy {
     /// Keep running and wait, for example for a usable token.
     Wait,
     /// Exit: the agent cannot fix this itself.
-    End,
+    Exit,
 }
 
 /// Decides how to handle a rejection.
@@ -38,20 +38,20 @@ pub enum Remedy {
 /// - A CA mismatch never stops the agent, because a man in the middle could fake one.
 /// - An expiry counts only if the local clock agrees, so one server with a wrong clock cannot stop the agent.
 #[must_use]
-pub const fn remedy(refused: Refused, means: Means) -> Remedy {
-    let has_token = means.has_token;
+pub const fn remedy(refused: Refused, context: RejectionContext) -> Remedy {
+    let has_token = context.has_token;
     match refused.why {
-        Refusal::Removed if refused.worked => Remedy::End,
-        Refusal::Expired if !means.has_expired => Remedy::Wait,
+        Refusal::Removed if refused.was_accepted => Remedy::Exit,
+        Refusal::Expired if !context.has_expired => Remedy::Wait,
         Refusal::Removed | Refusal::Expired | Refusal::OtherCa if has_token => Remedy::Join,
         Refusal::OtherCa => Remedy::Wait,
-        Refusal::Removed | Refusal::Expired | Refusal::OtherKey | Refusal::Taken => Remedy::End,
+        Refusal::Removed | Refusal::Expired | Refusal::OtherKey | Refusal::Taken => Remedy::Exit,
     }
 }
 
 /// The message for a rejection: what happened and how to fix it.
 #[must_use]
-pub fn words(node: &str, why: Refusal) -> String {
+pub fn message(node: &str, why: Refusal) -> String {
     match why {
         Refusal::Removed => format!(
             "node {node} was removed from the cluster; to bring it back, start its agent with a new \
@@ -84,16 +84,16 @@ mod tests {
     #[test]
     fn a_token_helps_who_may_come_back() {
         use Refusal::{Expired, OtherCa, OtherKey, Removed, Taken};
-        use Remedy::{End, Join, Wait};
+        use Remedy::{Exit, Join, Wait};
         // name, why, worked before, has a token
-        let means = |has_token| Means {
+        let context = |has_token| RejectionContext {
             has_token,
             has_expired: true,
         };
         let cases = [
-            ("removed while it ran", Removed, true, true, End),
+            ("removed while it ran", Removed, true, true, Exit),
             ("removed, started again", Removed, false, true, Join),
-            ("removed, without a token", Removed, false, false, End),
+            ("removed, without a token", Removed, false, false, Exit),
             ("off for too long", Expired, false, true, Join),
             ("suspended for too long", Expired, true, true, Join),
             (
@@ -101,28 +101,32 @@ mod tests {
                 Expired,
                 false,
                 false,
-                End,
+                Exit,
             ),
-            ("its name is another's", OtherKey, false, true, End),
-            ("copied", Taken, false, true, End),
+            ("its name is another's", OtherKey, false, true, Exit),
+            ("copied", Taken, false, true, Exit),
             ("of a CA that was replaced", OtherCa, true, true, Join),
             ("or so somebody says", OtherCa, true, false, Wait),
         ];
-        for (name, why, worked, has_token, expected) in cases {
-            let refused = Refused { why, worked };
-            assert_eq!(remedy(refused, means(has_token)), expected, "{name}");
-            assert!(words("n1", why).contains("n1"), "{name}");
+        for (name, why, was_accepted, has_token, expected) in cases {
+            let refused = Refused { why, was_accepted };
+            assert_eq!(remedy(refused, context(has_token)), expected, "{name}");
+            assert!(message("n1", why).contains("n1"), "{name}");
         }
         let mistaken = Refused {
             why: Expired,
-            worked: true,
+            was_accepted: true,
         };
         for has_token in [true, false] {
-            let means = Means {
+            let context = RejectionContext {
                 has_token,
                 has_expired: false,
             };
-            assert_eq!(remedy(mistaken, means), Wait, "the server's clock is wrong");
+            assert_eq!(
+                remedy(mistaken, context),
+                Wait,
+                "the server's clock is wrong"
+            );
         }
     }
 }

@@ -16,10 +16,10 @@ use skiff_api::Millis;
 use skiff_api::k8s_openapi::api::core::v1::{HostIP, PodIP, PodStatus};
 use skiff_api::k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
-use crate::memory::{Failures, Health, LastWords};
+use crate::memory::{Failures, Health, TerminationMessages};
 use crate::pod::{DesiredPod, Role};
-use crate::sight::Sight;
-use conditions::{LASTING, PASSING, Progress};
+use crate::sight::ObservedPod;
+use conditions::{PERMANENT_TYPES, PodProgress, RESIZE_TYPES};
 
 /// The status and Event reason for a pod that exceeded its `activeDeadlineSeconds`.
 pub(crate) const DEADLINE_EXCEEDED: &str = "DeadlineExceeded";
@@ -28,17 +28,17 @@ pub(crate) const OVERDUE: &str = "Pod was active on the node longer than the spe
 
 /// All inputs needed to compute a pod's status.
 #[derive(Clone, Copy, Debug)]
-pub struct Facts<'a> {
+pub struct StatusInputs<'a> {
     /// The pod as stored on the servers.
     pub pod: &'a DesiredPod,
     /// The pod's existing sandboxes and containers.
-    pub sight: &'a Sight,
+    pub observed: &'a ObservedPod,
     /// Recent failed starts.
     pub failures: &'a Failures,
     /// The probe results.
     pub health: &'a Health,
     /// The termination messages of exited containers.
-    pub last_words: &'a LastWords,
+    pub termination_messages: &'a TerminationMessages,
     /// The node's IP address.
     pub node_ip: Option<IpAddr>,
     /// The scheme of container ids: the runtime's name.
@@ -49,10 +49,10 @@ pub struct Facts<'a> {
 
 /// Computes the status of a pod.
 #[must_use]
-pub fn status(facts: &Facts<'_>) -> PodStatus {
-    let old = facts.pod.wire.status.clone().unwrap_or_default();
-    let reported = containers::report(facts);
-    let (phase, cause) = phase::of(facts, &reported);
+pub fn status(inputs: &StatusInputs<'_>) -> PodStatus {
+    let old = inputs.pod.wire.status.clone().unwrap_or_default();
+    let reported = containers::report(inputs);
+    let (phase, cause) = phase::of(inputs, &reported);
     let (ephemeral, reported): (Vec<_>, Vec<_>) = reported
         .into_iter()
         .partition(|one| one.role == Role::Ephemeral);
@@ -65,25 +65,25 @@ pub fn status(facts: &Facts<'_>) -> PodStatus {
             .filter(|c| c.role == Role::Sidecar)
             .all(|c| c.status.ready);
     let initialized = is_initialized(&inits, &mains);
-    let progress = Progress {
+    let progress = PodProgress {
         phase,
         initialized,
         ready,
-        resizing: facts
+        resizing: inputs
             .pod
             .parts
             .iter()
-            .any(|part| containers::is_being_resized(facts, part)),
+            .any(|part| containers::is_being_resized(inputs, part)),
     };
-    let conditions = conditions::conditions(facts, progress);
-    let statuses = |list: Vec<containers::Reported>| {
+    let conditions = conditions::conditions(inputs, progress);
+    let statuses = |list: Vec<containers::ContainerReport>| {
         (!list.is_empty()).then(|| list.into_iter().map(|container| container.status).collect())
     };
-    let node_ip = facts
+    let node_ip = inputs
         .node_ip
         .map(|ip| ip.to_string())
         .or_else(|| old.host_ip.clone());
-    let pod_ip = pod_ip(facts).or_else(|| old.pod_ip.clone());
+    let pod_ip = pod_ip(inputs).or_else(|| old.pod_ip.clone());
     PodStatus {
         phase: Some(phase.into()),
         reason: cause.reason,
@@ -96,13 +96,16 @@ pub fn status(facts: &Facts<'_>) -> PodStatus {
         host_ip: node_ip,
         pod_ips: pod_ip.clone().map(|ip| vec![PodIP { ip }]),
         pod_ip,
-        start_time: old.start_time.clone().or_else(|| Some(time(facts.now))),
-        qos_class: Some(qos::class(&facts.pod.spec()).into()),
+        start_time: old.start_time.clone().or_else(|| Some(time(inputs.now))),
+        qos_class: Some(qos::class(&inputs.pod.spec()).into()),
         ..old
     }
 }
 
-fn is_initialized(inits: &[containers::Reported], mains: &[containers::Reported]) -> bool {
+fn is_initialized(
+    inits: &[containers::ContainerReport],
+    mains: &[containers::ContainerReport],
+) -> bool {
     inits.iter().all(|container| match container.role {
         Role::Init => container.has_succeeded(),
         Role::Sidecar => container.status.started.unwrap_or(false),
@@ -121,9 +124,9 @@ pub fn patch(uid: &str, status: &PodStatus) -> Value {
     null_missing_texts(&mut status);
     if let Some(Value::Array(conditions)) = status.get_mut("conditions") {
         let is = |one: &Value, kinds: &[&str]| kinds.iter().any(|kind| one["type"] == *kind);
-        conditions.retain(|one| is(one, &LASTING) || is(one, &PASSING));
+        conditions.retain(|one| is(one, &PERMANENT_TYPES) || is(one, &RESIZE_TYPES));
         conditions.iter_mut().for_each(null_missing_texts);
-        for kind in PASSING {
+        for kind in RESIZE_TYPES {
             if !conditions.iter().any(|one| is(one, &[kind])) {
                 conditions.push(json!({"type": kind, "$patch": "delete"}));
             }
@@ -146,10 +149,10 @@ fn null_missing_texts(of: &mut Value) {
     }
 }
 
-fn pod_ip(facts: &Facts<'_>) -> Option<String> {
-    let sandbox = facts.sight.sandbox()?;
+fn pod_ip(inputs: &StatusInputs<'_>) -> Option<String> {
+    let sandbox = inputs.observed.sandbox()?;
     let ip = if sandbox.host_network {
-        facts.node_ip
+        inputs.node_ip
     } else {
         sandbox.ip
     };

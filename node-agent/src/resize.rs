@@ -1,4 +1,4 @@
-//! In-place resizing of running pods. [`settle`] decides which resizes fit on the node, and [`due`] decides which
+//! In-place resizing of running pods. [`admit`] decides which resizes fit on the node, and [`due`] decides which
 //! containers must be updated. Pure.
 //!
 //! The granted resources are stored in the pod's status, so this module keeps no state. A pod whose new resources do
@@ -12,8 +12,8 @@ use skiff_api::Requests;
 use skiff_api::k8s_openapi::api::core::v1::PodSpec;
 
 use crate::blueprint::resources;
-use crate::fields::Place;
-use crate::pod::{DesiredPod, Part, Pods};
+use crate::fields::NodeContext;
+use crate::pod::{ContainerSummary, DesiredPod, Pods};
 use crate::runtime::{ObservedContainer, Resources};
 use crate::sight::is_running;
 
@@ -22,7 +22,7 @@ pub const RESIZE: &str = "/resize";
 
 /// Why a resize is not granted, in Kubernetes' wording.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Pending {
+pub struct PendingResize {
     /// `Deferred` if other pods could free enough resources, `Infeasible` if the node is too small.
     pub reason: &'static str,
     /// Names the insufficient resource.
@@ -41,7 +41,7 @@ struct Amount {
 }
 
 /// Grants the resizes that fit on the node. Every other resized pod has its spec reverted to its current resources.
-pub fn settle(pods: &mut Pods, node: &Place) {
+pub fn admit(pods: &mut Pods, node: &NodeContext) {
     let is_resized = |pod: &&Arc<DesiredPod>| {
         !pod.terminal && pod.deletion.is_none() && pod.parts.iter().any(|part| part.is_resized)
     };
@@ -64,7 +64,7 @@ pub fn settle(pods: &mut Pods, node: &Place) {
         let uid = &pod.pod.uid;
         let had = given.remove(uid).unwrap_or_default();
         let wanted = requests(&pod.spec());
-        let Some(pending) = judge(&wanted, &had, given.values(), node) else {
+        let Some(pending) = check_fit(&wanted, &had, given.values(), node) else {
             given.insert(Arc::clone(uid), wanted);
             continue;
         };
@@ -77,7 +77,11 @@ pub fn settle(pods: &mut Pods, node: &Place) {
 
 /// The resource settings to apply to a running container; `None` if it already has them.
 #[must_use]
-pub fn due(pod: &DesiredPod, part: &Part, container: &ObservedContainer) -> Option<Resources> {
+pub fn due(
+    pod: &DesiredPod,
+    part: &ContainerSummary,
+    container: &ObservedContainer,
+) -> Option<Resources> {
     if !part.is_resized || !is_running(container) {
         return None;
     }
@@ -87,12 +91,12 @@ pub fn due(pod: &DesiredPod, part: &Part, container: &ObservedContainer) -> Opti
     (container.resources != Some(wanted)).then_some(wanted)
 }
 
-fn judge<'a>(
+fn check_fit<'a>(
     wanted: &Requests,
     had: &Requests,
     others: impl Iterator<Item = &'a Requests>,
-    node: &Place,
-) -> Option<Pending> {
+    node: &NodeContext,
+) -> Option<PendingResize> {
     let (cpu, memory) = others.fold((0_i64, 0_i64), |(cpu, memory), other| {
         (
             cpu.saturating_add(other.cpu_millicores),
@@ -117,7 +121,7 @@ fn judge<'a>(
     ];
     let growing = || amounts.iter().filter(|amount| amount.wanted > amount.had);
     let infeasible = growing().find(|amount| amount.wanted > amount.capacity);
-    let infeasible = infeasible.map(|amount| Pending {
+    let infeasible = infeasible.map(|amount| PendingResize {
         reason: "Infeasible",
         message: format!(
             "Node didn't have enough capacity: {}, requested: {}, capacity: {}",
@@ -127,7 +131,7 @@ fn judge<'a>(
     infeasible.or_else(|| {
         let mut growing = growing();
         let short = growing.find(|one| one.wanted.saturating_add(one.used) > one.capacity)?;
-        Some(Pending {
+        Some(PendingResize {
             reason: "Deferred",
             message: format!(
                 "Node didn't have enough resource: {}, requested: {}, used: {}, capacity: {}",
@@ -160,7 +164,7 @@ fn granted(pod: &DesiredPod) -> PodSpec {
 }
 
 /// A copy of the pod with its containers' current resources, marked as pending.
-fn held_back(pod: &DesiredPod, pending: Pending) -> Option<DesiredPod> {
+fn held_back(pod: &DesiredPod, pending: PendingResize) -> Option<DesiredPod> {
     let mut wire = pod.wire.clone();
     let spec = wire.spec.as_mut()?;
     let inits = spec.init_containers.iter_mut().flatten();

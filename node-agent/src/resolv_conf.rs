@@ -20,18 +20,18 @@ const NDOTS: &str = "ndots:5";
 /// The pod needs the node's DNS server, whose address is not known yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the node's DNS server has no address yet")]
-pub struct NoResolver;
+pub struct NoDnsServer;
 
 /// Generates the file for a pod in `namespace`. `host` is the host's own `resolv.conf`.
 ///
 /// # Errors
-/// [`NoResolver`] if the pod needs the node's DNS server and `cluster` is `None`.
+/// [`NoDnsServer`] if the pod needs the node's DNS server and `cluster` is `None`.
 pub fn of_pod(
     spec: &PodSpec,
     namespace: &str,
     host: &ResolvConf,
     cluster: Option<&ClusterDns>,
-) -> Result<ResolvConf, NoResolver> {
+) -> Result<ResolvConf, NoDnsServer> {
     let host_network = spec.host_network.unwrap_or(false);
     let mut file = match spec.dns_policy.as_deref() {
         Some("None") => ResolvConf::default(),
@@ -63,8 +63,8 @@ fn of_cluster(
     namespace: &str,
     host: &ResolvConf,
     cluster: Option<&ClusterDns>,
-) -> Result<ResolvConf, NoResolver> {
-    let ClusterDns { address, domain } = cluster.ok_or(NoResolver)?;
+) -> Result<ResolvConf, NoDnsServer> {
+    let ClusterDns { address, domain } = cluster.ok_or(NoDnsServer)?;
     let mut searches = vec![
         format!("{namespace}.svc.{domain}"),
         format!("svc.{domain}"),
@@ -86,10 +86,10 @@ fn of_host(
     host: &ResolvConf,
     host_network: bool,
     cluster: Option<&ClusterDns>,
-) -> Result<ResolvConf, NoResolver> {
+) -> Result<ResolvConf, NoDnsServer> {
     let mut file = host.clone();
     if !host_network && file.servers.iter().any(IpAddr::is_loopback) {
-        let resolver = cluster.ok_or(NoResolver)?.address;
+        let resolver = cluster.ok_or(NoDnsServer)?.address;
         file.servers.retain(|server| !server.is_loopback());
         file.servers.insert(0, resolver);
     }

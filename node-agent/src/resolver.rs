@@ -21,13 +21,13 @@ use tokio::net::UnixStream;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use self::child::Child;
+use self::child::DnsProcess;
 use crate::chain::Chain;
 use crate::last_state::{LastState, SERVERS_WAIT};
 use crate::network::{Settings, settings};
 
 /// The DNS server's directory within the agent's data directory.
-pub(crate) const FOLDER: &str = "dns";
+pub(crate) const DIRECTORY: &str = "dns";
 
 /// The DNS port.
 const PORT: u16 = 53;
@@ -36,7 +36,7 @@ const PORT: u16 = 53;
 const RETRY: Duration = Duration::from_millis(500);
 
 /// Timeout for sending an update to the DNS server.
-const WRITE_MAX: Duration = Duration::from_secs(10);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The DNS settings that pods need.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,10 +49,10 @@ pub struct ClusterDns {
 
 /// Why the DNS server cannot be started or updated.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum ResolverError {
+pub(crate) enum DnsServerError {
     /// The DNS server's directory or log file cannot be created.
     #[error("cannot prepare {path}")]
-    Folder {
+    Directory {
         /// The directory.
         path: PathBuf,
         #[source]
@@ -68,20 +68,20 @@ pub(crate) enum ResolverError {
     },
     /// The process exited during startup.
     #[error("the DNS server exited: {last}")]
-    Ended {
+    Exited {
         /// The last line of its log.
         last: String,
     },
     /// The process did not respond in time.
     #[error("the DNS server does not respond")]
-    Silent,
+    Timeout,
     /// Sending an update to the process failed.
     #[error("cannot send an update to the DNS server")]
-    Tell(#[source] io::Error),
+    Update(#[source] io::Error),
 }
 
 /// The task that manages the node's DNS server.
-pub(crate) struct Keeper {
+pub(crate) struct DnsServerManager {
     /// The API client.
     pub(crate) client: Client,
     /// The node's name.
@@ -97,17 +97,17 @@ pub(crate) struct Keeper {
     /// Publishes the DNS settings for pods.
     pub(crate) shown: watch::Sender<Option<ClusterDns>>,
     /// Whether a server has accepted this agent. Until then, a running DNS server is left alone.
-    pub(crate) welcome: watch::Receiver<bool>,
+    pub(crate) accepted: watch::Receiver<bool>,
     /// The saved state, which is served until a server responds.
     pub(crate) last_state: LastState,
 }
 
-impl Keeper {
+impl DnsServerManager {
     /// Runs until dropped. The DNS server keeps running afterwards.
     pub(crate) async fn run(self) {
-        let mut child = Child::new(&self.program, &self.dir);
+        let mut child = DnsProcess::new(&self.program, &self.dir);
         let settings = tokio::select! {
-            settings = self.servers_answer() => settings,
+            settings = self.await_servers() => settings,
             never = self.serve_last_state(&mut child) => match never {},
         };
         let Some(settings) = settings else { return };
@@ -132,7 +132,7 @@ impl Keeper {
             };
             tokio::select! {
                 ended = moved => if ended.is_err() { return },
-                Err(error) = self.attend(&config, &mut child) => {
+                Err(error) = self.supervise(&config, &mut child) => {
                     if failing {
                         tracing::debug!(error = %Chain(&error), "still cannot update the DNS server");
                     } else {
@@ -148,9 +148,9 @@ impl Keeper {
     }
 
     /// Waits until a server has accepted this agent and the network settings and the catalog have arrived.
-    async fn servers_answer(&self) -> Option<Settings> {
-        let (mut welcome, mut catalog) = (self.welcome.clone(), self.catalog.clone());
-        welcome.wait_for(|welcome| *welcome).await.ok()?;
+    async fn await_servers(&self) -> Option<Settings> {
+        let (mut accepted, mut catalog) = (self.accepted.clone(), self.catalog.clone());
+        accepted.wait_for(|accepted| *accepted).await.ok()?;
         let settings = settings::read(&self.client).await;
         catalog.wait_for(|catalog| catalog.synced).await.ok()?;
         Some(settings)
@@ -158,12 +158,12 @@ impl Keeper {
 
     /// Starts a DNS server from the saved state whenever the port is free. A running server is left alone, since its
     /// data is at least as recent.
-    async fn serve_last_state(&self, child: &mut Child) -> Infallible {
+    async fn serve_last_state(&self, child: &mut DnsProcess) -> Infallible {
         sleep(SERVERS_WAIT).await;
         let saved = self.last_state.network().await;
         let found = saved.and_then(|(settings, catalog)| {
             let address = range_address(&catalog, &self.node)?;
-            Some((self.config(address, &settings), feed::everything(&catalog)))
+            Some((self.config(address, &settings), feed::snapshot(&catalog)))
         });
         let Some((config, lines)) = found else {
             return std::future::pending().await;
@@ -208,11 +208,11 @@ impl Keeper {
     }
 
     /// Adopts or starts the DNS server, then sends it updates until an error occurs.
-    async fn attend(
+    async fn supervise(
         &self,
         config: &ProcessConfig,
-        child: &mut Child,
-    ) -> Result<Infallible, ResolverError> {
+        child: &mut DnsProcess,
+    ) -> Result<Infallible, DnsServerError> {
         child.wait_for_address(config.listen.ip()).await;
         let wanted = config.hello();
         let found = child::connect(&self.dir).await;
@@ -221,20 +221,20 @@ impl Keeper {
             other => {
                 if let Ok((stream, hello)) = other {
                     drop(stream);
-                    self.may_replace(&hello, &wanted).await;
+                    self.await_replaceable(&hello, &wanted).await;
                 }
                 child.start(config)?;
-                child.answer(&wanted).await?
+                child.await_hello(&wanted).await?
             }
         };
-        let told = self.tell(stream).await;
+        let sent = self.send_updates(stream).await;
         child.reap();
-        told.map_err(ResolverError::Tell)
+        sent.map_err(DnsServerError::Update)
     }
 
     /// Delays replacing a DNS server that listens on the right address until the catalog is synced, since it has better
     /// data until then.
-    async fn may_replace(&self, found: &Hello, wanted: &Hello) {
+    async fn await_replaceable(&self, found: &Hello, wanted: &Hello) {
         if found.listen != wanted.listen {
             return;
         }
@@ -245,7 +245,7 @@ impl Keeper {
     }
 
     /// Sends the full catalog, then each change, until the DNS server closes the connection.
-    async fn tell(&self, mut stream: BufReader<UnixStream>) -> io::Result<Infallible> {
+    async fn send_updates(&self, mut stream: BufReader<UnixStream>) -> io::Result<Infallible> {
         let mut catalog = self.catalog.clone();
         let mut before: Option<Arc<Catalog>> = None;
         loop {
@@ -253,7 +253,7 @@ impl Keeper {
             // Send only synced catalogs: the DNS server's stale data is better than partial data.
             if now.synced {
                 let lines = match &before {
-                    None => feed::everything(&now),
+                    None => feed::snapshot(&now),
                     Some(before) => feed::changes(before, &now),
                 };
                 write(&mut stream, &lines).await?;
@@ -266,8 +266,8 @@ impl Keeper {
                         return Err(io::Error::other("the catalog watch has stopped"));
                     }
                 }
-                heard = stream.read(&mut byte) => {
-                    heard?;
+                received = stream.read(&mut byte) => {
+                    received?;
                     return Err(io::ErrorKind::ConnectionReset.into());
                 }
             }
@@ -276,13 +276,15 @@ impl Keeper {
 }
 
 async fn start_with(
-    child: &mut Child,
+    child: &mut DnsProcess,
     config: &ProcessConfig,
     lines: &[Line],
-) -> Result<(), ResolverError> {
+) -> Result<(), DnsServerError> {
     child.start(config)?;
-    let mut stream = child.answer(&config.hello()).await?;
-    write(&mut stream, lines).await.map_err(ResolverError::Tell)
+    let mut stream = child.await_hello(&config.hello()).await?;
+    write(&mut stream, lines)
+        .await
+        .map_err(DnsServerError::Update)
 }
 
 fn range_address(catalog: &Catalog, node: &str) -> Option<IpAddr> {
@@ -295,5 +297,5 @@ async fn write(stream: &mut BufReader<UnixStream>, lines: &[Line]) -> io::Result
         serde_json::to_writer(&mut text, line)?;
         text.push(b'\n');
     }
-    timeout(WRITE_MAX, stream.write_all(&text)).await?
+    timeout(WRITE_TIMEOUT, stream.write_all(&text)).await?
 }

@@ -30,12 +30,12 @@ use crate::usage::Counters;
 pub use disk::Disk;
 pub use error::{RuntimeError, Step};
 pub use observed::{
-    ContainerState, EngineInfo, ImageInfo, ImageSummary, NodeNetwork, Observed, ObservedContainer,
-    ObservedSandbox, Stock,
+    ContainerState, ImageInfo, ImageInventory, ImageSummary, NodeNetwork, Observed,
+    ObservedContainer, ObservedSandbox, RuntimeInfo,
 };
 pub use process::{Process, Resize};
 pub use progress::Progress;
-pub use space::MountSpace;
+pub use space::MountNamespace;
 pub use spec::{
     Container, ContainerId, ContainerSpec, Credentials, Driver, Mount, NetworkSpec, PodRef,
     PortMapping, Profile, Propagation, Protocol, Resources, SandboxId, SandboxSpec, Security,
@@ -43,10 +43,10 @@ pub use spec::{
 };
 
 /// The future of a runtime call. Dropping it only stops the wait: Docker may still complete the operation.
-pub type Answer<'a, T> = Pin<Box<dyn Future<Output = Result<T, RuntimeError>> + Send + 'a>>;
+pub type RuntimeFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, RuntimeError>> + Send + 'a>>;
 
 /// A stream of results from the runtime. It ends after its first error.
-pub type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, RuntimeError>> + Send>>;
+pub type RuntimeStream<T> = Pin<Box<dyn Stream<Item = Result<T, RuntimeError>> + Send>>;
 
 /// The bytes of a tar archive, streamed.
 pub type Archive = Pin<Box<dyn Stream<Item = std::io::Result<Bytes>> + Send>>;
@@ -59,36 +59,36 @@ pub type Archive = Pin<Box<dyn Stream<Item = std::io::Result<Bytes>> + Send>>;
 /// Remove and stop calls are idempotent: they succeed if the target is already removed or stopped.
 pub trait Runtime: Send + Sync + 'static {
     /// Information about the runtime and its host. It is slow, so it is called at startup and rarely afterwards.
-    fn info(&self) -> Answer<'_, EngineInfo>;
+    fn info(&self) -> RuntimeFuture<'_, RuntimeInfo>;
 
     /// Checks that the runtime responds. Cheap enough to call every second.
-    fn ping(&self) -> Answer<'_, ()>;
+    fn ping(&self) -> RuntimeFuture<'_, ()>;
 
     /// The file system view in which the runtime resolves the source paths of [`Mount`]s.
-    fn mount_space(&self) -> Answer<'_, MountSpace>;
+    fn mount_space(&self) -> RuntimeFuture<'_, MountNamespace>;
 
     /// Removes a [`Driver`] volume and its data. Succeeds if the volume does not exist.
-    fn remove_volume<'a>(&'a self, name: &'a str) -> Answer<'a, ()>;
+    fn remove_volume<'a>(&'a self, name: &'a str) -> RuntimeFuture<'a, ()>;
 
     /// Sets up the pause image and the node's pod network. The spec is remembered, so that a later sandbox can recreate
     /// a lost network.
     ///
     /// Idempotent. An existing network with a different range is replaced, which disconnects its containers. One that
     /// differs only in MTU is replaced only if it is unused.
-    fn prepare<'a>(&'a self, network: &'a NetworkSpec) -> Answer<'a, NodeNetwork>;
+    fn prepare<'a>(&'a self, network: &'a NetworkSpec) -> RuntimeFuture<'a, NodeNetwork>;
 
     /// All sandboxes and containers of this node, running or not, ordered by creation.
-    fn list(&self) -> Answer<'_, Observed>;
+    fn list(&self) -> RuntimeFuture<'_, Observed>;
 
     /// Creates and starts the sandbox of a pod. If it fails after creating the sandbox, that is listed as not running.
     ///
     /// # Errors
     /// - [`RuntimeError::NameTaken`] if the sandbox of this pod and attempt exists. List and adopt it.
     /// - [`RuntimeError::NoNetwork`] before [`Runtime::prepare`], unless the pod uses the host network.
-    fn run_sandbox<'a>(&'a self, spec: &'a SandboxSpec) -> Answer<'a, SandboxId>;
+    fn run_sandbox<'a>(&'a self, spec: &'a SandboxSpec) -> RuntimeFuture<'a, SandboxId>;
 
     /// The pod IP of a running sandbox. `None` if it uses the host network.
-    fn sandbox_ip<'a>(&'a self, id: &'a SandboxId) -> Answer<'a, Option<IpAddr>>;
+    fn sandbox_ip<'a>(&'a self, id: &'a SandboxId) -> RuntimeFuture<'a, Option<IpAddr>>;
 
     /// Creates a container in a running sandbox; [`Runtime::start_container`] starts it. After a crash between the two
     /// calls, the agent adopts the created container.
@@ -96,10 +96,10 @@ pub trait Runtime: Send + Sync + 'static {
     /// # Errors
     /// [`RuntimeError::ImageMissing`] if the image is not on this node, [`RuntimeError::NameTaken`] if the container of
     /// this pod and attempt already exists.
-    fn create_container<'a>(&'a self, spec: &'a ContainerSpec) -> Answer<'a, ContainerId>;
+    fn create_container<'a>(&'a self, spec: &'a ContainerSpec) -> RuntimeFuture<'a, ContainerId>;
 
     /// Starts a created container. Succeeds if it is already running.
-    fn start_container<'a>(&'a self, id: &'a ContainerId) -> Answer<'a, ()>;
+    fn start_container<'a>(&'a self, id: &'a ContainerId) -> RuntimeFuture<'a, ()>;
 
     /// Changes the CPU and memory limits of a running container. A limit that is not given stays unchanged.
     ///
@@ -109,38 +109,42 @@ pub trait Runtime: Send + Sync + 'static {
         &'a self,
         id: &'a ContainerId,
         resources: &'a Resources,
-    ) -> Answer<'a, ()>;
+    ) -> RuntimeFuture<'a, ()>;
 
     /// Sends the stop signal, then SIGKILL after `grace`, and returns when the container has exited. The stop signal is
     /// the container's, or else the image's, or else SIGTERM.
-    fn stop_container<'a>(&'a self, id: &'a ContainerId, grace: Duration) -> Answer<'a, ()>;
+    fn stop_container<'a>(&'a self, id: &'a ContainerId, grace: Duration) -> RuntimeFuture<'a, ()>;
 
     /// Sends a signal by name, such as `SIGTERM`. Does not wait for its effect.
-    fn signal_container<'a>(&'a self, id: &'a ContainerId, signal: &'a str) -> Answer<'a, ()>;
+    fn signal_container<'a>(
+        &'a self,
+        id: &'a ContainerId,
+        signal: &'a str,
+    ) -> RuntimeFuture<'a, ()>;
 
     /// Removes a container and its logs. Kills it first if it is running.
-    fn remove_container<'a>(&'a self, id: &'a ContainerId) -> Answer<'a, ()>;
+    fn remove_container<'a>(&'a self, id: &'a ContainerId) -> RuntimeFuture<'a, ()>;
 
     /// Kills and removes the sandbox. Stop its containers first, because they lose their network.
-    fn remove_sandbox<'a>(&'a self, id: &'a SandboxId) -> Answer<'a, ()>;
+    fn remove_sandbox<'a>(&'a self, id: &'a SandboxId) -> RuntimeFuture<'a, ()>;
 
     /// Looks up a local image by name.
     ///
     /// # Errors
     /// [`RuntimeError::ImageName`] if the name is invalid.
-    fn image<'a>(&'a self, image: &'a str) -> Answer<'a, Option<ImageInfo>>;
+    fn image<'a>(&'a self, image: &'a str) -> RuntimeFuture<'a, Option<ImageInfo>>;
 
     /// All images on this machine, and which of them are in use.
-    fn images(&self) -> Answer<'_, Stock>;
+    fn images(&self) -> RuntimeFuture<'_, ImageInventory>;
 
     /// Removes an image and all its tags.
     ///
     /// # Errors
     /// [`RuntimeError::Refused`] if a container uses the image.
-    fn remove_image<'a>(&'a self, image: &'a ImageSummary) -> Answer<'a, ()>;
+    fn remove_image<'a>(&'a self, image: &'a ImageSummary) -> RuntimeFuture<'a, ()>;
 
     /// The size and free space of the file system that stores images.
-    fn disk(&self) -> Answer<'_, Disk>;
+    fn disk(&self) -> RuntimeFuture<'_, Disk>;
 
     /// Pulls an image from its registry and reports to `progress`. A name without a tag or digest means `:latest`.
     ///
@@ -151,10 +155,10 @@ pub trait Runtime: Send + Sync + 'static {
         image: &'a str,
         credentials: Option<&'a Credentials>,
         progress: &'a Progress,
-    ) -> Answer<'a, ImageInfo>;
+    ) -> RuntimeFuture<'a, ImageInfo>;
 
     /// Loads the images of a `docker save` archive and returns their names. Fails if the archive stream fails.
-    fn load_images(&self, archive: Archive) -> Answer<'_, Vec<String>>;
+    fn load_images(&self, archive: Archive) -> RuntimeFuture<'_, Vec<String>>;
 
     /// Exports an image's file system as an archive, through a container that is created but never started. An existing
     /// container of that name is replaced. The caller removes the container after reading the archive.
@@ -165,21 +169,25 @@ pub trait Runtime: Send + Sync + 'static {
         &'a self,
         container: &'a Container,
         image: &'a str,
-    ) -> Answer<'a, (ContainerId, Archive)>;
+    ) -> RuntimeFuture<'a, (ContainerId, Archive)>;
 
     /// The disk usage of a container in bytes: its writable layer and its logs. May be slow, because the runtime may
     /// have to visit every file.
-    fn disk_use<'a>(&'a self, id: &'a ContainerId) -> Answer<'a, i64>;
+    fn disk_use<'a>(&'a self, id: &'a ContainerId) -> RuntimeFuture<'a, i64>;
 
     /// The kernel's usage counters of a container that was listed as running, if the agent can read them. Does blocking
     /// file I/O.
     fn counters(&self, id: &ContainerId) -> Option<Counters>;
 
     /// A container's log, oldest first. It stays available after the container exits, until the container is removed.
-    fn logs(&self, id: &ContainerId, options: LogOptions) -> Answers<LogChunk>;
+    fn logs(&self, id: &ContainerId, options: LogOptions) -> RuntimeStream<LogChunk>;
 
     /// Runs a command in a running container and collects its output. Dropping the future terminates the command.
-    fn exec<'a>(&'a self, id: &'a ContainerId, exec: &'a ExecSpec) -> Answer<'a, ExecOutcome>;
+    fn exec<'a>(
+        &'a self,
+        id: &'a ContainerId,
+        exec: &'a ExecSpec,
+    ) -> RuntimeFuture<'a, ExecOutcome>;
 
     /// Starts a command in a running container and returns its standard streams. Without a command, attaches to the
     /// container's main process.
@@ -188,14 +196,14 @@ pub trait Runtime: Send + Sync + 'static {
         id: &'a ContainerId,
         command: Option<&'a [String]>,
         stdio: Stdio,
-    ) -> Answer<'a, Process>;
+    ) -> RuntimeFuture<'a, Process>;
 
     /// Connects to a port on the loopback of a running sandbox.
-    fn dial_loopback<'a>(&'a self, id: &'a SandboxId, port: u16) -> Answer<'a, TcpStream>;
+    fn dial_loopback<'a>(&'a self, id: &'a SandboxId, port: u16) -> RuntimeFuture<'a, TcpStream>;
 
     /// Yields a wake-up for each event on this node's containers. A wake-up only means that the caller should list
     /// again. The stream ends if the runtime becomes unreachable; the caller must then reopen it and list once.
-    fn events(&self) -> Answers<Wake>;
+    fn events(&self) -> RuntimeStream<Wake>;
 
     /// Yields each listed container that exits from now on, where that can be detected without the runtime. This stream
     /// keeps working while the runtime is unreachable.

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use skiff_api::{Key, Kind, Reason, Revision, Subresource};
 use skiff_client::{Client, ClientError, DeleteOptions, Patch, Request, WriteOptions};
 
-use crate::account::Terms;
+use crate::account::TokenSpec;
 use crate::pod::DesiredPod;
 use crate::runtime::PodRef;
 
@@ -20,7 +20,7 @@ pub const MANAGER: &str = "skiff-agent";
 const NAMES_MAX: usize = 20;
 
 /// The future returned by a [`Servers`] method.
-pub type Answer<'a, T> = Pin<Box<dyn Future<Output = Result<T, ClientError>> + Send + 'a>>;
+pub type ApiFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, ClientError>> + Send + 'a>>;
 
 /// Whether the patched object still exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,38 +34,43 @@ pub enum Presence {
 /// The API operations needed to run pods.
 pub trait Servers: Send + Sync + 'static {
     /// Reads an object; `None` if it does not exist.
-    fn read<'a>(&'a self, key: &'a Key) -> Answer<'a, Option<Value>>;
+    fn read<'a>(&'a self, key: &'a Key) -> ApiFuture<'a, Option<Value>>;
 
     /// Requests a new ServiceAccount token that is bound to the pod.
-    fn token<'a>(&'a self, pod: &'a DesiredPod, terms: &'a Terms) -> Answer<'a, String>;
+    fn token<'a>(&'a self, pod: &'a DesiredPod, token_spec: &'a TokenSpec)
+    -> ApiFuture<'a, String>;
 
     /// Applies a strategic merge patch to a pod's status. The patch includes the pod's uid.
-    fn report<'a>(&'a self, pod: &'a PodRef, patch: Value) -> Answer<'a, Presence>;
+    fn report<'a>(&'a self, pod: &'a PodRef, patch: Value) -> ApiFuture<'a, Presence>;
 
     /// Completes the deletion of a pod that is fully removed from this node. A uid precondition protects a new pod with
     /// the same name.
-    fn confirm<'a>(&'a self, pod: &'a PodRef) -> Answer<'a, ()>;
+    fn confirm<'a>(&'a self, pod: &'a PodRef) -> ApiFuture<'a, ()>;
 
     /// Whether all nodes and gateways have applied the endpoints up to `revision`. The server waits up to `wait` before
     /// returning false.
-    fn applied<'a>(&'a self, revision: Revision, wait: Duration) -> Answer<'a, bool>;
+    fn applied<'a>(&'a self, revision: Revision, wait: Duration) -> ApiFuture<'a, bool>;
 
     /// Which of these images the cluster's workloads use or may roll back to.
-    fn needed_images<'a>(&'a self, names: &'a [String]) -> Answer<'a, BTreeSet<String>>;
+    fn needed_images<'a>(&'a self, names: &'a [String]) -> ApiFuture<'a, BTreeSet<String>>;
 
     /// Creates an Event. Its name must be unique.
-    fn create_event<'a>(&'a self, namespace: &'a str, event: Value) -> Answer<'a, ()>;
+    fn create_event<'a>(&'a self, namespace: &'a str, event: Value) -> ApiFuture<'a, ()>;
 
     /// Applies a merge patch to an Event.
-    fn patch_event<'a>(&'a self, key: &'a Key, patch: Value) -> Answer<'a, Presence>;
+    fn patch_event<'a>(&'a self, key: &'a Key, patch: Value) -> ApiFuture<'a, Presence>;
 }
 
 impl Servers for Client {
-    fn read<'a>(&'a self, key: &'a Key) -> Answer<'a, Option<Value>> {
+    fn read<'a>(&'a self, key: &'a Key) -> ApiFuture<'a, Option<Value>> {
         Box::pin(self.get_opt(key))
     }
 
-    fn token<'a>(&'a self, pod: &'a DesiredPod, terms: &'a Terms) -> Answer<'a, String> {
+    fn token<'a>(
+        &'a self,
+        pod: &'a DesiredPod,
+        token_spec: &'a TokenSpec,
+    ) -> ApiFuture<'a, String> {
         Box::pin(async move {
             let (spec, pod) = (pod.spec(), &pod.pod);
             let account = spec
@@ -78,8 +83,8 @@ impl Servers for Client {
                 account.unwrap_or("default"),
             );
             let request = json!({"spec": {
-                "audiences": terms.audience.as_slice(),
-                "expirationSeconds": terms.life.as_secs(),
+                "audiences": token_spec.audience.as_slice(),
+                "expirationSeconds": token_spec.lifetime.as_secs(),
                 "boundObjectRef": {"apiVersion": "v1", "kind": "Pod", "name": pod.name, "uid": pod.uid},
             }});
             let issued: Value = self
@@ -89,7 +94,7 @@ impl Servers for Client {
         })
     }
 
-    fn report<'a>(&'a self, pod: &'a PodRef, patch: Value) -> Answer<'a, Presence> {
+    fn report<'a>(&'a self, pod: &'a PodRef, patch: Value) -> ApiFuture<'a, Presence> {
         Box::pin(async move {
             let patch = Patch::Strategic(patch);
             let key = pod_key(pod);
@@ -99,7 +104,7 @@ impl Servers for Client {
         })
     }
 
-    fn confirm<'a>(&'a self, pod: &'a PodRef) -> Answer<'a, ()> {
+    fn confirm<'a>(&'a self, pod: &'a PodRef) -> ApiFuture<'a, ()> {
         Box::pin(async move {
             let options = DeleteOptions {
                 grace_seconds: Some(0),
@@ -110,7 +115,7 @@ impl Servers for Client {
         })
     }
 
-    fn applied<'a>(&'a self, revision: Revision, wait: Duration) -> Answer<'a, bool> {
+    fn applied<'a>(&'a self, revision: Revision, wait: Duration) -> ApiFuture<'a, bool> {
         #[derive(serde::Deserialize)]
         #[serde(rename_all = "camelCase")]
         struct Applied {
@@ -125,7 +130,7 @@ impl Servers for Client {
         })
     }
 
-    fn needed_images<'a>(&'a self, names: &'a [String]) -> Answer<'a, BTreeSet<String>> {
+    fn needed_images<'a>(&'a self, names: &'a [String]) -> ApiFuture<'a, BTreeSet<String>> {
         #[derive(serde::Deserialize)]
         struct Needed {
             needed: Vec<String>,
@@ -144,7 +149,7 @@ impl Servers for Client {
         })
     }
 
-    fn create_event<'a>(&'a self, namespace: &'a str, event: Value) -> Answer<'a, ()> {
+    fn create_event<'a>(&'a self, namespace: &'a str, event: Value) -> ApiFuture<'a, ()> {
         Box::pin(async move {
             let options = WriteOptions::by(MANAGER);
             match self
@@ -158,7 +163,7 @@ impl Servers for Client {
         })
     }
 
-    fn patch_event<'a>(&'a self, key: &'a Key, patch: Value) -> Answer<'a, Presence> {
+    fn patch_event<'a>(&'a self, key: &'a Key, patch: Value) -> ApiFuture<'a, Presence> {
         Box::pin(async move {
             let options = WriteOptions::by(MANAGER);
             presence(
@@ -173,8 +178,8 @@ fn pod_key(pod: &PodRef) -> Key {
     Key::new(Kind::Pod, &pod.namespace, &pod.name)
 }
 
-fn presence(answer: Result<Value, ClientError>) -> Result<Presence, ClientError> {
-    match answer {
+fn presence(result: Result<Value, ClientError>) -> Result<Presence, ClientError> {
+    match result {
         Ok(_) => Ok(Presence::Known),
         Err(error) if error.is_not_found() || error.is(Reason::Conflict) => Ok(Presence::Gone),
         Err(error) => Err(error),

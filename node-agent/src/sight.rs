@@ -9,11 +9,11 @@ use crate::runtime::{
 };
 
 /// The observed state of all pods on this node, by pod uid.
-pub type Sights = BTreeMap<Arc<str>, Sight>;
+pub type ObservedPods = BTreeMap<Arc<str>, ObservedPod>;
 
 /// The existing sandboxes and containers of one pod.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Sight {
+pub struct ObservedPod {
     /// The pod's namespace, name and uid.
     pub pod: PodRef,
     /// The pod's sandboxes, sorted by attempt.
@@ -21,10 +21,10 @@ pub struct Sight {
     /// The pod's containers by name, each list sorted by attempt.
     pub containers: BTreeMap<Arc<str>, Vec<ObservedContainer>>,
     /// The containers that the agent has stopped, or is stopping, in order to restart them.
-    pub renewed: BTreeSet<ContainerId>,
+    pub pending_restarts: BTreeSet<ContainerId>,
 }
 
-impl Sight {
+impl ObservedPod {
     /// The state of a pod with no sandboxes or containers.
     #[must_use]
     pub const fn empty(pod: PodRef) -> Self {
@@ -32,7 +32,7 @@ impl Sight {
             pod,
             sandboxes: Vec::new(),
             containers: BTreeMap::new(),
-            renewed: BTreeSet::new(),
+            pending_restarts: BTreeSet::new(),
         }
     }
 
@@ -45,7 +45,7 @@ impl Sight {
     /// The pod's current sandbox: the newest running one, or else the one in which a container was most recently
     /// started.
     #[must_use]
-    pub fn home(&self) -> Option<&SandboxId> {
+    pub fn current_sandbox(&self) -> Option<&SandboxId> {
         let started = self
             .all()
             .filter(|one| one.state != ContainerState::Created);
@@ -94,27 +94,35 @@ pub const fn is_running(container: &ObservedContainer) -> bool {
 
 /// Groups the runtime's list by pod.
 #[must_use]
-pub fn sort(observed: Observed) -> Sights {
-    let mut sights = Sights::new();
+pub fn group_by_pod(observed: Observed) -> ObservedPods {
+    let mut observed_pods = ObservedPods::new();
     for sandbox in observed.sandboxes {
-        entry(&mut sights, &sandbox.pod).sandboxes.push(sandbox);
+        entry(&mut observed_pods, &sandbox.pod)
+            .sandboxes
+            .push(sandbox);
     }
     for container in observed.containers {
-        let sight = entry(&mut sights, &container.container.pod);
+        let observed_pod = entry(&mut observed_pods, &container.container.pod);
         let name = Arc::clone(&container.container.name);
-        sight.containers.entry(name).or_default().push(container);
+        observed_pod
+            .containers
+            .entry(name)
+            .or_default()
+            .push(container);
     }
-    for sight in sights.values_mut() {
-        sight.sandboxes.sort_by_key(|sandbox| sandbox.attempt);
-        for attempts in sight.containers.values_mut() {
+    for observed_pod in observed_pods.values_mut() {
+        observed_pod
+            .sandboxes
+            .sort_by_key(|sandbox| sandbox.attempt);
+        for attempts in observed_pod.containers.values_mut() {
             attempts.sort_by_key(|container| container.container.attempt);
         }
     }
-    sights
+    observed_pods
 }
 
-fn entry<'a>(sights: &'a mut Sights, pod: &PodRef) -> &'a mut Sight {
-    sights
+fn entry<'a>(observed_pods: &'a mut ObservedPods, pod: &PodRef) -> &'a mut ObservedPod {
+    observed_pods
         .entry(Arc::clone(&pod.uid))
-        .or_insert_with(|| Sight::empty(pod.clone()))
+        .or_insert_with(|| ObservedPod::empty(pod.clone()))
 }

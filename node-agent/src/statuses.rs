@@ -20,7 +20,7 @@ use crate::servers::Servers;
 const PARALLEL: usize = 16;
 
 /// A sent status is sent again if it has not appeared in the watch after this time.
-const ECHO: Duration = Duration::from_secs(5);
+const RESEND_AFTER: Duration = Duration::from_secs(5);
 
 /// Retry delay after a failed patch.
 const RETRY: Duration = Duration::from_secs(1);
@@ -42,12 +42,12 @@ struct Entry {
     /// The last status sent, and when.
     sent: Option<(PodStatus, Instant)>,
     /// A patch is in flight. A newer status must wait, so that patches arrive in order.
-    under_way: bool,
+    in_flight: bool,
 }
 
 impl Statuses {
     /// Queues a pod's status, unless the servers already have it or it was just sent.
-    pub fn tell(&self, pod: &DesiredPod, status: PodStatus) {
+    pub fn enqueue(&self, pod: &DesiredPod, status: PodStatus) {
         let known = pod.wire.status.as_ref() == Some(&status);
         let mut pods = self.lock();
         let entry = pods
@@ -56,17 +56,17 @@ impl Statuses {
                 pod: pod.pod.clone(),
                 waiting: None,
                 sent: None,
-                under_way: false,
+                in_flight: false,
             });
-        let told = entry
+        let recently_sent = entry
             .sent
             .as_ref()
-            .is_some_and(|(sent, at)| *sent == status && at.elapsed() < ECHO);
+            .is_some_and(|(sent, at)| *sent == status && at.elapsed() < RESEND_AFTER);
         if known {
             // The watch has confirmed the status. If the servers overwrite it now, it is resent immediately.
             entry.sent = None;
         }
-        if known || told {
+        if known || recently_sent {
             entry.waiting = None;
         } else {
             entry.waiting = Some(status);
@@ -81,19 +81,19 @@ impl Statuses {
 
     /// Sends queued statuses until dropped.
     pub async fn send(&self, servers: Arc<dyn Servers>) {
-        let mut under_way = JoinSet::new();
+        let mut in_flight = JoinSet::new();
         loop {
-            while under_way.len() < PARALLEL {
+            while in_flight.len() < PARALLEL {
                 let Some((pod, status)) = self.take() else {
                     break;
                 };
                 let (this, servers) = (self.clone(), Arc::clone(&servers));
-                under_way.spawn(async move { this.send_one(&*servers, pod, status).await });
+                in_flight.spawn(async move { this.send_one(&*servers, pod, status).await });
             }
-            let full = under_way.len() >= PARALLEL;
+            let full = in_flight.len() >= PARALLEL;
             tokio::select! {
                 () = self.0.wake.notified(), if !full => {}
-                Some(ended) = under_way.join_next() => {
+                Some(ended) = in_flight.join_next() => {
                     if let Err(error) = ended {
                         tracing::error!(%error, "the task sending a pod status failed");
                     }
@@ -109,7 +109,7 @@ impl Statuses {
             tokio::time::sleep(RETRY).await;
         }
         if let Some(entry) = self.lock().get_mut(&pod.uid) {
-            entry.under_way = false;
+            entry.in_flight = false;
             if failed.is_some() {
                 entry.sent = None;
                 entry.waiting.get_or_insert(status);
@@ -123,10 +123,10 @@ impl Statuses {
         let mut pods = self.lock();
         let entry = pods
             .values_mut()
-            .find(|e| e.waiting.is_some() && !e.under_way)?;
+            .find(|e| e.waiting.is_some() && !e.in_flight)?;
         let status = entry.waiting.take()?;
         entry.sent = Some((status.clone(), Instant::now()));
-        entry.under_way = true;
+        entry.in_flight = true;
         Some((entry.pod.clone(), status))
     }
 

@@ -1,5 +1,5 @@
-//! Evicts pods that exceed `emptyDir.sizeLimit` or their `ephemeral-storage` limits, as the kubelet does. [`Watch`]
-//! measures usage and [`verdict`] decides.
+//! Evicts pods that exceed `emptyDir.sizeLimit` or their `ephemeral-storage` limits, as the kubelet does. [`StorageMonitor`]
+//! measures usage and [`eviction_message`] decides.
 
 mod walk;
 mod watch;
@@ -10,9 +10,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use skiff_api::k8s_openapi::api::core::v1::Volume;
 use skiff_api::quantity;
 
-pub use walk::Walk;
-pub use watch::Watch;
-pub(crate) use watch::folder;
+pub use walk::DiskUsageScan;
+pub use watch::StorageMonitor;
+pub(crate) use watch::directory_size;
 
 use crate::pod::{DesiredPod, Pods, Role};
 use crate::pod_limit::{PodLimit, limit};
@@ -22,7 +22,7 @@ const RESOURCE: &str = "ephemeral-storage";
 
 /// A pod's disk usage, in bytes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Used {
+pub struct StorageUsage {
     /// Usage of each disk-backed `emptyDir` volume, by name.
     pub volumes: BTreeMap<String, i64>,
     /// Usage of each container's writable layer and logs, by name.
@@ -33,7 +33,7 @@ pub struct Used {
 
 /// The eviction message, in the kubelet's wording; `None` if the pod is within its limits.
 #[must_use]
-pub fn verdict(pod: &DesiredPod, used: &Used) -> Option<String> {
+pub fn eviction_message(pod: &DesiredPod, used: &StorageUsage) -> Option<String> {
     let spec = pod.spec();
     for volume in spec.volumes.iter().flatten() {
         let taken = used.volumes.get(&volume.name);
@@ -68,7 +68,7 @@ pub fn verdict(pod: &DesiredPod, used: &Used) -> Option<String> {
 
 /// Which parts of a pod's disk usage must be measured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Measured {
+enum MeasureScope {
     /// Only the volumes that have a `sizeLimit`.
     Volumes,
     /// Everything, because a container has an `ephemeral-storage` limit.
@@ -76,14 +76,14 @@ enum Measured {
 }
 
 /// Which parts of a pod must be measured; `None` if it has no storage limits.
-fn measured(pod: &DesiredPod) -> Option<Measured> {
+fn measured(pod: &DesiredPod) -> Option<MeasureScope> {
     if PodLimit::of(pod, RESOURCE).is_set {
-        return Some(Measured::All);
+        return Some(MeasureScope::All);
     }
     let spec = pod.spec();
     let mut volumes = spec.volumes.iter().flatten();
     let is_limited = volumes.any(|volume| size_limit(volume).is_some());
-    is_limited.then_some(Measured::Volumes)
+    is_limited.then_some(MeasureScope::Volumes)
 }
 
 /// The `sizeLimit` of a disk-backed `emptyDir`, in bytes and as written. `None` for a memory-backed one, which cannot
@@ -101,7 +101,7 @@ pub struct Evicted(Mutex<BTreeMap<Arc<str>, Arc<str>>>);
 
 impl Evicted {
     /// Records that a pod must be evicted.
-    pub fn note(&self, uid: &Arc<str>, why: &str) {
+    pub fn record(&self, uid: &Arc<str>, why: &str) {
         self.lock().insert(Arc::clone(uid), why.into());
     }
 
@@ -142,7 +142,7 @@ mod tests {
         let free = || json!({"name": "b"});
         let volume = |source: Value| json!([{"name": "v", "emptyDir": source}]);
         let small = || volume(json!({"sizeLimit": "1Ki"}));
-        let used = |volume, a, b| Used {
+        let used = |volume, a, b| StorageUsage {
             volumes: [("v".into(), volume)].into(),
             containers: [("a".into(), a), ("b".into(), b)].into(),
             files: 0,
@@ -180,18 +180,21 @@ mod tests {
             ),
         ];
         for (name, first, volumes, used, expected) in cases {
-            let found = verdict(&pod(json!([first]), volumes), &used);
+            let found = eviction_message(&pod(json!([first]), volumes), &used);
             assert_eq!(found.unwrap_or_default(), expected, "{name}");
         }
-        let written = Used {
+        let written = StorageUsage {
             files: 1025,
-            ..Used::default()
+            ..StorageUsage::default()
         };
         let one = pod(json!([limited("a", "1Ki")]), json!([]));
-        assert!(verdict(&one, &written).is_some(), "a long last message");
+        assert!(
+            eviction_message(&one, &written).is_some(),
+            "a long last message"
+        );
         let both = pod(json!([limited("a", "1Ki"), limited("b", "1Mi")]), json!([]));
         assert_eq!(
-            verdict(&both, &used(0, 1025, 0)).unwrap_or_default(),
+            eviction_message(&both, &used(0, 1025, 0)).unwrap_or_default(),
             "Container a exceeded its local ephemeral storage limit \"1Ki\". "
         );
     }

@@ -16,7 +16,7 @@ pub struct JoinToken {
 /// The text is not a valid join token.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("invalid join token: expected ID.SECRET.SHA256, as printed by `skiff token create`")]
-pub struct NoToken;
+pub struct InvalidToken;
 
 impl JoinToken {
     /// The whole token, for the `Authorization` header.
@@ -33,7 +33,7 @@ impl JoinToken {
 
     /// Whether a CA certificate (DER) matches the hash in the token.
     #[must_use]
-    pub fn vouches_for(&self, ca_der: &[u8]) -> bool {
+    pub fn matches_ca(&self, ca_der: &[u8]) -> bool {
         sha256_hex(ca_der) == self.ca_hash
     }
 }
@@ -44,19 +44,19 @@ pub(crate) fn sha256_hex(bytes: &[u8]) -> String {
 }
 
 impl FromStr for JoinToken {
-    type Err = NoToken;
+    type Err = InvalidToken;
 
-    fn from_str(text: &str) -> Result<Self, NoToken> {
+    fn from_str(text: &str) -> Result<Self, InvalidToken> {
         let text = text.trim();
         let mut parts = text.split('.');
         let (Some(id), Some(secret), Some(hash), None) =
             (parts.next(), parts.next(), parts.next(), parts.next())
         else {
-            return Err(NoToken);
+            return Err(InvalidToken);
         };
         let is_hash = hash.len() == 64 && hash.bytes().all(|byte| byte.is_ascii_hexdigit());
         if id.is_empty() || secret.is_empty() || !is_hash {
-            return Err(NoToken);
+            return Err(InvalidToken);
         }
         Ok(Self {
             text: text.to_owned(),
@@ -98,8 +98,8 @@ mod tests {
     fn a_token_vouches_for_its_ca_only() {
         let hash = "2cf24dba5fb0a30e26e83b2ac5b9e29e1b161e5c1fa7425e73043362938b9824";
         let token: JoinToken = format!("id.secret.{hash}").parse().expect("a token");
-        assert!(token.vouches_for(b"hello"));
-        assert!(!token.vouches_for(b"hullo"));
+        assert!(token.matches_ca(b"hello"));
+        assert!(!token.matches_ca(b"hullo"));
         assert!(!format!("{token:?}").contains("secret"));
     }
 }

@@ -26,7 +26,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
-use self::word::Word;
+use self::word::Admission;
 use crate::chain::Chain;
 use crate::https::{self, HttpsError};
 use crate::identity::Identity;
@@ -85,12 +85,12 @@ pub struct Tunnel {
     /// The currently connected servers.
     pub connected: watch::Sender<BTreeSet<Server>>,
     /// Notified when a server signals that the server list or the CAs have changed.
-    pub news: Arc<Notify>,
+    pub servers_changed: Arc<Notify>,
     /// Set when a server rejects this agent.
     pub refused: watch::Sender<Option<Refused>>,
     /// Whether any server has ever accepted this process as the node's agent. A process with a copied data directory
     /// has the same key and may have been accepted instead.
-    pub welcome: watch::Sender<bool>,
+    pub accepted: watch::Sender<bool>,
 }
 
 /// Why a reverse connection failed or was lost.
@@ -124,7 +124,7 @@ struct Redial {
     /// Whether the current failure has been logged as a warning.
     failing: bool,
     /// Whether the server has ever accepted this process.
-    worked: bool,
+    was_accepted: bool,
     /// When the server first reported that another process is the node's agent.
     taken: Option<Instant>,
 }
@@ -135,26 +135,26 @@ impl Redial {
         Self {
             wait,
             failing: false,
-            worked: false,
+            was_accepted: false,
             taken: None,
         }
     }
 
-    /// The next reconnect delay. `chance`, in `0.0..1.0`, scales it to between half and all of the current back-off.
-    fn wait(&mut self, chance: f64) -> Duration {
-        let wait = self.wait.mul_f64(0.5 + chance / 2.0);
+    /// The next reconnect delay. `jitter`, in `0.0..1.0`, scales it to between half and all of the current back-off.
+    fn wait(&mut self, jitter: f64) -> Duration {
+        let wait = self.wait.mul_f64(0.5 + jitter / 2.0);
         self.wait = (self.wait * 2).min(WAIT_MAX);
         wait
     }
 }
 
 /// A guard that keeps a server in the `connected` set until it is dropped.
-struct Link<'a> {
+struct ConnectedGuard<'a> {
     connected: &'a watch::Sender<BTreeSet<Server>>,
     server: &'a Server,
 }
 
-impl<'a> Link<'a> {
+impl<'a> ConnectedGuard<'a> {
     fn new(connected: &'a watch::Sender<BTreeSet<Server>>, server: &'a Server) -> Self {
         connected.send_modify(|all| {
             all.insert(server.clone());
@@ -163,7 +163,7 @@ impl<'a> Link<'a> {
     }
 }
 
-impl Drop for Link<'_> {
+impl Drop for ConnectedGuard<'_> {
     fn drop(&mut self) {
         self.connected.send_modify(|all| {
             all.remove(self.server);
@@ -173,27 +173,29 @@ impl Drop for Link<'_> {
 
 impl Tunnel {
     /// Maintains the connection to one server, reconnecting as needed. Runs until dropped.
-    async fn keep(self: Arc<Self>, server: Server) {
-        let (mut redial, mut told_of_ca) = (Redial::new(), false);
+    async fn maintain(self: Arc<Self>, server: Server) {
+        let (mut redial, mut logged_ca_mismatch) = (Redial::new(), false);
         loop {
-            let word = Arc::new(Word::of(&server));
+            let admission = Arc::new(Admission::of(&server));
             let identity = Arc::clone(&self.identity.borrow());
-            let ended = Arc::clone(&self).connection(&server, &identity, &word);
+            let ended = Arc::clone(&self).connection(&server, &identity, &admission);
             let ended = ended.await;
             // Ignore a rejection of a certificate that has since been replaced.
             let current = Arc::ptr_eq(&identity, &self.identity.borrow());
-            let refused = redial.learn(&word, Instant::now()).filter(|_| current);
-            told_of_ca &= !word.was_accepted();
+            let refused = redial
+                .record_outcome(&admission, Instant::now())
+                .filter(|_| current);
+            logged_ca_mismatch &= !admission.was_accepted();
             match ended {
-                Err(TunnelError::Dial { source, .. }) if source.is_of_other_ca() && current => {
-                    if !std::mem::replace(&mut told_of_ca, true) {
+                Err(TunnelError::Dial { source, .. }) if source.is_ca_mismatch() && current => {
+                    if !std::mem::replace(&mut logged_ca_mismatch, true) {
                         tracing::warn!(
                             "server {server} has a different CA: it belongs to another cluster"
                         );
                     }
                 }
                 _ if refused.is_some() => {}
-                Ok(()) if word.was_accepted() => {
+                Ok(()) if admission.was_accepted() => {
                     tracing::info!(%server, "the server closed the connection");
                 }
                 Ok(()) => tracing::debug!(%server, "the server closed the connection"),
@@ -217,13 +219,13 @@ impl Tunnel {
         self: Arc<Self>,
         server: &Server,
         identity: &Identity,
-        word: &Arc<Word>,
+        admission: &Arc<Admission>,
     ) -> Result<(), TunnelError> {
         let name = || server.to_string();
         let config = config(identity).map_err(TunnelError::Tls)?;
         let failed = |source: HttpsError| {
-            if source.is_of_other_ca() {
-                word.refuse(Refusal::OtherCa);
+            if source.is_ca_mismatch() {
+                admission.refuse(Refusal::OtherCa);
             }
             TunnelError::Dial {
                 server: name(),
@@ -235,10 +237,12 @@ impl Tunnel {
         if stream.get_ref().1.alpn_protocol() != Some(ALPN) {
             return Err(TunnelError::NotSkiff { server: name() });
         }
-        https::heard(&mut stream, server).await.map_err(failed)?;
-        let _link = Link::new(&self.connected, server);
+        https::await_first_bytes(&mut stream, server)
+            .await
+            .map_err(failed)?;
+        let _link = ConnectedGuard::new(&self.connected, server);
         Arc::clone(&self)
-            .serve(stream, Arc::clone(word))
+            .serve(stream, Arc::clone(admission))
             .await
             .map_err(|source| TunnelError::Broken {
                 server: name(),
@@ -247,13 +251,17 @@ impl Tunnel {
     }
 
     /// Serves requests on an open connection until it closes.
-    async fn serve<S>(self: Arc<Self>, stream: S, word: Arc<Word>) -> Result<(), hyper::Error>
+    async fn serve<S>(
+        self: Arc<Self>,
+        stream: S,
+        admission: Arc<Admission>,
+    ) -> Result<(), hyper::Error>
     where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
         let service = service_fn(move |request| {
-            let (this, word) = (Arc::clone(&self), Arc::clone(&word));
-            async move { Ok::<_, std::convert::Infallible>(this.answer(request, &word).await) }
+            let (this, admission) = (Arc::clone(&self), Arc::clone(&admission));
+            async move { Ok::<_, std::convert::Infallible>(this.respond(request, &admission).await) }
         });
         hyper::server::conn::http2::Builder::new(TokioExecutor::new())
             .timer(TokioTimer::new())

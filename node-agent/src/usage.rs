@@ -15,7 +15,7 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use crate::runtime::{ContainerId, ContainerState, Runtime};
-use crate::sight::{Sight, Sights, is_running};
+use crate::sight::{ObservedPod, ObservedPods, is_running};
 
 /// Minimum interval between samples, however frequent the requests. The first request waits this long for its second
 /// sample.
@@ -50,7 +50,7 @@ impl Meter {
     pub(crate) async fn measure(
         &self,
         runtime: &Arc<dyn Runtime>,
-        sights: &Arc<Sights>,
+        observed_pods: &Arc<ObservedPods>,
     ) -> Option<NodeUsage> {
         let mut samples = self.0.lock().await;
         samples.retain(|sample| sample.at.elapsed() < AGE_MAX);
@@ -59,9 +59,9 @@ impl Meter {
             if let Some(last) = samples.back() {
                 tokio::time::sleep_until(last.at + GAP).await;
             }
-            let (runtime, sights) = (Arc::clone(runtime), Arc::clone(sights));
+            let (runtime, observed_pods) = (Arc::clone(runtime), Arc::clone(observed_pods));
             samples.push_back(
-                tokio::task::spawn_blocking(move || sample(&*runtime, &sights))
+                tokio::task::spawn_blocking(move || sample(&*runtime, &observed_pods))
                     .await
                     .ok()?,
             );
@@ -73,16 +73,16 @@ impl Meter {
         Some(between(
             samples.front()?,
             samples.back()?,
-            sights,
+            observed_pods,
             jiff::Timestamp::now().into(),
         ))
     }
 }
 
-fn sample(runtime: &dyn Runtime, sights: &Sights) -> Sample {
-    let running = sights
+fn sample(runtime: &dyn Runtime, observed_pods: &ObservedPods) -> Sample {
+    let running = observed_pods
         .values()
-        .flat_map(Sight::all)
+        .flat_map(ObservedPod::all)
         .filter(|one| is_running(one));
     Sample {
         at: Instant::now(),
@@ -94,7 +94,7 @@ fn sample(runtime: &dyn Runtime, sights: &Sights) -> Sample {
 }
 
 /// The usage between two samples. A container that is only in the second sample is measured from its start.
-fn between(first: &Sample, last: &Sample, sights: &Sights, now: Millis) -> NodeUsage {
+fn between(first: &Sample, last: &Sample, observed_pods: &ObservedPods, now: Millis) -> NodeUsage {
     let window = last.at.duration_since(first.at);
     let mut found = NodeUsage {
         window_millis: window.as_millis().try_into().unwrap_or(u32::MAX),
@@ -104,7 +104,7 @@ fn between(first: &Sample, last: &Sample, sights: &Sights, now: Millis) -> NodeU
             .map(|(first, last)| last.since(first.cpu_nanos, window)),
         pods: BTreeMap::new(),
     };
-    for one in sights.values().flat_map(Sight::all) {
+    for one in observed_pods.values().flat_map(ObservedPod::all) {
         if let (Some(counters), ContainerState::Running { started_at }) =
             (last.containers.get(&one.id), &one.state)
         {

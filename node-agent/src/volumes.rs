@@ -27,16 +27,16 @@ use std::path::{Path, PathBuf};
 
 use skiff_api::k8s_openapi::api::core::v1::Volume;
 
-pub(crate) use claim::{Claimed, claim_name};
+pub(crate) use claim::{ResolvedVolume, claim_name};
 pub use content::{Content, ContentError, holds_files, wanted};
-pub use managed::Managed;
-pub use mounts::{Mounts, Start};
-pub use stage::Stage;
+pub use managed::ManagedVolumes;
+pub use mounts::{ContainerStart, Mounts};
+pub use stage::StagingDir;
 
-use crate::fields::Place;
+use crate::fields::NodeContext;
 use crate::pod::DesiredPod;
 use crate::refs::Refs;
-use crate::runtime::MountSpace;
+use crate::runtime::MountNamespace;
 use empty_dir::{is_memory, memory_dir};
 
 /// Why a volume could not be prepared or mounted.
@@ -130,20 +130,20 @@ pub enum VolumeError {
 
 /// The inputs, other than the pod, needed to prepare volumes.
 #[derive(Clone, Copy, Debug)]
-pub struct Given<'a> {
+pub struct VolumeInputs<'a> {
     /// The ConfigMaps, Secrets and tokens that the volumes project.
     pub refs: &'a Refs,
     /// The node's properties.
-    pub place: &'a Place,
+    pub node: &'a NodeContext,
     /// The mount namespace in which Docker resolves paths.
-    pub space: &'a MountSpace,
+    pub space: &'a MountNamespace,
 }
 
 /// The volumes of a node's pods.
 #[derive(Clone, Debug)]
 pub struct Volumes {
     root: PathBuf,
-    managed: Managed,
+    managed: ManagedVolumes,
 }
 
 impl Volumes {
@@ -152,7 +152,7 @@ impl Volumes {
     pub fn new(data_dir: &Path) -> Self {
         Self {
             root: data_dir.join("pods"),
-            managed: Managed::new(data_dir),
+            managed: ManagedVolumes::new(data_dir),
         }
     }
 
@@ -160,18 +160,18 @@ impl Volumes {
     ///
     /// # Errors
     /// [`VolumeError`] for the first volume that fails.
-    pub fn prepare(&self, pod: &DesiredPod, given: &Given<'_>) -> Result<(), VolumeError> {
+    pub fn prepare(&self, pod: &DesiredPod, inputs: &VolumeInputs<'_>) -> Result<(), VolumeError> {
         for volume in pod.spec().volumes.iter().flatten() {
-            self.make(pod, volume, given)?;
+            self.prepare_one(pod, volume, inputs)?;
         }
         Ok(())
     }
 
-    fn make(
+    fn prepare_one(
         &self,
         pod: &DesiredPod,
         volume: &Volume,
-        given: &Given<'_>,
+        inputs: &VolumeInputs<'_>,
     ) -> Result<(), VolumeError> {
         let name = || volume.name.clone();
         let dir = self.dir(pod, volume);
@@ -179,7 +179,7 @@ impl Volumes {
         let context = spec.security_context.as_ref();
         let group = context.and_then(|context| u32::try_from(context.fs_group?).ok());
         if let Some(source) = &volume.empty_dir {
-            let made = empty_dir::make(pod, source, &dir, group, given);
+            let made = empty_dir::create(pod, source, &dir, group, inputs);
             return made.map_err(|source| VolumeError::Disk {
                 volume: name(),
                 step: "create",
@@ -198,7 +198,7 @@ impl Volumes {
             // An image volume is unpacked in an earlier step, and its content never changes.
             return Ok(());
         }
-        let content = content::of(volume, pod, given.refs, given.place)
+        let content = content::of(volume, pod, inputs.refs, inputs.node)
             .map_err(|source| VolumeError::Content {
                 volume: name(),
                 source,
@@ -216,7 +216,7 @@ impl Volumes {
     ///
     /// # Errors
     /// A file system operation failed. The next call removes the rest.
-    pub fn remove(&self, uid: &str, space: &MountSpace) -> Result<(), VolumeError> {
+    pub fn remove(&self, uid: &str, space: &MountNamespace) -> Result<(), VolumeError> {
         let failed = |step, path: PathBuf, source| VolumeError::Disk {
             volume: "(all)".into(),
             step,
@@ -224,7 +224,7 @@ impl Volumes {
             source,
         };
         stage::clear_all(uid, space)
-            .map_err(|source| failed("unmount", stage::PLACE.into(), source))?;
+            .map_err(|source| failed("unmount", stage::STAGING_ROOT.into(), source))?;
         for path in [self.root.join(uid), memory_dir(uid)] {
             remove_all(&path, space).map_err(|source| failed("remove", path, source))?;
         }
@@ -265,7 +265,7 @@ impl Volumes {
     pub fn write_shared_file(&self, uid: &str, name: &str, text: &str) -> Result<(), VolumeError> {
         let path = self.shared_file(uid, name);
         // Writing truncates the file, so skip it if the content is unchanged.
-        if holds(&path, text).unwrap_or(false) {
+        if has_content(&path, text).unwrap_or(false) {
             return Ok(());
         }
         let dir = path.parent().unwrap_or(&self.root);
@@ -310,16 +310,16 @@ impl Volumes {
 ///
 /// # Errors
 /// Something could not be unmounted or removed.
-pub(crate) fn forget(data_dir: Option<&Path>, uid: &str) -> io::Result<()> {
-    stage::clear_all(uid, &MountSpace::own())?;
+pub(crate) fn remove_pod_mounts(data_dir: Option<&Path>, uid: &str) -> io::Result<()> {
+    stage::clear_all(uid, &MountNamespace::own())?;
     if let Some(data_dir) = data_dir {
         mounted::clear(&Volumes::new(data_dir).root.join(uid))?;
     }
-    remove_all(&memory_dir(uid), &MountSpace::own())
+    remove_all(&memory_dir(uid), &MountNamespace::own())
 }
 
 /// Whether a file's content equals `text`. Limits the read, because a container may have made the file huge.
-fn holds(path: &Path, text: &str) -> io::Result<bool> {
+fn has_content(path: &Path, text: &str) -> io::Result<bool> {
     let mut found = Vec::new();
     let bytes_max = text.len() as u64 + 1;
     File::open(path)?.take(bytes_max).read_to_end(&mut found)?;
@@ -327,7 +327,7 @@ fn holds(path: &Path, text: &str) -> io::Result<bool> {
 }
 
 /// Removes a directory. Unmounts everything inside it first, so that mounted data is not deleted.
-fn remove_all(dir: &Path, space: &MountSpace) -> io::Result<()> {
+fn remove_all(dir: &Path, space: &MountNamespace) -> io::Result<()> {
     space.enter(|| mounted::clear(dir))?;
     // Also unmount in the agent's own mount namespace, which may have inherited the mounts when it was created.
     mounted::clear(dir)?;
@@ -337,7 +337,7 @@ fn remove_all(dir: &Path, space: &MountSpace) -> io::Result<()> {
     }
 }
 
-fn make_file(path: &Path) -> io::Result<()> {
+fn create_message_file(path: &Path) -> io::Result<()> {
     if let Some(dir) = path.parent() {
         fs::create_dir_all(dir)?;
     }

@@ -22,39 +22,39 @@ use skiff_api::Millis;
 use skiff_network::Catalog;
 use tokio::sync::{Semaphore, watch};
 
-pub(crate) use image_volume::Pieces;
-pub use last_read::LastRead;
-pub use names::Names;
+pub(crate) use image_volume::BlockingArchiveReader;
+pub use last_read::ConfigCache;
+pub use names::NameResolution;
 pub use tokens::Tokens;
 
-use crate::allowance::Allowance;
+use crate::allowance::NodePolicy;
 use crate::chain::Chain;
-use crate::events::{Events, Tone};
-use crate::fields::Place;
-use crate::images::{Pulls, Room};
-use crate::memory::{Failure, FailureKind, Failures, Renewed, WHOLE_POD};
+use crate::events::{EventType, Events};
+use crate::fields::NodeContext;
+use crate::images::{Pulls, SpaceReclaimer};
+use crate::memory::{Failure, FailureKind, Failures, PendingRestarts, WHOLE_POD};
 use crate::network::{Isolation, NetworkState};
 use crate::plan::Action;
 use crate::pod::{DesiredPod, Role};
 use crate::probe::Hooks;
-use crate::refs::{Refs, Wanted};
+use crate::refs::{RefSet, Refs};
 use crate::runtime::{PodRef, Runtime, RuntimeError};
 use crate::servers::Servers;
-use crate::sight::Sight;
+use crate::sight::ObservedPod;
 use crate::storage::Evicted;
-use crate::volumes::{Given, VolumeError, Volumes};
+use crate::volumes::{VolumeError, VolumeInputs, Volumes};
 
 /// A shared function that returns the current time.
 pub type Clock = Arc<dyn Fn() -> Millis + Send + Sync>;
 
 /// The shared dependencies for executing any pod's actions.
-pub struct Tools {
+pub struct PodServices {
     /// The container runtime.
     pub runtime: Arc<dyn Runtime>,
     /// The API, for reading configuration and confirming deletions.
     pub servers: Arc<dyn Servers>,
     /// The cache of ConfigMaps and Secrets.
-    pub last_read: LastRead,
+    pub config_cache: ConfigCache,
     /// The tokens of the pods' ServiceAccounts.
     pub tokens: Tokens,
     /// The pods' volumes on disk.
@@ -66,11 +66,11 @@ pub struct Tools {
     /// Limits concurrent image pulls.
     pub pulls: Pulls,
     /// Frees disk space before a pull.
-    pub room: Room,
+    pub reclaimer: SpaceReclaimer,
     /// The node properties that the downward API exposes to pods.
-    pub place: Place,
+    pub node: NodeContext,
     /// The host features that pods may use.
-    pub allowance: Allowance,
+    pub policy: NodePolicy,
     /// Recent failed starts.
     pub failures: Arc<Mutex<Failures>>,
     /// The pods that this node is evicting.
@@ -78,11 +78,11 @@ pub struct Tools {
     /// The containers that are running their `postStart` hook.
     pub hooks: Hooks,
     /// The containers that are being stopped for a restart.
-    pub renewed: Renewed,
+    pub pending_restarts: PendingRestarts,
     /// This node's current view of Services and their endpoints.
     pub catalog: watch::Receiver<Arc<Catalog>>,
     /// The inputs for pods' `resolv.conf` and `hosts` files.
-    pub names: Names,
+    pub names: NameResolution,
     /// The wall clock, which the runtime also uses for its timestamps.
     pub clock: Clock,
     /// The status of the pod network.
@@ -95,7 +95,7 @@ pub struct Tools {
 
 /// Why an action failed.
 #[derive(Debug)]
-enum Stopped {
+enum ActionError {
     /// A failure to record, so that it shows in the pod's status and causes a back-off.
     Failed(FailureKind, String),
     /// A runtime error whose effect the next container list will show.
@@ -104,22 +104,22 @@ enum Stopped {
     Retry(String),
 }
 
-impl Tools {
+impl PodServices {
     /// Locks the record of failed starts.
     pub(crate) fn failures(&self) -> MutexGuard<'_, Failures> {
         self.failures.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Fetches the ConfigMaps and Secrets that a pod references.
-    async fn fetch(&self, namespace: &str, wanted: Wanted) -> Result<Refs, Stopped> {
+    async fn fetch(&self, namespace: &str, wanted: RefSet) -> Result<Refs, ActionError> {
         let mut refs = Refs::default();
         for name in wanted {
             let key = last_read::key(namespace, &name);
             let read = self.servers.read(&key).await;
-            let object = self.last_read.learn(key, read).map_err(|error| {
-                let word = name.kind.word();
+            let object = self.config_cache.update(key, read).map_err(|error| {
+                let word = name.kind.label();
                 let message = format!("cannot read {word} {:?}: {}", name.name, Chain(&error));
-                Stopped::Failed(FailureKind::Config, message)
+                ActionError::Failed(FailureKind::Config, message)
             })?;
             refs.insert(name, object.as_deref());
         }
@@ -128,33 +128,33 @@ impl Tools {
 
     /// Refreshes the files in a pod's volumes.
     pub(crate) async fn refresh_volumes(&self, pod: Arc<DesiredPod>) {
-        if let Err(Stopped::Failed(_, why)) = self.make_volumes(&pod).await {
+        if let Err(ActionError::Failed(_, why)) = self.prepare_volumes(&pod).await {
             tracing::debug!(pod = %pod.pod, why, "cannot refresh a pod's volumes");
         }
     }
 
-    async fn make_volumes(&self, pod: &Arc<DesiredPod>) -> Result<(), Stopped> {
+    async fn prepare_volumes(&self, pod: &Arc<DesiredPod>) -> Result<(), ActionError> {
         let refs = self
             .fetch(&pod.pod.namespace, crate::volumes::wanted(pod))
             .await;
         let mut refs = refs.map_err(|stopped| match stopped {
-            Stopped::Failed(_, why) => Stopped::Failed(FailureKind::Volume, why),
-            other @ (Stopped::Runtime(_) | Stopped::Retry(_)) => other,
+            ActionError::Failed(_, why) => ActionError::Failed(FailureKind::Volume, why),
+            other @ (ActionError::Runtime(_) | ActionError::Retry(_)) => other,
         })?;
         self.add_tokens(pod, &mut refs).await?;
         let space = self.runtime.mount_space().await;
-        let space = space.map_err(Stopped::Runtime)?;
-        let (volumes, pod, place) = (self.volumes.clone(), Arc::clone(pod), self.place.clone());
+        let space = space.map_err(ActionError::Runtime)?;
+        let (volumes, pod, node) = (self.volumes.clone(), Arc::clone(pod), self.node.clone());
         on_disk(move || {
-            let (refs, place, space) = (&refs, &place, &space);
-            volumes.prepare(&pod, &Given { refs, place, space })
+            let (refs, node, space) = (&refs, &node, &space);
+            volumes.prepare(&pod, &VolumeInputs { refs, node, space })
         })
         .await
     }
 
-    async fn remove_volumes(&self, uid: Arc<str>) -> Result<(), Stopped> {
+    async fn remove_volumes(&self, uid: Arc<str>) -> Result<(), ActionError> {
         let space = self.runtime.mount_space().await;
-        let (volumes, space) = (self.volumes.clone(), space.map_err(Stopped::Runtime)?);
+        let (volumes, space) = (self.volumes.clone(), space.map_err(ActionError::Runtime)?);
         on_disk(move || volumes.remove(&uid, &space)).await
     }
 
@@ -169,14 +169,14 @@ impl Tools {
 /// Runs blocking disk I/O off the async threads.
 async fn on_disk<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, VolumeError> + Send + 'static,
-) -> Result<T, Stopped> {
+) -> Result<T, ActionError> {
     match tokio::task::spawn_blocking(work).await {
         Ok(Ok(done)) => Ok(done),
-        Ok(Err(error)) => Err(Stopped::Failed(
+        Ok(Err(error)) => Err(ActionError::Failed(
             FailureKind::Volume,
             Chain(&error).to_string(),
         )),
-        Err(error) => Err(Stopped::Retry(error.to_string())),
+        Err(error) => Err(ActionError::Retry(error.to_string())),
     }
 }
 
@@ -192,32 +192,32 @@ pub enum Outcome {
 }
 
 /// The execution of one pod's actions.
-pub struct Work {
+pub struct PodWorker {
     /// The shared dependencies.
-    pub tools: Arc<Tools>,
+    pub tools: Arc<PodServices>,
     /// The pod's namespace, name and uid.
     pub pod: PodRef,
     /// The desired pod; `None` if it no longer exists in the API.
     pub desired: Option<Arc<DesiredPod>>,
     /// The observed state from which the actions were computed.
-    pub sight: Sight,
+    pub observed: ObservedPod,
     /// Whether the wait for the pod's network policies has already happened.
     pub isolated: bool,
     /// When the first container began stopping.
-    pub ending: Option<Instant>,
+    pub stop_started: Option<Instant>,
 }
 
-impl Work {
+impl PodWorker {
     /// Executes the actions in order. After a failure, only independent actions continue: for example, one main
     /// container can start although another cannot.
-    pub async fn carry_out(mut self, actions: Vec<Action>) -> Outcome {
+    pub async fn execute(mut self, actions: Vec<Action>) -> Outcome {
         for action in actions {
             match self.step(&action).await {
                 Ok(()) if action == Action::ConfirmDeletion => return Outcome::Confirmed,
                 Ok(()) => {}
                 Err(stopped) => {
-                    let goes_on = self.note(&action, stopped);
-                    if !goes_on {
+                    let can_continue = self.handle_error(&action, stopped);
+                    if !can_continue {
                         return Outcome::Stuck;
                     }
                 }
@@ -226,11 +226,11 @@ impl Work {
         Outcome::Done
     }
 
-    async fn step(&mut self, action: &Action) -> Result<(), Stopped> {
+    async fn step(&mut self, action: &Action) -> Result<(), ActionError> {
         let runtime = Arc::clone(&self.tools.runtime);
         match action {
             Action::AwaitPredecessor(why) => {
-                Err(Stopped::Failed(FailureKind::Predecessor, why.clone()))
+                Err(ActionError::Failed(FailureKind::Predecessor, why.clone()))
             }
             Action::StartSandbox { attempt } => self.start_sandbox(*attempt).await,
             Action::StartContainer { name, attempt } => self.start_container(name, *attempt).await,
@@ -240,27 +240,30 @@ impl Work {
             }
             Action::Stop(stops) => self.stop(stops).await,
             Action::RemoveContainer(id) => self.remove_container(id).await,
-            Action::RemoveSandbox(id) => runtime.remove_sandbox(id).await.map_err(Stopped::Runtime),
+            Action::RemoveSandbox(id) => runtime
+                .remove_sandbox(id)
+                .await
+                .map_err(ActionError::Runtime),
             Action::RemoveVolumes => self.tools.remove_volumes(Arc::clone(&self.pod.uid)).await,
             Action::ConfirmDeletion => self
                 .tools
                 .servers
                 .confirm(&self.pod)
                 .await
-                .map_err(|error| Stopped::Retry(Chain(&error).to_string())),
+                .map_err(|error| ActionError::Retry(Chain(&error).to_string())),
         }
     }
 
     /// Records a failed action in the failure list and as an Event, or logs it. Returns whether the remaining actions
     /// should run.
-    fn note(&self, action: &Action, stopped: Stopped) -> bool {
+    fn handle_error(&self, action: &Action, stopped: ActionError) -> bool {
         let (kind, message) = match stopped {
-            Stopped::Failed(kind, message) => (kind, message),
-            Stopped::Runtime(error) => {
+            ActionError::Failed(kind, message) => (kind, message),
+            ActionError::Runtime(error) => {
                 tracing::warn!(pod = %self.pod, error = %Chain(&error), "a pod action failed; will retry");
-                return self.stays() && matches!(action, Action::RemoveSandbox(_));
+                return self.should_keep_running() && matches!(action, Action::RemoveSandbox(_));
             }
-            Stopped::Retry(why) => {
+            ActionError::Retry(why) => {
                 tracing::warn!(pod = %self.pod, error = why, "a pod action failed; will retry");
                 return false;
             }
@@ -269,7 +272,7 @@ impl Work {
             return false;
         };
         let Action::StartContainer { name, .. } = action else {
-            self.keep(&Arc::from(WHOLE_POD), kind, &message);
+            self.record_failure(&Arc::from(WHOLE_POD), kind, &message);
             let reason = if kind == FailureKind::Sandbox {
                 "FailedCreatePodSandBox"
             } else {
@@ -277,10 +280,10 @@ impl Work {
             };
             self.tools
                 .events
-                .pod(&self.pod, Tone::Warning, reason, message);
+                .pod(&self.pod, EventType::Warning, reason, message);
             return false;
         };
-        self.keep(name, kind, &message);
+        self.record_failure(name, kind, &message);
         let message = match kind {
             FailureKind::Image => {
                 let image = desired.container(name).and_then(|one| one.image.clone());
@@ -299,29 +302,29 @@ impl Work {
             | FailureKind::Create
             | FailureKind::Run => format!("Error: {message}"),
         };
-        let whose = (&**desired, &**name);
+        let subject = (&**desired, &**name);
         self.tools
             .events
-            .container(whose, Tone::Warning, event_reason(kind), message);
+            .container(subject, EventType::Warning, event_reason(kind), message);
         desired
             .part(name)
             .is_some_and(|part| matches!(part.role, Role::Main | Role::Ephemeral))
     }
 
     /// Whether the pod should keep running. If so, failing to remove an old sandbox must not block it.
-    fn stays(&self) -> bool {
+    fn should_keep_running(&self) -> bool {
         let pod = self.desired.as_ref();
         pod.is_some_and(|pod| pod.deletion.is_none())
     }
 
-    fn keep(&self, name: &Arc<str>, kind: FailureKind, message: &str) {
+    fn record_failure(&self, name: &Arc<str>, kind: FailureKind, message: &str) {
         let failure = Failure {
             kind,
             message: message.into(),
             at: (self.tools.clock)(),
             count: 1,
         };
-        self.tools.failures().note(&self.pod.uid, name, failure);
+        self.tools.failures().record(&self.pod.uid, name, failure);
     }
 }
 

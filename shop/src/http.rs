@@ -6,7 +6,7 @@ use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
 /// Read and write timeout in the middle of a request or response.
-const SILENCE_MAX: Duration = Duration::from_secs(3);
+const IO_TIMEOUT: Duration = Duration::from_secs(3);
 /// Keep-alive timeout between requests. Proxies close their idle connections sooner.
 const IDLE_MAX: Duration = Duration::from_secs(120);
 /// Maximum size of the request line and headers. The shop's own are under 200 bytes.
@@ -14,12 +14,12 @@ const HEAD_BYTES_MAX: u64 = 16 * 1024;
 /// Maximum size of a request body. Bodies are read only to be discarded.
 const BODY_BYTES_MAX: u64 = 64 * 1024;
 /// Maximum size of another service's response. Carts and orders are short lists.
-const ANSWER_BYTES_MAX: u64 = 1024 * 1024;
+const RESPONSE_BYTES_MAX: u64 = 1024 * 1024;
 /// Connect timeout. A slower connection usually means that the target machine is down.
-const CONNECT_MAX: Duration = Duration::from_secs(1);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum number of connection attempts. A retry may reach another pod of the Service, and is safe because nothing was
 /// sent yet.
-const CONNECTS: u32 = 3;
+const CONNECT_ATTEMPTS: u32 = 3;
 
 /// A parsed HTTP request.
 #[derive(Debug, PartialEq, Eq)]
@@ -59,7 +59,7 @@ pub(crate) struct Connection<'a> {
 
 /// A request, and whether its connection should be kept alive.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Asked {
+pub(crate) struct IncomingRequest {
     pub(crate) request: Request,
     pub(crate) keep: bool,
 }
@@ -75,18 +75,18 @@ impl<'a> Connection<'a> {
 
     /// Waits for the start of the next request. Returns `false` if the peer closed the connection or stayed idle too
     /// long.
-    pub(crate) fn waits(&mut self) -> bool {
-        let patient = self.stream.set_read_timeout(Some(IDLE_MAX)).is_ok();
-        patient && self.reader.fill_buf().is_ok_and(|bytes| !bytes.is_empty())
+    pub(crate) fn wait_for_request(&mut self) -> bool {
+        let has_timeout = self.stream.set_read_timeout(Some(IDLE_MAX)).is_ok();
+        has_timeout && self.reader.fill_buf().is_ok_and(|bytes| !bytes.is_empty())
     }
 
     /// Reads one request and discards its body.
     ///
     /// # Errors
     /// On a timeout, end of stream, an exceeded limit, or invalid HTTP.
-    pub(crate) fn read(&mut self) -> io::Result<Asked> {
-        self.stream.set_read_timeout(Some(SILENCE_MAX))?;
-        self.stream.set_write_timeout(Some(SILENCE_MAX))?;
+    pub(crate) fn read(&mut self) -> io::Result<IncomingRequest> {
+        self.stream.set_read_timeout(Some(IO_TIMEOUT))?;
+        self.stream.set_write_timeout(Some(IO_TIMEOUT))?;
         let head = parse_head(&mut (&mut self.reader).take(HEAD_BYTES_MAX))?;
         let mut body = (&mut self.reader).take(BODY_BYTES_MAX);
         match head.body {
@@ -97,7 +97,7 @@ impl<'a> Connection<'a> {
             Body::Length(_) => return Err(invalid("the body is too large")),
             Body::Chunked => skip_chunks(&mut body)?,
         }
-        Ok(head.asked)
+        Ok(head.incoming)
     }
 }
 
@@ -110,7 +110,7 @@ enum Body {
 }
 
 struct Head {
-    asked: Asked,
+    incoming: IncomingRequest,
     body: Body,
 }
 
@@ -147,7 +147,7 @@ fn parse_head(head: &mut impl BufRead) -> io::Result<Head> {
         }
     }
     Ok(Head {
-        asked: Asked { request, keep },
+        incoming: IncomingRequest { request, keep },
         body,
     })
 }
@@ -221,13 +221,13 @@ pub(crate) fn call(address: &str, method: &str, target: &str) -> io::Result<Resp
     let unknown = || io::Error::new(io::ErrorKind::NotFound, "the name has no address");
     let resolved = address.to_socket_addrs()?.next().ok_or_else(unknown)?;
     let mut stream = connect(resolved)?;
-    stream.set_read_timeout(Some(SILENCE_MAX))?;
+    stream.set_read_timeout(Some(IO_TIMEOUT))?;
     write!(
         stream,
         "{method} {target} HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n\r\n"
     )?;
 
-    let mut answer = BufReader::new(stream.take(ANSWER_BYTES_MAX));
+    let mut answer = BufReader::new(stream.take(RESPONSE_BYTES_MAX));
     let mut first = String::new();
     answer.read_line(&mut first)?;
     let status = first
@@ -249,8 +249,8 @@ pub(crate) fn call(address: &str, method: &str, target: &str) -> io::Result<Resp
 fn connect(address: SocketAddr) -> io::Result<TcpStream> {
     let mut tries = 1;
     loop {
-        match TcpStream::connect_timeout(&address, CONNECT_MAX) {
-            Err(_) if tries < CONNECTS => tries += 1,
+        match TcpStream::connect_timeout(&address, CONNECT_TIMEOUT) {
+            Err(_) if tries < CONNECT_ATTEMPTS => tries += 1,
             outcome => return outcome,
         }
     }
@@ -267,8 +267,8 @@ mod tests {
     #[test]
     fn a_request_is_its_first_line() {
         let head = parse("POST /cart/ann?item=tea&n=2 HTTP/1.1\r\nhost: x\r\n\r\n");
-        let asked = head.unwrap_or_else(|err| panic!("{err}")).asked;
-        let request = asked.request;
+        let incoming = head.unwrap_or_else(|err| panic!("{err}")).incoming;
+        let request = incoming.request;
         assert_eq!((&*request.method, &*request.path), ("POST", "/cart/ann"));
         assert_eq!(
             (request.param("item"), request.param("x")),
@@ -291,7 +291,7 @@ mod tests {
         ];
         for (rest, keep, body) in cases {
             let head = parse(&format!("GET / {rest}\r\n")).unwrap_or_else(|err| panic!("{err}"));
-            assert_eq!((head.asked.keep, head.body), (keep, body), "{rest}");
+            assert_eq!((head.incoming.keep, head.body), (keep, body), "{rest}");
         }
     }
 

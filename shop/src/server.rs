@@ -8,7 +8,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::config::Config;
-use crate::http::{self, Asked, Connection, Request, Response};
+use crate::http::{self, Connection, IncomingRequest, Request, Response};
 use crate::service::{Service, failure};
 
 /// Maximum number of concurrent connections. Each has a thread; further ones wait in the listen backlog.
@@ -131,7 +131,7 @@ impl Server {
         // Each response is a single write, so Nagle's algorithm would only add delay.
         stream.set_nodelay(true).unwrap_or_default();
         let mut connection = Connection::new(stream);
-        while connection.waits() {
+        while connection.wait_for_request() {
             self.change(|load| {
                 load.busy += 1;
                 load.last = Instant::now();
@@ -147,14 +147,14 @@ impl Server {
     /// Serves one request. Returns whether to keep the connection open.
     fn serve_one(&self, stream: &TcpStream, connection: &mut Connection<'_>) -> bool {
         let began = Instant::now();
-        let Asked { request, keep } = match connection.read() {
+        let IncomingRequest { request, keep } = match connection.read() {
             Ok(asked) => asked,
             Err(err) => {
                 self.log(&format!("bad request: {err}"));
                 return false;
             }
         };
-        let response = self.answer(&request);
+        let response = self.respond(&request);
         let keep = keep && !self.stopping.load(Ordering::SeqCst);
         let micros = began.elapsed().as_micros();
         let Request { method, path, .. } = &request;
@@ -174,7 +174,7 @@ impl Server {
         keep && written.is_ok()
     }
 
-    fn answer(&self, request: &Request) -> Response {
+    fn respond(&self, request: &Request) -> Response {
         let age = self.started.elapsed();
         let Config {
             ready_after,

@@ -43,10 +43,11 @@ impl Service {
             .filter(|part| !part.is_empty())
             .collect();
         match (self.config.role, &*request.method, parts.as_slice()) {
-            (_, "GET", ["version"]) => ok(self.signed().done()),
-            (Role::User, "GET", ["users"]) => {
-                ok(self.signed().raw("users", &json::array(CUSTOMERS)).done())
-            }
+            (_, "GET", ["version"]) => ok(self.base_response().done()),
+            (Role::User, "GET", ["users"]) => ok(self
+                .base_response()
+                .raw("users", &json::array(CUSTOMERS))
+                .done()),
             (Role::User, "GET", ["users", name]) => self.user(name),
             (Role::Cart, "GET", ["cart", user]) => ok(self.cart(user).done()),
             (Role::Cart, "POST", ["cart", user]) => self.fill(user, request.param("item")),
@@ -54,11 +55,16 @@ impl Service {
                 locked(&self.carts).remove(*user);
                 ok(self.cart(user).done())
             }
-            (Role::Payment, "GET", ["pay"]) => ok(self.signed().text("takes", "any coin").done()),
+            (Role::Payment, "GET", ["pay"]) => {
+                ok(self.base_response().text("takes", "any coin").done())
+            }
             (Role::Payment, "POST", ["pay", user]) => self.pay(user, request.param("cents")),
             (Role::Order, "GET", ["orders"]) => {
                 let orders = locked(&self.orders).join(",");
-                ok(self.signed().raw("orders", &format!("[{orders}]")).done())
+                ok(self
+                    .base_response()
+                    .raw("orders", &format!("[{orders}]"))
+                    .done())
             }
             (Role::Order, "POST", ["orders", user]) => self.order(user),
             (Role::Front, "GET", []) => ok(self.front()),
@@ -70,7 +76,7 @@ impl Service {
     }
 
     /// Starts a response with the fields that identify this service, version and instance.
-    fn signed(&self) -> Object {
+    fn base_response(&self) -> Object {
         Object::default()
             .text("service", self.config.role.name())
             .text("version", &self.config.version)
@@ -81,7 +87,7 @@ impl Service {
         if !CUSTOMERS.contains(&name) {
             return failure(404, &format!("{name} is not a customer"));
         }
-        ok(self.signed().text("user", name).done())
+        ok(self.base_response().text("user", name).done())
     }
 
     fn cart(&self, user: &str) -> Object {
@@ -89,7 +95,7 @@ impl Service {
         let items = carts.get(user).map(Vec::as_slice).unwrap_or_default();
         let cents = (items.len() * PRICE_CENTS).to_string();
         let items = json::array(items.iter().map(String::as_str));
-        self.signed()
+        self.base_response()
             .text("user", user)
             .raw("items", &items)
             .raw("cents", &cents)
@@ -121,7 +127,7 @@ impl Service {
             return failure(404, "missing or invalid query parameter ?cents=");
         };
         let receipt = self
-            .signed()
+            .base_response()
             .text("user", user)
             .raw("paid", &cents.to_string());
         Response {
@@ -133,17 +139,17 @@ impl Service {
     /// Places an order by calling the user, cart and payment services in turn. The first failure becomes the response.
     fn order(&self, user: &str) -> Response {
         let order = self
-            .ask(Role::User, "GET", &format!("/users/{user}"))
+            .call_service(Role::User, "GET", &format!("/users/{user}"))
             .and_then(|user_found| {
-                let cart = self.ask(Role::Cart, "GET", &format!("/cart/{user}"))?;
+                let cart = self.call_service(Role::Cart, "GET", &format!("/cart/{user}"))?;
                 let cents = number(&cart, "cents").unwrap_or_default();
                 let payment = format!("/pay/{user}?cents={cents}");
-                let paid = self.ask(Role::Payment, "POST", &payment)?;
+                let paid = self.call_service(Role::Payment, "POST", &payment)?;
                 Ok((user_found, cart, paid))
             });
         let order = match order {
             Ok((user_found, cart, paid)) => self
-                .signed()
+                .base_response()
                 .raw(Role::User.name(), &user_found)
                 .raw(Role::Cart.name(), &cart)
                 .raw(Role::Payment.name(), &paid),
@@ -162,7 +168,7 @@ impl Service {
     }
 
     /// Calls another service. Returns the body on success, or the error response for our own client.
-    fn ask(&self, role: Role, method: &str, target: &str) -> Result<String, Response> {
+    fn call_service(&self, role: Role, method: &str, target: &str) -> Result<String, Response> {
         let name = role.name();
         let Some(address) = self.config.neighbours.get(&role) else {
             return Err(failure(
@@ -182,8 +188,8 @@ impl Service {
         self.config
             .neighbours
             .iter()
-            .fold(self.signed(), |page, (role, _)| {
-                let answer = self.ask(*role, "GET", "/version");
+            .fold(self.base_response(), |page, (role, _)| {
+                let answer = self.call_service(*role, "GET", "/version");
                 page.raw(
                     role.name(),
                     &answer.unwrap_or_else(|response| response.body),
@@ -229,7 +235,7 @@ mod tests {
         Service::new(Config::parse(args, |_| None).unwrap_or_else(|why| panic!("{why}")))
     }
 
-    fn ask(service: &Service, line: &str) -> (u16, String) {
+    fn call_service(service: &Service, line: &str) -> (u16, String) {
         let (method, target) = line.split_once(' ').unwrap_or_default();
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
         let [method, path, query] = [method, path, query].map(str::to_owned);
@@ -278,7 +284,7 @@ mod tests {
             ),
         ];
         for (line, request, status, part) in cases {
-            let (found, body) = ask(&service(line), request);
+            let (found, body) = call_service(&service(line), request);
             assert_eq!(found, status, "{line}: {request}: {body}");
             assert!(body.contains(part), "{line}: {request}: {body}");
         }
@@ -288,10 +294,10 @@ mod tests {
     fn a_cart_is_bounded() {
         let cart = service("cart");
         for _ in 0..KEPT_MAX {
-            assert_eq!(ask(&cart, "POST /cart/ann?item=tea").0, 201);
+            assert_eq!(call_service(&cart, "POST /cart/ann?item=tea").0, 201);
         }
-        assert_eq!(ask(&cart, "POST /cart/ann?item=tea").0, 503);
-        assert_eq!(ask(&cart, "DELETE /cart/ann").0, 200);
-        assert_eq!(ask(&cart, "POST /cart/ann?item=tea").0, 201);
+        assert_eq!(call_service(&cart, "POST /cart/ann?item=tea").0, 503);
+        assert_eq!(call_service(&cart, "DELETE /cart/ann").0, 200);
+        assert_eq!(call_service(&cart, "POST /cart/ann?item=tea").0, 201);
     }
 }

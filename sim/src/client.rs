@@ -7,16 +7,16 @@ use skiff_api::{Kind, Revision};
 use skiff_store::watch::Interest;
 
 use crate::context::Context;
-use crate::event::{Event, Turn};
-use crate::follow::{self, Follow, News};
-use crate::history::{Act, Operation, Outcome};
-use crate::message::{Answer, Call, Message, Peer, Refusal};
+use crate::event::{ClientTask, Event};
+use crate::follow::{self, WatchUpdate, Watcher};
+use crate::history::{KeyOperation, Operation, Outcome};
+use crate::message::{Call, CallError, CallOutput, Message, Peer};
 use crate::options::Workload;
 use crate::time::millis;
 use crate::workload::{self, stack};
 
 /// Request timeout in milliseconds.
-const PATIENCE_MILLIS: u64 = 6000;
+const TIMEOUT_MILLIS: u64 = 6000;
 
 /// A simulated API client.
 #[derive(Debug)]
@@ -28,10 +28,10 @@ pub struct Client {
     known: BTreeMap<String, (u64, u64)>,
     written: u64,
     /// Calls that must succeed before random operations start. A stack: the last one runs first.
-    duties: Vec<Call>,
+    required_calls: Vec<Call>,
     /// Calls to make once the faults have ended.
-    ending: Vec<Call>,
-    pub(crate) follow: Follow,
+    final_calls: Vec<Call>,
+    pub(crate) follow: Watcher,
 }
 
 #[derive(Debug)]
@@ -53,9 +53,9 @@ impl Client {
             2 => Interest::Namespace(Kind::Deployment, workload::NAMESPACE.into()),
             _ => Interest::All,
         };
-        let (duties, ending) = match (index, context.options.workload) {
-            (0, _) => (workload::beginning(), Vec::new()),
-            (1, Workload::Stack) => (stack::beginning(), stack::ending()),
+        let (required_calls, final_calls) = match (index, context.options.workload) {
+            (0, _) => (workload::setup_calls(), Vec::new()),
+            (1, Workload::Stack) => (stack::setup_calls(), stack::teardown_calls()),
             _ => Default::default(),
         };
         Self {
@@ -64,32 +64,32 @@ impl Client {
             waiting: None,
             known: BTreeMap::new(),
             written: 0,
-            duties,
-            ending,
-            follow: Follow::new(Peer::Client(index), interest, server),
+            required_calls,
+            final_calls,
+            follow: Watcher::new(Peer::Client(index), interest, server),
         }
     }
 
     /// Whether all required calls have succeeded and no request is pending.
     pub(crate) const fn is_done(&self) -> bool {
-        self.waiting.is_none() && self.duties.is_empty() && self.ending.is_empty()
+        self.waiting.is_none() && self.required_calls.is_empty() && self.final_calls.is_empty()
     }
 
     /// Runs a scheduled task.
-    pub(crate) fn turn(&mut self, context: &mut Context, turn: Turn) {
+    pub(crate) fn run(&mut self, context: &mut Context, turn: ClientTask) {
         match turn {
-            Turn::Next if self.waiting.is_none() => self.next(context),
-            Turn::Next => {}
-            Turn::TimeOut(id) => {
+            ClientTask::Next if self.waiting.is_none() => self.next(context),
+            ClientTask::Next => {}
+            ClientTask::TimeOut(id) => {
                 if self
                     .waiting
                     .as_ref()
                     .is_some_and(|waiting| waiting.id == id)
                 {
-                    self.answered(context, Err(Refusal::Unknown));
+                    self.on_response(context, Err(CallError::Unknown));
                 }
             }
-            Turn::Follow => self.follow.begin(context),
+            ClientTask::Follow => self.follow.begin(context),
         }
     }
 
@@ -107,14 +107,14 @@ impl Client {
             return;
         };
         if self.follow.listing() == Some(response.id) {
-            let news = self.follow.answer(context, response.answer);
+            let news = self.follow.listed(context, response.result);
             self.follow_on(context, Some(news));
         } else if self
             .waiting
             .as_ref()
             .is_some_and(|one| one.id == response.id)
         {
-            self.answered(context, response.answer);
+            self.on_response(context, response.result);
         }
     }
 
@@ -124,21 +124,21 @@ impl Client {
             let news = self.follow.lost(context);
             self.follow_on(context, Some(news));
         } else if self.waiting.as_ref().is_some_and(|one| one.id == id) {
-            self.answered(context, Err(Refusal::Unknown));
+            self.on_response(context, Err(CallError::Unknown));
         }
     }
 
-    fn follow_on(&self, context: &mut Context, news: Option<News>) {
-        if matches!(news, Some(News::Lost)) {
+    fn follow_on(&self, context: &mut Context, news: Option<WatchUpdate>) {
+        if matches!(news, Some(WatchUpdate::Lost)) {
             let delay = context.some_millis(100, 1500);
-            context.after(delay, self.event(Turn::Follow));
+            context.after(delay, self.event(ClientTask::Follow));
         }
     }
 
-    const fn event(&self, turn: Turn) -> Event {
+    const fn event(&self, turn: ClientTask) -> Event {
         Event::Client {
             client: self.index,
-            turn,
+            task: turn,
         }
     }
 
@@ -146,11 +146,11 @@ impl Client {
         if context.rng.per_mille(150) {
             self.server = context.rng.index(context.options.servers);
         }
-        if context.calm && self.duties.is_empty() {
-            self.duties = std::mem::take(&mut self.ending);
+        if context.calm && self.required_calls.is_empty() {
+            self.required_calls = std::mem::take(&mut self.final_calls);
         }
-        if let Some(call) = self.duties.last().cloned() {
-            self.ask(context, call.clone(), None, Some(call));
+        if let Some(call) = self.required_calls.last().cloned() {
+            self.send_request(context, call.clone(), None, Some(call));
             return;
         }
         if context.calm {
@@ -159,19 +159,19 @@ impl Client {
         if context.rng.per_mille(200) {
             let is_stack = context.options.workload == Workload::Stack;
             let call = if is_stack && context.rng.per_mille(850) {
-                stack::some_call(&mut context.rng, &context.witness.objects)
+                stack::some_call(&mut context.rng, &context.checker.objects)
             } else {
                 workload::some_deployment(&mut context.rng)
             };
-            self.ask(context, call, None, None);
+            self.send_request(context, call, None, None);
             return;
         }
         let key = workload::some_register(&mut context.rng);
         let act = self.choose(context, &key);
         let at = self.known.get(&key).map(|(_, revision)| *revision);
         let call = workload::call(&key, act, at);
-        let operation = context.witness.history.len();
-        context.witness.history.push(Operation {
+        let operation = context.checker.history.len();
+        context.checker.history.push(Operation {
             client: self.index,
             key,
             act,
@@ -179,69 +179,69 @@ impl Client {
             returned: None,
             outcome: Outcome::Unknown,
         });
-        self.ask(context, call, Some(operation), None);
+        self.send_request(context, call, Some(operation), None);
     }
 
-    fn choose(&mut self, context: &mut Context, key: &str) -> Act {
+    fn choose(&mut self, context: &mut Context, key: &str) -> KeyOperation {
         let known = self.known.get(key).map(|(value, _)| *value);
         let mut fresh = || {
             self.written += 1;
             self.written * 100 + self.index as u64
         };
         match (context.rng.below(10), known) {
-            (0 | 1, None) => Act::Create(fresh()),
-            (0 | 1, Some(from)) => Act::Swap { from, to: fresh() },
-            (2 | 3, _) => Act::Put(fresh()),
-            (4, _) => Act::Delete,
-            (5, _) => Act::Create(fresh()),
-            _ => Act::Read,
+            (0 | 1, None) => KeyOperation::Create(fresh()),
+            (0 | 1, Some(from)) => KeyOperation::Swap { from, to: fresh() },
+            (2 | 3, _) => KeyOperation::Put(fresh()),
+            (4, _) => KeyOperation::Delete,
+            (5, _) => KeyOperation::Create(fresh()),
+            _ => KeyOperation::Read,
         }
     }
 
-    fn ask(
+    fn send_request(
         &mut self,
         context: &mut Context,
         call: Call,
         operation: Option<usize>,
         again: Option<Call>,
     ) {
-        let id = context.ask(Peer::Client(self.index), self.server, call);
+        let id = context.request(Peer::Client(self.index), self.server, call);
         self.waiting = Some(Waiting {
             id,
             operation,
             again,
         });
-        context.after(millis(PATIENCE_MILLIS), self.event(Turn::TimeOut(id)));
+        context.after(millis(TIMEOUT_MILLIS), self.event(ClientTask::TimeOut(id)));
     }
 
-    fn answered(&mut self, context: &mut Context, answer: Result<Answer, Refusal>) {
+    fn on_response(&mut self, context: &mut Context, answer: Result<CallOutput, CallError>) {
         let Some(waiting) = self.waiting.take() else {
             return;
         };
         if answer.is_err() {
             self.server = (self.server + 1) % context.options.servers.max(1);
         }
-        if waiting.again.is_some() && matches!(answer, Ok(_) | Err(Refusal::No(409))) {
-            self.duties.pop();
+        if waiting.again.is_some() && matches!(answer, Ok(_) | Err(CallError::Rejected(409))) {
+            self.required_calls.pop();
         }
         if let Some(index) = waiting.operation {
-            self.write_down(context, index, &answer);
+            self.record_outcome(context, index, &answer);
         }
         let delay = match answer {
             Ok(_) => context.some_millis(5, 300),
             Err(_) => context.some_millis(50, 600),
         };
-        context.after(delay, self.event(Turn::Next));
+        context.after(delay, self.event(ClientTask::Next));
     }
 
-    fn write_down(
+    fn record_outcome(
         &mut self,
         context: &mut Context,
         index: usize,
-        answer: &Result<Answer, Refusal>,
+        answer: &Result<CallOutput, CallError>,
     ) {
         let now = context.now;
-        let Some(operation) = context.witness.history.get_mut(index) else {
+        let Some(operation) = context.checker.history.get_mut(index) else {
             return;
         };
         match answer {
@@ -252,7 +252,7 @@ impl Client {
                     object.map_or(answer.revision, skiff_api::Object::revision);
                 operation.outcome = Outcome::Ok { found, revision };
                 operation.returned = Some(now);
-                let value = if operation.act == Act::Delete {
+                let value = if operation.act == KeyOperation::Delete {
                     None
                 } else {
                     found
@@ -262,19 +262,19 @@ impl Client {
                     None => self.known.remove(&operation.key),
                 };
             }
-            Err(Refusal::No(_) | Refusal::Later(_)) => {
+            Err(CallError::Rejected(_) | CallError::Unavailable(_)) => {
                 operation.outcome = Outcome::Failed;
                 operation.returned = Some(now);
                 self.known.remove(&operation.key);
             }
-            Err(Refusal::Unknown) => {
+            Err(CallError::Unknown) => {
                 self.known.remove(&operation.key);
             }
         }
         let Operation {
             key, act, outcome, ..
         } = operation.clone();
-        context.say(format_args!(
+        context.log(format_args!(
             "c{} {act:?} {key} -> {outcome:?}",
             self.index + 1
         ));

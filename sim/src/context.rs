@@ -7,8 +7,8 @@ use std::time::Duration;
 use skiff_engine::State;
 
 use crate::event::{Event, Events};
-use crate::invariants::Witness;
-use crate::message::{Answer, Call, Message, Peer, Refusal, Request, Response};
+use crate::invariants::InvariantChecker;
+use crate::message::{Call, CallError, CallOutput, Message, Peer, Request, Response};
 use crate::mutation::Mutation;
 use crate::network::{Fate, Network};
 use crate::options::Options;
@@ -30,7 +30,7 @@ pub struct Context {
     /// The human-readable log of the run.
     pub(crate) trace: Trace,
     /// The invariant checker, which is told about everything that happens.
-    pub(crate) witness: Witness,
+    pub(crate) checker: InvariantChecker,
     /// The options of this run.
     pub(crate) options: Options,
     /// Ids of watches and requests whose connection is broken. Nothing more is delivered on them.
@@ -52,7 +52,7 @@ impl Context {
             events: Events::default(),
             network,
             trace: Trace::new(options.whole_trace),
-            witness: Witness::new(options.servers),
+            checker: InvariantChecker::new(options.servers),
             options,
             broken: BTreeSet::new(),
             last_id: 0,
@@ -61,23 +61,23 @@ impl Context {
     }
 
     /// Adds a line to the trace.
-    pub(crate) fn say(&mut self, words: std::fmt::Arguments<'_>) {
+    pub(crate) fn log(&mut self, words: std::fmt::Arguments<'_>) {
         self.trace.line(self.now, words);
     }
 
     /// Schedules an event after a delay.
     pub(crate) fn after(&mut self, delay: Duration, event: Event) {
-        self.events.plan(self.now + delay, event);
+        self.events.schedule(self.now + delay, event);
     }
 
     /// Whether this deliberate bug is enabled.
-    pub(crate) fn makes(&self, mutation: Mutation) -> bool {
+    pub(crate) fn has_mutation(&self, mutation: Mutation) -> bool {
         self.options.mutation == Some(mutation)
     }
 
     /// If this mutation is enabled, returns the distorted state that the leader's loops see.
-    pub(crate) fn misreads(&self, mutation: Mutation, state: &State) -> Option<State> {
-        self.makes(mutation).then(|| mutation.distort(state))
+    pub(crate) fn distorted_state(&self, mutation: Mutation, state: &State) -> Option<State> {
+        self.has_mutation(mutation).then(|| mutation.distort(state))
     }
 
     /// Sends a message over the simulated network.
@@ -86,7 +86,9 @@ impl Context {
             return;
         }
         match self.network.send(self.now, from, to, &message) {
-            Fate::Arrives(at) => self.events.plan(at, Event::Deliver { from, to, message }),
+            Fate::Arrives(at) => self
+                .events
+                .schedule(at, Event::Deliver { from, to, message }),
             Fate::Lost(noticed) => self.lost(noticed, (from, to), &message),
         }
     }
@@ -109,7 +111,7 @@ impl Context {
     pub(crate) fn lost(&mut self, noticed: Time, (from, to): (Peer, Peer), message: &Message) {
         let broken = |peer, id| Event::Broken { peer, id };
         match message {
-            Message::Raft(_) | Message::Beat(_) | Message::Grant(_) => {}
+            Message::Raft(_) | Message::Heartbeat(_) | Message::Grant(_) => {}
             Message::Snapshot(parts) => self.fail_snapshot(noticed, (to, from), parts.0.to),
             // The snapshot's connection broke before the acknowledgement, so it counts as failed.
             Message::SnapshotDone { member, .. } => {
@@ -117,9 +119,9 @@ impl Context {
             }
             Message::Request(request) => {
                 self.broken.insert(request.id);
-                self.events.plan(noticed, broken(from, request.id));
+                self.events.schedule(noticed, broken(from, request.id));
             }
-            Message::Response(response) => self.events.plan(noticed, broken(to, response.id)),
+            Message::Response(response) => self.events.schedule(noticed, broken(to, response.id)),
             Message::Watch { id, .. } => self.break_watch(noticed, (from, to), *id),
         }
     }
@@ -131,19 +133,19 @@ impl Context {
             arrived: false,
         };
         let event = Event::Deliver { from, to, message };
-        self.events.plan(noticed, event);
+        self.events.schedule(noticed, event);
     }
 
     /// Breaks a watch's connection and notifies both ends.
     pub(crate) fn break_watch(&mut self, noticed: Time, (from, to): (Peer, Peer), id: u64) {
         self.broken.insert(id);
         for peer in [from, to] {
-            self.events.plan(noticed, Event::Broken { peer, id });
+            self.events.schedule(noticed, Event::Broken { peer, id });
         }
     }
 
     /// Sends a request to a server and returns its id.
-    pub(crate) fn ask(&mut self, from: Peer, server: usize, call: Call) -> u64 {
+    pub(crate) fn request(&mut self, from: Peer, server: usize, call: Call) -> u64 {
         self.last_id += 1;
         let request = Request {
             id: self.last_id,
@@ -159,14 +161,14 @@ impl Context {
     }
 
     /// Sends the response to a request.
-    pub(crate) fn answer(
+    pub(crate) fn reply(
         &mut self,
         from: usize,
         to: Peer,
         id: u64,
-        answer: Result<Answer, Refusal>,
+        answer: Result<CallOutput, CallError>,
     ) {
-        let response = Response { id, answer };
+        let response = Response { id, result: answer };
         self.send(
             Peer::Server(from),
             to,

@@ -23,9 +23,9 @@ pub enum Event {
         /// Index of the server.
         server: usize,
         /// The incarnation of the server process that scheduled the event.
-        life: u64,
+        incarnation: u64,
         /// The thread to run.
-        part: Part,
+        part: ServerThread,
     },
     /// A stopped server is started.
     StartServer(usize),
@@ -34,7 +34,7 @@ pub enum Event {
         /// Index of the agent.
         agent: usize,
         /// The incarnation of the agent process that scheduled the event.
-        life: u64,
+        incarnation: u64,
         /// The task to run.
         task: Task,
     },
@@ -47,7 +47,7 @@ pub enum Event {
         /// Index of the client.
         client: usize,
         /// The task to run.
-        turn: Turn,
+        task: ClientTask,
     },
     /// A peer notices that a connection is broken.
     Broken {
@@ -61,12 +61,12 @@ pub enum Event {
     /// The simulated administrator takes its next step.
     Operator,
     /// Check whether the cluster has healed.
-    Look,
+    CheckHealed,
 }
 
 /// The simulated threads of a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Part {
+pub enum ServerThread {
     /// Raft's timer.
     Tick,
     /// The thread that owns Raft.
@@ -76,7 +76,7 @@ pub enum Part {
     /// The thread that owns the state.
     Applier,
     /// The thread that writes checkpoints.
-    Keeper,
+    Checkpointer,
     /// The thread that preallocates log segments.
     Preparer,
     /// The leader's controllers and scheduler.
@@ -99,9 +99,9 @@ pub enum Task {
     /// Run the next action for a pod.
     Step(std::sync::Arc<str>),
     /// Send a heartbeat.
-    Beat,
+    Heartbeat,
     /// Sync the node's Node object.
-    KeepNode,
+    SyncNode,
     /// The request with this id times out.
     TimeOut(u64),
     /// Restart the watches that were lost.
@@ -112,7 +112,7 @@ pub enum Task {
 
 /// A task of a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Turn {
+pub enum ClientTask {
     /// Start the next operation.
     Next,
     /// The request with this id times out.
@@ -122,7 +122,7 @@ pub enum Turn {
 }
 
 #[derive(Debug)]
-struct Planned {
+struct ScheduledEvent {
     at: Time,
     number: u64,
     event: Event,
@@ -131,17 +131,17 @@ struct Planned {
 /// The queue of future events.
 #[derive(Debug, Default)]
 pub struct Events {
-    heap: BinaryHeap<Planned>,
-    planned: u64,
+    heap: BinaryHeap<ScheduledEvent>,
+    scheduled: u64,
 }
 
 impl Events {
     /// Schedules an event.
-    pub(crate) fn plan(&mut self, at: Time, event: Event) {
-        self.planned += 1;
-        self.heap.push(Planned {
+    pub(crate) fn schedule(&mut self, at: Time, event: Event) {
+        self.scheduled += 1;
+        self.heap.push(ScheduledEvent {
             at,
-            number: self.planned,
+            number: self.scheduled,
             event,
         });
     }
@@ -152,23 +152,23 @@ impl Events {
     }
 }
 
-impl Ord for Planned {
+impl Ord for ScheduledEvent {
     /// Reversed, so that the max-heap returns the earliest event first.
     fn cmp(&self, other: &Self) -> Ordering {
         (other.at, other.number).cmp(&(self.at, self.number))
     }
 }
 
-impl PartialOrd for Planned {
+impl PartialOrd for ScheduledEvent {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl PartialEq for Planned {
+impl PartialEq for ScheduledEvent {
     fn eq(&self, other: &Self) -> bool {
         self.cmp(other) == Ordering::Equal
     }
 }
 
-impl Eq for Planned {}
+impl Eq for ScheduledEvent {}

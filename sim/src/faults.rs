@@ -9,7 +9,7 @@ use crate::rng::Rng;
 use crate::time::{Time, millis};
 
 /// Fault-free time at the start, in which the cluster comes up.
-const PEACE: Duration = Duration::from_secs(4);
+const WARM_UP: Duration = Duration::from_secs(4);
 /// Range of milliseconds between the starts of two faults.
 const PAUSE: (u64, u64) = (200, 5000);
 /// Range of milliseconds that a fault lasts.
@@ -21,7 +21,7 @@ const DEAD_FOR_EVER_PER_MILLE: u64 = 250;
 
 /// The start or end of a fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Act {
+pub enum FaultAction {
     /// A server crashes together with its machine.
     KillServer(usize),
     /// A crashed server restarts.
@@ -62,19 +62,19 @@ pub enum Act {
 
 /// A fault action and its time.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Planned {
+pub struct ScheduledFault {
     /// When the action happens.
     pub at: Time,
     /// The action.
-    pub act: Act,
+    pub act: FaultAction,
 }
 
 /// Draws the fault schedule of a simulation.
 #[must_use]
-pub fn plan(options: &Options, rng: &mut Rng) -> Vec<Planned> {
+pub fn schedule(options: &Options, rng: &mut Rng) -> Vec<ScheduledFault> {
     let end = Time::default() + options.length;
-    let mut plan = Vec::new();
-    let mut at = Time::default() + PEACE;
+    let mut faults = Vec::new();
+    let mut at = Time::default() + WARM_UP;
     let kinds = options.faults.clone();
     while !kinds.is_empty() {
         at = at + millis(rng.between(PAUSE.0, PAUSE.1));
@@ -86,68 +86,99 @@ pub fn plan(options: &Options, rng: &mut Rng) -> Vec<Planned> {
             break;
         };
         if let Some((begins, ends)) = draw(kind, options, rng) {
-            plan.push(Planned { at, act: begins });
-            plan.extend(ends.map(|act| Planned { at: until, act }));
+            faults.push(ScheduledFault { at, act: begins });
+            faults.extend(ends.map(|act| ScheduledFault { at: until, act }));
         }
     }
     // Drop later actions, because `Calm` ends all faults anyway.
-    plan.retain(|planned| planned.at < end);
+    faults.retain(|fault| fault.at < end);
     let stays = options.has(Fault::Crash) && options.nodes > 2;
     let stays = stays && rng.per_mille(DEAD_FOR_EVER_PER_MILLE);
     let dead = stays.then(|| rng.index(options.nodes));
-    plan.push(Planned {
+    faults.push(ScheduledFault {
         at: end,
-        act: Act::Calm(dead),
+        act: FaultAction::Calm(dead),
     });
-    plan
+    faults
 }
 
 /// Draws the actions that start and end a fault of this kind.
-fn draw(kind: Fault, options: &Options, rng: &mut Rng) -> Option<(Act, Option<Act>)> {
+fn draw(
+    kind: Fault,
+    options: &Options,
+    rng: &mut Rng,
+) -> Option<(FaultAction, Option<FaultAction>)> {
     let server = rng.index(options.servers);
     Some(match kind {
         Fault::Crash => match rng.below(4) {
             0 if options.nodes > 0 => {
                 let node = rng.index(options.nodes);
-                (Act::PowerOff(node), Some(Act::StartAgent(node)))
+                (
+                    FaultAction::PowerOff(node),
+                    Some(FaultAction::StartAgent(node)),
+                )
             }
             1 if options.nodes > 0 => {
                 let node = rng.index(options.nodes);
-                (Act::KillAgent(node), Some(Act::StartAgent(node)))
+                (
+                    FaultAction::KillAgent(node),
+                    Some(FaultAction::StartAgent(node)),
+                )
             }
-            _ => (Act::KillServer(server), Some(Act::StartServer(server))),
+            _ => (
+                FaultAction::KillServer(server),
+                Some(FaultAction::StartServer(server)),
+            ),
         },
-        Fault::TornWrite => (Act::KillServer(server), Some(Act::StartServer(server))),
+        Fault::TornWrite => (
+            FaultAction::KillServer(server),
+            Some(FaultAction::StartServer(server)),
+        ),
         Fault::Partition => {
             let links = partition(options, rng);
-            (Act::Cut(links.clone()), Some(Act::Mend(links)))
+            (
+                FaultAction::Cut(links.clone()),
+                Some(FaultAction::Mend(links)),
+            )
         }
-        Fault::Loss => (Act::Lose(rng.between(10, 300)), Some(Act::Lose(0))),
-        Fault::Reorder => (Act::Reorder(true), Some(Act::Reorder(false))),
+        Fault::Loss => (
+            FaultAction::Lose(rng.between(10, 300)),
+            Some(FaultAction::Lose(0)),
+        ),
+        Fault::Reorder => (
+            FaultAction::Reorder(true),
+            Some(FaultAction::Reorder(false)),
+        ),
         Fault::SlowDisk => {
             let low = rng.between(50, 400);
             let slow = Some((low, low + rng.between(0, 800)));
-            let fast = Some(Act::SlowDisk(server, None));
-            (Act::SlowDisk(server, slow), fast)
+            let fast = Some(FaultAction::SlowDisk(server, None));
+            (FaultAction::SlowDisk(server, slow), fast)
         }
         Fault::DiskFull => {
             let spare = Some(rng.below(4 << 20));
-            let free = Some(Act::LimitDisk(server, None));
-            (Act::LimitDisk(server, spare), free)
+            let free = Some(FaultAction::LimitDisk(server, None));
+            (FaultAction::LimitDisk(server, spare), free)
         }
         Fault::Clock => {
             let jump = i64::try_from(rng.below(2 * JUMP)).unwrap_or(0);
             let wrong = jump - i64::try_from(JUMP).unwrap_or(0);
-            (Act::SetClock(server, wrong), None)
+            (FaultAction::SetClock(server, wrong), None)
         }
-        Fault::Transfer => (Act::Transfer, None),
-        Fault::Replace => (Act::Replace(server), None),
+        Fault::Transfer => (FaultAction::Transfer, None),
+        Fault::Replace => (FaultAction::Replace(server), None),
         Fault::Restart if options.nodes > 0 => {
             let node = rng.index(options.nodes);
-            (Act::EndAgent(node), Some(Act::StartAgent(node)))
+            (
+                FaultAction::EndAgent(node),
+                Some(FaultAction::StartAgent(node)),
+            )
         }
         Fault::Restart => return None,
-        Fault::Pause => (Act::Pause(server), Some(Act::Resume(server))),
+        Fault::Pause => (
+            FaultAction::Pause(server),
+            Some(FaultAction::Resume(server)),
+        ),
     })
 }
 

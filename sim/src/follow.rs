@@ -6,12 +6,12 @@ use skiff_engine::Change;
 use skiff_store::watch::Interest;
 
 use crate::context::Context;
-use crate::invariants::watches::{Seen, Shown};
-use crate::message::{Answer, Call, Item, Message, Peer, Refusal};
+use crate::invariants::watches::{DeliveredItem, Delivery};
+use crate::message::{Call, CallError, CallOutput, Item, Message, Peer};
 
 /// The client side of a list-and-watch.
 #[derive(Debug)]
-pub struct Follow {
+pub struct Watcher {
     me: Peer,
     interest: Interest,
     server: usize,
@@ -29,7 +29,7 @@ enum Phase {
 
 /// An update from a list-and-watch.
 #[derive(Debug)]
-pub enum News {
+pub enum WatchUpdate {
     /// A list returned this complete set of objects.
     Restarted(Vec<Object>),
     /// One object changed.
@@ -38,7 +38,7 @@ pub enum News {
     Lost,
 }
 
-impl Follow {
+impl Watcher {
     /// Creates an idle watcher that will first connect to `server`.
     pub(crate) const fn new(me: Peer, interest: Interest, server: usize) -> Self {
         Self {
@@ -58,11 +58,11 @@ impl Follow {
         self.phase = match self.last {
             None => {
                 let call = Call::List(self.interest.clone());
-                Phase::Listing(context.ask(self.me, self.server, call))
+                Phase::Listing(context.request(self.me, self.server, call))
             }
             Some(last) => {
                 let call = Call::Watch(self.interest.clone(), last);
-                Phase::Watching(context.ask(self.me, self.server, call))
+                Phase::Watching(context.request(self.me, self.server, call))
             }
         };
     }
@@ -84,66 +84,71 @@ impl Follow {
     }
 
     /// Handles the response to the list request.
-    pub(crate) fn answer(
+    pub(crate) fn listed(
         &mut self,
         context: &mut Context,
-        answer: Result<Answer, Refusal>,
-    ) -> News {
-        let Ok(Answer { objects, revision }) = answer else {
+        answer: Result<CallOutput, CallError>,
+    ) -> WatchUpdate {
+        let Ok(CallOutput { objects, revision }) = answer else {
             return self.lost(context);
         };
         if let Some(last) = self.last {
-            self.show(context, last, Shown::List(revision));
+            self.show(context, last, DeliveredItem::List(revision));
         }
         self.last = Some(revision);
         self.phase = Phase::Idle;
         self.begin(context);
-        News::Restarted(objects)
+        WatchUpdate::Restarted(objects)
     }
 
     /// Handles an item of a watch. Returns `None` for bookmarks and for items of other watches.
-    pub(crate) fn item(&mut self, context: &mut Context, id: u64, item: Item) -> Option<News> {
+    pub(crate) fn item(
+        &mut self,
+        context: &mut Context,
+        id: u64,
+        item: Item,
+    ) -> Option<WatchUpdate> {
         if self.phase != Phase::Watching(id) {
             return None;
         }
         let last = self.last.unwrap_or_default();
         match item {
             Item::Change(change) => {
-                self.show(context, last, Shown::Change(&change));
+                self.show(context, last, DeliveredItem::Change(&change));
                 self.last = Some(change.revision);
-                Some(News::Changed(change))
+                Some(WatchUpdate::Changed(change))
             }
             Item::Bookmark(revision) => {
-                self.show(context, last, Shown::Bookmark(revision));
+                self.show(context, last, DeliveredItem::Bookmark(revision));
                 self.last = Some(last.max(revision));
                 None
             }
             Item::Gone => {
-                context.say(format_args!("{} lists again after {last}", self.me));
+                context.log(format_args!("{} lists again after {last}", self.me));
                 self.last = None;
                 self.phase = Phase::Idle;
-                Some(News::Lost)
+                Some(WatchUpdate::Lost)
             }
         }
     }
 
     /// Handles a broken connection by switching to the next server.
-    pub(crate) fn lost(&mut self, context: &Context) -> News {
+    pub(crate) fn lost(&mut self, context: &Context) -> WatchUpdate {
         self.phase = Phase::Idle;
         self.server = (self.server + 1) % context.options.servers.max(1);
-        News::Lost
+        WatchUpdate::Lost
     }
 
     /// Checks, once the cluster is quiet, that the watch has delivered everything up to `revision`.
     pub(crate) fn must_have_seen(&self, context: &mut Context, revision: Revision) {
         if let (Phase::Watching(_), Some(last)) = (self.phase, self.last) {
-            self.show(context, last, Shown::Bookmark(revision));
+            self.show(context, last, DeliveredItem::Bookmark(revision));
         }
     }
 
-    fn show(&self, context: &mut Context, last: Revision, shown: Shown<'_>) {
+    fn show(&self, context: &mut Context, last: Revision, shown: DeliveredItem<'_>) {
         let reader = self.me.to_string();
-        context.witness.watched(&Seen {
+        context.checker.watched(&Delivery {
             reader: &reader,
             interest: &self.interest,
             last,

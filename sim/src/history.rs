@@ -4,7 +4,7 @@ use crate::time::Time;
 
 /// A client operation on one key. Each value is written at most once, so it identifies its write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Act {
+pub enum KeyOperation {
     /// Creates the object with a value.
     Create(u64),
     /// Sets the value unconditionally.
@@ -46,7 +46,7 @@ pub struct Operation {
     /// The key that was operated on.
     pub key: String,
     /// The requested operation.
-    pub act: Act,
+    pub act: KeyOperation,
     /// When the request was sent.
     pub invoked: Time,
     /// When the response arrived; `None` if there was none.
@@ -55,7 +55,7 @@ pub struct Operation {
     pub outcome: Outcome,
 }
 
-impl Act {
+impl KeyOperation {
     /// The value that this operation writes, if any.
     #[must_use]
     pub const fn writes(self) -> Option<u64> {

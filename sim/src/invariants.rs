@@ -31,7 +31,7 @@ use leaders::Leaders;
 pub use objects::Objects;
 use placement::Placement;
 use revisions::Revisions;
-use silence::Silence;
+use silence::HeartbeatGaps;
 
 /// A violated invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,7 +43,7 @@ pub struct Violation {
 }
 
 /// The result of an invariant check. The error describes the violation.
-type Judgement = Result<(), String>;
+type CheckResult = Result<(), String>;
 
 /// Every change that any server has applied, ordered by revision and starting at revision 1.
 #[derive(Debug, Default)]
@@ -82,7 +82,7 @@ impl Log {
 
 /// Collects observations and checks all invariants against them.
 #[derive(Debug)]
-pub struct Witness {
+pub struct InvariantChecker {
     /// All applied changes.
     pub log: Log,
     /// The current objects, rebuilt from the changes.
@@ -94,7 +94,7 @@ pub struct Witness {
     leaders: Leaders,
     placement: Placement,
     revisions: Revisions,
-    silence: Silence,
+    silence: HeartbeatGaps,
     budget: budget::Budget,
     claims: claims::Claims,
     indexes: indexes::Indexes,
@@ -102,7 +102,7 @@ pub struct Witness {
     schedule: schedule::Schedule,
 }
 
-impl Witness {
+impl InvariantChecker {
     /// Creates a checker for a cluster with this many servers.
     #[must_use]
     pub fn new(servers: usize) -> Self {
@@ -114,7 +114,7 @@ impl Witness {
             leaders: Leaders::default(),
             placement: Placement::default(),
             revisions: Revisions::new(servers),
-            silence: Silence::default(),
+            silence: HeartbeatGaps::default(),
             objects: Objects::default(),
             budget: Default::default(),
             claims: Default::default(),
@@ -134,17 +134,17 @@ impl Witness {
     pub fn applied(&mut self, now: Time, server: usize, state: &State, changes: &[Change]) {
         for change in changes {
             let grown = self.revisions.applied(server, change);
-            self.judge(revisions::SENTENCE, grown);
+            self.record(revisions::SENTENCE, grown);
             let is_new = self.log.add(change);
             let agreed = self.agreement.applied(server, change);
-            self.judge(agreement::SENTENCE, agreed);
+            self.record(agreement::SENTENCE, agreed);
             // Check each change only once: lagging servers apply it again later.
             if is_new {
                 self.changed(now, state, change);
             }
         }
-        let stands = self.revisions.stands(server, state.revision());
-        self.judge(revisions::SENTENCE, stands);
+        let stands = self.revisions.check_state(server, state.revision());
+        self.record(revisions::SENTENCE, stands);
     }
 
     /// Checks a change that no server has applied before.
@@ -161,73 +161,73 @@ impl Witness {
             (priorities::SENTENCE, priorities::check(objects, change)),
             (schedule::SENTENCE, self.schedule.changed(change)),
         ];
-        for (sentence, judgement) in judgements {
-            self.judge(sentence, judgement);
+        for (sentence, result) in judgements {
+            self.record(sentence, result);
         }
     }
 
     /// Checks the containers running on all nodes at one instant.
-    pub fn nodes_run(&mut self, nodes: &[healed::NodeSeen]) {
-        self.judge(fenced::SENTENCE, fenced::check(nodes));
-        self.judge(single_writer::SENTENCE, single_writer::check(nodes));
+    pub fn nodes_run(&mut self, nodes: &[healed::ObservedNode]) {
+        self.record(fenced::SENTENCE, fenced::check(nodes));
+        self.record(single_writer::SENTENCE, single_writer::check(nodes));
     }
 
     /// Records that a server has applied the log up to `index`.
     pub fn reached(&mut self, server: usize, index: u64, revision: Revision) {
         let agreed = self.agreement.reached(server, index, revision);
-        self.judge(agreement::SENTENCE, agreed);
+        self.record(agreement::SENTENCE, agreed);
     }
 
     /// Records that a server loaded its state from a checkpoint or snapshot.
     pub fn recovered(&mut self, server: usize, state: &State) {
         self.revisions.recovered(server, state.revision());
         let agreed = self.agreement.recovered(server, state);
-        self.judge(agreement::SENTENCE, agreed);
+        self.record(agreement::SENTENCE, agreed);
     }
 
     /// Records that a server considers itself the leader in `term`.
     pub fn leads(&mut self, server: usize, term: u64) {
         let alone = self.leaders.leads(server, term);
-        self.judge(leaders::SENTENCE, alone);
+        self.record(leaders::SENTENCE, alone);
     }
 
     /// Records that a server received a node's heartbeat.
-    pub fn heard(&mut self, now: Time, node: &str) {
+    pub fn heartbeat(&mut self, now: Time, node: &str) {
         self.silence.heard(node, now);
     }
 
     /// Records that a pod's container is running on a node.
     pub fn runs(&mut self, node: &str, uid: &str) {
         let placed = self.placement.runs(node, uid);
-        self.judge(placement::SENTENCE, placed);
+        self.record(placement::SENTENCE, placed);
     }
 
     /// Checks an item that a watch delivered to its reader.
-    pub fn watched(&mut self, seen: &watches::Seen<'_>) {
+    pub fn watched(&mut self, seen: &watches::Delivery<'_>) {
         let whole = watches::check(&self.log, seen);
-        self.judge(watches::SENTENCE, whole);
+        self.record(watches::SENTENCE, whole);
     }
 
     /// Records that a server stopped on its own.
     pub fn died(&mut self, server: usize, why: &str) {
-        self.judge(alive::SENTENCE, alive::died(server, why));
+        self.record(alive::SENTENCE, alive::died(server, why));
     }
 
     /// Records that the cluster did not heal in time.
     pub fn not_healed(&mut self, why: String) {
-        self.judge(healed::SENTENCE, Err(why));
+        self.record(healed::SENTENCE, Err(why));
     }
 
     /// Checks the invariants that need the complete client history.
-    pub fn judge_history(&mut self) {
+    pub fn check_history(&mut self) {
         let kept = acknowledged::check(&self.log, &self.history);
-        self.judge(acknowledged::SENTENCE, kept);
+        self.record(acknowledged::SENTENCE, kept);
         let linear = linearizable::check(&self.history);
-        self.judge(linearizable::SENTENCE, linear);
+        self.record(linearizable::SENTENCE, linear);
     }
 
-    fn judge(&mut self, sentence: &'static str, judgement: Judgement) {
-        if let Err(details) = judgement
+    fn record(&mut self, sentence: &'static str, result: CheckResult) {
+        if let Err(details) = result
             && self.violation.is_none()
         {
             self.violation = Some(Violation { sentence, details });

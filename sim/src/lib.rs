@@ -75,23 +75,23 @@ pub fn simulate(options: &Options) -> Report {
     let run = catch_unwind(AssertUnwindSafe(|| world.run()));
     let panicked = run.err().map(|panic| Violation {
         sentence: alive::SENTENCE,
-        details: format!("something panicked: {}", words(&*panic)),
+        details: format!("something panicked: {}", panic_message(&*panic)),
     });
     let context = &world.context;
     Report {
         options: options.clone(),
         hash: context.trace.hash(),
         events: world.events,
-        changes: context.witness.log.latest().0,
-        operations: context.witness.history.len(),
+        changes: context.checker.log.latest().0,
+        operations: context.checker.history.len(),
         healed_after: world.healed_after(),
-        violation: panicked.or_else(|| context.witness.violation().cloned()),
+        violation: panicked.or_else(|| context.checker.violation().cloned()),
         last: context.trace.last().map(str::to_owned).collect(),
         trace: context.trace.whole().map(str::to_owned),
     }
 }
 
-fn words(panic: &(dyn std::any::Any + Send)) -> &str {
+fn panic_message(panic: &(dyn std::any::Any + Send)) -> &str {
     let text = panic.downcast_ref::<&str>().copied();
     let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
     text.unwrap_or("(no message)")

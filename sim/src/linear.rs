@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::history::{Act, Operation, Outcome};
+use crate::history::{KeyOperation, Operation, Outcome};
 use crate::time::Time;
 
 /// Step limit of one search, so that it gives up instead of hanging. A simulation's keys need a few thousand steps.
@@ -30,7 +30,7 @@ pub enum Verdict {
 struct Step {
     /// Index of the operation in the history.
     index: usize,
-    act: Act,
+    act: KeyOperation,
     found: Option<u64>,
     invoked: Time,
     /// The time by which it had certainly taken effect; `None` if it may never have.
@@ -61,7 +61,7 @@ fn step(index: usize, operation: &Operation) -> Option<Step> {
     let (found, returned) = match operation.outcome {
         Outcome::Ok { found, .. } => (found, operation.returned),
         // A read without a response constrains nothing.
-        Outcome::Unknown if operation.act == Act::Read => return None,
+        Outcome::Unknown if operation.act == KeyOperation::Read => return None,
         Outcome::Unknown => (None, None),
         Outcome::Failed => return None,
     };
@@ -77,11 +77,11 @@ fn step(index: usize, operation: &Operation) -> Option<Step> {
 /// The key's value after the operation; `None` if the operation's result is impossible given `value`.
 fn apply(value: Option<u64>, step: &Step) -> Option<Option<u64>> {
     match step.act {
-        Act::Create(new) => value.is_none().then_some(Some(new)),
-        Act::Put(new) => value.is_some().then_some(Some(new)),
-        Act::Swap { from, to } => (value == Some(from)).then_some(Some(to)),
-        Act::Delete => value.is_some().then_some(None),
-        Act::Read => (value == step.found).then_some(value),
+        KeyOperation::Create(new) => value.is_none().then_some(Some(new)),
+        KeyOperation::Put(new) => value.is_some().then_some(Some(new)),
+        KeyOperation::Swap { from, to } => (value == Some(from)).then_some(Some(to)),
+        KeyOperation::Delete => value.is_some().then_some(None),
+        KeyOperation::Read => (value == step.found).then_some(value),
     }
 }
 

@@ -51,7 +51,7 @@ pub enum Message {
     /// A server's response to a request.
     Response(Box<Response>),
     /// A node's heartbeat, with the time on its own clock.
-    Beat(Duration),
+    Heartbeat(Duration),
     /// The leader's response to a heartbeat, which renews the node's leases.
     Grant(Grant),
     /// An item on a watch.
@@ -139,12 +139,12 @@ pub struct Response {
     /// Id of the request.
     pub id: u64,
     /// The result of the request.
-    pub answer: Result<Answer, Refusal>,
+    pub result: Result<CallOutput, CallError>,
 }
 
 /// The body of a successful response.
 #[derive(Clone, Debug, Default)]
-pub struct Answer {
+pub struct CallOutput {
     /// The object that was written or read, or the listed objects.
     pub objects: Vec<Object>,
     /// The revision of the state that was read.
@@ -153,11 +153,11 @@ pub struct Answer {
 
 /// Why a request failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Refusal {
+pub enum CallError {
     /// Rejected as invalid or conflicting, with this HTTP status. It had no effect.
-    No(u16),
+    Rejected(u16),
     /// Temporarily unavailable, with this HTTP status. It had no effect.
-    Later(u16),
+    Unavailable(u16),
     /// The outcome is unknown: the request may have taken effect.
     Unknown,
 }

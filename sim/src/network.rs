@@ -49,12 +49,12 @@ impl Network {
     }
 
     /// Restores a link in one direction.
-    pub(crate) fn mend(&mut self, from: Peer, to: Peer) {
+    pub(crate) fn restore(&mut self, from: Peer, to: Peer) {
         self.cut.remove(&(from, to));
     }
 
     /// Restores all links.
-    pub(crate) fn mend_all(&mut self) {
+    pub(crate) fn restore_all(&mut self) {
         self.cut.clear();
     }
 

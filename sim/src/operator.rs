@@ -12,7 +12,7 @@ use crate::time::millis;
 pub(crate) type Changing = Ticket<Result<(), ChangeError>>;
 
 /// Range of milliseconds between the operator's checks.
-const PACE: (u64, u64) = (100, 700);
+const POLL_MILLIS: (u64, u64) = (100, 700);
 
 /// The simulated administrator, with the replacement in progress, if any.
 #[derive(Debug, Default)]
@@ -25,7 +25,7 @@ struct Replacement {
     lost: u64,
     new: u64,
     /// The pending change, with the index and incarnation of the server that it was sent to.
-    asked: Option<(usize, u64, Changing)>,
+    pending: Option<(usize, u64, Changing)>,
 }
 
 impl Operator {
@@ -40,40 +40,40 @@ impl Operator {
             return;
         }
         let (lost, new) = server.replace_machine(context);
-        context.say(format_args!(
+        context.log(format_args!(
             "member {lost} is lost and will be replaced by {new}"
         ));
         self.0 = Some(Replacement {
             server: index,
             lost,
             new,
-            asked: None,
+            pending: None,
         });
-        self.look_again(context);
+        self.schedule_check(context);
     }
 
-    fn look_again(&self, context: &mut Context) {
-        let delay = context.some_millis(PACE.0, PACE.1);
+    fn schedule_check(&self, context: &mut Context) {
+        let delay = context.some_millis(POLL_MILLIS.0, POLL_MILLIS.1);
         context.after(delay, Event::Operator);
     }
 
     /// Takes the next step once the previous one has taken effect.
-    pub(crate) fn turn(&mut self, context: &mut Context, servers: &mut [Server]) {
+    pub(crate) fn step(&mut self, context: &mut Context, servers: &mut [Server]) {
         let Some(replacement) = &mut self.0 else {
             return;
         };
-        if replacement.turn(context, servers) {
-            context.say(format_args!("member {} is now a voter", replacement.new));
+        if replacement.step(context, servers) {
+            context.log(format_args!("member {} is now a voter", replacement.new));
             self.0 = None;
         } else {
-            self.look_again(context);
+            self.schedule_check(context);
         }
     }
 }
 
 impl Replacement {
     /// Advances the replacement and returns whether it is complete.
-    fn turn(&mut self, context: &mut Context, servers: &mut [Server]) -> bool {
+    fn step(&mut self, context: &mut Context, servers: &mut [Server]) -> bool {
         let leads = |server: &Server| {
             let answers = !server.is_paused();
             answers && server.member().is_some_and(|member| member.is_leader())
@@ -103,19 +103,21 @@ impl Replacement {
         } else {
             MemberChange::AddLearner(self.new)
         };
-        self.ask(context, (leader, servers), next);
+        self.request_change(context, (leader, servers), next);
         false
     }
 
     /// Requests a change from the leader, unless a request to that leader is still pending.
-    fn ask(
+    fn request_change(
         &mut self,
         context: &mut Context,
         (leader, servers): (usize, &mut [Server]),
         change: MemberChange,
     ) {
-        if let Some((server, life, ticket)) = &mut self.asked {
-            let same = servers.get(*server).is_some_and(|one| one.is_life(*life));
+        if let Some((server, incarnation, ticket)) = &mut self.pending {
+            let same = servers
+                .get(*server)
+                .is_some_and(|one| one.is_incarnation(*incarnation));
             if same && *server == leader && ticket.poll().is_none() {
                 return;
             }
@@ -123,9 +125,9 @@ impl Replacement {
         let Some(server) = servers.get_mut(leader) else {
             return;
         };
-        context.say(format_args!("operator asks s{} for {change:?}", leader + 1));
-        self.asked = server
+        context.log(format_args!("operator asks s{} for {change:?}", leader + 1));
+        self.pending = server
             .change_members(context, change)
-            .map(|(life, ticket)| (leader, life, ticket));
+            .map(|(incarnation, ticket)| (leader, incarnation, ticket));
     }
 }

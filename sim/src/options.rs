@@ -52,7 +52,7 @@ impl Fault {
         Self::Restart,
     ];
 
-    const fn word(self) -> &'static str {
+    const fn name(self) -> &'static str {
         match self {
             Self::Crash => "crash",
             Self::Partition => "partition",
@@ -72,7 +72,7 @@ impl Fault {
 
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.word())
+        f.write_str(self.name())
     }
 }
 
@@ -80,9 +80,9 @@ impl FromStr for Fault {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let known = Self::ALL.into_iter().find(|fault| fault.word() == text);
+        let known = Self::ALL.into_iter().find(|fault| fault.name() == text);
         known.ok_or_else(|| {
-            let all = Self::ALL.map(Self::word).join(", ");
+            let all = Self::ALL.map(Self::name).join(", ");
             format!("unknown fault {text:?}; expected one of {all}")
         })
     }
@@ -172,7 +172,7 @@ impl fmt::Display for Options {
             ..
         } = self;
         let seconds = self.length.as_secs();
-        let faults: Vec<&str> = self.faults.iter().map(|fault| fault.word()).collect();
+        let faults: Vec<&str> = self.faults.iter().map(|fault| fault.name()).collect();
         write!(
             f,
             "--seed {seed} --servers {servers} --nodes {nodes} --seconds {seconds} --workload {workload} --faults {}",

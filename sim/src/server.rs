@@ -13,7 +13,7 @@ mod watching;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use skiff_control_plane::nodes::{ATTENTION_PACE, Attention};
+use skiff_control_plane::nodes::{ATTENTION_PACE, PauseDetector};
 use skiff_engine::plan::Heartbeats;
 use skiff_store::checkpoint::MemoryCheckpoints;
 use skiff_store::disk::MemoryDisk;
@@ -21,14 +21,14 @@ use skiff_store::raft::member::{Member, Wrote};
 use skiff_store::watch::WatchHub;
 
 use crate::context::Context;
-use crate::event::{Event, Part};
-use crate::message::{Call, Message, Peer, Refusal, Request};
+use crate::event::{Event, ServerThread};
+use crate::message::{Call, CallError, Message, Peer, Request};
 use crate::time::{Time, micros, millis};
-use desk::Desk;
+use desk::PendingRequests;
 use loops::Loops;
 use open::{Feed, Outbox};
 use peers::Installs;
-use watching::Watching;
+use watching::OpenWatches;
 
 /// Interval of Raft ticks, as in the real driver.
 const TICK: Duration = Duration::from_millis(50);
@@ -46,12 +46,12 @@ pub struct Server {
     disk: MemoryDisk,
     checkpoints: MemoryCheckpoints,
     /// Incremented on each start and crash, so that events scheduled by an earlier process are ignored.
-    life: u64,
-    running: Option<Box<Running>>,
+    incarnation: u64,
+    running: Option<Box<ServerProcess>>,
     /// Offset of the wall clock in milliseconds.
-    pub(crate) clock_wrong: i64,
+    pub(crate) clock_offset: i64,
     /// Set when the disk is going to fail in the middle of a write, which crashes the machine.
-    doomed: bool,
+    disk_failing: bool,
     /// Whether the process is paused, as by SIGSTOP.
     paused: bool,
     /// Events that arrived while the process was paused.
@@ -61,26 +61,26 @@ pub struct Server {
 }
 
 /// The in-memory state of a running server process.
-pub(crate) struct Running {
+pub(crate) struct ServerProcess {
     member: Member,
     outbox: Outbox,
     feed: Feed,
     hub: WatchHub,
     /// The threads that already have a step scheduled.
-    planned: BTreeSet<Part>,
+    scheduled: BTreeSet<ServerThread>,
     started: Time,
     /// For each node, when its last heartbeat arrived and when it was sent by the node's clock.
-    heard: BTreeMap<String, (Time, Duration)>,
-    attention: Attention,
-    desk: Desk,
-    watching: Watching,
+    last_heartbeats: BTreeMap<String, (Time, Duration)>,
+    attention: PauseDetector,
+    requests: PendingRequests,
+    watching: OpenWatches,
     installs: Installs,
     loops: Option<Loops>,
     /// When the loops' next timer-driven step is scheduled.
     loops_timer: Option<Time>,
 }
 
-impl std::fmt::Debug for Running {
+impl std::fmt::Debug for ServerProcess {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Running")
             .field("status", &self.member.status())
@@ -96,10 +96,10 @@ impl Server {
             id: index as u64 + 1,
             disk: MemoryDisk::new(context.rng.draw()),
             checkpoints: MemoryCheckpoints::default(),
-            life: 0,
+            incarnation: 0,
             running: None,
-            clock_wrong: 0,
-            doomed: false,
+            clock_offset: 0,
+            disk_failing: false,
             paused: false,
             held: Vec::new(),
             slow_disk: None,
@@ -117,8 +117,8 @@ impl Server {
     }
 
     /// Whether `life` is the current incarnation of the process.
-    pub(crate) const fn is_life(&self, life: u64) -> bool {
-        self.life == life
+    pub(crate) const fn is_incarnation(&self, incarnation: u64) -> bool {
+        self.incarnation == incarnation
     }
 
     /// The Raft member, if the process exists.
@@ -160,46 +160,48 @@ impl Server {
     }
 
     /// Runs one step of a thread.
-    pub(crate) fn step(&mut self, context: &mut Context, part: Part) {
-        let wall = context.now.wall(self.clock_wrong);
-        let (index, id, life, slow) = (self.index, self.id, self.life, self.slow_disk);
+    pub(crate) fn step(&mut self, context: &mut Context, part: ServerThread) {
+        let wall = context.now.wall(self.clock_offset);
+        let (index, id, incarnation, slow) =
+            (self.index, self.id, self.incarnation, self.slow_disk);
         let Some(running) = &mut self.running else {
             return;
         };
-        let mut turn = Turn {
+        let mut process = ServerStep {
             index,
             id,
-            life,
+            incarnation,
             wall,
             slow,
             running,
         };
-        turn.running.planned.remove(&part);
-        if let Err(why) = turn.step(context, part) {
-            if self.doomed {
+        process.running.scheduled.remove(&part);
+        if let Err(why) = process.step(context, part) {
+            if self.disk_failing {
                 self.crash(context);
             } else {
-                context.witness.died(index, &why);
+                context.checker.died(index, &why);
             }
         }
     }
 
     /// Handles a message from the network.
     pub(crate) fn receive(&mut self, context: &mut Context, from: Peer, message: Message) {
-        let wall = context.now.wall(self.clock_wrong);
-        let (index, id, life, slow) = (self.index, self.id, self.life, self.slow_disk);
+        let wall = context.now.wall(self.clock_offset);
+        let (index, id, incarnation, slow) =
+            (self.index, self.id, self.incarnation, self.slow_disk);
         let Some(running) = &mut self.running else {
             return;
         };
-        let mut turn = Turn {
+        let mut process = ServerStep {
             index,
             id,
-            life,
+            incarnation,
             wall,
             slow,
             running,
         };
-        turn.receive(context, from, message);
+        process.receive(context, from, message);
     }
 
     /// Handles the failure of the connection for a watch or forwarded request.
@@ -207,65 +209,65 @@ impl Server {
         let index = self.index;
         if let Some(running) = &mut self.running {
             running.watching.end(id);
-            let unknown = Err(Refusal::Unknown);
-            running.desk.hand_on(context, index, id, unknown);
+            let unknown = Err(CallError::Unknown);
+            running.requests.relay_response(context, index, id, unknown);
         }
     }
 }
 
 /// The index of the server that has this member id.
-fn place_of(id: u64, servers: usize) -> usize {
+fn index_of(id: u64, servers: usize) -> usize {
     let index = id.saturating_sub(1) % (servers as u64).max(1);
     usize::try_from(index).unwrap_or(0)
 }
 
 /// The server process and its machine's properties, borrowed for one simulation step.
-struct Turn<'a> {
+struct ServerStep<'a> {
     index: usize,
     id: u64,
-    life: u64,
+    incarnation: u64,
     wall: skiff_api::Millis,
     slow: Option<(u64, u64)>,
-    running: &'a mut Running,
+    running: &'a mut ServerProcess,
 }
 
-impl Turn<'_> {
-    fn step(&mut self, context: &mut Context, part: Part) -> Result<(), String> {
+impl ServerStep<'_> {
+    fn step(&mut self, context: &mut Context, part: ServerThread) -> Result<(), String> {
         match part {
-            Part::Tick => {
+            ServerThread::Tick => {
                 self.drive(context);
-                self.plan_in(context, part, TICK);
+                self.schedule_in(context, part, TICK);
             }
-            Part::Driver => self.drive(context),
-            Part::Writer => self.write(context)?,
-            Part::Applier => self.apply(context)?,
-            Part::Keeper => {
-                if self.running.member.step_keeper() {
-                    self.plan(context, Part::Driver);
-                    self.plan(context, Part::Writer);
+            ServerThread::Driver => self.drive(context),
+            ServerThread::Writer => self.write(context)?,
+            ServerThread::Applier => self.apply(context)?,
+            ServerThread::Checkpointer => {
+                if self.running.member.step_checkpointer() {
+                    self.schedule(context, ServerThread::Driver);
+                    self.schedule(context, ServerThread::Writer);
                 }
                 self.poll(context);
             }
-            Part::Preparer => {
+            ServerThread::Preparer => {
                 if self.running.member.step_preparer() {
-                    self.plan(context, Part::Preparer);
+                    self.schedule(context, ServerThread::Preparer);
                 }
-                self.plan(context, Part::Driver);
+                self.schedule(context, ServerThread::Driver);
             }
-            Part::Loops => self.step_loops(context),
-            Part::Health => {
-                self.look_at_health(context);
-                self.plan_in(context, part, skiff_control_plane::loops::HEALTH_PACE);
+            ServerThread::Loops => self.step_loops(context),
+            ServerThread::Health => {
+                self.check_health(context);
+                self.schedule_in(context, part, skiff_control_plane::loops::HEALTH_INTERVAL);
             }
-            Part::Attention => {
+            ServerThread::Attention => {
                 let since = context.now.since(self.running.started);
-                self.running.attention.look(since);
-                self.plan_in(context, part, ATTENTION_PACE);
+                self.running.attention.tick(since);
+                self.schedule_in(context, part, ATTENTION_PACE);
             }
-            Part::Bookmarks => {
+            ServerThread::Bookmarks => {
                 self.running.watching.bookmark(context, self.index);
-                self.plan(context, Part::Preparer);
-                self.plan_in(context, part, BOOKMARKS);
+                self.schedule(context, ServerThread::Preparer);
+                self.schedule_in(context, part, BOOKMARKS);
             }
         }
         self.flush(context);
@@ -276,23 +278,23 @@ impl Turn<'_> {
         self.running.member.step_driver(open::instant(context.now));
         let status = self.running.member.status();
         if status.leader == Some(status.member) {
-            context.witness.leads(self.index, status.term);
+            context.checker.leads(self.index, status.term);
         }
-        self.plan(context, Part::Writer);
-        self.plan(context, Part::Applier);
-        self.mind_leadership(context);
+        self.schedule(context, ServerThread::Writer);
+        self.schedule(context, ServerThread::Applier);
+        self.sync_leadership(context);
         self.poll(context);
     }
 
     fn write(&mut self, context: &mut Context) -> Result<(), String> {
         match self.running.member.step_writer()? {
             Wrote::Something => {
-                self.plan(context, Part::Driver);
-                self.plan(context, Part::Writer);
+                self.schedule(context, ServerThread::Driver);
+                self.schedule(context, ServerThread::Writer);
             }
             Wrote::NoSpace => {
-                self.plan(context, Part::Preparer);
-                self.plan_in(context, Part::Writer, SPACE_WAIT);
+                self.schedule(context, ServerThread::Preparer);
+                self.schedule_in(context, ServerThread::Writer, SPACE_WAIT);
             }
             Wrote::Nothing => {}
         }
@@ -306,38 +308,38 @@ impl Turn<'_> {
         self.running.feed.drain(context, self.index);
         let at = self.running.member.state_at();
         let revision = skiff_api::Revision(at.mark.revision);
-        context.witness.reached(self.index, at.mark.index, revision);
-        self.mind_leadership(context);
+        context.checker.reached(self.index, at.mark.index, revision);
+        self.sync_leadership(context);
         self.running.watching.pump(context, self.index);
         self.poll(context);
-        self.plan(context, Part::Driver);
-        self.plan(context, Part::Keeper);
+        self.schedule(context, ServerThread::Driver);
+        self.schedule(context, ServerThread::Checkpointer);
         if self.running.loops.is_some() {
-            self.plan(context, Part::Loops);
+            self.schedule(context, ServerThread::Loops);
         }
         Ok(())
     }
 
     /// Starts the loops when this server becomes the leader, and stops them when it loses leadership.
-    fn mind_leadership(&mut self, context: &mut Context) {
+    fn sync_leadership(&mut self, context: &mut Context) {
         let leads = self.running.member.is_leader();
         if leads && self.running.loops.is_none() {
             let term = self.running.member.status().term;
-            context.say(format_args!(
+            context.log(format_args!(
                 "s{} is the leader in term {term}",
                 self.index + 1
             ));
             let since = self.heartbeats(context).listening;
             self.running.loops = Some(Loops::start(context, since));
-            self.plan(context, Part::Loops);
-            self.plan(context, Part::Health);
+            self.schedule(context, ServerThread::Loops);
+            self.schedule(context, ServerThread::Health);
         } else if !leads && self.running.loops.take().is_some() {
-            context.say(format_args!("s{} lost leadership", self.index + 1));
+            context.log(format_args!("s{} lost leadership", self.index + 1));
         }
     }
 
     fn step_loops(&mut self, context: &mut Context) {
-        let place = loops::Place {
+        let env = loops::LoopEnv {
             index: self.index,
             member: &self.running.member,
             hub: &self.running.hub,
@@ -346,23 +348,23 @@ impl Turn<'_> {
         let Some(loops) = &mut self.running.loops else {
             return;
         };
-        let proposed = loops.step(context, &place);
+        let proposed = loops.step(context, &env);
         let due = loops.next_due();
         if proposed {
-            self.plan(context, Part::Driver);
+            self.schedule(context, ServerThread::Driver);
         }
         let due = due.max(context.now + millis(1));
         let timer = &mut self.running.loops_timer;
         if timer.is_none_or(|at| at <= context.now || due < at) {
             *timer = Some(due);
-            let event = self.event(Part::Loops);
-            context.events.plan(due, event);
+            let event = self.event(ServerThread::Loops);
+            context.events.schedule(due, event);
         }
     }
 
-    fn look_at_health(&mut self, context: &mut Context) {
+    fn check_health(&mut self, context: &mut Context) {
         let heartbeats = self.heartbeats(context);
-        let place = loops::Place {
+        let env = loops::LoopEnv {
             index: self.index,
             member: &self.running.member,
             hub: &self.running.hub,
@@ -373,90 +375,92 @@ impl Turn<'_> {
         };
         let sent = self
             .running
-            .heard
+            .last_heartbeats
             .iter()
             .map(|(node, (_, sent))| (node.clone(), *sent));
-        if loops.fencing.begin(&place, sent) | loops.look_at_health(context, &place, heartbeats) {
-            self.plan(context, Part::Driver);
+        if loops.fencing.begin(&env, sent) | loops.check_health(context, &env, heartbeats) {
+            self.schedule(context, ServerThread::Driver);
         }
     }
 
     /// The nodes' heartbeats, evaluated by the real server's logic.
     fn heartbeats(&mut self, context: &Context) -> Heartbeats {
-        let Running {
+        let ServerProcess {
             attention,
-            heard,
+            last_heartbeats: heard,
             started,
             ..
         } = &mut *self.running;
-        let heard = heard.iter();
-        let heard = heard.map(|(node, (at, _))| (node.clone(), at.since(*started)));
-        attention.heartbeats(context.now.since(*started), heard)
+        let last_heartbeats = heard.iter();
+        let last_heartbeats =
+            last_heartbeats.map(|(node, (at, _))| (node.clone(), at.since(*started)));
+        attention.heartbeats(context.now.since(*started), last_heartbeats)
     }
 
     /// Completes the pending requests and snapshot installs that are ready.
     fn poll(&mut self, context: &mut Context) {
-        let place = desk::Place {
+        let env = desk::RequestEnv {
             index: self.index,
             member: &self.running.member,
             wall: self.wall,
         };
-        if self.running.desk.poll(context, &place) {
-            self.plan(context, Part::Driver);
+        if self.running.requests.poll(context, &env) {
+            self.schedule(context, ServerThread::Driver);
         }
         self.running.installs.poll(context, (self.index, self.id));
         if self.running.loops.is_some() {
-            self.plan(context, Part::Loops);
+            self.schedule(context, ServerThread::Loops);
         }
     }
 
     fn request(&mut self, context: &mut Context, from: Peer, request: Request) {
         if let Call::Watch(interest, since) = request.call {
-            let place = (self.index, &self.running.hub);
+            let env = (self.index, &self.running.hub);
             let reader = (from, request.id);
             let wanted = (interest, since);
-            self.running.watching.begin(context, place, reader, wanted);
+            self.running.watching.begin(context, env, reader, wanted);
             return;
         }
-        let place = desk::Place {
+        let env = desk::RequestEnv {
             index: self.index,
             member: &self.running.member,
             wall: self.wall,
         };
-        self.running.desk.take(context, &place, from, request);
-        self.plan(context, Part::Driver);
+        self.running.requests.handle(context, &env, from, request);
+        self.schedule(context, ServerThread::Driver);
     }
 
-    fn event(&self, part: Part) -> Event {
+    fn event(&self, part: ServerThread) -> Event {
         Event::Server {
             server: self.index,
-            life: self.life,
+            incarnation: self.incarnation,
             part,
         }
     }
 
     /// Schedules a step of a thread after a random, realistic delay.
-    fn plan(&mut self, context: &mut Context, part: Part) {
+    fn schedule(&mut self, context: &mut Context, part: ServerThread) {
         let rng = &mut context.rng;
         let delay = match part {
-            Part::Writer => match self.slow {
+            ServerThread::Writer => match self.slow {
                 Some((low, high)) => millis(rng.between(low, high)),
                 None if rng.per_mille(10) => millis(rng.between(2, 30)),
                 None => micros(rng.between(80, 600)),
             },
-            Part::Applier if rng.per_mille(10) => millis(rng.between(1, 50)),
-            Part::Driver | Part::Applier => micros(rng.between(5, 100)),
-            Part::Keeper | Part::Preparer => millis(rng.between(1, 60)),
-            Part::Loops => micros(rng.between(20, 400)),
-            Part::Tick | Part::Health | Part::Attention | Part::Bookmarks => {
-                millis(rng.between(1, 50))
-            }
+            ServerThread::Applier if rng.per_mille(10) => millis(rng.between(1, 50)),
+            ServerThread::Driver | ServerThread::Applier => micros(rng.between(5, 100)),
+            ServerThread::Checkpointer | ServerThread::Preparer => millis(rng.between(1, 60)),
+            ServerThread::Loops => micros(rng.between(20, 400)),
+            ServerThread::Tick
+            | ServerThread::Health
+            | ServerThread::Attention
+            | ServerThread::Bookmarks => millis(rng.between(1, 50)),
         };
-        self.plan_in(context, part, delay);
+        self.schedule_in(context, part, delay);
     }
 
-    fn plan_in(&mut self, context: &mut Context, part: Part, delay: Duration) {
-        if self.running.planned.insert(part) {
+    fn schedule_in(&mut self, context: &mut Context, part: ServerThread, delay: Duration) {
+        if self.running.scheduled.insert(part) {
             let event = self.event(part);
             context.after(delay, event);
         }

@@ -21,11 +21,11 @@ impl Time {
         Duration::from_micros(self.0.saturating_sub(earlier.0))
     }
 
-    /// The reading of a wall clock that is off by `wrong_millis`.
+    /// The reading of a wall clock that is off by `offset_millis`.
     #[must_use]
-    pub fn wall(self, wrong_millis: i64) -> Millis {
+    pub fn wall(self, offset_millis: i64) -> Millis {
         let since = i64::try_from(self.0 / 1000).unwrap_or(i64::MAX);
-        Millis(EPOCH.0.saturating_add(since).saturating_add(wrong_millis))
+        Millis(EPOCH.0.saturating_add(since).saturating_add(offset_millis))
     }
 }
 

@@ -31,7 +31,7 @@ impl Trace {
     }
 
     /// Adds a line.
-    pub fn line(&mut self, at: Time, words: fmt::Arguments<'_>) {
+    pub fn line(&mut self, at: Time, message: fmt::Arguments<'_>) {
         let mut line = if self.lines.len() >= KEPT {
             self.lines.pop_front().unwrap_or_default()
         } else {
@@ -39,7 +39,7 @@ impl Trace {
         };
         line.clear();
         // Writing to a String cannot fail.
-        write!(line, "{at} {words}").unwrap_or_default();
+        write!(line, "{at} {message}").unwrap_or_default();
         self.hash = hash(self.hash, line.as_bytes());
         self.count += 1;
         if let Some(all) = &mut self.all {

@@ -5,7 +5,7 @@ pub(crate) mod stack;
 use serde_json::{Value, json};
 use skiff_api::{Key, Kind, Object};
 
-use crate::history::Act;
+use crate::history::KeyOperation;
 use crate::message::Call;
 use crate::rng::Rng;
 
@@ -49,19 +49,19 @@ pub(crate) fn some_register(rng: &mut Rng) -> String {
 }
 
 /// Converts a register operation to an API call. `at` is the revision that a swap expects.
-pub(crate) fn call(name: &str, act: Act, at: Option<u64>) -> Call {
+pub(crate) fn call(name: &str, act: KeyOperation, at: Option<u64>) -> Call {
     let key = Key::new(Kind::ConfigMap, NAMESPACE, name);
     match act {
-        Act::Create(value) => Call::Create(Kind::ConfigMap, register(name, value, None)),
-        Act::Put(value) => Call::Update(key, register(name, value, None)),
-        Act::Swap { to, .. } => Call::Update(key, register(name, to, at)),
-        Act::Delete => Call::Delete { key, at_once: None },
-        Act::Read => Call::Get(key),
+        KeyOperation::Create(value) => Call::Create(Kind::ConfigMap, register(name, value, None)),
+        KeyOperation::Put(value) => Call::Update(key, register(name, value, None)),
+        KeyOperation::Swap { to, .. } => Call::Update(key, register(name, to, at)),
+        KeyOperation::Delete => Call::Delete { key, at_once: None },
+        KeyOperation::Read => Call::Get(key),
     }
 }
 
 /// The calls that create the initial objects, in reverse order.
-pub(crate) fn beginning() -> Vec<Call> {
+pub(crate) fn setup_calls() -> Vec<Call> {
     let namespace = json!({"apiVersion": "v1", "kind": "Namespace",
         "metadata": {"name": NAMESPACE}});
     let mut calls: Vec<Call> = (0..DEPLOYMENTS)

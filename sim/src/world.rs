@@ -7,10 +7,10 @@ use skiff_api::Revision;
 use crate::agent::Agent;
 use crate::client::Client;
 use crate::context::Context;
-use crate::event::{Event, Task, Turn};
-use crate::faults::{self, Act, Planned};
-use crate::follow::Follow;
-use crate::invariants::healed::{self, NodeSeen, ServerSeen};
+use crate::event::{ClientTask, Event, Task};
+use crate::faults::{self, FaultAction, ScheduledFault};
+use crate::follow::Watcher;
+use crate::invariants::healed::{self, ObservedNode, ObservedServer};
 use crate::message::{Message, Peer};
 use crate::operator::Operator;
 use crate::options::{Options, Workload};
@@ -20,12 +20,12 @@ use crate::time::{Time, millis};
 /// Number of simulated clients.
 pub const CLIENTS: usize = 4;
 /// Interval for checking whether the cluster has healed.
-const LOOK: Duration = Duration::from_millis(500);
+const HEAL_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// How long the cluster must stay healed. This gives watchers time to receive the last changes, including up to seven
 /// seconds to notice a broken connection.
-const AT_REST: Duration = Duration::from_secs(10);
+const STABLE_FOR: Duration = Duration::from_secs(10);
 /// Maximum delay in milliseconds before dead processes restart after the faults end.
-const BACK: u64 = 3000;
+const RESTART_MILLIS_MAX: u64 = 3000;
 
 /// A simulated cluster and its clients.
 #[derive(Debug)]
@@ -35,7 +35,7 @@ pub struct World {
     agents: Vec<Agent>,
     clients: Vec<Client>,
     operator: Operator,
-    plan: Vec<Planned>,
+    fault_schedule: Vec<ScheduledFault>,
     /// When the faults ended.
     calm_since: Option<Time>,
     /// Since when the cluster has been healed, and the latest revision at that time.
@@ -49,9 +49,9 @@ impl World {
     #[must_use]
     pub fn new(options: &Options) -> Self {
         let mut context = Context::new(options.clone());
-        let plan = {
+        let fault_schedule = {
             let mut rng = context.rng.fork();
-            faults::plan(options, &mut rng)
+            faults::schedule(options, &mut rng)
         };
         let servers = (0..options.servers).map(|index| Server::new(&mut context, index));
         let servers: Vec<Server> = servers.collect();
@@ -66,13 +66,13 @@ impl World {
             context.after(delay, Event::StartAgent(index));
         }
         for client in 0..CLIENTS {
-            for turn in [Turn::Next, Turn::Follow] {
+            for task in [ClientTask::Next, ClientTask::Follow] {
                 let delay = context.some_millis(500, 2500);
-                context.after(delay, Event::Client { client, turn });
+                context.after(delay, Event::Client { client, task });
             }
         }
-        for (index, planned) in plan.iter().enumerate() {
-            context.events.plan(planned.at, Event::Fault(index));
+        for (index, fault) in fault_schedule.iter().enumerate() {
+            context.events.schedule(fault.at, Event::Fault(index));
         }
         Self {
             context,
@@ -80,7 +80,7 @@ impl World {
             agents: (0..options.nodes).map(Agent::new).collect(),
             clients,
             operator: Operator::default(),
-            plan,
+            fault_schedule,
             calm_since: None,
             healed: None,
             ended: false,
@@ -90,7 +90,7 @@ impl World {
 
     /// Runs until the cluster has healed or an invariant is violated.
     pub fn run(&mut self) {
-        while !self.ended && self.context.witness.violation().is_none() {
+        while !self.ended && self.context.checker.violation().is_none() {
             let Some((at, event)) = self.context.events.next() else {
                 break;
             };
@@ -98,8 +98,8 @@ impl World {
             self.events += 1;
             self.handle(event);
         }
-        if self.context.witness.violation().is_none() {
-            self.context.witness.judge_history();
+        if self.context.checker.violation().is_none() {
+            self.context.checker.check_history();
         }
     }
 
@@ -136,8 +136,16 @@ impl World {
         let context = &mut self.context;
         match event {
             Event::Deliver { from, to, message } => self.deliver(from, to, message),
-            Event::Server { server, life, part } => {
-                if let Some(one) = self.servers.get_mut(server).filter(|one| one.is_life(life)) {
+            Event::Server {
+                server,
+                incarnation,
+                part,
+            } => {
+                if let Some(one) = self
+                    .servers
+                    .get_mut(server)
+                    .filter(|one| one.is_incarnation(incarnation))
+                {
                     one.step(context, part);
                 }
             }
@@ -146,38 +154,46 @@ impl World {
                     server.start(context);
                 }
             }
-            Event::Agent { agent, life, task } => {
-                self.run_agent(agent, life, task);
+            Event::Agent {
+                agent,
+                incarnation,
+                task,
+            } => {
+                self.run_agent(agent, incarnation, task);
             }
             Event::StartAgent(index) => self.on_agent(index, Agent::start),
             Event::Watchdog(index) => self.on_agent(index, Agent::watch),
-            Event::Client { client, turn } => {
+            Event::Client { client, task } => {
                 if let Some(client) = self.clients.get_mut(client) {
-                    client.turn(context, turn);
+                    client.run(context, task);
                 }
             }
             Event::Broken { peer, id } => self.broken(peer, id),
             Event::Fault(index) => self.fault(index),
-            Event::Operator => self.operator.turn(context, &mut self.servers),
-            Event::Look => self.look(),
+            Event::Operator => self.operator.step(context, &mut self.servers),
+            Event::CheckHealed => self.check_healed(),
         }
     }
 
-    fn run_agent(&mut self, index: usize, life: u64, task: Task) {
+    fn run_agent(&mut self, index: usize, incarnation: u64, task: Task) {
         let may_start = matches!(task, Task::Step(_));
-        if let Some(agent) = self.agents.get_mut(index).filter(|one| one.is_life(life)) {
+        if let Some(agent) = self
+            .agents
+            .get_mut(index)
+            .filter(|one| one.is_incarnation(incarnation))
+        {
             agent.run(&mut self.context, task);
         }
         if may_start && self.context.options.workload == Workload::Stack {
-            self.context.witness.nodes_run(&self.nodes());
+            self.context.checker.nodes_run(&self.nodes());
         }
     }
 
-    fn nodes(&self) -> Vec<NodeSeen> {
-        let nodes = self.agents.iter().map(|agent| NodeSeen {
+    fn nodes(&self) -> Vec<ObservedNode> {
+        let nodes = self.agents.iter().map(|agent| ObservedNode {
             name: agent.name.clone(),
             is_on: agent.is_on,
-            sights: agent.sights(),
+            pods: agent.observed_pods(),
         });
         nodes.collect()
     }
@@ -242,55 +258,59 @@ impl World {
     }
 
     fn fault(&mut self, index: usize) {
-        let Some(Planned { act, .. }) = self.plan.get(index).cloned() else {
+        let Some(ScheduledFault { act, .. }) = self.fault_schedule.get(index).cloned() else {
             return;
         };
-        self.context.say(format_args!("fault: {act:?}"));
+        self.context.log(format_args!("fault: {act:?}"));
         let context = &mut self.context;
         match act {
-            Act::KillServer(server) => {
+            FaultAction::KillServer(server) => {
                 if let Some(server) = self.servers.get_mut(server) {
                     server.kill(context);
                 }
             }
-            Act::StartServer(server) => context.after(Duration::ZERO, Event::StartServer(server)),
-            Act::Pause(server) => self.on_server(server, |server, _| server.pause()),
-            Act::Resume(server) => self.on_server(server, Server::resume),
-            Act::Cut(links) => {
+            FaultAction::StartServer(server) => {
+                context.after(Duration::ZERO, Event::StartServer(server))
+            }
+            FaultAction::Pause(server) => self.on_server(server, |server, _| server.pause()),
+            FaultAction::Resume(server) => self.on_server(server, Server::resume),
+            FaultAction::Cut(links) => {
                 let cut = |(from, to)| context.network.cut(from, to);
                 links.into_iter().for_each(cut);
             }
-            Act::Mend(links) => {
-                let mend = |(from, to)| context.network.mend(from, to);
+            FaultAction::Mend(links) => {
+                let mend = |(from, to)| context.network.restore(from, to);
                 links.into_iter().for_each(mend);
             }
-            Act::Lose(per_mille) => context.network.lost_per_mille = per_mille,
-            Act::Reorder(reorders) => context.network.reorders = reorders,
-            Act::SlowDisk(server, slow) => {
+            FaultAction::Lose(per_mille) => context.network.lost_per_mille = per_mille,
+            FaultAction::Reorder(reorders) => context.network.reorders = reorders,
+            FaultAction::SlowDisk(server, slow) => {
                 self.on_server(server, |server, _| server.slow_disk = slow);
             }
-            Act::LimitDisk(server, spare) => {
+            FaultAction::LimitDisk(server, spare) => {
                 self.on_server(server, |server, _| server.limit_disk(spare));
             }
-            Act::SetClock(server, wrong) => {
-                self.on_server(server, |server, _| server.clock_wrong = wrong);
+            FaultAction::SetClock(server, wrong) => {
+                self.on_server(server, |server, _| server.clock_offset = wrong);
             }
-            Act::Transfer => {
+            FaultAction::Transfer => {
                 let leads = |one: &&mut Server| one.member().is_some_and(|m| m.is_leader());
                 if let Some(server) = self.servers.iter_mut().find(leads) {
                     server.hand_over(context);
                 }
             }
-            Act::Replace(index) => {
+            FaultAction::Replace(index) => {
                 if let Some(server) = self.servers.get_mut(index) {
                     self.operator.replace(context, index, server);
                 }
             }
-            Act::KillAgent(agent) => self.on_agent(agent, Agent::crash),
-            Act::EndAgent(agent) => self.on_agent(agent, Agent::end),
-            Act::PowerOff(agent) => self.on_agent(agent, Agent::power_off),
-            Act::StartAgent(agent) => context.after(Duration::ZERO, Event::StartAgent(agent)),
-            Act::Calm(dead) => self.calm(dead),
+            FaultAction::KillAgent(agent) => self.on_agent(agent, Agent::crash),
+            FaultAction::EndAgent(agent) => self.on_agent(agent, Agent::end),
+            FaultAction::PowerOff(agent) => self.on_agent(agent, Agent::power_off),
+            FaultAction::StartAgent(agent) => {
+                context.after(Duration::ZERO, Event::StartAgent(agent))
+            }
+            FaultAction::Calm(dead) => self.calm(dead),
         }
     }
 
@@ -310,38 +330,38 @@ impl World {
     fn calm(&mut self, dead: Option<usize>) {
         let context = &mut self.context;
         context.calm = true;
-        context.network.mend_all();
+        context.network.restore_all();
         (context.network.lost_per_mille, context.network.reorders) = (0, false);
         for (index, server) in self.servers.iter_mut().enumerate() {
             server.slow_disk = None;
             server.limit_disk(None);
             server.resume(context);
-            let delay = context.some_millis(0, BACK);
+            let delay = context.some_millis(0, RESTART_MILLIS_MAX);
             context.after(delay, Event::StartServer(index));
         }
         for (index, agent) in self.agents.iter_mut().enumerate() {
             if dead == Some(index) {
                 agent.power_off(context);
             } else {
-                let delay = context.some_millis(0, BACK);
+                let delay = context.some_millis(0, RESTART_MILLIS_MAX);
                 context.after(delay, Event::StartAgent(index));
             }
         }
         self.calm_since = Some(context.now);
-        context.after(LOOK, Event::Look);
+        context.after(HEAL_CHECK_INTERVAL, Event::CheckHealed);
     }
 
     /// Checks whether the cluster has healed, and schedules the next check.
-    fn look(&mut self) {
+    fn check_healed(&mut self) {
         let Some(calm_since) = self.calm_since else {
             return;
         };
         let now = self.context.now;
-        match self.complaint() {
+        match self.why_not_healed() {
             None => {
-                let revision = self.context.witness.log.latest();
+                let revision = self.context.checker.log.latest();
                 let (since, revision) = *self.healed.get_or_insert((now, revision));
-                if now.since(since) >= AT_REST {
+                if now.since(since) >= STABLE_FOR {
                     self.check_watches(revision);
                     self.ended = true;
                     return;
@@ -349,24 +369,24 @@ impl World {
             }
             Some(why) => {
                 if self.healed.take().is_some() {
-                    self.context.say(format_args!("no longer healed: {why}"));
+                    self.context.log(format_args!("no longer healed: {why}"));
                 }
                 if now.since(calm_since) >= healed::WITHIN {
-                    self.context.witness.not_healed(why);
+                    self.context.checker.not_healed(why);
                     return;
                 }
             }
         }
         self.context
             .events
-            .plan(now + LOOK.max(millis(1)), Event::Look);
+            .schedule(now + HEAL_CHECK_INTERVAL.max(millis(1)), Event::CheckHealed);
     }
 
-    fn complaint(&self) -> Option<String> {
+    fn why_not_healed(&self) -> Option<String> {
         if let Some(client) = self.clients.iter().position(|client| !client.is_done()) {
             return Some(format!("client c{} still has requests pending", client + 1));
         }
-        let lost = |follow: &Follow| self.context.is_lost(follow.id());
+        let lost = |follow: &Watcher| self.context.is_lost(follow.id());
         let clients = self.clients.iter().map(|client| &client.follow);
         let agents = self.agents.iter().flat_map(Agent::follows);
         if clients.chain(agents).any(lost) {
@@ -378,7 +398,7 @@ impl World {
         let servers = self.servers.iter().map(|server| {
             let member = server.member()?;
             let status = member.status();
-            Some(ServerSeen {
+            Some(ObservedServer {
                 leads: member.is_leader(),
                 applied: status.applied,
                 last_index: status.last_index,

@@ -37,7 +37,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         StoreConfig::new(&dir.join("store"), 1, key()),
         Box::new(|_, _| ()),
     )?;
-    say(&format!(
+    print_line(&format!(
         "open: {} ms, resident {}",
         begun.elapsed().as_millis(),
         resident()?
@@ -45,21 +45,21 @@ async fn main() -> Result<(), Box<dyn Error>> {
     for (proposers, each) in LOADS {
         propose(&store, proposers, each).await?;
     }
-    say(&format!(
+    print_line(&format!(
         "resident {} with {} objects",
         resident()?,
         store.state().len()
     ));
     let begun = Instant::now();
     store.shutdown().await;
-    say(&format!("shutdown: {} ms", begun.elapsed().as_millis()));
+    print_line(&format!("shutdown: {} ms", begun.elapsed().as_millis()));
     drop(store);
     let begun = Instant::now();
     let store = Store::open(
         StoreConfig::new(&dir.join("store"), 1, key()),
         Box::new(|_, _| ()),
     )?;
-    say(&format!(
+    print_line(&format!(
         "open again: {} ms, resident {}",
         begun.elapsed().as_millis(),
         resident()?
@@ -102,7 +102,7 @@ async fn propose(store: &Store, proposers: usize, each: usize) -> Result<(), Box
 fn append(dir: &Path, group: u64) -> Result<(), Box<dyn Error>> {
     let mut log = Log::open(Arc::new(RealDisk), dir, &Base::default(), key())?;
     let preparer = Preparer::start(&log.view(), || ())?;
-    while log.view().room().bytes < WARM_BYTES {
+    while log.view().space().bytes < WARM_BYTES {
         log.wait_for_space(Duration::from_secs(1));
         std::thread::yield_now();
     }
@@ -168,7 +168,7 @@ fn report(name: &str, times: &mut [Duration], wall: Duration, cpu: Duration) {
             .unwrap_or_default()
     };
     let count = times.len();
-    say(&format!(
+    print_line(&format!(
         "{name}: {:.0}/s, p50 {} µs, p99 {} µs, CPU {:.1} µs each",
         count as f64 / wall.as_secs_f64(),
         at(500).as_micros(),
@@ -178,7 +178,7 @@ fn report(name: &str, times: &mut [Duration], wall: Duration, cpu: Duration) {
 }
 
 #[expect(clippy::print_stdout, reason = "the benchmark prints its results")]
-fn say(line: &str) {
+fn print_line(line: &str) {
     println!("{line}");
 }
 

@@ -133,7 +133,7 @@ pub struct MemoryCheckpoints {
 
 impl MemoryCheckpoints {
     /// Simulates damage to the newest checkpoint: the next load returns the previous one.
-    pub fn spoil_newest(&self) {
+    pub fn corrupt_newest(&self) {
         self.kept
             .lock()
             .unwrap_or_else(PoisonError::into_inner)

@@ -35,11 +35,11 @@ pub use error::LogError;
 pub(crate) use format::is_sealed;
 pub use preparer::Preparer;
 pub(crate) use preparer::prepare;
-pub use view::{LogView, Room, Snapshots};
+pub use view::{LogSpace, LogView, Snapshots};
 
 use frame::{Codec, FrameBuilder};
 use segment::{Pool, Segment};
-use tail::Place;
+use tail::FrameLocation;
 
 /// Entries are grouped into frames of about this size. A larger batch takes several syncs.
 const FRAME_PAYLOAD_BYTES_MAX: usize = 2 << 20;
@@ -166,15 +166,15 @@ impl Log {
             log.rebase(fresh.clone())?;
         }
         if log.active.plain {
-            log.prepare_to_leave();
+            log.prepare_encrypted_segment();
         }
-        log.publish_room();
+        log.publish_free_space();
         Ok(log)
     }
 
     /// Prepares a spare segment so that the next write leaves the unencrypted active segment. If there is no space for
     /// one, the switch happens later.
-    fn prepare_to_leave(&self) {
+    fn prepare_encrypted_segment(&self) {
         let pool = self.view.pool();
         while pool.spare_bytes() == 0 {
             match pool.prepare() {
@@ -260,13 +260,13 @@ impl Log {
             return Ok(());
         };
         let segment = self.active.clone();
-        let place = Place {
+        let location = FrameLocation {
             first: first.index,
             segment,
             offset,
             len,
         };
-        self.view.placed(place, last.index, last.term);
+        self.view.record_location(location, last.index, last.term);
         self.active_last = self.active_last.max(last.index);
         Ok(())
     }
@@ -310,7 +310,7 @@ impl Log {
             self.base = base.clone();
         }
         self.builder.shrink(BUFFER_BYTES_KEPT);
-        self.publish_room();
+        self.publish_free_space();
         let narrow = |number: u64| u32::try_from(number).unwrap_or(u32::MAX);
         Ok((narrow(offset), narrow(len)))
     }
@@ -336,9 +336,9 @@ impl Log {
         Ok(())
     }
 
-    fn publish_room(&self) {
+    fn publish_free_space(&self) {
         self.view
-            .set_active_room(self.active.len.saturating_sub(self.offset));
+            .set_active_space(self.active.len.saturating_sub(self.offset));
     }
 }
 

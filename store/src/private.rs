@@ -23,12 +23,12 @@ pub fn make_dir(dir: &Path) -> io::Result<()> {
     if let Some(above) = dir.parent() {
         fs::create_dir_all(above)?;
     }
-    let made = fs::DirBuilder::new().mode(DIR_MODE).create(dir);
-    match made {
+    let created = fs::DirBuilder::new().mode(DIR_MODE).create(dir);
+    match created {
         Err(err) if err.kind() != io::ErrorKind::AlreadyExists || !dir.is_dir() => return Err(err),
         Ok(()) | Err(_) => {}
     }
-    if let Err(err) = close(dir) {
+    if let Err(err) = restrict(dir) {
         let dir = dir.display();
         tracing::warn!(%err, "{dir} is accessible to other users; give the server its own data directory");
     }
@@ -36,7 +36,7 @@ pub fn make_dir(dir: &Path) -> io::Result<()> {
 }
 
 /// Removes all group and other permissions from a directory.
-fn close(dir: &Path) -> io::Result<()> {
+fn restrict(dir: &Path) -> io::Result<()> {
     let mode = fs::metadata(dir)?.permissions().mode();
     if mode & OTHERS == 0 {
         return Ok(());

@@ -37,7 +37,7 @@ pub enum Purpose {
 }
 
 impl Purpose {
-    const fn word(self) -> &'static [u8] {
+    const fn label(self) -> &'static [u8] {
         match self {
             Self::Frame => b"frame",
             Self::Checkpoint => b"checkpoint",
@@ -75,7 +75,7 @@ impl Secret {
     /// Derives the key for one purpose and salt.
     #[expect(clippy::expect_used, reason = "HKDF fails only for far longer outputs")]
     pub fn sealer(&self, purpose: Purpose, salt: &Salt) -> Sealer {
-        let info = [purpose.word(), salt.as_slice()];
+        let info = [purpose.label(), salt.as_slice()];
         let key = self.0.expand(&info, &AES_256_GCM);
         let key = key.expect("HKDF can produce 32 bytes");
         Sealer(LessSafeKey::new(UnboundKey::from(key)))

@@ -52,27 +52,30 @@ impl StateAt {
 
     /// Encodes the state as a sequence of whole frames. The same state always gives the same frames.
     pub fn frames(&self) -> impl Iterator<Item = Bytes> + Send + use<> {
-        let mut at = Some(Place::Mark);
+        let mut at = Some(SnapshotCursor::Mark);
         let this = self.clone();
         std::iter::from_fn(move || {
-            let place = at.take()?;
-            let (frame, next) = this.frame(place);
+            let cursor = at.take()?;
+            let (frame, next) = this.frame(cursor);
             at = next;
             Some(frame)
         })
     }
 
-    fn frame(&self, place: Place) -> (Bytes, Option<Place>) {
-        let after = match place {
-            Place::Mark => {
+    fn frame(&self, cursor: SnapshotCursor) -> (Bytes, Option<SnapshotCursor>) {
+        let after = match cursor {
+            SnapshotCursor::Mark => {
                 let payload = mark::encode(&self.mark, mark::Summary::default());
-                return (seal(MARK, &payload), Some(Place::Objects(None)));
+                return (
+                    encode_frame(MARK, &payload),
+                    Some(SnapshotCursor::Objects(None)),
+                );
             }
-            Place::End => {
+            SnapshotCursor::End => {
                 let count = (self.state.len() as u64).to_le_bytes();
-                return (seal(END, &count), None);
+                return (encode_frame(END, &count), None);
             }
-            Place::Objects(after) => after,
+            SnapshotCursor::Objects(after) => after,
         };
         let mut payload = Vec::with_capacity(FRAME_BYTES + FRAME_BYTES / 4);
         let mut last = None;
@@ -86,18 +89,20 @@ impl StateAt {
                 break;
             }
         }
-        let next = last.map_or(Place::End, |last| Place::Objects(Some(last)));
-        (seal(OBJECTS, &payload), Some(next))
+        let next = last.map_or(SnapshotCursor::End, |last| {
+            SnapshotCursor::Objects(Some(last))
+        });
+        (encode_frame(OBJECTS, &payload), Some(next))
     }
 }
 
-enum Place {
+enum SnapshotCursor {
     Mark,
     Objects(Option<skiff_api::Key>),
     End,
 }
 
-fn seal(kind: u8, payload: &[u8]) -> Bytes {
+fn encode_frame(kind: u8, payload: &[u8]) -> Bytes {
     let mut hasher = crc32fast::Hasher::new();
     hasher.update(&[kind]);
     hasher.update(payload);

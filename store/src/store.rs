@@ -16,8 +16,8 @@ use crate::disk::{Disk, RealDisk};
 use crate::log::{self, ENTRY_BYTES_MAX};
 use crate::members::{self, FORMAT_OLDEST, write_format};
 use crate::raft::{
-    Alone, ElectionSeed, Inbox, OnFatal, Outbound, PACK_OVERHEAD, Proposal, RaftStatus, Shared,
-    Task, abort_on_fatal,
+    Alone, CheckpointTask, ElectionSeed, Inbox, OnFatal, Outbound, PACK_OVERHEAD, Proposal,
+    RaftStatus, Shared, abort_on_fatal,
 };
 use crate::seal::StorageKey;
 
@@ -44,16 +44,16 @@ const CHECKPOINT_BYTES: u64 = 64 << 20;
 /// Maximum number of concurrent linearizable reads. Further ones fail, and the API responds with 429.
 const READERS_MAX: usize = 4096;
 /// How long a read waits for this member to apply the required index. After that, the client should try another server.
-const APPLIED_MAX: Duration = Duration::from_secs(5);
+const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Callback on the apply thread, called in order, after the new state is published and before proposers get their
 /// replies. It must be fast, because it blocks further applies. At startup it is also called for the entries replayed
 /// after the newest checkpoint.
-pub type OnApplied = Box<dyn FnMut(&State, News<'_>) + Send>;
+pub type OnApplied = Box<dyn FnMut(&State, StateUpdate<'_>) + Send>;
 
 /// How the state has changed since the last notification.
 #[derive(Clone, Copy, Debug)]
-pub enum News<'a> {
+pub enum StateUpdate<'a> {
     /// These changes were applied, in order.
     Changes(&'a [Change]),
     /// A snapshot replaced the state; the individual changes are unknown.
@@ -144,7 +144,7 @@ struct Threads {
     handles: Vec<JoinHandle<()>>,
     preparer: Option<crate::log::Preparer>,
     /// The channel to the checkpoint thread, while it runs.
-    tasks: Option<SyncSender<Task>>,
+    tasks: Option<SyncSender<CheckpointTask>>,
     /// The lock that keeps other processes out of the directory.
     lock: Option<Box<dyn Send + Sync>>,
 }
@@ -276,7 +276,7 @@ impl Store {
             return Ok(shared.state());
         }
         let readers = &self.inner.readers;
-        let _turn = readers.try_acquire().map_err(|_| ReadError::Overloaded)?;
+        let _permit = readers.try_acquire().map_err(|_| ReadError::Overloaded)?;
         let (request, index) = oneshot::channel();
         self.inner.inbox.read(request);
         let index = index.await.map_err(|_| ReadError::NoLeader)?;
@@ -301,7 +301,7 @@ impl Store {
         }
         let mut applied = shared.watch_applied();
         let reached = applied.wait_for(|applied| *applied >= index);
-        let reached = tokio::time::timeout(APPLIED_MAX, reached)
+        let reached = tokio::time::timeout(APPLY_TIMEOUT, reached)
             .await
             .map_err(|_| ReadError::Behind)?;
         reached.map(drop).map_err(|_| ReadError::Stopped)
@@ -421,12 +421,12 @@ pub(crate) fn propose(
     let mut proposals = Vec::with_capacity(1);
     for writes in in_parts(writes, COMMAND_BYTES) {
         let command = Command { term, at, writes };
-        let (reply, answer) = oneshot::channel();
+        let (reply, receiver) = oneshot::channel();
         proposals.push(Proposal {
             only_in,
             ..admit(shared, command, reply)?
         });
-        replies.push(answer);
+        replies.push(receiver);
     }
     inbox.propose(proposals);
     Ok(replies)

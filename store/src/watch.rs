@@ -12,7 +12,7 @@ use skiff_api::{Key, Kind, Object, Revision};
 use skiff_engine::{Change, Expired, History, State, weight};
 use tokio::sync::mpsc;
 
-use crate::store::News;
+use crate::store::StateUpdate;
 
 /// Maximum number of changes queued for a watcher before it is dropped. At 2 KB per object that is a few MB, and a
 /// burst of a thousand writes drops no active reader.
@@ -20,7 +20,7 @@ const BEHIND_MAX: usize = 4096;
 
 /// After this many bytes of changes, drop readers that still have unread changes older than the history. All readers
 /// together then retain little more memory than the history itself.
-const LOOK_EVERY_BYTES: usize = 4 << 20;
+const SLOW_CHECK_BYTES: usize = 4 << 20;
 
 /// The changes that a watch subscribes to. The reader applies any finer selectors itself.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -81,10 +81,10 @@ impl WatchHub {
     }
 
     /// Handles a state update from the store.
-    pub fn take(&self, state: &State, news: News<'_>) {
-        match news {
-            News::Changes(changes) => self.publish(changes),
-            News::Restored => self.restart_at(state.revision()),
+    pub fn take(&self, state: &State, update: StateUpdate<'_>) {
+        match update {
+            StateUpdate::Changes(changes) => self.publish(changes),
+            StateUpdate::Restored => self.restart_at(state.revision()),
         }
     }
 
@@ -107,7 +107,7 @@ impl WatchHub {
                 inner.send(&interest, change);
             }
         }
-        if inner.bytes >= LOOK_EVERY_BYTES {
+        if inner.bytes >= SLOW_CHECK_BYTES {
             inner.bytes = 0;
             inner.drop_slow();
         }

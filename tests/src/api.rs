@@ -21,7 +21,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 /// The timeout for connecting and for each request.
-const ANSWER_MAX: Duration = Duration::from_secs(30);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A server's address, with the TLS configuration and credentials used to connect to it.
 #[derive(Clone)]
@@ -127,7 +127,7 @@ impl Identity {
     /// # Errors
     /// If connecting fails or times out.
     pub async fn connect(&self) -> Result<Connection, String> {
-        let opened = tokio::time::timeout(ANSWER_MAX, self.open()).await;
+        let opened = tokio::time::timeout(REQUEST_TIMEOUT, self.open()).await;
         opened.map_err(|_| "timed out connecting".to_owned())?
     }
 
@@ -171,7 +171,7 @@ impl Connection {
     /// If connecting fails or times out.
     pub async fn plain(address: &str) -> Result<Self, String> {
         let opened = async { Self::over(dial(address).await?, address).await };
-        let opened = tokio::time::timeout(ANSWER_MAX, opened).await;
+        let opened = tokio::time::timeout(REQUEST_TIMEOUT, opened).await;
         opened.map_err(|_| "timed out connecting".to_owned())?
     }
 
@@ -192,14 +192,14 @@ impl Connection {
     ///
     /// # Errors
     /// If the connection breaks or times out. The server may or may not have processed the request.
-    pub async fn send(&mut self, call: &Call) -> Result<Answer, String> {
-        let answer = tokio::time::timeout(ANSWER_MAX, self.exchange(call)).await;
+    pub async fn send(&mut self, call: &Call) -> Result<ApiResponse, String> {
+        let answer = tokio::time::timeout(REQUEST_TIMEOUT, self.exchange(call)).await;
         answer
             .map_err(|_| "timed out waiting for the response".to_owned())?
             .map_err(|err| err.to_string())
     }
 
-    async fn exchange(&mut self, call: &Call) -> hyper::Result<Answer> {
+    async fn exchange(&mut self, call: &Call) -> hyper::Result<ApiResponse> {
         let mut request = Request::builder()
             .method(&call.method)
             .uri(&call.path)
@@ -215,7 +215,7 @@ impl Connection {
         let response = self.sender.send_request(request).await?;
         let (head, body) = response.into_parts();
         let body = body.collect().await?.to_bytes();
-        Ok(Answer {
+        Ok(ApiResponse {
             status: head.status.as_u16(),
             headers: head.headers,
             body,
@@ -295,7 +295,7 @@ impl Call {
 
 /// An HTTP response.
 #[derive(Debug)]
-pub struct Answer {
+pub struct ApiResponse {
     /// The HTTP status.
     pub status: u16,
     /// The HTTP headers.
@@ -304,7 +304,7 @@ pub struct Answer {
     pub body: Bytes,
 }
 
-impl Answer {
+impl ApiResponse {
     /// The body as JSON. A body that is not JSON is returned as a JSON string.
     #[must_use]
     pub fn json(&self) -> Value {
@@ -352,7 +352,7 @@ impl Api {
     ///
     /// # Errors
     /// If the server is unreachable or does not respond.
-    pub fn try_send(&self, call: &Call) -> Result<Answer, String> {
+    pub fn try_send(&self, call: &Call) -> Result<ApiResponse, String> {
         self.runtime
             .block_on(async { self.identity.connect().await?.send(call).await })
     }
@@ -362,7 +362,7 @@ impl Api {
     /// # Panics
     /// If the server is unreachable or does not respond.
     #[must_use]
-    pub fn send(&self, call: &Call) -> Answer {
+    pub fn send(&self, call: &Call) -> ApiResponse {
         self.try_send(call)
             .unwrap_or_else(|why| panic!("{} {}: {why}", call.method, call.path))
     }

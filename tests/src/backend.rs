@@ -44,7 +44,7 @@ pub struct Backend {
 }
 
 /// The state shared by the request handlers.
-struct Source {
+struct BackendState {
     name: &'static str,
     /// The event stream, which the first request for `/events` takes.
     events: Mutex<Option<Frames>>,
@@ -68,7 +68,7 @@ impl Backend {
             .set_nonblocking(true)
             .expect("a listener for tokio");
         let (events, told) = mpsc::channel(1);
-        let source = Arc::new(Source {
+        let source = Arc::new(BackendState {
             name,
             events: Mutex::new(Some(told)),
         });
@@ -92,7 +92,7 @@ impl Backend {
     }
 }
 
-async fn accept(listener: TcpListener, source: Arc<Source>) {
+async fn accept(listener: TcpListener, source: Arc<BackendState>) {
     let listener = tokio::net::TcpListener::from_std(listener).expect("a listener for tokio");
     while let Ok((stream, _)) = listener.accept().await {
         stream.set_nodelay(true).unwrap_or_default();
@@ -109,9 +109,9 @@ async fn accept(listener: TcpListener, source: Arc<Source>) {
 }
 
 async fn answer(
-    source: Arc<Source>,
+    source: Arc<BackendState>,
     request: Request<Incoming>,
-) -> Result<Response<Parts>, Infallible> {
+) -> Result<Response<FrameBody>, Infallible> {
     Ok(match request.uri().path() {
         "/events" => events(&source),
         "/chat" => chat(request),
@@ -120,29 +120,29 @@ async fn answer(
     })
 }
 
-fn whole(text: &'static str) -> Response<Parts> {
-    Response::new(Parts::of([Frame::data(text.into())]))
+fn whole(text: &'static str) -> Response<FrameBody> {
+    Response::new(FrameBody::of([Frame::data(text.into())]))
 }
 
-fn refused(status: StatusCode) -> Response<Parts> {
+fn refused(status: StatusCode) -> Response<FrameBody> {
     let mut response = whole("");
     *response.status_mut() = status;
     response
 }
 
-fn events(source: &Source) -> Response<Parts> {
+fn events(source: &BackendState) -> Response<FrameBody> {
     let mut events = source.events.lock().unwrap_or_else(PoisonError::into_inner);
     let Some(frames) = events.take() else {
         return refused(StatusCode::CONFLICT);
     };
-    let mut response = Response::new(Parts(frames));
+    let mut response = Response::new(FrameBody(frames));
     let kind = HeaderValue::from_static("text/event-stream");
     response.headers_mut().insert(header::CONTENT_TYPE, kind);
     response
 }
 
 /// Upgrades the connection to a WebSocket that echoes each message.
-fn chat(mut request: Request<Incoming>) -> Response<Parts> {
+fn chat(mut request: Request<Incoming>) -> Response<FrameBody> {
     let headers = request.headers();
     if headers.get(header::SEC_WEBSOCKET_KEY) != Some(&HeaderValue::from_static(WEBSOCKET_KEY)) {
         return refused(StatusCode::BAD_REQUEST);
@@ -151,8 +151,8 @@ fn chat(mut request: Request<Incoming>) -> Response<Parts> {
     tokio::spawn(async move {
         let Ok(stream) = upgraded.await else { return };
         let mut stream = TokioIo::new(stream);
-        while let Some(text) = hear(&mut stream).await {
-            if stream.write_all(&spoken(&text)).await.is_err() {
+        while let Some(text) = read_client_frame(&mut stream).await {
+            if stream.write_all(&server_frame(&text)).await.is_err() {
                 return;
             }
         }
@@ -170,7 +170,7 @@ fn chat(mut request: Request<Incoming>) -> Response<Parts> {
 }
 
 /// Reads and unmasks one short client frame; `None` at the end of the stream.
-async fn hear(stream: &mut (impl tokio::io::AsyncRead + Unpin)) -> Option<Vec<u8>> {
+async fn read_client_frame(stream: &mut (impl tokio::io::AsyncRead + Unpin)) -> Option<Vec<u8>> {
     let mut head = [0; 6];
     stream.read_exact(&mut head).await.ok()?;
     let (length, mask) = (head[1] & 0x7f, &head[2..]);
@@ -184,7 +184,7 @@ async fn hear(stream: &mut (impl tokio::io::AsyncRead + Unpin)) -> Option<Vec<u8
 }
 
 /// Encodes a short text as an unmasked server frame.
-fn spoken(text: &[u8]) -> Vec<u8> {
+fn server_frame(text: &[u8]) -> Vec<u8> {
     const TEXT_WHOLE: u8 = 0x81;
     let length = u8::try_from(text.len()).unwrap_or_default();
     [&[TEXT_WHOLE, length], text].concat()
@@ -194,7 +194,7 @@ fn spoken(text: &[u8]) -> Vec<u8> {
 #[must_use]
 pub fn masked(text: &[u8]) -> Vec<u8> {
     const MASK: [u8; 4] = [1, 2, 3, 4];
-    let mut frame = spoken(text);
+    let mut frame = server_frame(text);
     frame[1] |= 0x80;
     let (head, text) = frame.split_at(2);
     let masks = MASK.iter().cycle();
@@ -206,7 +206,7 @@ pub fn masked(text: &[u8]) -> Vec<u8> {
     [head, &MASK, &text].concat()
 }
 
-async fn health(request: Request<Incoming>) -> Response<Parts> {
+async fn health(request: Request<Incoming>) -> Response<FrameBody> {
     let told = request
         .headers()
         .get(header::TE)
@@ -222,16 +222,16 @@ async fn health(request: Request<Incoming>) -> Response<Parts> {
         Frame::data(Bytes::from_static(HEALTH_SERVING)),
         Frame::trailers(trailers),
     ];
-    let mut response = Response::new(Parts::of(frames));
+    let mut response = Response::new(FrameBody::of(frames));
     let kind = HeaderValue::from_static("application/grpc");
     response.headers_mut().insert(header::CONTENT_TYPE, kind);
     response
 }
 
 /// A response body that streams frames from a channel.
-struct Parts(Frames);
+struct FrameBody(Frames);
 
-impl Parts {
+impl FrameBody {
     /// A body with a fixed list of frames.
     fn of<const COUNT: usize>(frames: [Frame<Bytes>; COUNT]) -> Self {
         let (put, take) = mpsc::channel(COUNT);
@@ -243,7 +243,7 @@ impl Parts {
     }
 }
 
-impl Body for Parts {
+impl Body for FrameBody {
     type Data = Bytes;
     type Error = Infallible;
 

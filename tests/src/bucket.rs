@@ -19,7 +19,7 @@ const SECRET_KEY: &str = "open-sesame";
 /// A running MinIO server. Its data is deleted when it is dropped.
 pub struct Minio {
     _process: Process,
-    folder: tempfile::TempDir,
+    temp_dir: tempfile::TempDir,
     /// The listen address: `127.0.0.1:PORT`.
     pub address: String,
 }
@@ -31,14 +31,14 @@ impl Minio {
     /// If it does not start.
     #[must_use]
     pub fn start() -> Self {
-        let (folder, address) = (
+        let (temp_dir, address) = (
             tempfile::tempdir().expect("a temporary directory"),
             free_address(),
         );
         let mut command = Command::new(installed("minio/bin/minio"));
         command.args(["server", "--quiet", "--address", &address]);
-        command.arg(folder.path().join("data"));
-        command.env("HOME", folder.path()).envs([
+        command.arg(temp_dir.path().join("data"));
+        command.env("HOME", temp_dir.path()).envs([
             ("MINIO_ROOT_USER", KEY_ID),
             ("MINIO_ROOT_PASSWORD", SECRET_KEY),
             ("MINIO_UPDATE", "off"),
@@ -47,19 +47,19 @@ impl Minio {
             ("MINIO_CI_CD", "on"),
         ]);
         let minio = Self {
-            _process: Process::start("minio", &mut command, folder.path()),
-            folder,
+            _process: Process::start("minio", &mut command, temp_dir.path()),
+            temp_dir,
             address,
         };
         wait::until("MinIO is up", PODS_MAX, || minio.curl("s3", "/", &[]));
-        minio.ask("/plain", &["-XPUT"]);
-        minio.ask(
+        minio.request("/plain", &["-XPUT"]);
+        minio.request(
             "/locked",
             &["-XPUT", "-Hx-amz-bucket-object-lock-enabled: true"],
         );
         let retention = "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule>\
             <DefaultRetention><Mode>COMPLIANCE</Mode><Days>1</Days></DefaultRetention></Rule></ObjectLockConfiguration>";
-        minio.ask("/locked?object-lock=", &["-XPUT", "-d", retention]);
+        minio.request("/locked?object-lock=", &["-XPUT", "-d", retention]);
         minio
     }
 
@@ -75,10 +75,10 @@ impl Minio {
     /// If the server issues no keys.
     #[must_use]
     pub fn temporary_keys(&self) -> Value {
-        let said = self.curl("sts", "/", &["-d", "Action=AssumeRole&Version=2011-06-15"]);
-        let said = said.expect("temporary keys");
+        let output = self.curl("sts", "/", &["-d", "Action=AssumeRole&Version=2011-06-15"]);
+        let output = output.expect("temporary keys");
         let element = |name: &str| {
-            let (_, rest) = said.split_once(&format!("<{name}>")).expect(name);
+            let (_, rest) = output.split_once(&format!("<{name}>")).expect(name);
             rest.split('<').next()
         };
         json!({"AWS_ACCESS_KEY_ID": element("AccessKeyId"), "AWS_SECRET_ACCESS_KEY": element("SecretAccessKey"),
@@ -89,7 +89,7 @@ impl Minio {
     ///
     /// # Panics
     /// If the request fails.
-    pub fn ask(&self, target: &str, args: &[&str]) -> String {
+    pub fn request(&self, target: &str, args: &[&str]) -> String {
         let args = [&["-Hx-amz-content-sha256: UNSIGNED-PAYLOAD"], args].concat();
         self.curl("s3", target, &args)
             .unwrap_or_else(|why| panic!("{why}"))
@@ -108,9 +108,9 @@ impl Minio {
         curl.args(["--user", &format!("{KEY_ID}:{SECRET_KEY}")])
             .args(args);
         curl.arg(format!("http://{}{target}", self.address));
-        let said = run(curl.current_dir(&self.folder));
-        let body = said.out.clone();
-        said.result().map_err(|why| why + &body)
+        let output = run(curl.current_dir(&self.temp_dir));
+        let body = output.out.clone();
+        output.result().map_err(|why| why + &body)
     }
 }
 

@@ -10,11 +10,11 @@ use std::process::Command;
 
 use crate::cluster::{Cluster, PODS_MAX};
 use crate::given::BUSYBOX;
-use crate::skiff::{Said, root, run};
+use crate::skiff::{CommandOutput, root, run};
 use crate::wait;
 
 /// The timeout for a client command, so that the test can name a hanging command and clean up.
-const COMMAND_MAX: &str = "150s";
+const COMMAND_TIMEOUT: &str = "150s";
 
 /// The path of a client file that `cargo xtask test` has installed.
 ///
@@ -41,15 +41,15 @@ pub fn fixture(name: impl AsRef<Path>) -> PathBuf {
 ///
 /// # Panics
 /// If the command times out.
-pub fn shell(cluster: &Cluster, client: &str, line: &str) -> Said {
-    let home = cluster.folder().join("home");
+pub fn shell(cluster: &Cluster, client: &str, line: &str) -> CommandOutput {
+    let home = cluster.temp_dir().join("home");
     if !home.exists() {
         run(Command::new("cp").arg("-r").args([&fixture(""), &home])).ok();
     }
     let ours = [client, "kubectl-1.37", "python"]
         .map(|name| format!("{}/bin:", installed(name).display()));
-    let said = run(Command::new("timeout")
-        .args([COMMAND_MAX, "bash", "-o", "pipefail", "-c", line])
+    let output = run(Command::new("timeout")
+        .args([COMMAND_TIMEOUT, "bash", "-o", "pipefail", "-c", line])
         .env(
             "PATH",
             ours.concat() + &std::env::var("PATH").unwrap_or_default(),
@@ -60,8 +60,8 @@ pub fn shell(cluster: &Cluster, client: &str, line: &str) -> Said {
         .env("BASH_ENV", fixture("functions.sh"))
         .env("HOME", &home)
         .current_dir(&home));
-    assert!(said.code != 124, "timed out: {said:?}");
-    said
+    assert!(output.code != 124, "timed out: {output:?}");
+    output
 }
 
 /// Runs a table, and returns its result rows for the compatibility document.
@@ -89,13 +89,17 @@ pub fn run_table(cluster: &Cluster, client: &str, table: &str) -> Vec<String> {
     rows
 }
 
-fn verdict(said: &Said, words: &str) -> Result<(), String> {
-    let all = format!("{}\n{}", said.out, said.err);
+fn verdict(output: &CommandOutput, words: &str) -> Result<(), String> {
+    let all = format!("{}\n{}", output.out, output.err);
     let squeezed = all.split_whitespace().collect::<Vec<_>>().join(" ");
-    if said.code == 0 && squeezed.contains(words) {
+    if output.code == 0 && squeezed.contains(words) {
         return Ok(());
     }
-    let how = if said.code == 0 { "differs" } else { "refused" };
+    let how = if output.code == 0 {
+        "differs"
+    } else {
+        "refused"
+    };
     Err(format!(
         "{how}: {}",
         all.trim().lines().last().unwrap_or_default()

@@ -9,10 +9,10 @@ use std::time::{Duration, SystemTime};
 use serde_json::Value;
 
 use crate::api::{Api, Identity};
-use crate::docker::{Engine, INSTANCE_LABEL, NODE_LABEL};
+use crate::docker::{DockerCli, INSTANCE_LABEL, NODE_LABEL};
 use crate::hosts::Hosts;
 use crate::process::Process;
-use crate::skiff::{self, Said};
+use crate::skiff::{self, CommandOutput};
 use crate::slowdisk::SlowDisk;
 use crate::wait;
 
@@ -21,7 +21,7 @@ mod resolvers;
 mod servers;
 
 pub use ground::{free_address, free_range};
-pub use servers::{Joined, members};
+pub use servers::{JoinedServer, members};
 
 /// The timeout for a server to start on a loaded machine. The half-second startup goal is checked by the benchmarks
 /// instead.
@@ -36,10 +36,10 @@ pub struct Cluster {
     /// The first server's listen address.
     pub address: String,
     /// The Docker daemon that agents use by default.
-    pub engine: Engine,
+    pub docker: DockerCli,
     /// The first server, or the `skiff dev` process.
     pub server: Process,
-    joined: Vec<Joined>,
+    joined: Vec<JoinedServer>,
     agents: Vec<(String, Process)>,
     server_args: Vec<String>,
     /// The pod CIDR. Clusters on the same Docker daemon must not overlap.
@@ -48,13 +48,13 @@ pub struct Cluster {
     label: Option<String>,
     data: PathBuf,
     /// The environment in which the servers run.
-    ground: Ground,
+    environment: ServerEnvironment,
     // Dropped last, because it holds the data of all processes.
-    folder: tempfile::TempDir,
+    temp_dir: tempfile::TempDir,
 }
 
 /// The environment in which a cluster's servers run.
-enum Ground {
+enum ServerEnvironment {
     /// This machine, with its normal disk.
     Here,
     /// A separate simulated host for each server.
@@ -63,7 +63,7 @@ enum Ground {
     SlowDisk(SlowDisk),
 }
 
-impl Ground {
+impl ServerEnvironment {
     /// A listen address for server `number`.
     fn address(&self, number: usize) -> String {
         match self {
@@ -99,7 +99,7 @@ impl Cluster {
     pub fn server_with(flags: &[&str]) -> Self {
         let folder = tempfile::tempdir().expect("a temporary directory");
         let data = folder.path().join("server");
-        Self::start("server", &data, folder, flags, Ground::Here)
+        Self::start("server", &data, folder, flags, ServerEnvironment::Here)
     }
 
     /// Starts one server with the given data directory.
@@ -110,7 +110,7 @@ impl Cluster {
             data,
             tempfile::tempdir().expect("a temporary directory"),
             &[],
-            Ground::Here,
+            ServerEnvironment::Here,
         )
     }
 
@@ -128,7 +128,7 @@ impl Cluster {
         let folder = tempfile::tempdir().expect("a temporary directory");
         let data = folder.path().join("dev");
         let nodes_args = ["--nodes", &nodes.to_string()];
-        let cluster = Self::start("dev", &data, folder, &nodes_args, Ground::Here);
+        let cluster = Self::start("dev", &data, folder, &nodes_args, ServerEnvironment::Here);
         cluster.wait_for_nodes(nodes);
         cluster
     }
@@ -149,9 +149,9 @@ impl Cluster {
         data: &Path,
         folder: tempfile::TempDir,
         more: &[&str],
-        ground: Ground,
+        environment: ServerEnvironment,
     ) -> Self {
-        let address = ground.address(0);
+        let address = environment.address(0);
         let mut args = vec![
             verb.to_owned(),
             "--data-dir".to_owned(),
@@ -162,11 +162,11 @@ impl Cluster {
         args.extend(["--pod-cidr".to_owned(), pods.clone()]);
         args.extend(["--service-cidr", ground::SERVICES].map(str::to_owned));
         args.extend(more.iter().map(|arg| (*arg).to_owned()));
-        let server = Process::start("server", ground.command(0).args(&args), folder.path());
+        let server = Process::start("server", environment.command(0).args(&args), folder.path());
         let mut cluster = Self {
             prefix: unique_prefix(),
             address,
-            engine: Engine::default(),
+            docker: DockerCli::default(),
             server,
             joined: Vec::new(),
             agents: Vec::new(),
@@ -174,8 +174,8 @@ impl Cluster {
             pods,
             label: None,
             data: data.to_owned(),
-            ground,
-            folder,
+            environment,
+            temp_dir: folder,
         };
         cluster.wait_until_up();
         cluster.label = Some(instance_label(data));
@@ -201,12 +201,12 @@ impl Cluster {
 
     /// Like [`Self::start_server`], with extra environment variables.
     pub fn start_server_with(&mut self, variables: &[(&str, &str)]) {
-        let mut command = self.ground.command(0);
+        let mut command = self.environment.command(0);
         command.envs(variables.iter().copied());
         self.server = Process::start(
             "server",
             command.args(&self.server_args),
-            self.folder.path(),
+            self.temp_dir.path(),
         );
     }
 
@@ -235,7 +235,7 @@ impl Cluster {
 
     /// Starts an agent with a custom command, which must include [`Self::agent_args`].
     pub fn start_agent(&mut self, name: &str, command: &mut Command) {
-        let process = Process::start(name, command, self.folder.path());
+        let process = Process::start(name, command, self.temp_dir.path());
         self.agents.retain(|(known, _)| known != name);
         self.agents.push((name.to_owned(), process));
     }
@@ -246,10 +246,10 @@ impl Cluster {
     /// If the server has not written an agent token.
     #[must_use]
     pub fn agent_args(&self, name: &str) -> Vec<String> {
-        let kept = self.first_kept();
+        let kept = self.first_with_data();
         let token = self.data_of(kept).join("agent.token");
         let token = fs::read_to_string(token).expect("read agent.token");
-        let data = self.folder.path().join(name).display().to_string();
+        let data = self.temp_dir.path().join(name).display().to_string();
         let server = format!("https://{}", self.address_of(kept));
         [
             "agent",
@@ -282,7 +282,7 @@ impl Cluster {
         wait::until(&format!("{count} nodes are Ready"), UP_MAX, || {
             let nodes = self.api().get("/api/v1/nodes");
             let ready = items(&nodes)
-                .filter(|node| condition(node, "Ready") == "True" && !is_held_back(node))
+                .filter(|node| condition(node, "Ready") == "True" && !has_not_ready_taint(node))
                 .count();
             if ready == count {
                 Ok(())
@@ -294,8 +294,8 @@ impl Cluster {
 
     /// The temporary directory with the logs and data of all processes.
     #[must_use]
-    pub fn folder(&self) -> &Path {
-        self.folder.path()
+    pub fn temp_dir(&self) -> &Path {
+        self.temp_dir.path()
     }
 
     /// The first server's data directory.
@@ -307,7 +307,7 @@ impl Cluster {
     /// The admin kubeconfig of the first server that still has its data directory.
     #[must_use]
     pub fn kubeconfig(&self) -> PathBuf {
-        self.kubeconfig_of(self.first_kept())
+        self.kubeconfig_of(self.first_with_data())
     }
 
     /// An API client with admin rights.
@@ -317,7 +317,7 @@ impl Cluster {
     }
 
     /// Runs `skiff` as the admin. `line` is split at spaces into arguments.
-    pub fn skiff(&self, line: &str) -> Said {
+    pub fn skiff(&self, line: &str) -> CommandOutput {
         skiff::skiff(&self.kubeconfig(), line)
     }
 
@@ -327,7 +327,7 @@ impl Cluster {
     /// If the write fails.
     #[must_use]
     pub fn file(&self, name: &str, text: &str) -> String {
-        let path = self.folder.path().join(name);
+        let path = self.temp_dir.path().join(name);
         fs::write(&path, text).expect("write a manifest");
         path.display().to_string()
     }
@@ -367,7 +367,7 @@ impl Cluster {
     #[must_use]
     pub fn instance(&self) -> String {
         let label = self.label.clone();
-        label.unwrap_or_else(|| instance_label(&self.data_of(self.first_kept())))
+        label.unwrap_or_else(|| instance_label(&self.data_of(self.first_with_data())))
     }
 
     /// The containers on one node, including sandboxes.
@@ -375,7 +375,7 @@ impl Cluster {
     pub fn containers_on(&self, node: &str, also_stopped: bool) -> Vec<String> {
         let node = format!("{NODE_LABEL}={node}");
         let mut found = self
-            .engine
+            .docker
             .containers(&[&self.instance(), &node], also_stopped);
         found.sort();
         found
@@ -385,10 +385,10 @@ impl Cluster {
     #[must_use]
     pub fn containers_of(&self, pod: &Value) -> Vec<String> {
         let uid = format!("io.skiff.uid={}", text(&pod["metadata"]["uid"]));
-        let all = self.engine.containers(&[&uid], false);
+        let all = self.docker.containers(&[&uid], false);
         let of_pod = |id: &String| {
             let name = self
-                .engine
+                .docker
                 .inspect(id, "{{index .Config.Labels \"io.skiff.container\"}}");
             !name.is_empty()
         };
@@ -398,22 +398,22 @@ impl Cluster {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        let (instance, data) = (self.instance(), self.data_of(self.first_kept()));
+        let (instance, data) = (self.instance(), self.data_of(self.first_with_data()));
         self.server.kill();
         self.joined.clear();
         self.agents.clear();
-        resolvers::end_all(self.folder.path());
-        forget(&self.engine, &instance, &data, &self.pods);
+        resolvers::kill_all(self.temp_dir.path());
+        clean_up(&self.docker, &instance, &data, &self.pods);
     }
 }
 
 /// Removes what a cluster's nodes leave behind after their processes have exited: DNS servers, containers and firewall
 /// rules.
-pub fn forget(engine: &Engine, instance: &str, data: &Path, pods: &str) {
-    resolvers::end_all(data);
-    engine.remove(instance);
+pub fn clean_up(docker: &DockerCli, instance: &str, data: &Path, pods: &str) {
+    resolvers::kill_all(data);
+    docker.remove(instance);
     let name = instance.rsplit('=').next().unwrap_or_default();
-    ground::forget_network(name, pods);
+    ground::clean_up_network(name, pods);
 }
 
 /// Derives a cluster's instance label from its server's data directory. Valid only before any CA rotation.
@@ -486,7 +486,7 @@ fn unique_prefix() -> String {
 }
 
 /// Whether a node still has the not-ready taint, which is removed shortly after its condition changes.
-fn is_held_back(node: &Value) -> bool {
+fn has_not_ready_taint(node: &Value) -> bool {
     let mut taints = node["spec"]["taints"].as_array().into_iter().flatten();
     taints.any(|taint| taint["key"] == "node.kubernetes.io/not-ready")
 }

@@ -14,7 +14,7 @@ pub struct Disk {
     image: PathBuf,
     mount: PathBuf,
     // Dropped last, because it contains the mount point.
-    folder: tempfile::TempDir,
+    temp_dir: tempfile::TempDir,
 }
 
 impl Disk {
@@ -24,8 +24,8 @@ impl Disk {
     /// Without root, the ext4 tools or loop devices.
     #[must_use]
     pub fn new(size_mb: u64) -> Self {
-        let folder = tempfile::tempdir().expect("a temporary directory");
-        let image = folder.path().join("disk.img");
+        let temp_dir = tempfile::tempdir().expect("a temporary directory");
+        let image = temp_dir.path().join("disk.img");
         let file = fs::File::create(&image).expect("create the disk image");
         file.set_len(size_mb * 1024 * 1024)
             .expect("set the disk image's size");
@@ -34,7 +34,7 @@ impl Disk {
             .args(["-q", "-F", "-m", "0"])
             .arg(&image));
         assert_eq!(made.code, 0, "mkfs.ext4: {}", made.err);
-        Self::mounted(image, folder)
+        Self::mounted(image, temp_dir)
     }
 
     /// Simulates a power cut: mounts a copy of the disk's blocks, without the data that is still only in memory. Freeze
@@ -44,18 +44,18 @@ impl Disk {
     /// If copying or mounting fails.
     #[must_use]
     pub fn after_power_cut(&self) -> Self {
-        let folder = tempfile::tempdir().expect("a temporary directory");
-        let image = folder.path().join("disk.img");
+        let temp_dir = tempfile::tempdir().expect("a temporary directory");
+        let image = temp_dir.path().join("disk.img");
         let copied = run(Command::new("cp")
             .arg("--sparse=always")
             .arg(&self.image)
             .arg(&image));
         assert_eq!(copied.code, 0, "cp: {}", copied.err);
-        Self::mounted(image, folder)
+        Self::mounted(image, temp_dir)
     }
 
-    fn mounted(image: PathBuf, folder: tempfile::TempDir) -> Self {
-        let mount = folder.path().join("mount");
+    fn mounted(image: PathBuf, temp_dir: tempfile::TempDir) -> Self {
+        let mount = temp_dir.path().join("mount");
         fs::create_dir(&mount).expect("create the mount point");
         let options = format!("loop,commit={COMMIT_SECONDS}");
         let done = run(Command::new("mount")
@@ -66,7 +66,7 @@ impl Disk {
         Self {
             image,
             mount,
-            folder,
+            temp_dir,
         }
     }
 
@@ -79,7 +79,7 @@ impl Disk {
     /// A temporary directory outside the mounted file system.
     #[must_use]
     pub fn outside(&self) -> &Path {
-        self.folder.path()
+        self.temp_dir.path()
     }
 }
 

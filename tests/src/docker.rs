@@ -1,11 +1,11 @@
-//! Inspects and controls Docker through the `docker` command, independently of Skiff's own client.
+//! Inspects and controls Docker through the `invoke` command, independently of Skiff's own client.
 
 use std::io::Write;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::skiff::{Said, run};
+use crate::skiff::{CommandOutput, run};
 
 /// The label that identifies the cluster of a container or network.
 pub const INSTANCE_LABEL: &str = "io.skiff.instance";
@@ -18,18 +18,18 @@ const APPLETS: [&str; 12] = [
 ];
 
 /// The time limit for removing a test's containers and networks.
-const REMOVE_MAX: Duration = Duration::from_secs(30);
+const REMOVE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Runs `docker` commands against one Docker daemon.
+/// Runs `invoke` commands against one Docker daemon.
 #[derive(Clone, Debug, Default)]
-pub struct Engine {
+pub struct DockerCli {
     /// The daemon's socket as `unix:///path`; `None` for this machine's default daemon.
     pub host: Option<String>,
 }
 
-impl Engine {
-    /// Runs `docker` with these arguments.
-    pub fn docker(&self, args: &[&str]) -> Said {
+impl DockerCli {
+    /// Runs `invoke` with these arguments.
+    pub fn invoke(&self, args: &[&str]) -> CommandOutput {
         run(self.command().args(args))
     }
 
@@ -56,7 +56,7 @@ impl Engine {
     /// If there is no such container.
     #[must_use]
     pub fn inspect(&self, container: &str, template: &str) -> String {
-        self.docker(&["inspect", "--format", template, container])
+        self.invoke(&["inspect", "--format", template, container])
             .ok()
             .trim()
             .to_owned()
@@ -69,10 +69,10 @@ impl Engine {
     pub fn kill(&self, containers: &[String]) {
         for container in containers {
             // Tolerate containers that have already exited.
-            let said = self.docker(&["kill", container]);
+            let output = self.invoke(&["kill", container]);
             let gone =
-                said.err.contains("No such container") || said.err.contains("is not running");
-            assert!(said.code == 0 || gone, "docker kill: {}", said.err);
+                output.err.contains("No such container") || output.err.contains("is not running");
+            assert!(output.code == 0 || gone, "docker kill: {}", output.err);
         }
     }
 
@@ -93,7 +93,7 @@ impl Engine {
         ] {
             loop {
                 let found = run(self.command().args(list).args(["--filter", &label])).out;
-                if found.trim().is_empty() || began.elapsed() > REMOVE_MAX {
+                if found.trim().is_empty() || began.elapsed() > REMOVE_TIMEOUT {
                     break;
                 }
                 // Docker refuses to remove a container that is already being removed, or a network that still has one.
@@ -108,7 +108,7 @@ impl Engine {
     /// # Panics
     /// If the machine has no static busybox, or the import fails.
     pub fn busybox_image(&self, tag: &str) {
-        if self.docker(&["image", "inspect", tag]).code == 0 {
+        if self.invoke(&["image", "inspect", tag]).code == 0 {
             return;
         }
         let folder = tempfile::tempdir().expect("a temporary directory");

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
-use crate::docker::Engine;
+use crate::docker::DockerCli;
 use crate::hosts::Hosts;
 use crate::process::Process;
 use crate::skiff::run;
@@ -15,7 +15,7 @@ const UP_MAX: Duration = Duration::from_secs(60);
 /// A separate dockerd with its own data directory, socket and containers.
 pub struct Dockerd {
     process: Process,
-    folder: tempfile::TempDir,
+    temp_dir: tempfile::TempDir,
     /// The daemon's network namespace; `None` for that of this process.
     namespace: Option<PathBuf>,
     version: Version,
@@ -90,13 +90,13 @@ impl Dockerd {
             Forwarding::Off => 0,
         };
         let set = format!("sysctl -qw net.ipv4.ip_forward={value}");
-        let _nothing = hosts.ask(number, &set);
+        let _nothing = hosts.run_on(number, &set);
         Self::start_in(Some(hosts.namespace_file(number)), version)
     }
 
     fn start_in(namespace: Option<PathBuf>, version: Version) -> Self {
         // Use `/run`, because the path of a Unix socket must be short.
-        let folder = tempfile::Builder::new()
+        let temp_dir = tempfile::Builder::new()
             .prefix("eng")
             .tempdir_in("/run")
             .expect("a temporary directory");
@@ -107,10 +107,10 @@ impl Dockerd {
             let address = format!("10.96.{subnet}.1/24");
             run(Command::new("ip").args(["addr", "add", &address, "dev", &bridge])).ok();
         }
-        let process = launch(&folder, namespace.as_deref(), version);
+        let process = launch(&temp_dir, namespace.as_deref(), version);
         let dockerd = Self {
             process,
-            folder,
+            temp_dir,
             namespace,
             version,
         };
@@ -120,8 +120,8 @@ impl Dockerd {
 
     /// A handle for running `docker` commands against this daemon.
     #[must_use]
-    pub fn engine(&self) -> Engine {
-        Engine {
+    pub fn docker(&self) -> DockerCli {
+        DockerCli {
             host: Some(self.url()),
         }
     }
@@ -131,7 +131,7 @@ impl Dockerd {
     pub fn url(&self) -> String {
         format!(
             "unix://{}",
-            self.folder.path().join("docker.sock").display()
+            self.temp_dir.path().join("docker.sock").display()
         )
     }
 
@@ -144,8 +144,8 @@ impl Dockerd {
     pub fn crash_and_launch(&mut self) {
         self.process.kill();
         // Its containerd dies too. Remove the pid file, or the new daemon would consider the unreaped process alive.
-        std::fs::remove_file(self.folder.path().join("exec/containerd/containerd.pid")).ok();
-        self.process = launch(&self.folder, self.namespace.as_deref(), self.version);
+        std::fs::remove_file(self.temp_dir.path().join("exec/containerd/containerd.pid")).ok();
+        self.process = launch(&self.temp_dir, self.namespace.as_deref(), self.version);
     }
 
     /// Enables `live-restore` from the next start, so that containers outlive the daemon.
@@ -158,7 +158,7 @@ impl Dockerd {
     /// # Panics
     /// If the file cannot be written.
     pub fn configure(&self, json: &str) {
-        let config = self.folder.path().join("daemon.json");
+        let config = self.temp_dir.path().join("daemon.json");
         std::fs::write(config, json).expect("write the configuration");
     }
 
@@ -171,16 +171,16 @@ impl Dockerd {
 
     /// Starts the stopped daemon again on the same data.
     pub fn start_again(&mut self) {
-        self.process = launch(&self.folder, self.namespace.as_deref(), self.version);
+        self.process = launch(&self.temp_dir, self.namespace.as_deref(), self.version);
         self.wait();
     }
 
     /// Waits until the daemon responds.
     pub fn wait(&self) {
-        let engine = self.engine();
+        let engine = self.docker();
         wait::until("the test's Docker daemon responds", UP_MAX, || {
             engine
-                .docker(&["version", "--format", "{{.Server.Version}}"])
+                .invoke(&["version", "--format", "{{.Server.Version}}"])
                 .result()
                 .map(drop)
         });
@@ -194,10 +194,10 @@ impl Drop for Dockerd {
         }
         // dockerd leaves mounts behind: its data directory, and the containers' namespaces under its exec root.
         let mounts = std::fs::read_to_string("/proc/mounts").unwrap_or_default();
-        let folder = format!("{}/", self.folder.path().display());
+        let temp_dir = format!("{}/", self.temp_dir.path().display());
         let of_ours = |line: &str| {
             let path = line.split(' ').nth(1)?;
-            path.starts_with(&folder).then(|| path.to_owned())
+            path.starts_with(&temp_dir).then(|| path.to_owned())
         };
         let mut mounts: Vec<String> = mounts.lines().filter_map(of_ours).collect();
         mounts.sort_unstable_by(|a, b| b.cmp(a));
@@ -216,11 +216,11 @@ fn bridge() -> String {
 }
 
 fn launch(
-    folder: &tempfile::TempDir,
+    temp_dir: &tempfile::TempDir,
     namespace: Option<&std::path::Path>,
     version: Version,
 ) -> Process {
-    let path = |name: &str| -> PathBuf { folder.path().join(name) };
+    let path = |name: &str| -> PathBuf { temp_dir.path().join(name) };
     let config = path("daemon.json");
     if !config.exists() {
         std::fs::write(&config, "{}").expect("write an empty configuration");
@@ -252,5 +252,5 @@ fn launch(
         command.args(["--iptables=false", "--ip6tables=false"]);
     }
     command.args(["--cgroup-parent", "/skiff-test"]);
-    Process::start("dockerd", &mut command, folder.path())
+    Process::start("dockerd", &mut command, temp_dir.path())
 }

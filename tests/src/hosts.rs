@@ -118,7 +118,7 @@ impl Hosts {
     /// # Panics
     /// If the command fails.
     #[must_use]
-    pub fn ask(&self, number: usize, line: &str) -> String {
+    pub fn run_on(&self, number: usize, line: &str) -> String {
         let mut words = line.split_whitespace();
         let program = words.next().unwrap_or_default();
         let mut command = self.command(number, std::path::Path::new(program));
@@ -140,7 +140,7 @@ impl Hosts {
     pub fn renumber(&self, number: usize) -> String {
         // Promote the new address when the old one is deleted, as most distributions do.
         let promote = "sysctl -qw net.ipv4.conf.eth0.promote_secondaries=1";
-        let _nothing = self.ask(number, promote);
+        let _nothing = self.run_on(number, promote);
         let (host, old) = (self.namespace(number), self.address(number));
         let new = format!("10.{}.{}.{}", self.net(number), self.subnet, 111 + number);
         ip(&format!("-n {host} addr add {new}/24 dev eth0"));

@@ -6,10 +6,10 @@ use std::process::{Command, Stdio};
 
 use serde_json::Value;
 
-use crate::skiff::{Said, run};
+use crate::skiff::{CommandOutput, run};
 
 /// The directories searched for `kubectl` binaries.
-const FOLDERS: [&str; 3] = [
+const SEARCH_DIRS: [&str; 3] = [
     "/usr/bin",
     "/usr/local/bin",
     "/usr/lib/google-cloud-sdk/bin",
@@ -52,12 +52,12 @@ impl Kubectl {
     }
 
     /// Runs `kubectl`. `line` is split at spaces into arguments.
-    pub fn run(&self, line: &str) -> Said {
+    pub fn run(&self, line: &str) -> CommandOutput {
         self.args(&line.split_whitespace().collect::<Vec<_>>())
     }
 
     /// Runs `kubectl` with arguments that may contain spaces.
-    pub fn args(&self, args: &[&str]) -> Said {
+    pub fn args(&self, args: &[&str]) -> CommandOutput {
         run(self.command().args(args))
     }
 
@@ -65,7 +65,7 @@ impl Kubectl {
     ///
     /// # Panics
     /// If it cannot be started.
-    pub fn piped(&self, line: &str, input: &str) -> Said {
+    pub fn piped(&self, line: &str, input: &str) -> CommandOutput {
         let mut command = self.command();
         command.args(line.split_whitespace());
         command
@@ -79,7 +79,7 @@ impl Kubectl {
             .expect("kubectl reads its input");
         drop(stdin);
         let output = child.wait_with_output().expect("kubectl exits");
-        Said::new(&command, &output)
+        CommandOutput::new(&command, &output)
     }
 
     /// The configured command without arguments, for tests that spawn it themselves.
@@ -99,7 +99,7 @@ fn candidates() -> Vec<PathBuf> {
     if let Some(named) = std::env::var_os("SKIFF_KUBECTL") {
         return vec![PathBuf::from(named)];
     }
-    let entries = FOLDERS
+    let entries = SEARCH_DIRS
         .iter()
         .filter_map(|folder| std::fs::read_dir(folder).ok())
         .flatten();
@@ -116,8 +116,8 @@ fn candidates() -> Vec<PathBuf> {
 }
 
 fn minor(binary: &Path) -> Option<u32> {
-    let said = run(Command::new(binary).args(["version", "--client", "--output", "json"]));
-    let version: Value = serde_json::from_str(&said.out).ok()?;
+    let output = run(Command::new(binary).args(["version", "--client", "--output", "json"]));
+    let version: Value = serde_json::from_str(&output.out).ok()?;
     // Skip gcloud's dispatcher, which only runs another version chosen to match the server.
     if version["clientVersion"]["gitVersion"]
         .as_str()?

@@ -11,7 +11,7 @@ use std::time::Duration;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 /// How long a client waits for a response. It is short, because callers retry lost packets.
-const ANSWER_MAX: Duration = Duration::from_millis(300);
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// Runs `work` in a network namespace. Sockets that it creates stay in that namespace, whichever thread uses them.
 ///
@@ -68,7 +68,7 @@ impl UdpClient {
         let socket = udp(namespace, "0.0.0.0:0");
         socket.connect(server).expect("there is a route");
         socket
-            .set_read_timeout(Some(ANSWER_MAX))
+            .set_read_timeout(Some(RESPONSE_TIMEOUT))
             .expect("the timeout is not zero");
         Self(socket)
     }
@@ -77,7 +77,7 @@ impl UdpClient {
     ///
     /// # Errors
     /// If sending fails or no response arrives in time.
-    pub fn ask(&self) -> Result<String, String> {
+    pub fn request(&self) -> Result<String, String> {
         let mut packet = [0; 512];
         self.0.send(b"?").map_err(|err| format!("send: {err}"))?;
         let count = self

@@ -9,7 +9,7 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
-pub use self::front::{Fault, Front, Seen};
+pub use self::front::{Fault, PebbleProxy, RecordedRequest};
 use crate::clients::installed;
 use crate::cluster::{UP_MAX, free_address};
 use crate::process::Process;
@@ -33,13 +33,13 @@ pub const EXTERNAL_ACCOUNT: (&str, &str) = ("kid-1", "c2tpZmYtdGVzdHMtaG1hYy1rZX
 /// A running Pebble server.
 pub struct Pebble {
     /// The proxy in front of Pebble.
-    pub front: Front,
+    pub front: PebbleProxy,
     /// The certificate of Pebble's HTTPS port, as PEM.
     pub ca: String,
     management: String,
     dns_management: String,
     _processes: [Process; 2],
-    folder: tempfile::TempDir,
+    temp_dir: tempfile::TempDir,
 }
 
 impl Pebble {
@@ -49,7 +49,7 @@ impl Pebble {
     /// If it does not start.
     #[must_use]
     pub fn start(gateway: [&str; 2], requires_external_account: bool) -> Self {
-        let folder = tempfile::tempdir().expect("a temporary directory");
+        let temp_dir = tempfile::tempdir().expect("a temporary directory");
         let [address, management, dns, dns_management] = [(); 4].map(|()| free_address());
         let names = ["127.0.0.1", "0.0.0.0"].map(str::to_owned);
         let tls = rcgen::generate_simple_self_signed(names).expect("a certificate");
@@ -66,7 +66,7 @@ impl Pebble {
             ("tls.key", tls.signing_key.serialize_pem()),
             ("pebble.json", config.to_string()),
         ] {
-            fs::write(folder.path().join(name), text).expect("write Pebble's files");
+            fs::write(temp_dir.path().join(name), text).expect("write Pebble's files");
         }
         let mut resolver = Command::new(installed("pebble/bin/pebble-challtestsrv"));
         resolver
@@ -81,15 +81,15 @@ impl Pebble {
         let mut pebble = Command::new(installed("pebble/bin/pebble"));
         pebble
             .args(["-strict", "-config", "pebble.json", "-dnsserver", &dns])
-            .current_dir(&folder)
+            .current_dir(&temp_dir)
             .env_clear()
             // Disable random delays, authorization reuse and nonce rejection, because tests count requests.
             .env("PEBBLE_VA_NOSLEEP", "1")
             .env("PEBBLE_AUTHZREUSE", "0")
             .env("PEBBLE_WFE_NONCEREJECT", "0");
         let processes = [
-            Process::start("pebble-dns", &mut resolver, folder.path()),
-            Process::start("pebble", &mut pebble, folder.path()),
+            Process::start("pebble-dns", &mut resolver, temp_dir.path()),
+            Process::start("pebble", &mut pebble, temp_dir.path()),
         ];
         for port in [&address, &management, &dns, &dns_management] {
             wait::until("Pebble listens", UP_MAX, || {
@@ -97,12 +97,12 @@ impl Pebble {
             });
         }
         Self {
-            front: Front::start(&address, &tls),
+            front: PebbleProxy::start(&address, &tls),
             ca: tls.cert.pem(),
             management,
             dns_management,
             _processes: processes,
-            folder,
+            temp_dir,
         }
     }
 
@@ -145,7 +145,7 @@ impl Pebble {
     fn curl(&self) -> Command {
         let mut curl = Command::new("curl");
         curl.args(["-sSf", "--max-time", "30", "--noproxy", "*", "--cacert"])
-            .arg(self.folder.path().join("tls.crt"));
+            .arg(self.temp_dir.path().join("tls.crt"));
         curl
     }
 }

@@ -13,7 +13,7 @@ use crate::wait;
 const TAIL_LINES: usize = 40;
 
 /// The timeout for SIGSTOP to stop every thread.
-const FREEZE_MAX: Duration = Duration::from_secs(10);
+const FREEZE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A child process, running or exited.
 pub struct Process {
@@ -62,10 +62,10 @@ impl Process {
     /// on a busy machine.
     ///
     /// # Panics
-    /// If they do not stop within [`FREEZE_MAX`].
+    /// If they do not stop within [`FREEZE_TIMEOUT`].
     pub fn freeze(&self) {
         self.signal(Signal::STOP);
-        wait::until("every thread has stopped", FREEZE_MAX, || {
+        wait::until("every thread has stopped", FREEZE_TIMEOUT, || {
             let states = self.thread_states();
             // Once one thread has stopped, the others will too. A thread that waits for the disk stops when the I/O
             // completes.

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use crate::clients::installed;
 use crate::cluster::{UP_MAX, free_address};
-use crate::docker::Engine;
+use crate::docker::DockerCli;
 use crate::hosts::Hosts;
 use crate::process::Process;
 use crate::wait;
@@ -27,7 +27,7 @@ pub struct Registry {
     /// `127.0.0.1:PORT`, which is also the prefix of the registry's image names.
     pub address: String,
     process: Process,
-    folder: tempfile::TempDir,
+    temp_dir: tempfile::TempDir,
 }
 
 impl Registry {
@@ -44,8 +44,8 @@ impl Registry {
     }
 
     fn start_by(command: impl Fn(&Path) -> Command) -> Self {
-        let folder = tempfile::tempdir().expect("a temporary directory");
-        let path = |name: &str| folder.path().join(name);
+        let temp_dir = tempfile::tempdir().expect("a temporary directory");
+        let path = |name: &str| temp_dir.path().join(name);
         let address = free_address();
         let config = json!({
             "version": "0.1",
@@ -59,7 +59,7 @@ impl Registry {
         fs::write(path("config.json"), login).expect("write the credentials for `docker push`");
         let mut command = command(&installed("registry/bin/docker-registry"));
         command.arg("serve").arg(path("registry.yaml"));
-        let process = Process::start("registry", &mut command, folder.path());
+        let process = Process::start("registry", &mut command, temp_dir.path());
         wait::until("the registry listens", UP_MAX, || {
             let log = process.log();
             log.contains("listening on").then_some(()).ok_or(log)
@@ -67,7 +67,7 @@ impl Registry {
         Self {
             address,
             process,
-            folder,
+            temp_dir,
         }
     }
 
@@ -77,12 +77,12 @@ impl Registry {
     /// # Panics
     /// If the push fails.
     #[must_use]
-    pub fn push(&self, engine: &Engine, image: &str, name: &str) -> String {
+    pub fn push(&self, docker: &DockerCli, image: &str, name: &str) -> String {
         let name = format!("{}/{name}", self.address);
-        let config = self.folder.path().display().to_string();
-        engine.docker(&["tag", image, &name]).ok();
-        let pushed = engine.docker(&["--config", &config, "push", &name]);
-        engine.docker(&["rmi", &name]).ok();
+        let config = self.temp_dir.path().display().to_string();
+        docker.invoke(&["tag", image, &name]).ok();
+        let pushed = docker.invoke(&["--config", &config, "push", &name]);
+        docker.invoke(&["rmi", &name]).ok();
         pushed.ok();
         name
     }
@@ -102,6 +102,6 @@ impl Registry {
     }
 }
 
-fn login(place: &str, password: &str) -> Value {
-    json!({"auths": {place: {"auth": STANDARD.encode(format!("{USER}:{password}"))}}})
+fn login(registry: &str, password: &str) -> Value {
+    json!({"auths": {registry: {"auth": STANDARD.encode(format!("{USER}:{password}"))}}})
 }

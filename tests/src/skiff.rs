@@ -48,7 +48,7 @@ pub fn root() -> &'static Path {
 
 /// The exit code and output of a finished command.
 #[derive(Debug)]
-pub struct Said {
+pub struct CommandOutput {
     /// The exit code; -1 if the process was killed by a signal.
     pub code: i32,
     /// Standard output.
@@ -59,7 +59,7 @@ pub struct Said {
     pub line: String,
 }
 
-impl Said {
+impl CommandOutput {
     /// Captures the result of a finished command.
     #[must_use]
     pub fn new(command: &Command, output: &Output) -> Self {
@@ -130,18 +130,18 @@ impl Said {
 ///
 /// # Panics
 /// If it cannot be started.
-pub fn run(command: &mut Command) -> Said {
+pub fn run(command: &mut Command) -> CommandOutput {
     let output = command
         .output()
         .unwrap_or_else(|why| panic!("start {command:?}: {why}"));
-    Said::new(command, &output)
+    CommandOutput::new(command, &output)
 }
 
 /// Runs `skiff` with a kubeconfig. `line` is split at spaces into arguments.
 ///
 /// # Panics
 /// If it cannot be started.
-pub fn skiff(kubeconfig: &Path, line: &str) -> Said {
+pub fn skiff(kubeconfig: &Path, line: &str) -> CommandOutput {
     let mut command = Command::new(binary());
     command
         .arg("--kubeconfig")

@@ -6,6 +6,6 @@ mod account;
 mod client;
 mod process;
 
-pub use account::{Account, Failure};
+pub use account::{Failure, StreamStats};
 pub use client::Stream;
 pub use process::{Steady, run};

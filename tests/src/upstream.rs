@@ -22,19 +22,19 @@ pub fn own_address() -> IpAddr {
 /// # Panics
 /// If no port can be bound.
 #[must_use]
-pub fn saying(status: u16, text: &'static str) -> SocketAddr {
+pub fn fixed_response(status: u16, text: &'static str) -> SocketAddr {
     let listener = TcpListener::bind((own_address(), 0)).expect("a free port");
     let address = listener.local_addr().expect("the port's address");
     thread::spawn(move || {
         for stream in listener.incoming().flatten() {
-            thread::spawn(move || answer(&stream, status, text));
+            thread::spawn(move || respond(&stream, status, text));
         }
     });
     address
 }
 
 /// Serves one request on a connection. Write errors are ignored, because the client may disconnect at any time.
-fn answer(stream: &TcpStream, status: u16, text: &str) {
+fn respond(stream: &TcpStream, status: u16, text: &str) {
     let lines = BufReader::new(stream).lines();
     let whole_head = lines.map_while(Result::ok).any(|line| line.is_empty());
     if whole_head {

@@ -18,34 +18,34 @@ const PAUSE_CLOSE: Duration = Duration::from_millis(2);
 ///
 /// # Panics
 /// If the condition does not hold within `limit`.
-pub fn until<T>(fact: &str, limit: Duration, look: impl FnMut() -> Result<T, String>) -> T {
-    look_each(rest_after, fact, limit, look)
+pub fn until<T>(fact: &str, limit: Duration, check: impl FnMut() -> Result<T, String>) -> T {
+    poll(pause_after, fact, limit, check)
 }
 
 /// Like [`until`], but polls every 2 ms, for measurements.
 ///
 /// # Panics
 /// If the condition does not hold within `limit`.
-pub fn closely<T>(fact: &str, limit: Duration, look: impl FnMut() -> Result<T, String>) -> T {
-    look_each(|_| PAUSE_CLOSE, fact, limit, look)
+pub fn closely<T>(fact: &str, limit: Duration, check: impl FnMut() -> Result<T, String>) -> T {
+    poll(|_| PAUSE_CLOSE, fact, limit, check)
 }
 
 /// The pause after a check: twice its duration, within the limits. A slow check, such as one that runs kubectl, then
 /// takes about a third of the time and leaves the CPU to the process under test.
-fn rest_after(look: Duration) -> Duration {
-    (2 * look).clamp(PAUSE, PAUSE_MAX)
+fn pause_after(check: Duration) -> Duration {
+    (2 * check).clamp(PAUSE, PAUSE_MAX)
 }
 
-fn look_each<T>(
+fn poll<T>(
     rest: fn(Duration) -> Duration,
     fact: &str,
     limit: Duration,
-    mut look: impl FnMut() -> Result<T, String>,
+    mut check: impl FnMut() -> Result<T, String>,
 ) -> T {
     let began = Instant::now();
     loop {
-        let looked = Instant::now();
-        let seen = match look() {
+        let checked_at = Instant::now();
+        let seen = match check() {
             Ok(found) => return found,
             Err(seen) => seen,
         };
@@ -53,7 +53,7 @@ fn look_each<T>(
             began.elapsed() < limit,
             "{fact}: timed out after {limit:?}; last seen: {seen}"
         );
-        pause(rest(looked.elapsed()));
+        pause(rest(checked_at.elapsed()));
     }
 }
 
@@ -61,10 +61,10 @@ fn look_each<T>(
 ///
 /// # Panics
 /// At the first failed check, with what it observed.
-pub fn throughout(fact: &str, time: Duration, mut look: impl FnMut() -> Result<(), String>) {
+pub fn throughout(fact: &str, time: Duration, mut check: impl FnMut() -> Result<(), String>) {
     let began = Instant::now();
     while began.elapsed() < time {
-        if let Err(seen) = look() {
+        if let Err(seen) = check() {
             panic!(
                 "{fact}: stopped holding after {:?}: {seen}",
                 began.elapsed()

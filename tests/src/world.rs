@@ -8,11 +8,11 @@ use std::thread;
 use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, text};
-use crate::docker::Engine;
+use crate::docker::DockerCli;
 use crate::dockerd::{Dockerd, Forwarding, Version};
 use crate::given::{self, BUSYBOX};
 use crate::hosts::Hosts;
-use crate::skiff::{Said, run};
+use crate::skiff::{CommandOutput, run};
 
 /// The label shared by all echo pods, in addition to their own `app` label.
 pub const EVERYWHERE: (&str, &str) = ("set", "everywhere");
@@ -36,16 +36,16 @@ const ECHO: &str = "mkdir -p /www/cgi-bin; cd /www; \
 pub const BIG: u64 = 256 * 1024;
 
 /// The timeout for `curl`, in seconds.
-const ANSWER_MAX: &str = "3";
+const CURL_TIMEOUT: &str = "3";
 
 /// The exit codes of `curl` for a refused connection and for a timeout.
 const REFUSED: i32 = 7;
-const SILENT: i32 = 28;
+const TIMED_OUT: i32 = 28;
 
 /// A cluster whose nodes `n0`, `n1`, … are simulated hosts.
 pub struct World {
     // Dropped before `cluster`, which owns the hosts that the daemons run on.
-    engines: Vec<Dockerd>,
+    daemons: Vec<Dockerd>,
     /// The cluster. Its server runs on the first host.
     pub cluster: Cluster,
 }
@@ -59,14 +59,14 @@ pub struct Pod {
     /// The id of the pod's only container.
     pub container: String,
     /// The Docker daemon that runs the container.
-    pub engine: Engine,
+    pub docker: DockerCli,
     /// A copy of the pod's `/etc/resolv.conf`.
     resolv_conf: PathBuf,
 }
 
 /// Where a request is sent from.
 #[derive(Clone, Copy)]
-pub enum Asker<'a> {
+pub enum RequestSource<'a> {
     /// From a pod's network namespace.
     Pod(&'a Pod),
     /// From the host with this number.
@@ -75,7 +75,7 @@ pub enum Asker<'a> {
 
 /// The outcome of a `curl` request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum CurlOutcome {
     /// The trimmed body of a successful response.
     Said(String),
     /// The connection was refused.
@@ -100,7 +100,7 @@ impl World {
     #[must_use]
     pub fn with_versions(hosts: Hosts, versions: &[Version], flags: &[&str]) -> Self {
         let nodes = versions.len();
-        let mut world = Self::with_engines(Cluster::server_on(hosts), versions);
+        let mut world = Self::with_daemons(Cluster::server_on(hosts), versions);
         for number in 0..nodes {
             world.start_agent(number, flags);
         }
@@ -114,19 +114,22 @@ impl World {
     /// Starts Docker daemons on the first `count` hosts of a cluster, but no agents.
     #[must_use]
     pub fn without_nodes(cluster: Cluster, count: usize) -> Self {
-        Self::with_engines(cluster, &vec![Version::from_env(); count])
+        Self::with_daemons(cluster, &vec![Version::from_env(); count])
     }
 
     /// Like [`World::without_nodes`], with one daemon for each given Docker version.
     #[must_use]
-    pub fn with_engines(cluster: Cluster, versions: &[Version]) -> Self {
-        let engines = engines(cluster.hosts(), versions);
-        Self { engines, cluster }
+    pub fn with_daemons(cluster: Cluster, versions: &[Version]) -> Self {
+        let engines = daemons(cluster.hosts(), versions);
+        Self {
+            daemons: engines,
+            cluster,
+        }
     }
 
     /// Starts or restarts the agent of a node.
     pub fn start_agent(&mut self, node: usize, flags: &[&str]) {
-        let engine = self.engine(node);
+        let engine = self.docker(node);
         self.cluster
             .add_agent_on(node, &format!("n{node}"), &engine, flags);
     }
@@ -142,13 +145,13 @@ impl World {
 
     /// A handle for running `docker` commands on a node.
     #[must_use]
-    pub fn engine(&self, node: usize) -> Engine {
-        self.engines[node].engine()
+    pub fn docker(&self, node: usize) -> DockerCli {
+        self.daemons[node].docker()
     }
 
     /// The Docker daemon process of a node.
     pub fn dockerd(&mut self, node: usize) -> &mut Dockerd {
-        &mut self.engines[node]
+        &mut self.daemons[node]
     }
 
     /// The simulated hosts.
@@ -160,7 +163,7 @@ impl World {
     /// The number of nodes.
     #[must_use]
     pub fn nodes(&self) -> usize {
-        self.engines.len()
+        self.daemons.len()
     }
 
     /// Waits until the initial echo pods are ready, and returns them in node order.
@@ -183,28 +186,28 @@ impl World {
             .trim_start_matches('n')
             .parse()
             .expect("the number of a node");
-        Pod::of(&self.cluster, &found[0], self.engine(node))
+        Pod::of(&self.cluster, &found[0], self.docker(node))
     }
 
     /// A command that runs `program` in the network of the given pod or host.
     #[must_use]
-    pub fn command(&self, asker: Asker<'_>, program: &str) -> Command {
-        match asker {
-            Asker::Pod(pod) => pod.command(program),
-            Asker::Host(number) => self.hosts().command(number, program.as_ref()),
+    pub fn command(&self, source: RequestSource<'_>, program: &str) -> Command {
+        match source {
+            RequestSource::Pod(pod) => pod.command(program),
+            RequestSource::Host(number) => self.hosts().command(number, program.as_ref()),
         }
     }
 
     /// Fetches a URL with `curl` from the given pod or host.
     #[must_use]
-    pub fn curl(&self, asker: Asker<'_>, url: &str) -> Answer {
-        self.curl_with(asker, &[url])
+    pub fn curl(&self, source: RequestSource<'_>, url: &str) -> CurlOutcome {
+        self.curl_with(source, &[url])
     }
 
     /// Runs `curl` with custom arguments from the given pod or host.
     #[must_use]
-    pub fn curl_with(&self, asker: Asker<'_>, args: &[&str]) -> Answer {
-        curl(self.command(asker, "curl"), args)
+    pub fn curl_with(&self, source: RequestSource<'_>, args: &[&str]) -> CurlOutcome {
+        curl(self.command(source, "curl"), args)
     }
 }
 
@@ -220,10 +223,10 @@ pub fn echo(name: &str) -> Value {
 
 /// Runs a prepared `curl` command with these arguments and classifies the outcome.
 #[must_use]
-pub fn curl(mut command: Command, args: &[&str]) -> Answer {
+pub fn curl(mut command: Command, args: &[&str]) -> CurlOutcome {
     command.args(["--silent", "--show-error", "--fail"]);
-    command.args(["--max-time", ANSWER_MAX]).args(args);
-    Answer::of(run(&mut command))
+    command.args(["--max-time", CURL_TIMEOUT]).args(args);
+    CurlOutcome::of(run(&mut command))
 }
 
 impl Drop for World {
@@ -234,9 +237,9 @@ impl Drop for World {
             self.cluster.agent(&format!("n{number}")).kill();
         }
         thread::scope(|scope| {
-            for engine in self.engines.iter().map(Dockerd::engine) {
+            for engine in self.daemons.iter().map(Dockerd::docker) {
                 scope.spawn(move || {
-                    if engine.docker(&["version"]).result().is_ok() {
+                    if engine.invoke(&["version"]).result().is_ok() {
                         engine.kill(&engine.containers(&[], false));
                     }
                 });
@@ -246,7 +249,7 @@ impl Drop for World {
 }
 
 /// Starts Docker daemons on the first hosts, and imports the busybox image into each.
-fn engines(hosts: &Hosts, versions: &[Version]) -> Vec<Dockerd> {
+fn daemons(hosts: &Hosts, versions: &[Version]) -> Vec<Dockerd> {
     let start = |number: usize| {
         // The second host starts with forwarding disabled, as most real machines do.
         let forwarding = match number {
@@ -254,7 +257,7 @@ fn engines(hosts: &Hosts, versions: &[Version]) -> Vec<Dockerd> {
             _ => Forwarding::On,
         };
         let engine = Dockerd::on(hosts, number, forwarding, versions[number]);
-        engine.engine().busybox_image(BUSYBOX);
+        engine.docker().busybox_image(BUSYBOX);
         engine
     };
     thread::scope(|scope| {
@@ -274,21 +277,21 @@ impl Pod {
     /// # Panics
     /// If the pod is not running there.
     #[must_use]
-    pub fn of(cluster: &Cluster, pod: &Value, engine: Engine) -> Self {
+    pub fn of(cluster: &Cluster, pod: &Value, engine: DockerCli) -> Self {
         let uid = text(&pod["metadata"]["uid"]);
         let of_pod = format!("label=io.skiff.uid={uid}");
         let named = "label=io.skiff.container";
         let ps = ["ps", "--quiet", "--no-trunc", "--filter", &of_pod];
-        let container = engine.docker(&[&ps[..], &["--filter", named]].concat());
+        let container = engine.invoke(&[&ps[..], &["--filter", named]].concat());
         let container = container.ok().trim().to_owned();
-        let names = engine.docker(&["exec", &container, "/bin/cat", "/etc/resolv.conf"]);
+        let names = engine.invoke(&["exec", &container, "/bin/cat", "/etc/resolv.conf"]);
         let file = format!("{uid}-resolv.conf");
         Self {
             name: text(&pod["metadata"]["name"]),
             address: text(&pod["status"]["podIP"]),
             resolv_conf: cluster.file(&file, &names.ok()).into(),
             container,
-            engine,
+            docker: engine,
         }
     }
 
@@ -298,7 +301,7 @@ impl Pod {
     /// The script's stderr, if it fails.
     pub fn shell(&self, script: &str) -> Result<String, String> {
         let args = ["exec", &self.container, "/bin/sh", "-c", script];
-        self.engine.docker(&args).result()
+        self.docker.invoke(&args).result()
     }
 
     /// A command that runs a local program with the pod's network namespace and DNS configuration.
@@ -316,17 +319,17 @@ impl Pod {
     /// The path of the pod's network namespace.
     #[must_use]
     pub fn namespace(&self) -> PathBuf {
-        let pid = self.engine.inspect(&self.container, "{{.State.Pid}}");
+        let pid = self.docker.inspect(&self.container, "{{.State.Pid}}");
         format!("/proc/{pid}/ns/net").into()
     }
 }
 
-impl Answer {
-    fn of(said: Said) -> Self {
+impl CurlOutcome {
+    fn of(said: CommandOutput) -> Self {
         match said.code {
             0 => Self::Said(said.out.trim().to_owned()),
             REFUSED => Self::Refused,
-            SILENT => Self::Silence,
+            TIMED_OUT => Self::Silence,
             _ => Self::Else(said.err.trim().to_owned()),
         }
     }
@@ -347,7 +350,7 @@ impl Answer {
     ///
     /// # Errors
     /// The outcome, if the request failed.
-    pub fn said(self) -> Result<String, String> {
+    pub fn output(self) -> Result<String, String> {
         match self {
             Self::Said(text) => Ok(text),
             Self::Refused | Self::Silence | Self::Else(_) => Err(format!("{self:?}")),

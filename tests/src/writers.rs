@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::api::{Answer, Call, Connection, Identity};
+use crate::api::{ApiResponse, Call, Connection, Identity};
 use crate::cluster::{items, text};
 
 /// The API path to which the clients write.
@@ -18,9 +18,9 @@ pub const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const VALUE_BYTES_MAX: u64 = 3000;
 
 /// The timeouts after which a client switches to another server.
-const CONNECT_MAX: Duration = Duration::from_secs(1);
-const ANSWER_MAX: Duration = Duration::from_secs(5);
-const ELSEWHERE_AFTER: Duration = Duration::from_millis(20);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
+const RETRY_DELAY: Duration = Duration::from_millis(20);
 
 /// A set of running writers.
 pub struct Writers {
@@ -42,10 +42,10 @@ impl Writers {
 
     /// Starts `count` writers that switch to another server when theirs is unreachable or returns an error.
     #[must_use]
-    pub fn start_over(servers: &[Identity], count: usize, round: &str) -> Self {
+    pub fn start_with_failover(servers: &[Identity], count: usize, round: &str) -> Self {
         Self::start_with(count, round, |run| {
             let servers = servers.to_vec();
-            Box::pin(async move { writes_over(&servers, &run).await })
+            Box::pin(async move { writes_with_failover(&servers, &run).await })
         })
     }
 
@@ -127,7 +127,7 @@ impl Run {
         self.stop.load(Ordering::Relaxed)
     }
 
-    async fn write(&self, connection: &mut Connection, name: &str) -> Result<Answer, String> {
+    async fn write(&self, connection: &mut Connection, name: &str) -> Result<ApiResponse, String> {
         let call = Call::post(CONFIG_MAPS, &object(name, &self.round));
         let answer = connection.send(&call).await?;
         if answer.status == 201 {
@@ -154,20 +154,20 @@ async fn writes(identity: &Identity, run: &Run) {
 
 /// Writes until stopped, switching servers on errors. Only the statuses that servers return without a leader (429, 500,
 /// 503, 504) are tolerated.
-async fn writes_over(servers: &[Identity], run: &Run) {
+async fn writes_with_failover(servers: &[Identity], run: &Run) {
     for server in servers.iter().cycle() {
         if run.is_over() {
             return;
         }
-        let opened = tokio::time::timeout(CONNECT_MAX, server.connect()).await;
+        let opened = tokio::time::timeout(CONNECT_TIMEOUT, server.connect()).await;
         let Ok(Ok(mut connection)) = opened else {
-            tokio::time::sleep(ELSEWHERE_AFTER).await;
+            tokio::time::sleep(RETRY_DELAY).await;
             continue;
         };
         while !run.is_over() {
             let name = run.next();
             let sent = run.write(&mut connection, &name);
-            match tokio::time::timeout(ANSWER_MAX, sent).await {
+            match tokio::time::timeout(RESPONSE_TIMEOUT, sent).await {
                 Ok(Ok(answer)) if answer.status == 201 => {}
                 Ok(Ok(answer)) => {
                     let known = [429, 500, 503, 504].contains(&answer.status);

@@ -6,7 +6,7 @@ use crate::shell::{self, Done, cargo, run};
 use crate::tools::{self, Need};
 
 /// Benchmarks that run only servers and so do not need Docker.
-const WITHOUT_ENGINE: [&str; 7] = [
+const WITHOUT_DOCKER: [&str; 7] = [
     "schedule", "api", "roles", "api3", "failover", "slowdisk", "gateway",
 ];
 
@@ -65,7 +65,7 @@ fn needs(args: &[String]) -> Vec<Need> {
     }
     let all = names.is_empty();
     let mut needs = Vec::new();
-    if all || names.iter().any(|name| !WITHOUT_ENGINE.contains(name)) {
+    if all || names.iter().any(|name| !WITHOUT_DOCKER.contains(name)) {
         needs.extend([Need::Docker, Need::Busybox, Need::Shop]);
     }
     if all || names.contains(&"gateway") {

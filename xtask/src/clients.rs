@@ -77,14 +77,14 @@ pub(crate) fn guest() -> Done {
 pub(crate) fn install(name: &str, script: &str) -> Done {
     let all = shell::target_dir().join("clients");
     // Several checkouts can share the installations through a symbolic link.
-    let folder = all.canonicalize().unwrap_or(all).join(name);
-    let (stamp, recipe) = (folder.join("installed"), format!("{folder:?}\n{script}"));
+    let dir = all.canonicalize().unwrap_or(all).join(name);
+    let (stamp, recipe) = (dir.join("installed"), format!("{dir:?}\n{script}"));
     if fs::read_to_string(&stamp).is_ok_and(|done| done == recipe) {
         return Ok(());
     }
-    shell::say(&format!("installing {}", folder.display()));
+    shell::say(&format!("installing {}", dir.display()));
     let script = format!(r#"rm -rf "$0"; mkdir -p "$0"; cd "$0"; {script}"#);
-    shell::read(command("sh", ["-ec", &script]).arg(&folder))
+    shell::read(command("sh", ["-ec", &script]).arg(&dir))
         .map_err(|why| Failure::Missing(format!("{name} could not be installed: {why}")))?;
     fs::write(&stamp, recipe).map_err(|source| Failure::File {
         path: stamp,

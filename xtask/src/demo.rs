@@ -41,8 +41,8 @@ pub(crate) fn demo(args: &[String]) -> Done {
         _ => (false, args),
     };
     let Options { servers, keep } = match options::parse(args)? {
-        options::Wish::Show(options) => options,
-        options::Wish::Stop => return cluster::stop_what_was_left(),
+        options::DemoAction::Show(options) => options,
+        options::DemoAction::Stop => return cluster::stop_previous(),
     };
     tools::provide(Need::Docker)?;
     tools::provide(Need::Network)?;
@@ -57,7 +57,7 @@ pub(crate) fn demo(args: &[String]) -> Done {
     } else {
         database::prepare()?;
     }
-    cluster::stop_what_was_left()?;
+    cluster::stop_previous()?;
 
     title(&match servers {
         1 => "One server and three nodes".to_owned(),
@@ -93,7 +93,7 @@ fn start_nodes(cluster: &mut Cluster) -> Done {
 fn show(cluster: &mut Cluster) -> Done {
     title("The shop: five services from one directory of manifests");
     cluster.show(&["apply", "-f", "manifests/shop"])?;
-    whole_shop(cluster, PODS)?;
+    wait_for_shop(cluster, PODS)?;
     cluster.show(&["get", "pods", "-n", SHOP, "-o", "wide"])?;
     cluster.show(&["get", "services,ingresses", "-n", SHOP])?;
 
@@ -126,12 +126,12 @@ fn under_load(cluster: &mut Cluster, load: &Load) -> Done {
     ));
     let replicas = format!("--replicas={wanted}");
     cluster.show(&["scale", "deployment/user", "-n", SHOP, &replicas])?;
-    whole_shop(cluster, PODS + USER_PODS)?;
+    wait_for_shop(cluster, PODS + USER_PODS)?;
     cluster.show(&["get", "deployments", "-n", SHOP])?;
     let replicas = format!("--replicas={USER_PODS}");
     cluster.show(&["scale", "deployment/user", "-n", SHOP, &replicas])?;
-    whole_shop(cluster, PODS)?;
-    load.tell("user was scaled up and down");
+    wait_for_shop(cluster, PODS)?;
+    load.print_stats("user was scaled up and down");
 
     title("A rollout to v2, and back");
     let image = "front=skiff/shop:v2";
@@ -140,11 +140,11 @@ fn under_load(cluster: &mut Cluster, load: &Load) -> Done {
     cluster.show(&["rollout", "undo", "deployment/front", "-n", SHOP])?;
     cluster.show(&["rollout", "status", "deployment/front", "-n", SHOP])?;
     cluster.show(&["rollout", "history", "deployment/front", "-n", SHOP])?;
-    whole_shop(cluster, PODS)?;
-    load.tell("front was rolled out and back");
+    wait_for_shop(cluster, PODS)?;
+    load.print_stats("front was rolled out and back");
 
     lost_node(cluster)?;
-    load.tell("a node was lost and came back");
+    load.print_stats("a node was lost and came back");
     Ok(())
 }
 
@@ -201,7 +201,7 @@ fn lost_node(cluster: &mut Cluster) -> Done {
     title(&format!("{lost} comes back; no pod runs twice"));
     cluster.start_agent(lost)?;
     all_nodes_ready(cluster)?;
-    whole_shop(cluster, PODS)?;
+    wait_for_shop(cluster, PODS)?;
     cluster.show(&["get", "pods", "-n", SHOP, "-o", "wide"])
 }
 
@@ -214,7 +214,7 @@ fn all_nodes_ready(cluster: &mut Cluster) -> Done {
 }
 
 /// Waits until the shop has exactly `pods` pods and all of them are ready.
-fn whole_shop(cluster: &mut Cluster, pods: usize) -> Done {
+fn wait_for_shop(cluster: &mut Cluster, pods: usize) -> Done {
     cluster.until(
         "the whole shop is ready",
         &["get", "pods", "-n", SHOP],

@@ -14,7 +14,7 @@ const DIGEST_LABEL: &str = "io.skiff.shop.sha256";
 /// # Errors
 /// If the build or the import into Docker fails.
 pub(crate) fn shop() -> Done {
-    let folder = shell::target_dir().join("shop");
+    let dir = shell::target_dir().join("shop");
     let host = host_triple()?;
     shell::run(
         cargo([
@@ -27,11 +27,11 @@ pub(crate) fn shop() -> Done {
             &host,
         ])
         .arg("--target-dir")
-        .arg(&folder)
+        .arg(&dir)
         // Link statically, because the image has no shared libraries.
         .env("RUSTFLAGS", "-C target-feature=+crt-static"),
     )?;
-    let built = folder.join(host).join("release");
+    let built = dir.join(host).join("release");
     let sum = read(Command::new("sha256sum").arg(built.join("shop")))?;
     let digest = sum.split(' ').next().unwrap_or_default();
     for version in VERSIONS {
@@ -50,11 +50,11 @@ pub(crate) fn shop() -> Done {
 }
 
 /// Creates the image with `docker import`, which needs no build context, cache or builder.
-fn import(folder: &std::path::Path, tag: &str, version: &str, digest: &str) -> Done {
+fn import(dir: &std::path::Path, tag: &str, version: &str, digest: &str) -> Done {
     shell::say(&format!("image {tag}"));
     let mut tar = Command::new("tar")
         .args(["--create", "--owner=0", "--group=0", "--directory"])
-        .arg(folder)
+        .arg(dir)
         .arg("shop")
         .stdout(Stdio::piped())
         .spawn()

@@ -59,11 +59,11 @@ fn main() -> ExitCode {
 }
 
 fn run(args: &[String]) -> Done {
-    let (verb, rest) = match args.split_first() {
-        Some((verb, rest)) => (verb.as_str(), rest),
+    let (command, rest) = match args.split_first() {
+        Some((command, rest)) => (command.as_str(), rest),
         None => ("help", args),
     };
-    match verb {
+    match command {
         "bench" => bench::bench(rest),
         "check" => phases::timed("check", check::check),
         "clients" => test::install_all(),

@@ -18,20 +18,20 @@ pub(crate) fn schema(args: &[String]) -> Done {
         [version] => version,
         [..] => return Err(Failure::Usage("cargo xtask schema [VERSION]".to_owned())),
     };
-    let folder = shell::target_dir().join("schema").join(version);
+    let dir = shell::target_dir().join("schema").join(version);
     let minor = version.strip_prefix("1.").unwrap_or(version);
     for module in MODULES {
-        let module_folder = folder.join(module);
-        if !module_folder.exists() {
+        let module_dir = dir.join(module);
+        if !module_dir.exists() {
             let (tag, url) = (
                 format!("v0.{minor}.0"),
                 format!("https://github.com/kubernetes/{module}"),
             );
             let mut clone = command("git", ["clone", "--quiet", "--depth", "1", "--branch"]);
-            shell::run(clone.args([&tag, &url]).arg(&module_folder))?;
+            shell::run(clone.args([&tag, &url]).arg(&module_dir))?;
         }
     }
     let mut print = command("python3", ["xtask/src/schema.py", version]);
-    let table = shell::read(print.arg(folder))?;
+    let table = shell::read(print.arg(dir))?;
     shell::write("api/schema.txt", &table)
 }

@@ -11,7 +11,7 @@ use crate::shell::{self, Done, Failure, cargo, command, run};
 use crate::{clients, counterparts, image};
 
 /// How long a newly started Docker daemon may take to respond.
-const ENGINE_START_MAX: Duration = Duration::from_secs(60);
+const DOCKER_START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A prerequisite of a test suite or an xtask command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -37,7 +37,7 @@ pub(crate) enum Need {
     /// Permission to mount file systems, and the ext4 tools.
     Mounts,
     /// Permission to run a second Docker daemon.
-    SecondEngine,
+    SecondDocker,
     /// `faketime`, to run a program with a wrong clock.
     Faketime,
     /// `dig`, to query a DNS server.
@@ -84,7 +84,7 @@ pub(crate) fn provide(need: Need) -> Done {
         Need::Guest => clients::guest(),
         Need::Busybox => busybox(),
         Need::Mounts => mounts(),
-        Need::SecondEngine => root("starting a second Docker daemon"),
+        Need::SecondDocker => root("starting a second Docker daemon"),
         Need::Faketime => installed("faketime", "faketime"),
         Need::Dig => installed("dig", "dnsutils"),
         Need::Curl => installed("curl", "curl"),
@@ -114,7 +114,7 @@ pub(crate) fn build_skiff() -> Done {
 
 fn docker() -> Done {
     installed("docker", "docker.io")?;
-    if engine_answers() {
+    if docker_responds() {
         return Ok(());
     }
     if !is_root() {
@@ -124,11 +124,11 @@ fn docker() -> Done {
                 .to_owned(),
         ));
     }
-    start_engine()
+    start_docker()
 }
 
 /// Starts Docker through systemd, or directly if there is no systemd (as in a container).
-fn start_engine() -> Done {
+fn start_docker() -> Done {
     if Path::new("/run/systemd/system").exists() {
         run(&mut command("systemctl", ["start", "docker"]))?;
     } else {
@@ -152,11 +152,11 @@ fn start_engine() -> Done {
         })?;
     }
     let began = Instant::now();
-    while !engine_answers() {
-        if began.elapsed() > ENGINE_START_MAX {
+    while !docker_responds() {
+        if began.elapsed() > DOCKER_START_TIMEOUT {
             return Err(Failure::Missing(format!(
                 "Docker did not respond within {} s of starting",
-                ENGINE_START_MAX.as_secs()
+                DOCKER_START_TIMEOUT.as_secs()
             )));
         }
         shell::pause(Duration::from_millis(200));
@@ -164,7 +164,7 @@ fn start_engine() -> Done {
     Ok(())
 }
 
-fn engine_answers() -> bool {
+fn docker_responds() -> bool {
     shell::works(&mut command(
         "docker",
         ["version", "--format", "{{.Server.Version}}"],

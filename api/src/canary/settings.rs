@@ -60,18 +60,18 @@ impl Settings {
     /// A message that describes the valid values.
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
         match name {
-            "step" => self.step_percent = narrow(whole(value, 1, 100)?),
+            "step" => self.step_percent = narrow(parse_in_range(value, 1, 100)?),
             "interval" => self.interval = duration::parse(value)?,
-            "requests" => self.requests = whole(value, 1, REQUESTS_MAX)?,
+            "requests" => self.requests = parse_in_range(value, 1, REQUESTS_MAX)?,
             "errors" => self.errors_basis_points = basis_points(value)?,
-            "latency" => self.latency_percent = narrow(whole(value, 0, LATENCY_MAX)?),
+            "latency" => self.latency_percent = narrow(parse_in_range(value, 0, LATENCY_MAX)?),
             _ => return Err("this gateway has no such annotation".to_owned()),
         }
         Ok(())
     }
 }
 
-fn whole(value: &str, min: u64, max: u64) -> Result<u64, String> {
+fn parse_in_range(value: &str, min: u64, max: u64) -> Result<u64, String> {
     let number = value.parse::<u64>().ok();
     let number = number.filter(|number| (min..=max).contains(number));
     number.ok_or_else(|| format!("must be a number from {min} to {max}"))

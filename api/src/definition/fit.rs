@@ -4,7 +4,7 @@
 use serde_json::{Map, Value};
 
 use super::Structure;
-use crate::schema::{Place, WrongType, kubernetes};
+use crate::schema::{ValuePath, WrongType, kubernetes};
 
 /// Fields that every object has, regardless of its schema.
 const COMMON: [&str; 3] = ["apiVersion", "kind", "metadata"];
@@ -22,14 +22,14 @@ impl Structure {
             let found = of.conform(metadata)?;
             unknown.extend(found.into_iter().map(|path| format!("metadata.{path}")));
         }
-        prune(&self.schema, object, Place::Root, true, &mut unknown);
+        prune(&self.schema, object, ValuePath::Root, true, &mut unknown);
         whole_numbers(object);
         Ok(unknown)
     }
 
     /// Prunes and defaults a stored object, which may be older than the schema.
     pub fn renew(&self, object: &mut Value) {
-        prune(&self.schema, object, Place::Root, true, &mut Vec::new());
+        prune(&self.schema, object, ValuePath::Root, true, &mut Vec::new());
         self.complete(object);
     }
 
@@ -44,7 +44,7 @@ fn is_set(schema: &Value, mark: &str) -> bool {
 }
 
 /// The schema of the field `name`, from `properties` or else `additionalProperties`.
-fn below<'s>(schema: &'s Value, name: &str) -> Option<&'s Value> {
+fn field_schema<'s>(schema: &'s Value, name: &str) -> Option<&'s Value> {
     let own = schema.get("properties").and_then(|all| all.get(name));
     own.or_else(|| {
         schema
@@ -56,54 +56,62 @@ fn below<'s>(schema: &'s Value, name: &str) -> Option<&'s Value> {
 fn prune(
     schema: &Value,
     value: &mut Value,
-    place: Place<'_>,
-    is_whole: bool,
+    path: ValuePath<'_>,
+    is_resource: bool,
     unknown: &mut Vec<String>,
 ) {
     let keeps_all = is_set(schema, PRESERVES) || is_set(schema, "additionalProperties");
     match value {
         Value::Object(fields) => fields.retain(|name, value| {
-            let place = Place::Field(&place, name);
-            if is_whole && COMMON.contains(&name.as_str()) {
+            let path = ValuePath::Field(&path, name);
+            if is_resource && COMMON.contains(&name.as_str()) {
                 return true;
             }
-            let Some(schema) = below(schema, name) else {
+            let Some(schema) = field_schema(schema, name) else {
                 if !keeps_all {
-                    unknown.push(place.to_string());
+                    unknown.push(path.to_string());
                 }
                 return keeps_all;
             };
-            let is_whole = is_set(schema, "x-kubernetes-embedded-resource");
-            prune(schema, value, place, is_whole, unknown);
-            !must_go(schema, value)
+            let is_resource = is_set(schema, "x-kubernetes-embedded-resource");
+            prune(schema, value, path, is_resource, unknown);
+            !is_forbidden_null(schema, value)
         }),
         Value::Array(items) => {
             let Some(schema) = schema.get("items") else {
                 return;
             };
-            let is_whole = is_set(schema, "x-kubernetes-embedded-resource");
+            let is_resource = is_set(schema, "x-kubernetes-embedded-resource");
             for (index, item) in items.iter_mut().enumerate() {
-                prune(schema, item, Place::Item(&place, index), is_whole, unknown);
+                prune(
+                    schema,
+                    item,
+                    ValuePath::Item(&path, index),
+                    is_resource,
+                    unknown,
+                );
             }
         }
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
     }
 }
 
-fn complete(schema: &Value, value: &mut Value, is_whole: bool, added: &mut usize) {
+fn complete(schema: &Value, value: &mut Value, is_resource: bool, added: &mut usize) {
     match value {
         Value::Object(fields) => {
             let none = Map::new();
             let known = schema.get("properties").and_then(Value::as_object);
             for (name, schema) in known.unwrap_or(&none) {
-                let is_open = fields.get(name).is_none_or(|value| must_go(schema, value));
+                let is_open = fields
+                    .get(name)
+                    .is_none_or(|value| is_forbidden_null(schema, value));
                 if is_open && let Some(default) = default(schema, name, added) {
                     fields.insert(name.clone(), default.clone());
                 }
             }
             fields.retain(|name, value| {
-                let schema =
-                    below(schema, name).filter(|_| !is_whole || !COMMON.contains(&name.as_str()));
+                let schema = field_schema(schema, name)
+                    .filter(|_| !is_resource || !COMMON.contains(&name.as_str()));
                 let Some(schema) = schema else {
                     return true;
                 };
@@ -113,7 +121,7 @@ fn complete(schema: &Value, value: &mut Value, is_whole: bool, added: &mut usize
                     is_set(schema, "x-kubernetes-embedded-resource"),
                     added,
                 );
-                !must_go(schema, value)
+                !is_forbidden_null(schema, value)
             });
         }
         Value::Array(items) => {
@@ -121,7 +129,7 @@ fn complete(schema: &Value, value: &mut Value, is_whole: bool, added: &mut usize
                 return;
             };
             for item in items {
-                if must_go(schema, item)
+                if is_forbidden_null(schema, item)
                     && let Some(default) = default(schema, "", added)
                 {
                     *item = default.clone();
@@ -166,7 +174,7 @@ fn whole_numbers(value: &mut Value) {
 }
 
 /// Whether the value is null although its schema is not nullable.
-fn must_go(schema: &Value, value: &Value) -> bool {
+fn is_forbidden_null(schema: &Value, value: &Value) -> bool {
     value.is_null() && !is_set(schema, "nullable")
 }
 

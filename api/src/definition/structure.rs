@@ -63,7 +63,7 @@ pub fn pattern(text: &str) -> Result<Regex, regex::Error> {
 fn from_go(pattern: &str) -> String {
     let (mut out, mut rest, mut in_class) = (String::new(), pattern, false);
     while let Some(first) = rest.chars().next() {
-        let up_to = |end: &str| rest.find(end).map(|place| place + end.len());
+        let up_to = |end: &str| rest.find(end).map(|index| index + end.len());
         let len = match first {
             '\\' if rest
                 .get(1..3)

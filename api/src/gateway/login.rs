@@ -2,7 +2,7 @@
 //! authorize the read.
 
 /// The annotations that name the Secret: Skiff's own and that of ingress-nginx.
-const NAMED_BY: [&str; 2] = [
+const SECRET_ANNOTATIONS: [&str; 2] = [
     "gateway.skiff.io/auth-secret",
     "nginx.ingress.kubernetes.io/auth-secret",
 ];
@@ -16,7 +16,7 @@ pub fn login_secret<'a>(
     namespace: &str,
     annotation: impl Fn(&str) -> Option<&'a str>,
 ) -> Option<&'a str> {
-    let named = NAMED_BY.into_iter().find_map(annotation)?.trim();
+    let named = SECRET_ANNOTATIONS.into_iter().find_map(annotation)?.trim();
     let name = match named.split_once('/') {
         Some((of, name)) => (of == namespace).then_some(name)?,
         None => named,
@@ -30,7 +30,7 @@ mod tests {
 
     #[test]
     fn an_ingress_names_passwords_of_its_own_namespace() {
-        let [own, nginx] = NAMED_BY;
+        let [own, nginx] = SECRET_ANNOTATIONS;
         let cases = [
             (vec![], None),
             (vec![(own, "a")], Some("a")),

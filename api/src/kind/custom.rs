@@ -51,29 +51,29 @@ impl<'a> CustomKind<'a> {
         own == (info.group, info.plural, info.name, info.scope, info.version)
     }
 
-    fn keep(&self, kind: Kind) -> &'static KindInfo {
+    fn leak_info(&self, kind: Kind) -> &'static KindInfo {
         Box::leak(Box::new(KindInfo {
             kind,
             since: SINCE,
-            group: kept(self.group),
-            version: kept(self.version),
-            name: kept(self.name),
-            plural: kept(self.plural),
-            singular: kept(self.singular),
-            short_names: kept_all(self.short_names),
+            group: leak_str(self.group),
+            version: leak_str(self.version),
+            name: leak_str(self.name),
+            plural: leak_str(self.plural),
+            singular: leak_str(self.singular),
+            short_names: leak_strs(self.short_names),
             scope: self.scope,
-            categories: kept_all(self.categories),
+            categories: leak_strs(self.categories),
             subresources: Box::leak(self.subresources.into()),
         }))
     }
 }
 
-fn kept(text: &str) -> &'static str {
+fn leak_str(text: &str) -> &'static str {
     Box::leak(text.into())
 }
 
-fn kept_all(texts: &[&str]) -> &'static [&'static str] {
-    Box::leak(texts.iter().copied().map(kept).collect())
+fn leak_strs(texts: &[&str]) -> &'static [&'static str] {
+    Box::leak(texts.iter().copied().map(leak_str).collect())
 }
 
 impl Kind {
@@ -95,7 +95,7 @@ impl Kind {
             return Some(kind);
         }
         let kind = Self(u16::try_from(TABLE.len() + kinds.len()).ok()?);
-        kinds.push(words.keep(kind));
+        kinds.push(words.leak_info(kind));
         Some(kind)
     }
 
@@ -140,9 +140,9 @@ impl Kind {
 )]
 pub(super) fn info(kind: Kind) -> &'static KindInfo {
     let kinds = KINDS.read().unwrap_or_else(PoisonError::into_inner);
-    let place = usize::from(kind.0).checked_sub(TABLE.len());
-    place
-        .and_then(|place| kinds.get(place).copied())
+    let index = usize::from(kind.0).checked_sub(TABLE.len());
+    index
+        .and_then(|index| kinds.get(index).copied())
         .expect("every custom kind is registered")
 }
 
@@ -157,10 +157,10 @@ pub(super) fn in_category(category: &str) -> Vec<Kind> {
 }
 
 /// Finds a custom kind that was registered through API discovery, which only clients use.
-pub(super) fn discovered(is_it: impl Fn(&KindInfo) -> bool) -> Option<Kind> {
+pub(super) fn discovered(is_match: impl Fn(&KindInfo) -> bool) -> Option<Kind> {
     let kinds = KINDS.read().unwrap_or_else(PoisonError::into_inner);
     let mut discovered = kinds.iter().filter(|info| !info.version.is_empty());
-    discovered.find(|info| is_it(info)).map(|info| info.kind)
+    discovered.find(|info| is_match(info)).map(|info| info.kind)
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@
 use serde_json::{Map, Value};
 
 /// Strings that YAML 1.1 or 1.2 reads as a boolean or null. Compared case-insensitively.
-const WORDS: [&str; 9] = ["y", "n", "yes", "no", "on", "off", "true", "false", "null"];
+const RESERVED_WORDS: [&str; 9] = ["y", "n", "yes", "no", "on", "off", "true", "false", "null"];
 
 /// The layout of a value: a block on its own lines, or inline after its key or dash.
 enum Shape<'a> {
@@ -180,7 +180,9 @@ fn is_plain(text: &str) -> bool {
         && text
             .chars()
             .all(|c| c == ' ' || !(c.is_control() || c.is_whitespace() || is_odd_space(c)))
-        && !WORDS.iter().any(|word| word.eq_ignore_ascii_case(text))
+        && !RESERVED_WORDS
+            .iter()
+            .any(|word| word.eq_ignore_ascii_case(text))
         && text != "~"
         && !is_number_like(text)
 }

@@ -96,7 +96,7 @@ impl<'a> Scanner<'a> {
 
     /// Consumes one token. Returns false at the end of the text.
     fn token(&mut self) -> bool {
-        self.pass_space();
+        self.skip_space();
         self.close_blocks(self.column);
         let is_word = !self.is_blank_or_end(1);
         let in_block = self.depth == 0;
@@ -105,18 +105,18 @@ impl<'a> Scanner<'a> {
             b'%' if self.column == 0 => {
                 self.directives += 1;
                 self.end_of_document();
-                self.pass_line();
-                self.pass_break();
+                self.skip_line();
+                self.skip_break();
             }
             b'-' | b'.' if self.is_document_end() => {
                 self.end_of_document();
-                self.pass(3);
+                self.skip(3);
             }
             b'[' | b'{' => {
                 self.save_key();
                 self.depth += 1;
                 self.key_may_begin = true;
-                self.pass(1);
+                self.skip(1);
             }
             b']' | b'}' => {
                 if in_block {
@@ -124,7 +124,7 @@ impl<'a> Scanner<'a> {
                 }
                 self.depth = self.depth.saturating_sub(1);
                 self.key_may_begin = false;
-                self.pass(1);
+                self.skip(1);
             }
             b',' => self.indicator(true),
             b'-' if !is_word => {
@@ -155,7 +155,7 @@ impl<'a> Scanner<'a> {
             self.key = None;
         }
         self.key_may_begin = key_may_begin;
-        self.pass(1);
+        self.skip(1);
     }
 
     fn colon(&mut self) {
@@ -169,12 +169,12 @@ impl<'a> Scanner<'a> {
     fn property(&mut self, belongs: impl Fn(u8) -> bool) {
         self.save_key();
         self.key_may_begin = false;
-        self.pass(1);
+        self.skip(1);
         while !self.is_blank_or_end(0) && belongs(self.byte(0)) {
-            self.pass(1);
+            self.skip(1);
         }
         if self.byte(0) == b'>' {
-            self.pass(1);
+            self.skip(1);
         }
     }
 
@@ -186,10 +186,10 @@ impl<'a> Scanner<'a> {
             if self.byte(0).is_ascii_digit() {
                 given = usize::from(self.byte(0) - b'0');
             }
-            self.pass(1);
+            self.skip(1);
         }
-        self.pass_line();
-        self.pass_break();
+        self.skip_line();
+        self.skip_break();
         let parent = self.indents.last().copied();
         let least = parent.map_or(1, |column| column + 1);
         let mut indent = (given > 0).then(|| parent.unwrap_or(0) + given);
@@ -197,10 +197,10 @@ impl<'a> Scanner<'a> {
             let mut widest = 0;
             loop {
                 while self.byte(0) == b' ' && indent.is_none_or(|indent| self.column < indent) {
-                    self.pass(1);
+                    self.skip(1);
                 }
                 widest = widest.max(self.column);
-                if !self.pass_break() {
+                if !self.skip_break() {
                     break;
                 }
             }
@@ -208,34 +208,34 @@ impl<'a> Scanner<'a> {
             if self.column != indent || self.byte(0) == 0 {
                 return;
             }
-            self.pass_line();
-            self.pass_break();
+            self.skip_line();
+            self.skip_break();
         }
     }
 
     fn quoted(&mut self, quote: u8) {
         self.save_key();
         self.key_may_begin = false;
-        self.pass(1);
+        self.skip(1);
         loop {
             match self.byte(0) {
                 0 => return,
                 b'\\' if quote == b'"' => {
-                    self.pass(1);
-                    if !self.pass_break() {
-                        self.pass(1);
+                    self.skip(1);
+                    if !self.skip_break() {
+                        self.skip(1);
                     }
                 }
                 byte if byte == quote => {
-                    self.pass(1);
+                    self.skip(1);
                     if quote == b'"' || self.byte(0) != quote {
                         return;
                     }
-                    self.pass(1);
+                    self.skip(1);
                 }
                 _ => {
-                    if !self.pass_break() {
-                        self.pass(1);
+                    if !self.skip_break() {
+                        self.skip(1);
                     }
                 }
             }
@@ -248,7 +248,7 @@ impl<'a> Scanner<'a> {
         self.key_may_begin = false;
         let indent = self.indents.last().map_or(0, |column| column + 1);
         // Always consume the first character, so that the scanner makes progress.
-        self.pass(1);
+        self.skip(1);
         loop {
             while !self.is_blank_or_end(0) {
                 let ends = match self.byte(0) {
@@ -259,10 +259,10 @@ impl<'a> Scanner<'a> {
                 if ends {
                     break;
                 }
-                self.pass(1);
+                self.skip(1);
             }
             let line = self.line;
-            let goes_on = self.pass_blanks();
+            let goes_on = self.skip_blanks();
             self.key_may_begin = self.line > line;
             let is_outside = self.depth == 0 && self.column < indent;
             if !goes_on || is_outside || self.is_document_end() || self.byte(0) == b'#' {
@@ -307,19 +307,19 @@ impl<'a> Scanner<'a> {
     }
 
     /// Skips the spaces, line breaks and comments between tokens.
-    fn pass_space(&mut self) {
+    fn skip_space(&mut self) {
         loop {
             if self.column == 0 && self.text.get(self.at..self.at + 3) == Some(b"\xEF\xBB\xBF") {
-                self.pass(1);
+                self.skip(1);
             }
             let tabs = self.depth > 0 || !self.key_may_begin;
             while self.byte(0) == b' ' || tabs && self.byte(0) == b'\t' {
-                self.pass(1);
+                self.skip(1);
             }
             if self.byte(0) == b'#' {
-                self.pass_line();
+                self.skip_line();
             }
-            if !self.pass_break() {
+            if !self.skip_break() {
                 return;
             }
             if self.depth == 0 {
@@ -329,24 +329,24 @@ impl<'a> Scanner<'a> {
     }
 
     /// Skips spaces, tabs and line breaks. Returns whether there were any.
-    fn pass_blanks(&mut self) -> bool {
+    fn skip_blanks(&mut self) -> bool {
         let begun = self.at;
         while matches!(self.byte(0), b' ' | b'\t') || self.width_of_break(0) > 0 {
-            if !self.pass_break() {
-                self.pass(1);
+            if !self.skip_break() {
+                self.skip(1);
             }
         }
         self.at > begun
     }
 
     /// Skips the rest of the line, up to but excluding the line break.
-    fn pass_line(&mut self) {
+    fn skip_line(&mut self) {
         while self.byte(0) != 0 && self.width_of_break(0) == 0 {
-            self.pass(1);
+            self.skip(1);
         }
     }
 
-    fn pass_break(&mut self) -> bool {
+    fn skip_break(&mut self) -> bool {
         let width = self.width_of_break(0);
         if width > 0 {
             self.at += width;
@@ -358,7 +358,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// Skips the given number of UTF-8 characters.
-    fn pass(&mut self, characters: usize) {
+    fn skip(&mut self, characters: usize) {
         for _ in 0..characters {
             self.at += 1;
             while self

@@ -70,7 +70,7 @@ fn values(file: &Arc<str>, text: &str) -> Result<Vec<(usize, Value)>, ManifestEr
     let mut values = Vec::new();
     for part in Parts::new(text) {
         let mut value = yaml_value(file, &part)?;
-        scalars::settle(Type::any(), &mut value);
+        scalars::coerce(Type::any(), &mut value);
         if !value.is_null() {
             values.push((part.first_line(), value));
         }

@@ -8,7 +8,7 @@ use crate::schema::{Node, Type};
 
 /// Converts strings to booleans or integers where the schema requires them. If the type is unknown, it is taken from
 /// the value's `apiVersion` and `kind`, as for documents and `List` items.
-pub(super) fn settle(of: Type<'_>, value: &mut Value) {
+pub(super) fn coerce(of: Type<'_>, value: &mut Value) {
     let own = matches!(of.node(), Node::Any).then(|| own_type(value));
     let of = own.flatten().unwrap_or(of);
     match value {
@@ -17,10 +17,10 @@ pub(super) fn settle(of: Type<'_>, value: &mut Value) {
                 *value = read;
             }
         }
-        Value::Array(items) => items.iter_mut().for_each(|item| settle(of.item(), item)),
+        Value::Array(items) => items.iter_mut().for_each(|item| coerce(of.item(), item)),
         Value::Object(fields) => {
             for (name, value) in fields {
-                settle(of.below(name).1, value);
+                coerce(of.below(name).1, value);
             }
         }
         Value::Null | Value::Bool(_) | Value::Number(_) => {}
@@ -34,8 +34,8 @@ fn own_type(value: &Value) -> Option<Type<'static>> {
 
 fn read(node: &Node, text: &str) -> Option<Value> {
     match node {
-        Node::Boolean => truth(text).map(Value::from),
-        Node::Int32 | Node::Int64 => whole_number(text).map(Value::from),
+        Node::Boolean => parse_bool(text).map(Value::from),
+        Node::Int32 | Node::Int64 => parse_integer(text).map(Value::from),
         Node::Text
         | Node::Bytes
         | Node::Double
@@ -51,7 +51,7 @@ fn read(node: &Node, text: &str) -> Option<Value> {
 }
 
 /// Parses the YAML 1.1 booleans that YAML 1.2 dropped.
-fn truth(text: &str) -> Option<bool> {
+fn parse_bool(text: &str) -> Option<bool> {
     match text {
         "y" | "Y" | "yes" | "Yes" | "YES" | "on" | "On" | "ON" => Some(true),
         "n" | "N" | "no" | "No" | "NO" | "off" | "Off" | "OFF" => Some(false),
@@ -61,7 +61,7 @@ fn truth(text: &str) -> Option<bool> {
 
 /// Parses integers with underscores or a leading zero. Any other number can only be a string because it was quoted, so
 /// it stays a string.
-fn whole_number(text: &str) -> Option<i64> {
+fn parse_integer(text: &str) -> Option<i64> {
     let plain = text.replace('_', "");
     let sign = if plain.starts_with('-') { "-" } else { "" };
     let digits = plain.trim_start_matches(['-', '+']);

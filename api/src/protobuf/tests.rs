@@ -272,14 +272,14 @@ fn a_type_that_holds_itself_ends_somewhere() {
     let schema = Schema::new(vec![Node::Object(object)]);
     let read = |levels: usize| {
         let dolls = (0..levels).fold(Vec::new(), |inner, _| parts(1, &[&inner]));
-        let mut room = Room {
+        let mut room = DecodeLimits {
             levels: DEPTH_MAX,
             names: NAMES_MAX,
         };
         message(&dolls, schema.at(Id(0)), 0, &mut room, &mut Map::new())
     };
     assert_eq!(read(DEPTH_MAX - 1), Ok(()));
-    assert_eq!(read(DEPTH_MAX).unwrap_err().fault, Fault::Depth);
+    assert_eq!(read(DEPTH_MAX).unwrap_err().fault, DecodeFault::Depth);
 }
 
 #[test]

@@ -42,7 +42,7 @@ impl Type<'_> {
     /// # Errors
     /// [`WrongType`] for the first field with a wrong type.
     pub fn conform(self, value: &mut Value) -> Result<Vec<String>, WrongType> {
-        Found::default().within(self, value)
+        ConformPass::default().within(self, value)
     }
 
     /// Like [`Type::conform`], for a fragment of an object that may be compared with what the client sent. Empty, zero
@@ -51,9 +51,9 @@ impl Type<'_> {
     /// # Errors
     /// Same as [`Type::conform`].
     pub fn conform_part(self, value: &mut Value) -> Result<Vec<String>, WrongType> {
-        let found = Found {
+        let found = ConformPass {
             is_part: true,
-            ..Found::default()
+            ..ConformPass::default()
         };
         found.within(self, value)
     }
@@ -95,14 +95,14 @@ impl Type<'_> {
 
 /// The path of a value within an object, formatted as in Kubernetes: `spec.containers[0].image`.
 #[derive(Clone, Copy)]
-pub(crate) enum Place<'p> {
+pub(crate) enum ValuePath<'p> {
     Root,
-    Field(&'p Place<'p>, &'p str),
-    Key(&'p Place<'p>, &'p str),
-    Item(&'p Place<'p>, usize),
+    Field(&'p ValuePath<'p>, &'p str),
+    Key(&'p ValuePath<'p>, &'p str),
+    Item(&'p ValuePath<'p>, usize),
 }
 
-impl fmt::Display for Place<'_> {
+impl fmt::Display for ValuePath<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Root => Ok(()),
@@ -116,30 +116,30 @@ impl fmt::Display for Place<'_> {
 
 /// The state of one pass: its mode, the unknown fields and the first type error.
 #[derive(Default)]
-struct Found {
+struct ConformPass {
     is_part: bool,
     unknown: Vec<String>,
     wrong: Option<WrongType>,
 }
 
-impl Found {
+impl ConformPass {
     fn within(mut self, of: Type<'_>, value: &mut Value) -> Result<Vec<String>, WrongType> {
-        self.visit(of, value, Place::Root);
+        self.visit(of, value, ValuePath::Root);
         self.wrong.map_or(Ok(self.unknown), Err)
     }
 
-    fn visit(&mut self, of: Type<'_>, value: &mut Value, place: Place<'_>) {
+    fn visit(&mut self, of: Type<'_>, value: &mut Value, place: ValuePath<'_>) {
         if matches!(of.node, Node::Any) && !is_within(DEPTH_MAX, value) {
             return self.refuse(place, || {
                 format!("{place}: nested deeper than {DEPTH_MAX} levels")
             });
         }
-        if of.takes(value) {
+        if of.accepts_as_is(value) {
             return;
         }
         match (of.node, value) {
             (Node::Object(_), Value::Object(fields)) => fields.retain(|name, value| {
-                let place = Place::Field(&place, name);
+                let place = ValuePath::Field(&place, name);
                 let Some((field, of)) = of.field(name) else {
                     self.unknown.push(place.to_string());
                     return false;
@@ -148,16 +148,16 @@ impl Found {
                     return false;
                 }
                 self.visit(of, value, place);
-                self.is_part || !says_nothing(field, of, value)
+                self.is_part || !is_omitted_by_go(field, of, value)
             }),
             (Node::Map { value: each, .. }, Value::Object(entries)) => {
                 for (name, value) in entries {
-                    self.visit_element(of.at(*each), value, Place::Field(&place, name));
+                    self.visit_element(of.at(*each), value, ValuePath::Field(&place, name));
                 }
             }
             (Node::List(each, _), Value::Array(items)) => {
                 for (index, item) in items.iter_mut().enumerate() {
-                    self.visit_element(of.at(*each), item, Place::Item(&place, index));
+                    self.visit_element(of.at(*each), item, ValuePath::Item(&place, index));
                 }
             }
             (Node::Quantity, value @ Value::Number(_)) => {
@@ -181,7 +181,7 @@ impl Found {
         }
     }
 
-    fn visit_element(&mut self, of: Type<'_>, value: &mut Value, place: Place<'_>) {
+    fn visit_element(&mut self, of: Type<'_>, value: &mut Value, place: ValuePath<'_>) {
         if value.is_null() {
             *value = of.empty();
         } else {
@@ -189,13 +189,13 @@ impl Found {
         }
     }
 
-    fn parse<T: crate::WireType>(&mut self, value: &Value, place: Place<'_>) {
+    fn parse<T: crate::WireType>(&mut self, value: &Value, place: ValuePath<'_>) {
         if let Err(why) = typed::<T>(value) {
             self.refuse(place, || format!("{place}: {why}"));
         }
     }
 
-    fn refuse(&mut self, place: Place<'_>, message: impl Fn() -> String) {
+    fn refuse(&mut self, place: ValuePath<'_>, message: impl Fn() -> String) {
         self.wrong.get_or_insert_with(|| WrongType {
             path: place.to_string(),
             message: message(),
@@ -216,7 +216,7 @@ fn is_within(levels: usize, value: &Value) -> bool {
 }
 
 /// Whether Go omits a field with this value (`omitempty`).
-fn says_nothing(field: &Field, of: Type<'_>, value: &Value) -> bool {
+fn is_omitted_by_go(field: &Field, of: Type<'_>, value: &Value) -> bool {
     if field.is_pointer || field.is_required {
         return false;
     }
@@ -238,7 +238,7 @@ fn bytes(text: &str) -> Result<String, base64::DecodeError> {
 
 impl Type<'_> {
     /// Whether `value` has this type and needs no normalization.
-    fn takes(self, value: &Value) -> bool {
+    fn accepts_as_is(self, value: &Value) -> bool {
         let is_int32 = || value.as_i64().is_some_and(|n| i32::try_from(n).is_ok());
         match self.node {
             Node::Any => true,
@@ -259,7 +259,7 @@ impl Type<'_> {
     }
 }
 
-fn mismatch(of: Type<'_>, value: &Value, place: Place<'_>) -> String {
+fn mismatch(of: Type<'_>, value: &Value, place: ValuePath<'_>) -> String {
     let is_whole = matches!(of.node, Node::Int32 | Node::Int64 | Node::IntOrString);
     cannot_unmarshal(value, is_whole, place, &of.go_name())
 }
@@ -268,7 +268,7 @@ fn mismatch(of: Type<'_>, value: &Value, place: Place<'_>) -> String {
 pub(super) fn cannot_unmarshal(
     value: &Value,
     is_whole: bool,
-    place: Place<'_>,
+    place: ValuePath<'_>,
     expected: &str,
 ) -> String {
     let found = match value {
@@ -281,8 +281,10 @@ pub(super) fn cannot_unmarshal(
         Value::Object(_) => "object",
     };
     let target = match place {
-        Place::Root => "value".to_owned(),
-        Place::Field(..) | Place::Key(..) | Place::Item(..) => format!("struct field .{place}"),
+        ValuePath::Root => "value".to_owned(),
+        ValuePath::Field(..) | ValuePath::Key(..) | ValuePath::Item(..) => {
+            format!("struct field .{place}")
+        }
     };
     format!("json: cannot unmarshal {found} into Go {target} of type {expected}")
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::{Node, Place, Type, keywords};
+use super::{Node, Type, ValuePath, keywords};
 use crate::quantity::{self, InvalidQuantity};
 
 /// The maximum number of characters of a malformed value to quote in a message.
@@ -25,20 +25,20 @@ pub struct Defect {
 }
 
 impl Defect {
-    pub(super) fn new(place: Place<'_>, message: String) -> Self {
+    pub(super) fn new(place: ValuePath<'_>, message: String) -> Self {
         let pointer = pointer(place);
         Self { pointer, message }
     }
 }
 
-fn pointer(place: Place<'_>) -> String {
+fn pointer(place: ValuePath<'_>) -> String {
     match place {
-        Place::Root => String::new(),
-        Place::Field(above, name) | Place::Key(above, name) => {
+        ValuePath::Root => String::new(),
+        ValuePath::Field(above, name) | ValuePath::Key(above, name) => {
             let name = name.replace('~', "~0").replace('/', "~1");
             format!("{}/{name}", pointer(*above))
         }
-        Place::Item(above, index) => format!("{}/{index}", pointer(*above)),
+        ValuePath::Item(above, index) => format!("{}/{index}", pointer(*above)),
     }
 }
 
@@ -49,12 +49,12 @@ impl Type<'_> {
         let mut found = Vec::new();
         self.leaves(
             value,
-            Place::Root,
+            ValuePath::Root,
             &mut |of, value, place| match (of.node, value, place) {
                 (Node::Quantity, Value::String(text), _) if !quantity::is_well_formed(text) => {
                     found.push(Defect::new(place, malformed(text, place)));
                 }
-                (Node::Any, _, Place::Field(_, "openAPIV3Schema")) => {
+                (Node::Any, _, ValuePath::Field(_, "openAPIV3Schema")) => {
                     keywords::check(value, place, &mut found);
                 }
                 _ => {}
@@ -75,12 +75,15 @@ impl Type<'_> {
     pub fn size_warnings(self, object: &Value) -> Vec<String> {
         let mut found = Vec::new();
         let spec = object.get("spec").unwrap_or(&Value::Null);
-        let (of, place) = (self.below("spec").1, Place::Field(&Place::Root, "spec"));
+        let (of, place) = (
+            self.below("spec").1,
+            ValuePath::Field(&ValuePath::Root, "spec"),
+        );
         of.leaves(spec, place, &mut |of, value, place| {
             if let (
                 Node::Quantity,
                 Value::String(text),
-                Place::Field(_, name) | Place::Key(_, name),
+                ValuePath::Field(_, name) | ValuePath::Key(_, name),
             ) = (of.node, value, place)
                 && let Some(warning) = size_warning(name, text)
             {
@@ -94,26 +97,27 @@ impl Type<'_> {
     fn leaves(
         self,
         value: &Value,
-        place: Place<'_>,
-        visit: &mut dyn FnMut(Self, &Value, Place<'_>),
+        place: ValuePath<'_>,
+        visit: &mut dyn FnMut(Self, &Value, ValuePath<'_>),
     ) {
         match (self.node, value) {
             (Node::Object(_), Value::Object(fields)) => {
                 for (name, value) in fields {
                     if let Some((_, of)) = self.field(name) {
-                        of.leaves(value, Place::Field(&place, name), visit);
+                        of.leaves(value, ValuePath::Field(&place, name), visit);
                     }
                 }
             }
             (Node::Map { value: each, .. }, Value::Object(entries)) => {
                 for (key, value) in entries {
-                    self.at(*each).leaves(value, Place::Key(&place, key), visit);
+                    self.at(*each)
+                        .leaves(value, ValuePath::Key(&place, key), visit);
                 }
             }
             (Node::List(each, _), Value::Array(items)) => {
                 for (index, item) in items.iter().enumerate() {
                     self.at(*each)
-                        .leaves(item, Place::Item(&place, index), visit);
+                        .leaves(item, ValuePath::Item(&place, index), visit);
                 }
             }
             _ => visit(self, value, place),
@@ -121,7 +125,7 @@ impl Type<'_> {
     }
 }
 
-fn malformed(text: &str, place: Place<'_>) -> String {
+fn malformed(text: &str, place: ValuePath<'_>) -> String {
     let quoted: String = text.chars().take(QUOTED_MAX).collect();
     let corrections = quantity::corrections(&quoted).join(" or ");
     let advice = match corrections.as_str() {

@@ -4,7 +4,7 @@
 use serde_json::Value;
 
 use super::conform::cannot_unmarshal;
-use super::{Defect, Place};
+use super::{Defect, ValuePath};
 
 /// The expected type of a keyword's value.
 #[derive(Clone, Copy)]
@@ -85,7 +85,7 @@ impl Shape {
         name.to_owned()
     }
 
-    fn check(self, value: &Value, place: Place<'_>, found: &mut Vec<Defect>) {
+    fn check(self, value: &Value, place: ValuePath<'_>, found: &mut Vec<Defect>) {
         match (self, value) {
             (Self::Any, _)
             | (_, Value::Null)
@@ -95,17 +95,17 @@ impl Shape {
             (Self::Integer, number) if number.is_i64() => {}
             (Self::Schema | Self::SchemaOrBoolean | Self::SchemaOrList, Value::Object(fields)) => {
                 for (name, value) in fields {
-                    Self::of_keyword(name).check(value, Place::Field(&place, name), found);
+                    Self::of_keyword(name).check(value, ValuePath::Field(&place, name), found);
                 }
             }
             (Self::Details, Value::Object(fields)) => {
                 for (name, value) in fields {
-                    Self::of_detail(name).check(value, Place::Field(&place, name), found);
+                    Self::of_detail(name).check(value, ValuePath::Field(&place, name), found);
                 }
             }
             (Self::Schemas, Value::Object(entries)) => {
                 for (name, value) in entries {
-                    Self::Schema.check(value, Place::Key(&place, name), found);
+                    Self::Schema.check(value, ValuePath::Key(&place, name), found);
                 }
             }
             (Self::SchemaOrList, Value::Array(_)) => {
@@ -113,7 +113,7 @@ impl Shape {
             }
             (Self::List(each), Value::Array(items)) => {
                 for (index, item) in items.iter().enumerate() {
-                    each.check(item, Place::Item(&place, index), found);
+                    each.check(item, ValuePath::Item(&place, index), found);
                 }
             }
             _ => {
@@ -126,7 +126,7 @@ impl Shape {
 }
 
 /// Adds a defect to `found` for each keyword of the wrong type, at any depth.
-pub(super) fn check(schema: &Value, place: Place<'_>, found: &mut Vec<Defect>) {
+pub(super) fn check(schema: &Value, place: ValuePath<'_>, found: &mut Vec<Defect>) {
     Shape::Schema.check(schema, place, found);
 }
 

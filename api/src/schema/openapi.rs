@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value};
 
-use super::{Field, Id, List, ListKind, Merge, Name, Node, Number, OWN, Object, Schema, TYPES};
+use super::{
+    BUILT_IN_OFFSET, Field, Id, List, ListKind, Merge, Name, Node, Number, Object, Schema, TYPES,
+};
 
 /// The nodes built so far. Each scalar type is added only once.
 struct Types {
@@ -21,9 +23,9 @@ pub fn of_openapi(schema: &Value) -> Schema {
         nodes: vec![Node::Any],
         scalars: BTreeMap::new(),
     };
-    let whole = types.object(schema, true);
+    let root = types.object(schema, true);
     if let Some(first) = types.nodes.first_mut() {
-        *first = whole;
+        *first = root;
     }
     Schema::new(types.nodes)
 }
@@ -33,12 +35,12 @@ impl Types {
     fn id(&mut self, schema: &Value) -> Id {
         let is = |mark: &str| schema.get(mark) == Some(&Value::Bool(true));
         let text = |name: &str| schema.get(name).and_then(Value::as_str).unwrap_or("");
-        let is_whole = text("format") == "int32";
+        let is_int32 = text("format") == "int32";
         let (name, scalar) = match text("type") {
             _ if is("x-kubernetes-int-or-string") => ("intOrString", Node::IntOrString),
             "string" => ("string", Node::Text),
             "boolean" => ("boolean", Node::Boolean),
-            "integer" if is_whole => ("int32", Node::Int32),
+            "integer" if is_int32 => ("int32", Node::Int32),
             "integer" => ("int64", Node::Int64),
             "number" => ("number", Node::Double),
             "array" => {
@@ -61,12 +63,12 @@ impl Types {
 
     /// Adds a node and returns its id. Once the ids are exhausted, the node is dropped and the last id is returned.
     fn add(&mut self, node: Node) -> Id {
-        let place = u16::try_from(self.nodes.len()).ok();
-        let Some(place) = place.filter(|place| *place < OWN) else {
-            return Id(OWN - 1);
+        let index = u16::try_from(self.nodes.len()).ok();
+        let Some(index) = index.filter(|index| *index < BUILT_IN_OFFSET) else {
+            return Id(BUILT_IN_OFFSET - 1);
         };
         self.nodes.push(node);
-        Id(place)
+        Id(index)
     }
 
     fn object(&mut self, schema: &Value, is_resource: bool) -> Node {
@@ -107,9 +109,10 @@ impl Types {
         if is_resource {
             let text = self.id(&serde_json::json!({"type": "string"}));
             fields.extend(["apiVersion", "kind"].map(|name| field(name.into(), text)));
-            let place = TYPES.binary_search_by(|(name, _)| (*name).cmp("meta.v1.ObjectMeta"));
-            let found = place.ok().and_then(|place| TYPES.get(place));
-            fields.extend(found.map(|(_, id)| field("metadata".into(), Id(id.0 | OWN))));
+            let index = TYPES.binary_search_by(|(name, _)| (*name).cmp("meta.v1.ObjectMeta"));
+            let found = index.ok().and_then(|index| TYPES.get(index));
+            fields
+                .extend(found.map(|(_, id)| field("metadata".into(), Id(id.0 | BUILT_IN_OFFSET))));
             fields.sort_by(|one, other| one.name.cmp(&other.name));
         }
         Node::Object(Object {
@@ -166,10 +169,10 @@ mod tests {
                     "items": {"type": "object", "properties": {"name": {"type": "string", "default": "a"}}}},
                 "template": {"type": "object", "x-kubernetes-embedded-resource": true}}}}});
         let types = of_openapi(&schema);
-        let whole = types.at(Id(0));
-        let (_, metadata) = whole.field("metadata").unwrap();
+        let root = types.at(Id(0));
+        let (_, metadata) = root.field("metadata").unwrap();
         assert!(metadata.field("ownerReferences").is_some());
-        let (_, spec) = whole.field("spec").unwrap();
+        let (_, spec) = root.field("spec").unwrap();
         let of = |name: &str| spec.field(name).unwrap();
         assert_eq!(
             (of("size").0.is_required, of("size").1.node()),

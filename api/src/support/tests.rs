@@ -56,8 +56,10 @@ fn every_field_has_a_verdict_and_every_verdict_a_field() {
             .any(|other| other.len() > steps.len() && other.starts_with(&steps));
         match rows.remove(&steps).map(|row| row.verdict) {
             None if !has_parts => silent.push(steps.join(".")),
-            None | Some(Verdict::Honoured | Verdict::Limited | Verdict::As(_)) => return true,
-            Some(Verdict::Ignored(_) | Verdict::Refused(_)) => {}
+            None | Some(SupportLevel::Honoured | SupportLevel::Limited | SupportLevel::As(_)) => {
+                return true;
+            }
+            Some(SupportLevel::Ignored(_) | SupportLevel::Refused(_)) => {}
         }
         false
     };
@@ -135,11 +137,11 @@ fn the_page_tells_what_the_table_says() {
         let colon = if fields.is_empty() { "" } else { ": " };
         let says = row.says;
         let (works, says) = match row.verdict {
-            Verdict::Honoured => ("yes", says.to_owned()),
-            Verdict::Limited => ("partly", says.to_owned()),
-            Verdict::Ignored(harmless) => ("no effect", but(says, &harmless)),
-            Verdict::Refused(harmless) => ("refused", but(says, &harmless)),
-            Verdict::As(model) => ("yes", format!("{says}; fields as in `{model}`")),
+            SupportLevel::Honoured => ("yes", says.to_owned()),
+            SupportLevel::Limited => ("partly", says.to_owned()),
+            SupportLevel::Ignored(harmless) => ("no effect", but(says, &harmless)),
+            SupportLevel::Refused(harmless) => ("refused", but(says, &harmless)),
+            SupportLevel::As(model) => ("yes", format!("{says}; fields as in `{model}`")),
         };
         page += &format!(
             "| `{path}`{colon}{} | {works} | {says} |\n",

@@ -6,7 +6,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 use std::time::Duration;
 
-use skiff_node_agent::identity::Home;
+use skiff_node_agent::identity::IdentityStore;
 use tokio::time::{Instant, sleep};
 
 use crate::error::CliError;
@@ -15,19 +15,19 @@ use crate::process;
 /// Name of the lock file, which contains the agent's process ID.
 const LOCK: &str = "agent.lock";
 /// How long to wait for a previous agent that is still shutting down.
-const STOPPING_MAX: Duration = Duration::from_secs(5);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY: Duration = Duration::from_millis(100);
 
 /// Locks a data directory until the returned file is dropped or the process exits.
 pub(super) async fn lock(dir: &Path) -> Result<File, CliError> {
-    refuse_servers(dir)?;
+    reject_server_dir(dir)?;
     let doing = format!("cannot use the data directory {}", dir.display());
-    Home::open(dir).map_err(|error| process::process(&doing, error))?;
+    IdentityStore::open(dir).map_err(|error| process::process(&doing, error))?;
     let failed = |error: std::io::Error| process::process(&doing, error);
     let (path, mut options) = (dir.join(LOCK), OpenOptions::new());
     options.write(true).create(true).truncate(false).mode(0o600);
     let mut file = options.open(&path).map_err(failed)?;
-    let deadline = Instant::now() + STOPPING_MAX;
+    let deadline = Instant::now() + LOCK_TIMEOUT;
     loop {
         match file.try_lock() {
             Ok(()) => break,
@@ -54,7 +54,7 @@ pub(super) async fn lock(dir: &Path) -> Result<File, CliError> {
 
 /// Rejects a server's data directory: removing a node includes deleting the agent's directory, which would also delete
 /// the cluster's state.
-fn refuse_servers(dir: &Path) -> Result<(), CliError> {
+fn reject_server_dir(dir: &Path) -> Result<(), CliError> {
     let has = |name: &&str| dir.join(name).exists();
     if !["member.json", "pki/ca.crt", "db/log"].iter().any(has) {
         return Ok(());

@@ -12,7 +12,7 @@ use crate::connect::Cluster;
 use crate::error::{CliError, EXIT_TIMEOUT};
 use crate::print::{self, Progress};
 use crate::rollout::state::{self, State};
-use crate::rollout::{LOOK_INTERVAL, blocking};
+use crate::rollout::{POLL_INTERVAL, blocking};
 use crate::{json, resource};
 
 /// Waits until all workloads and pods in `applied` are ready, then prints a line for each.
@@ -22,7 +22,7 @@ pub(crate) async fn until_ready(
     timeout: Duration,
 ) -> Result<(), CliError> {
     follow(cluster, applied, timeout).await?;
-    let mut keys = applied.iter().filter(|key| can_be_unready(key.kind));
+    let mut keys = applied.iter().filter(|key| has_readiness(key.kind));
     keys.try_for_each(|key| {
         print::line(&format!("{} ready", resource::display(key.kind, &key.name)))
     })
@@ -38,11 +38,11 @@ pub(crate) async fn follow(
     let deadline = Instant::now() + timeout;
     let keys: Vec<&Key> = applied
         .iter()
-        .filter(|key| can_be_unready(key.kind))
+        .filter(|key| has_readiness(key.kind))
         .collect();
     let (mut progress, mut jobs) = (Progress::default(), Jobs::new());
     loop {
-        let Some(unready) = look(cluster, &keys, &mut jobs).await? else {
+        let Some(unready) = poll(cluster, &keys, &mut jobs).await? else {
             return Ok(());
         };
         if Instant::now() >= deadline {
@@ -55,7 +55,7 @@ pub(crate) async fn follow(
             });
         }
         progress.show(&unready.progress());
-        sleep(LOOK_INTERVAL).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -68,7 +68,7 @@ struct Unready<'a> {
 }
 
 /// Reads all objects and returns the first unready one. A failed object is an error.
-async fn look<'a>(
+async fn poll<'a>(
     cluster: &Cluster,
     keys: &[&'a Key],
     jobs: &mut Jobs,
@@ -76,7 +76,7 @@ async fn look<'a>(
     let mut first: Option<Unready<'a>> = None;
     for key in keys {
         let object = read(cluster, key, jobs).await?;
-        match state::judge(key.kind, &object) {
+        match state::evaluate(key.kind, &object) {
             State::Done(_) => {}
             State::Failed(why) => {
                 let failed = Unready {
@@ -110,7 +110,7 @@ type Jobs = BTreeMap<Key, Value>;
 async fn read(cluster: &Cluster, key: &Key, jobs: &mut Jobs) -> Result<Value, CliError> {
     let object = match (cluster.client.get::<Value>(key).await, jobs.get(key)) {
         (Err(gone), Some(seen)) if gone.is_not_found() => {
-            last_form(cluster, key, seen).await.ok_or(gone)?
+            final_state(cluster, key, seen).await.ok_or(gone)?
         }
         (found, _) => found?,
     };
@@ -121,9 +121,9 @@ async fn read(cluster: &Cluster, key: &Key, jobs: &mut Jobs) -> Result<Value, Cl
 }
 
 /// Recovers the final state of a deleted Job by watching from the `seen` version. `None` if it never finished.
-async fn last_form(cluster: &Cluster, key: &Key, seen: &Value) -> Option<Value> {
+async fn final_state(cluster: &Cluster, key: &Key, seen: &Value) -> Option<Value> {
     /// Timeout for each watch event. It is short because the server only replays past changes.
-    const CHANGE_MAX: Duration = Duration::from_secs(5);
+    const EVENT_TIMEOUT: Duration = Duration::from_secs(5);
     let options = ListOptions::field(format!("metadata.name={}", key.name));
     let mut watcher = Watcher::new(
         cluster.client.clone(),
@@ -133,8 +133,8 @@ async fn last_form(cluster: &Cluster, key: &Key, seen: &Value) -> Option<Value> 
     )
     .from_revision(json::text(seen, "/metadata/resourceVersion"));
     let mut job = seen.clone();
-    while matches!(state::judge(key.kind, &job), State::Waiting(_)) {
-        job = match Box::pin(timeout(CHANGE_MAX, watcher.next()))
+    while matches!(state::evaluate(key.kind, &job), State::Waiting(_)) {
+        job = match Box::pin(timeout(EVENT_TIMEOUT, watcher.next()))
             .await
             .ok()?
             .ok()?
@@ -168,7 +168,7 @@ impl Unready<'_> {
     }
 }
 
-fn can_be_unready(kind: Kind) -> bool {
+fn has_readiness(kind: Kind) -> bool {
     matches!(
         kind,
         Kind::Deployment

@@ -16,9 +16,9 @@ use crate::progress::Meter;
 use crate::{print, process};
 
 /// Maximum time to wait for the next chunk of the download.
-const STALL: Duration = Duration::from_secs(60);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Buffer size for reading a backup file.
-const PIECE_BYTES: usize = 1 << 20;
+const CHUNK_BYTES: usize = 1 << 20;
 
 /// Runs `skiff cluster backup`.
 pub(crate) async fn run(cluster: &Cluster, args: &BackupArgs) -> Result<(), CliError> {
@@ -33,7 +33,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &BackupArgs) -> Result<(), CliE
     }
     let stream = cluster.client.stream(request).await?;
     if to_stdout {
-        let backup = pass_on(stream).await?;
+        let backup = stream_to_stdout(stream).await?;
         summary(&backup, "standard output")
             .into_iter()
             .for_each(|line| print::note(&line));
@@ -45,7 +45,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &BackupArgs) -> Result<(), CliE
 }
 
 /// Streams a backup to standard output. Corruption may be detected only after all of it was written.
-async fn pass_on(mut stream: ByteStream) -> Result<Backup, CliError> {
+async fn stream_to_stdout(mut stream: ByteStream) -> Result<Backup, CliError> {
     let (mut reader, mut meter) = (Reader::default(), Meter::new(None));
     while let Some(piece) = next(&mut stream).await? {
         meter.add(piece.len());
@@ -56,8 +56,10 @@ async fn pass_on(mut stream: ByteStream) -> Result<Backup, CliError> {
 }
 
 async fn save(mut stream: ByteStream, path: &Path) -> Result<Backup, CliError> {
-    let above = path.parent().filter(|above| !above.as_os_str().is_empty());
-    let above = above.unwrap_or(Path::new("."));
+    let parent_dir = path
+        .parent()
+        .filter(|parent_dir| !parent_dir.as_os_str().is_empty());
+    let parent_dir = parent_dir.unwrap_or(Path::new("."));
     let failed = |source| CliError::File {
         doing: "write",
         path: path.to_owned(),
@@ -66,7 +68,7 @@ async fn save(mut stream: ByteStream, path: &Path) -> Result<Backup, CliError> {
     // The temporary file has mode 0600 and is deleted unless `persist` renames it.
     let mut file = tempfile::Builder::new()
         .prefix(".skiff-backup-")
-        .tempfile_in(above)
+        .tempfile_in(parent_dir)
         .map_err(failed)?;
     let mut meter = Meter::new(None);
     while let Some(piece) = next(&mut stream).await? {
@@ -77,14 +79,14 @@ async fn save(mut stream: ByteStream, path: &Path) -> Result<Backup, CliError> {
     let backup = read(file.path(), None)?;
     let named = file.persist(path).map_err(|err| failed(err.error))?;
     drop(named);
-    let synced = File::open(above).and_then(|above| above.sync_all());
+    let synced = File::open(parent_dir).and_then(|parent_dir| parent_dir.sync_all());
     synced.map_err(failed)?;
     Ok(backup)
 }
 
 async fn next(stream: &mut ByteStream) -> Result<Option<bytes::Bytes>, CliError> {
-    let waited = tokio::time::timeout(STALL, stream.next()).await;
-    Ok(waited.map_err(|_| ClientError::BodyStalled(STALL))??)
+    let waited = tokio::time::timeout(IDLE_TIMEOUT, stream.next()).await;
+    Ok(waited.map_err(|_| ClientError::BodyStalled(IDLE_TIMEOUT))??)
 }
 
 /// Reads and verifies a backup; `-` is standard input. Without the CA `keys`, an encrypted backup is returned without
@@ -101,7 +103,7 @@ pub(super) fn read(path: &Path, keys: Option<&Keys>) -> Result<Backup, CliError>
         Box::new(File::open(path).map_err(failed)?)
     };
     let mut reader = Reader::with(keys);
-    let mut piece = vec![0; PIECE_BYTES];
+    let mut piece = vec![0; CHUNK_BYTES];
     loop {
         let len = match input.read(&mut piece) {
             Ok(0) => break,
@@ -119,7 +121,7 @@ fn unusable(err: BackupError) -> CliError {
     process::process("cannot use the backup", err)
 }
 
-fn summary(backup: &Backup, place: &str) -> Vec<String> {
+fn summary(backup: &Backup, destination: &str) -> Vec<String> {
     let sealed = backup.header.sealed.as_ref();
     let state = backup.at.as_ref();
     let counted = sealed.map(|sealed| (sealed.revision, sealed.objects));
@@ -143,7 +145,7 @@ fn summary(backup: &Backup, place: &str) -> Vec<String> {
     };
     vec![
         format!(
-            "Backed up revision {revision}: {objects} objects, {} bytes in {place}",
+            "Backed up revision {revision}: {objects} objects, {} bytes in {destination}",
             backup.bytes
         ),
         what.to_owned(),

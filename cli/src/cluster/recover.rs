@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 
 use skiff_control_plane::recovery::{
-    self, DataDir, Found, Rebuilt, RecoveryError, Survivor, Verdict,
+    self, DataDir, ExaminedStore, Rebuilt, RecoveryError, Survivor, Verdict,
 };
 
 use crate::args::{LogArgs, RecoverArgs};
@@ -52,7 +52,7 @@ pub(crate) fn run(args: &RecoverArgs) -> Result<(), CliError> {
     print::line(&next_steps(dir, &rebuilt))
 }
 
-fn open(dir: &Path, key: Option<&Path>) -> Result<(DataDir, Found), CliError> {
+fn open(dir: &Path, key: Option<&Path>) -> Result<(DataDir, ExaminedStore), CliError> {
     let data = DataDir::open(dir).map_err(failed)?;
     let data = data.with_storage_key(key.map(Path::to_owned));
     let found = data.examine().map_err(failed)?;

@@ -17,7 +17,7 @@ pub(crate) fn run(args: &RestoreArgs) -> Result<(), CliError> {
     let given = args.pki.as_deref().map(given).transpose()?;
     let backup = backup::read(&args.file, given.as_ref())?;
     let Some(revision) = backup.at.as_ref().map(|at| at.mark.revision) else {
-        return Err(CliError::Usage(SEALED.into()));
+        return Err(CliError::Usage(ENCRYPTED_BACKUP_MESSAGE.into()));
     };
     let keys = keys(&backup, given, args)?;
     let name = args.name.as_deref();
@@ -35,7 +35,7 @@ pub(crate) fn run(args: &RestoreArgs) -> Result<(), CliError> {
 }
 
 /// Error message for an encrypted backup when no key was given.
-const SEALED: &str = "the backup is encrypted with the cluster's CA key: pass --pki with the directory that contains ca.crt \
+const ENCRYPTED_BACKUP_MESSAGE: &str = "the backup is encrypted with the cluster's CA key: pass --pki with the directory that contains ca.crt \
      and ca.key, or with a backup made with --with-keys";
 
 /// Reads the CA certificate and key from a directory or from another backup.

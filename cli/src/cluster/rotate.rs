@@ -17,7 +17,7 @@ const PATH: &str = "/skiff/v1/cluster/ca";
 pub(crate) async fn run(connection: &Connection, args: &RotateArgs) -> Result<(), CliError> {
     let cluster = connect::connect(connection)?;
     if args.finish {
-        stay_inside(connection, &cluster).await?;
+        check_kubeconfig(connection, &cluster).await?;
     }
     let view = match (args.status, args.finish) {
         (true, _) => cluster.client.json(Request::get(PATH)).await?,
@@ -27,11 +27,11 @@ pub(crate) async fn run(connection: &Connection, args: &RotateArgs) -> Result<()
             post(&cluster, PATH, &finish).await?
         }
     };
-    print::text(&told(&view))
+    print::text(&format_status(&view))
 }
 
 /// Fails if the current kubeconfig does not trust the new CA, because finishing the rotation would lock the user out.
-async fn stay_inside(connection: &Connection, cluster: &Cluster) -> Result<(), CliError> {
+async fn check_kubeconfig(connection: &Connection, cluster: &Cluster) -> Result<(), CliError> {
     let Trust::Roots(known) = connect::config(connection)?.trust else {
         return Ok(());
     };
@@ -48,9 +48,9 @@ async fn stay_inside(connection: &Connection, cluster: &Cluster) -> Result<(), C
 const TAKE: &str = "copy the new admin.kubeconfig from a server's data directory";
 
 /// Formats the rotation's stage, the servers and nodes that it waits for, and the next step.
-fn told(view: &Value) -> String {
-    let servers = parties(view, "/servers");
-    let nodes = parties(view, "/nodes");
+fn format_status(view: &Value) -> String {
+    let servers = format_progress(view, "/servers");
+    let nodes = format_progress(view, "/nodes");
     match json::text(view, "/stage") {
         "introduced" => format!(
             "The cluster has a new CA; the old one is still trusted.\n  servers with the new CA:      \
@@ -70,7 +70,7 @@ fn told(view: &Value) -> String {
 }
 
 /// Formats how many entries of `list` are ready, as in `2 of 3; waiting for b`.
-fn parties(view: &Value, list: &str) -> String {
+fn format_progress(view: &Value, list: &str) -> String {
     let all = json::items(view, list);
     let late = all.iter().filter(|one| !json::flag(one, "/ready"));
     let late: Vec<&str> = late.map(|one| json::text(one, "/name")).collect();
@@ -103,7 +103,7 @@ mod tests {
             ("settled", "valid until 2036-01-01T00:00:00Z."),
         ];
         for (stage, words) in cases {
-            let told = told(&view(stage));
+            let told = format_status(&view(stage));
             assert!(told.contains(words), "{stage}: {told}");
         }
     }

@@ -20,8 +20,8 @@ pub(crate) async fn run(cluster: &Cluster, args: &ClusterStatusArgs) -> Result<(
         Some(VersionFormat::Yaml) => print::text(&skiff_api::manifest::to_yaml(&status)),
         None => {
             print::text(&table(&status).text(true))?;
-            print::line(&verdict(&status))?;
-            let more = [full_disks(&status), last_year(&status, age::now())];
+            print::line(&quorum_summary(&status))?;
+            let more = [full_disks(&status), ca_expiry_warning(&status, age::now())];
             let mut more = more.into_iter().flatten();
             more.try_for_each(|words| print::line(&words))
         }
@@ -76,7 +76,7 @@ fn full_disks(status: &Value) -> Option<String> {
 }
 
 /// A warning if the cluster's CA expires within a year.
-fn last_year(status: &Value, now: Millis) -> Option<String> {
+fn ca_expiry_warning(status: &Value, now: Millis) -> Option<String> {
     /// One year in seconds. The warning starts early because a CA rotation must be scheduled.
     const YEAR: u64 = 365 * 24 * 3600;
     let expires = json::text(status, "/caExpires");
@@ -89,7 +89,7 @@ fn last_year(status: &Value, now: Millis) -> Option<String> {
 }
 
 /// A summary of how many voters are up and how many more failures the cluster tolerates.
-fn verdict(status: &Value) -> String {
+fn quorum_summary(status: &Value) -> String {
     let members = json::items(status, "/members");
     let voters = members
         .iter()
@@ -164,10 +164,14 @@ e      9    <none>    h:9       <unknown>   not in the group
     fn the_end_of_the_ca_is_told_in_its_last_year() {
         let status = json!({"caExpires": "1971-06-01T00:00:00Z"});
         let day = 24 * 3600 * 1000;
-        assert_eq!(last_year(&status, Millis(0)), None);
-        let words = last_year(&status, Millis(200 * day)).unwrap_or_default();
+        assert_eq!(ca_expiry_warning(&status, Millis(0)), None);
+        let words = ca_expiry_warning(&status, Millis(200 * day)).unwrap_or_default();
         assert!(words.contains("expire on 1971-06-01"), "{words}");
-        assert_eq!(last_year(&json!({}), Millis(0)), None, "of an older server");
+        assert_eq!(
+            ca_expiry_warning(&json!({}), Millis(0)),
+            None,
+            "of an older server"
+        );
     }
 
     #[test]
@@ -210,7 +214,7 @@ e      9    <none>    h:9       <unknown>   not in the group
             ),
         ];
         for (status, expected) in cases {
-            assert_eq!(verdict(&status), expected);
+            assert_eq!(quorum_summary(&status), expected);
         }
     }
 }

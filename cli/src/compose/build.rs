@@ -4,9 +4,9 @@ use serde_json::{Map, Value};
 
 /// A JSON object under construction.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Build(Map<String, Value>);
+pub(super) struct ObjectBuilder(Map<String, Value>);
 
-impl Build {
+impl ObjectBuilder {
     /// Sets a field, unless the value is empty.
     pub(super) fn set(&mut self, name: &str, value: impl Into<Value>) -> &mut Self {
         let value = value.into();
@@ -48,8 +48,8 @@ impl Build {
     }
 }
 
-impl From<Build> for Value {
-    fn from(build: Build) -> Self {
+impl From<ObjectBuilder> for Value {
+    fn from(build: ObjectBuilder) -> Self {
         Self::Object(build.0)
     }
 }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use serde_json::{Value, json};
 use skiff_api::quantity;
 
-use super::build::Build;
+use super::build::ObjectBuilder;
 use super::convert::Context;
 use super::item::{Fields, Item};
 use super::load::{self, Source};
@@ -13,8 +13,8 @@ use super::variables::{self, Variables};
 use super::words;
 
 /// Consumes the container-level fields of a service, except ports, volumes and resources.
-pub(super) fn take(name: &str, service: &mut Fields<'_>, context: &Context<'_>) -> Build {
-    let mut container = Build::default();
+pub(super) fn take(name: &str, service: &mut Fields<'_>, context: &Context<'_>) -> ObjectBuilder {
+    let mut container = ObjectBuilder::default();
     container.set("name", name);
     if let Some(image) = image(name, service, context) {
         container.set("imagePullPolicy", pull_policy(&image, service));
@@ -25,7 +25,7 @@ pub(super) fn take(name: &str, service: &mut Fields<'_>, context: &Context<'_>) 
             let spot = item.clone();
             let words = item.command();
             if words.is_empty() {
-                spot.differs("an empty value is not supported; the image's default is used");
+                spot.warn("an empty value is not supported; the image's default is used");
             }
             let words = words.into_iter().map(words::literal);
             container.set(name, words.collect::<Vec<_>>());
@@ -50,7 +50,7 @@ fn image(name: &str, service: &mut Fields<'_>, context: &Context<'_>) -> Option<
     let image = service.take("image").and_then(|image| image.text());
     let Some(build) = service.take("build") else {
         if image.is_none() {
-            service.wrong("an image is required");
+            service.error("an image is required");
         }
         return image;
     };
@@ -63,7 +63,7 @@ fn image(name: &str, service: &mut Fields<'_>, context: &Context<'_>) -> Option<
         file.unwrap_or_default(),
         folder.unwrap_or("."),
     );
-    build.differs(way);
+    build.warn(way);
     Some(tag)
 }
 
@@ -115,15 +115,18 @@ fn env_file(item: &Item<'_>, context: &Context<'_>) -> Vec<(String, String)> {
     };
     let path = PathBuf::from(path.and_then(Value::as_str).unwrap_or_default());
     let name = path.display().to_string();
-    let is_missing = matches!((context.look)(&path), Ok(super::files::Found::Nothing));
+    let is_missing = matches!(
+        (context.read_path)(&path),
+        Ok(super::files::PathEntry::Missing)
+    );
     if is_missing && required == Some(&Value::Bool(false)) {
         return Vec::new();
     }
-    let text = load::read_text(context.look, &Source { name, path });
+    let text = load::read_text(context.read_path, &Source { name, path });
     let read = text.map_err(|error| error.to_string());
     let read = read.and_then(|text| variables::read_env_file(&text, context.variables));
     read.unwrap_or_else(|why| {
-        item.wrong(why);
+        item.error(why);
         Vec::new()
     })
 }
@@ -133,14 +136,14 @@ fn env_file(item: &Item<'_>, context: &Context<'_>) -> Vec<(String, String)> {
 fn probe(mut check: Fields<'_>) -> Option<Value> {
     let test = check.take("test");
     let is_off = check.take_switch("disable");
-    let mut probe = Build::default();
+    let mut probe = ObjectBuilder::default();
     let seconds = |item: Option<Item<'_>>| item.and_then(|item| item.seconds());
     // The defaults are Docker's.
     let period = seconds(check.take("interval")).unwrap_or(30);
     let timeout = seconds(check.take("timeout")).unwrap_or(30);
     let retries = check.take("retries").and_then(|item| item.int());
     // No start period is needed: a failed readiness probe only keeps a starting container unready.
-    check.pass_over(&["start_period", "start_interval"]);
+    check.ignore(&["start_period", "start_interval"]);
     check.finish();
     let test = test?;
     let shell = |script: String| vec!["/bin/sh".to_owned(), "-c".to_owned(), script];
@@ -153,7 +156,7 @@ fn probe(mut check: Fields<'_>) -> Option<Value> {
                 Some("CMD-SHELL") => shell(words.collect::<Vec<_>>().join(" ")),
                 Some("NONE") => return None,
                 Some(_) | None => {
-                    test.wrong("must begin with CMD, CMD-SHELL or NONE");
+                    test.error("must begin with CMD, CMD-SHELL or NONE");
                     return None;
                 }
             }
@@ -166,20 +169,20 @@ fn probe(mut check: Fields<'_>) -> Option<Value> {
     (!is_off).then(|| probe.into())
 }
 
-fn security(service: &mut Fields<'_>) -> Build {
-    let mut security = Build::default();
+fn security(service: &mut Fields<'_>) -> ObjectBuilder {
+    let mut security = ObjectBuilder::default();
     if let Some(user) = service.take("user") {
         let text = user.text().unwrap_or_default();
         let (id, group) = text.split_once(':').unwrap_or((&text, ""));
         match (id.parse::<i64>(), group.parse::<i64>()) {
             (Ok(id), Ok(group)) => _ = security.set("runAsUser", id).set("runAsGroup", group),
             (Ok(id), Err(_)) if group.is_empty() => _ = security.set("runAsUser", id),
-            (Ok(_) | Err(_), _) => user.differs(
+            (Ok(_) | Err(_), _) => user.warn(
                 "only numeric IDs are supported; specify the UID, or the image's default user is used",
             ),
         }
     }
-    let mut capabilities = Build::default();
+    let mut capabilities = ObjectBuilder::default();
     for (field, name) in [("cap_add", "add"), ("cap_drop", "drop")] {
         let names = service.take_texts(field).into_iter();
         let names = names.map(|name| name.trim_start_matches("CAP_").to_owned());
@@ -197,16 +200,16 @@ fn security(service: &mut Fields<'_>) -> Build {
             Some("no-new-privileges" | "no-new-privileges:true") => {
                 security.set("allowPrivilegeEscalation", false);
             }
-            Some(_) | None => option.differs("not supported; ignored"),
+            Some(_) | None => option.warn("not supported; ignored"),
         }
     }
     security
 }
 
 /// Converts the CPU and memory limits and reservations to `resources`.
-pub(super) fn resources(service: &mut Fields<'_>, deploy: &mut Fields<'_>) -> Build {
+pub(super) fn resources(service: &mut Fields<'_>, deploy: &mut Fields<'_>) -> ObjectBuilder {
     let mut asked = deploy.take_fields("resources");
-    let mut built = Build::default();
+    let mut built = ObjectBuilder::default();
     let old = [
         ("limits", "cpus", "mem_limit"),
         ("reservations", "", "mem_reservation"),
@@ -218,7 +221,7 @@ pub(super) fn resources(service: &mut Fields<'_>, deploy: &mut Fields<'_>) -> Bu
         amounts.finish();
         let cores = |text: &str| quantity::millicores(text).ok();
         let cpus = cpus.and_then(|cpus| cpus.read("a number of cores such as 0.5", cores));
-        let mut amounts = Build::default();
+        let mut amounts = ObjectBuilder::default();
         amounts.set("cpu", cpus.map(quantity::format_millicores));
         amounts.set("memory", memory.and_then(|memory| memory.bytes()));
         let name = if field == "limits" { field } else { "requests" };

@@ -9,9 +9,9 @@ use base64::prelude::BASE64_STANDARD;
 use serde_json::{Map, Value, json};
 use skiff_api::Kind;
 
-use super::build::Build;
+use super::build::ObjectBuilder;
 use super::convert::Context;
-use super::files::{Found, Look};
+use super::files::{PathEntry, PathReader};
 use super::item::{Fields, Item};
 use super::storage::VOLUMES;
 use super::words;
@@ -34,7 +34,7 @@ pub(super) struct SmallFile {
     /// The file's content.
     pub content: Vec<u8>,
     /// Whether the file is executable.
-    pub is_program: bool,
+    pub is_executable: bool,
 }
 
 /// A config or secret mounted into a service's container.
@@ -56,7 +56,7 @@ pub(super) struct Contents<'r> {
     volumes: BTreeMap<String, Item<'r>>,
     configs: BTreeMap<String, Item<'r>>,
     secrets: BTreeMap<String, Item<'r>>,
-    made: BTreeMap<(&'static str, String), Value>,
+    objects: BTreeMap<(&'static str, String), Value>,
 }
 
 impl<'r> Contents<'r> {
@@ -67,13 +67,13 @@ impl<'r> Contents<'r> {
             volumes: all("volumes"),
             configs: all("configs"),
             secrets: all("secrets"),
-            made: BTreeMap::new(),
+            objects: BTreeMap::new(),
         }
     }
 
     /// The ConfigMaps and Secrets that services use.
     pub(super) fn into_objects(self) -> Vec<Value> {
-        self.made.into_values().collect()
+        self.objects.into_values().collect()
     }
 
     /// The directory on the node that stores the named volume.
@@ -84,29 +84,29 @@ impl<'r> Contents<'r> {
         context: &Context<'_>,
     ) -> Option<String> {
         let Some(item) = self.volumes.get(name) else {
-            used.wrong(format!("volume {name:?} is not defined"));
+            used.error(format!("volume {name:?} is not defined"));
             return None;
         };
         let mut fields = item.clone().fields();
         let own_name = own_name(&mut fields, |item| {
-            item.differs("the external Docker volume is not used; copy its data if you need it");
+            item.warn("the external Docker volume is not used; copy its data if you need it");
         });
         let mut options = fields.take_fields("driver_opts");
         let bound = options.take("device").and_then(|device| device.text());
         let bound = bound.filter(|device| device.starts_with('/'));
-        options.pass_over(if bound.is_some() { &["o", "type"] } else { &[] });
+        options.ignore(if bound.is_some() { &["o", "type"] } else { &[] });
         options.finish();
         if let Some(driver) = fields.take("driver").and_then(|driver| driver.text())
             && driver != "local"
         {
-            item.differs(format!("volume driver {driver} is not supported"));
+            item.warn(format!("volume driver {driver} is not supported"));
         }
-        fields.pass_over(&["labels"]);
+        fields.ignore(&["labels"]);
         fields.finish();
         let docker_name = own_name.unwrap_or_else(|| format!("{}_{name}", context.name));
         let path =
             bound.unwrap_or_else(|| format!("{VOLUMES}/{}/{docker_name}", context.namespace));
-        item.differs(format!(
+        item.warn(format!(
             "stored in {path} on the pod's node; the directory starts empty and is owned by root"
         ));
         Some(path)
@@ -129,7 +129,7 @@ impl<'r> Contents<'r> {
             fields.finish();
         }
         let Some(name) = source.and_then(|source| source.text()) else {
-            item.wrong("source is missing");
+            item.error("source is missing");
             return None;
         };
         let definitions = if is_secret {
@@ -138,19 +138,19 @@ impl<'r> Contents<'r> {
             &self.configs
         };
         let Some(definition) = definitions.get(&name).cloned() else {
-            item.wrong(format!("{name:?} is not defined"));
+            item.error(format!("{name:?} is not defined"));
             return None;
         };
         let object = self.define(kind, &name, definition, context)?;
         let folder = if is_secret { SECRETS } else { "/" };
         let target = Path::new(folder).join(target.as_deref().unwrap_or(&name));
-        let mut volume = Build::default();
+        let mut volume = ObjectBuilder::default();
         volume.set(
             if is_secret { "secretName" } else { "name" },
             object.as_str(),
         );
         volume.set("defaultMode", mode);
-        let mut source = Build::default();
+        let mut source = ObjectBuilder::default();
         source.set(if is_secret { "secret" } else { "configMap" }, volume);
         Some(FileMount {
             source: source.into(),
@@ -173,94 +173,94 @@ impl<'r> Contents<'r> {
         let mut is_external = false;
         let own_name = own_name(&mut fields, |item| {
             is_external = true;
-            item.differs(format!(
+            item.warn(format!(
                 "a {what} with this name and the key {name} must already exist"
             ));
         });
         let object = words::name(&own_name.unwrap_or_else(|| name.to_owned()));
         let (file, variable) = (fields.take("file"), fields.take("environment"));
         let content = fields.take("content");
-        fields.pass_over(&["labels"]);
+        fields.ignore(&["labels"]);
         fields.finish();
         if is_external {
             return Some(object);
         }
         let content = if let Some(file) = file {
             let path = file.text()?;
-            match (context.look)(Path::new(&path)) {
-                Ok(Found::File { content, .. }) => content,
-                Ok(Found::Folder(_) | Found::Other | Found::Nothing) | Err(_) => {
-                    file.wrong(format!("cannot read the file {path}"));
+            match (context.read_path)(Path::new(&path)) {
+                Ok(PathEntry::File { content, .. }) => content,
+                Ok(PathEntry::Directory(_) | PathEntry::Other | PathEntry::Missing) | Err(_) => {
+                    file.error(format!("cannot read the file {path}"));
                     return None;
                 }
             }
         } else if let Some(variable) = variable {
             let name = variable.text()?;
             let Some(value) = context.variables.get(&name) else {
-                variable.wrong(format!("the variable {name} is not set"));
+                variable.error(format!("the variable {name} is not set"));
                 return None;
             };
             value.clone().into_bytes()
         } else if let Some(content) = content {
             content.text()?.into_bytes()
         } else {
-            definition.wrong("one of file, environment or content is required");
+            definition.error("one of file, environment or content is required");
             return None;
         };
         let file = SmallFile {
             key: name.to_owned(),
             content,
-            is_program: false,
+            is_executable: false,
         };
-        Some(self.keep(kind, &object, &[file]))
+        Some(self.add_object(kind, &object, &[file]))
     }
 
     /// Creates a ConfigMap with `files`. Returns its name and a volume source that refers to it.
     pub(super) fn copy(&mut self, name: &str, files: &[SmallFile]) -> (String, Value) {
         const PROGRAM: i64 = 0o755;
-        let name = self.keep(Kind::ConfigMap, name, files);
-        let mut volume = Build::default();
+        let name = self.add_object(Kind::ConfigMap, name, files);
+        let mut volume = ObjectBuilder::default();
         volume.set("name", name.as_str());
-        let has_programs = files.iter().any(|file| file.is_program);
+        let has_programs = files.iter().any(|file| file.is_executable);
         volume.set("defaultMode", has_programs.then_some(PROGRAM));
         (name, json!({"configMap": Value::from(volume)}))
     }
 
     /// Creates a ConfigMap or Secret with `files` and returns its name. A number is appended if a different object
     /// already has that name.
-    fn keep(&mut self, kind: Kind, name: &str, files: &[SmallFile]) -> String {
+    fn add_object(&mut self, kind: Kind, name: &str, files: &[SmallFile]) -> String {
         let what = kind.info().name;
         let numbered = (2..).map(|number| format!("{name}-{number}"));
         let is_free = |name: &String| {
-            let other = self.made.get(&(what, name.clone()));
-            other.is_none_or(|other| *other == holding(kind, name, files))
+            let other = self.objects.get(&(what, name.clone()));
+            other.is_none_or(|other| *other == build_object(kind, name, files))
         };
         let name = std::iter::once(name.to_owned())
             .chain(numbered)
             .find(is_free);
         let name = name.unwrap_or_default();
-        let made = holding(kind, &name, files);
-        self.made.insert((what, name.clone()), made);
+        let objects = build_object(kind, &name, files);
+        self.objects.insert((what, name.clone()), objects);
         name
     }
 }
 
-/// Consumes a definition's `name` and `external` fields and returns the explicit name, if any. Calls `tell` if the
+/// Consumes a definition's `name` and `external` fields and returns the explicit name, if any. Calls `on_external` if the
 /// definition is external.
-fn own_name(fields: &mut Fields<'_>, mut tell: impl FnMut(&Item<'_>)) -> Option<String> {
+fn own_name(fields: &mut Fields<'_>, mut on_external: impl FnMut(&Item<'_>)) -> Option<String> {
     let name = fields.take("name").and_then(|name| name.text());
     let Some(external) = fields.take("external") else {
         return name;
     };
     let old_name = external.value.get("name").and_then(Value::as_str);
     if external.value.is_object() || external.is_on() {
-        tell(&external);
+        on_external(&external);
     }
     name.or_else(|| old_name.map(str::to_owned))
 }
 
 /// Builds a ConfigMap or Secret that contains `files`.
-fn holding(kind: Kind, name: &str, files: &[SmallFile]) -> Value {
+fn build_object(kind: Kind, name: &str, files: &[SmallFile]) -> Value {
     let (mut texts, mut bytes) = (Map::new(), Map::new());
     for file in files {
         match std::str::from_utf8(&file.content) {
@@ -276,7 +276,7 @@ fn holding(kind: Kind, name: &str, files: &[SmallFile]) -> Value {
     } else {
         ("data", "binaryData")
     };
-    let mut object = Build::default();
+    let mut object = ObjectBuilder::default();
     object.set("apiVersion", "v1").set("kind", kind.info().name);
     object.set("metadata", json!({"name": name}));
     object.set(text_field, texts).set(bytes_field, bytes);
@@ -284,24 +284,34 @@ fn holding(kind: Kind, name: &str, files: &[SmallFile]) -> Value {
 }
 
 /// The files at `path`, if they fit into a ConfigMap by count and size and their names are valid keys.
-pub(super) fn small_files(path: &Path, found: Found, look: Look<'_>) -> Option<Vec<SmallFile>> {
-    let file = |name: &str, found: Found| match found {
-        Found::File {
+pub(super) fn small_files(
+    path: &Path,
+    found: PathEntry,
+    look: PathReader<'_>,
+) -> Option<Vec<SmallFile>> {
+    let file = |name: &str, found: PathEntry| match found {
+        PathEntry::File {
             content,
-            is_program,
+            is_executable,
         } if is_key(name) => Some(SmallFile {
             key: name.to_owned(),
             content,
-            is_program,
+            is_executable,
         }),
-        Found::File { .. } | Found::Folder(_) | Found::Other | Found::Nothing => None,
+        PathEntry::File { .. }
+        | PathEntry::Directory(_)
+        | PathEntry::Other
+        | PathEntry::Missing => None,
     };
     let files = match &found {
-        Found::Folder(names) if names.len() <= FILES_MAX => {
+        PathEntry::Directory(names) if names.len() <= FILES_MAX => {
             let read = |name: &String| file(name, look(&path.join(name)).ok()?);
             names.iter().map(read).collect::<Option<Vec<_>>>()?
         }
-        Found::File { .. } | Found::Folder(_) | Found::Other | Found::Nothing => {
+        PathEntry::File { .. }
+        | PathEntry::Directory(_)
+        | PathEntry::Other
+        | PathEntry::Missing => {
             vec![file(path.file_name()?.to_str()?, found)?]
         }
     };
@@ -316,7 +326,7 @@ fn is_key(name: &str) -> bool {
 }
 
 /// Removes the `.` and `..` components from an absolute path.
-pub(super) fn tidy(path: &Path) -> String {
+pub(super) fn normalize_path(path: &Path) -> String {
     let mut tidy = PathBuf::new();
     for part in path.components() {
         match part {

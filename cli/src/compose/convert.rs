@@ -1,4 +1,4 @@
-//! Converts a Compose file to Kubernetes objects. Does no I/O: files are read only through [`Context::look`].
+//! Converts a Compose file to Kubernetes objects. Does no I/O: files are read only through [`Context::read_path`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -6,11 +6,11 @@ use std::path::Path;
 use serde_json::Value;
 
 use super::content::Contents;
-use super::files::Look;
+use super::files::PathReader;
 use super::item::{Fields, Item};
 use super::networks::Networks;
-use super::remark::{Remarks, Spot};
-use super::service::{self, Unit};
+use super::remark::{Diagnostics, KeyPath};
+use super::service::{self, ConvertedService};
 use super::variables::Variables;
 use super::words;
 use crate::json;
@@ -23,7 +23,7 @@ pub(super) struct Context<'a> {
     /// The namespace of the objects. It is part of each volume's path, so namespaces do not share volumes.
     pub namespace: &'a str,
     /// Absolute path of the project directory.
-    pub folder: &'a Path,
+    pub project_dir: &'a Path,
     /// Variables from the environment and from `.env`.
     pub variables: &'a Variables,
     /// The enabled profiles.
@@ -33,7 +33,7 @@ pub(super) struct Context<'a> {
     /// Whether the objects will be created in `depends_on` order.
     pub keeps_order: bool,
     /// Reads local files.
-    pub look: Look<'a>,
+    pub read_path: PathReader<'a>,
 }
 
 /// The objects that a Compose file converts to.
@@ -49,14 +49,14 @@ pub(super) struct Conversion {
 #[derive(Clone, Debug)]
 pub(super) struct Step {
     /// The service's objects.
-    pub unit: Unit,
+    pub unit: ConvertedService,
     /// The services that this one depends on, with the state that each must reach first.
-    pub after: Vec<(String, Until)>,
+    pub after: Vec<(String, DependencyCondition)>,
 }
 
 /// The state that a dependency must reach (`depends_on.condition`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Until {
+pub(super) enum DependencyCondition {
     /// Its container is running.
     Started,
     /// Its health check succeeds.
@@ -75,19 +75,19 @@ struct Draft<'r> {
 /// One entry of `depends_on`.
 struct Dependency {
     name: String,
-    until: Until,
+    until: DependencyCondition,
     /// Whether it is an error if the dependency is missing or disabled.
     is_required: bool,
 }
 
 /// Converts a Compose file. Errors and unsupported settings are added to `remarks`.
-pub(super) fn convert(file: Value, context: &Context<'_>, remarks: &Remarks) -> Conversion {
+pub(super) fn convert(file: Value, context: &Context<'_>, remarks: &Diagnostics) -> Conversion {
     let mut file = Item::root(file, remarks).fields();
-    file.pass_over(&["name", "version"]);
+    file.ignore(&["name", "version"]);
     let mut contents = Contents::take(&mut file);
     check_networks(file.take_fields("networks"));
     let Some(services) = file.take("services") else {
-        file.wrong("no services found; in a version 1 file, put everything under `services:`");
+        file.error("no services found; in a version 1 file, put everything under `services:`");
         return Conversion::default();
     };
     file.finish();
@@ -96,7 +96,7 @@ pub(super) fn convert(file: Value, context: &Context<'_>, remarks: &Remarks) -> 
     let awaited: BTreeSet<String> = drafts
         .iter()
         .flat_map(|draft| &draft.after)
-        .filter(|dependency| dependency.until == Until::Done)
+        .filter(|dependency| dependency.until == DependencyCondition::Done)
         .map(|dependency| dependency.name.clone())
         .collect();
     let mut steps = Vec::new();
@@ -107,17 +107,17 @@ pub(super) fn convert(file: Value, context: &Context<'_>, remarks: &Remarks) -> 
     } in drafts
     {
         let is_awaited = awaited.contains(&name);
-        let rooms = (&networks, &mut contents);
-        let unit = service::unit(&name, fields, is_awaited, context, rooms);
+        let shared_state = (&networks, &mut contents);
+        let unit = service::unit(&name, fields, is_awaited, context, shared_state);
         let after = after.into_iter().map(|d| (d.name, d.until)).collect();
         steps.push(Step { unit, after });
     }
-    one_of_each_name(&mut steps, remarks);
+    remove_duplicate_names(&mut steps, remarks);
     let mut shared = contents.into_objects();
     shared.extend(networks.policies());
     Conversion {
         shared,
-        steps: in_order(steps, remarks),
+        steps: sort_by_dependencies(steps, remarks),
     }
 }
 
@@ -139,12 +139,12 @@ fn drafts<'r>(
         }
         let name = words::name(&own_name);
         if name != own_name {
-            spot.differs(format!(
+            spot.warn(format!(
                 "renamed to {name}; update any addresses that use the old name"
             ));
         }
         if drafts.iter().any(|draft| draft.name == name) {
-            spot.wrong(format!("another service is also named {name}"));
+            spot.error(format!("another service is also named {name}"));
         }
         networks.take(&name, &mut fields);
         for link in fields.take_texts("links") {
@@ -170,7 +170,7 @@ fn drafts<'r>(
              }| {
                 let is_there = names.contains(name);
                 if !is_there && *is_required {
-                    fields.wrong(format!(
+                    fields.error(format!(
                         "depends on {name}, which is not defined or needs --profile"
                     ));
                 }
@@ -183,26 +183,26 @@ fn drafts<'r>(
 
 fn dependencies(service: &mut Fields<'_>, context: &Context<'_>) -> Vec<Dependency> {
     let read = |text: &str| match text {
-        "service_started" => Some(Until::Started),
-        "service_healthy" => Some(Until::Ready),
-        "service_completed_successfully" => Some(Until::Done),
+        "service_started" => Some(DependencyCondition::Started),
+        "service_healthy" => Some(DependencyCondition::Ready),
+        "service_completed_successfully" => Some(DependencyCondition::Done),
         _ => None,
     };
     let mut after = Vec::new();
     for (name, item) in service.take_fields("depends_on").into_items() {
         let mut fields = item.clone().fields();
         let condition = fields.take("condition");
-        let until = condition.map_or(Some(Until::Started), |condition| {
+        let until = condition.map_or(Some(DependencyCondition::Started), |condition| {
             condition.read("a condition such as service_healthy", read)
         });
         let is_required = fields
             .take("required")
             .is_none_or(|required| required.is_on());
-        fields.pass_over(&["restart"]);
+        fields.ignore(&["restart"]);
         fields.finish();
-        let until = until.unwrap_or(Until::Started);
-        if until != Until::Started && !context.keeps_order {
-            item.differs(
+        let until = until.unwrap_or(DependencyCondition::Started);
+        if until != DependencyCondition::Started && !context.keeps_order {
+            item.warn(
                 "manifests have no start order, so this service may restart until its dependency is up; \
                      `skiff compose up` waits instead",
             );
@@ -221,27 +221,27 @@ fn dependencies(service: &mut Fields<'_>, context: &Context<'_>) -> Vec<Dependen
 fn check_networks(networks: Fields<'_>) {
     for (_, item) in networks.into_items() {
         let mut fields = item.fields();
-        fields.pass_over(&["attachable", "driver", "labels", "name"]);
+        fields.ignore(&["attachable", "driver", "labels", "name"]);
         fields.finish();
     }
 }
 
 /// Removes objects with a duplicate kind and name, which occur when several services use the same alias. A service's
 /// own name takes priority over an alias.
-fn one_of_each_name(steps: &mut [Step], remarks: &Remarks) {
+fn remove_duplicate_names(steps: &mut [Step], remarks: &Diagnostics) {
     let own = |step: &Step| {
         let name = &step.unit.name;
         (("Service".to_owned(), name.clone()), name.clone())
     };
     let mut taken: BTreeMap<(String, String), String> = steps.iter().map(own).collect();
-    for Unit { name, objects, .. } in steps.iter_mut().map(|step| &mut step.unit) {
+    for ConvertedService { name, objects, .. } in steps.iter_mut().map(|step| &mut step.unit) {
         objects.retain(|object| {
             let (kind, object) = (json::text(object, "/kind"), json::name(object));
             let key = (kind.to_owned(), object.to_owned());
             let owner = taken.entry(key).or_insert_with(|| name.clone());
             if owner != name {
-                let spot = Spot::default().at("services").at(name);
-                remarks.differs(&spot, format!("the name {object} resolves only to {owner}"));
+                let spot = KeyPath::default().at("services").at(name);
+                remarks.warn(&spot, format!("the name {object} resolves only to {owner}"));
             }
             owner == name
         });
@@ -249,7 +249,7 @@ fn one_of_each_name(steps: &mut [Step], remarks: &Remarks) {
 }
 
 /// Sorts the steps so that each comes after its dependencies. Reports a cycle as an error.
-fn in_order(mut steps: Vec<Step>, remarks: &Remarks) -> Vec<Step> {
+fn sort_by_dependencies(mut steps: Vec<Step>, remarks: &Diagnostics) -> Vec<Step> {
     let mut sorted: Vec<Step> = Vec::new();
     while !steps.is_empty() {
         let is_placed = |name: &String| sorted.iter().any(|step| step.unit.name == *name);
@@ -257,7 +257,7 @@ fn in_order(mut steps: Vec<Step>, remarks: &Remarks) -> Vec<Step> {
         let Some(next) = steps.iter().position(is_free) else {
             let names: Vec<&str> = steps.iter().map(|step| step.unit.name.as_str()).collect();
             let text = format!("dependency cycle among {}", names.join(", "));
-            remarks.wrong(&Spot::default().at("services"), text);
+            remarks.error(&KeyPath::default().at("services"), text);
             break;
         };
         sorted.push(steps.remove(next));

@@ -30,7 +30,7 @@ pub(super) async fn run(cluster: &Cluster, name: &str, timeout: Duration) -> Res
     let ours = ListOptions::labels(format!("{LABEL}={name}"));
     let scope = Some(cluster.namespace.as_str());
     let deadline = Instant::now() + timeout;
-    let mut folders = BTreeSet::new();
+    let mut volume_dirs = BTreeSet::new();
     let mut is_empty = true;
     for kind in KINDS {
         let found = cluster.client.list::<Value>(kind, scope, &ours).await?;
@@ -46,7 +46,7 @@ pub(super) async fn run(cluster: &Cluster, name: &str, timeout: Duration) -> Res
                 Err(error) if !error.is_not_found() => return Err(error.into()),
                 Ok(_) | Err(_) => {}
             }
-            folders.extend(volumes(object));
+            volume_dirs.extend(volumes(object));
             leaving.push((key, json::text(object, "/metadata/uid")));
         }
         for (key, uid) in leaving {
@@ -61,7 +61,7 @@ pub(super) async fn run(cluster: &Cluster, name: &str, timeout: Duration) -> Res
             cluster.namespace
         ));
     }
-    for folder in folders {
+    for folder in volume_dirs {
         print::note(&format!("The volume {folder} stays on its node."));
     }
     Ok(())

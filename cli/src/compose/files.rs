@@ -1,4 +1,4 @@
-//! File access for the conversion. The conversion reads through a [`Look`] function; only [`on_disk`] touches the disk.
+//! File access for the conversion. The conversion reads through a [`PathReader`] function; only [`on_disk`] touches the disk.
 
 use std::fs::{self, File};
 use std::io::{self, Read as _};
@@ -10,42 +10,42 @@ const FILE_MAX: u64 = 3 << 20;
 
 /// What was found at a path.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Found {
+pub(super) enum PathEntry {
     /// A regular file.
     File {
         /// The file's content.
         content: Vec<u8>,
         /// Whether the file is executable.
-        is_program: bool,
+        is_executable: bool,
     },
     /// A directory, with the sorted names of its entries.
-    Folder(Vec<String>),
+    Directory(Vec<String>),
     /// A socket, a device, or a file that is too large to read.
     Other,
     /// The path does not exist.
-    Nothing,
+    Missing,
 }
 
 /// A function that reads a path. Relative paths start at the project directory.
-pub(super) type Look<'a> = &'a dyn Fn(&Path) -> io::Result<Found>;
+pub(super) type PathReader<'a> = &'a dyn Fn(&Path) -> io::Result<PathEntry>;
 
-/// Returns a [`Look`] function that reads from the disk.
-pub(super) fn on_disk(project: &Path) -> impl Fn(&Path) -> io::Result<Found> + use<> {
+/// Returns a [`PathReader`] function that reads from the disk.
+pub(super) fn on_disk(project: &Path) -> impl Fn(&Path) -> io::Result<PathEntry> + use<> {
     let project = project.to_owned();
-    move |path| look(&project.join(at_home(path)))
+    move |path| read_path(&project.join(expand_home(path)))
 }
 
 /// Expands a leading `~` to the user's home directory.
-pub(super) fn at_home(path: &Path) -> PathBuf {
+pub(super) fn expand_home(path: &Path) -> PathBuf {
     match (path.strip_prefix("~"), std::env::home_dir()) {
         (Ok(rest), Some(home)) => home.join(rest),
         (Ok(_) | Err(_), _) => path.to_owned(),
     }
 }
 
-fn look(path: &Path) -> io::Result<Found> {
+fn read_path(path: &Path) -> io::Result<PathEntry> {
     let found = match fs::metadata(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Found::Nothing),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(PathEntry::Missing),
         found => found?,
     };
     if found.is_dir() {
@@ -54,16 +54,16 @@ fn look(path: &Path) -> io::Result<Found> {
             .map(|name| name.map(|name| name.to_string_lossy().into_owned()))
             .collect::<io::Result<Vec<String>>>()?;
         names.sort();
-        return Ok(Found::Folder(names));
+        return Ok(PathEntry::Directory(names));
     }
     if !found.is_file() || found.len() > FILE_MAX {
-        return Ok(Found::Other);
+        return Ok(PathEntry::Other);
     }
     let mut content = Vec::new();
     File::open(path)?.take(FILE_MAX).read_to_end(&mut content)?;
-    let is_program = found.permissions().mode() & 0o111 != 0;
-    Ok(Found::File {
+    let is_executable = found.permissions().mode() & 0o111 != 0;
+    Ok(PathEntry::File {
         content,
-        is_program,
+        is_executable,
     })
 }

@@ -4,23 +4,23 @@
 use serde_json::{Map, Value};
 use skiff_api::quantity;
 
-use super::remark::{Remarks, Spot};
+use super::remark::{Diagnostics, KeyPath};
 use super::words;
 
 /// A value and its key path in the Compose file.
 #[derive(Clone, Debug)]
 pub(super) struct Item<'r> {
     /// The key path of the value.
-    pub spot: Spot,
+    pub spot: KeyPath,
     /// The value.
     pub value: Value,
-    remarks: &'r Remarks,
+    remarks: &'r Diagnostics,
 }
 
 impl<'r> Item<'r> {
     /// The top-level value of a file.
-    pub(super) fn root(value: Value, remarks: &'r Remarks) -> Self {
-        let spot = Spot::default();
+    pub(super) fn root(value: Value, remarks: &'r Diagnostics) -> Self {
+        let spot = KeyPath::default();
         Self {
             spot,
             value,
@@ -29,13 +29,13 @@ impl<'r> Item<'r> {
     }
 
     /// Adds a warning: the manifests will behave differently from this value.
-    pub(super) fn differs(&self, text: impl Into<String>) {
-        self.remarks.differs(&self.spot, text);
+    pub(super) fn warn(&self, text: impl Into<String>) {
+        self.remarks.warn(&self.spot, text);
     }
 
     /// Adds an error: the file cannot be converted.
-    pub(super) fn wrong(&self, text: impl Into<String>) {
-        self.remarks.wrong(&self.spot, text);
+    pub(super) fn error(&self, text: impl Into<String>) {
+        self.remarks.error(&self.spot, text);
     }
 
     /// The fields of a mapping.
@@ -44,7 +44,7 @@ impl<'r> Item<'r> {
             Value::Object(map) => map,
             Value::Null => Map::new(),
             Value::Bool(_) | Value::Number(_) | Value::String(_) | Value::Array(_) => {
-                self.wrong("must be a mapping");
+                self.error("must be a mapping");
                 Map::new()
             }
         };
@@ -76,7 +76,7 @@ impl<'r> Item<'r> {
             Value::Bool(flag) => Some(flag.to_string()),
             Value::Null => None,
             Value::Array(_) | Value::Object(_) => {
-                self.wrong("must be a string");
+                self.error("must be a string");
                 None
             }
         }
@@ -92,7 +92,7 @@ impl<'r> Item<'r> {
         let text = self.text()?;
         let read = read(text.trim());
         if read.is_none() {
-            self.wrong(format!("{text:?} is not {what}"));
+            self.error(format!("{text:?} is not {what}"));
         }
         read
     }
@@ -152,20 +152,20 @@ impl<'r> Item<'r> {
 #[derive(Clone, Debug)]
 pub(super) struct Fields<'r> {
     /// The key path of the mapping.
-    pub spot: Spot,
+    pub spot: KeyPath,
     map: Map<String, Value>,
-    remarks: &'r Remarks,
+    remarks: &'r Diagnostics,
 }
 
 impl<'r> Fields<'r> {
     /// Adds a warning: the manifests will behave differently from this mapping.
-    pub(super) fn differs(&self, text: impl Into<String>) {
-        self.remarks.differs(&self.spot, text);
+    pub(super) fn warn(&self, text: impl Into<String>) {
+        self.remarks.warn(&self.spot, text);
     }
 
     /// Adds an error: the file cannot be converted.
-    pub(super) fn wrong(&self, text: impl Into<String>) {
-        self.remarks.wrong(&self.spot, text);
+    pub(super) fn error(&self, text: impl Into<String>) {
+        self.remarks.error(&self.spot, text);
     }
 
     /// Consumes a field. A null field is treated as absent.
@@ -196,7 +196,7 @@ impl<'r> Fields<'r> {
     }
 
     /// Discards fields without a warning.
-    pub(super) fn pass_over(&mut self, names: &[&str]) {
+    pub(super) fn ignore(&mut self, names: &[&str]) {
         for name in names {
             self.map.remove(*name);
         }
@@ -221,15 +221,15 @@ impl<'r> Fields<'r> {
     /// or empty.
     pub(super) fn finish(self) {
         for (name, value) in &self.map {
-            let says_nothing = match value {
+            let is_empty = match value {
                 Value::Null | Value::Bool(false) => true,
                 Value::Array(items) => items.is_empty(),
                 Value::Object(map) => map.is_empty(),
                 Value::Bool(true) | Value::Number(_) | Value::String(_) => false,
             };
-            if !name.starts_with("x-") && !says_nothing {
+            if !name.starts_with("x-") && !is_empty {
                 let spot = self.spot.at(name);
-                self.remarks.differs(&spot, "not supported; ignored");
+                self.remarks.warn(&spot, "not supported; ignored");
             }
         }
     }

@@ -6,14 +6,14 @@ use std::path::{Path, PathBuf};
 use serde_json::{Map, Value};
 use skiff_api::manifest;
 
-use super::files::{Found, Look};
+use super::files::{PathEntry, PathReader};
 use super::merge;
-use super::remark::{Remarks, Spot};
+use super::remark::{Diagnostics, KeyPath};
 use super::variables::{self, Variables};
 use crate::error::CliError;
 
 /// Maximum depth of `include` and `extends`. It is far above real use, and stops cycles.
-const STEPS_MAX: usize = 32;
+const DEPTH_MAX: usize = 32;
 
 /// A file's display name and its path.
 #[derive(Clone, Debug)]
@@ -26,17 +26,21 @@ pub(super) struct Source {
 
 /// Reads Compose files.
 pub(super) struct Loader<'a> {
-    look: Look<'a>,
+    read_path: PathReader<'a>,
     variables: &'a Variables,
-    remarks: &'a Remarks,
+    remarks: &'a Diagnostics,
     texts: Vec<(String, String)>,
 }
 
 impl<'a> Loader<'a> {
     /// Creates a loader.
-    pub(super) fn new(look: Look<'a>, variables: &'a Variables, remarks: &'a Remarks) -> Self {
+    pub(super) fn new(
+        read_path: PathReader<'a>,
+        variables: &'a Variables,
+        remarks: &'a Diagnostics,
+    ) -> Self {
         Self {
-            look,
+            read_path,
             variables,
             remarks,
             texts: Vec::new(),
@@ -50,7 +54,7 @@ impl<'a> Loader<'a> {
     pub(super) fn load(&mut self, files: &[Source]) -> Result<Value, CliError> {
         let mut all = Value::Object(Map::new());
         for file in files {
-            let value = self.file(file, Path::new(""), STEPS_MAX)?;
+            let value = self.file(file, Path::new(""), DEPTH_MAX)?;
             all = merge::merge("", all, value);
         }
         Ok(all)
@@ -61,22 +65,27 @@ impl<'a> Loader<'a> {
         self.texts
     }
 
-    fn file(&mut self, source: &Source, folder: &Path, steps: usize) -> Result<Value, CliError> {
+    fn file(&mut self, source: &Source, dir: &Path, steps: usize) -> Result<Value, CliError> {
         let wrong = |why: &str| CliError::Usage(format!("{}: {why}", source.name));
         let steps = steps
             .checked_sub(1)
             .ok_or_else(|| wrong("include or extends is cyclic or nested too deeply"))?;
-        let text = read_text(self.look, source)?;
+        let text = read_text(self.read_path, source)?;
         let mut value = manifest::parse_value(&source.name, &text)?;
         self.texts.push((source.name.clone(), text));
-        variables::fill_all(&mut value, &Spot::default(), self.variables, self.remarks);
+        variables::interpolate_all(
+            &mut value,
+            &KeyPath::default(),
+            self.variables,
+            self.remarks,
+        );
         let services = value.get_mut("services").and_then(Value::as_object_mut);
         services
             .into_iter()
             .flat_map(Map::values_mut)
-            .for_each(merge::unify);
-        if !folder.as_os_str().is_empty() {
-            merge::relocate(&mut value, folder);
+            .for_each(merge::normalize);
+        if !dir.as_os_str().is_empty() {
+            merge::relocate(&mut value, dir);
         }
         let Value::Object(fields) = &mut value else {
             return Err(wrong("not a Compose file"));
@@ -85,17 +94,17 @@ impl<'a> Loader<'a> {
         if let Some(Value::Object(services)) = fields.get_mut("services") {
             let written = services.clone();
             for (name, service) in services {
-                *service = self.extended(&written, name, (source, folder), steps)?;
+                *service = self.extended(&written, name, (source, dir), steps)?;
             }
         }
         for path in included_paths(included) {
-            let path = folder.join(path);
-            let folder = path.parent().unwrap_or(folder).to_owned();
+            let path = dir.join(path);
+            let dir = path.parent().unwrap_or(dir).to_owned();
             let source = Source {
                 name: path.display().to_string(),
                 path,
             };
-            let below = self.file(&source, &folder, steps)?;
+            let below = self.file(&source, &dir, steps)?;
             value = merge::merge("", below, value);
         }
         Ok(value)
@@ -106,7 +115,7 @@ impl<'a> Loader<'a> {
         &mut self,
         services: &Map<String, Value>,
         name: &str,
-        (source, folder): (&Source, &Path),
+        (source, dir): (&Source, &Path),
         steps: usize,
     ) -> Result<Value, CliError> {
         let wrong = |why: String| CliError::Usage(format!("{}: {why}", source.name));
@@ -131,15 +140,15 @@ impl<'a> Loader<'a> {
             .checked_sub(1)
             .ok_or_else(|| wrong(format!("{spot}: cyclic or nested too deeply")))?;
         let below = match file {
-            None => self.extended(services, base, (source, folder), steps)?,
+            None => self.extended(services, base, (source, dir), steps)?,
             Some(file) => {
-                let path = folder.join(file);
-                let folder = path.parent().unwrap_or(folder).to_owned();
+                let path = dir.join(file);
+                let dir = path.parent().unwrap_or(dir).to_owned();
                 let source = Source {
                     name: path.display().to_string(),
                     path,
                 };
-                let mut other = self.file(&source, &folder, steps)?;
+                let mut other = self.file(&source, &dir, steps)?;
                 other
                     .pointer_mut(&format!("/services/{base}"))
                     .map(Value::take)
@@ -154,19 +163,21 @@ impl<'a> Loader<'a> {
 ///
 /// # Errors
 /// If the file is missing, unreadable or not UTF-8.
-pub(super) fn read_text(look: Look<'_>, source: &Source) -> Result<String, CliError> {
+pub(super) fn read_text(read_path: PathReader<'_>, source: &Source) -> Result<String, CliError> {
     let wrong = |why: &str| CliError::Usage(format!("{}: {why}", source.name));
-    let found = look(&source.path).map_err(|cause| CliError::File {
+    let found = read_path(&source.path).map_err(|cause| CliError::File {
         doing: "read",
         path: source.name.clone().into(),
         source: cause,
     })?;
     match found {
-        Found::File { content, .. } => {
+        PathEntry::File { content, .. } => {
             String::from_utf8(content).map_err(|_| wrong("not valid UTF-8"))
         }
-        Found::Folder(_) | Found::Other => Err(wrong("not a regular file, or too large")),
-        Found::Nothing => Err(wrong("no such file")),
+        PathEntry::Directory(_) | PathEntry::Other => {
+            Err(wrong("not a regular file, or too large"))
+        }
+        PathEntry::Missing => Err(wrong("no such file")),
     }
 }
 

@@ -6,7 +6,7 @@ use serde_json::Value;
 use skiff_api::{Key, Kind};
 
 use super::project::Project;
-use super::remark::Spot;
+use super::remark::KeyPath;
 use crate::input::Manifest;
 use crate::json;
 
@@ -23,7 +23,7 @@ pub(super) fn manifests(
     objects: &[Value],
     service: &str,
 ) -> Vec<Manifest> {
-    let place = project.place(&Spot::default().at("services").at(service));
+    let place = project.place(&KeyPath::default().at("services").at(service));
     let manifest = |object: &Value| {
         let (version, kind) = (
             json::text(object, "/apiVersion"),
@@ -46,7 +46,7 @@ pub(super) fn manifests(
 
 /// Annotates a workload's pods with a hash of their ConfigMaps and Secrets. Single-file mounts are not updated in a
 /// running pod, so a changed hash is needed to replace it.
-pub(super) fn mark_files(workload: &mut Value, shared: &[Value]) {
+pub(super) fn annotate_file_hash(workload: &mut Value, shared: &[Value]) {
     let is_pod = json::text(workload, "/kind") == "Pod";
     let pod = if is_pod { "" } else { "/spec/template" };
     let volumes = json::items(workload, &format!("{pod}/spec/volumes"));
@@ -85,7 +85,7 @@ mod tests {
                 [json!({"kind": "ConfigMap", "metadata": {"name": "a"}, "data": {"f": file}})];
             let mut workload = json!({"kind": "Deployment", "spec": {"template": {"metadata": {},
                 "spec": {"volumes": [volume]}}}});
-            mark_files(&mut workload, &shared);
+            annotate_file_hash(&mut workload, &shared);
             workload["spec"]["template"]["metadata"]["annotations"][FILES].clone()
         };
         let own = json!({"name": "v", "configMap": {"name": "a"}});

@@ -18,7 +18,7 @@ const LISTS: [&str; 5] = ["dns", "dns_search", "env_file", "profiles", "tmpfs"];
 const REPLACED: [&str; 3] = ["command", "entrypoint", "test"];
 
 /// Normalizes the fields of a service that can be written in several forms.
-pub(super) fn unify(service: &mut Value) {
+pub(super) fn normalize(service: &mut Value) {
     let Some(fields) = service.as_object_mut() else {
         return;
     };
@@ -88,21 +88,21 @@ fn target(volume: &Value) -> Option<&str> {
     Some(parts.next().unwrap_or(first))
 }
 
-/// Rewrites the relative paths of a file in `folder` so that they are relative to the project directory.
-pub(super) fn relocate(file: &mut Value, folder: &Path) {
+/// Rewrites the relative paths of a file in `dir` so that they are relative to the project directory.
+pub(super) fn relocate(file: &mut Value, dir: &Path) {
     let of_services = file.get_mut("services").and_then(Value::as_object_mut);
     for service in of_services.into_iter().flat_map(Map::values_mut) {
-        relocate_service(service, folder);
+        relocate_service(service, dir);
     }
     for list in ["configs", "secrets"] {
         let definitions = file.get_mut(list).and_then(Value::as_object_mut);
         for definition in definitions.into_iter().flat_map(Map::values_mut) {
-            shift(definition.get_mut("file"), folder);
+            prefix_path(definition.get_mut("file"), dir);
         }
     }
 }
 
-fn relocate_service(service: &mut Value, folder: &Path) {
+fn relocate_service(service: &mut Value, dir: &Path) {
     let files = service.get_mut("env_file").and_then(Value::as_array_mut);
     for file in files.into_iter().flatten() {
         let path = if file.is_object() {
@@ -110,7 +110,7 @@ fn relocate_service(service: &mut Value, folder: &Path) {
         } else {
             Some(file)
         };
-        shift(path, folder);
+        prefix_path(path, dir);
     }
     let volumes = service.get_mut("volumes").and_then(Value::as_array_mut);
     for volume in volumes.into_iter().flatten() {
@@ -120,19 +120,19 @@ fn relocate_service(service: &mut Value, folder: &Path) {
             Some(volume)
         };
         // A source that does not start with a dot is a volume name or needs no rewriting.
-        shift(
+        prefix_path(
             source.filter(|source| source.as_str().is_some_and(|s| s.starts_with('.'))),
-            folder,
+            dir,
         );
     }
 }
 
-fn shift(path: Option<&mut Value>, folder: &Path) {
+fn prefix_path(path: Option<&mut Value>, dir: &Path) {
     if let Some(path) = path
         && let Some(text) = path.as_str()
         && !text.starts_with(['/', '~'])
     {
-        *path = format!("./{}", folder.join(text).display()).into();
+        *path = format!("./{}", dir.join(text).display()).into();
     }
 }
 
@@ -184,8 +184,8 @@ mod tests {
             ),
         ];
         for (name, mut below, mut above, expected) in cases {
-            unify(&mut below);
-            unify(&mut above);
+            normalize(&mut below);
+            normalize(&mut above);
             assert_eq!(merge("", below, above), expected, "{name}");
         }
     }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value, json};
 
-use super::build::Build;
+use super::build::ObjectBuilder;
 use super::item::Fields;
 use super::ports::{self, Port};
 use super::words;
@@ -30,7 +30,7 @@ impl Networks {
         for (network, item) in service.take_fields("networks").into_items() {
             let mut settings = item.fields();
             aliases.extend(settings.take_texts("aliases"));
-            settings.pass_over(&["priority", "gw_priority"]);
+            settings.ignore(&["priority", "gw_priority"]);
             settings.finish();
             networks.insert(network);
         }
@@ -59,21 +59,21 @@ impl Networks {
     }
 
     /// Whether any two services have no network in common. Only then are NetworkPolicies needed.
-    fn separate(&self) -> bool {
+    fn needs_isolation(&self) -> bool {
         let mut all = self.members.values();
         all.any(|one| self.members.values().any(|other| one.is_disjoint(other)))
     }
 
     /// The network membership labels of a service's pods; none if no isolation is needed.
     pub(super) fn labels(&self, name: &str) -> Map<String, Value> {
-        let networks = self.members.get(name).filter(|_| self.separate());
+        let networks = self.members.get(name).filter(|_| self.needs_isolation());
         let label = |network: &String| (format!("{LABEL}{network}"), "member".into());
         networks.into_iter().flatten().map(label).collect()
     }
 
     /// One NetworkPolicy per network that allows traffic from its members; none if no isolation is needed.
     pub(super) fn policies(&self) -> Vec<Value> {
-        if !self.separate() {
+        if !self.needs_isolation() {
             return Vec::new();
         }
         let networks: BTreeSet<&String> = self.members.values().flatten().collect();
@@ -87,9 +87,9 @@ impl Networks {
     }
 
     /// The NetworkPolicy that allows any source to reach the published ports of an isolated service.
-    pub(super) fn opening(&self, name: &str, ports: &[Port]) -> Option<Value> {
+    pub(super) fn published_ports_policy(&self, name: &str, ports: &[Port]) -> Option<Value> {
         let published = ports::published(ports);
-        if published.is_empty() || !self.separate() {
+        if published.is_empty() || !self.needs_isolation() {
             return None;
         }
         let pods = json!({"matchLabels": {"app": name}});
@@ -107,7 +107,7 @@ fn named_policy(name: &str, pods: &Value, ingress: &Value) -> Value {
 /// every port of the pods, as in Docker.
 pub(super) fn service(name: &str, pods: &str, ports: &[Port]) -> Value {
     let ports = ports::of_service(ports);
-    let mut spec = Build::default();
+    let mut spec = ObjectBuilder::default();
     if ports.is_empty() {
         spec.set("clusterIP", "None");
     }

@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 
 use serde_json::{Value, json};
 
-use super::build::Build;
+use super::build::ObjectBuilder;
 use super::item::{Fields, Item};
 
 /// Maximum size of a port range. Each port adds entries to several objects.
@@ -20,12 +20,12 @@ pub(super) struct Port {
     /// `TCP`, `UDP` or `SCTP`.
     pub protocol: &'static str,
     /// The host port, if the port is published.
-    pub outside: Option<Outside>,
+    pub outside: Option<HostPort>,
 }
 
 /// A published port on the node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Outside {
+pub(super) struct HostPort {
     /// The host address to bind; empty for all addresses.
     pub ip: String,
     /// The port number.
@@ -44,7 +44,7 @@ pub(super) fn take(service: &mut Fields<'_>) -> Vec<Port> {
             item.read(WHAT, read_short).unwrap_or_default()
         };
         if read.iter().any(|port| port.outside.is_none()) {
-            spot.differs(
+            spot.warn(
                 "Docker would choose a random host port; specify one, or the port is reachable only inside the cluster",
             );
         }
@@ -82,9 +82,9 @@ fn read_long(mut port: Fields<'_>) -> Vec<Port> {
         Some(item) => item.read("tcp or udp", protocol),
         None => Some("TCP"),
     };
-    port.pass_over(&["mode", "name", "app_protocol"]);
+    port.ignore(&["mode", "name", "app_protocol"]);
     let Some(inside) = port.take("target") else {
-        port.wrong("target is missing");
+        port.error("target is missing");
         return Vec::new();
     };
     port.finish();
@@ -117,7 +117,7 @@ fn pair(inside: &str, outside: &str, ip: &str, protocol: &'static str) -> Option
     let port = |inside| Port {
         inside,
         protocol,
-        outside: outside.next().map(|port| Outside {
+        outside: outside.next().map(|port| HostPort {
             ip: ip.to_owned(),
             port,
         }),
@@ -134,7 +134,7 @@ fn range(text: &str) -> Option<RangeInclusive<u16>> {
 /// The `ports` of the container.
 pub(super) fn of_container(ports: &[Port]) -> Vec<Value> {
     let port = |port: &Port| {
-        let mut built = Build::default();
+        let mut built = ObjectBuilder::default();
         built.set("containerPort", port.inside);
         if port.protocol != "TCP" {
             built.set("protocol", port.protocol);
@@ -157,7 +157,7 @@ pub(super) fn of_service(ports: &[Port]) -> Vec<Value> {
         }
     }
     let port = |port: &&Port| {
-        let mut built = Build::default();
+        let mut built = ObjectBuilder::default();
         if once.len() > 1 {
             let name = format!("{}-{}", port.protocol.to_ascii_lowercase(), port.inside);
             built.set("name", name);

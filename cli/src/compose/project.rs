@@ -7,9 +7,9 @@ use serde_json::Value;
 use skiff_api::manifest::Place;
 
 use super::convert::{self, Context, Conversion};
-use super::files::{self, Found};
+use super::files::{self, PathEntry};
 use super::load::{self, Loader, Source};
-use super::remark::{Remark, Remarks, Spot, Weight, line_of};
+use super::remark::{Diagnostic, Diagnostics, KeyPath, Severity, line_of};
 use super::variables::{self, Variables};
 use crate::args::ProjectArgs;
 use crate::error::CliError;
@@ -28,19 +28,19 @@ const NAMES: [&str; 4] = [
 pub(super) struct Project {
     /// The project name.
     pub name: String,
-    folder: PathBuf,
+    dir: PathBuf,
     value: Value,
     variables: Variables,
     profiles: Vec<String>,
     /// Diagnostics from loading the files.
-    remarks: Vec<Remark>,
+    remarks: Vec<Diagnostic>,
     /// The name and text of each file, for finding line numbers.
     texts: Vec<(String, String)>,
 }
 
 /// Options of a conversion.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Purpose<'a> {
+pub(super) struct ConvertOptions<'a> {
     /// The namespace of the objects.
     pub namespace: &'a str,
     /// The node for pods that use directories on their host.
@@ -61,21 +61,21 @@ impl Project {
             true => find(&here)?,
             false => args.files.iter().map(|file| named(&here, file)).collect(),
         };
-        let folder = sources.first().and_then(|source| source.path.parent());
-        let folder = folder.unwrap_or(&here).to_owned();
-        let look = files::on_disk(&folder);
-        let variables = all_variables(&here, &folder, args)?;
-        let remarks = Remarks::default();
-        let mut loader = Loader::new(&look, &variables, &remarks);
+        let dir = sources.first().and_then(|source| source.path.parent());
+        let dir = dir.unwrap_or(&here).to_owned();
+        let read_path = files::on_disk(&dir);
+        let variables = all_variables(&here, &dir, args)?;
+        let remarks = Diagnostics::default();
+        let mut loader = Loader::new(&read_path, &variables, &remarks);
         let value = loader.load(&sources)?;
         let texts = loader.into_texts();
         let written = value.get("name").and_then(Value::as_str);
-        let base = folder.file_name().map(|name| name.to_string_lossy());
+        let base = dir.file_name().map(|name| name.to_string_lossy());
         let name = args.project_name.as_deref().or(written);
         let name = project_name(name.or(base.as_deref()).unwrap_or_default());
         Ok(Self {
             name,
-            folder,
+            dir,
             value,
             variables,
             profiles: args.profiles.clone(),
@@ -85,18 +85,18 @@ impl Project {
     }
 
     /// Converts the project and returns the diagnostics without printing them.
-    pub(super) fn try_convert(&self, purpose: Purpose<'_>) -> (Conversion, Vec<Remark>) {
-        let remarks = Remarks::default();
-        let look = files::on_disk(&self.folder);
+    pub(super) fn try_convert(&self, options: ConvertOptions<'_>) -> (Conversion, Vec<Diagnostic>) {
+        let remarks = Diagnostics::default();
+        let read_path = files::on_disk(&self.dir);
         let context = Context {
             name: &self.name,
-            namespace: purpose.namespace,
-            folder: &self.folder,
+            namespace: options.namespace,
+            project_dir: &self.dir,
             variables: &self.variables,
             profiles: &self.profiles,
-            node: purpose.node,
-            keeps_order: purpose.keeps_order,
-            look: &look,
+            node: options.node,
+            keeps_order: options.keeps_order,
+            read_path: &read_path,
         };
         let conversion = convert::convert(self.value.clone(), &context, &remarks);
         (conversion, remarks.into_list())
@@ -106,15 +106,15 @@ impl Project {
     ///
     /// # Errors
     /// [`CliError::Reported`] if something cannot be converted.
-    pub(super) fn convert(&self, purpose: Purpose<'_>) -> Result<Conversion, CliError> {
-        let (conversion, remarks) = self.try_convert(purpose);
+    pub(super) fn convert(&self, options: ConvertOptions<'_>) -> Result<Conversion, CliError> {
+        let (conversion, remarks) = self.try_convert(options);
         let mut outcome = Ok(conversion);
         for remark in self.remarks.iter().chain(&remarks) {
             let text = format!("{}: {}", remark.spot, remark.text);
             let place = self.place(&remark.spot);
-            match remark.weight {
-                Weight::Differs => print::warning(&format!("{place}: {text}")),
-                Weight::Wrong => {
+            match remark.severity {
+                Severity::Warning => print::warning(&format!("{place}: {text}")),
+                Severity::Error => {
                     print::error(&CliError::Document {
                         place,
                         message: text,
@@ -127,7 +127,7 @@ impl Project {
     }
 
     /// The file and line of a key path. Picks the file that matches most of the path, and the last such file on a tie.
-    pub(super) fn place(&self, spot: &Spot) -> Place {
+    pub(super) fn place(&self, spot: &KeyPath) -> Place {
         let lines = self
             .texts
             .iter()
@@ -151,18 +151,16 @@ fn named(here: &Path, file: &Path) -> Source {
 
 /// Finds the nearest Compose file in `here` or its parents, and its override file if there is one.
 fn find(here: &Path) -> Result<Vec<Source>, CliError> {
-    for folder in here.ancestors() {
-        let Some(name) = NAMES.into_iter().find(|name| folder.join(name).is_file()) else {
+    for dir in here.ancestors() {
+        let Some(name) = NAMES.into_iter().find(|name| dir.join(name).is_file()) else {
             continue;
         };
         let (stem, _) = name.split_once('.').unwrap_or((name, ""));
         let overriding = ["yaml", "yml"].map(|ending| format!("{stem}.override.{ending}"));
-        let overriding = overriding
-            .into_iter()
-            .find(|name| folder.join(name).is_file());
+        let overriding = overriding.into_iter().find(|name| dir.join(name).is_file());
         let names = std::iter::once(name.to_owned()).chain(overriding);
         let source = |name: String| Source {
-            path: folder.join(&name),
+            path: dir.join(&name),
             name,
         };
         return Ok(names.map(source).collect());
@@ -173,24 +171,24 @@ fn find(here: &Path) -> Result<Vec<Source>, CliError> {
 }
 
 /// The variables from `--env-file` or `.env`, overridden by the process environment.
-fn all_variables(here: &Path, folder: &Path, args: &ProjectArgs) -> Result<Variables, CliError> {
+fn all_variables(here: &Path, dir: &Path, args: &ProjectArgs) -> Result<Variables, CliError> {
     let outer: Variables = env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
         .collect();
-    let look = files::on_disk(folder);
+    let read_path = files::on_disk(dir);
     let mut sources: Vec<Source> = args
         .env_files
         .iter()
         .map(|file| named(here, file))
         .collect();
     if sources.is_empty() {
-        let own = named(folder, Path::new(".env"));
-        let is_there = matches!(look(&own.path), Ok(Found::File { .. }));
+        let own = named(dir, Path::new(".env"));
+        let is_there = matches!(read_path(&own.path), Ok(PathEntry::File { .. }));
         sources.extend(is_there.then_some(own));
     }
     let mut all = Variables::new();
     for source in sources {
-        let text = load::read_text(&look, &source)?;
+        let text = load::read_text(&read_path, &source)?;
         let read = variables::read_env_file(&text, &outer);
         let read = read.map_err(|why| CliError::Usage(format!("{}: {why}", source.name)))?;
         all.extend(read);

@@ -5,9 +5,9 @@ use std::fmt;
 
 /// The key path of a value in a Compose file, such as `services.web.ports`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Spot(Vec<String>);
+pub(super) struct KeyPath(Vec<String>);
 
-impl Spot {
+impl KeyPath {
     /// This path extended by `key`.
     pub(super) fn at(&self, key: &str) -> Self {
         let mut keys = self.0.clone();
@@ -21,7 +21,7 @@ impl Spot {
     }
 }
 
-impl fmt::Display for Spot {
+impl fmt::Display for KeyPath {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0.join("."))
     }
@@ -29,42 +29,46 @@ impl fmt::Display for Spot {
 
 /// The severity of a diagnostic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Weight {
+pub(super) enum Severity {
     /// The file cannot be converted.
-    Wrong,
+    Error,
     /// The manifests ignore the setting or behave differently.
-    Differs,
+    Warning,
 }
 
 /// One warning or error.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Remark {
+pub(super) struct Diagnostic {
     /// The key path that it refers to.
-    pub spot: Spot,
+    pub spot: KeyPath,
     /// Its severity.
-    pub weight: Weight,
+    pub severity: Severity,
     /// The message.
     pub text: String,
 }
 
 /// Collects the diagnostics of one conversion, which continues after an error so that all are reported.
 #[derive(Debug, Default)]
-pub(super) struct Remarks(RefCell<Vec<Remark>>);
+pub(super) struct Diagnostics(RefCell<Vec<Diagnostic>>);
 
-impl Remarks {
+impl Diagnostics {
     /// Adds an error: the file cannot be converted.
-    pub(super) fn wrong(&self, spot: &Spot, text: impl Into<String>) {
-        self.add(spot, Weight::Wrong, text.into());
+    pub(super) fn error(&self, spot: &KeyPath, text: impl Into<String>) {
+        self.add(spot, Severity::Error, text.into());
     }
 
     /// Adds a warning: the manifests will behave differently from the file.
-    pub(super) fn differs(&self, spot: &Spot, text: impl Into<String>) {
-        self.add(spot, Weight::Differs, text.into());
+    pub(super) fn warn(&self, spot: &KeyPath, text: impl Into<String>) {
+        self.add(spot, Severity::Warning, text.into());
     }
 
-    fn add(&self, spot: &Spot, weight: Weight, text: String) {
+    fn add(&self, spot: &KeyPath, severity: Severity, text: String) {
         let spot = spot.clone();
-        let remark = Remark { spot, weight, text };
+        let remark = Diagnostic {
+            spot,
+            severity,
+            text,
+        };
         let mut all = self.0.borrow_mut();
         if !all.contains(&remark) {
             all.push(remark);
@@ -72,14 +76,14 @@ impl Remarks {
     }
 
     /// All diagnostics, in the order in which they were added.
-    pub(super) fn into_list(self) -> Vec<Remark> {
+    pub(super) fn into_list(self) -> Vec<Diagnostic> {
         self.0.into_inner()
     }
 }
 
 /// Finds a key path in block-style YAML. Returns the 1-based line and the number of keys that matched. Keys inside flow
 /// mappings (`{…}`) are not found; the line of the enclosing key is returned instead.
-pub(super) fn line_of(text: &str, spot: &Spot) -> (usize, usize) {
+pub(super) fn line_of(text: &str, spot: &KeyPath) -> (usize, usize) {
     let lines: Vec<&str> = text.lines().collect();
     let indent = |line: &str| line.len() - line.trim_start().len();
     let is_blank = |line: &str| line.trim().is_empty() || line.trim_start().starts_with('#');
@@ -141,7 +145,9 @@ volumes:
             ("networks", (1, 0)),
         ];
         for (keys, expected) in cases {
-            let spot = keys.split(' ').fold(Spot::default(), |at, key| at.at(key));
+            let spot = keys
+                .split(' ')
+                .fold(KeyPath::default(), |at, key| at.at(key));
             assert_eq!(line_of(text, &spot), expected, "{spot}");
         }
     }

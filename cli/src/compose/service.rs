@@ -3,7 +3,7 @@
 
 use serde_json::{Map, Value, json};
 
-use super::build::Build;
+use super::build::ObjectBuilder;
 use super::container;
 use super::content::Contents;
 use super::convert::Context;
@@ -44,7 +44,7 @@ const HINTS: [(&str, &str); 8] = [
 
 /// The restart behavior of a service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Run {
+pub(super) enum RestartMode {
     /// Restart whenever it exits.
     Always,
     /// Restart until it succeeds.
@@ -55,7 +55,7 @@ pub(super) enum Run {
 
 /// The objects that one Compose service converts to.
 #[derive(Clone, Debug)]
-pub(super) struct Unit {
+pub(super) struct ConvertedService {
     /// The service's name in the cluster.
     pub name: String,
     /// The objects, starting with the workload.
@@ -73,10 +73,10 @@ pub(super) fn unit(
     is_awaited: bool,
     context: &Context<'_>,
     (networks, contents): (&Networks, &mut Contents<'_>),
-) -> Unit {
+) -> ConvertedService {
     let mut deploy = service.take_fields("deploy");
     let run = run(&mut service, &mut deploy, is_awaited);
-    let is_on_host = network_is_hosts(&mut service);
+    let is_on_host = take_host_network(&mut service);
     let ports = if is_on_host {
         Vec::new()
     } else {
@@ -90,7 +90,7 @@ pub(super) fn unit(
     container.set("volumeMounts", storage.mounts);
     let is_on_node = storage.is_on_node;
     if is_on_node && context.node.is_none() {
-        service.differs("its files exist on only one node; specify that node with --node NAME");
+        service.warn("its files exist on only one node; specify that node with --node NAME");
     }
     let mut pod = pod(&mut service, is_on_host);
     if let Some(node) = context.node.filter(|_| is_on_node) {
@@ -100,22 +100,22 @@ pub(super) fn unit(
     pod.set("volumes", storage.volumes);
     let mut labels = networks.labels(name);
     labels.insert("app".to_owned(), name.into());
-    let mut meta = Build::default();
+    let mut meta = ObjectBuilder::default();
     meta.set("labels", labels);
     meta.set("annotations", annotations(&mut service));
     let replicas = replicas(&mut service, &mut deploy, run);
     finish(service, deploy);
-    let is_alone = is_on_node || ports.iter().any(|port| port.outside.is_some());
+    let is_exclusive = is_on_node || ports.iter().any(|port| port.outside.is_some());
     let workload = match run {
-        Run::Always => deployment(name, replicas, is_alone, meta, pod),
-        Run::UntilSuccess => single(name, "OnFailure", meta, pod),
-        Run::Once => single(name, "Never", meta, pod),
+        RestartMode::Always => deployment(name, replicas, is_exclusive, meta, pod),
+        RestartMode::UntilSuccess => one_off_pod(name, "OnFailure", meta, pod),
+        RestartMode::Once => one_off_pod(name, "Never", meta, pod),
     };
     let mut objects = vec![workload];
-    if !is_on_host && (run == Run::Always || !ports.is_empty()) {
+    if !is_on_host && (run == RestartMode::Always || !ports.is_empty()) {
         objects.extend(names(name, networks, &ports));
     }
-    Unit {
+    ConvertedService {
         name: name.to_owned(),
         objects,
         is_on_node,
@@ -128,12 +128,12 @@ fn finish(mut service: Fields<'_>, mut deploy: Fields<'_>) {
     if let Some(mode) = deploy.take("mode")
         && mode.value != "replicated"
     {
-        mode.differs("not supported; the service runs with the given replicas, not once per node");
+        mode.warn("not supported; the service runs with the given replicas, not once per node");
     }
     deploy.finish();
     for (field, hint) in HINTS {
         if let Some(item) = service.take(field) {
-            item.differs(hint);
+            item.warn(hint);
         }
     }
     service.finish();
@@ -144,21 +144,29 @@ fn names(name: &str, networks: &Networks, ports: &[Port]) -> Vec<Value> {
     let aliases = networks.aliases(name);
     let names = std::iter::once(name.to_owned()).chain(aliases);
     let services = names.map(|alias| networks::service(&alias, name, ports));
-    services.chain(networks.opening(name, ports)).collect()
+    services
+        .chain(networks.published_ports_policy(name, ports))
+        .collect()
 }
 
-fn run(service: &mut Fields<'_>, deploy: &mut Fields<'_>, is_awaited: bool) -> Run {
+fn run(service: &mut Fields<'_>, deploy: &mut Fields<'_>, is_awaited: bool) -> RestartMode {
     let mut policy = deploy.take_fields("restart_policy");
     let condition = policy.take("condition").or_else(|| service.take("restart"));
     policy.finish();
-    let default = if is_awaited { Run::Once } else { Run::Always };
+    let default = if is_awaited {
+        RestartMode::Once
+    } else {
+        RestartMode::Always
+    };
     let Some(condition) = condition else {
         return default;
     };
     let read = |text: &str| match text {
-        "always" | "unless-stopped" | "any" => Some(Run::Always),
-        "no" | "none" | "false" => Some(Run::Once),
-        text => text.starts_with("on-failure").then_some(Run::UntilSuccess),
+        "always" | "unless-stopped" | "any" => Some(RestartMode::Always),
+        "no" | "none" | "false" => Some(RestartMode::Once),
+        text => text
+            .starts_with("on-failure")
+            .then_some(RestartMode::UntilSuccess),
     };
     let run = condition.read("one of always, unless-stopped, on-failure or no", read);
     if condition
@@ -166,32 +174,32 @@ fn run(service: &mut Fields<'_>, deploy: &mut Fields<'_>, is_awaited: bool) -> R
         .as_str()
         .is_some_and(|text| text.contains(':'))
     {
-        condition.differs("the retry limit is ignored; the container restarts until it succeeds");
+        condition.warn("the retry limit is ignored; the container restarts until it succeeds");
     }
     run.unwrap_or(default)
 }
 
-fn replicas(service: &mut Fields<'_>, deploy: &mut Fields<'_>, run: Run) -> Option<i64> {
+fn replicas(service: &mut Fields<'_>, deploy: &mut Fields<'_>, run: RestartMode) -> Option<i64> {
     let scale = service.take("scale");
     let replicas = deploy.take("replicas").or(scale)?;
-    if run != Run::Always {
-        replicas.differs("ignored; a service that runs to completion gets one pod");
+    if run != RestartMode::Always {
+        replicas.warn("ignored; a service that runs to completion gets one pod");
     }
     replicas.int().filter(|replicas| *replicas != 1)
 }
 
 /// Consumes `network_mode: host`. Other modes are left for [`finish`] to warn about.
-fn network_is_hosts(service: &mut Fields<'_>) -> bool {
+fn take_host_network(service: &mut Fields<'_>) -> bool {
     let is_hosts = service.peek("network_mode").and_then(Value::as_str) == Some("host");
     if is_hosts {
-        service.pass_over(&["network_mode", "ports", "expose"]);
+        service.ignore(&["network_mode", "ports", "expose"]);
     }
     is_hosts
 }
 
 /// The pod-level fields of the pod spec.
-fn pod(service: &mut Fields<'_>, is_on_host: bool) -> Build {
-    let mut pod = Build::default();
+fn pod(service: &mut Fields<'_>, is_on_host: bool) -> ObjectBuilder {
+    let mut pod = ObjectBuilder::default();
     let text = |item: Option<Item<'_>>| item.and_then(|item| item.text());
     if is_on_host {
         pod.set("hostNetwork", true)
@@ -202,7 +210,7 @@ fn pod(service: &mut Fields<'_>, is_on_host: bool) -> Build {
     pod.set("runtimeClassName", text(service.take("runtime")));
     pod.set("hostname", text(service.take("hostname")));
     pod.set("hostAliases", hosts(service));
-    let mut dns = Build::default();
+    let mut dns = ObjectBuilder::default();
     dns.set("nameservers", service.take_texts("dns"));
     dns.set("searches", service.take_texts("dns_search"));
     pod.set("dnsConfig", dns);
@@ -210,7 +218,7 @@ fn pod(service: &mut Fields<'_>, is_on_host: bool) -> Build {
         .take("stop_grace_period")
         .and_then(|item| item.seconds());
     pod.set("terminationGracePeriodSeconds", grace);
-    let mut security = Build::default();
+    let mut security = ObjectBuilder::default();
     let groups = service
         .take("group_add")
         .map(Item::items)
@@ -255,7 +263,7 @@ fn hosts(service: &mut Fields<'_>) -> Vec<Value> {
         let (name, ip) = line.split_once(['=', ':']).unwrap_or((&line, ""));
         match ip.trim_matches(['[', ']']).parse::<std::net::IpAddr>() {
             Ok(ip) => hosts.push(json!({"ip": ip.to_string(), "hostnames": [name]})),
-            Err(_) => item.differs(format!("{line}: only a fixed IP address is supported")),
+            Err(_) => item.warn(format!("{line}: only a fixed IP address is supported")),
         }
     }
     hosts
@@ -267,7 +275,7 @@ fn annotations(service: &mut Fields<'_>) -> Map<String, Value> {
     for field in ["labels", "annotations"] {
         for (name, item) in service.take_fields(field).into_items() {
             if name.starts_with("traefik.") {
-                item.differs("Traefik labels have no effect; create an Ingress instead");
+                item.warn("Traefik labels have no effect; create an Ingress instead");
             }
             annotations.insert(name, item.text().unwrap_or_default().into());
         }
@@ -276,19 +284,33 @@ fn annotations(service: &mut Fields<'_>) -> Map<String, Value> {
 }
 
 /// Builds a Pod that runs to completion.
-fn single(name: &str, restart: &str, mut meta: Build, mut pod: Build) -> Value {
+fn one_off_pod(
+    name: &str,
+    restart: &str,
+    mut meta: ObjectBuilder,
+    mut pod: ObjectBuilder,
+) -> Value {
     meta.set("name", name);
     pod.set("restartPolicy", restart);
     json!({"apiVersion": "v1", "kind": "Pod", "metadata": Value::from(meta), "spec": Value::from(pod)})
 }
 
-/// Builds a Deployment. `is_alone` selects the `Recreate` strategy: a pod that uses a host port or host directory must
+/// Builds a Deployment. `is_exclusive` selects the `Recreate` strategy: a pod that uses a host port or host directory must
 /// not overlap with its replacement.
-fn deployment(name: &str, replicas: Option<i64>, is_alone: bool, meta: Build, pod: Build) -> Value {
-    let mut spec = Build::default();
+fn deployment(
+    name: &str,
+    replicas: Option<i64>,
+    is_exclusive: bool,
+    meta: ObjectBuilder,
+    pod: ObjectBuilder,
+) -> Value {
+    let mut spec = ObjectBuilder::default();
     spec.set("replicas", replicas);
     spec.set("selector", json!({"matchLabels": {"app": name}}));
-    spec.set("strategy", is_alone.then(|| json!({"type": "Recreate"})));
+    spec.set(
+        "strategy",
+        is_exclusive.then(|| json!({"type": "Recreate"})),
+    );
     spec.set(
         "template",
         json!({"metadata": Value::from(meta), "spec": Value::from(pod)}),

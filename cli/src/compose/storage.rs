@@ -7,10 +7,10 @@ use std::path::Path;
 use serde_json::{Value, json};
 use skiff_api::Kind;
 
-use super::build::Build;
+use super::build::ObjectBuilder;
 use super::content::{self, Contents};
 use super::convert::Context;
-use super::files::{Found, at_home};
+use super::files::{PathEntry, expand_home};
 use super::item::{Fields, Item};
 use super::words;
 use crate::json;
@@ -100,11 +100,11 @@ impl Storage {
                 let Some(path) = contents.volume(volume, item, context) else {
                     return;
                 };
-                self.folder(volume, &path, target, is_read_only);
+                self.mount_host_dir(volume, &path, target, is_read_only);
             }
             Source::Memory(size) => self.memory(target, size.clone()),
             Source::Anonymous => {
-                item.differs(
+                item.warn(
                     "an anonymous volume is deleted with its pod and starts empty, without the image's files",
                 );
                 self.add(target, json!({"emptyDir": {}}), target, None);
@@ -116,14 +116,14 @@ impl Storage {
                 self.is_on_node |= !is_read_only;
             }
             Source::Path(path) => {
-                self.own_path(service, (Path::new(path), &mount), context, contents);
+                self.mount_project_path(service, (Path::new(path), &mount), context, contents);
             }
         }
     }
 
     /// Mounts a file or directory of the project. A small file or small read-only directory is copied into a ConfigMap.
     /// Anything else is a host path and must be at the same path on the node.
-    fn own_path(
+    fn mount_project_path(
         &mut self,
         service: &str,
         (path, mount): (&Path, &Mount<'_>),
@@ -137,26 +137,26 @@ impl Storage {
             ..
         } = mount;
         let name = path.file_name().unwrap_or_default().to_string_lossy();
-        let found = (context.look)(path).unwrap_or(Found::Other);
-        let is_folder = matches!(found, Found::Folder(_) | Found::Nothing);
-        let files = if is_folder && !is_read_only {
+        let found = (context.read_path)(path).unwrap_or(PathEntry::Other);
+        let is_dir = matches!(found, PathEntry::Directory(_) | PathEntry::Missing);
+        let files = if is_dir && !is_read_only {
             None
         } else {
-            content::small_files(path, found, context.look)
+            content::small_files(path, found, context.read_path)
         };
         if let Some(files) = files {
             if !is_read_only {
-                item.differs("the container gets a read-only copy");
+                item.warn("the container gets a read-only copy");
             }
             let object = words::name(&format!("{service}-{name}"));
             let (object, source) = contents.copy(&object, &files);
             let key = files.first().map(|file| file.key.as_str());
-            return self.add(&object, source, target, key.filter(|_| !is_folder));
+            return self.add(&object, source, target, key.filter(|_| !is_dir));
         }
-        let place = content::tidy(&context.folder.join(at_home(path)));
-        item.differs(format!("mounted from {place} on the pod's node"));
-        if is_folder {
-            return self.folder(&name, &place, target, *is_read_only);
+        let place = content::normalize_path(&context.project_dir.join(expand_home(path)));
+        item.warn(format!("mounted from {place} on the pod's node"));
+        if is_dir {
+            return self.mount_host_dir(&name, &place, target, *is_read_only);
         }
         let source = json!({"hostPath": {"path": place}});
         self.add_read_only(&name, source, target, *is_read_only);
@@ -164,14 +164,14 @@ impl Storage {
     }
 
     /// Mounts a directory of the node. As in Docker, it is created if it does not exist.
-    fn folder(&mut self, hint: &str, path: &str, target: &str, is_read_only: bool) {
+    fn mount_host_dir(&mut self, hint: &str, path: &str, target: &str, is_read_only: bool) {
         let source = json!({"hostPath": {"path": path, "type": "DirectoryOrCreate"}});
         self.add_read_only(hint, source, target, is_read_only);
         self.is_on_node = true;
     }
 
     fn memory(&mut self, target: &str, size: Option<String>) {
-        let mut memory = Build::default();
+        let mut memory = ObjectBuilder::default();
         memory.set("medium", "Memory").set("sizeLimit", size);
         self.add(
             target,
@@ -195,11 +195,11 @@ impl Storage {
         let numbered = (2..).map(|number| format!("{name}-{number}"));
         let mut names = std::iter::once(name.clone()).chain(numbered);
         let name = names.find(|name| !is_taken(name)).unwrap_or(name);
-        let mut mount = Build::default();
+        let mut mount = ObjectBuilder::default();
         mount.set("name", name.as_str()).set("mountPath", target);
         mount.set("subPath", key);
         self.mounts.push(mount.into());
-        let mut volume = Build::default();
+        let mut volume = ObjectBuilder::default();
         volume.set("name", name);
         for (kind, source) in source.as_object().into_iter().flatten() {
             volume.put(kind, source.clone());
@@ -225,7 +225,7 @@ fn read(item: Item<'_>) -> Option<Mount<'_>> {
         Some(target) => (Source::Named(first.to_owned()), target),
     };
     if !target.starts_with('/') || parts.next().is_some() {
-        item.wrong(format!(
+        item.error(format!(
             "{text:?} is not a volume such as data:/var/lib/data"
         ));
         return None;
@@ -246,7 +246,7 @@ fn read_long(item: Item<'_>) -> Option<Mount<'_>> {
     let text = |field: Option<Item<'_>>| field.and_then(|field| field.text());
     let (kind, source) = (text(fields.take("type")), text(fields.take("source")));
     let Some(target) = text(fields.take("target")) else {
-        fields.wrong("target is missing");
+        fields.error("target is missing");
         return None;
     };
     let is_read_only = fields.take_switch("read_only");
@@ -257,15 +257,15 @@ fn read_long(item: Item<'_>) -> Option<Mount<'_>> {
         (Some("volume") | None, Some(name)) => Source::Named(name),
         (Some("volume") | None, None) => Source::Anonymous,
         (Some(kind), _) => {
-            fields.wrong(format!("volume type {kind} is not supported"));
+            fields.error(format!("volume type {kind} is not supported"));
             return None;
         }
     };
     memory.finish();
     let mut bind = fields.take_fields("bind");
-    bind.pass_over(&["create_host_path", "selinux"]);
+    bind.ignore(&["create_host_path", "selinux"]);
     bind.finish();
-    fields.pass_over(&["consistency"]);
+    fields.ignore(&["consistency"]);
     fields.finish();
     Some(Mount {
         item,

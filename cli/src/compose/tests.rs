@@ -7,10 +7,10 @@ use serde_json::{Value, json};
 use snapbox::{assert_data_eq, str};
 
 use super::convert::{self, Context, Conversion};
-use super::files::Found;
+use super::files::PathEntry;
 use super::files_of;
 use super::load::{Loader, Source};
-use super::remark::{Remarks, Weight};
+use super::remark::{Diagnostics, Severity};
 use super::variables::Variables;
 
 /// Files by their names.
@@ -18,13 +18,13 @@ type Files<'a> = &'a [(&'a str, &'a str)];
 
 /// Converts the files that are named `compose…`, in order; returns the remarks as lines.
 fn converted(files: Files<'_>, profiles: &[&str]) -> (Conversion, Vec<String>) {
-    let look = |path: &Path| -> io::Result<Found> {
-        let name = super::content::tidy(path);
+    let look = |path: &Path| -> io::Result<PathEntry> {
+        let name = super::content::normalize_path(path);
         let is_inside = |(file, _): &&(&str, &str)| file.starts_with(&format!("{name}/"));
         if let Some((_, text)) = files.iter().find(|(file, _)| *file == name) {
-            return Ok(Found::File {
+            return Ok(PathEntry::File {
                 content: text.as_bytes().to_vec(),
-                is_program: name.ends_with(".sh"),
+                is_executable: name.ends_with(".sh"),
             });
         }
         let inside = files.iter().filter(is_inside);
@@ -32,11 +32,11 @@ fn converted(files: Files<'_>, profiles: &[&str]) -> (Conversion, Vec<String>) {
             .filter_map(|(file, _)| Some(file.rsplit_once('/')?.1.to_owned()))
             .collect();
         Ok(match names.is_empty() {
-            true => Found::Nothing,
-            false => Found::Folder(names),
+            true => PathEntry::Missing,
+            false => PathEntry::Directory(names),
         })
     };
-    let remarks = Remarks::default();
+    let remarks = Diagnostics::default();
     let set = [("TAG", "1.2"), ("TOKEN", "t0k3n")];
     let variables: Variables = set.map(|(n, v)| (n.to_owned(), v.to_owned())).into();
     let profiles: Vec<String> = profiles.iter().map(|&profile| profile.to_owned()).collect();
@@ -54,16 +54,16 @@ fn converted(files: Files<'_>, profiles: &[&str]) -> (Conversion, Vec<String>) {
     let context = Context {
         name: "shop",
         namespace: "default",
-        folder: Path::new("/home/ann/shop"),
+        project_dir: Path::new("/home/ann/shop"),
         variables: &variables,
         profiles: &profiles,
         node: Some("n1"),
         keeps_order: false,
-        look: &look,
+        read_path: &look,
     };
     let conversion = convert::convert(value, &context, &remarks);
     let remarks = remarks.into_list().into_iter().map(|remark| {
-        let mark = if remark.weight == Weight::Wrong {
+        let mark = if remark.severity == Severity::Error {
             "! "
         } else {
             ""

@@ -8,14 +8,14 @@ use skiff_api::{Key, Kind};
 use skiff_client::{DeleteOptions, ListOptions};
 use tokio::time::{Instant, sleep};
 
-use super::convert::{Step, Until};
+use super::convert::{DependencyCondition, Step};
 use super::marks::{self, LABEL};
-use super::project::{Project, Purpose};
+use super::project::{ConvertOptions, Project};
 use crate::args::{DryRun, UpArgs};
 use crate::connect::Cluster;
 use crate::error::{CliError, EXIT_TIMEOUT};
 use crate::input::Manifest;
-use crate::rollout::LOOK_INTERVAL;
+use crate::rollout::POLL_INTERVAL;
 use crate::{apply, delete, json, merge, print, resource};
 
 /// The node label that holds the node's hostname.
@@ -27,14 +27,14 @@ pub(super) async fn run(
     project: &Project,
     args: &UpArgs,
 ) -> Result<(), CliError> {
-    let mut purpose = Purpose {
+    let mut options = ConvertOptions {
         namespace: &cluster.namespace,
         node: args.target.node.as_deref(),
         keeps_order: true,
     };
-    let (draft, _) = project.try_convert(purpose);
+    let (draft, _) = project.try_convert(options);
     let is_on_node = draft.steps.iter().any(|step| step.unit.is_on_node);
-    let chosen = match purpose.node {
+    let chosen = match options.node {
         None if is_on_node => Some(choose_node(cluster, project).await?),
         Some(_) | None => None,
     };
@@ -43,26 +43,26 @@ pub(super) async fn run(
             "Volumes are stored on node {node}; use --node to choose another."
         ));
     }
-    purpose.node = purpose.node.or(chosen.as_deref());
-    let conversion = project.convert(purpose)?;
+    options.node = options.node.or(chosen.as_deref());
+    let conversion = project.convert(options)?;
 
     let namespace = &cluster.namespace;
     let shared = marks::manifests(project, namespace, &conversion.shared, "");
     let marked = |step| {
         let mut unit = Step::clone(step).unit;
         if let Some(workload) = unit.objects.first_mut() {
-            marks::mark_files(workload, &conversion.shared);
+            marks::annotate_file_hash(workload, &conversion.shared);
         }
         let manifests = marks::manifests(project, namespace, &unit.objects, &unit.name);
         (step, manifests)
     };
     let steps: Vec<(&Step, Vec<Manifest>)> = conversion.steps.iter().map(marked).collect();
     for manifest in shared.iter().chain(steps.iter().flat_map(|(_, all)| all)) {
-        make_way(cluster, project, manifest).await?;
+        clear_conflicts(cluster, project, manifest).await?;
     }
     apply::all(cluster, &shared, DryRun::None).await?;
     let deadline = Instant::now() + args.timeout;
-    let mut made = Vec::new();
+    let mut applied = Vec::new();
     for (step, manifests) in &steps {
         for (name, until) in &step.after {
             let other = steps.iter().find(|(step, _)| step.unit.name == *name);
@@ -70,16 +70,16 @@ pub(super) async fn run(
                 wait_for(cluster, other, manifests, *until, deadline).await?;
             }
         }
-        made.extend(apply::all(cluster, manifests, DryRun::None).await?);
+        applied.extend(apply::all(cluster, manifests, DryRun::None).await?);
     }
-    apply::until_ready(cluster, &made, left(deadline)).await?;
+    apply::until_ready(cluster, &applied, time_left(deadline)).await?;
     for (step, _) in &steps {
-        tell_address(cluster, step).await?;
+        print_addresses(cluster, step).await?;
     }
     Ok(())
 }
 
-fn left(deadline: Instant) -> Duration {
+fn time_left(deadline: Instant) -> Duration {
     deadline.saturating_duration_since(Instant::now())
 }
 
@@ -121,7 +121,7 @@ async fn choose_node(cluster: &Cluster, project: &Project) -> Result<String, Cli
 ///
 /// Deletes an existing Pod that has finished or whose settings changed, because pod specs are immutable. Also deletes
 /// the old workload if the service changed between Pod and Deployment, so that it does not run twice.
-async fn make_way(
+async fn clear_conflicts(
     cluster: &Cluster,
     project: &Project,
     manifest: &Manifest,
@@ -151,7 +151,7 @@ async fn make_way(
     }
     let has_ended = matches!(json::text(&object, "/status/phase"), "Succeeded" | "Failed");
     let remembered = json::annotation(&object, merge::LAST_APPLIED);
-    let is_same = remembered == merge::remembered(&manifest.value);
+    let is_same = remembered == merge::last_applied(&manifest.value);
     if key.kind == Kind::Pod && (has_ended || !is_same) {
         remove(cluster, key, &object).await?;
     }
@@ -177,7 +177,7 @@ async fn wait_for(
     cluster: &Cluster,
     step: &Step,
     manifests: &[Manifest],
-    until: Until,
+    until: DependencyCondition,
     deadline: Instant,
 ) -> Result<(), CliError> {
     let keys: Vec<Key> = manifests
@@ -186,11 +186,13 @@ async fn wait_for(
         .collect();
     match until {
         // A service with a health check may start long before it is ready, so do not wait for readiness.
-        Until::Started if step.unit.has_check => Ok(()),
-        Until::Started | Until::Ready => apply::follow(cluster, &keys, left(deadline)).await,
-        Until::Done => match keys.iter().find(|key| key.kind == Kind::Pod) {
+        DependencyCondition::Started if step.unit.has_check => Ok(()),
+        DependencyCondition::Started | DependencyCondition::Ready => {
+            apply::follow(cluster, &keys, time_left(deadline)).await
+        }
+        DependencyCondition::Done => match keys.iter().find(|key| key.kind == Kind::Pod) {
             Some(pod) => until_done(cluster, pod, deadline).await,
-            None => apply::follow(cluster, &keys, left(deadline)).await,
+            None => apply::follow(cluster, &keys, time_left(deadline)).await,
         },
     }
 }
@@ -213,12 +215,12 @@ async fn until_done(cluster: &Cluster, pod: &Key, deadline: Instant) -> Result<(
             }
             _ => progress.show(&format!("Waiting for {} to complete...", pod.name)),
         }
-        sleep(LOOK_INTERVAL).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Prints the addresses of a service's published ports.
-async fn tell_address(cluster: &Cluster, step: &Step) -> Result<(), CliError> {
+async fn print_addresses(cluster: &Cluster, step: &Step) -> Result<(), CliError> {
     let pointers = [
         "/spec/template/spec/containers/0/ports",
         "/spec/containers/0/ports",

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use super::remark::{Remarks, Spot};
+use super::remark::{Diagnostics, KeyPath};
 
 /// The variables available for interpolation, by name.
 pub(super) type Variables = BTreeMap<String, String>;
@@ -14,26 +14,31 @@ pub(super) type Variables = BTreeMap<String, String>;
 const DEPTH_MAX: usize = 32;
 
 /// Interpolates variables in all strings of a value, but not in keys.
-pub(super) fn fill_all(value: &mut Value, spot: &Spot, variables: &Variables, remarks: &Remarks) {
+pub(super) fn interpolate_all(
+    value: &mut Value,
+    spot: &KeyPath,
+    variables: &Variables,
+    remarks: &Diagnostics,
+) {
     match value {
-        Value::String(text) => match fill(text, variables) {
+        Value::String(text) => match interpolate(text, variables) {
             Ok(filled) => {
                 for name in &filled.unset {
                     let remark = format!("the variable {name} is not set; using an empty string");
-                    remarks.differs(spot, remark);
+                    remarks.warn(spot, remark);
                 }
                 *text = filled.text;
             }
-            Err(why) => remarks.wrong(spot, why),
+            Err(why) => remarks.error(spot, why),
         },
         Value::Array(items) => {
             for item in items {
-                fill_all(item, spot, variables, remarks);
+                interpolate_all(item, spot, variables, remarks);
             }
         }
         Value::Object(map) => {
             for (key, value) in map {
-                fill_all(value, &spot.at(key), variables, remarks);
+                interpolate_all(value, &spot.at(key), variables, remarks);
             }
         }
         Value::Null | Value::Bool(_) | Value::Number(_) => {}
@@ -42,7 +47,7 @@ pub(super) fn fill_all(value: &mut Value, spot: &Spot, variables: &Variables, re
 
 /// The result of interpolating a string.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Filled {
+pub(super) struct Interpolated {
     /// The interpolated string.
     pub text: String,
     /// Variables that are not set and have no default.
@@ -53,17 +58,17 @@ pub(super) struct Filled {
 ///
 /// # Errors
 /// A message if the syntax after a `$` is invalid or a required variable is not set.
-pub(super) fn fill(text: &str, variables: &Variables) -> Result<Filled, String> {
-    let mut filled = Filled::default();
-    fill_into(text, variables, DEPTH_MAX, &mut filled)?;
+pub(super) fn interpolate(text: &str, variables: &Variables) -> Result<Interpolated, String> {
+    let mut filled = Interpolated::default();
+    interpolate_into(text, variables, DEPTH_MAX, &mut filled)?;
     Ok(filled)
 }
 
-fn fill_into(
+fn interpolate_into(
     text: &str,
     variables: &Variables,
     depth: usize,
-    out: &mut Filled,
+    out: &mut Interpolated,
 ) -> Result<(), String> {
     let mut rest = text;
     while let Some((before, after)) = rest.split_once('$') {
@@ -77,7 +82,7 @@ fn fill_into(
             let depth = depth
                 .checked_sub(1)
                 .ok_or("variable defaults are nested too deeply")?;
-            fill_braced(inner, variables, depth, out)?;
+            interpolate_braced(inner, variables, depth, out)?;
             rest = after;
         } else {
             let (name, after) = split_name(after);
@@ -94,7 +99,7 @@ fn fill_into(
     Ok(())
 }
 
-fn push(name: &str, variables: &Variables, out: &mut Filled) {
+fn push(name: &str, variables: &Variables, out: &mut Interpolated) {
     match variables.get(name) {
         Some(value) => out.text.push_str(value),
         None => out.unset.push(name.to_owned()),
@@ -102,11 +107,11 @@ fn push(name: &str, variables: &Variables, out: &mut Filled) {
 }
 
 /// Interpolates the inside of `${…}`: a name, optionally followed by an operator such as `:-default`.
-fn fill_braced(
+fn interpolate_braced(
     inner: &str,
     variables: &Variables,
     depth: usize,
-    out: &mut Filled,
+    out: &mut Interpolated,
 ) -> Result<(), String> {
     let (name, rule) = split_name(inner);
     let wrong = || format!("\"${{{inner}}}\" is not a variable");
@@ -128,7 +133,7 @@ fn fill_braced(
     let (sign, word) = (signs.next(), signs.as_str());
     match (sign, value) {
         (Some('-' | '?'), Some(value)) => out.text.push_str(value),
-        (Some('-'), None) | (Some('+'), Some(_)) => fill_into(word, variables, depth, out)?,
+        (Some('-'), None) | (Some('+'), Some(_)) => interpolate_into(word, variables, depth, out)?,
         (Some('+'), None) => {}
         (Some('?'), None) if word.is_empty() => {
             return Err(format!("the variable {name} must be set"));
@@ -221,7 +226,7 @@ fn env_value(text: &str, quote: Option<char>, variables: &Variables) -> Result<S
     let Some(quote) = quote else {
         let end = text.find(" #").unwrap_or(text.len());
         let bare = text.get(..end).unwrap_or(text).trim_end();
-        return fill(&with_lone_signs(bare), variables).map(|filled| filled.text);
+        return interpolate(&escape_lone_dollars(bare), variables).map(|filled| filled.text);
     };
     let end = closing(text, quote).unwrap_or(text.len());
     let inner = text.get(1..end).unwrap_or_default();
@@ -246,12 +251,12 @@ fn env_value(text: &str, quote: Option<char>, variables: &Variables) -> Result<S
             _ => plain.push(c),
         }
     }
-    fill(&with_lone_signs(&plain), variables).map(|filled| filled.text)
+    interpolate(&escape_lone_dollars(&plain), variables).map(|filled| filled.text)
 }
 
 /// Escapes each `$` that does not start a variable. In env files such a `$` is literal, for example at the end of a
 /// password.
-fn with_lone_signs(text: &str) -> String {
+fn escape_lone_dollars(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     let mut rest = text;
     while let Some((before, after)) = rest.split_once('$') {
@@ -298,7 +303,7 @@ mod tests {
             ("${}", "\"${}\" is not a variable"),
         ];
         for (text, expected) in cases {
-            let found = match fill(text, &variables()) {
+            let found = match interpolate(text, &variables()) {
                 Ok(filled) if filled.unset.is_empty() => filled.text,
                 Ok(filled) => format!("{}, unset: {}", filled.text, filled.unset.join(" ")),
                 Err(why) => why,
@@ -306,7 +311,7 @@ mod tests {
             assert_eq!(found, expected, "{text}");
         }
         let deep = format!("{}x{}", "${N:-".repeat(9999), "}".repeat(9999));
-        assert!(fill(&deep, &variables()).is_err());
+        assert!(interpolate(&deep, &variables()).is_err());
     }
 
     #[test]

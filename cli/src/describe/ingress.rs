@@ -12,26 +12,29 @@ use crate::json;
 use skiff_api::jsonpath::shown;
 
 /// The Services and EndpointSlices needed to resolve an Ingress's backends.
-pub(super) struct Behind {
+pub(super) struct IngressBackends {
     services: Vec<Value>,
     slices: Vec<Value>,
 }
 
 /// Fetches the Services and EndpointSlices in an Ingress's namespace.
-pub(super) async fn behind(cluster: &Cluster, ingress: &Value) -> Result<Behind, CliError> {
+pub(super) async fn targets(
+    cluster: &Cluster,
+    ingress: &Value,
+) -> Result<IngressBackends, CliError> {
     let namespace = json::namespace(ingress);
     let all = ListOptions::default();
     let services = cluster
         .client
         .list::<Value>(Kind::Service, Some(namespace), &all);
-    Ok(Behind {
+    Ok(IngressBackends {
         services: services.await?.items,
         slices: slices(cluster, namespace, None).await?,
     })
 }
 
 /// Describes an Ingress.
-pub(super) fn ingress(object: &Value, behind: &Behind, sheet: &mut Sheet) {
+pub(super) fn ingress(object: &Value, behind: &IngressBackends, sheet: &mut Sheet) {
     sheet.field(0, "Name", json::name(object));
     sheet.map("Labels", object, "/metadata/labels", "=");
     sheet.field(0, "Namespace", json::namespace(object));
@@ -70,7 +73,7 @@ pub(super) fn ingress(object: &Value, behind: &Behind, sheet: &mut Sheet) {
 }
 
 /// Formats a backend and its endpoints, as in `cart:80 (10.42.0.7:8080)`.
-fn backend(backend: &Value, behind: &Behind) -> String {
+fn backend(backend: &Value, behind: &IngressBackends) -> String {
     let name = json::text(backend, "/service/name");
     let port = match json::text(backend, "/service/port/name") {
         "" => json::int(backend, "/service/port/number").to_string(),

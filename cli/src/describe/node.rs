@@ -75,7 +75,7 @@ pub(super) fn describe(node: &Value, pods: &[Value], sheet: &mut Sheet) {
 }
 
 /// The total `requests` or `limits` (selected by `what`) of a pod's containers, as millicores and bytes.
-fn asked(pod: &Value, what: &str) -> (i64, i64) {
+fn resource_totals(pod: &Value, what: &str) -> (i64, i64) {
     let sum = |resource: &str, parse: fn(&str) -> Option<i64>| -> i64 {
         let containers = json::items(pod, "/spec/containers").iter();
         let amounts = containers.filter_map(|container| {
@@ -102,7 +102,10 @@ fn allocation(node: &Value, pods: &[Value], sheet: &mut Sheet) {
     let mut totals = ((0i64, 0i64), (0i64, 0i64));
     let mut rows = Vec::new();
     for pod in pods {
-        let (requests, limits) = (asked(pod, "requests"), asked(pod, "limits"));
+        let (requests, limits) = (
+            resource_totals(pod, "requests"),
+            resource_totals(pod, "limits"),
+        );
         totals.0 = (
             totals.0.0.saturating_add(requests.0),
             totals.0.1.saturating_add(requests.1),

@@ -3,28 +3,28 @@
 
 use std::path::{Path, PathBuf, absolute};
 
-use skiff_node_agent::machine::{self, Standing, Traces, note};
+use skiff_node_agent::machine::{self, AgentResources, AgentStatus, note};
 
 use crate::error::CliError;
 use crate::{print, process};
 
 /// Removes the leftovers of killed `skiff dev` processes. Containers from our own data directory are kept and adopted
 /// if they belong to the same cluster.
-pub(super) async fn after_others(data_dir: &Path, docker_host: &str) {
+pub(super) async fn remove_abandoned(data_dir: &Path, docker_host: &str) {
     let notes = note::all();
     let mut ended = notes.iter().filter(|note| note.is_abandoned());
     if ended.next().is_none() {
         return;
     }
     let own = own(data_dir);
-    let is_left = |traces: &Traces| {
+    let is_left = |traces: &AgentResources| {
         let is_ours = traces
             .data_dir
             .as_ref()
             .is_some_and(|dir| dir.starts_with(&own));
-        traces.is_abandoned() && !(is_ours && traces.can_return)
+        traces.is_abandoned() && !(is_ours && traces.can_restart)
     };
-    match machine::look(docker_host).await {
+    match machine::scan(docker_host).await {
         Ok(all) => {
             let (gone, others): (Vec<_>, Vec<_>) = all.into_iter().partition(is_left);
             if gone.is_empty() {
@@ -45,13 +45,13 @@ pub(super) async fn after_others(data_dir: &Path, docker_host: &str) {
 }
 
 /// Removes everything that the nodes of `data_dir` created on this machine. The nodes must be stopped.
-pub(super) async fn for_good(data_dir: &Path, docker_host: &str) -> Result<(), CliError> {
+pub(super) async fn remove_own(data_dir: &Path, docker_host: &str) -> Result<(), CliError> {
     let own = own(data_dir);
-    let all = machine::look(docker_host).await;
+    let all = machine::scan(docker_host).await;
     let all = all.map_err(|source| process::process("cannot remove the containers", source))?;
-    let is_ours = |traces: &Traces| {
+    let is_ours = |traces: &AgentResources| {
         let runs_elsewhere =
-            matches!(traces.standing, Standing::Runs(pid) if pid != std::process::id());
+            matches!(traces.status, AgentStatus::Running(pid) if pid != std::process::id());
         let dir = traces.data_dir.as_ref();
         !runs_elsewhere && dir.is_some_and(|dir| dir.starts_with(&own))
     };

@@ -63,14 +63,14 @@ pub(crate) async fn run(cluster: &Cluster, args: &GatewayShowArgs) -> Result<(),
             note.ingress, note.reason, note.message
         ));
     }
-    for said in elsewhere(&ingresses, &classes) {
+    for said in not_served_warnings(&ingresses, &classes) {
         print::warning(&said);
     }
     Ok(())
 }
 
 /// A warning for each Ingress that Skiff's gateways do not serve, with the reason.
-fn elsewhere(ingresses: &[Ingress], classes: &[IngressClass]) -> Vec<String> {
+fn not_served_warnings(ingresses: &[Ingress], classes: &[IngressClass]) -> Vec<String> {
     let said = |ingress: &Ingress| {
         let why = route::elsewhere(ingress, classes)?;
         let ingress = IngressRef::of(ingress);
@@ -101,7 +101,7 @@ fn shown(route: &Route, catalog: &Catalog) -> Value {
         "service": service,
         "endpoints": endpoints,
         "trouble": why,
-        "canary": canary.map(of_canary),
+        "canary": canary.map(format_canary),
         "canaryStatus": canary.and_then(|canary| {
             let status = canary.auto.as_ref()?.status.as_ref()?;
             Some(status.to_string())
@@ -110,7 +110,7 @@ fn shown(route: &Route, catalog: &Catalog) -> Value {
 }
 
 /// Formats a canary as `shop/cart-2:80 10%`, followed by its phase if it is automatic.
-fn of_canary(canary: &Canary) -> String {
+fn format_canary(canary: &Canary) -> String {
     let weighed = format!("{} {}%", canary.backend, canary.weight_percent);
     match canary.auto.as_deref() {
         None => weighed,

@@ -19,7 +19,7 @@ const GATEWAY: &str = "network.skiff.io/gateway";
 
 /// The command's output.
 #[derive(Debug, Serialize)]
-struct Shown {
+struct StatusOutput {
     gateways: Vec<Known>,
     /// Nodes whose gateway does not report to the leader.
     silent: Vec<String>,
@@ -27,12 +27,12 @@ struct Shown {
 
 /// Runs `skiff gateway status`.
 pub(crate) async fn run(cluster: &Cluster, args: &GatewayShowArgs) -> Result<(), CliError> {
-    let heard: Heard = cluster.client.json(Request::get(PATH)).await?;
+    let reported: Heard = cluster.client.json(Request::get(PATH)).await?;
     let all = ListOptions::default();
     let nodes = cluster.client.list::<Value>(Kind::Node, None, &all).await?;
-    let shown = Shown {
-        silent: silent(&nodes.items, &heard.gateways),
-        gateways: heard.gateways,
+    let shown = StatusOutput {
+        silent: silent(&nodes.items, &reported.gateways),
+        gateways: reported.gateways,
     };
     match args.output {
         Some(format) => {
@@ -52,8 +52,8 @@ pub(crate) async fn run(cluster: &Cluster, args: &GatewayShowArgs) -> Result<(),
 
 /// Whether the cluster definitely has no gateway. `false` if the user lacks permission to check.
 pub(super) async fn is_absent(cluster: &Cluster) -> bool {
-    let heard = cluster.client.json::<Heard>(Request::get(PATH)).await;
-    if !heard.is_ok_and(|heard| heard.gateways.is_empty()) {
+    let reported = cluster.client.json::<Heard>(Request::get(PATH)).await;
+    if !reported.is_ok_and(|reported| reported.gateways.is_empty()) {
         return false;
     }
     let all = ListOptions::default();
@@ -65,21 +65,21 @@ pub(super) async fn is_absent(cluster: &Cluster) -> bool {
 pub(super) const ABSENT: &str = "No gateway is running: start a server or an agent with --gateway";
 
 /// The nodes that have the gateway annotation but whose gateway does not report.
-fn silent(nodes: &[Value], heard: &[Known]) -> Vec<String> {
-    let says = |node: &&Value| {
+fn silent(nodes: &[Value], reported: &[Known]) -> Vec<String> {
+    let has_gateway = |node: &&Value| {
         let annotations = node.pointer("/metadata/annotations");
         annotations.is_some_and(|all| all.get(GATEWAY).is_some_and(Value::is_string))
     };
-    let names = nodes.iter().filter(says);
+    let names = nodes.iter().filter(has_gateway);
     let names = names.map(|node| read::text(node, "/metadata/name").to_owned());
-    let is_heard = |name: &str| {
-        let mut all = heard.iter().filter(|one| one.host == Host::Node);
+    let has_reported = |name: &str| {
+        let mut all = reported.iter().filter(|one| one.host == Host::Node);
         all.any(|one| one.gateway.name == name)
     };
-    names.filter(|name| !is_heard(name)).collect()
+    names.filter(|name| !has_reported(name)).collect()
 }
 
-fn text(shown: &Shown) -> String {
+fn text(shown: &StatusOutput) -> String {
     let mut table = Table::new(&[
         "GATEWAY",
         "ADDRESS",
@@ -126,7 +126,7 @@ mod tests {
     #[test]
     fn gateways_are_listed_and_those_that_are_silent() {
         let node = |name: &str, listens: Option<&str>| json!({"metadata": {"name": name, "annotations": {GATEWAY: listens}}});
-        let heard: Heard = serde_json::from_value(json!({"gateways": [
+        let reported: Heard = serde_json::from_value(json!({"gateways": [
             {"host": "node", "name": "a", "http": "0.0.0.0:80", "https": "0.0.0.0:443",
                 "address": "10.0.0.1", "connections": 3, "requests": 1200, "errors": 7,
                 "heardMillisAgo": 900},
@@ -140,9 +140,9 @@ mod tests {
             node("b", None),
             node("c", Some("127.0.0.1:8080")),
         ];
-        let shown = Shown {
-            silent: silent(&nodes, &heard.gateways),
-            gateways: heard.gateways,
+        let shown = StatusOutput {
+            silent: silent(&nodes, &reported.gateways),
+            gateways: reported.gateways,
         };
         assert_data_eq!(
             text(&shown),

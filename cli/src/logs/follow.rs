@@ -8,7 +8,7 @@ use skiff_api::{Kind, Reason};
 use skiff_client::{Event, ListOptions, Request, Watcher};
 use tokio::task::JoinSet;
 
-use super::{Source, containers, request, tell, whole};
+use super::{Source, containers, full_request, report_error, request};
 use crate::args::LogsArgs;
 use crate::connect::Cluster;
 use crate::error::CliError;
@@ -65,7 +65,7 @@ impl<'a> Streams<'a> {
     /// Waits for one log to end and reports its error, if any. Cancel-safe.
     async fn one_ended(&mut self) -> Result<(), CliError> {
         match self.tasks.join_next().await {
-            Some(Ok((source, Err(error)))) => tell(error, &source, &mut self.outcome),
+            Some(Ok((source, Err(error)))) => report_error(error, &source, &mut self.outcome),
             Some(_) | None => Ok(()),
         }
     }
@@ -197,7 +197,7 @@ pub(super) async fn selected(
                 "Following pod/{}, container {}",
                 source.pod.name, source.container
             ));
-            let request = whole(args, &source);
+            let request = full_request(args, &source);
             streams.start(source, request);
         }
     }

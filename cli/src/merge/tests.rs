@@ -32,11 +32,11 @@ fn the_memory_is_that_of_kubectl() {
     let expected = "{\"apiVersion\":\"v1\",\"data\":{\"a\":\"1\",\"b\":\"2\"},\
         \"kind\":\"ConfigMap\",\"metadata\":{\"annotations\":{},\"name\":\"settings\",\
         \"namespace\":\"default\"}}\n";
-    assert_eq!(remembered(&manifest), expected);
-    let sent = with_memory(&manifest, "");
+    assert_eq!(last_applied(&manifest), expected);
+    let sent = with_last_applied(&manifest, "");
     assert_eq!(json::annotation(&sent, LAST_APPLIED), expected);
     assert_eq!(
-        remembered(&sent),
+        last_applied(&sent),
         expected,
         "a memory does not remember itself"
     );
@@ -46,7 +46,7 @@ fn the_memory_is_that_of_kubectl() {
 fn both_tools_remember_in_the_same_letters() {
     let manifest = json!({"data": {"url": "<a>&\u{2028}"}, "metadata": {"annotations": {}}});
     let text = "{\"data\":{\"url\":\"\\u003ca\\u003e\\u0026\\u2028\"},\"metadata\":{\"annotations\":{}}}\n";
-    assert_eq!(remembered(&manifest), text);
+    assert_eq!(last_applied(&manifest), text);
     let cases = [
         (
             "the same in other letters stays",
@@ -61,7 +61,7 @@ fn both_tools_remember_in_the_same_letters() {
         ("what is no JSON goes", "<a>", false),
     ];
     for (name, last, stays) in cases {
-        let sent = with_memory(&manifest, last);
+        let sent = with_last_applied(&manifest, last);
         let expected = if stays { last } else { text };
         assert_eq!(json::annotation(&sent, LAST_APPLIED), expected, "{name}");
     }

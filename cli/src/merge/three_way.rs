@@ -109,7 +109,7 @@ fn change_list(
         Merge::Items | Merge::Replace | Merge::Whole => Identity(None),
     };
     let lists = [versions.original, versions.modified, versions.current];
-    if !lists.into_iter().all(|items| identity.tells_apart(items)) {
+    if !lists.into_iter().all(|items| identity.is_unique_in(items)) {
         return whole(&[json!({"$patch": "replace"})]);
     }
     merge_list(name, identity, field, of, versions)
@@ -189,9 +189,9 @@ impl Identity<'_> {
 
     /// Whether every item has a unique identity. For example, two ports with the same number but different protocols do
     /// not.
-    fn tells_apart(self, items: &[Value]) -> bool {
-        let is_first = |(place, item): (usize, &Value)| {
-            let before = items.get(..place).unwrap_or_default();
+    fn is_unique_in(self, items: &[Value]) -> bool {
+        let is_first = |(index, item): (usize, &Value)| {
+            let before = items.get(..index).unwrap_or_default();
             self.of(item).is_some() && self.find(before, item).is_none()
         };
         items.iter().enumerate().all(is_first)

@@ -2,7 +2,7 @@
 
 use std::io::{self, IsTerminal as _};
 
-use skiff_node_agent::machine::{self, Standing, Traces, look};
+use skiff_node_agent::machine::{self, AgentResources, AgentStatus, scan};
 
 use crate::args::CleanArgs;
 use crate::error::CliError;
@@ -10,7 +10,7 @@ use crate::{print, process};
 
 /// Lists the leftovers, asks for confirmation and removes them.
 pub(crate) async fn run(args: &CleanArgs) -> Result<(), CliError> {
-    let (gone, others) = sorted(args).await?;
+    let (gone, others) = find_leftovers(args).await?;
     for traces in &others {
         print::line(&kept(traces))?;
     }
@@ -20,18 +20,18 @@ pub(crate) async fn run(args: &CleanArgs) -> Result<(), CliError> {
     for traces in &gone {
         print::line(&format!("{}: {traces}", named(traces)))?;
     }
-    if !args.yes && !is_agreed()? {
+    if !args.yes && !confirm()? {
         return print::line("Nothing was removed.");
     }
     // Scan again: an agent may have started while the prompt was open.
-    let (still, others) = sorted(args).await?;
-    let gone: Vec<Traces> = still
+    let (still, others) = find_leftovers(args).await?;
+    let gone: Vec<AgentResources> = still
         .into_iter()
-        .filter(|now| gone.iter().any(|shown| shown.whose == now.whose))
+        .filter(|now| gone.iter().any(|shown| shown.agent == now.agent))
         .collect();
     machine::remove(&gone, &others).await.map_err(incomplete)?;
     print::line("Removed.")?;
-    for traces in gone.iter().filter(|one| one.standing == Standing::Stopped) {
+    for traces in gone.iter().filter(|one| one.status == AgentStatus::Stopped) {
         if let Some(dir) = &traces.data_dir {
             let dir = dir.display();
             print::line(&format!("The agent's data is still in {dir}."))?;
@@ -41,51 +41,55 @@ pub(crate) async fn run(args: &CleanArgs) -> Result<(), CliError> {
 }
 
 /// Scans the machine. Returns the leftovers to remove and those to keep.
-async fn sorted(args: &CleanArgs) -> Result<(Vec<Traces>, Vec<Traces>), CliError> {
+async fn find_leftovers(
+    args: &CleanArgs,
+) -> Result<(Vec<AgentResources>, Vec<AgentResources>), CliError> {
     let failed = |source| process::process("cannot determine what to remove", source);
-    machine::all_are_known().map_err(failed)?;
-    let all = look(&args.docker_host).await.map_err(failed)?;
+    machine::check_all_agents_recorded().map_err(failed)?;
+    let all = scan(&args.docker_host).await.map_err(failed)?;
     Ok(all.into_iter().partition(|traces| is_wanted(traces, args)))
 }
 
-fn is_wanted(traces: &Traces, args: &CleanArgs) -> bool {
+fn is_wanted(traces: &AgentResources, args: &CleanArgs) -> bool {
     let named = args.instance.as_ref();
-    named.is_none_or(|named| traces.whose.instance == *named)
-        && match traces.standing {
-            Standing::Runs(_) => false,
-            Standing::Gone => true,
-            Standing::Stopped => args.all,
+    named.is_none_or(|named| traces.agent.instance == *named)
+        && match traces.status {
+            AgentStatus::Running(_) => false,
+            AgentStatus::Gone => true,
+            AgentStatus::Stopped => args.all,
             // An unknown agent may still use these resources, so require an explicit `--instance`.
-            Standing::Unknown => args.all && named.is_some(),
+            AgentStatus::Unknown => args.all && named.is_some(),
         }
 }
 
-fn named(traces: &Traces) -> String {
-    format!("{} of {}", traces.whose.node, traces.whose.instance)
+fn named(traces: &AgentResources) -> String {
+    format!("{} of {}", traces.agent.node, traces.agent.instance)
 }
 
 /// A line that explains why an agent's resources are kept.
-fn kept(traces: &Traces) -> String {
+fn kept(traces: &AgentResources) -> String {
     let named = named(traces);
     let dir = traces.data_dir.as_deref().unwrap_or_else(|| "".as_ref());
-    match traces.standing {
-        Standing::Runs(pid) => format!("{named} is running (process {pid}); kept."),
-        Standing::Stopped => format!(
+    match traces.status {
+        AgentStatus::Running(pid) => format!("{named} is running (process {pid}); kept."),
+        AgentStatus::Stopped => format!(
             "{named} is stopped and can be restarted from {}; kept (use --all to remove): {traces}",
             dir.display()
         ),
-        Standing::Unknown => {
-            let instance = &traces.whose.instance;
+        AgentStatus::Unknown => {
+            let instance = &traces.agent.instance;
             format!(
                 "{named} has an unknown agent that may still need it; kept (use --all --instance \
                      {instance} to remove): {traces}"
             )
         }
-        Standing::Gone => format!("{named} is gone but does not match --instance; kept: {traces}"),
+        AgentStatus::Gone => {
+            format!("{named} is gone but does not match --instance; kept: {traces}")
+        }
     }
 }
 
-fn is_agreed() -> Result<bool, CliError> {
+fn confirm() -> Result<bool, CliError> {
     if !io::stdin().is_terminal() {
         let why = "nothing was removed: standard input is not a terminal; use --yes to confirm";
         return Err(CliError::Usage(why.into()));

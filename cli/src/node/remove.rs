@@ -21,7 +21,7 @@ pub(super) async fn run(cluster: &Cluster, args: &RemoveNodeArgs) -> Result<(), 
     let mut pods = consequences(&cluster.client.list(Kind::Pod, None, &options).await?.items);
 
     pods.extend(
-        Box::pin(volume::kept_on(cluster, name))
+        Box::pin(volume::node_volumes_warning(cluster, name))
             .await
             .map(|line| format!("  {line}\n")),
     );
@@ -45,11 +45,11 @@ pub(super) async fn run(cluster: &Cluster, args: &RemoveNodeArgs) -> Result<(), 
 
 /// Describes what happens to the pods of a removed node, one line per outcome.
 fn consequences(pods: &[Value]) -> String {
-    let is_over = |pod: &&Value| {
+    let is_active = |pod: &&Value| {
         let phase = json::text(pod, "/status/phase");
         !matches!(phase, "Succeeded" | "Failed")
     };
-    let running = pods.iter().filter(is_over);
+    let running = pods.iter().filter(is_active);
     let (owned, alone): (Vec<&Value>, Vec<&Value>) =
         running.partition(|pod| json::controller(pod).is_some());
     let mut text = String::new();

@@ -83,19 +83,19 @@ pub(crate) fn cause(pod: &Value) -> Option<String> {
         return None;
     }
     let why = if let Some(condition) = is("PodScheduled", "False") {
-        says(
+        format_reason(
             json::text(condition, "/reason"),
             json::text(condition, "/message"),
         )
     } else if let Some(text) = container_cause(pod) {
         text
     } else if let Some(condition) = is("Ready", "False") {
-        says(
+        format_reason(
             json::text(condition, "/reason"),
             json::text(condition, "/message"),
         )
     } else {
-        says(
+        format_reason(
             json::text(pod, "/status/reason"),
             json::text(pod, "/status/message"),
         )
@@ -123,7 +123,10 @@ fn container_cause(pod: &Value) -> Option<String> {
             } else {
                 format!("{message}: {last}")
             };
-            return Some(format!("container {name:?}: {}", says(waiting, &text)));
+            return Some(format!(
+                "container {name:?}: {}",
+                format_reason(waiting, &text)
+            ));
         }
         let code = container
             .pointer("/state/terminated/exitCode")
@@ -134,7 +137,7 @@ fn container_cause(pod: &Value) -> Option<String> {
     })
 }
 
-fn says(reason: &str, message: &str) -> String {
+fn format_reason(reason: &str, message: &str) -> String {
     match (reason.is_empty(), message.is_empty()) {
         (true, _) => message.to_owned(),
         (false, true) => reason.to_owned(),

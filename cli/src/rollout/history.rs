@@ -20,7 +20,7 @@ pub(super) const REVISION: &str = "deployment.kubernetes.io/revision";
 const CHANGE_CAUSE: &str = "kubernetes.io/change-cause";
 
 /// Annotations that belong to the Deployment itself rather than to a revision. A rollback leaves them unchanged.
-const OWN: [&str; 8] = [
+const DEPLOYMENT_ANNOTATIONS: [&str; 8] = [
     "skiff.io/rolled-out",
     "skiff.io/restored-as",
     "kubectl.kubernetes.io/last-applied-configuration",
@@ -159,8 +159,9 @@ fn find(revisions: &BTreeMap<u64, Value>, number: u64) -> Result<&Value, CliErro
 fn annotations(workload: &Value, set: &Value) -> Map<String, Value> {
     const ANNOTATIONS: &str = "/metadata/annotations";
     let own = json::entries(workload, ANNOTATIONS)
-        .filter(|(key, _)| OWN.contains(key) || set["kind"] != "ReplicaSet");
-    let inherited = json::entries(set, ANNOTATIONS).filter(|(key, _)| !OWN.contains(key));
+        .filter(|(key, _)| DEPLOYMENT_ANNOTATIONS.contains(key) || set["kind"] != "ReplicaSet");
+    let inherited =
+        json::entries(set, ANNOTATIONS).filter(|(key, _)| !DEPLOYMENT_ANNOTATIONS.contains(key));
     own.chain(inherited)
         .map(|(key, value)| (key.to_owned(), value.clone()))
         .collect()

@@ -17,7 +17,7 @@ pub(crate) enum State {
 }
 
 /// The rollout state of an object. Kinds without readiness are always done.
-pub(crate) fn judge(kind: Kind, object: &Value) -> State {
+pub(crate) fn evaluate(kind: Kind, object: &Value) -> State {
     match kind {
         Kind::Deployment => deployment(object),
         Kind::ReplicaSet | Kind::ReplicationController => replica_set(kind, object),

@@ -5,7 +5,7 @@ use skiff_api::{Key, Kind};
 use tokio::time::{Instant, sleep};
 
 use super::state::{self, State};
-use super::{LOOK_INTERVAL, blocking, workloads};
+use super::{POLL_INTERVAL, blocking, workloads};
 use crate::args::StatusArgs;
 use crate::connect::Cluster;
 use crate::error::{CliError, EXIT_TIMEOUT};
@@ -28,7 +28,7 @@ async fn follow(
     let mut told = String::new();
     loop {
         let workload: Value = cluster.client.get(key).await?;
-        let waiting = match state::judge(key.kind, &workload) {
+        let waiting = match state::evaluate(key.kind, &workload) {
             State::Done(text) => return print::line(&text),
             State::Failed(why) => {
                 let cause = cause(cluster, key.kind, &workload).await?;
@@ -55,7 +55,7 @@ async fn follow(
                 code: EXIT_TIMEOUT,
             });
         }
-        sleep(LOOK_INTERVAL).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use skiff_api::{Key, Kind};
 use tokio::task::spawn_blocking;
 
-use super::{Container, carry, failed, pick, unpack::unpack};
+use super::{Container, failed, pick, relay_streams, unpack::unpack};
 use crate::args::CopyArgs;
 use crate::connect::Cluster;
 use crate::error::CliError;
@@ -35,10 +35,10 @@ pub(crate) async fn run(cluster: &Cluster, args: &CopyArgs) -> Result<(), CliErr
     }
 }
 
-fn in_pod(place: &str) -> Option<(&str, &str)> {
-    place
+fn in_pod(location: &str) -> Option<(&str, &str)> {
+    location
         .split_once(':')
-        .filter(|_| !place.starts_with(['/', '.']))
+        .filter(|_| !location.starts_with(['/', '.']))
 }
 
 /// Splits a path into its directory and file name. The name is `.` for paths such as `/` or `a/..`.
@@ -62,11 +62,11 @@ async fn upload(container: &Container<'_>, args: &CopyArgs, to: &str) -> Result<
     };
     let from = Path::new(&args.from).canonicalize().map_err(unreadable)?;
     let test = container.open(&["test", "-d", to], false, false).await?;
-    let (folder, name) = match to.ends_with('/') || carry(test, None, None).await.is_ok() {
+    let (dir, name) = match to.ends_with('/') || relay_streams(test, None, None).await.is_ok() {
         true => (to, split(&args.from).1),
         false => split(to),
     };
-    let mut command = vec!["tar", "-xmf", "-", "-C", folder];
+    let mut command = vec!["tar", "-xmf", "-", "-C", dir];
     if args.no_preserve {
         command.extend(["--no-same-permissions", "--no-same-owner"]);
     }
@@ -82,7 +82,7 @@ async fn upload(container: &Container<'_>, args: &CopyArgs, to: &str) -> Result<
             false => archive.append_path_with_name(from, name),
         }
     });
-    carry(server, Some(Box::new(Metered::new(reader))), None).await?;
+    relay_streams(server, Some(Box::new(Metered::new(reader))), None).await?;
     packing
         .await
         .unwrap_or_else(|panic| Err(panic.into()))
@@ -91,17 +91,17 @@ async fn upload(container: &Container<'_>, args: &CopyArgs, to: &str) -> Result<
 
 async fn download(container: &Container<'_>, from: &str, mut to: PathBuf) -> Result<(), CliError> {
     let broken = |why: io::Error| failed(format!("cannot copy {from}"), why);
-    let (folder, name) = split(from);
+    let (dir, name) = split(from);
     if to.is_dir() {
         to.push(name);
     }
     let name = format!("./{name}");
     let server = container
-        .open(&["tar", "-cf", "-", "-C", folder, &name], false, false)
+        .open(&["tar", "-cf", "-", "-C", dir, &name], false, false)
         .await?;
     let (reader, writer) = io::pipe().map_err(broken)?;
     let unpacking = spawn_blocking(move || unpack(Metered::new(reader), Path::new(&name), &to));
-    let carried = carry(server, None, Some(writer.into())).await;
+    let carried = relay_streams(server, None, Some(writer.into())).await;
     let unpacked = unpacking.await.unwrap_or_else(|panic| Err(panic.into()));
     match carried {
         Ok(()) | Err(CliError::Closed) => unpacked.map_err(broken),

@@ -15,7 +15,7 @@ use crate::error::CliError;
 use crate::print;
 
 /// Timeout for the container's start, which may include an image pull.
-const START_MAX: Duration = Duration::from_secs(900);
+const START_TIMEOUT: Duration = Duration::from_secs(900);
 
 /// Runs `skiff debug`.
 pub(crate) async fn run(cluster: &Cluster, args: &DebugArgs) -> Result<(), CliError> {
@@ -200,7 +200,7 @@ fn remove(from: &mut Value, names: &[&str]) {
 /// Attaches once the container is running. Without `-i`, or if the container has already exited, prints its log
 /// instead, which includes the earliest output.
 async fn attach(container: &Container<'_>, pod: &Value, args: &DebugArgs) -> Result<(), CliError> {
-    let runs = tokio::time::timeout(START_MAX, started(container)).await;
+    let runs = tokio::time::timeout(START_TIMEOUT, started(container)).await;
     if runs.map_err(|late| failed("the container did not start", late))?? && args.stdio.stdin {
         match exec::join(container, pod, &args.stdio, &[]).await {
             Err(CliError::Client(error)) => {
@@ -243,6 +243,6 @@ async fn started(container: &Container<'_>) -> Result<bool, CliError> {
             print::warning(why);
             why.clone_into(&mut told);
         }
-        tokio::time::sleep(pick::LOOK_AGAIN).await;
+        tokio::time::sleep(pick::POLL_INTERVAL).await;
     }
 }

@@ -8,7 +8,7 @@ use skiff_streams::websocket::Side;
 use skiff_streams::{Input, Sink, Size};
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::{Container, carry, failed, pick};
+use super::{Container, failed, pick, relay_streams};
 use crate::args::{AttachArgs, StdioArgs};
 use crate::connect::Cluster;
 use crate::error::CliError;
@@ -63,20 +63,20 @@ pub(super) async fn join(
     let to = server.to.clone();
     tokio::select! {
         biased;
-        Err(why) = lend_terminal(&to), if tty => Err(failed("the terminal session ended", why)),
-        ended = carry(server, stdin.then(|| Box::new(io::stdin()) as _), None) => ended,
+        Err(why) = run_raw_terminal(&to), if tty => Err(failed("the terminal session ended", why)),
+        ended = relay_streams(server, stdin.then(|| Box::new(io::stdin()) as _), None) => ended,
     }
 }
 
 /// Puts the terminal in raw mode and forwards its size changes. Returns an error on SIGTERM or SIGINT, so that the
 /// terminal is restored.
-async fn lend_terminal(server: &Sink) -> io::Result<()> {
+async fn run_raw_terminal(server: &Sink) -> io::Result<()> {
     let mut resized = signal(SignalKind::window_change())?;
     let (mut terminated, mut interrupted) = (
         signal(SignalKind::terminate())?,
         signal(SignalKind::interrupt())?,
     );
-    let saved = Saved(tcgetattr(io::stdin())?);
+    let saved = TermiosGuard(tcgetattr(io::stdin())?);
     let mut raw = saved.0.clone();
     raw.make_raw();
     tcsetattr(io::stdin(), OptionalActions::Now, &raw)?;
@@ -99,9 +99,9 @@ async fn lend_terminal(server: &Sink) -> io::Result<()> {
 }
 
 /// The original terminal settings, restored on drop.
-struct Saved(Termios);
+struct TermiosGuard(Termios);
 
-impl Drop for Saved {
+impl Drop for TermiosGuard {
     fn drop(&mut self) {
         // Ignore errors: the terminal may already be closed.
         tcsetattr(io::stdin(), OptionalActions::Now, &self.0).unwrap_or_default();

@@ -37,9 +37,9 @@ pub(crate) async fn run(cluster: &Cluster, args: &ForwardArgs) -> Result<(), Cli
         let (local, remote) = found.ok_or_else(|| {
             CliError::Usage(format!("{text:?} is not a port of {}", args.pod.pod))
         })?;
-        let deaf = |why| failed(format!("cannot listen on port {local}"), why);
-        for listener in listen(&args.address, local).await.map_err(deaf)? {
-            let address = listener.local_addr().map_err(deaf)?;
+        let listen_error = |why| failed(format!("cannot listen on port {local}"), why);
+        for listener in listen(&args.address, local).await.map_err(listen_error)? {
+            let address = listener.local_addr().map_err(listen_error)?;
             print::line(&format!("Forwarding from {address} -> {remote}"))?;
             serving.push(serve(listener, &cluster.client, &key, remote));
         }

@@ -15,7 +15,7 @@ use crate::{logs, resource};
 use skiff_api::json::{self as field, at, text};
 
 /// Interval between polls while waiting for a pod.
-pub(super) const LOOK_AGAIN: Duration = Duration::from_millis(200);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Fetches the object named in the arguments.
 pub(super) async fn named(cluster: &Cluster, args: &PodArgs) -> Result<(Kind, Value), CliError> {
@@ -69,7 +69,7 @@ pub(super) async fn pod(
                 "it has no running pod",
             ));
         }
-        sleep(LOOK_AGAIN).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 

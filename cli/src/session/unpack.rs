@@ -18,11 +18,11 @@ const HEADERS_MAX: u64 = 1 << 20;
 /// If the archive is corrupt or has entries outside `name`, or if a file cannot be written.
 pub(super) fn unpack(from: impl Read, name: &Path, to: &Path) -> io::Result<()> {
     let left = &Cell::new(HEADERS_MAX);
-    let mut archive = tar::Archive::new(Rationed { from, left });
+    let mut archive = tar::Archive::new(LimitedReader { from, left });
     for entry in archive.entries()? {
         let mut entry = entry?;
         let (kind, size) = (entry.header().entry_type(), entry.size());
-        let path = place(&Path::new(".").join(entry.path()?), name, to)?;
+        let path = local_path(&Path::new(".").join(entry.path()?), name, to)?;
         if kind.is_dir() {
             fs::create_dir_all(path)?;
         } else if kind.is_file() {
@@ -49,7 +49,7 @@ pub(super) fn unpack(from: impl Read, name: &Path, to: &Path) -> io::Result<()> 
 }
 
 /// The local path for an archive entry. Fails if it would escape `to`.
-fn place(entry: &Path, name: &Path, to: &Path) -> io::Result<PathBuf> {
+fn local_path(entry: &Path, name: &Path, to: &Path) -> io::Result<PathBuf> {
     let refused = || {
         io::Error::other(format!(
             "the container sent {entry:?}, which is outside {to:?}"
@@ -70,12 +70,12 @@ fn place(entry: &Path, name: &Path, to: &Path) -> io::Result<PathBuf> {
 }
 
 /// A reader that fails after `left` bytes.
-struct Rationed<'a, R> {
+struct LimitedReader<'a, R> {
     from: R,
     left: &'a Cell<u64>,
 }
 
-impl<R: Read> Read for Rationed<'_, R> {
+impl<R: Read> Read for LimitedReader<'_, R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let length = self.from.read(buffer)?;
         let left = self.left.get().checked_sub(length as u64);

@@ -17,9 +17,9 @@ use crate::progress::{self, Meter};
 
 /// Timeout for the start of a response. An older server responds only when the copy is done, or gives up within this
 /// time.
-const ANSWER_MAX: Duration = Duration::from_secs(24 * 3600);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 /// Maximum time between chunks once a response has started.
-const STALL: Duration = Duration::from_secs(90);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Metadata of a copied archive.
 pub(super) struct Copied {
@@ -31,7 +31,7 @@ pub(super) struct Copied {
 
 fn request() -> Request {
     Request {
-        timeout: ANSWER_MAX,
+        timeout: RESPONSE_TIMEOUT,
         ..Request::new(Method::POST, "/skiff/v1/volumes/data")
     }
 }
@@ -39,7 +39,7 @@ fn request() -> Request {
 /// Copies from a local file, `pv/NAME` or `s3://…` to `pv/NAME` or `s3://…`.
 pub(super) async fn copy(client: &Client, from: &str, to: &str) -> Result<Copied, CliError> {
     let request = request().query("to", to);
-    let answer = if from.starts_with("pv/") || from.starts_with("s3://") {
+    let response = if from.starts_with("pv/") || from.starts_with("s3://") {
         follow(client, request.query("from", from)).await?
     } else {
         let file = File::open(from).map_err(|source| CliError::File {
@@ -49,12 +49,12 @@ pub(super) async fn copy(client: &Client, from: &str, to: &str) -> Result<Copied
         })?;
         let size = file.metadata().ok().map(|file| file.len());
         let pieces = crate::image::pieces(file.into());
-        let answer = progress::upload(client, request, pieces, size).await?;
-        serde_json::from_slice(&answer).map_err(ClientError::Decode)?
+        let response = progress::upload(client, request, pieces, size).await?;
+        serde_json::from_slice(&response).map_err(ClientError::Decode)?
     };
     Ok(Copied {
-        taken: text(&answer, "/taken").into(),
-        warning: at(&answer, "/warning").as_str().map(str::to_owned),
+        taken: text(&response, "/taken").into(),
+        warning: at(&response, "/warning").as_str().map(str::to_owned),
     })
 }
 
@@ -88,9 +88,9 @@ async fn follow(client: &Client, request: Request) -> Result<Value, CliError> {
 async fn unless_stalled<T>(
     next: impl Future<Output = Result<T, ClientError>>,
 ) -> Result<T, ClientError> {
-    timeout(STALL, next)
+    timeout(IDLE_TIMEOUT, next)
         .await
-        .map_err(|_| ClientError::BodyStalled(STALL))?
+        .map_err(|_| ClientError::BodyStalled(IDLE_TIMEOUT))?
 }
 
 /// Downloads an archive of about `size` bytes and returns its warning, if any. The file is renamed to `path` only after
@@ -109,13 +109,13 @@ pub(super) async fn download(
     if path.exists() && !path.is_file() {
         return Err(failed(io::Error::other("it is not a regular file")));
     }
-    let above = path
+    let parent_dir = path
         .parent()
-        .filter(|above| !above.as_os_str().is_empty())
+        .filter(|parent_dir| !parent_dir.as_os_str().is_empty())
         .unwrap_or(Path::new("."));
     let mut file = tempfile::Builder::new()
         .prefix(".skiff-volume-")
-        .tempfile_in(above)
+        .tempfile_in(parent_dir)
         .map_err(failed)?;
     let mut stream = client.stream(request().query("from", from)).await?;
     let (mut meter, mut trailer) = (Meter::new(size), Trailer::default());
@@ -129,8 +129,8 @@ pub(super) async fn download(
     }
     file.as_file().sync_all().map_err(failed)?;
     file.persist(path).map_err(|error| failed(error.error))?;
-    File::open(above)
-        .and_then(|above| above.sync_all())
+    File::open(parent_dir)
+        .and_then(|parent_dir| parent_dir.sync_all())
         .map_err(failed)?;
     Ok(trailer.warning())
 }

@@ -58,13 +58,13 @@ pub(super) async fn run(cluster: &Cluster, namespace: Option<&str>) -> Result<()
         print::text(&format!("\n{}", copies.text(true)))?;
     }
     for claim in &claims {
-        if let Some(trouble) =
+        if let Some(condition) =
             json::condition(claim, "NeedsAttention").filter(|one| text(one, "/status") == "True")
         {
             print::warning(&format!(
                 "{}: {}",
                 json::name(claim),
-                text(trouble, "/message")
+                text(condition, "/message")
             ));
         }
     }

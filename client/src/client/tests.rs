@@ -9,7 +9,7 @@ use skiff_api::{Key, Kind};
 
 use super::*;
 use crate::error::ClientError;
-use crate::fake::{Fake, H2, Speak, ok};
+use crate::fake::{Fake, H2, Protocols, ok};
 use crate::options::{DeleteOptions, ListOptions, Patch, Propagation, WriteOptions};
 
 fn pod() -> Key {
@@ -24,10 +24,10 @@ fn status(reason: Reason) -> (u16, String) {
 #[tokio::test]
 async fn each_protocol_carries_requests_over_one_connection() {
     let cases = [
-        ("plain", Speak::Plain, http::Version::HTTP_11),
+        ("plain", Protocols::Plain, http::Version::HTTP_11),
         (
             "TLS with HTTP/1.1",
-            Speak::Tls(&[b"http/1.1"]),
+            Protocols::Tls(&[b"http/1.1"]),
             http::Version::HTTP_11,
         ),
         ("TLS with HTTP/2", H2, http::Version::HTTP_2),
@@ -58,7 +58,7 @@ async fn a_request_s_own_timeout_overrides_the_client_s() {
     // The kernel accepts connections, and nobody answers.
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let server = format!("http://{}", silent.local_addr().unwrap());
-    let mut config = Fake::start(Speak::Plain, |_| ok("")).await.config();
+    let mut config = Fake::start(Protocols::Plain, |_| ok("")).await.config();
     config.servers = vec![server.parse().unwrap()];
     let [short, long] = [20, 60].map(Duration::from_millis);
     config.reply_timeout = short;
@@ -152,8 +152,8 @@ async fn a_dead_server_is_passed_over() {
 
 #[tokio::test]
 async fn a_lost_write_is_not_repeated_and_a_lost_read_is() {
-    let first = Fake::start(Speak::Plain, |_| (0, String::new())).await;
-    let second = Fake::start(Speak::Plain, |_| ok("{}")).await;
+    let first = Fake::start(Protocols::Plain, |_| (0, String::new())).await;
+    let second = Fake::start(Protocols::Plain, |_| ok("{}")).await;
     let servers = vec![first.server.clone(), second.server.clone()];
     let client = Client::new(ClientConfig::new(servers, Trust::Anything)).unwrap();
     let patch = Patch::Merge(json!({}));

@@ -67,7 +67,7 @@ struct Extension {
 }
 
 #[derive(Deserialize)]
-struct FurtherServers {
+struct AdditionalServers {
     servers: Vec<String>,
 }
 
@@ -115,9 +115,9 @@ impl Kubeconfig {
     /// [`ConfigError::Parse`], naming the file.
     pub fn parse(text: &str, path: &Path) -> Result<Self, ConfigError> {
         let parsed = document::parse(text).and_then(|mut parsed: Self| {
-            adopt("clusters", &mut parsed.clusters, path)?;
-            adopt("users", &mut parsed.users, path)?;
-            adopt("contexts", &mut parsed.contexts, path)?;
+            record_source_file("clusters", &mut parsed.clusters, path)?;
+            record_source_file("users", &mut parsed.users, path)?;
+            record_source_file("contexts", &mut parsed.contexts, path)?;
             Ok(parsed)
         });
         parsed.map_err(|source| ConfigError::Parse {
@@ -165,7 +165,7 @@ impl Named<ClusterEntry> {
         let mut addresses = vec![self.entry.server.clone()];
         let ours = |extension: &&Extension| extension.name == SERVERS_EXTENSION;
         for extension in self.entry.extensions.iter().filter(ours) {
-            let further: FurtherServers = serde_yaml::from_value(extension.extension.clone())
+            let further: AdditionalServers = serde_yaml::from_value(extension.extension.clone())
                 .map_err(|source| ConfigError::Extension {
                     cluster: self.name.clone(),
                     source,
@@ -258,16 +258,16 @@ impl Named<UserEntry> {
                 .entry
                 .exec
                 .as_ref()
-                .map(|plugin| plugin.token(self.folder()));
+                .map(|plugin| plugin.token(self.base_dir()));
             return token.transpose().map_err(ConfigError::Plugin);
         };
-        Ok(Some(Token::new(&read_text(&self.folder().join(file))?)))
+        Ok(Some(Token::new(&read_text(&self.base_dir().join(file))?)))
     }
 }
 
 impl<T> Named<T> {
     /// The directory against which the entry's relative paths are resolved.
-    fn folder(&self) -> &Path {
+    fn base_dir(&self) -> &Path {
         self.file.parent().unwrap_or(Path::new(""))
     }
 
@@ -291,7 +291,7 @@ impl<T> Named<T> {
         let Some(file) = file else {
             return Ok(None);
         };
-        let path = self.folder().join(file);
+        let path = self.base_dir().join(file);
         let pem = std::fs::read(&path).map_err(|source| ConfigError::Read { path, source })?;
         Ok(Some(pem))
     }
@@ -307,7 +307,11 @@ fn read_text(path: &Path) -> Result<String, ConfigError> {
 }
 
 /// Records the source file of each entry. Like kubectl, rejects duplicate names in a list because they are ambiguous.
-fn adopt<T>(list: &str, entries: &mut [Named<T>], file: &Path) -> Result<(), serde_yaml::Error> {
+fn record_source_file<T>(
+    list: &str,
+    entries: &mut [Named<T>],
+    file: &Path,
+) -> Result<(), serde_yaml::Error> {
     let mut names = BTreeSet::new();
     for entry in entries {
         entry.file = file.to_owned();

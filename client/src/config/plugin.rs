@@ -29,14 +29,14 @@ struct Variable {
 }
 
 impl Plugin {
-    /// Runs the plugin and returns its token. A relative command path is resolved against `folder`. The error text
+    /// Runs the plugin and returns its token. A relative command path is resolved against `base_dir`. The error text
     /// completes [`crate::ConfigError::Plugin`].
-    pub(super) fn token(&self, folder: &Path) -> Result<Token, String> {
+    pub(super) fn token(&self, base_dir: &Path) -> Result<Token, String> {
         let program = &self.command;
         let interactive = self.interactive_mode != "Never" && std::io::stdin().is_terminal();
         let about = json!({"apiVersion": self.api_version, "kind": "ExecCredential", "spec": {"interactive": interactive}});
         let output = Command::new(if program.contains('/') {
-            folder.join(program)
+            base_dir.join(program)
         } else {
             program.into()
         })

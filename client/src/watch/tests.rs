@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use serde_json::json;
 
 use super::*;
-use crate::fake::{Answer, Fake, Speak, ok};
+use crate::fake::{Fake, FakeResponse, Protocols, ok};
 
 const LIST: &str = r#"{"metadata":{"resourceVersion":"10"},"items":[{"n":1}]}"#;
 const BEHIND: &str = r#"{"kind":"Status","apiVersion":"v1","code":504,"reason":"Timeout",
@@ -23,9 +23,9 @@ fn line(kind: &str, revision: &str) -> String {
 
 /// Plays a script of answers, then stays silent; returns the events and the revisions that were
 /// watched from (`list` for a list).
-async fn play(script: Vec<Answer>, events: usize) -> (Vec<String>, Vec<String>) {
+async fn play(script: Vec<FakeResponse>, events: usize) -> (Vec<String>, Vec<String>) {
     let mut script = VecDeque::from(script);
-    let fake = Fake::start(Speak::Plain, move |_| {
+    let fake = Fake::start(Protocols::Plain, move |_| {
         script.pop_front().unwrap_or((0, String::new()))
     });
     let fake = fake.await;
@@ -61,7 +61,7 @@ async fn play(script: Vec<Answer>, events: usize) -> (Vec<String>, Vec<String>) 
     reason = "one table of what servers do to watches"
 )]
 async fn a_watch_survives() {
-    type Row = (&'static str, Vec<Answer>, &'static str, &'static str);
+    type Row = (&'static str, Vec<FakeResponse>, &'static str, &'static str);
     let cases: Vec<Row> = vec![
         (
             "events follow the list",

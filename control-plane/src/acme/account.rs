@@ -16,7 +16,7 @@ use super::transport::builder;
 const NAME: &str = "skiff-acme-account";
 
 /// Content of the account Secret.
-struct Saved {
+struct SavedAccount {
     directory: String,
     contact: String,
     url: String,
@@ -31,7 +31,7 @@ pub(super) fn directory(state: &State) -> Option<String> {
 /// Opens the saved account if it belongs to the configured ACME server; otherwise registers a new one.
 pub(super) async fn open(store: &Store, settings: &Settings) -> Result<Account, Failure> {
     let saved = saved(&store.state()).filter(|saved| saved.directory == settings.directory);
-    let Some(Saved {
+    let Some(SavedAccount {
         contact, url, key, ..
     }) = saved
     else {
@@ -78,12 +78,12 @@ fn secret() -> Key {
     Key::new(Kind::Secret, NAMESPACE, NAME)
 }
 
-fn saved(state: &State) -> Option<Saved> {
+fn saved(state: &State) -> Option<SavedAccount> {
     let secret = state.get(&secret())?.to_value();
     let text = |name| String::from_utf8(secret_field(&secret, name)?).ok();
     let terms = text("terms")?;
     let (directory, contact) = terms.split_once(' ')?;
-    Some(Saved {
+    Some(SavedAccount {
         directory: directory.to_owned(),
         contact: contact.to_owned(),
         url: text("account")?,

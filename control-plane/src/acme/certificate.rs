@@ -9,7 +9,7 @@ use ring::digest::{SHA256, digest};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use skiff_api::Millis;
-use skiff_engine::plan::Stored;
+use skiff_engine::plan::StoredCertificate;
 use x509_parser::time::ASN1Time;
 
 /// The leaf certificate of a chain.
@@ -40,7 +40,7 @@ impl Certificate {
     }
 
     /// Parses the certificate stored in a Secret.
-    pub(super) fn of(stored: &Stored) -> Option<Self> {
+    pub(super) fn of(stored: &StoredCertificate) -> Option<Self> {
         Self::parse(&STANDARD.decode(&stored.chain).ok()?)
     }
 

@@ -17,7 +17,7 @@ use super::account;
 use super::failure::{Failure, describe};
 use super::schedule::Retries;
 use super::settings::Settings;
-use crate::network::gateways::{Gateways, Posted};
+use crate::network::gateways::{Gateways, PublishedChallenges};
 
 /// Timeout of one attempt. Other orders wait while it runs.
 const ATTEMPT_MAX: Duration = Duration::from_secs(180);
@@ -51,7 +51,7 @@ struct Attempt<'a> {
     /// The URL of the order that this attempt created.
     url: Option<String>,
     /// Gateways serve the challenge responses until this guard is dropped.
-    posted: Option<Posted>,
+    posted: Option<PublishedChallenges>,
     /// Whether the ACME server reported that the saved account does not exist.
     is_account_lost: bool,
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use instant_acme::Error;
 use skiff_api::{Key, Millis};
-use skiff_engine::plan::Stored;
+use skiff_engine::plan::StoredCertificate;
 use skiff_store::Store;
 use tokio::time::Instant;
 
@@ -18,12 +18,12 @@ use super::transport::builder;
 
 /// Time of the next renewal information request for each Secret. A new leader checks all Secrets.
 #[derive(Default)]
-pub(super) struct Checks {
+pub(super) struct RenewalChecks {
     next: BTreeMap<Key, Instant>,
     settings: Revision,
 }
 
-impl Checks {
+impl RenewalChecks {
     /// Schedules the first check of a newly issued certificate.
     pub(super) fn issued(&mut self, secret: &Key, certificate: &Certificate) {
         let first = Instant::now() + schedule::first_check(certificate);
@@ -32,18 +32,18 @@ impl Checks {
 
     /// Drops the entries of Secrets that were deleted or are due for renewal. Drops all entries if the settings
     /// changed.
-    pub(super) fn follow(&mut self, store: &Store, current: &[Stored]) {
+    pub(super) fn prune(&mut self, store: &Store, current: &[StoredCertificate]) {
         let settings = settings::revision(&store.state());
         let mut before = std::mem::take(&mut self.next);
         if std::mem::replace(&mut self.settings, settings) == settings {
-            let kept = |stored: &Stored| before.remove_entry(stored.secret.key());
+            let kept = |stored: &StoredCertificate| before.remove_entry(stored.secret.key());
             self.next = current.iter().filter_map(kept).collect();
         }
     }
 
     /// Checks at most one certificate that is due for a check, so that orders are not delayed for long.
-    pub(super) async fn check_one(&mut self, store: &Store, current: &[Stored]) {
-        let is_due = |stored: &&Stored| {
+    pub(super) async fn check_one(&mut self, store: &Store, current: &[StoredCertificate]) {
+        let is_due = |stored: &&StoredCertificate| {
             let next = self.next.get(stored.secret.key());
             stored.directory.is_some() && next.is_none_or(|next| *next <= Instant::now())
         };
@@ -60,7 +60,7 @@ impl Checks {
 }
 
 /// Fetches and records the suggested renewal time. Returns the delay until the next check.
-async fn check(store: &Store, stored: &Stored) -> Result<Duration, Failure> {
+async fn check(store: &Store, stored: &StoredCertificate) -> Result<Duration, Failure> {
     let settings = Settings::read(&store.state())?;
     let certificate = Certificate::of(stored);
     let Some((Some(id), certificate)) = certificate.map(|one| (one.id.clone(), one)) else {

@@ -34,7 +34,7 @@ fn compare([old, new]: [&str; 2], path: &str, depth: usize, found: &mut Vec<Stri
         return;
     }
     let Some((old, new)) = parts(old).zip(parts(new)).filter(|_| depth > 0) else {
-        return found.push(super::event::cut(path.trim_start_matches('.')).to_owned());
+        return found.push(super::event::truncate(path.trim_start_matches('.')).to_owned());
     };
     for step in old.keys().chain(new.keys()).collect::<BTreeSet<_>>() {
         let sides = [&old, &new].map(|side| side.get(step).map_or("", |raw| raw.get()));

@@ -41,7 +41,7 @@ struct Event<'a> {
     user_agent: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
     object_ref: Option<Reference<'a>>,
-    response_status: Answer<'a>,
+    response_status: ResponseStatus<'a>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     annotations: BTreeMap<&'a str, String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -69,7 +69,7 @@ struct Reference<'a> {
 }
 
 #[derive(Serialize)]
-struct Answer<'a> {
+struct ResponseStatus<'a> {
     code: u16,
     #[serde(skip_serializing_if = "Option::is_none")]
     message: Option<&'a str>,
@@ -78,7 +78,7 @@ struct Answer<'a> {
 impl<'a> From<&'a Identity> for User<'a> {
     fn from(who: &'a Identity) -> Self {
         Self {
-            username: cut(&who.user),
+            username: truncate(&who.user),
             groups: &who.groups,
         }
     }
@@ -113,7 +113,7 @@ impl Record {
                 namespace.unwrap_or(""),
             )
         } else {
-            method = cut(self.method.as_str()).to_ascii_lowercase();
+            method = truncate(self.method.as_str()).to_ascii_lowercase();
             (Action::on_path(&method, self.uri.path()), "")
         };
         let user = self
@@ -147,11 +147,11 @@ impl Record {
             user: User::from(&*user),
             impersonated_user: self.acting.as_ref().map(User::from),
             source_ips: origin.as_slice(),
-            user_agent: cut(agent.unwrap_or("")),
+            user_agent: truncate(agent.unwrap_or("")),
             object_ref: Reference::of(&action, namespace),
-            response_status: Answer {
+            response_status: ResponseStatus {
                 code,
-                message: self.remark.as_deref().map(cut),
+                message: self.remark.as_deref().map(truncate),
             },
             annotations: changed.into_iter().collect(),
             request_object: body.map(Object::to_value),
@@ -165,7 +165,7 @@ impl Record {
         if self.is_allowed && action.subresource == "exec" {
             uri
         } else {
-            cut(uri)
+            truncate(uri)
         }
     }
 
@@ -186,15 +186,15 @@ impl<'a> Reference<'a> {
         action.path.is_none().then(|| Self {
             api_group: action.group,
             resource: action.resource,
-            namespace: cut(namespace),
-            name: cut(action.name.unwrap_or("")),
+            namespace: truncate(namespace),
+            name: truncate(action.name.unwrap_or("")),
             subresource: action.subresource,
         })
     }
 }
 
 /// Truncates text to `TEXT_MAX` characters.
-pub(super) fn cut(text: &str) -> &str {
+pub(super) fn truncate(text: &str) -> &str {
     if text.len() <= TEXT_MAX {
         return text;
     }

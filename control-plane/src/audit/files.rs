@@ -13,23 +13,23 @@ use tokio::runtime::Handle;
 use super::AuditConfig;
 
 /// How long lines are buffered. They are lost if the server is killed in that time.
-const GATHER: Duration = Duration::from_millis(10);
+const FLUSH_DELAY: Duration = Duration::from_millis(10);
 /// Delay before a failed write is retried.
 const RETRY: Duration = Duration::from_secs(5);
 /// Buffer limit in bytes, for a slow or full disk. Further lines are counted and dropped.
-const WAITING_MAX: usize = 8 << 20;
+const BUFFER_MAX: usize = 8 << 20;
 
 pub(super) struct Log {
     path: PathBuf,
     file_bytes: u64,
     backups: u32,
-    waiting: Mutex<Waiting>,
+    waiting: Mutex<PendingLines>,
     /// Held while the files are written, rotated or opened.
     disk: Mutex<()>,
 }
 
 #[derive(Default)]
-struct Waiting {
+struct PendingLines {
     lines: Vec<u8>,
     dropped: u64,
     has_writer: bool,
@@ -49,7 +49,7 @@ impl Log {
     /// Queues a line for writing.
     pub(super) fn append(self: &Arc<Self>, line: &impl Serialize) {
         let mut waiting = lock(&self.waiting);
-        if waiting.lines.len() > WAITING_MAX
+        if waiting.lines.len() > BUFFER_MAX
             || serde_json::to_writer(&mut waiting.lines, line).is_err()
         {
             waiting.dropped += 1;
@@ -65,11 +65,11 @@ impl Log {
     }
 
     async fn write_until_empty(self: Arc<Self>) {
-        let mut is_well = true;
+        let mut is_flushed = true;
         loop {
-            tokio::time::sleep(if is_well { GATHER } else { RETRY }).await;
+            tokio::time::sleep(if is_flushed { FLUSH_DELAY } else { RETRY }).await;
             let this = Arc::clone(&self);
-            is_well = tokio::task::spawn_blocking(move || this.flush())
+            is_flushed = tokio::task::spawn_blocking(move || this.flush())
                 .await
                 .unwrap_or(false);
             let mut waiting = lock(&self.waiting);

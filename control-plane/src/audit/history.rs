@@ -20,38 +20,38 @@ use tokio::sync::Mutex;
 
 use super::event::{CHANGED, DRY_RUN};
 use super::{Audit, Log};
-use crate::auth::{Identity, What, Who, permit};
+use crate::auth::{AccessRequest, Identity, Requester, permit};
 use crate::cluster::Cluster;
 use crate::http::query::Query;
 use crate::http::reply;
 use crate::join::Failure;
 
 /// Route that returns only the changes logged by this server.
-const OWN: &str = "/skiff/v1/servers/history";
+const LOCAL_PATH: &str = "/skiff/v1/servers/history";
 /// Query parameters, named after the fields of `objectRef`.
 const FIELDS: [&str; 4] = ["apiGroup", "resource", "namespace", "name"];
 /// Maximum number of changes that one server returns; the newest are kept.
 const CHANGES_MAX: usize = 200;
 /// Timeout for querying another server.
-const WAIT: Duration = Duration::from_secs(5);
+const PEER_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Clone)]
 struct History {
     cluster: Cluster,
     audit: Arc<Audit>,
     /// Allows one search at a time, because a search reads all log files.
-    turn: Arc<Mutex<()>>,
+    search_lock: Arc<Mutex<()>>,
 }
 
 /// Routes for the cluster-wide and the per-server history.
 pub(crate) fn router(cluster: Cluster, audit: Arc<Audit>) -> Router {
     Router::new()
-        .route("/skiff/v1/history", get(of_all))
-        .route(OWN, get(of_one))
+        .route("/skiff/v1/history", get(cluster_history))
+        .route(LOCAL_PATH, get(local_history))
         .with_state(History {
             cluster,
             audit,
-            turn: Arc::default(),
+            search_lock: Arc::default(),
         })
 }
 
@@ -60,7 +60,7 @@ fn object(uri: &Uri) -> Result<[String; 4], Status> {
     Ok(FIELDS.map(|field| query.get(field).unwrap_or("").to_owned()))
 }
 
-async fn of_all(
+async fn cluster_history(
     Shared(history): Shared<History>,
     Extension(who): Extension<Identity>,
     uri: Uri,
@@ -71,37 +71,41 @@ async fn of_all(
         subresource: "history",
         ..Action::new("get", group, resource, Some(name))
     };
-    permit(store, &Who::known(&who), &What::Action(namespace, action))
-        .await
-        .map_err(|refused| *refused)?;
+    permit(
+        store,
+        &Requester::known(&who),
+        &AccessRequest::Action(namespace, action),
+    )
+    .await
+    .map_err(|refused| *refused)?;
     let mut changes = history.search(object).await?;
     let mut others = crate::members::of(&store.state());
     others.remove(&store.status().member);
-    let path = format!("{OWN}?{}", uri.query().unwrap_or(""));
+    let path = format!("{LOCAL_PATH}?{}", uri.query().unwrap_or(""));
     let asks: Vec<_> = others
         .values()
-        .map(|other| history.cluster.ask(&other.address, &path))
+        .map(|other| history.cluster.server_request(&other.address, &path))
         .collect();
     let answers = join_all(
         asks.iter()
-            .map(|ask| tokio::time::timeout(WAIT, ask.get::<Vec<Value>>())),
+            .map(|ask| tokio::time::timeout(PEER_TIMEOUT, ask.get::<Vec<Value>>())),
     )
     .await;
-    let mut silent = Vec::new();
+    let mut unreachable = Vec::new();
     for (other, answer) in others.values().zip(answers) {
         match answer {
             Ok(Ok(more)) => changes.extend(more),
-            Ok(Err(_)) | Err(_) => silent.push(&other.name),
+            Ok(Err(_)) | Err(_) => unreachable.push(&other.name),
         }
     }
     changes.sort_by(|a, b| text(a, "/time").cmp(text(b, "/time")));
     Ok(reply::value(
         StatusCode::OK,
-        &json!({"items": changes, "silentServers": silent}),
+        &json!({"items": changes, "silentServers": unreachable}),
     ))
 }
 
-async fn of_one(Shared(history): Shared<History>, uri: Uri) -> Result<Response, Failure> {
+async fn local_history(Shared(history): Shared<History>, uri: Uri) -> Result<Response, Failure> {
     Ok(reply::value(
         StatusCode::OK,
         &history.search(object(&uri)?).await?,
@@ -110,12 +114,12 @@ async fn of_one(Shared(history): Shared<History>, uri: Uri) -> Result<Response, 
 
 impl History {
     async fn search(&self, object: [String; 4]) -> Result<Vec<Value>, Status> {
-        let (turn, log) = (
-            Arc::clone(&self.turn).lock_owned().await,
+        let (search_lock, log) = (
+            Arc::clone(&self.search_lock).lock_owned().await,
             Arc::clone(&self.audit.allowed),
         );
         let found = tokio::task::spawn_blocking(move || {
-            let _turn = turn;
+            let _turn = search_lock;
             changes(&log, &object)
         });
         found

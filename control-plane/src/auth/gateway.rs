@@ -32,15 +32,15 @@ pub(super) fn is_served(namespace: &str, name: &str, state: &State) -> bool {
             .is_some_and(|data| data.get(PASSWORDS).is_some());
     let is_needed = |ingress: &Object| {
         let ingress = ingress.to_value();
-        (has_type(TLS) && shows(&ingress, name))
-            || (has_passwords && asks(&ingress, namespace) == Some(name))
+        (has_type(TLS) && uses_certificate(&ingress, name))
+            || (has_passwords && basic_auth_secret(&ingress, namespace) == Some(name))
     };
     let mut ingresses = state.list(Kind::Ingress, Some(namespace));
     ingresses.any(is_needed)
 }
 
 /// Whether the Ingress lists this Secret under `spec.tls`.
-fn shows(ingress: &Value, certificate: &str) -> bool {
+fn uses_certificate(ingress: &Value, certificate: &str) -> bool {
     let entries = ingress.pointer("/spec/tls").and_then(Value::as_array);
     let mut entries = entries.into_iter().flatten();
     entries.any(|entry| {
@@ -51,7 +51,7 @@ fn shows(ingress: &Value, certificate: &str) -> bool {
 }
 
 /// Name of the Ingress's basic-auth Secret.
-fn asks<'a>(ingress: &'a Value, namespace: &str) -> Option<&'a str> {
+fn basic_auth_secret<'a>(ingress: &'a Value, namespace: &str) -> Option<&'a str> {
     let annotations = ingress.pointer("/metadata/annotations")?;
     login_secret(namespace, |name| annotations.get(name)?.as_str())
 }

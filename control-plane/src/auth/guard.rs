@@ -8,7 +8,7 @@ use skiff_api::{Reason, Status};
 use skiff_engine::State;
 use skiff_store::Store;
 
-use super::{What, Who, authorize, paths};
+use super::{AccessRequest, Requester, authorize, paths};
 use crate::audit::Entry;
 use crate::http::reply::{self, Refused, retry_after};
 
@@ -17,15 +17,15 @@ const RETRY_SECONDS: u32 = 1;
 
 /// Makes every route of the router subject to [`authorize`].
 pub(crate) fn guard(router: Router, store: Store) -> Router {
-    router.route_layer(from_fn_with_state(store, ask))
+    router.route_layer(from_fn_with_state(store, authorize_path))
 }
 
-async fn ask(Shared(store): Shared<Store>, request: Request, next: Next) -> Response {
+async fn authorize_path(Shared(store): Shared<Store>, request: Request, next: Next) -> Response {
     let (parts, body) = request.into_parts();
     let permitted = async {
-        let who = Who::of(&parts, jiff::Timestamp::now().into());
+        let who = Requester::of(&parts, jiff::Timestamp::now().into());
         let (method, path) = (parts.method.as_str(), parts.uri.path());
-        permit(&store, &who, &What::Path { method, path }).await
+        permit(&store, &who, &AccessRequest::Path { method, path }).await
     };
     match permitted.await {
         Ok(()) => {
@@ -41,19 +41,23 @@ async fn ask(Shared(store): Shared<Store>, request: Request, next: Next) -> Resp
 ///
 /// # Errors
 /// The error of [`authorize`], or 503 if the latest state is needed and there is no leader.
-pub(crate) async fn permit(store: &Store, who: &Who<'_>, what: &What<'_>) -> Result<(), Refused> {
+pub(crate) async fn permit(
+    store: &Store,
+    who: &Requester<'_>,
+    what: &AccessRequest<'_>,
+) -> Result<(), Refused> {
     // Reading the latest state involves other servers, so anonymous callers may trigger it only on join routes.
-    if who.identity.is_none() && !paths::takes_token(what) {
+    if who.identity.is_none() && !paths::accepts_join_token(what) {
         return Ok(authorize(who, what, &store.state())?);
     }
-    with_newest(store, |state| Ok(authorize(who, what, state)?)).await
+    retry_on_latest_state(store, |state| Ok(authorize(who, what, state)?)).await
 }
 
 /// Runs `decide` on the local state. If that fails on a follower, runs it again on the latest committed state.
 ///
 /// # Errors
 /// The error of `decide`, or 503 if there is no leader.
-pub(crate) async fn with_newest<T>(
+pub(crate) async fn retry_on_latest_state<T>(
     store: &Store,
     decide: impl Fn(&State) -> Result<T, Refused>,
 ) -> Result<T, Refused> {

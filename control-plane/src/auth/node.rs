@@ -18,7 +18,7 @@ use super::{Attributes, Change, Origin, gateway};
 use crate::succession;
 
 /// Whether a node may make a resource request, judging by the request's attributes alone.
-pub(super) fn may_ask(node: &str, what: &Attributes<'_>, state: &State) -> bool {
+pub(super) fn allows_request(node: &str, what: &Attributes<'_>, state: &State) -> bool {
     let reads = matches!(what.verb, "get" | "list" | "watch");
     let writes = matches!(what.verb, "update" | "patch");
     match (what.kind, what.subresource) {
@@ -56,7 +56,7 @@ pub(super) fn may_ask(node: &str, what: &Attributes<'_>, state: &State) -> bool 
 }
 
 /// Returns the reason why a node may not make a change, or `None` if it may.
-pub(super) fn refusal(
+pub(super) fn denial_reason(
     node: &str,
     origin: Option<Origin>,
     change: Change<'_>,
@@ -73,7 +73,7 @@ pub(super) fn refusal(
             .and_then(|()| own::pod_reason(node, old, new))
             .and_then(|()| own::pod_address(node, old, new, state)),
         (Kind::Pod, Change::Delete(pod)) => {
-            own::pod(node, pod).and_then(|()| own::ending(node, pod))
+            own::pod(node, pod).and_then(|()| own::pod_deletion(node, pod))
         }
         (_, Change::Create(_) | Change::Update(..) | Change::Delete(_)) => {
             Err(format!("node {node:?} is not allowed to write this object"))
@@ -88,7 +88,7 @@ pub(super) fn refusal(
 
 /// Returns the reason why a node may not get a token, if any. The token must be bound to one of the node's pods and
 /// have an audience that the pod requests.
-pub(super) fn token_refusal(
+pub(super) fn token_denial_reason(
     node: &str,
     bound: Option<&Object>,
     audiences: &[&str],
@@ -149,7 +149,7 @@ fn needs(node: &str, what: &Attributes<'_>, state: &State) -> bool {
     if what.kind == Kind::ConfigMap {
         return (namespace, name) == (CONFIG_NAMESPACE, CONFIG_NAME) || for_pods();
     }
-    if succession::is_kept_in(namespace, name) {
+    if succession::is_rotation_secret(namespace, name) {
         return false;
     }
     for_pods() || (gateway::is_approved(node, state) && gateway::is_served(namespace, name, state))

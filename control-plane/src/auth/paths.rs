@@ -6,18 +6,18 @@ use skiff_api::{Reason, Status};
 use skiff_engine::State;
 use skiff_engine::rbac::Action;
 
-use super::{Identity, What, Who, gateway, unauthorized};
+use super::{AccessRequest, Identity, Requester, gateway, unauthorized};
 use crate::token::Usage;
 
 /// The callers that are allowed on a path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum For {
+pub(super) enum AllowedCallers {
     /// Anyone, including anonymous callers.
     Everybody,
     /// Callers with a valid join token for this usage.
-    Holder(Usage),
+    JoinToken(Usage),
     /// All authenticated callers.
-    Known,
+    Authenticated,
     /// All authenticated callers except nodes. The handler checks RBAC.
     Users,
     /// Administrators: callers with every permission on every resource.
@@ -32,41 +32,43 @@ pub(super) enum For {
     Gateways,
 }
 
-use For::{Admins, Everybody, Gateways, Holder, Known, Members, Nodes, Servers, Users};
+use AllowedCallers::{
+    Admins, Authenticated, Everybody, Gateways, JoinToken, Members, Nodes, Servers, Users,
+};
 
 /// Rows of method, path and allowed callers. A trailing `*` matches any suffix. HEAD counts as GET.
-pub(super) const PATHS: &[(&str, &str, For)] = &[
+pub(super) const PATHS: &[(&str, &str, AllowedCallers)] = &[
     ("GET", "/livez", Everybody),
     ("GET", "/readyz", Everybody),
     ("GET", "/healthz", Everybody),
     ("GET", "/version", Everybody),
     ("GET", "/", Admins),
     ("GET", "/metrics", Admins),
-    ("GET", "/api", Known),
-    ("GET", "/api/*", Known),
-    ("GET", "/apis", Known),
-    ("GET", "/apis/*", Known),
-    ("GET", "/openapi/*", Known),
+    ("GET", "/api", Authenticated),
+    ("GET", "/api/*", Authenticated),
+    ("GET", "/apis", Authenticated),
+    ("GET", "/apis/*", Authenticated),
+    ("GET", "/openapi/*", Authenticated),
     (
         "POST",
         "/apis/authentication.k8s.io/v1/selfsubjectreviews",
-        Known,
+        Authenticated,
     ),
     (
         "POST",
         "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews",
-        Known,
+        Authenticated,
     ),
     (
         "POST",
         "/apis/authorization.k8s.io/v1/selfsubjectrulesreviews",
-        Known,
+        Authenticated,
     ),
     ("GET", "/skiff/v1/ca", Everybody),
-    ("POST", "/skiff/v1/join", Holder(Usage::Agent)),
+    ("POST", "/skiff/v1/join", JoinToken(Usage::Agent)),
     ("POST", "/skiff/v1/renew", Nodes),
     ("GET", "/skiff/v1/servers", Members),
-    ("POST", "/skiff/v1/servers/join", Holder(Usage::Server)),
+    ("POST", "/skiff/v1/servers/join", JoinToken(Usage::Server)),
     ("POST", "/skiff/v1/servers/announce", Servers),
     ("POST", "/skiff/v1/servers/tokens", Servers),
     ("GET", "/skiff/v1/servers/ca", Servers),
@@ -94,7 +96,7 @@ pub(super) const PATHS: &[(&str, &str, For)] = &[
 ];
 
 pub(super) fn authorize(
-    who: &Who<'_>,
+    who: &Requester<'_>,
     method: &str,
     path: &str,
     state: &State,
@@ -102,7 +104,7 @@ pub(super) fn authorize(
     let row = find(method, path);
     match row {
         Some(Everybody) => return Ok(()),
-        Some(Holder(usage)) => return holds(who, usage, state),
+        Some(JoinToken(usage)) => return verify_join_token(who, usage, state),
         Some(_) | None => {}
     }
     let identity = who.identity.ok_or_else(unauthorized)?;
@@ -121,14 +123,14 @@ pub(super) fn authorize(
 }
 
 /// Whether the request is for a route that accepts a join token.
-pub(super) fn takes_token(what: &What<'_>) -> bool {
-    let What::Path { method, path } = *what else {
+pub(super) fn accepts_join_token(what: &AccessRequest<'_>) -> bool {
+    let AccessRequest::Path { method, path } = *what else {
         return false;
     };
-    matches!(find(method, path), Some(Holder(_)))
+    matches!(find(method, path), Some(JoinToken(_)))
 }
 
-fn find(method: &str, path: &str) -> Option<For> {
+fn find(method: &str, path: &str) -> Option<AllowedCallers> {
     let method = if method == "HEAD" { "GET" } else { method };
     let matches = |pattern: &str| match pattern.strip_suffix('*') {
         Some(start) => path.starts_with(start),
@@ -139,7 +141,7 @@ fn find(method: &str, path: &str) -> Option<For> {
     Some(row.2)
 }
 
-fn holds(who: &Who<'_>, usage: Usage, state: &State) -> Result<(), Status> {
+fn verify_join_token(who: &Requester<'_>, usage: Usage, state: &State) -> Result<(), Status> {
     let token = who.token.as_ref().ok_or_else(|| {
         let why = "joining requires a token: Authorization: Bearer TOKEN";
         Status::failure(Reason::Unauthorized, why)
@@ -147,13 +149,13 @@ fn holds(who: &Who<'_>, usage: Usage, state: &State) -> Result<(), Status> {
     token.verify(usage, state, who.now)
 }
 
-impl For {
+impl AllowedCallers {
     /// Whether this group includes the authenticated caller.
     fn includes(self, who: &Identity, state: &State) -> bool {
         let is_node = who.node().is_some();
         let listed = match self {
-            Everybody | Known => true,
-            Holder(_) | Admins => false,
+            Everybody | Authenticated => true,
+            JoinToken(_) | Admins => false,
             Servers => who.is_server(),
             Nodes => is_node,
             Users => !is_node,

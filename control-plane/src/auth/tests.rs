@@ -7,7 +7,7 @@ use skiff_api::Object;
 use skiff_engine::{Command, Write};
 
 use super::*;
-use crate::token::{Terms, Usage};
+use crate::token::{TokenTerms, Usage};
 
 fn of(user: &str, group: &str) -> Identity {
     Identity {
@@ -97,7 +97,11 @@ fn ask(who: &Identity, request: &str) -> Result<(), Status> {
         name,
         node_selector: None,
     };
-    authorize(&Who::known(who), &What::Objects(what), &state())
+    authorize(
+        &Requester::known(who),
+        &AccessRequest::Objects(what),
+        &state(),
+    )
 }
 
 #[test]
@@ -178,9 +182,9 @@ fn refusals_are_worded_as_kubernetes_words_them() {
          in the namespace \"d\""
     );
     let (method, path) = ("POST", "/skiff/v1/cluster/remove");
-    let what = What::Path { method, path };
+    let what = AccessRequest::Path { method, path };
     let node = of("system:node:n1", NODES);
-    let refused = authorize(&Who::known(&node), &what, &state()).unwrap_err();
+    let refused = authorize(&Requester::known(&node), &what, &state()).unwrap_err();
     assert_eq!(
         (refused.code, refused.message.as_str()),
         (
@@ -201,8 +205,8 @@ fn a_path_that_is_not_listed_is_refused_whoever_asks() {
         ("GET", "/skiff/v1/new", false),
     ];
     for (method, path, expected) in cases {
-        let what = What::Path { method, path };
-        let found = authorize(&Who::known(&admin), &what, &state());
+        let what = AccessRequest::Path { method, path };
+        let found = authorize(&Requester::known(&admin), &what, &state());
         assert_eq!(found.is_ok(), expected, "{method} {path}");
     }
 }
@@ -235,19 +239,19 @@ fn a_node_gets_the_tokens_that_its_pods_ask_for() {
         let pod = json!({"metadata": {"name": "p", "namespace": "d"}, "spec": spec});
         let pod = Object::new(Kind::Pod, pod, None).unwrap();
         assert_eq!(
-            node::token_refusal("n1", Some(&pod), audiences).is_none(),
+            node::token_denial_reason("n1", Some(&pod), audiences).is_none(),
             expected,
             "{spec} {audiences:?}"
         );
     }
-    assert!(node::token_refusal("n1", None, &[]).is_some());
+    assert!(node::token_denial_reason("n1", None, &[]).is_some());
 }
 
 #[test]
 fn a_token_is_for_joining_as_what_it_names() {
     let token = Token::generate("abc");
     let mut stamper = skiff_engine::Stamper::new(Millis(0), 1);
-    let terms = Terms {
+    let terms = TokenTerms {
         usage: Usage::Agent,
         expires: Some(Millis(1000)),
         description: String::new(),
@@ -276,13 +280,13 @@ fn a_token_is_for_joining_as_what_it_names() {
         ("anything else", "/skiff/v1/renew", 0, Some("Unauthorized")),
     ];
     for (name, path, now, expected) in cases {
-        let who = Who {
+        let who = Requester {
             identity: None,
             origin: None,
             token: Some(token.clone()),
             now: Millis(now),
         };
-        let what = What::Path {
+        let what = AccessRequest::Path {
             method: "POST",
             path,
         };

@@ -27,7 +27,7 @@ pub(super) fn demand(
     } = *action;
     let dot = if group.is_empty() { "" } else { "." };
     let named = name.map(|name| format!(" {name:?}")).unwrap_or_default();
-    let place = match namespace {
+    let scope = match namespace {
         "" => "at the cluster scope".to_owned(),
         _ => format!("in the namespace {namespace:?}"),
     };
@@ -37,7 +37,7 @@ pub(super) fn demand(
         .unwrap_or_default();
     let message = format!(
         "{resource}{dot}{group}{named} is forbidden: User {:?} cannot {verb} resource {:?} in API group \
-         {group:?} {place}{missing}",
+         {group:?} {scope}{missing}",
         who.user,
         action.full_resource()
     );
@@ -51,7 +51,7 @@ pub(super) fn demand(
 /// Denies a change that would escalate the privileges of the caller or of another user.
 pub(super) fn change(who: &Identity, change: Change<'_>, state: &State) -> Result<(), Status> {
     let key = change.key();
-    if is_the_servers(key) && !who.may("", &Action::ANY, state) {
+    if is_reserved(key) && !who.may("", &Action::ANY, state) {
         let why = "this name is reserved for the cluster's own keys and settings; changing it requires the cluster-admin role";
         return Err(Status::forbidden(key.kind, &key.name, why));
     }
@@ -68,7 +68,7 @@ pub(super) fn change(who: &Identity, change: Change<'_>, state: &State) -> Resul
 }
 
 /// Whether the object holds data that the servers trust: join tokens, users, members, CAs or settings.
-fn is_the_servers(key: &Key) -> bool {
+fn is_reserved(key: &Key) -> bool {
     matches!(key.kind, Kind::ConfigMap | Kind::Secret)
         && &*key.namespace == "kube-system"
         && ["skiff-", "bootstrap-token-"]

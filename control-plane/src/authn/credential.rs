@@ -13,7 +13,7 @@ use crate::auth::Identity;
 use crate::http::reply::Refused;
 
 /// Cache size limit, in bytes of tokens. Verifying a signature costs more than the rest of a request.
-const KNOWN_BYTES_MAX: usize = 4 << 20;
+const CACHE_BYTES_MAX: usize = 4 << 20;
 /// How long a token stays valid after the deletion time of its bound object, as in Kubernetes.
 const DELETION_LEEWAY: Duration = Duration::from_secs(60);
 
@@ -96,11 +96,11 @@ impl Credential {
 
 /// Cache of verified credentials, each with the version of its source, plus the total size of the cache keys.
 #[derive(Default)]
-pub(super) struct Known(Mutex<(HashMap<Box<str>, Versioned>, usize)>);
+pub(super) struct CredentialCache(Mutex<(HashMap<Box<str>, Versioned>, usize)>);
 
 type Versioned = (u64, Arc<Credential>);
 
-impl Known {
+impl CredentialCache {
     pub(super) fn get(&self, key: &str, version: u64) -> Option<Arc<Credential>> {
         let known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         known
@@ -110,9 +110,14 @@ impl Known {
             .map(|(_, found)| Arc::clone(found))
     }
 
-    pub(super) fn keep(&self, key: &str, version: u64, credential: Credential) -> Arc<Credential> {
+    pub(super) fn insert(
+        &self,
+        key: &str,
+        version: u64,
+        credential: Credential,
+    ) -> Arc<Credential> {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if known.1 > KNOWN_BYTES_MAX {
+        if known.1 > CACHE_BYTES_MAX {
             *known = Default::default();
         }
         let credential = Arc::new(credential);

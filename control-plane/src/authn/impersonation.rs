@@ -9,7 +9,7 @@ use skiff_engine::rbac::Action;
 use skiff_engine::service_account::USER_PREFIX;
 
 use super::{Credential, account};
-use crate::auth::{Identity, What, Who, authorize};
+use crate::auth::{AccessRequest, Identity, Requester, authorize};
 use crate::http::query::percent_decode;
 use crate::http::reply::{Refused, refuse};
 
@@ -17,20 +17,20 @@ const PREFIX: &str = "impersonate-";
 const GROUP: &str = "authentication.k8s.io";
 
 /// Whether the request has any impersonation header.
-pub(super) fn is_asked(headers: &HeaderMap) -> bool {
+pub(super) fn is_requested(headers: &HeaderMap) -> bool {
     headers.keys().any(|name| name.as_str().starts_with(PREFIX))
 }
 
 /// The identity that a request wants to impersonate.
 #[derive(Default)]
-pub(super) struct Wanted<'a> {
+pub(super) struct Impersonation<'a> {
     user: &'a str,
     uid: Option<&'a str>,
     groups: Vec<&'a str>,
     extra: BTreeMap<String, Vec<String>>,
 }
 
-impl<'a> Wanted<'a> {
+impl<'a> Impersonation<'a> {
     /// Parses the headers. Fails with 400 if one is invalid or the user is missing.
     pub(super) fn read(headers: &'a HeaderMap) -> Result<Self, Refused> {
         let mut wanted = Self::default();
@@ -81,7 +81,11 @@ impl<'a> Wanted<'a> {
                     subresource,
                     ..Action::new("impersonate", group, resource, Some(name))
                 };
-                authorize(&Who::known(real), &What::Action(namespace, action), state)
+                authorize(
+                    &Requester::known(real),
+                    &AccessRequest::Action(namespace, action),
+                    state,
+                )
             };
         match self.account() {
             Some((namespace, name)) => demand(namespace, "", "serviceaccounts", "", name)?,

@@ -23,12 +23,12 @@ const ACCOUNT_UID: &str = "kubernetes.io/service-account.uid";
 
 /// Runs the issuer until the future is dropped.
 pub(crate) async fn run(store: Store, hub: WatchHub, pki: Arc<Pki>) {
-    let mut succession = pki.follow_authorities();
+    let mut ca_changes = pki.watch_authorities();
     loop {
-        let authorities = Arc::clone(&succession.borrow_and_update());
+        let authorities = Arc::clone(&ca_changes.borrow_and_update());
         tokio::select! {
         _ = follow(&store, &hub, &authorities) => {}
-        Ok(()) = succession.changed() => {}
+        Ok(()) = ca_changes.changed() => {}
         () = tokio::time::sleep(RESYNC) => {}
         }
     }
@@ -46,9 +46,9 @@ async fn follow(store: &Store, hub: &WatchHub, authorities: &Authorities) -> Opt
     let all = state
         .list(Kind::CertificateSigningRequest, None)
         .chain(state.list(Kind::Secret, None));
-    let mut writes = plan(all, &state, authorities);
+    let mut writes = reconcile(all, &state, authorities);
     // Skip the sweep if this new leader has not yet loaded the latest CA rotation step.
-    if crate::succession::Succession::read(&state)
+    if crate::succession::CaRotation::read(&state)
         .is_none_or(|told| told.step <= authorities.step())
     {
         writes.extend(users::sweep(&state, &authorities.hashes(), now()));
@@ -65,17 +65,17 @@ async fn follow(store: &Store, hub: &WatchHub, authorities: &Authorities) -> Opt
         };
         let (state, key) = (store.state(), change.key());
         writes = match key.kind {
-            Kind::ServiceAccount => plan(
+            Kind::ServiceAccount => reconcile(
                 state.list(Kind::Secret, Some(&key.namespace)),
                 &state,
                 authorities,
             ),
-            _ => plan(state.get(key).into_iter(), &state, authorities),
+            _ => reconcile(state.get(key).into_iter(), &state, authorities),
         };
     }
 }
 
-fn plan<'a>(
+fn reconcile<'a>(
     objects: impl Iterator<Item = &'a Object>,
     state: &State,
     authorities: &Authorities,
@@ -83,7 +83,7 @@ fn plan<'a>(
     let mut stamper = crate::loops::stamper();
     let writes = objects.filter_map(|object| match object.kind() {
         Kind::Secret => token_secret(object, state, authorities, stamper.at()),
-        _ => signing::plan(object, authorities.signing(), &mut stamper),
+        _ => signing::reconcile(object, authorities.signing(), &mut stamper),
     });
     writes.collect()
 }

@@ -52,7 +52,7 @@ impl PublicKey {
 
 /// Whether a bearer token looks like a JWT, which starts with a base64-encoded JSON object. Join tokens start with hex
 /// digits.
-pub(super) fn may_be(token: &str) -> bool {
+pub(super) fn looks_like_jwt(token: &str) -> bool {
     token.starts_with("ey") || token.starts_with("ew")
 }
 

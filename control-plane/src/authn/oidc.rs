@@ -19,11 +19,11 @@ use crate::auth::Identity;
 use crate::https::{self, Https};
 
 /// Minimum interval between key fetches. Anyone can trigger a fetch by sending a token with an unknown signature.
-const ASK_AGAIN: Duration = Duration::from_secs(5);
+const REFRESH_INTERVAL_MIN: Duration = Duration::from_secs(5);
 /// Keys are fetched again at this age, so that withdrawn keys stop working.
 const KEYS_AGE_MAX: Duration = Duration::from_secs(3600);
 /// Timeout for fetching the keys.
-const FETCH_MAX: Duration = Duration::from_secs(5);
+const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 /// How far the issuer's clock may be ahead.
 const SKEW_MAX: Duration = Duration::from_secs(60);
 
@@ -60,7 +60,7 @@ pub(crate) struct Oidc {
     /// Number of successful key fetches.
     epoch: AtomicU64,
     /// Time of the last fetch. Locked during a fetch.
-    asked: Arc<Mutex<Option<Instant>>>,
+    last_fetch: Arc<Mutex<Option<Instant>>>,
 }
 
 impl Oidc {
@@ -86,17 +86,17 @@ impl Oidc {
             https,
             keys: RwLock::default(),
             epoch: AtomicU64::default(),
-            asked: Arc::default(),
+            last_fetch: Arc::default(),
         })
     }
 
     /// Returns a counter that grows whenever the keys may have changed. Starts a background refresh if the keys are
     /// old.
     pub(super) fn epoch(self: &Arc<Self>) -> u64 {
-        if let Ok(mut asked) = self.asked.try_lock()
-            && asked.is_some_and(|at| at.elapsed() > KEYS_AGE_MAX)
+        if let Ok(mut last_fetch) = self.last_fetch.try_lock()
+            && last_fetch.is_some_and(|at| at.elapsed() > KEYS_AGE_MAX)
         {
-            *asked = None;
+            *last_fetch = None;
             let this = Arc::clone(self);
             tokio::spawn(async move { this.refresh().await });
         }
@@ -133,14 +133,14 @@ impl Oidc {
     }
 
     async fn refresh(self: &Arc<Self>) {
-        let mut asked = Arc::clone(&self.asked).lock_owned().await;
-        if asked.is_some_and(|at| at.elapsed() < ASK_AGAIN) {
+        let mut last_fetch = Arc::clone(&self.last_fetch).lock_owned().await;
+        if last_fetch.is_some_and(|at| at.elapsed() < REFRESH_INTERVAL_MIN) {
             return;
         }
         let this = Arc::clone(self);
         // Fetch in a separate task, so that a client disconnect does not cancel it.
         let fetching = tokio::spawn(async move {
-            match timeout(FETCH_MAX, this.fetch())
+            match timeout(FETCH_TIMEOUT, this.fetch())
                 .await
                 .unwrap_or_else(|late| Err(late.to_string()))
             {
@@ -150,7 +150,7 @@ impl Oidc {
                 }
                 Err(why) => tracing::warn!(why, "cannot fetch the keys of the OIDC issuer"),
             }
-            *asked = Some(Instant::now());
+            *last_fetch = Some(Instant::now());
         });
         drop(fetching.await);
     }

@@ -17,13 +17,13 @@ use super::users;
 use crate::pki::Ca;
 
 /// Maximum certificate lifetime, as in Kubernetes.
-const LIFE_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
+const LIFETIME_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 /// A request is deleted this long after its creation or last decision.
-const KEPT: Duration = Duration::from_secs(24 * 3600);
+const RETENTION: Duration = Duration::from_secs(24 * 3600);
 const USAGES: [&str; 3] = ["client auth", "digital signature", "key encipherment"];
 
 /// Returns the write that signs, fails or deletes a request, if one is due.
-pub(super) fn plan(request: &Object, ca: &Ca, stamper: &mut Stamper) -> Option<Write> {
+pub(super) fn reconcile(request: &Object, ca: &Ca, stamper: &mut Stamper) -> Option<Write> {
     let draft = Draft::of(request);
     let mut conditions = items(&draft.value, "/status/conditions").to_vec();
     let decided = conditions
@@ -32,7 +32,7 @@ pub(super) fn plan(request: &Object, ca: &Ca, stamper: &mut Stamper) -> Option<W
     if stamper
         .at()
         .since(decided.fold(request.meta().created, Millis::max))
-        > KEPT
+        > RETENTION
     {
         return Some(Write::remove(request));
     }
@@ -102,8 +102,8 @@ fn sign(spec: &Value, ca: &Ca, stamper: &mut Stamper) -> Result<(String, Object)
         .try_for_each(users::check_name)?;
     let life = at(spec, "/expirationSeconds")
         .as_u64()
-        .map_or(LIFE_MAX, Duration::from_secs)
-        .min(LIFE_MAX);
+        .map_or(LIFETIME_MAX, Duration::from_secs)
+        .min(LIFETIME_MAX);
     let record = users::record(user, &groups, life, ca, stamper);
     let certificate = ca.sign_client(
         &String::from_utf8_lossy(&pem),

@@ -8,34 +8,34 @@ const BYTES_MAX: usize = 256 << 20;
 
 /// Bytes reserved by each user.
 #[derive(Debug, Default)]
-pub(super) struct Room(Mutex<BTreeMap<String, usize>>);
+pub(super) struct BodyBudget(Mutex<BTreeMap<String, usize>>);
 
 /// A reservation in the budget, released on drop.
 #[derive(Debug)]
-pub(crate) struct Part {
-    room: Arc<Room>,
+pub(crate) struct BodyReservation {
+    budget: Arc<BodyBudget>,
     user: String,
     bytes: usize,
 }
 
-impl Room {
+impl BodyBudget {
     /// Reserves `bytes` for a user; `None` if that would exceed the user's fair share.
-    pub(super) fn take(room: &Arc<Self>, user: &str, bytes: usize) -> Option<Part> {
-        let mut taken = room.lock();
+    pub(super) fn reserve(budget: &Arc<Self>, user: &str, bytes: usize) -> Option<BodyReservation> {
+        let mut taken = budget.lock();
         let own = taken.get(user).copied().unwrap_or(0);
-        if !may_take(own, taken.values().sum(), bytes) {
+        if !may_reserve(own, taken.values().sum(), bytes) {
             return None;
         }
         *taken.entry(user.to_owned()).or_default() += bytes;
         drop(taken);
-        Some(Part {
-            room: room.clone(),
+        Some(BodyReservation {
+            budget: budget.clone(),
             user: user.to_owned(),
             bytes,
         })
     }
 
-    fn give_back(&self, user: &str, bytes: usize) {
+    fn release(&self, user: &str, bytes: usize) {
         let mut taken = self.lock();
         if let Some(own) = taken.get_mut(user) {
             *own = own.saturating_sub(bytes);
@@ -52,23 +52,23 @@ impl Room {
 }
 
 /// A user may hold at most as many bytes as remain free for the others.
-const fn may_take(own: usize, taken: usize, bytes: usize) -> bool {
+const fn may_reserve(own: usize, taken: usize, bytes: usize) -> bool {
     let left = BYTES_MAX.saturating_sub(taken).saturating_sub(bytes);
     own + bytes <= left
 }
 
-impl Part {
+impl BodyReservation {
     /// Shrinks the reservation to `bytes`.
-    pub(super) fn keep(&mut self, bytes: usize) {
+    pub(super) fn shrink_to(&mut self, bytes: usize) {
         let unused = self.bytes.saturating_sub(bytes);
-        self.room.give_back(&self.user, unused);
+        self.budget.release(&self.user, unused);
         self.bytes -= unused;
     }
 }
 
-impl Drop for Part {
+impl Drop for BodyReservation {
     fn drop(&mut self) {
-        self.room.give_back(&self.user, self.bytes);
+        self.budget.release(&self.user, self.bytes);
     }
 }
 
@@ -79,22 +79,24 @@ mod tests {
     #[test]
     fn one_user_leaves_room_for_others() {
         const MIB: usize = 1 << 20;
-        let room = Arc::new(Room::default());
-        let take = |user| std::iter::from_fn(|| Room::take(&room, user, MIB)).collect::<Vec<_>>();
+        let budget = Arc::new(BodyBudget::default());
+        let take = |user| {
+            std::iter::from_fn(|| BodyBudget::reserve(&budget, user, MIB)).collect::<Vec<_>>()
+        };
         let mut first = take("a");
         assert_eq!(first.len(), 128, "half of it");
         let second = take("b");
         assert_eq!(second.len(), 64, "half of the rest");
-        assert!(Room::take(&room, "a", 1).is_none());
-        assert!(Room::take(&room, "c", 3 * MIB).is_some());
+        assert!(BodyBudget::reserve(&budget, "a", 1).is_none());
+        assert!(BodyBudget::reserve(&budget, "c", 3 * MIB).is_some());
         for part in &mut first {
-            part.keep(0);
+            part.shrink_to(0);
         }
         assert!(
-            Room::take(&room, "b", 3 * MIB).is_some(),
+            BodyBudget::reserve(&budget, "b", 3 * MIB).is_some(),
             "what was not needed is free again"
         );
         drop((first, second));
-        assert!(room.lock().is_empty());
+        assert!(budget.lock().is_empty());
     }
 }

@@ -10,7 +10,10 @@ use skiff_api::{Reason, Status};
 use skiff_store::raft::RaftStatus;
 use skiff_store::{MemberChange, TransferError};
 
-use super::{Cluster, answer, not_answered, not_leading, not_transferred, refuse, unchanged};
+use super::{
+    Cluster, change_error_status, not_leader, ok_response, refuse, request_error_status,
+    transfer_error_status,
+};
 use crate::join::{Failure, read};
 use crate::members::{Members, Role, agreement, removal, role};
 
@@ -18,11 +21,11 @@ use crate::members::{Members, Role, agreement, removal, role};
 pub(super) const REMOVE: &str = "/skiff/v1/cluster/remove";
 /// Number of attempts, and the delay between them, when asking a new leader to remove the old one. The new leader
 /// accepts requests only after its first entry is committed.
-const ASK_TIMES: usize = 20;
-const ASK_PAUSE: Duration = Duration::from_millis(200);
+const REMOVE_ATTEMPTS: usize = 20;
+const REMOVE_RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// Interval for polling whether the new leader accepts writes.
-const LOOK: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The server to change, by name or by id.
 #[derive(Debug, Serialize, Deserialize)]
@@ -53,25 +56,25 @@ pub(super) async fn remove(
     body: Bytes,
 ) -> Result<Response, Failure> {
     let target: Target = read(&body)?;
-    cluster.must_lead()?;
+    cluster.require_leader()?;
     let _changing = cluster.0.changing.lock().await;
     let (list, status) = cluster.view().await?;
     let changed = target.find(&list.members, &status)?;
     let id = changed.id;
     removal::check(&list.members, &status, id, target.force).map_err(refuse)?;
     if role(&status, id) == Some(Role::Leader) {
-        return answer(&cluster.remove_myself(id, target.force).await?);
+        return ok_response(&cluster.remove_myself(id, target.force).await?);
     }
     if role(&status, id).is_some() {
         let removed = cluster
             .store()
             .change_members(MemberChange::Remove(id))
             .await;
-        removed.map_err(|err| unchanged(&err))?;
+        removed.map_err(|err| change_error_status(&err))?;
     }
     cluster.drop_entry(id).await?;
     tracing::info!(member = id, name = changed.name, "removed a server");
-    answer(&changed)
+    ok_response(&changed)
 }
 
 pub(super) async fn promote(
@@ -79,7 +82,7 @@ pub(super) async fn promote(
     body: Bytes,
 ) -> Result<Response, Failure> {
     let target: Target = read(&body)?;
-    cluster.must_lead()?;
+    cluster.require_leader()?;
     let _changing = cluster.0.changing.lock().await;
     let (list, status) = cluster.view().await?;
     let changed = target.find(&list.members, &status)?;
@@ -87,13 +90,13 @@ pub(super) async fn promote(
     let promoted = cluster
         .store()
         .change_members(MemberChange::Promote(changed.id));
-    promoted.await.map_err(|err| unchanged(&err))?;
+    promoted.await.map_err(|err| change_error_status(&err))?;
     tracing::info!(
         member = changed.id,
         name = changed.name,
         "promoted a server to voter"
     );
-    answer(&changed)
+    ok_response(&changed)
 }
 
 pub(super) async fn transfer(
@@ -101,7 +104,7 @@ pub(super) async fn transfer(
     body: Bytes,
 ) -> Result<Response, Failure> {
     let request: TransferRequest = read(&body)?;
-    cluster.must_lead()?;
+    cluster.require_leader()?;
     let _changing = cluster.0.changing.lock().await;
     let (list, status) = cluster.view().await?;
     let to = match request.to {
@@ -113,10 +116,10 @@ pub(super) async fn transfer(
         Some(id) if id == status.member => id,
         _ => {
             let moved = cluster.store().transfer_leadership(to).await;
-            moved.map_err(|err| not_transferred(&err))?
+            moved.map_err(|err| transfer_error_status(&err))?
         }
     };
-    answer(&Changed {
+    ok_response(&Changed {
         id: leader,
         name: name_of(&list.members, leader),
     })
@@ -126,21 +129,25 @@ impl Cluster {
     /// Transfers leadership and asks the new leader to remove this server.
     async fn remove_myself(&self, id: u64, force: bool) -> Result<Changed, Status> {
         let moved = self.store().transfer_leadership(None).await;
-        let leader = moved.map_err(|err| not_transferred(&err))?;
+        let leader = moved.map_err(|err| transfer_error_status(&err))?;
         let members = crate::members::of(&self.store().state());
         let target = Target {
             name: None,
             id: Some(id),
             force,
         };
-        let leader = members.get(&leader).ok_or_else(|| not_leading(None))?;
+        let leader = members.get(&leader).ok_or_else(|| not_leader(None))?;
         let mut attempts = 1;
         loop {
-            match self.ask(&leader.address, REMOVE).post(&target).await {
-                Err(err) if err.is_passing() && attempts < ASK_TIMES => attempts += 1,
-                asked => return asked.map_err(not_answered),
+            match self
+                .server_request(&leader.address, REMOVE)
+                .post(&target)
+                .await
+            {
+                Err(err) if err.is_transient() && attempts < REMOVE_ATTEMPTS => attempts += 1,
+                asked => return asked.map_err(request_error_status),
             }
-            tokio::time::sleep(ASK_PAUSE).await;
+            tokio::time::sleep(REMOVE_RETRY_DELAY).await;
         }
     }
 
@@ -155,9 +162,9 @@ impl Cluster {
         let _changing = self.0.changing.lock().await;
         let last = self.store().status().last_index;
         let leader = self.store().transfer_leadership(None).await?;
-        let mut looks = tokio::time::interval(LOOK);
+        let mut ticker = tokio::time::interval(POLL_INTERVAL);
         while self.store().status().commit <= last {
-            looks.tick().await;
+            ticker.tick().await;
         }
         Ok(leader)
     }

@@ -10,13 +10,13 @@ use serde::{Deserialize, Serialize};
 use skiff_api::{Reason, Status};
 use skiff_store::MemberChange;
 
-use super::succession::unkept;
-use super::{Cluster, answer, now, refuse, stamper, unchanged};
+use super::succession::pki_error_status;
+use super::{Cluster, change_error_status, now, ok_response, refuse, stamper};
 use crate::bootstrap::{self, Tokens};
 use crate::join::{Failure, check_name, read};
-use crate::members::admission::{self, Admission, Applicant};
+use crate::members::admission::{self, Admission, ServerJoinRequest};
 use crate::members::{Formats, Member, role, urls};
-use crate::token::{self, Terms, Token, Usage};
+use crate::token::{self, Token, TokenTerms, Usage};
 
 /// Route at which a new server joins.
 pub(crate) const JOIN: &str = "/skiff/v1/servers/join";
@@ -28,7 +28,7 @@ pub(crate) const TOKENS: &str = "/skiff/v1/servers/tokens";
 /// Response to a server's successful join.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct JoinAnswer {
+pub(crate) struct ServerJoinResponse {
     /// The new server's member id.
     pub member: u64,
     /// The cluster's CA.
@@ -69,9 +69,9 @@ pub(super) async fn join(
     Shared(cluster): Shared<Cluster>,
     body: Bytes,
 ) -> Result<Response, Failure> {
-    let applicant: Applicant = read(&body)?;
+    let applicant: ServerJoinRequest = read(&body)?;
     check_name("server", &applicant.name)?;
-    cluster.must_lead()?;
+    cluster.require_leader()?;
     let changing = cluster.0.changing.lock().await;
     let admission = cluster.admit(&applicant).await?;
     cluster.add(&admission).await?;
@@ -84,9 +84,11 @@ pub(super) async fn join(
     tracing::info!(member = id, name, address, "a server joined");
     // Catch up with a CA rotation first, so that the new server does not get the old CA while others already use the
     // new one.
-    cluster.follow_succession().map_err(|err| unkept(&err))?;
+    cluster
+        .apply_ca_rotation()
+        .map_err(|err| pki_error_status(&err))?;
     let pki = &cluster.0.pki;
-    answer(&JoinAnswer {
+    ok_response(&ServerJoinResponse {
         member: *id,
         ca: CaPair {
             cert: pki.ca_pem(),
@@ -106,12 +108,12 @@ pub(super) async fn announce(
 ) -> Result<Response, Failure> {
     let announcement: Announcement = read(&body)?;
     cluster.announced(&announcement).await?;
-    answer(&Done {})
+    ok_response(&Done {})
 }
 
 /// Request for new join tokens, naming the requesting server. Older servers send no name.
 #[derive(Default, Serialize, Deserialize)]
-pub(crate) struct Lacking {
+pub(crate) struct TokensRequest {
     pub server: String,
 }
 
@@ -120,15 +122,15 @@ pub(super) async fn tokens(
     Shared(cluster): Shared<Cluster>,
     body: Bytes,
 ) -> Result<Response, Failure> {
-    cluster.must_lead()?;
-    let Lacking { server } = read(&body).unwrap_or_default();
-    answer(&cluster.issue_tokens(&server).await?)
+    cluster.require_leader()?;
+    let TokensRequest { server } = read(&body).unwrap_or_default();
+    ok_response(&cluster.issue_tokens(&server).await?)
 }
 
 /// Request to create a join token.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-struct Wanted {
+struct CreateTokenRequest {
     /// `agent` or `server`.
     usage: String,
     /// Token lifetime; 0 means that it never expires.
@@ -137,18 +139,18 @@ struct Wanted {
     description: String,
 }
 
-impl Default for Wanted {
+impl Default for CreateTokenRequest {
     fn default() -> Self {
         Self {
             usage: "server".to_owned(),
-            ttl_seconds: token::LIFE.as_secs(),
+            ttl_seconds: token::DEFAULT_LIFETIME.as_secs(),
             description: String::new(),
         }
     }
 }
 
 #[derive(Serialize)]
-struct Invitation {
+struct CreatedToken {
     token: String,
     /// Absent if the token never expires.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -157,18 +159,18 @@ struct Invitation {
 }
 
 /// Creates a join token for an agent or server. Used by `skiff token create` and `skiff cluster add`.
-pub(super) async fn invite(
+pub(super) async fn create_token(
     Shared(cluster): Shared<Cluster>,
     body: Bytes,
 ) -> Result<Response, Failure> {
-    cluster.must_lead()?;
-    let wanted: Wanted = read(&body)?;
+    cluster.require_leader()?;
+    let wanted: CreateTokenRequest = read(&body)?;
     let usage = Usage::parse(&wanted.usage).ok_or_else(|| {
         let why = format!("usage: Unsupported value: {:?}", wanted.usage);
         Status::failure(Reason::BadRequest, why)
     })?;
     let life = (wanted.ttl_seconds > 0).then(|| Duration::from_secs(wanted.ttl_seconds));
-    let terms = Terms {
+    let terms = TokenTerms {
         usage,
         expires: life.map(|life| now().after(life)),
         description: wanted.description,
@@ -178,7 +180,7 @@ pub(super) async fn invite(
     writes.push(token.draft(&terms, &mut stamper()).create());
     // Conflicts are ignored: they only mean that an expired token was already deleted.
     cluster.propose(writes).await?;
-    answer(&Invitation {
+    ok_response(&CreatedToken {
         token: token.text(),
         expires: terms.expires.map(skiff_api::Millis::rfc3339),
         servers: urls(&crate::members::of(&cluster.store().state())),
@@ -187,7 +189,7 @@ pub(super) async fn invite(
 
 impl Cluster {
     /// Adds the new member to the member list.
-    async fn admit(&self, applicant: &Applicant) -> Result<Admission, Status> {
+    async fn admit(&self, applicant: &ServerJoinRequest) -> Result<Admission, Status> {
         self.change_list(|list, status| {
             let admission = admission::admit(list, status, applicant).map_err(refuse)?;
             Ok((admission.members.clone(), admission))
@@ -203,11 +205,11 @@ impl Cluster {
                 "removing the member left by an earlier join attempt"
             );
             let removed = self.store().change_members(MemberChange::Remove(*id)).await;
-            removed.map_err(|err| unchanged(&err))?;
+            removed.map_err(|err| change_error_status(&err))?;
         }
         let add = MemberChange::AddLearner(admission.member.id);
         let added = self.store().change_members(add).await;
-        added.map_err(|err| unchanged(&err))
+        added.map_err(|err| change_error_status(&err))
     }
 
     async fn issue_tokens(&self, server: &str) -> Result<Tokens, Status> {
@@ -225,13 +227,13 @@ impl Cluster {
         let Announcement { member, formats } = announcement;
         check_name("server", &member.name)?;
         admission::check_address(&member.address).map_err(refuse)?;
-        self.must_lead()?;
+        self.require_leader()?;
         let _changing = self.0.changing.lock().await;
         self.change_list(|list, status| {
             let mut members = list.members.clone();
             members.remove(&member.id);
             if role(status, member.id).is_none() {
-                return Err(gone());
+                return Err(removed_error());
             }
             crate::members::format::check(&members, *formats).map_err(refuse)?;
             let taken = members.values().find(|one| one.name == member.name);
@@ -249,7 +251,7 @@ impl Cluster {
     }
 }
 
-fn gone() -> Status {
+fn removed_error() -> Status {
     let why = "this server was removed from the cluster; stop it, and move its data directory away \
                before it joins again";
     Status::failure(Reason::Forbidden, why)

@@ -8,44 +8,44 @@ use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
 use super::Cluster;
-use crate::members::agreement::{Sightings, Step, plan};
+use crate::members::agreement::{ConditionTimers, Step, next_step};
 use crate::members::of;
 
 /// Interval between passes. The timeouts that it checks are measured in seconds.
-const PACE: Duration = Duration::from_millis(250);
+const INTERVAL: Duration = Duration::from_millis(250);
 
 /// Runs the loop whenever this server is the leader, until `stop` is cancelled.
 pub async fn run(cluster: Cluster, stop: CancellationToken) {
-    let looking = async {
+    let reconciling = async {
         let mut leadership = cluster.store().leadership();
         while leadership.wait_for(|leads| *leads).await.is_ok() {
             let deposed = async { leadership.wait_for(|leads| !*leads).await.is_ok() };
             tokio::select! {
-                () = look(&cluster) => {}
+                () = reconcile_forever(&cluster) => {}
                 ended = deposed => if !ended { return },
             }
         }
     };
-    stop.run_until_cancelled(looking).await;
+    stop.run_until_cancelled(reconciling).await;
 }
 
 /// Reconciles the membership periodically until the future is dropped.
-async fn look(cluster: &Cluster) {
-    let mut pace = tokio::time::interval(PACE);
-    pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut sightings = Sightings::default();
+async fn reconcile_forever(cluster: &Cluster) {
+    let mut ticker = tokio::time::interval(INTERVAL);
+    ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut sightings = ConditionTimers::default();
     let begun = Instant::now();
     loop {
-        pace.tick().await;
+        ticker.tick().await;
         // Skip this pass if a membership change is in progress.
         let Ok(_changing) = cluster.0.changing.try_lock() else {
             continue;
         };
         let store = cluster.store();
         let (members, status) = (of(&store.state()), store.status());
-        if let Some(step) = plan(&members, &status, &mut sightings, begun.elapsed()) {
+        if let Some(step) = next_step(&members, &status, &mut sightings, begun.elapsed()) {
             // A failed step is retried by the next pass.
-            if let Err(why) = cluster.take(step).await {
+            if let Err(why) = cluster.apply_step(step).await {
                 tracing::warn!(?step, why, "membership change failed; will retry");
             }
         }
@@ -53,7 +53,7 @@ async fn look(cluster: &Cluster) {
 }
 
 impl Cluster {
-    async fn take(&self, step: Step) -> Result<(), String> {
+    async fn apply_step(&self, step: Step) -> Result<(), String> {
         let change = match step {
             Step::Promote(id) => MemberChange::Promote(id),
             Step::RemoveLearner(id) => MemberChange::Remove(id),

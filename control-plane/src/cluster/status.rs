@@ -11,7 +11,7 @@ use skiff_api::Millis;
 use skiff_store::raft::RaftStatus;
 use tokio::time::timeout;
 
-use super::{Cluster, Who, answer};
+use super::{Cluster, OptionalIdentity, ok_response};
 use crate::join::Failure;
 use crate::members::{Members, Role, agreement, is_active, role, write_format};
 
@@ -19,14 +19,14 @@ use crate::members::{Members, Role, agreement, is_active, role, write_format};
 pub(super) const STATUS: &str = "/skiff/v1/cluster/status";
 
 /// Query string that requests only this server's local view, without contacting other servers.
-const OWN: &str = "own";
+const LOCAL_QUERY: &str = "own";
 
 /// Timeout for querying another server's disk state. A healthy server responds immediately.
-const ANSWER_MAX: Duration = Duration::from_secs(1);
+const PEER_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Serialize)]
 struct Servers<'a> {
-    servers: Vec<Place<'a>>,
+    servers: Vec<ServerAddress<'a>>,
     leader: Option<u64>,
     /// Hex SHA-256 hashes of the trusted CAs, the signing CA first. An agent with a different list renews its
     /// certificate.
@@ -34,7 +34,7 @@ struct Servers<'a> {
 }
 
 #[derive(Serialize)]
-struct Place<'a> {
+struct ServerAddress<'a> {
     id: u64,
     name: &'a str,
     address: &'a str,
@@ -43,7 +43,7 @@ struct Place<'a> {
 /// The cluster as one server sees it.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct View {
+struct ClusterView {
     /// The current leader, if any.
     leader: Option<u64>,
     /// The server that produced this view.
@@ -82,12 +82,12 @@ struct MemberView {
 /// Lists the servers. Agents connect to all of them.
 pub(super) async fn servers(Shared(cluster): Shared<Cluster>) -> Result<Response, Failure> {
     let members = crate::members::of(&cluster.store().state());
-    let servers = members.values().map(|member| Place {
+    let servers = members.values().map(|member| ServerAddress {
         id: member.id,
         name: &member.name,
         address: &member.address,
     });
-    answer(&Servers {
+    ok_response(&Servers {
         servers: servers.collect(),
         leader: cluster.store().status().leader,
         authorities: cluster.0.pki.authorities().hashes(),
@@ -97,26 +97,30 @@ pub(super) async fn servers(Shared(cluster): Shared<Cluster>) -> Result<Response
 /// Reports the cluster status: the leader's view if the leader is reachable, otherwise the local one.
 pub(super) async fn status(
     Shared(cluster): Shared<Cluster>,
-    who: Who,
+    who: OptionalIdentity,
     RawQuery(query): RawQuery,
 ) -> Result<Response, Failure> {
     let own = || {
         let members = crate::members::of(&cluster.store().state());
-        let end = cluster.0.pki.authorities().signing().end();
-        View {
+        let end = cluster.0.pki.authorities().signing().expires_at();
+        ClusterView {
             ca_expires: end.map(Millis::rfc3339),
             ..view(&members, &cluster.store().status())
         }
     };
-    if query.as_deref() == Some(OWN) {
-        return answer(&own());
+    if query.as_deref() == Some(LOCAL_QUERY) {
+        return ok_response(&own());
     }
     // A request from another server has already been forwarded once, so do not forward it again.
     let asked_by_server = who.is_some_and(|Extension(who)| who.is_server());
     let elsewhere = !cluster.store().is_leader() && !asked_by_server;
     if let Some(leader) = cluster.leader().filter(|_| elsewhere) {
-        match cluster.ask(&leader.address, STATUS).get::<View>().await {
-            Ok(view) => return answer(&view),
+        match cluster
+            .server_request(&leader.address, STATUS)
+            .get::<ClusterView>()
+            .await
+        {
+            Ok(view) => return ok_response(&view),
             Err(err) => {
                 tracing::debug!(error = %err, "cannot get the cluster status from the leader")
             }
@@ -128,22 +132,22 @@ pub(super) async fn status(
         .iter_mut()
         .filter(|one| one.active == Some(true));
     let asked = others.filter(|one| one.disk_full.is_none());
-    join_all(asked.map(|one| ask_for_disk(&cluster, one))).await;
-    answer(&view)
+    join_all(asked.map(|one| fetch_disk_state(&cluster, one))).await;
+    ok_response(&view)
 }
 
 /// Asks a server whether its disk is full. Leaves the field unset on a failure or timeout.
-async fn ask_for_disk(cluster: &Cluster, member: &mut MemberView) {
-    let path = format!("{STATUS}?{OWN}");
-    let ask = cluster.ask(&member.address, &path);
-    let Ok(Ok(theirs)) = timeout(ANSWER_MAX, ask.get::<View>()).await else {
+async fn fetch_disk_state(cluster: &Cluster, member: &mut MemberView) {
+    let path = format!("{STATUS}?{LOCAL_QUERY}");
+    let ask = cluster.server_request(&member.address, &path);
+    let Ok(Ok(theirs)) = timeout(PEER_TIMEOUT, ask.get::<ClusterView>()).await else {
         return;
     };
     let itself = theirs.members.iter().find(|one| one.id == member.id);
     member.disk_full = itself.and_then(|one| one.disk_full);
 }
 
-fn view(members: &Members, status: &RaftStatus) -> View {
+fn view(members: &Members, status: &RaftStatus) -> ClusterView {
     let leads = status.leader == Some(status.member);
     let listed = members.values().map(|member| {
         let mut view = follower(status, member.id, leads);
@@ -155,7 +159,7 @@ fn view(members: &Members, status: &RaftStatus) -> View {
     let group = status.voters.iter().chain(&status.learners);
     let unlisted = group.filter(|id| !members.contains_key(id));
     let unlisted = unlisted.map(|id| follower(status, *id, leads));
-    View {
+    ClusterView {
         leader: status.leader,
         answered_by: status.member,
         format: write_format(members),

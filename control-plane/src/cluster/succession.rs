@@ -13,38 +13,38 @@ use skiff_api::{Millis, Reason, Status};
 use skiff_engine::Write;
 use tokio::time::timeout;
 
-use super::{Cluster, answer, refuse, retry, stamper};
+use super::{Cluster, ok_response, refuse, retry, stamper};
 use crate::join::{Failure, read};
 use crate::members::{Member, Members, write_format};
 use crate::pki::{Ca, PkiError};
-use crate::succession::{FOLLOWED_SINCE, Stage, Succession, dependents};
+use crate::succession::{CA_ROTATION_SINCE, CaRotation, Stage, nodes_on_other_ca};
 use crate::{instance, token};
 
 /// Route at which administrators view and advance the CA rotation.
 pub(super) const PATH: &str = "/skiff/v1/cluster/ca";
 /// Route at which a server reports the rotation step that it has reached.
-pub(super) const FOLLOWED: &str = "/skiff/v1/servers/ca";
+pub(super) const PROGRESS_PATH: &str = "/skiff/v1/servers/ca";
 
 /// Timeout for querying another server's step. A healthy server responds immediately.
-const ANSWER_MAX: Duration = Duration::from_secs(1);
+const PEER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Progress of the CA rotation.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct View {
+struct CaRotationView {
     /// `introduced`, `in-use` or `settled`.
     stage: &'static str,
     /// The SHA-256 of the newest CA's certificate, in hex.
     ca: String,
     /// When the newest CA expires.
     expires: Option<String>,
-    servers: Vec<Party>,
-    nodes: Vec<Party>,
+    servers: Vec<Participant>,
+    nodes: Vec<Participant>,
 }
 
 /// A server or a node.
 #[derive(Serialize)]
-struct Party {
+struct Participant {
     name: String,
     /// Whether it has completed the current stage.
     ready: bool,
@@ -52,13 +52,13 @@ struct Party {
 
 /// The rotation step that a server has reached.
 #[derive(Serialize, Deserialize)]
-struct Followed {
+struct RotationProgress {
     step: u64,
 }
 
 /// An administrator's request to advance the rotation.
 #[derive(Deserialize)]
-struct Wanted {
+struct RotationRequest {
     #[serde(rename = "do")]
     what: Change,
     /// Proceed even if some nodes would be locked out.
@@ -75,17 +75,19 @@ enum Change {
 
 /// Reports the rotation stage and which servers and nodes are not ready yet.
 pub(super) async fn status(Shared(cluster): Shared<Cluster>) -> Result<Response, Failure> {
-    answer(&cluster.succession_view().await)
+    ok_response(&cluster.ca_rotation_view().await)
 }
 
 /// Reports this server's rotation step, after catching up. The leader calls this before it responds to `rotate-ca`, so
 /// every server that is reported as ready has a current `admin.kubeconfig`.
-pub(super) async fn followed(Shared(cluster): Shared<Cluster>) -> Result<Response, Failure> {
+pub(super) async fn progress(Shared(cluster): Shared<Cluster>) -> Result<Response, Failure> {
     // Without a quorum, fall back to the local state.
-    drop(timeout(ANSWER_MAX / 2, cluster.store().read()).await);
-    cluster.follow_succession().map_err(|err| unkept(&err))?;
+    drop(timeout(PEER_TIMEOUT / 2, cluster.store().read()).await);
+    cluster
+        .apply_ca_rotation()
+        .map_err(|err| pki_error_status(&err))?;
     let step = cluster.0.pki.authorities().step();
-    answer(&Followed { step })
+    ok_response(&RotationProgress { step })
 }
 
 /// Begins or finishes the rotation.
@@ -93,33 +95,35 @@ pub(super) async fn change(
     Shared(cluster): Shared<Cluster>,
     body: Bytes,
 ) -> Result<Response, Failure> {
-    let wanted: Wanted = read(&body)?;
-    cluster.must_lead()?;
+    let wanted: RotationRequest = read(&body)?;
+    cluster.require_leader()?;
     // Block joins meanwhile: a server that joined now would be missed by the readiness check.
     let changing = cluster.0.changing.lock().await;
     match wanted.what {
         Change::Begin => cluster.introduce_ca().await?,
         Change::Finish => cluster.use_new_ca(wanted.force).await?,
     }
-    cluster.follow_succession().map_err(|err| unkept(&err))?;
+    cluster
+        .apply_ca_rotation()
+        .map_err(|err| pki_error_status(&err))?;
     drop(changing);
-    answer(&cluster.succession_view().await)
+    ok_response(&cluster.ca_rotation_view().await)
 }
 
 impl Cluster {
     /// Updates this server's CAs to the rotation step in the state. Returns whether anything changed.
     ///
     /// # Errors
-    /// As for [`Pki::follow`](crate::pki::Pki::follow).
-    pub(crate) fn follow_succession(&self) -> Result<bool, PkiError> {
-        let Some(to) = Succession::read(&self.store().state()) else {
+    /// As for [`Pki::apply_rotation`](crate::pki::Pki::follow).
+    pub(crate) fn apply_ca_rotation(&self) -> Result<bool, PkiError> {
+        let Some(to) = CaRotation::read(&self.store().state()) else {
             return Ok(false);
         };
-        let is_news = self.0.pki.follow(&to)?;
-        if is_news {
-            tracing::info!(stage = to.stage.word(), "applied a CA rotation step");
+        let changed = self.0.pki.apply_rotation(&to)?;
+        if changed {
+            tracing::info!(stage = to.stage.name(), "applied a CA rotation step");
         }
-        Ok(is_news)
+        Ok(changed)
     }
 
     /// Retires the old CA once every server presents a certificate from the new one. The leader calls this
@@ -127,22 +131,22 @@ impl Cluster {
     ///
     /// # Errors
     /// If the write fails.
-    pub(crate) async fn settle_succession(&self) -> Result<(), Status> {
+    pub(crate) async fn settle_ca_rotation(&self) -> Result<(), Status> {
         let state = self.store().state();
-        let Some(Succession { step, stage }) = Succession::read(&state) else {
+        let Some(CaRotation { step, stage }) = CaRotation::read(&state) else {
             return Ok(());
         };
         let Stage::InUse { ca, .. } = stage else {
             return Ok(());
         };
         if !self
-            .behind(&crate::members::of(&state), step)
+            .lagging_servers(&crate::members::of(&state), step)
             .await
             .is_empty()
         {
             return Ok(());
         }
-        self.go_on_to(step + 1, Stage::Settled { ca }, Vec::new())
+        self.advance_rotation(step + 1, Stage::Settled { ca }, Vec::new())
             .await?;
         tracing::info!("the cluster's old CA is no longer trusted");
         Ok(())
@@ -152,7 +156,7 @@ impl Cluster {
     async fn introduce_ca(&self) -> Result<(), Status> {
         let (list, _) = self.view().await?;
         let state = self.store().state();
-        let found = Succession::read(&state);
+        let found = CaRotation::read(&state);
         match found.as_ref().map(|found| &found.stage) {
             Some(Stage::Introduced { .. }) => return Ok(()),
             Some(Stage::InUse { .. }) => {
@@ -161,11 +165,11 @@ impl Cluster {
             }
             Some(Stage::Settled { .. }) | None => {}
         }
-        if write_format(&list.members) < FOLLOWED_SINCE {
+        if write_format(&list.members) < CA_ROTATION_SINCE {
             let older = list
                 .members
                 .values()
-                .filter(|one| one.format < FOLLOWED_SINCE);
+                .filter(|one| one.format < CA_ROTATION_SINCE);
             let older: Vec<&str> = older.map(|one| one.name.as_str()).collect();
             return Err(refuse(format!(
                 "these servers are too old to support CA rotation; upgrade them first: {}",
@@ -178,11 +182,11 @@ impl Cluster {
         let step = found.map_or(0, |found| found.step).max(own.step()) + 1;
         let (ca, key) = match own.introduced() {
             Some(begun) => begun,
-            None => Ca::make().map_err(|err| unkept(&err))?,
+            None => Ca::generate().map_err(|err| pki_error_status(&err))?,
         };
-        let name = instance::keep(&state, &own.shown().hash(), &mut stamper());
+        let name = instance::ensure_stored(&state, &own.serving().hash(), &mut stamper());
         let stage = Stage::Introduced { ca, key };
-        self.go_on_to(step, stage, name.into_iter().collect())
+        self.advance_rotation(step, stage, name.into_iter().collect())
             .await?;
         tracing::info!("created a new cluster CA; the old one is still trusted");
         Ok(())
@@ -192,8 +196,8 @@ impl Cluster {
     async fn use_new_ca(&self, force: bool) -> Result<(), Status> {
         let (list, _) = self.view().await?;
         let state = self.store().state();
-        let succession = Succession::read(&state);
-        let (step, ca) = match succession.map(|found| (found.step, found.stage)) {
+        let rotation = CaRotation::read(&state);
+        let (step, ca) = match rotation.map(|found| (found.step, found.stage)) {
             Some((step, Stage::Introduced { ca, .. })) => (step, ca),
             Some((_, Stage::InUse { .. })) => return Ok(()),
             Some((_, Stage::Settled { .. })) | None => {
@@ -201,7 +205,7 @@ impl Cluster {
                 return Err(refuse(why));
             }
         };
-        let late = self.behind(&list.members, step).await;
+        let late = self.lagging_servers(&list.members, step).await;
         if !late.is_empty() {
             return Err(refuse(format!(
                 "these servers do not have the new CA yet and would be locked out: {}; start them, or \
@@ -210,7 +214,7 @@ impl Cluster {
             )));
         }
         let own = self.0.pki.authorities();
-        let late = dependents(&state, &own.signing().hash());
+        let late = nodes_on_other_ca(&state, &own.signing().hash());
         if !force && !late.is_empty() {
             return Err(refuse(format!(
                 "these nodes have no certificate from the new CA yet and would be locked out: {}; start \
@@ -218,18 +222,23 @@ impl Cluster {
                 names(&late)
             )));
         }
-        let old = own.shown().pem().to_owned();
+        let old = own.serving().pem().to_owned();
         // Every existing join token contains the hash of the old CA.
         let tokens = token::revoke_all(&state);
-        self.go_on_to(step + 1, Stage::InUse { ca, old }, tokens)
+        self.advance_rotation(step + 1, Stage::InUse { ca, old }, tokens)
             .await?;
         tracing::info!("the servers now present certificates from the new CA");
         Ok(())
     }
 
-    async fn go_on_to(&self, step: u64, stage: Stage, mut more: Vec<Write>) -> Result<(), Status> {
+    async fn advance_rotation(
+        &self,
+        step: u64,
+        stage: Stage,
+        mut more: Vec<Write>,
+    ) -> Result<(), Status> {
         let state = self.store().state();
-        more.extend(Succession { step, stage }.write(&state, &mut stamper()));
+        more.extend(CaRotation { step, stage }.write(&state, &mut stamper()));
         if self.propose(more).await? {
             return Ok(());
         }
@@ -238,7 +247,7 @@ impl Cluster {
     }
 
     /// Names of the servers that have not reached `step`, including unreachable ones.
-    async fn behind(&self, members: &Members, step: u64) -> Vec<String> {
+    async fn lagging_servers(&self, members: &Members, step: u64) -> Vec<String> {
         let asked = members.values().map(async |member| {
             let has_followed = self
                 .step_of(member)
@@ -253,39 +262,39 @@ impl Cluster {
         if member.id == self.store().status().member {
             return Some(self.0.pki.authorities().step());
         }
-        let ask = self.ask(&member.address, FOLLOWED);
-        let answer = timeout(ANSWER_MAX, ask.get::<Followed>()).await;
+        let ask = self.server_request(&member.address, PROGRESS_PATH);
+        let answer = timeout(PEER_TIMEOUT, ask.get::<RotationProgress>()).await;
         Some(answer.ok()?.ok()?.step)
     }
 
-    async fn succession_view(&self) -> View {
+    async fn ca_rotation_view(&self) -> CaRotationView {
         let state = self.store().state();
-        let found = Succession::read(&state);
+        let found = CaRotation::read(&state);
         let own = self.0.pki.authorities();
         let members = crate::members::of(&state);
         let late = match &found {
-            Some(found) => self.behind(&members, found.step).await,
+            Some(found) => self.lagging_servers(&members, found.step).await,
             None => Vec::new(),
         };
         let newest = own.signing();
-        let is_under_way = found.as_ref().is_some_and(Succession::is_under_way);
+        let is_under_way = found.as_ref().is_some_and(CaRotation::is_in_progress);
         let left = match is_under_way {
-            true => dependents(&state, &newest.hash()),
+            true => nodes_on_other_ca(&state, &newest.hash()),
             false => Vec::new(),
         };
         let nodes = crate::succession::certified(&state);
-        View {
-            stage: found.map_or("settled", |found| found.stage.word()),
+        CaRotationView {
+            stage: found.map_or("settled", |found| found.stage.name()),
             ca: newest.hash(),
-            expires: newest.end().map(Millis::rfc3339),
-            servers: parties(members.into_values().map(|member| member.name), &late),
-            nodes: parties(nodes, &left),
+            expires: newest.expires_at().map(Millis::rfc3339),
+            servers: participants(members.into_values().map(|member| member.name), &late),
+            nodes: participants(nodes, &left),
         }
     }
 }
 
-fn parties(names: impl IntoIterator<Item = String>, late: &[String]) -> Vec<Party> {
-    let party = |name: String| Party {
+fn participants(names: impl IntoIterator<Item = String>, late: &[String]) -> Vec<Participant> {
+    let party = |name: String| Participant {
         ready: !late.contains(&name),
         name,
     };
@@ -303,7 +312,7 @@ fn names(all: &[String]) -> String {
     }
 }
 
-pub(super) fn unkept(err: &PkiError) -> Status {
+pub(super) fn pki_error_status(err: &PkiError) -> Status {
     let causes = std::iter::successors(std::error::Error::source(err), |cause| cause.source());
     let why = causes.fold(err.to_string(), |line, cause| format!("{line}: {cause}"));
     Status::failure(Reason::InternalError, why)

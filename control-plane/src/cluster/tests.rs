@@ -16,13 +16,13 @@ use skiff_engine::Stamper;
 use skiff_store::Store;
 use tempfile::TempDir;
 
-use crate::ask::{Ask, AskError};
-use crate::joining::Invitation;
+use crate::ask::{ServerRequest, ServerRequestError};
+use crate::joining::JoinOptions;
 use crate::members::record::Record;
 use crate::members::{FORMAT, Member, of, write_format};
 use crate::pki::joining_tls;
 use crate::server::{Server, ServerConfig, ServerError};
-use crate::token::{Terms, Token, Usage};
+use crate::token::{Token, TokenTerms, Usage};
 
 /// What takes longer on a loaded machine than this will not happen at all.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -59,8 +59,8 @@ impl Running {
         text.trim().to_owned()
     }
 
-    fn invitation(&self) -> Invitation {
-        Invitation {
+    fn invitation(&self) -> JoinOptions {
+        JoinOptions {
             servers: vec![self.server.url.clone()],
             token: Some(self.token(Usage::Server)),
             token_file: None,
@@ -68,10 +68,15 @@ impl Running {
     }
 
     /// Asks with one of the certificates in the data directory: `admin` or `server`.
-    async fn ask(&self, who: &str, path: &str, body: Option<Value>) -> Result<Value, AskError> {
+    async fn ask(
+        &self,
+        who: &str,
+        path: &str,
+        body: Option<Value>,
+    ) -> Result<Value, ServerRequestError> {
         let tls = Arc::new(tls(self.dir.path(), who));
         let address = self.address();
-        let ask = Ask {
+        let ask = ServerRequest {
             address: &address,
             tls,
             path,
@@ -84,10 +89,10 @@ impl Running {
     }
 
     /// Asks to join with a token.
-    async fn join(&self, token: &str, body: Value) -> Result<Value, AskError> {
+    async fn join(&self, token: &str, body: Value) -> Result<Value, ServerRequestError> {
         let hash = Token::parse(token).unwrap().ca_hash().to_owned();
         let address = self.address();
-        let ask = Ask {
+        let ask = ServerRequest {
             address: &address,
             tls: Arc::new(joining_tls(&hash).unwrap()),
             path: super::JOIN,
@@ -103,7 +108,7 @@ impl Running {
             .ca_hash()
             .to_owned();
         let token = Token::generate(&hash);
-        let terms = Terms {
+        let terms = TokenTerms {
             usage,
             expires: Some(Millis(expires)),
             description: "a test".into(),
@@ -134,9 +139,9 @@ fn applicant(name: &str, port: u16) -> Value {
 }
 
 #[track_caller]
-fn refused(answer: Result<Value, AskError>, code: u16, words: &str) {
+fn refused(answer: Result<Value, ServerRequestError>, code: u16, words: &str) {
     match answer {
-        Err(AskError::Refused(status)) => {
+        Err(ServerRequestError::Refused(status)) => {
             assert_eq!(status.code, code, "{}", status.message);
             assert!(
                 status.message.contains(words),
@@ -270,7 +275,7 @@ async fn who_may_not_join_is_told_why() {
     // And the other way round: a server's token makes no node.
     let request = json!({"node": "n", "agentId": "x", "csr": ""});
     let address = a.address();
-    let ask = Ask {
+    let ask = ServerRequest {
         address: &address,
         tls: Arc::new(joining_tls(&hash).unwrap()),
         path: "/skiff/v1/join",
@@ -290,7 +295,7 @@ async fn only_administrators_and_servers_look_after_the_servers() {
         .to_owned();
     let tls = Arc::new(joining_tls(&hash).unwrap());
     for path in ["/skiff/v1/servers", "/skiff/v1/cluster/status"] {
-        let nobody = Ask {
+        let nobody = ServerRequest {
             address: &address,
             tls: tls.clone(),
             path,
@@ -304,7 +309,7 @@ async fn only_administrators_and_servers_look_after_the_servers() {
         "cluster/token",
         "servers/tokens",
     ] {
-        let nobody = Ask {
+        let nobody = ServerRequest {
             address: &address,
             tls: tls.clone(),
             path: &format!("/skiff/v1/{path}"),
@@ -404,7 +409,7 @@ async fn a_joined_server_knows_who_it_is_and_does_not_join_twice() {
     let a = founder().await;
     let dir = tempfile::tempdir().unwrap();
     let mut joining = config(dir.path(), "b");
-    joining.invitation = a.invitation();
+    joining.join = a.invitation();
     let b = Server::start(joining.clone()).await.unwrap();
     until(|| b.store().status().member == 2).await;
     let record = Record::load(dir.path()).unwrap().unwrap();
@@ -415,7 +420,7 @@ async fn a_joined_server_knows_who_it_is_and_does_not_join_twice() {
     let ca = |dir: &Path| std::fs::read_to_string(dir.join("pki/ca.crt")).unwrap();
     assert_eq!(ca(dir.path()), ca(a.dir.path()));
     b.stop().await;
-    joining.invitation.token = Some("no token at all".into());
+    joining.join.token = Some("no token at all".into());
     let b = Server::start(joining).await.unwrap();
     until(|| b.store().status().member == 2).await;
     b.stop().await;
@@ -426,7 +431,7 @@ async fn a_joined_server_knows_who_it_is_and_does_not_join_twice() {
 async fn a_server_that_cannot_join_says_what_to_do() {
     let (a, other) = (founder().await, founder().await);
     let right = a.invitation();
-    let with = |change: &dyn Fn(&mut Invitation)| {
+    let with = |change: &dyn Fn(&mut JoinOptions)| {
         let mut invitation = right.clone();
         change(&mut invitation);
         invitation
@@ -455,7 +460,7 @@ async fn a_server_that_cannot_join_says_what_to_do() {
     for (invitation, words) in cases {
         let dir = tempfile::tempdir().unwrap();
         let mut joining = config(dir.path(), "b");
-        joining.invitation = invitation;
+        joining.join = invitation;
         match Server::start(joining).await {
             Err(ServerError::Join(err)) => {
                 assert!(err.to_string().contains(words), "{err}: {words}");
@@ -472,7 +477,7 @@ async fn a_server_that_cannot_join_says_what_to_do() {
 async fn joined(name: &str, first: &Running) -> Running {
     let dir = tempfile::tempdir().unwrap();
     let mut joining = config(dir.path(), name);
-    joining.invitation = first.invitation();
+    joining.join = first.invitation();
     let server = Server::start(joining).await.unwrap();
     Running { server, dir }
 }

@@ -12,7 +12,7 @@ use serde_json::json;
 use skiff_api::{Kind, Reason, Status};
 use skiff_engine::Write;
 
-use super::{Cluster, answer, stamper};
+use super::{Cluster, ok_response, stamper};
 use crate::audit::Entry;
 use crate::auth::MASTERS;
 use crate::authn::users;
@@ -21,11 +21,11 @@ use crate::members::{self, urls, write_format};
 use crate::pki::kubeconfig;
 
 /// Maximum certificate lifetime. No CA is valid for longer.
-const LIFE_MAX: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
+const LIFETIME_MAX: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Wanted {
+struct AddUserRequest {
     name: String,
     groups: Vec<String>,
     ttl_seconds: u64,
@@ -38,8 +38,8 @@ pub(super) async fn add(
     extensions: Extensions,
     body: Bytes,
 ) -> Result<Response, Failure> {
-    cluster.must_lead()?;
-    let Wanted {
+    cluster.require_leader()?;
+    let AddUserRequest {
         name,
         groups,
         ttl_seconds,
@@ -53,7 +53,7 @@ pub(super) async fn add(
         .try_for_each(users::check_name)
         .map_err(bad)?;
     let life = Duration::from_secs(ttl_seconds);
-    if life.is_zero() || life > LIFE_MAX {
+    if life.is_zero() || life > LIFETIME_MAX {
         return Err(bad(
             "the certificate lifetime must be between one second and ten years".to_owned(),
         )
@@ -83,5 +83,5 @@ pub(super) async fn add(
         &certificate,
         &key,
     );
-    answer(&json!({"kubeconfig": kubeconfig, "expires": expires}))
+    ok_response(&json!({"kubeconfig": kubeconfig, "expires": expires}))
 }

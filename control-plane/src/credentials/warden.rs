@@ -13,7 +13,7 @@ use skiff_engine::{Draft, State};
 use skiff_store::{ReadError, Store};
 use tokio::sync::watch;
 
-use super::{KEPT_SINCE, KeyHash, Standing, refused, standing};
+use super::{KEY_BINDING_SINCE, KeyHash, NodeKeyStatus, node_key_status, refused};
 use crate::auth::{self, Identity};
 use crate::handler::{Gate, Handler};
 use crate::http::reply;
@@ -22,27 +22,27 @@ use crate::pki::Authorities;
 use crate::token::Token;
 
 /// Interval at which open connections are checked, and so the longest time that a removed node stays connected.
-const LOOK: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of rejections remembered to avoid duplicate log lines. When it is reached, they are all forgotten.
-const TOLD_MAX: usize = 1024;
+const LOGGED_MAX: usize = 1024;
 /// `Retry-After` for a request whose certificate could not be checked.
 const RETRY_SECONDS: u32 = 1;
 
 /// Checks node certificates for revocation. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Warden {
+pub(crate) struct RevocationCheck {
     store: Store,
     /// Used to check that a join token names the CA that the servers currently present.
     authorities: watch::Receiver<Arc<Authorities>>,
-    told: Arc<Mutex<Told>>,
+    logged: Arc<Mutex<LoggedRejections>>,
 }
 
 /// The rejections that were already logged, by user and key.
-type Told = BTreeMap<(String, Option<KeyHash>), Refusal>;
+type LoggedRejections = BTreeMap<(String, Option<KeyHash>), Refusal>;
 
 /// Reads the [`Identity`] and [`KeyHash`] from the request's extensions. A request forwarded by another server may have
 /// no key hash.
-impl Gate for Warden {
+impl Gate for RevocationCheck {
     type Held = ();
 
     async fn pass(&self, request: Request) -> Result<(Request, ()), Response> {
@@ -59,10 +59,10 @@ impl Gate for Warden {
             return Ok((request, ()));
         };
         let key = extensions.get::<KeyHash>();
-        match self.ask(node, key).await {
+        match self.check(node, key).await {
             Ok(None) => Ok((request, ())),
             Ok(Some(refusal)) => {
-                self.tell(&who.user, key, refusal);
+                self.log_rejection(&who.user, key, refusal);
                 Err(reply::status(&refused(&who.user, refusal)))
             }
             Err(err) => {
@@ -79,30 +79,30 @@ pub(crate) fn refusing(user: &str, refusal: Refusal) -> Handler {
     Handler::new(move |_| std::future::ready(reply::status(&status)))
 }
 
-impl Warden {
+impl RevocationCheck {
     /// Creates the check for a cluster with the given CAs.
     pub(crate) fn new(store: Store, authorities: watch::Receiver<Arc<Authorities>>) -> Self {
         Self {
             store,
             authorities,
-            told: Arc::default(),
+            logged: Arc::default(),
         }
     }
 
     fn is_of_this_ca(&self, token: &Token) -> bool {
-        token.ca_hash() == self.authorities.borrow().shown().hash()
+        token.ca_hash() == self.authorities.borrow().serving().hash()
     }
 
     /// Checks a node's certificate on a new connection. Accepts it if the check needs a leader and there is none.
-    pub(crate) async fn first_look(&self, node: &str, key: &KeyHash) -> Option<Refusal> {
-        self.ask(node, Some(key)).await.unwrap_or(None)
+    pub(crate) async fn check_on_connect(&self, node: &str, key: &KeyHash) -> Option<Refusal> {
+        self.check(node, Some(key)).await.unwrap_or(None)
     }
 
     /// Waits until the node's certificate is revoked, returning immediately if it already is. Meanwhile binds an
     /// unbound node name to this key.
-    pub(crate) async fn refusal(&self, node: &str, key: &KeyHash) -> Refusal {
+    pub(crate) async fn rejection(&self, node: &str, key: &KeyHash) -> Refusal {
         loop {
-            match self.ask(node, Some(key)).await {
+            match self.check(node, Some(key)).await {
                 Ok(Some(refusal)) => return refusal,
                 Ok(None) => self.claim(node, key).await,
                 // Keep the connection: without a leader, the node cannot be removed.
@@ -110,33 +110,35 @@ impl Warden {
                     tracing::debug!(node, error = %err, "cannot check the node's certificate")
                 }
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(CHECK_INTERVAL).await;
         }
     }
 
     /// Returns the reason for rejecting the node, if any.
-    async fn ask(&self, node: &str, key: Option<&KeyHash>) -> Result<Option<Refusal>, ReadError> {
-        let look = |state: &State| match standing(node, key, state) {
-            Standing::Refused(refusal) => Some(refusal),
-            Standing::Good | Standing::Unclaimed => None,
+    async fn check(&self, node: &str, key: Option<&KeyHash>) -> Result<Option<Refusal>, ReadError> {
+        let rejection_in = |state: &State| match node_key_status(node, key, state) {
+            NodeKeyStatus::Refused(refusal) => Some(refusal),
+            NodeKeyStatus::Valid | NodeKeyStatus::Unclaimed => None,
         };
-        let found = look(&self.store.state());
+        let found = rejection_in(&self.store.state());
         if found.is_none() || self.store.is_leader() {
             return Ok(found);
         }
         // The local state may not include a node that has just joined, so check the latest state.
-        Ok(look(&self.store.read().await?))
+        Ok(rejection_in(&self.store.read().await?))
     }
 
     async fn claim(&self, node: &str, key: &KeyHash) {
         let state = self.store.state();
-        if !self.store.is_leader() || standing(node, Some(key), &state) != Standing::Unclaimed {
+        if !self.store.is_leader()
+            || node_key_status(node, Some(key), &state) != NodeKeyStatus::Unclaimed
+        {
             return;
         }
         let Some(found) = state.get(&Key::cluster(Kind::Node, node)) else {
             return;
         };
-        if write_format(&members::of(&state)) < KEPT_SINCE {
+        if write_format(&members::of(&state)) < KEY_BINDING_SINCE {
             return;
         }
         let mut draft = Draft::of(found);
@@ -153,19 +155,19 @@ impl Warden {
     }
 
     /// Logs a rejection, unless it was already logged.
-    pub(crate) fn tell(&self, who: &str, key: Option<&KeyHash>, refusal: Refusal) {
-        let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
-        if told.len() >= TOLD_MAX {
-            told.clear();
+    pub(crate) fn log_rejection(&self, who: &str, key: Option<&KeyHash>, refusal: Refusal) {
+        let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
+        if logged.len() >= LOGGED_MAX {
+            logged.clear();
         }
-        if told.insert((who.to_owned(), key.cloned()), refusal) != Some(refusal) {
+        if logged.insert((who.to_owned(), key.cloned()), refusal) != Some(refusal) {
             tracing::info!(who, reason = refusal.word(), "rejected a certificate");
         }
     }
     /// Forgets a user's logged rejections after it has rejoined, so that a new one is logged again.
     pub(crate) fn forget(&self, who: &str) {
-        let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
-        told.retain(|(told, _), _| told != who);
+        let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
+        logged.retain(|(logged, _), _| logged != who);
     }
 }
 

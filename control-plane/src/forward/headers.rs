@@ -20,7 +20,7 @@ const KEY: HeaderName = HeaderName::from_static("skiff-key");
 /// Response header: the server is not the leader, and the request had no effect.
 const NOT_LEADER: HeaderName = HeaderName::from_static("skiff-not-leader");
 /// Common prefix of these headers.
-const OURS: &str = "skiff-";
+const SKIFF_PREFIX: &str = "skiff-";
 
 /// Hop-by-hop headers (RFC 9110, 7.6.1), plus those that the next connection sets itself.
 const HOP_BY_HOP: [HeaderName; 11] = [
@@ -77,7 +77,7 @@ pub(crate) fn is_forwarded(headers: &HeaderMap) -> bool {
 
 /// Converts the headers of a forwarded request into the extensions that the listener attaches to a direct request.
 /// Returns `false` if the identity is not valid UTF-8.
-pub(crate) fn take_in<B>(request: &mut Request<B>) -> bool {
+pub(crate) fn attach_identity<B>(request: &mut Request<B>) -> bool {
     let text = |value: &HeaderValue| String::from_utf8(value.as_bytes().to_vec()).ok();
     let headers = request.headers();
     let user = headers.get(USER).map(text);
@@ -130,7 +130,7 @@ pub(crate) fn strip(headers: &mut HeaderMap) {
         .collect();
     let ours = headers
         .keys()
-        .filter(|name| name.as_str().starts_with(OURS));
+        .filter(|name| name.as_str().starts_with(SKIFF_PREFIX));
     let dropped: Vec<HeaderName> = ours.cloned().chain(listed).chain(HOP_BY_HOP).collect();
     for name in dropped {
         headers.remove(name);
@@ -169,7 +169,7 @@ mod tests {
         assert!(is_forwarded(&sent));
         let mut request = Request::new(());
         *request.headers_mut() = sent;
-        assert!(take_in(&mut request));
+        assert!(attach_identity(&mut request));
         assert_eq!(request.extensions().get::<Identity>(), Some(&client));
         assert_eq!(request.extensions().get::<Origin>(), Some(&origin));
         assert_eq!(request.extensions().get::<KeyHash>(), Some(&key));
@@ -190,7 +190,7 @@ mod tests {
         assert_eq!(names(&sent), ["skiff-forwarded"]);
         let mut request = Request::new(());
         *request.headers_mut() = sent;
-        assert!(take_in(&mut request));
+        assert!(attach_identity(&mut request));
         assert!(request.extensions().get::<Identity>().is_none());
     }
 

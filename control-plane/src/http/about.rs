@@ -15,10 +15,10 @@ use super::path::Route;
 use super::reply::{self, Refused};
 use super::{Api, access, discovery, metrics, not_allowed, not_found, openapi};
 use crate::audit::Entry;
-use crate::auth::{What, Who, permit};
+use crate::auth::{AccessRequest, Requester, permit};
 
 /// How long the result of a readiness check is cached.
-const READY_FOR: Duration = Duration::from_millis(100);
+const READINESS_CACHE_TTL: Duration = Duration::from_millis(100);
 
 /// Body of the `/readyz` response when the server's disk is full.
 const DISK_FULL: &str = "the disk is full: reads are served, but larger writes are refused; free space in the data directory's \
@@ -29,7 +29,7 @@ impl Api {
     pub(super) async fn about(
         &self,
         route: &Route,
-        who: &Who<'_>,
+        who: &Requester<'_>,
         parts: &Parts,
         body: Body,
     ) -> Result<Response, Refused> {
@@ -63,7 +63,12 @@ impl Api {
         }
     }
 
-    async fn permit_about(&self, route: &Route, who: &Who<'_>, path: &str) -> Result<(), Refused> {
+    async fn permit_about(
+        &self,
+        route: &Route,
+        who: &Requester<'_>,
+        path: &str,
+    ) -> Result<(), Refused> {
         if let Route::Usage(target) = route {
             let (name, namespace) = (
                 target.name.as_deref(),
@@ -71,13 +76,13 @@ impl Api {
             );
             let verb = if name.is_some() { "get" } else { "list" };
             let action = Action::new(verb, usage::GROUP, target.kind().info().plural, name);
-            return permit(&self.store, who, &What::Action(namespace, action)).await;
+            return permit(&self.store, who, &AccessRequest::Action(namespace, action)).await;
         }
         let Route::Review(asked, namespace) = route else {
             return permit(
                 &self.store,
                 who,
-                &What::Path {
+                &AccessRequest::Path {
                     method: "GET",
                     path,
                 },
@@ -87,32 +92,32 @@ impl Api {
         let (group, plural) = (asked.group(), asked.plural());
         let path = format!("/apis/{group}/v1/{plural}");
         let what = match asked.is_own() {
-            true => What::Path {
+            true => AccessRequest::Path {
                 method: "POST",
                 path: &path,
             },
-            false => What::Action(namespace, Action::new("create", group, &plural, None)),
+            false => AccessRequest::Action(namespace, Action::new("create", group, &plural, None)),
         };
         permit(&self.store, who, &what).await
     }
 
     /// Handles a health check. `/readyz` succeeds if reads and writes would be served; liveness checks always succeed.
     async fn health(&self, path: &str) -> Response {
-        let trouble = match path.starts_with("/readyz") {
+        let failure = match path.starts_with("/readyz") {
             false => None,
             true if !self.is_ready().await => Some("there is no leader"),
             true => self.store.status().disk_full.then_some(DISK_FULL),
         };
-        let code = match trouble {
+        let code = match failure {
             None => StatusCode::OK,
             Some(_) => StatusCode::SERVICE_UNAVAILABLE,
         };
-        reply::full(code, reply::TEXT, trouble.unwrap_or("ok"))
+        reply::full(code, reply::TEXT, failure.unwrap_or("ok"))
     }
 
     async fn is_ready(&self) -> bool {
         let mut known = self.ready.lock().await;
-        let fresh = known.filter(|(at, _)| at.elapsed() < READY_FOR);
+        let fresh = known.filter(|(at, _)| at.elapsed() < READINESS_CACHE_TTL);
         if let Some((_, ready)) = fresh {
             return ready;
         }

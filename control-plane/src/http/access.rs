@@ -17,7 +17,7 @@ use super::json::{at, set};
 use super::reply::{self, Refused, refuse};
 use super::request::{now, user_info};
 use super::{Api, body, create, is_heavy};
-use crate::auth::{Attributes, Identity, What, Who, authorize};
+use crate::auth::{AccessRequest, Attributes, Identity, Requester, authorize};
 use crate::authn::account::AUDIENCES;
 
 /// The kind of a review request.
@@ -107,7 +107,7 @@ impl Review {
 ///
 /// # Errors
 /// 400, 413 or 415 if the body cannot be read.
-pub(super) async fn question(
+pub(super) async fn read_unstored(
     api_version: &str,
     kind: &str,
     headers: &HeaderMap,
@@ -138,7 +138,7 @@ pub(super) async fn question(
 pub(super) async fn review(
     api: &Api,
     who: &Identity,
-    (asked, namespace): (Review, &str),
+    (requested, namespace): (Review, &str),
     parts: &Parts,
     body: Body,
 ) -> Result<Response, Refused> {
@@ -147,16 +147,16 @@ pub(super) async fn review(
     } else {
         "v1"
     };
-    let version = format!("{}/{version}", asked.group());
-    let mut review = match asked == Review::Subject {
+    let version = format!("{}/{version}", requested.group());
+    let mut review = match requested == Review::Subject {
         // A SelfSubjectReview has no spec, so the body is not read.
         true => {
-            json!({"apiVersion": version, "kind": asked.kind(), "metadata": {"creationTimestamp": now().rfc3339()}})
+            json!({"apiVersion": version, "kind": requested.kind(), "metadata": {"creationTimestamp": now().rfc3339()}})
         }
-        false => question(&version, asked.kind(), &parts.headers, body).await?,
+        false => read_unstored(&version, requested.kind(), &parts.headers, body).await?,
     };
     let (spec, state) = (at(&review, "/spec"), api.read().await?);
-    let status = match asked {
+    let status = match requested {
         Review::Access => access(who, spec, &state)?,
         Review::Rules => rules(who, text(spec, "/namespace"), &state),
         Review::Subject => json!({"userInfo": user_info(who, parts.extensions.get())}),
@@ -195,7 +195,7 @@ async fn token(api: &Api, spec: &Value) -> Result<Value, Refused> {
         Err(why) if why.is(Reason::Unauthorized) => {
             Ok(json!({"authenticated": false, "user": {}, "error": why.message}))
         }
-        Err(trouble) => Err(trouble),
+        Err(err) => Err(err),
     }
 }
 
@@ -221,11 +221,11 @@ fn access(who: &Identity, spec: &Value, state: &State) -> Result<Value, Refused>
         spec.get("resourceAttributes"),
         spec.get("nonResourceAttributes"),
     ) {
-        (None, Some(asked)) => (
+        (None, Some(requested)) => (
             "",
-            Action::on_path(text(asked, "/verb"), text(asked, "/path")),
+            Action::on_path(text(requested, "/verb"), text(requested, "/path")),
         ),
-        (Some(asked), None) => {
+        (Some(requested), None) => {
             let [namespace, verb, group, resource, subresource, name] = [
                 "/namespace",
                 "/verb",
@@ -234,7 +234,7 @@ fn access(who: &Identity, spec: &Value, state: &State) -> Result<Value, Refused>
                 "/subresource",
                 "/name",
             ]
-            .map(|field| text(asked, field));
+            .map(|field| text(requested, field));
             let name = Some(name).filter(|name| !name.is_empty());
             (
                 namespace,
@@ -284,7 +284,7 @@ fn decide(
             .iter()
             .copied()
             .find(|part| part.path() == action.subresource);
-        (subresource.is_some() || action.subresource.is_empty()).then_some(What::Objects(
+        (subresource.is_some() || action.subresource.is_empty()).then_some(AccessRequest::Objects(
             Attributes {
                 verb: action.verb,
                 kind: of.kind(),
@@ -300,11 +300,11 @@ fn decide(
     let method = action.verb.to_ascii_uppercase();
     let what = match action.path {
         // Other paths may belong to the program that sent the review, so only RBAC roles decide on them.
-        Some(path) if path.starts_with("/skiff/") || who.node().is_some() => What::Path {
+        Some(path) if path.starts_with("/skiff/") || who.node().is_some() => AccessRequest::Path {
             method: &method,
             path,
         },
-        Some(_) | None => served().unwrap_or(What::Action(namespace, action)),
+        Some(_) | None => served().unwrap_or(AccessRequest::Action(namespace, action)),
     };
-    authorize(&Who::known(who), &what, state)
+    authorize(&Requester::known(who), &what, state)
 }

@@ -14,10 +14,10 @@ use tokio::sync::OwnedMutexGuard;
 
 use super::Api;
 use super::reply::{Refused, refuse, retry_after};
-use super::store::{RETRY_SECONDS, outcome, unwritable};
+use super::store::{RETRY_SECONDS, outcome, propose_error_status};
 
 /// Holds the exclusive right to allocate addresses, ports and quota during one Raft term.
-pub(super) struct Turn {
+pub(super) struct AllocationLock {
     term: u64,
     held: OwnedMutexGuard<()>,
     quotas: Box<Quotas>,
@@ -35,7 +35,7 @@ impl Api {
         part: Option<Subresource>,
         old: Option<&Object>,
         object: Object,
-    ) -> Result<(Option<Turn>, Object), Refused> {
+    ) -> Result<(Option<AllocationLock>, Object), Refused> {
         let key = object.key().clone();
         let is_limited = || Quotas::limit(&self.store.state(), &key.namespace, key.kind);
         if !matches!(part, None | Some(Subresource::Resize))
@@ -43,7 +43,7 @@ impl Api {
         {
             return Ok((None, object));
         }
-        let held = Arc::clone(&self.services).lock_owned().await;
+        let held = Arc::clone(&self.allocation_lock).lock_owned().await;
         let term = self.store.leads_in().ok_or_else(|| {
             let message =
                 "this server is not the leader, and only the leader allocates addresses and quota";
@@ -58,9 +58,9 @@ impl Api {
         };
         let mut quotas = Box::new(Quotas::read(&state, &key.namespace));
         quotas
-            .take(old, &object)
+            .reserve(old, &object)
             .map_err(|why| Status::forbidden(key.kind, &key.name, &why))?;
-        Ok((Some(Turn { term, held, quotas }), object))
+        Ok((Some(AllocationLock { term, held, quotas }), object))
     }
 
     /// Proposes one write; `None` if its guard failed. The allocation lock, if given, is held until the outcome is in
@@ -68,12 +68,12 @@ impl Api {
     ///
     /// # Errors
     /// 503, 429, 413, 507 or 504, depending on the store's error.
-    pub(super) async fn write_in(
+    pub(super) async fn write_locked(
         &self,
-        turn: Option<Turn>,
+        lock: Option<AllocationLock>,
         write: Write,
     ) -> Result<Option<Object>, Refused> {
-        let Some(Turn { term, held, quotas }) = turn else {
+        let Some(AllocationLock { term, held, quotas }) = lock else {
             return self.write(write).await;
         };
         let store = self.store.clone();
@@ -88,6 +88,6 @@ impl Api {
                 format!("the write was aborted: {err}"),
             )
         })?;
-        outcome(outcomes.map_err(|err| unwritable(&err))?)
+        outcome(outcomes.map_err(|err| propose_error_status(&err))?)
     }
 }

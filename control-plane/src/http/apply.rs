@@ -21,7 +21,7 @@ const TRIES: usize = 4;
 /// # Errors
 /// 400 if the body is not a configuration for this object, 409 for fields owned by other managers, 422 without a field
 /// manager, and any admission error.
-pub(super) async fn answer(call: &Call, body: Body) -> Result<Response, Refused> {
+pub(super) async fn handle(call: &Call, body: Body) -> Result<Response, Refused> {
     let (key, part) = (call.key()?, call.target.subresource);
     let config = config(call, body).await?;
     let internal = call.target.of.internal();
@@ -42,7 +42,7 @@ pub(super) async fn answer(call: &Call, body: Body) -> Result<Response, Refused>
             (changed.await, Reason::NotFound)
         } else {
             call.authorize(Verb::Create).await?;
-            refuse_successor(call, &config)?;
+            refuse_stale_uid(call, &config)?;
             let value = applied(None, &config, &request)?;
             let created = create::from_value(call, value);
             (created.await, Reason::AlreadyExists)
@@ -68,7 +68,7 @@ fn applied(old: Option<Value>, config: &Value, request: &Apply<'_>) -> Result<Va
 }
 
 /// Refuses to create an object from a configuration with a uid: the uid refers to a deleted object.
-fn refuse_successor(call: &Call, config: &Value) -> Result<(), Refused> {
+fn refuse_stale_uid(call: &Call, config: &Value) -> Result<(), Refused> {
     let uid = at(config, "/metadata/uid").as_str().unwrap_or("");
     if uid.is_empty() {
         return Ok(());
@@ -95,7 +95,7 @@ async fn config(call: &Call, body: Body) -> Result<Value, Refused> {
         return Err(create::empty());
     }
     if call.target.subresource == Some(Subresource::Scale) {
-        config = of_scale(call, &config)?;
+        config = config_from_scale(call, &config)?;
     }
     let validation = FieldValidation::parse(&call.query)?;
     call.warn(body::check_part(&call.target.of, &mut config, validation)?);
@@ -116,7 +116,7 @@ async fn config(call: &Call, body: Body) -> Result<Value, Refused> {
 }
 
 /// Converts an apply configuration for a Scale into one for the scaled object. A Scale has no metadata of its own.
-fn of_scale(call: &Call, scale: &Value) -> Result<Value, Refused> {
+fn config_from_scale(call: &Call, scale: &Value) -> Result<Value, Refused> {
     let text = |field: &str| at(scale, field).as_str().unwrap_or("").to_owned();
     let (version, kind) = (text("/apiVersion"), text("/kind"));
     if (version.as_str(), kind.as_str()) != ("autoscaling/v1", "Scale") {

@@ -19,19 +19,19 @@ use super::reply::{Refused, refuse};
 /// Maximum body size in bytes, as in Kubernetes. Larger objects would strain the store.
 pub(crate) const BODY_MAX: usize = 3 << 20;
 /// How long a client may take to send its body.
-const BODY_WAIT: Duration = Duration::from_secs(60);
+const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Maximum number of bytes read and discarded from an oversized body.
 const DISCARDED_MAX: usize = 4 * BODY_MAX;
 /// Maximum time spent discarding an oversized body.
-const DISCARD_WAIT: Duration = Duration::from_secs(5);
+const DISCARD_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Reads a whole body.
 ///
 /// # Errors
 /// 413 if it is too large, 400 if it is truncated, 504 on timeout.
 pub(crate) async fn read(body: Body) -> Result<Bytes, Refused> {
-    read_within(body, BODY_MAX, BODY_WAIT).await
+    read_within(body, BODY_MAX, BODY_TIMEOUT).await
 }
 
 /// Reads a whole body of at most `bytes_max` bytes within `wait`.
@@ -78,7 +78,7 @@ async fn discard(body: &mut Body) {
         }
     };
     // The response is the same whether or not the client finished sending.
-    drop(tokio::time::timeout(DISCARD_WAIT, reading).await);
+    drop(tokio::time::timeout(DISCARD_TIMEOUT, reading).await);
 }
 
 fn bad(message: impl Into<String>) -> Refused {
@@ -208,17 +208,17 @@ fn check_by<'s>(
     };
     let unknown = unknown.map_err(|wrong| bad(cannot_be_handled(of, &wrong.to_string())))?;
     of.convert(value, &of.internal());
-    let words = unknown
+    let messages = unknown
         .iter()
         .map(|path| format!("unknown field \"{path}\""));
-    let words: Vec<String> = words.collect();
+    let messages: Vec<String> = messages.collect();
     match validation {
-        FieldValidation::Strict if !words.is_empty() => {
-            let why = format!("strict decoding error: {}", words.join(", "));
+        FieldValidation::Strict if !messages.is_empty() => {
+            let why = format!("strict decoding error: {}", messages.join(", "));
             Err(bad(cannot_be_handled(of, &why)))
         }
         FieldValidation::Ignore => Ok(Vec::new()),
-        FieldValidation::Warn | FieldValidation::Strict => Ok(words),
+        FieldValidation::Warn | FieldValidation::Strict => Ok(messages),
     }
 }
 
@@ -311,9 +311,13 @@ mod tests {
         for (text, of, expected) in cases {
             match (parse(text.as_bytes(), of), expected) {
                 (Ok(found), Ok(expected)) => assert_eq!(found, expected, "{text}"),
-                (Err(status), Err(words)) => {
+                (Err(status), Err(messages)) => {
                     assert_eq!(status.code, 400, "{text}");
-                    assert!(status.message.contains(words), "{text}: {}", status.message);
+                    assert!(
+                        status.message.contains(messages),
+                        "{text}: {}",
+                        status.message
+                    );
                 }
                 (found, expected) => panic!("{text}: {found:?}, expected {expected:?}"),
             }

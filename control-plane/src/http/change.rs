@@ -54,7 +54,7 @@ pub(super) async fn patch(call: &Call, body: Body) -> Result<Response, Refused> 
             ));
         }
         BodyType::StrategicPatch => Dialect::Strategic,
-        BodyType::Apply => return apply::answer(call, body).await,
+        BodyType::Apply => return apply::handle(call, body).await,
         BodyType::Json | BodyType::Yaml | BodyType::Protobuf => {
             return Err(negotiate::unsupported(
                 "the body of the request was in an unknown format - accepted media types include: \
@@ -115,21 +115,23 @@ pub(super) async fn change(
             .get(&key)
             .ok_or_else(|| Status::not_found(key.kind, &key.name))?;
         let new = admitted(call, &state, old, &mut wanted).await?;
-        let (turn, new) = call.api.allocate(part, Some(old), new).await?;
+        let (lock, new) = call.api.allocate(part, Some(old), new).await?;
         if matches!(part, None | Some(Subresource::EphemeralContainers)) {
-            create::remark(call, &state, Some(old), &new);
+            create::report_pod_security(call, &state, Some(old), &new);
         }
         let done = if new.same_content(old) {
             Some(old.clone())
         } else if dry_run {
             Some(new.with_revision(old.revision()))
-        } else if admit::is_gone(&new) {
+        } else if admit::is_removable(&new) {
             call.api
                 .write(Write::remove(old))
                 .await?
                 .map(|gone| new.with_revision(gone.revision()))
         } else {
-            call.api.write_in(turn, Write::replace(old, new)).await?
+            call.api
+                .write_locked(lock, Write::replace(old, new))
+                .await?
         };
         if let Some(object) = done {
             return match part {

@@ -27,7 +27,7 @@ const TRIES: usize = 8;
 ///
 /// # Errors
 /// 400 or 415 for an unreadable body, 409 if the object exists, and any admission error.
-pub(super) async fn answer(call: &Call, body: Body) -> Result<Response, Refused> {
+pub(super) async fn handle(call: &Call, body: Body) -> Result<Response, Refused> {
     let mut value = value(call, body).await?;
     let validation = FieldValidation::parse(&call.query)?;
     call.warn(body::check(&call.target.of, &mut value, validation)?);
@@ -44,13 +44,18 @@ pub(super) async fn from_value(call: &Call, value: Value) -> Result<Response, Re
     let dry_run = call.dry_run()?;
     body::check_defects(&call.target.of, None, &value)?;
     let object = create(call, value, dry_run).await?;
-    remark(call, &call.api.store.state(), None, &object);
+    report_pod_security(call, &call.api.store.state(), None, &object);
     written(call, StatusCode::CREATED, &object)
 }
 
 /// Reports the Pod Security findings for an admitted object: warnings to the client, audit violations to the log.
-pub(super) fn remark(call: &Call, state: &State, before: Option<&Object>, now: &Object) {
-    let remarks = admit::remarks(state, before, now);
+pub(super) fn report_pod_security(
+    call: &Call,
+    state: &State,
+    before: Option<&Object>,
+    now: &Object,
+) {
+    let remarks = admit::security_findings(state, before, now);
     call.warn(remarks.warnings);
     if let Some(violation) = remarks.audit {
         tracing::info!(user = &*call.who.user, object = %now.key(), violation, "Pod Security audit");
@@ -77,7 +82,7 @@ pub(super) fn empty() -> Refused {
 async fn create(call: &Call, mut value: Value, dry_run: bool) -> Result<Object, Refused> {
     let kind = call.target.kind();
     if let (Kind::Event, Some(node)) = (kind, call.who.node()) {
-        call.api.pace.count(node, Instant::now())?;
+        call.api.event_limiter.count(node, Instant::now())?;
     }
     if call.target.of.is_ending() {
         let why = "create not allowed while custom resource definition is terminating";
@@ -90,7 +95,7 @@ async fn create(call: &Call, mut value: Value, dry_run: bool) -> Result<Object, 
     if let Some(review) = &review {
         call.warn(review.mutate(&Value::Null, &mut value).await?);
     }
-    name_requestor(call, &mut value);
+    set_requestor(call, &mut value);
     call.warn(kinds::warnings(kind, &value));
 
     let is_conditional = review.is_some() || Quotas::limit(&begun, namespace, kind);
@@ -119,14 +124,14 @@ async fn create(call: &Call, mut value: Value, dry_run: bool) -> Result<Object, 
                 .get(&Key::cluster(Kind::Namespace, namespace))
                 .map(Write::unchanged);
         }
-        let (turn, object) = call.api.allocate(None, None, object).await?;
+        let (lock, object) = call.api.allocate(None, None, object).await?;
         if dry_run {
             return Ok(object);
         }
         let write = condition
             .into_iter()
             .fold(Write::create(object), Write::and);
-        if let Some(created) = call.api.write_in(turn, write).await? {
+        if let Some(created) = call.api.write_locked(lock, write).await? {
             return Ok(created);
         }
     }
@@ -135,7 +140,7 @@ async fn create(call: &Call, mut value: Value, dry_run: bool) -> Result<Object, 
 }
 
 /// Sets the requesting user on a CertificateSigningRequest, overwriting any that the client supplied.
-fn name_requestor(call: &Call, value: &mut Value) {
+fn set_requestor(call: &Call, value: &mut Value) {
     if call.target.kind() == Kind::CertificateSigningRequest
         && let Some(Value::Object(spec)) = value.get_mut("spec")
         && let Value::Object(user) = call.user_info()

@@ -175,15 +175,15 @@ impl Groups {
         }
         for group in &mut groups.0 {
             let versions = &mut group.versions;
-            versions.sort_by_key(|(name, _)| Reverse(maturity(name)));
+            versions.sort_by_key(|(name, _)| Reverse(version_priority(name)));
         }
         groups
     }
 
     /// Returns the resource list of a group version, adding the group and version if they are new.
     fn version(&mut self, group: &str, version: &str) -> &mut Vec<Resource> {
-        let place = self.0.iter().position(|known| known.name == group);
-        let place = place.unwrap_or_else(|| {
+        let index = self.0.iter().position(|known| known.name == group);
+        let index = index.unwrap_or_else(|| {
             let (name, versions) = (group.to_owned(), Vec::new());
             self.0.push(Group { name, versions });
             self.0.len() - 1
@@ -192,9 +192,9 @@ impl Groups {
             clippy::indexing_slicing,
             reason = "the index was just found or pushed"
         )]
-        let versions = &mut self.0[place].versions;
-        let place = versions.iter().position(|(known, _)| known == version);
-        let place = place.unwrap_or_else(|| {
+        let versions = &mut self.0[index].versions;
+        let index = versions.iter().position(|(known, _)| known == version);
+        let index = index.unwrap_or_else(|| {
             versions.push((version.to_owned(), Vec::new()));
             versions.len() - 1
         });
@@ -202,14 +202,14 @@ impl Groups {
             clippy::indexing_slicing,
             reason = "the index was just found or pushed"
         )]
-        let (_, kinds) = &mut versions[place];
+        let (_, kinds) = &mut versions[index];
         kinds
     }
 }
 
 /// Sort key for Kubernetes' version priority, highest first: `v2`, `v1`, `v2beta1`, `v1alpha2`, then malformed
 /// versions.
-fn maturity(version: &str) -> (u8, u32, u32) {
+fn version_priority(version: &str) -> (u8, u32, u32) {
     let parts = || {
         let rest = version.strip_prefix('v')?;
         let end = rest.find(|letter: char| !letter.is_ascii_digit());
@@ -319,12 +319,12 @@ fn resource(of: &Resource) -> Value {
 }
 
 fn add_names(of: &Resource, value: &mut Value) {
-    for (field, words) in [
+    for (field, names) in [
         ("shortNames", of.short_names()),
         ("categories", of.categories()),
     ] {
-        if !words.is_empty() {
-            set(value, field, json!(words));
+        if !names.is_empty() {
+            set(value, field, json!(names));
         }
     }
 }

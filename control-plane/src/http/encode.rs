@@ -19,7 +19,7 @@ pub(crate) struct Encoder {
 
 impl Encoder {
     /// Updates the reference time for table ages. Needed by watches, which use one encoder for a long time.
-    pub(crate) fn catch_up(&mut self) {
+    pub(crate) fn refresh_now(&mut self) {
         if matches!(self.form, Form::Table(..)) {
             self.now = jiff::Timestamp::now().into();
         }

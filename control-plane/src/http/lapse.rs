@@ -9,39 +9,44 @@ use futures_util::StreamExt as _;
 use http::StatusCode;
 
 use super::request::{Call, Verb, now};
-use crate::listener::Talks;
+use crate::listener::UpgradeTasks;
 
 /// Interval between authorization checks of an open request.
-const LOOK: Duration = Duration::from_secs(1);
+const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Terminates a streaming response or session when its client loses access. Nodes are exempt here because the listener
 /// disconnects them.
-pub(super) fn end_with_rights(call: Call, talks: Option<Talks>, answer: Response) -> Response {
+pub(super) fn end_on_access_loss(
+    call: Call,
+    sessions: Option<UpgradeTasks>,
+    response: Response,
+) -> Response {
     let is_exempt = call.caller.is_none() && (call.who.is_admin() || call.who.node().is_some());
-    match talks {
-        _ if is_exempt => answer,
-        Some(talks) if answer.status() == StatusCode::SWITCHING_PROTOCOLS => {
-            talks.end_with(lapse(call));
-            answer
+    match sessions {
+        _ if is_exempt => response,
+        Some(sessions) if response.status() == StatusCode::SWITCHING_PROTOCOLS => {
+            sessions.end_with(access_lost(call));
+            response
         }
-        _ if call.verb == Verb::List || answer.body().size_hint().exact().is_some() => answer,
-        _ => answer.map(|body| Body::from_stream(body.into_data_stream().take_until(lapse(call)))),
+        _ if call.verb == Verb::List || response.body().size_hint().exact().is_some() => response,
+        _ => response
+            .map(|body| Body::from_stream(body.into_data_stream().take_until(access_lost(call)))),
     }
 }
 
-async fn lapse(call: Call) {
+async fn access_lost(call: Call) {
     loop {
-        tokio::time::sleep(LOOK).await;
-        let is_upheld = call.caller.as_ref().is_none_or(|caller| {
+        tokio::time::sleep(RECHECK_INTERVAL).await;
+        let is_valid = call.caller.as_ref().is_none_or(|caller| {
             // A client resumes a watch with a fresh token. A shell cannot be resumed, so it may outlive its token.
             let has_expired = call.verb == Verb::Watch && caller.real.has_expired(now());
             !has_expired
                 && call
                     .api
                     .authn
-                    .upholds(caller, &call.headers, &call.api.store.state())
+                    .is_still_valid(caller, &call.headers, &call.api.store.state())
         });
-        if !is_upheld || call.authorize(call.verb).await.is_err() {
+        if !is_valid || call.authorize(call.verb).await.is_err() {
             return;
         }
     }

@@ -27,7 +27,7 @@ const CHUNK: usize = 64 << 10;
 ///
 /// # Errors
 /// 400 or 422 for invalid options, 410 for a revision that is no longer available.
-pub(super) async fn answer(call: &Call) -> Result<Response, Refused> {
+pub(super) async fn handle(call: &Call) -> Result<Response, Refused> {
     let options = ListOptions::parse(&call.query)?;
     let filter = Filter::parse(&call.target, &call.query)?;
     let encoder = call.encoder()?;
@@ -73,18 +73,18 @@ impl Objects {
     }
 
     /// Passes the next objects to `take` until it pauses or stops. Returns whether more objects may remain.
-    pub(super) fn read(&mut self, mut take: impl FnMut(&skiff_api::Object) -> Go) -> bool {
+    pub(super) fn read(&mut self, mut take: impl FnMut(&skiff_api::Object) -> ListFlow) -> bool {
         let mut last = None;
         let mut more = false;
         for object in self.filter.select(&self.state, self.last.as_ref()) {
             match take(object) {
-                Go::On => last = Some(object),
-                Go::Rest => {
+                ListFlow::Continue => last = Some(object),
+                ListFlow::Pause => {
                     last = Some(object);
                     more = true;
                     break;
                 }
-                Go::Stop => {
+                ListFlow::Stop => {
                     more = true;
                     break;
                 }
@@ -100,11 +100,11 @@ impl Objects {
 
 /// Tells [`Objects::read`] how to proceed after an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Go {
+pub(super) enum ListFlow {
     /// The object was consumed; continue with the next.
-    On,
+    Continue,
     /// The object was consumed; pause here.
-    Rest,
+    Pause,
     /// The object was not consumed; stop before it.
     Stop,
 }
@@ -151,14 +151,18 @@ impl List {
         } = self;
         let more = objects.read(|object| {
             if *left == Some(0) {
-                return Go::Stop;
+                return ListFlow::Stop;
             }
             if out.len() != begun {
                 out.push(b',');
             }
             encoder.item(object, out);
             *left = left.map(|left| left - 1);
-            if out.len() < CHUNK { Go::On } else { Go::Rest }
+            if out.len() < CHUNK {
+                ListFlow::Continue
+            } else {
+                ListFlow::Pause
+            }
         });
         if more && *left != Some(0) {
             return true;
@@ -173,6 +177,6 @@ impl List {
     fn next_page(&self) -> Option<String> {
         self.api.pages.keep(&self.state, Instant::now());
         let last = self.objects.last.as_ref()?;
-        Some(Token::behind(self.state.revision(), last).text())
+        Some(Token::after(self.state.revision(), last).text())
     }
 }

@@ -78,7 +78,7 @@ fn item(object: &Object, measured: &Measured) -> Option<Value> {
     let (key, now) = (object.key(), now().rfc3339());
     let labels: Value = object.meta().labels.iter().collect();
     let mut metadata = json!({"name": key.name, "labels": labels, "creationTimestamp": now});
-    let (field, figures, window) = if key.kind == Kind::Node {
+    let (field, content, window) = if key.kind == Kind::Node {
         let (usage, window) = measured.node(&key.name)?;
         ("usage", amounts(&usage), window)
     } else {
@@ -95,7 +95,7 @@ fn item(object: &Object, measured: &Measured) -> Option<Value> {
         "metadata": metadata,
         "timestamp": now,
         "window": format!("{}s", window.as_secs_f32()),
-        field: figures,
+        field: content,
     }))
 }
 

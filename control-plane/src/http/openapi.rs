@@ -16,7 +16,7 @@ use skiff_engine::State;
 
 use super::path::GroupVersion;
 use super::reply;
-use types::Edition;
+use types::OpenApiVersion;
 
 /// Cache key in document URLs. It must change whenever the built-in documents may change.
 const HASH: &str = concat!(env!("CARGO_PKG_VERSION"), "-types");
@@ -68,7 +68,7 @@ pub(super) fn document(version: &GroupVersion, state: &State) -> Option<Response
         "openapi": "3.0.0",
         "info": {"title": "Kubernetes", "version": "v1.33.0"},
         "paths": paths,
-        "components": {"schemas": types::definitions(Edition::Three, served.into_iter())},
+        "components": {"schemas": types::definitions(OpenApiVersion::V3, served.into_iter())},
     });
     Some(reply::value(StatusCode::OK, &document))
 }
@@ -79,7 +79,7 @@ pub(super) fn legacy(headers: &HeaderMap, state: &State) -> Response {
         .get(ACCEPT)
         .and_then(|value| value.to_str().ok())
         .unwrap_or("");
-    let definitions = types::definitions(Edition::Two, state.resources());
+    let definitions = types::definitions(OpenApiVersion::V2, state.resources());
     if accept.trim() == "application/json" {
         let info = json!({"title": "Kubernetes", "version": "v1.33.0"});
         let document =

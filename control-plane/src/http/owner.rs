@@ -52,10 +52,10 @@ fn named(call: &Call) -> Result<Option<&str>, Refused> {
         let why = format!("Too long: may not be more than {MANAGER_BYTES_MAX} bytes");
         return Err(invalid(call, "fieldManager", &why));
     }
-    if let Some((place, wrong)) = name.char_indices().find(|(_, one)| one.is_control()) {
+    if let Some((position, wrong)) = name.char_indices().find(|(_, one)| one.is_control()) {
         let code = u32::from(wrong);
         let why = format!(
-            "Invalid value: {name:?}: invalid character U+{code:04X} (at position {place})"
+            "Invalid value: {name:?}: invalid character U+{code:04X} (at position {position})"
         );
         return Err(invalid(call, "fieldManager", &why));
     }
@@ -73,7 +73,7 @@ fn program(call: &Call) -> &str {
 }
 
 fn invalid(call: &Call, field: &str, why: &str) -> Refused {
-    let options = match call.verb.word() {
+    let options = match call.verb.as_str() {
         "create" => "CreateOptions",
         "patch" => "PatchOptions",
         _ => "UpdateOptions",

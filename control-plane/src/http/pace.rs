@@ -18,22 +18,22 @@ const RETRY_SECONDS: u32 = 1;
 
 /// One token bucket per node.
 #[derive(Debug, Default)]
-pub(super) struct Pace(Mutex<BTreeMap<String, Left>>);
+pub(super) struct EventRateLimiter(Mutex<BTreeMap<String, EventBucket>>);
 
 /// The number of Events that a node may still create, as of `at`.
 #[derive(Clone, Copy, Debug)]
-struct Left {
+struct EventBucket {
     events: f64,
     at: Instant,
 }
 
-impl Pace {
+impl EventRateLimiter {
     /// Charges one Event to `node`.
     ///
     /// # Errors
     /// 429 if the node exceeds its rate limit.
     pub(super) fn count(&self, node: &str, now: Instant) -> Result<(), Refused> {
-        let full = Left {
+        let full = EventBucket {
             events: f64::from(BURST),
             at: now,
         };
@@ -42,7 +42,7 @@ impl Pace {
         let since = now.saturating_duration_since(left.at).as_secs_f64();
         let events = (left.events + since * f64::from(PER_SECOND)).min(full.events);
         let is_left = events >= 1.0;
-        *left = Left {
+        *left = EventBucket {
             events: if is_left { events - 1.0 } else { events },
             at: now,
         };
@@ -63,7 +63,7 @@ mod tests {
 
     #[test]
     fn a_node_that_writes_too_many_events_waits_and_others_do_not() {
-        let pace = Pace::default();
+        let pace = EventRateLimiter::default();
         let begun = Instant::now();
         let taken = |node: &str, now| {
             let taken = (0..2 * BURST).filter(|_| pace.count(node, now).is_ok());

@@ -17,9 +17,9 @@ use skiff_engine::State;
 use super::reply::{Refused, refuse};
 
 /// How long a snapshot is kept after its last page was served. Kubernetes' default is also five minutes.
-const KEPT: Duration = Duration::from_secs(300);
+const SNAPSHOT_TTL: Duration = Duration::from_secs(300);
 /// Maximum number of kept snapshots. Each one retains the old versions of all objects changed since.
-const KEPT_MAX: usize = 32;
+const SNAPSHOTS_MAX: usize = 32;
 
 /// A continue token: where the previous page ended. Opaque to clients, and in Kubernetes' format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,7 +38,7 @@ const INCONSISTENT: i64 = -1;
 
 impl Token {
     /// The token of the page that starts after `last`.
-    pub(crate) fn behind(revision: Revision, last: &Key) -> Self {
+    pub(crate) fn after(revision: Revision, last: &Key) -> Self {
         let start = if last.namespace.is_empty() {
             last.name.to_string()
         } else {
@@ -101,13 +101,13 @@ impl Pages {
     /// Keeps a snapshot for the following pages.
     pub(crate) fn keep(&self, state: &State, now: Instant) {
         let mut kept = self.lock();
-        kept.retain(|_, entry| now.saturating_duration_since(entry.used) < KEPT);
+        kept.retain(|_, entry| now.saturating_duration_since(entry.used) < SNAPSHOT_TTL);
         let entry = Kept {
             state: state.clone(),
             used: now,
         };
         kept.insert(state.revision(), entry);
-        while kept.len() > KEPT_MAX {
+        while kept.len() > SNAPSHOTS_MAX {
             // Evict the oldest revision, which retains the most memory.
             kept.pop_first();
         }
@@ -119,7 +119,7 @@ impl Pages {
             return Some(latest.clone());
         }
         let mut kept = self.lock();
-        kept.retain(|_, entry| now.saturating_duration_since(entry.used) < KEPT);
+        kept.retain(|_, entry| now.saturating_duration_since(entry.used) < SNAPSHOT_TTL);
         let entry = kept.get_mut(&revision)?;
         entry.used = now;
         Some(entry.state.clone())
@@ -178,7 +178,7 @@ mod tests {
             Key::new(Kind::Pod, "shop", "front"),
             Key::cluster(Kind::Node, "n1"),
         ] {
-            let token = Token::behind(Revision(7), &key);
+            let token = Token::after(Revision(7), &key);
             let read = Token::parse(&token.text()).unwrap();
             assert_eq!((read.last(key.kind), read.revision), (key, 7));
         }
@@ -192,7 +192,7 @@ mod tests {
         let pages = Pages::default();
         let begun = Instant::now();
         let later = |seconds| begun + Duration::from_secs(seconds);
-        let token = |revision| Token::behind(Revision(revision), &Key::cluster(Kind::Node, "n"));
+        let token = |revision| Token::after(Revision(revision), &Key::cluster(Kind::Node, "n"));
         pages.keep(&state(5), begun);
         let found = |revision, at| pages.of(&token(revision), state(9), at);
         assert_eq!(
@@ -224,7 +224,7 @@ mod tests {
         for revision in 0..100 {
             pages.keep(&state(revision), now);
         }
-        assert_eq!(pages.lock().len(), KEPT_MAX);
+        assert_eq!(pages.lock().len(), SNAPSHOTS_MAX);
         assert!(pages.at(Revision(99), &state(200), now).is_some());
         assert!(pages.at(Revision(0), &state(200), now).is_none());
     }

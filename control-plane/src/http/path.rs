@@ -194,7 +194,7 @@ impl Target {
 
 /// Whether the path is a subresource that connects to a pod, such as exec. These need no leader, because every server
 /// has its own connection to each agent.
-pub(crate) fn leads_into_pod(path: &str) -> bool {
+pub(crate) fn is_pod_connection(path: &str) -> bool {
     let part = path
         .strip_prefix("/api/v1/namespaces/")
         .and_then(|rest| rest.split('/').nth(3));

@@ -16,7 +16,7 @@ use super::create;
 use super::json::at;
 use super::query::Query;
 use super::read::find;
-use super::remove::{Wish, remove};
+use super::remove::{DeleteRequest, remove};
 use super::reply::{self, Refused, refuse};
 use super::request::Call;
 use crate::nodes::Caller;
@@ -57,8 +57,8 @@ pub(super) async fn log(call: &Call) -> Result<Response, Refused> {
 
 /// The Content-Type for a relayed log response: JSON (for errors) or plain text, never anything else. Otherwise a
 /// compromised node could serve HTML to an administrator's browser from the server's origin.
-fn media(said: Option<&HeaderValue>) -> HeaderValue {
-    let is_json = said == Some(&reply::JSON);
+fn media(reported: Option<&HeaderValue>) -> HeaderValue {
+    let is_json = reported == Some(&reply::JSON);
     if is_json { reply::JSON } else { reply::TEXT }
 }
 
@@ -150,9 +150,10 @@ pub(super) async fn evict(call: &Call, body: Body) -> Result<Response, Refused> 
     let mut eviction = create::value(call, body).await?;
     let key = call.key()?;
     expect_kind(&eviction, "Eviction", &key.name)?;
-    let wish = |eviction: &Value| Wish::parse(call, at(eviction, "/deleteOptions"));
-    review(call, wish(&eviction)?.dry_run, &mut eviction).await?;
-    remove(call, &key, &wish(&eviction)?).await?;
+    let delete_request =
+        |eviction: &Value| DeleteRequest::parse(call, at(eviction, "/deleteOptions"));
+    review(call, delete_request(&eviction)?.dry_run, &mut eviction).await?;
+    remove(call, &key, &delete_request(&eviction)?).await?;
     Ok(created())
 }
 
@@ -224,9 +225,9 @@ mod tests {
             (Some("image/svg+xml"), reply::TEXT),
             (Some("application/json"), reply::JSON),
         ];
-        for (said, expected) in cases {
-            let said = said.map(HeaderValue::from_static);
-            assert_eq!(media(said.as_ref()), expected, "{said:?}");
+        for (reported, expected) in cases {
+            let reported = reported.map(HeaderValue::from_static);
+            assert_eq!(media(reported.as_ref()), expected, "{reported:?}");
         }
     }
 }

@@ -24,7 +24,7 @@ use crate::forward::headers::strip;
 use crate::nodes::{Caller, Pipe};
 
 /// Timeout for the pod's response headers. Generous, because a Go CPU profile takes 30 seconds.
-const ANSWER_MAX: Duration = Duration::from_secs(300);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(300);
 /// The number of slashes in `/api/v1/namespaces/NAMESPACE/pods/NAME/proxy`.
 const PREFIX_SLASHES: usize = 7;
 /// Content-Security-Policy that gives a pod's pages their own origin, so that their scripts cannot call the API with
@@ -38,7 +38,7 @@ type Failed = Box<dyn std::error::Error + Send + Sync>;
 ///
 /// # Errors
 /// 404 if the pod or Service does not exist, 503 if no pod responds, or a webhook's denial.
-pub(super) async fn answer(
+pub(super) async fn response(
     call: &Call,
     method: Method,
     uri: &Uri,
@@ -70,10 +70,13 @@ pub(super) async fn answer(
         .nodes
         .connect(&to.node, Caller::Client(&call.who.user), &to.uid, to.port)
         .await?;
-    let answer =
-        tokio::time::timeout(ANSWER_MAX, Box::pin(exchange(pipe, to.is_tls, request))).await;
+    let answer = tokio::time::timeout(
+        RESPONSE_TIMEOUT,
+        Box::pin(exchange(pipe, to.is_tls, request)),
+    )
+    .await;
     let mut answer = answer.map_err(unreachable)?.map_err(unreachable)?;
-    for_client(answer.headers_mut(), prefix, &to.host);
+    sanitize_response_headers(answer.headers_mut(), prefix, &to.host);
     if answer.status() == StatusCode::SWITCHING_PROTOCOLS {
         let upgrade = upgrade
             .ok_or_else(|| unreachable("the pod switched protocols without an upgrade request"))?;
@@ -127,7 +130,7 @@ fn without_credentials(sent: &HeaderMap) -> HeaderMap {
 
 /// Sanitizes the pod's response headers. Redirects are rewritten to stay under the proxy path or are dropped, because a
 /// client would follow any other redirect with its credentials.
-fn for_client(headers: &mut HeaderMap, prefix: &str, host: &str) {
+fn sanitize_response_headers(headers: &mut HeaderMap, prefix: &str, host: &str) {
     strip(headers);
     headers.append(header::CONTENT_SECURITY_POLICY, SANDBOX);
     let location = headers.remove(header::LOCATION).and_then(|location| {
@@ -190,7 +193,7 @@ mod tests {
         ];
         for (said, expected) in cases {
             let mut headers = HeaderMap::from_iter([(header::LOCATION, said.parse().unwrap())]);
-            for_client(&mut headers, "/proxy", "10.0.0.1:80");
+            sanitize_response_headers(&mut headers, "/proxy", "10.0.0.1:80");
             assert_eq!(
                 headers.get(header::LOCATION).map(|to| to.to_str().unwrap()),
                 expected,

@@ -13,7 +13,7 @@ use skiff_engine::{Outcome, State, Write, admit};
 
 use super::body;
 use super::filter::Filter;
-use super::list::{Go, Objects};
+use super::list::{ListFlow, Objects};
 use super::read::written;
 use super::reply::{self, Refused};
 use super::request::{Call, now};
@@ -33,13 +33,13 @@ pub(super) enum Deleted {
 }
 
 /// The options of a delete request.
-pub(super) struct Wish {
+pub(super) struct DeleteRequest {
     pub(super) options: DeleteOptions,
     pub(super) dry_run: bool,
 }
 
 /// Kinds whose DELETE response is the object even if it was removed at once, because typed clients expect that.
-const TOLD: [Kind; 3] = [Kind::Pod, Kind::Service, Kind::ServiceAccount];
+const KINDS_RETURNING_OBJECT: [Kind; 3] = [Kind::Pod, Kind::Service, Kind::ServiceAccount];
 
 /// Handles a DELETE of an object. Responds with the object if it was only marked for deletion, otherwise (for most
 /// kinds) with a Status.
@@ -48,11 +48,13 @@ const TOLD: [Kind; 3] = [Kind::Pod, Kind::Service, Kind::ServiceAccount];
 /// 404 if the object does not exist, 409 if the preconditions fail.
 pub(super) async fn object(call: &Call, body: Body) -> Result<Response, Refused> {
     call.encoder()?;
-    let wish = Wish::read(call, body).await?;
+    let request = DeleteRequest::read(call, body).await?;
     let key = call.key()?;
-    match remove(call, &key, &wish).await? {
+    match remove(call, &key, &request).await? {
         Deleted::Marked(object) => written(call, StatusCode::OK, &object),
-        Deleted::Gone(object) if TOLD.contains(&key.kind) => written(call, StatusCode::OK, &object),
+        Deleted::Gone(object) if KINDS_RETURNING_OBJECT.contains(&key.kind) => {
+            written(call, StatusCode::OK, &object)
+        }
         Deleted::Gone(object) => {
             let status = Status::success(key.kind, &key.name, object.meta().uid.as_str());
             Ok(reply::value(StatusCode::OK, &status))
@@ -67,18 +69,18 @@ pub(super) async fn object(call: &Call, body: Body) -> Result<Response, Refused>
 pub(super) async fn collection(call: &Call, body: Body) -> Result<Response, Refused> {
     let filter = Filter::parse(&call.target, &call.query)?;
     let encoder = call.encoder()?;
-    let wish = Wish::read(call, body).await?;
+    let request = DeleteRequest::read(call, body).await?;
     let state = call.api.read().await?;
     let mut keys = Vec::new();
     Objects::new(state, filter, None).read(|object| {
         keys.push(object.key().clone());
-        Go::On
+        ListFlow::Continue
     });
     let mut out = Vec::new();
     encoder.begin(&mut out);
     let begun = out.len();
     for keys in keys.chunks(BATCH) {
-        for object in remove_all(call, keys, &wish).await? {
+        for object in remove_all(call, keys, &request).await? {
             if out.len() != begun {
                 out.push(b',');
             }
@@ -90,15 +92,19 @@ pub(super) async fn collection(call: &Call, body: Body) -> Result<Response, Refu
 }
 
 /// Deletes objects in one proposal, then retries individually those that were modified concurrently.
-async fn remove_all(call: &Call, keys: &[Key], wish: &Wish) -> Result<Vec<Object>, Refused> {
+async fn remove_all(
+    call: &Call,
+    keys: &[Key],
+    request: &DeleteRequest,
+) -> Result<Vec<Object>, Refused> {
     let state = call.api.store.state();
     let (mut deleted, mut proposed, mut writes) = (Vec::new(), Vec::new(), Vec::new());
     // Skip objects that another client has already deleted.
     for key in keys {
         let Some(old) = state.get(key) else { continue };
-        match plan(call, &state, old, wish).await? {
-            Plan::Done(object) => deleted.push(object.into_object()),
-            Plan::Write(write) => {
+        match prepare_delete(call, &state, old, request).await? {
+            DeleteAction::Done(object) => deleted.push(object.into_object()),
+            DeleteAction::Write(write) => {
                 proposed.push(old.key());
                 writes.push(write);
             }
@@ -113,7 +119,7 @@ async fn remove_all(call: &Call, keys: &[Key], wish: &Wish) -> Result<Vec<Object
         match outcome {
             Outcome::Done(object) => deleted.push(object),
             Outcome::Conflict { found: None } => {}
-            Outcome::Conflict { found: Some(_) } => match remove(call, key, wish).await {
+            Outcome::Conflict { found: Some(_) } => match remove(call, key, request).await {
                 Ok(object) => deleted.push(object.into_object()),
                 Err(status) if status.is(Reason::NotFound) => {}
                 Err(status) => return Err(status),
@@ -127,15 +133,19 @@ async fn remove_all(call: &Call, keys: &[Key], wish: &Wish) -> Result<Vec<Object
 ///
 /// # Errors
 /// 404 if the object does not exist, 409 if the preconditions fail.
-pub(super) async fn remove(call: &Call, key: &Key, wish: &Wish) -> Result<Deleted, Refused> {
+pub(super) async fn remove(
+    call: &Call,
+    key: &Key,
+    request: &DeleteRequest,
+) -> Result<Deleted, Refused> {
     for _ in 0..TRIES {
         let state = call.api.store.state();
         let old = state
             .get(key)
             .ok_or_else(|| Status::not_found(key.kind, &key.name))?;
-        let write = match plan(call, &state, old, wish).await? {
-            Plan::Done(deleted) => return Ok(deleted),
-            Plan::Write(write) => write,
+        let write = match prepare_delete(call, &state, old, request).await? {
+            DeleteAction::Done(deleted) => return Ok(deleted),
+            DeleteAction::Write(write) => write,
         };
         let removes = matches!(write, Write::Delete { .. });
         if let Some(object) = call.api.write(write).await? {
@@ -157,16 +167,21 @@ pub(super) async fn remove(call: &Call, key: &Key, wish: &Wish) -> Result<Delete
 }
 
 /// The action that a deletion requires.
-enum Plan {
+enum DeleteAction {
     /// No write is needed: a dry run, or the object is already marked.
     Done(Deleted),
     Write(Write),
 }
 
-async fn plan(call: &Call, state: &State, old: &Object, wish: &Wish) -> Result<Plan, Refused> {
+async fn prepare_delete(
+    call: &Call,
+    state: &State,
+    old: &Object,
+    request: &DeleteRequest,
+) -> Result<DeleteAction, Refused> {
     if let Err(denied) = call.authorize_change(Change::Delete(old), state) {
         // A node that repeats a pod's deletion may hit a new pod with the same name. It then gets 404 instead of 403.
-        let is_other = wish
+        let is_other = request
             .options
             .uid
             .as_deref()
@@ -177,16 +192,17 @@ async fn plan(call: &Call, state: &State, old: &Object, wish: &Wish) -> Result<P
             denied
         });
     }
-    let deletion = admit::delete(old, &wish.options, &call.admission(state, Writer::Skiff))?;
+    let deletion = admit::delete(old, &request.options, &call.admission(state, Writer::Skiff))?;
     // Webhooks see an eviction as the creation of an Eviction.
     if call.target.subresource.is_none()
-        && let Some(review) = call.review(state, Operation::Delete, Some(old.key()), wish.dry_run)
+        && let Some(review) =
+            call.review(state, Operation::Delete, Some(old.key()), request.dry_run)
     {
         let old = call.target.of.internal().read(old);
         call.warn(review.both(&old, &mut Value::Null).await?);
     }
     let (mut write, result) = match deletion {
-        Deletion::Unchanged(object) => return Ok(Plan::Done(Deleted::Marked(object))),
+        Deletion::Unchanged(object) => return Ok(DeleteAction::Done(Deleted::Marked(object))),
         Deletion::Now => (Write::remove(old), Deleted::Gone(old.clone())),
         Deletion::Mark(new) => (
             Write::replace(old, new.clone()),
@@ -196,10 +212,10 @@ async fn plan(call: &Call, state: &State, old: &Object, wish: &Wish) -> Result<P
     if call.target.subresource == Some(Subresource::Eviction) {
         write = budget::evict(state, old, write, now()).map_err(|why| over_budget(&why))?;
     }
-    Ok(if wish.dry_run {
-        Plan::Done(result)
+    Ok(if request.dry_run {
+        DeleteAction::Done(result)
     } else {
-        Plan::Write(write)
+        DeleteAction::Write(write)
     })
 }
 
@@ -223,7 +239,7 @@ impl Deleted {
     }
 }
 
-impl Wish {
+impl DeleteRequest {
     /// Reads `metav1.DeleteOptions` from the body, or from the query if the body is empty.
     async fn read(call: &Call, body: Body) -> Result<Self, Refused> {
         let options = body::object(&call.headers, body).await?;

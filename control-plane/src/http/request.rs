@@ -17,11 +17,11 @@ use super::query::Query;
 use super::reply::Refused;
 use super::store::stamp;
 use super::{Api, not_allowed, not_found};
-use crate::audit::{About, DRY_RUN, Entry};
+use crate::audit::{AuditTarget, DRY_RUN, Entry};
 use crate::auth::{
-    Attributes, Change, Identity, Origin, What, Who, authorize, permit, unauthorized,
+    AccessRequest, Attributes, Change, Identity, Origin, Requester, authorize, permit, unauthorized,
 };
-use crate::authn::{Caller, Credential};
+use crate::authn::{Authentication, Credential};
 use crate::webhooks::Review;
 
 /// Maximum number of warnings per response. Each is a header, and clients limit the number of headers.
@@ -82,17 +82,17 @@ impl Verb {
             _ => return Err(not_allowed()),
         };
         // A namespaced object can only be created under a namespace's path.
-        let nowhere = verb == Self::Create
+        let lacks_namespace = verb == Self::Create
             && target.namespace.is_none()
             && target.kind().info().scope == skiff_api::Scope::Namespaced;
-        if nowhere {
+        if lacks_namespace {
             Err(not_allowed())
         } else {
             Ok(verb)
         }
     }
 
-    pub(super) const fn word(self) -> &'static str {
+    pub(super) const fn as_str(self) -> &'static str {
         match self {
             Self::Get => "get",
             Self::List => "list",
@@ -115,7 +115,7 @@ pub(super) struct Call {
     pub(super) headers: HeaderMap,
     pub(super) who: Identity,
     pub(super) origin: Option<Origin>,
-    pub(super) caller: Option<Caller>,
+    pub(super) caller: Option<Authentication>,
     pub(super) audit: Entry,
     /// Warnings for the response; sent whether or not the request succeeds.
     pub(super) warnings: Mutex<Vec<String>>,
@@ -153,9 +153,14 @@ impl Call {
         } = call.target.clone();
         let action = Action {
             subresource: subresource.map_or("", Subresource::path),
-            ..Action::new(call.verb.word(), of.group(), of.kind().info().plural, None)
+            ..Action::new(
+                call.verb.as_str(),
+                of.group(),
+                of.kind().info().plural,
+                None,
+            )
         };
-        call.audit.about(About {
+        call.audit.about(AuditTarget {
             action,
             namespace,
             name,
@@ -184,7 +189,7 @@ impl Call {
             .map(FieldSelector::parse);
         let fields = fields.and_then(Result::ok).unwrap_or_default();
         let what = Attributes {
-            verb: verb.word(),
+            verb: verb.as_str(),
             kind: self.target.kind(),
             group: self.target.of.group(),
             subresource: self.target.subresource,
@@ -198,8 +203,8 @@ impl Call {
         };
         permit(
             &self.api.store,
-            &Who::known(&self.who),
-            &What::Objects(what),
+            &Requester::known(&self.who),
+            &AccessRequest::Objects(what),
         )
         .await
     }
@@ -214,10 +219,10 @@ impl Call {
         state: &State,
     ) -> Result<(), Refused> {
         self.audit.change(change);
-        let what = What::Change(change);
-        let who = Who {
+        let what = AccessRequest::Change(change);
+        let who = Requester {
             origin: self.origin,
-            ..Who::known(&self.who)
+            ..Requester::known(&self.who)
         };
         authorize(&who, &what, state)?;
         if let Some(node) = self.who.node() {
@@ -339,7 +344,7 @@ impl Call {
 }
 
 /// The Kubernetes `UserInfo` of a request's sender.
-pub(super) fn user_info(who: &Identity, caller: Option<&Caller>) -> serde_json::Value {
+pub(super) fn user_info(who: &Identity, caller: Option<&Authentication>) -> serde_json::Value {
     caller.map_or_else(
         || Credential::from(who.clone()).user_info(),
         |caller| caller.acting.user_info(),

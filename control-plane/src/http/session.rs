@@ -76,7 +76,7 @@ pub(super) async fn process(call: &Call, upgrade: Option<Upgrade>) -> Result<Res
     if is_exec && command.is_empty() {
         return Err(bad("you must specify a command"));
     }
-    let (upgrade, _, answer) = negotiate(call, upgrade, &[V5, V4], &[V4])?;
+    let (upgrade, _, response) = negotiate(call, upgrade, &[V5, V4], &[V4])?;
     let container = pod::container(&pod, container.as_deref())?;
     let target = Target::Process {
         container,
@@ -90,7 +90,7 @@ pub(super) async fn process(call: &Call, upgrade: Option<Upgrade>) -> Result<Res
         upgrade
             .start(move |stream| spdy::process(skiff_streams::spdy::open(stream), session, stdio));
     }
-    Ok(answer)
+    Ok(response)
 }
 
 /// Handles port-forward.
@@ -106,7 +106,7 @@ pub(super) async fn port_forward(
     let ports: Result<Vec<NonZeroU16>, _> = ports.map(str::parse).collect();
     let ports = ports.map_err(|_| bad("ports must be numbers between 1 and 65535"))?;
     let PortOptions { ports } = admit(call, json!({"ports": ports})).await?;
-    let (upgrade, protocol, answer) = negotiate(
+    let (upgrade, protocol, response) = negotiate(
         call,
         upgrade,
         &[TUNNELLED, V5, V4, UNNAMED],
@@ -136,7 +136,7 @@ pub(super) async fn port_forward(
             )));
         }
     }
-    Ok(answer)
+    Ok(response)
 }
 
 /// Runs the CONNECT webhooks on the connection's options, and parses the possibly mutated options.
@@ -209,13 +209,13 @@ fn negotiate(
             "unable to negotiate a protocol: {header} must be one of {served:?}"
         ))
     })?;
-    let mut answer = upgrade.answer();
+    let mut response = upgrade.response();
     if protocol != UNNAMED {
-        answer
+        response
             .headers_mut()
             .insert(header, HeaderValue::from_static(protocol));
     }
-    Ok((upgrade, protocol, answer))
+    Ok((upgrade, protocol, response))
 }
 
 fn bad(message: impl Into<String>) -> Refused {

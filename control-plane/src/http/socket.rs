@@ -18,7 +18,7 @@ use skiff_streams::Connection;
 use skiff_streams::websocket::{Side::Server, accept};
 
 use super::reply::{Refused, refuse};
-use crate::listener::Talks;
+use crate::listener::UpgradeTasks;
 
 /// The default port for an Origin or Host header that has none.
 const HTTPS: u16 = 443;
@@ -28,7 +28,7 @@ pub(super) struct Upgrade {
     /// The value of the `Upgrade` header.
     pub(super) protocol: HeaderValue,
     connection: OnUpgrade,
-    talks: Talks,
+    sessions: UpgradeTasks,
     /// The `Sec-WebSocket-Accept` value; `None` unless this is a WebSocket handshake.
     accept: Option<HeaderValue>,
 }
@@ -57,10 +57,10 @@ impl Upgrade {
             .extensions
             .remove()
             .zip(parts.extensions.get().cloned());
-        Ok(taken.map(|(connection, talks)| Self {
+        Ok(taken.map(|(connection, sessions)| Self {
             protocol,
             connection,
-            talks,
+            sessions,
             accept,
         }))
     }
@@ -76,7 +76,7 @@ impl Upgrade {
     }
 
     /// The 101 Switching Protocols response.
-    pub(super) fn answer(&self) -> Response {
+    pub(super) fn response(&self) -> Response {
         let mut answer = Response::default();
         *answer.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
         self.announce(answer.headers_mut());
@@ -96,24 +96,24 @@ impl Upgrade {
     {
         let connection = self.connection;
         let talk: futures_util::future::BoxFuture<'static, ()> = Box::pin(async move {
-            let talked = match connection.await {
+            let result = match connection.await {
                 Ok(stream) => talk(TokioIo::new(stream)).await,
                 Err(err) => Err(io::Error::other(err)),
             };
-            if let Err(err) = talked {
+            if let Err(err) = result {
                 tracing::debug!(error = %err, "upgraded connection failed");
             }
         });
-        self.talks.spawn(talk);
+        self.sessions.spawn(talk);
     }
 
     /// Sends the events of a watch response as WebSocket frames. A response other than 200 OK is returned unchanged.
-    pub(super) fn carry(self, watch: Response) -> Response {
+    pub(super) fn serve_watch(self, watch: Response) -> Response {
         if watch.status() != StatusCode::OK {
             return watch;
         }
-        let answer = self.answer();
-        self.start(|stream| talk(Server.open(stream), watch.into_body()));
+        let answer = self.response();
+        self.start(|stream| run_session(Server.open(stream), watch.into_body()));
         answer
     }
 }
@@ -133,7 +133,7 @@ fn is_same_site(headers: &HeaderMap) -> bool {
 }
 
 /// Sends events until the watch ends or the client disconnects. Messages from the client are ignored.
-async fn talk(mut client: Connection, mut events: Body) -> io::Result<()> {
+async fn run_session(mut client: Connection, mut events: Body) -> io::Result<()> {
     let mut reader = Server.reader(&mut client.from, &client.to);
     let listening = async {
         while reader.data().await?.is_some() {}
@@ -198,7 +198,7 @@ mod tests {
         let sent = futures_util::stream::unfold(sent, |mut sent| async {
             Some((sent.recv().await?, sent))
         });
-        let talking = tokio::spawn(talk(Server.open(near), Body::from_stream(sent)));
+        let talking = tokio::spawn(run_session(Server.open(near), Body::from_stream(sent)));
         events.send(Ok("{1}\n{2}\n")).await.unwrap();
         let cases: [(&[u8], &[u8]); 3] = [
             (b"", b"\x81\x03{1}\x81\x03{2}"),

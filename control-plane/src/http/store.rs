@@ -30,8 +30,8 @@ pub(super) enum Reached {
 }
 
 impl Reached {
-    fn of(latest: State, asked: Revision) -> Self {
-        if latest.revision() >= asked {
+    fn of(latest: State, requested: Revision) -> Self {
+        if latest.revision() >= requested {
             return Self::At(latest);
         }
         let latest = latest.revision();
@@ -45,12 +45,15 @@ impl Api {
     /// # Errors
     /// 503 while there is no leader.
     pub(super) async fn read(&self) -> Result<State, Refused> {
-        self.store.read().await.map_err(|err| unreadable(&err))
+        self.store
+            .read()
+            .await
+            .map_err(|err| read_error_status(&err))
     }
 
     /// The error for a request that cannot be served while this server is cut off from the other servers.
     pub(super) fn cut_off() -> Refused {
-        unreadable(&ReadError::NoLeader)
+        read_error_status(&ReadError::NoLeader)
     }
 
     /// A state with the requested freshness.
@@ -107,7 +110,7 @@ impl Api {
         tokio::select! {
             biased;
             reached = self.store.reached(revision) => {
-                reached.map(Reached::At).map_err(|err| unreadable(&err))
+                reached.map(Reached::At).map_err(|err| read_error_status(&err))
             }
             latest = latest => Ok(Reached::of(latest, revision)),
             () = tokio::time::sleep(REVISION_WAIT) => {
@@ -133,7 +136,7 @@ impl Api {
     ///
     /// # Errors
     /// 503 if leadership cannot be confirmed; the client's retry then reaches the current leader.
-    pub(super) async fn led_since(&self, term: u64) -> Result<(), Refused> {
+    pub(super) async fn confirm_leadership(&self, term: u64) -> Result<(), Refused> {
         self.read().await?;
         if self.store.is_leader() && self.store.status().term == term {
             return Ok(());
@@ -161,7 +164,7 @@ impl Api {
         self.store
             .propose(writes)
             .await
-            .map_err(|err| unwritable(&err))
+            .map_err(|err| propose_error_status(&err))
     }
 }
 
@@ -182,8 +185,8 @@ pub(super) fn stamp() -> admit::Stamp {
     admit::Stamp::draw(&mut Stamper::new(now(), rand::rng().random()))
 }
 
-fn too_large(current: Revision, asked: Revision) -> Refused {
-    let message = format!("Too large resource version: {asked}, current: {current}");
+fn too_large(current: Revision, requested: Revision) -> Refused {
+    let message = format!("Too large resource version: {requested}, current: {current}");
     let mut status = retry_after(Status::failure(Reason::Timeout, message), RETRY_SECONDS);
     if let Some(details) = &mut status.details {
         details.causes.push(skiff_api::Cause {
@@ -195,7 +198,7 @@ fn too_large(current: Revision, asked: Revision) -> Refused {
     status
 }
 
-pub(super) fn unreadable(err: &ReadError) -> Refused {
+pub(super) fn read_error_status(err: &ReadError) -> Refused {
     let reason = match err {
         ReadError::Overloaded => Reason::TooManyRequests,
         ReadError::NoLeader | ReadError::Behind | ReadError::Stopped => Reason::ServiceUnavailable,
@@ -203,7 +206,7 @@ pub(super) fn unreadable(err: &ReadError) -> Refused {
     retry_after(Status::failure(reason, err.to_string()), RETRY_SECONDS)
 }
 
-pub(super) fn unwritable(err: &ProposeError) -> Refused {
+pub(super) fn propose_error_status(err: &ProposeError) -> Refused {
     let message = err.to_string();
     match err {
         ProposeError::NotLeader { .. } | ProposeError::Stopped | ProposeError::TooNew { .. } => {

@@ -26,7 +26,7 @@ use skiff_store::checkpoint::MemoryCheckpoints;
 use skiff_store::disk::MemoryDisk;
 use skiff_store::seal::StorageKey;
 use skiff_store::watch::WatchHub;
-use skiff_store::{News, Store, StoreConfig};
+use skiff_store::{StateUpdate, Store, StoreConfig};
 
 use super::{Api, router};
 use crate::auth::Identity;
@@ -85,7 +85,8 @@ impl Server {
             checkpoints: Box::new(MemoryCheckpoints::default()),
             ..StoreConfig::new(Path::new("/store"), 1, StorageKey::simulated(1))
         };
-        let publish = Box::new(move |state: &State, news: News<'_>| publisher.take(state, news));
+        let publish =
+            Box::new(move |state: &State, news: StateUpdate<'_>| publisher.take(state, news));
         let open = tokio::task::spawn_blocking(move || Store::open(config, publish));
         let store = open.await.unwrap().unwrap();
         let namespace = |name: &str| {

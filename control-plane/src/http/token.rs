@@ -15,7 +15,7 @@ use skiff_engine::{State, service_account};
 use super::access;
 use super::reply::{self, Refused, refuse};
 use super::request::{Call, now};
-use crate::auth::{What, Who, authorize};
+use crate::auth::{AccessRequest, Requester, authorize};
 use crate::authn::account::{BINDABLE, Claims, ISSUER};
 
 /// The allowed range of a token's lifetime, and its default. Both match Kubernetes.
@@ -29,7 +29,8 @@ const API_VERSION: &str = "authentication.k8s.io/v1";
 /// 404 if the ServiceAccount or the bound object does not exist, 400, 409 or 422 for an invalid spec, 403 if a node may
 /// not have this token.
 pub(super) async fn issue(call: &Call, body: Body) -> Result<Response, Refused> {
-    let mut request = access::question(API_VERSION, "TokenRequest", &call.headers, body).await?;
+    let mut request =
+        access::read_unstored(API_VERSION, "TokenRequest", &call.headers, body).await?;
     let (key, dry_run, state) = (call.key()?, call.dry_run()?, call.api.read().await?);
     let account = state
         .get(&key)
@@ -49,8 +50,8 @@ pub(super) async fn issue(call: &Call, body: Body) -> Result<Response, Refused> 
         .transpose()?;
     let mut audiences: Vec<&str> = texts(&request, "/spec/audiences").collect();
     authorize(
-        &Who::known(&call.who),
-        &What::Token {
+        &Requester::known(&call.who),
+        &AccessRequest::Token {
             account,
             bound,
             audiences: &audiences,
@@ -77,14 +78,14 @@ pub(super) async fn issue(call: &Call, body: Body) -> Result<Response, Refused> 
     let token = claims.sign(call.api.authn.authorities().signing(), now());
     let token = token
         .ok_or_else(|| refuse(Reason::InternalError, "the CA's key cannot sign with ES256"))?;
-    let answer = json!({
+    let response = json!({
         "apiVersion": API_VERSION,
         "kind": "TokenRequest",
         "metadata": {"name": key.name, "namespace": key.namespace},
         "spec": {"audiences": audiences, "expirationSeconds": seconds, "boundObjectRef": reference},
         "status": {"token": if dry_run { "" } else { &token }, "expirationTimestamp": until.rfc3339()},
     });
-    Ok(reply::value(StatusCode::CREATED, &answer))
+    Ok(reply::value(StatusCode::CREATED, &response))
 }
 
 /// Resolves `boundObjectRef`: the object whose deletion invalidates the token.

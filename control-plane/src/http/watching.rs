@@ -19,7 +19,7 @@ use tokio::time::Instant;
 use super::Call;
 use super::encode::{Encoder, serialize};
 use super::filter::{Filter, Transition};
-use super::list::{Go, Objects};
+use super::list::{ListFlow, Objects};
 use super::options::{Start, WatchOptions};
 use super::reply::{self, Refused};
 use super::store::Reached;
@@ -27,17 +27,17 @@ use super::store::Reached;
 /// Approximate maximum number of bytes of events per chunk.
 const CHUNK: usize = 64 << 10;
 /// Interval between bookmarks, which report the current revision of an idle watch.
-const BOOKMARKS: Duration = Duration::from_secs(60);
+const BOOKMARK_INTERVAL: Duration = Duration::from_secs(60);
 /// Range of the random duration of a watch without its own timeout. Ending watches spreads clients over the servers
 /// again.
-const LASTS_SECONDS: std::ops::Range<u64> = 1800..3600;
+const DEFAULT_DURATION_SECONDS: std::ops::Range<u64> = 1800..3600;
 
 /// Handles a WATCH.
 ///
 /// # Errors
 /// 400 or 422 for invalid options, 504 if the revision does not arrive in time, 503 while this server is cut off from
 /// the other servers.
-pub(super) async fn answer(call: &Call) -> Result<Response, Refused> {
+pub(super) async fn handle(call: &Call) -> Result<Response, Refused> {
     let options = WatchOptions::parse(&call.query)?;
     let filter = Filter::parse(&call.target, &call.query)?;
     let encoder = call.encoder()?;
@@ -67,8 +67,8 @@ pub(super) async fn answer(call: &Call) -> Result<Response, Refused> {
         Ok(watch) => watch,
         Err(expired) => return Ok(refused(&expired.to_string())),
     };
-    let redefined = Redefined::of(call);
-    let lasts = || Duration::from_secs(rand::rng().random_range(LASTS_SECONDS));
+    let redefined = DefinitionWatch::of(call);
+    let lasts = || Duration::from_secs(rand::rng().random_range(DEFAULT_DURATION_SECONDS));
     let now = Instant::now();
     let watching = Watching {
         watch,
@@ -76,7 +76,7 @@ pub(super) async fn answer(call: &Call) -> Result<Response, Refused> {
         encoder,
         initial,
         mark: matches!(options.start, Start::Marked(_)).then_some(from),
-        bookmark_at: options.bookmarks.then(|| now + BOOKMARKS),
+        bookmark_at: options.bookmarks.then(|| now + BOOKMARK_INTERVAL),
         ends_at: now + options.timeout.unwrap_or_else(lasts),
         cut_off,
         redefined,
@@ -113,14 +113,14 @@ struct Watching {
     ends_at: Instant,
     /// Becomes true when this server is cut off from the other servers, so that no more events would arrive.
     cut_off: Receiver<bool>,
-    redefined: Option<Redefined>,
+    redefined: Option<DefinitionWatch>,
     over: bool,
 }
 
 /// Detects that a custom kind's CRD was changed or deleted. Watches of that kind then end, as in Kubernetes.
-struct Redefined(Watch);
+struct DefinitionWatch(Watch);
 
-impl Redefined {
+impl DefinitionWatch {
     fn of(call: &Call) -> Option<Self> {
         let interest = Interest::Object(call.target.of.definition()?.key().clone());
         let now = call.api.store.state().revision();
@@ -155,7 +155,7 @@ impl Watching {
             if self.initial.is_some() {
                 self.begin(&mut out);
             } else {
-                self.go_on(&mut out).await;
+                self.await_events(&mut out).await;
             }
         }
         (!out.is_empty()).then(|| out.into())
@@ -169,7 +169,11 @@ impl Watching {
         let encoder = &self.encoder;
         let more = objects.read(|object| {
             event("ADDED", encoder, object, out);
-            if out.len() < CHUNK { Go::On } else { Go::Rest }
+            if out.len() < CHUNK {
+                ListFlow::Continue
+            } else {
+                ListFlow::Pause
+            }
         });
         if more {
             return;
@@ -181,29 +185,29 @@ impl Watching {
     }
 
     /// Waits for the next change, the next bookmark or the end of the watch.
-    async fn go_on(&mut self, out: &mut Vec<u8>) {
+    async fn await_events(&mut self, out: &mut Vec<u8>) {
         let wakes = self
             .bookmark_at
             .map_or(self.ends_at, |at| at.min(self.ends_at));
         tokio::select! {
             biased;
             () = tokio::time::sleep_until(wakes) => self.wake(out),
-            () = turned(&mut self.cut_off) => self.over = true,
+            () = wait_until_set(&mut self.cut_off) => self.over = true,
             change = self.watch.next() => match change {
-                Some(change) => self.tell(&change, out),
+                Some(change) => self.append_change(&change, out),
                 None => {
                     self.over = true;
                     error("too old resource version: the watch fell behind", out);
                 }
             },
-            () = Redefined::happened(self.redefined.as_mut()) => self.over = true,
+            () = DefinitionWatch::happened(self.redefined.as_mut()) => self.over = true,
         }
         // Add changes that are already queued to the same chunk.
         while !self.over && !out.is_empty() && out.len() < CHUNK {
             let Some(change) = self.watch.try_next() else {
                 return;
             };
-            self.tell(&change, out);
+            self.append_change(&change, out);
         }
     }
 
@@ -213,14 +217,14 @@ impl Watching {
         if self.bookmark_at.is_none() {
             return;
         }
-        self.bookmark_at = Some(now + BOOKMARKS);
+        self.bookmark_at = Some(now + BOOKMARK_INTERVAL);
         if let Some(revision) = self.watch.bookmark() {
             self.bookmark(revision, false, out);
         }
     }
 
-    fn tell(&mut self, change: &Change, out: &mut Vec<u8>) {
-        self.encoder.catch_up();
+    fn append_change(&mut self, change: &Change, out: &mut Vec<u8>) {
+        self.encoder.refresh_now();
         match self.filter.transition(change) {
             Some(Transition::Added(object)) => event("ADDED", &self.encoder, &object, out),
             Some(Transition::Modified(object)) => event("MODIFIED", &self.encoder, &object, out),
@@ -237,7 +241,7 @@ impl Watching {
 }
 
 /// Waits until `flag` is true or its sender is dropped.
-async fn turned(flag: &mut Receiver<bool>) {
+async fn wait_until_set(flag: &mut Receiver<bool>) {
     drop(flag.wait_for(|set| *set).await);
 }
 

@@ -44,13 +44,13 @@ const STALL: Duration = Duration::from_secs(60);
 /// Time allowed for Docker to unpack the archive after the upload.
 const UNPACK_MAX: Duration = Duration::from_secs(900);
 /// Size limit for an agent's response, which holds image names or an error.
-const ANSWER_BYTES_MAX: usize = 64 << 10;
+const RESPONSE_BYTES_MAX: usize = 64 << 10;
 
 /// Shared state of the image upload route.
-struct Loads {
+struct ImageLoader {
     store: Store,
     nodes: Nodes,
-    places: Semaphore,
+    slots: Semaphore,
 }
 
 /// Path of the image upload route.
@@ -58,19 +58,19 @@ pub(crate) const PATH: &str = "/skiff/v1/images";
 
 /// The upload route. Its bodies can be of any size, so it must not be behind middleware that buffers them.
 pub(crate) fn router(store: Store, nodes: Nodes) -> Router {
-    let places = Semaphore::new(LOADS_MAX);
-    let loads = Loads {
+    let slots = Semaphore::new(LOADS_MAX);
+    let loads = ImageLoader {
         store,
         nodes,
-        places,
+        slots,
     };
     Router::new()
-        .route(PATH, post(answer))
+        .route(PATH, post(reply))
         .with_state(Arc::new(loads))
 }
 
-async fn answer(
-    Shared(loads): Shared<Arc<Loads>>,
+async fn reply(
+    Shared(loads): Shared<Arc<ImageLoader>>,
     identity: Option<Extension<Identity>>,
     RawQuery(query): RawQuery,
     archive: Body,
@@ -91,14 +91,14 @@ enum Piece {
     End,
 }
 
-impl Loads {
+impl ImageLoader {
     async fn load(
         &self,
         user: &str,
         query: Option<&str>,
         archive: Body,
     ) -> Result<Vec<Value>, Refused> {
-        let _place = self.places.try_acquire().map_err(|_| {
+        let _slot = self.slots.try_acquire().map_err(|_| {
             let message = "too many image uploads are in progress";
             let busy = Status::failure(Reason::TooManyRequests, message);
             retry_after(busy, RETRY_SECONDS)
@@ -119,7 +119,7 @@ impl Loads {
             })
             .unzip();
         let pass_on = async {
-            let passed = pass_on(archive.into_data_stream(), pipes).await;
+            let passed = relay(archive.into_data_stream(), pipes).await;
             sent.cancel();
             passed
         };
@@ -140,7 +140,7 @@ impl Loads {
             sleep(UNPACK_MAX).await;
         };
         let outcome = tokio::select! {
-            outcome = self.ask(node, pieces) => outcome,
+            outcome = self.send_to_agent(node, pieces) => outcome,
             () = late => Err(format!("the node did not unpack the image within {UNPACK_MAX:?}")),
         };
         match outcome {
@@ -149,11 +149,15 @@ impl Loads {
         }
     }
 
-    async fn ask(&self, node: &str, pieces: mpsc::Receiver<Piece>) -> Result<Value, String> {
+    async fn send_to_agent(
+        &self,
+        node: &str,
+        pieces: mpsc::Receiver<Piece>,
+    ) -> Result<Value, String> {
         let answer = self.nodes.post(node, "/images", frames(pieces)).await;
         let answer = answer.map_err(|status| status.message)?;
         let is_good = answer.status().is_success();
-        let body = Limited::new(answer.into_body(), ANSWER_BYTES_MAX).collect();
+        let body = Limited::new(answer.into_body(), RESPONSE_BYTES_MAX).collect();
         let body = body.await.map_err(|error| error.to_string())?.to_bytes();
         let mut said: Value = serde_json::from_slice(&body).map_err(|error| error.to_string())?;
         let mut take = |field: &str| said.get_mut(field).map(Value::take).unwrap_or_default();
@@ -205,36 +209,36 @@ fn frames(pieces: mpsc::Receiver<Piece>) -> impl Stream<Item = io::Result<Bytes>
 }
 
 /// Relays the archive to all nodes that keep accepting it.
-async fn pass_on<E: std::fmt::Display>(
+async fn relay<E: std::fmt::Display>(
     mut archive: impl Stream<Item = Result<Bytes, E>> + Unpin,
     mut pipes: Vec<mpsc::Sender<Piece>>,
 ) -> Result<(), Refused> {
-    let mut room = BYTES_MAX;
+    let mut remaining = BYTES_MAX;
     while !pipes.is_empty() {
         let next = timeout(STALL, archive.next()).await.map_err(|_| {
             let message = format!("the image upload stalled for {STALL:?}");
             refuse(Reason::Timeout, message)
         })?;
         let Some(data) = next else {
-            hand(&mut pipes, &Piece::End).await;
+            broadcast(&mut pipes, &Piece::End).await;
             return Ok(());
         };
         let data = data.map_err(|error| {
             let message = format!("the image upload was interrupted: {error}");
             refuse(Reason::BadRequest, message)
         })?;
-        let left = room.checked_sub(data.len() as u64).ok_or_else(|| {
+        let left = remaining.checked_sub(data.len() as u64).ok_or_else(|| {
             let message = format!("the image is larger than {} GiB", BYTES_MAX >> 30);
             refuse(Reason::RequestEntityTooLarge, message)
         });
-        room = left?;
-        hand(&mut pipes, &Piece::Data(data)).await;
+        remaining = left?;
+        broadcast(&mut pipes, &Piece::Data(data)).await;
     }
     Ok(())
 }
 
 /// Sends a chunk to all nodes, and drops those that do not accept it in time.
-async fn hand(pipes: &mut Vec<mpsc::Sender<Piece>>, piece: &Piece) {
+async fn broadcast(pipes: &mut Vec<mpsc::Sender<Piece>>, piece: &Piece) {
     let handed = pipes
         .iter()
         .map(|pipe| timeout(STALL, pipe.send(piece.clone())));
@@ -278,7 +282,7 @@ mod tests {
             let (second, two) = mpsc::channel(PIECES);
             // Nobody reads this one's pieces, so it is left behind.
             let (stuck, _held) = mpsc::channel(1);
-            let passed = pass_on(archive(pieces), vec![first, second, stuck]).await;
+            let passed = relay(archive(pieces), vec![first, second, stuck]).await;
             assert_eq!(passed.is_ok(), is_whole, "{name}");
             for node in [one, two] {
                 assert_eq!(received(node).await, (text.to_owned(), is_whole), "{name}");
@@ -290,7 +294,7 @@ mod tests {
     async fn a_sender_who_falls_silent_is_given_up() {
         let (pipe, _pieces) = mpsc::channel(PIECES);
         let silent = stream::pending::<Result<Bytes, io::Error>>();
-        let refused = pass_on(silent, vec![pipe]).await.unwrap_err();
+        let refused = relay(silent, vec![pipe]).await.unwrap_err();
         assert_eq!(refused.message, "the image upload stalled for 60s");
     }
 }

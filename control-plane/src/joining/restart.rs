@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use super::{Invitation, JoinError, address_of};
-use crate::ask::{Ask, AskError};
+use super::{JoinError, JoinOptions, address_of};
+use crate::ask::{ServerRequest, ServerRequestError};
 use crate::members::record::Record;
 use crate::pki::{Pki, joining_tls};
 
 /// Timeout for probing a `--join` server at startup.
-const PROBE_MAX: Duration = Duration::from_secs(2);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The facts that can be established without contacting another server.
 #[derive(Clone, Copy, Debug)]
@@ -31,9 +31,9 @@ enum Verdict {
     Start,
     Refuse,
     /// Refuse to start if a `--join` server has the token's CA.
-    AskForTokensCa,
+    ProbeForTokenCa,
     /// Refuse to start if a `--join` server does not have this server's CA.
-    AskForOwnCa,
+    ProbeForOwnCa,
 }
 
 /// Decides how to check the options. A member that joined earlier must start even if the `--join` host now belongs to
@@ -48,11 +48,11 @@ const fn verdict(facts: Facts) -> Verdict {
         Facts {
             is_lone_founder: true,
             ..
-        } => Verdict::AskForOwnCa,
+        } => Verdict::ProbeForOwnCa,
         Facts {
             has_foreign_token: true,
             ..
-        } => Verdict::AskForTokensCa,
+        } => Verdict::ProbeForTokenCa,
         Facts { .. } => Verdict::Start,
     }
 }
@@ -63,16 +63,13 @@ const fn verdict(facts: Facts) -> Verdict {
 /// [`JoinError::OtherCluster`].
 pub(crate) async fn check_restart(
     dir: &Path,
-    invitation: &Invitation,
+    options: &JoinOptions,
     record: &Record,
     pki: &Pki,
 ) -> Result<(), JoinError> {
     let (authorities, founder) = (pki.authorities(), Record::founder(""));
     // The token's file may have been removed since the first start.
-    let tokens_ca = invitation
-        .token()
-        .ok()
-        .map(|token| token.ca_hash().to_owned());
+    let tokens_ca = options.token().ok().map(|token| token.ca_hash().to_owned());
     let foreign = tokens_ca.filter(|hash| !authorities.hashes().contains(hash));
     let facts = Facts {
         has_foreign_token: foreign.is_some(),
@@ -88,11 +85,11 @@ pub(crate) async fn check_restart(
     let question = match verdict(facts) {
         Verdict::Start => None,
         Verdict::Refuse => return refuse("the join token".into()),
-        Verdict::AskForTokensCa => foreign.map(|hash| (hash, true)),
-        Verdict::AskForOwnCa => Some((pki.ca_hash(), false)),
+        Verdict::ProbeForTokenCa => foreign.map(|hash| (hash, true)),
+        Verdict::ProbeForOwnCa => Some((pki.ca_hash(), false)),
     };
     if let Some((hash, bad_answer)) = question {
-        for address in invitation
+        for address in options
             .servers
             .iter()
             .filter_map(|url| address_of(url).ok())
@@ -102,7 +99,7 @@ pub(crate) async fn check_restart(
             }
         }
     }
-    match (invitation.servers.is_empty(), facts.is_lone_founder) {
+    match (options.servers.is_empty(), facts.is_lone_founder) {
         (true, _) => {}
         (false, true) => tracing::warn!(
             "--join is ignored: the data directory already holds a single-server cluster. To join another \
@@ -120,16 +117,20 @@ pub(crate) async fn check_restart(
 /// handshake.
 async fn has_ca(address: &str, hash: &str) -> Option<bool> {
     let tls = Arc::new(joining_tls(hash).ok()?);
-    let ask = Ask {
+    let ask = ServerRequest {
         address,
         tls,
         path: "/",
         token: None,
     };
-    match timeout(PROBE_MAX, ask.dial()).await.ok()? {
-        Ok(_) | Err(AskError::Misnamed { .. }) => Some(true),
-        Err(AskError::Stranger { .. }) => Some(false),
-        Err(AskError::Unreachable { .. } | AskError::Broken { .. } | AskError::Refused(_)) => None,
+    match timeout(PROBE_TIMEOUT, ask.dial()).await.ok()? {
+        Ok(_) | Err(ServerRequestError::NameMismatch { .. }) => Some(true),
+        Err(ServerRequestError::ForeignCluster { .. }) => Some(false),
+        Err(
+            ServerRequestError::Unreachable { .. }
+            | ServerRequestError::Broken { .. }
+            | ServerRequestError::Refused(_),
+        ) => None,
     }
 }
 
@@ -152,7 +153,7 @@ mod tests {
                 true,
                 true,
                 false,
-                Verdict::AskForTokensCa,
+                Verdict::ProbeForTokenCa,
             ),
             (
                 "a token of another cluster",
@@ -173,7 +174,7 @@ mod tests {
                 false,
                 false,
                 true,
-                Verdict::AskForOwnCa,
+                Verdict::ProbeForOwnCa,
             ),
         ];
         for (name, has_foreign_token, may_have_had_other_ca, is_lone_founder, expected) in cases {

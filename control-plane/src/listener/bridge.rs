@@ -4,21 +4,21 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use skiff_door::{Door, Place};
+use skiff_door::{ConnectionLimiter, ConnectionSlot};
 use skiff_store::Store;
 use tokio::net::TcpStream;
 
 use crate::bootstrap::network::{bridge_address, settings};
 
 /// Interval for checking the bridge's address.
-const LOOK: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Accepts connections on the bridge's address and passes them to `serve`, until the future is dropped.
 pub(super) async fn accept(
     store: &Store,
     port: u16,
-    door: &Door,
-    serve: impl Fn(TcpStream, Place),
+    limiter: &ConnectionLimiter,
+    serve: impl Fn(TcpStream, ConnectionSlot),
 ) {
     let wanted = || {
         let state = store.state();
@@ -30,20 +30,20 @@ pub(super) async fn accept(
     loop {
         let address = wanted();
         let listener = address.and_then(|address| {
-            let bound = skiff_door::listen_ahead(address);
+            let bound = skiff_door::listen_freebind(address);
             bound
                 .inspect_err(|error| tracing::debug!(%address, %error, "cannot listen for pods"))
                 .ok()
         });
         let Some(listener) = listener else {
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(CHECK_INTERVAL).await;
             continue;
         };
-        let mut looks = tokio::time::interval(LOOK);
+        let mut ticker = tokio::time::interval(CHECK_INTERVAL);
         loop {
             tokio::select! {
-            (stream, _, place) = door.accept(&listener) => serve(stream, place),
-            _ = looks.tick() => if wanted() != address { break },
+            (stream, _, slot) = limiter.accept(&listener) => serve(stream, slot),
+            _ = ticker.tick() => if wanted() != address { break },
             }
         }
     }

@@ -14,19 +14,19 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use skiff_api::identity::Refusal;
-use skiff_door::{Place, UnderWay};
+use skiff_door::{ConnectionSlot, InFlightRequest};
 use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::auth::Origin;
-use crate::authn::{Recognized, TOKEN_BYTES_MAX};
-use crate::credentials::Presented;
+use crate::authn::{TOKEN_BYTES_MAX, TokenAuthenticated};
+use crate::credentials::ClientCertificate;
 use crate::handler::Handler;
 
 /// Time allowed for requests in progress to finish when the server stops. Watches are cut off after it.
-pub(super) const DRAIN_MAX: Duration = Duration::from_secs(1);
+pub(super) const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// Interval of HTTP/2 keep-alive pings on an idle connection, and the timeout for their response.
 const PING: Duration = Duration::from_secs(20);
 
@@ -34,7 +34,7 @@ const PING: Duration = Duration::from_secs(20);
 const HEAD_MAX: usize = TOKEN_BYTES_MAX + (16 << 10);
 
 /// Memory limits of one connection.
-struct Bounds {
+struct HttpLimits {
     /// Maximum number of concurrent HTTP/2 requests.
     streams: u32,
     /// HTTP/2 flow control window: body bytes received but not yet read.
@@ -45,13 +45,13 @@ struct Bounds {
 
 /// Limits for clients with a certificate. kubectl and agents make a few concurrent requests, load generators a few
 /// hundred.
-const KNOWN: Bounds = Bounds {
+const AUTHENTICATED_LIMITS: HttpLimits = HttpLimits {
     streams: 1024,
     window: 1 << 20,
     buffer: 400 << 10,
 };
 /// Limits for clients without a certificate: enough for health checks, joining and bearer tokens.
-const STRANGER: Bounds = Bounds {
+const ANONYMOUS_LIMITS: HttpLimits = HttpLimits {
     streams: 128,
     window: 64 << 10,
     buffer: HEAD_MAX,
@@ -60,16 +60,16 @@ const STRANGER: Bounds = Bounds {
 /// The tasks that serve a connection after it was upgraded from HTTP to another protocol. Attached to each request as
 /// an extension.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Talks {
+pub(crate) struct UpgradeTasks {
     tasks: TaskTracker,
     over: CancellationToken,
 }
 
-impl Talks {
+impl UpgradeTasks {
     /// Spawns a task that is cancelled when the connection must close.
-    pub(crate) fn spawn(&self, talk: impl Future<Output = ()> + Send + 'static) {
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         let over = self.over.clone();
-        self.tasks.spawn(over.run_until_cancelled_owned(talk));
+        self.tasks.spawn(over.run_until_cancelled_owned(task));
     }
 
     /// Cancels all tasks when `event` completes.
@@ -91,27 +91,31 @@ impl Talks {
 pub(super) async fn serve(
     stream: TlsStream<TcpStream>,
     handler: &Handler,
-    shown: Option<&Presented>,
+    shown: Option<&ClientCertificate>,
     refusal: impl Future<Output = Refusal>,
-    place: &Place,
+    slot: &ConnectionSlot,
     stop: CancellationToken,
 ) -> io::Result<()> {
     let is_known = shown.is_some_and(|shown| !shown.has_expired());
-    let builder = builder(if is_known { &KNOWN } else { &STRANGER });
-    let talks = Talks::default();
-    let _over_with_this_call = talks.over.clone().drop_guard();
-    let mut about = introduction(shown, &stream);
-    about.insert(talks.clone());
+    let builder = builder(if is_known {
+        &AUTHENTICATED_LIMITS
+    } else {
+        &ANONYMOUS_LIMITS
+    });
+    let upgrades = UpgradeTasks::default();
+    let _over_with_this_call = upgrades.over.clone().drop_guard();
+    let mut about = client_extensions(shown, &stream);
+    about.insert(upgrades.clone());
     let service = service_fn(|request: Request<Incoming>| {
         let mut request = request.map(Body::new);
         request.extensions_mut().extend(about.clone());
-        let (under_way, answered) = (place.begin(), handler.answer(request));
+        let (under_way, answered) = (slot.begin(), handler.handle(request));
         async move {
             let response = answered.await;
-            if response.extensions().get::<Recognized>().is_some() {
-                under_way.recognize();
+            if response.extensions().get::<TokenAuthenticated>().is_some() {
+                under_way.mark_authenticated();
             }
-            Ok::<_, Infallible>(response.map(|body| Answer {
+            Ok::<_, Infallible>(response.map(|body| TrackedBody {
                 body,
                 _under_way: under_way,
             }))
@@ -121,36 +125,39 @@ pub(super) async fn serve(
     tokio::pin!(connection, refusal);
     tokio::select! {
         ended = connection.as_mut() => {
-            let _never_silent = place.begin();
+            let _busy = slot.begin();
             tokio::select! {
-                () = talks.end() => {}
-                () = place.dismissed() => {}
+                () = upgrades.end() => {}
+                () = slot.evicted() => {}
                 _ = refusal => {}
                 () = stop.cancelled() => {}
             }
             return ended.map_err(io::Error::other);
         }
-        () = place.dismissed() => if !is_known { return Ok(()) },
+        () = slot.evicted() => if !is_known { return Ok(()) },
         // Keep the connection open briefly, so that requests receive the reason for the rejection.
         _ = refusal.as_mut() => {
-            let ended = tokio::time::timeout(DRAIN_MAX, connection).await;
+            let ended = tokio::time::timeout(DRAIN_TIMEOUT, connection).await;
             return ended.unwrap_or(Ok(())).map_err(io::Error::other);
         }
         () = stop.cancelled() => {}
     }
     connection.as_mut().graceful_shutdown();
     // Give ordinary requests time to finish. Watches never finish by themselves.
-    let ended = tokio::time::timeout(DRAIN_MAX, connection).await;
+    let ended = tokio::time::timeout(DRAIN_TIMEOUT, connection).await;
     ended.unwrap_or(Ok(())).map_err(io::Error::other)
 }
 
 /// The request extensions that identify the client: its address, identity and key.
-fn introduction(shown: Option<&Presented>, stream: &TlsStream<TcpStream>) -> Extensions {
+fn client_extensions(
+    shown: Option<&ClientCertificate>,
+    stream: &TlsStream<TcpStream>,
+) -> Extensions {
     let mut about = Extensions::new();
     if let Ok(from) = stream.get_ref().0.peer_addr() {
         about.insert(Origin(from.ip()));
     }
-    if let Some(Presented { identity, key, .. }) = shown {
+    if let Some(ClientCertificate { identity, key, .. }) = shown {
         about.insert(identity.clone());
         about.insert(key.clone());
     }
@@ -159,32 +166,32 @@ fn introduction(shown: Option<&Presented>, stream: &TlsStream<TcpStream>) -> Ext
 
 /// Configures HTTP with the given limits. No read timeouts are set, because the connection limiter closes idle
 /// connections.
-fn builder(bounds: &Bounds) -> auto::Builder<TokioExecutor> {
+fn builder(limits: &HttpLimits) -> auto::Builder<TokioExecutor> {
     let mut builder = auto::Builder::new(TokioExecutor::new());
     builder
         .http1()
         .timer(TokioTimer::new())
         .header_read_timeout(None)
-        .max_buf_size(bounds.buffer);
+        .max_buf_size(limits.buffer);
     builder
         .http2()
         .timer(TokioTimer::new())
         .keep_alive_interval(PING)
         .keep_alive_timeout(PING)
-        .initial_stream_window_size(bounds.window)
-        .initial_connection_window_size(bounds.window)
+        .initial_stream_window_size(limits.window)
+        .initial_connection_window_size(limits.window)
         .max_header_list_size(u32::try_from(HEAD_MAX).unwrap_or(u32::MAX))
-        .max_concurrent_streams(bounds.streams);
+        .max_concurrent_streams(limits.streams);
     builder
 }
 
 /// A response body that keeps its request counted as in progress until it is fully sent.
-struct Answer {
+struct TrackedBody {
     body: Body,
-    _under_way: UnderWay,
+    _under_way: InFlightRequest,
 }
 
-impl hyper::body::Body for Answer {
+impl hyper::body::Body for TrackedBody {
     type Data = Bytes;
     type Error = axum::Error;
 

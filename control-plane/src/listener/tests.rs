@@ -50,11 +50,11 @@ impl Port {
         let router = Router::new().route("/", get(async || "hello"));
         let tls = tls_config(&pki).unwrap();
         let (agents, until) = (Nodes::default(), stop.clone());
-        let served = Served {
+        let served = ConnectionHandlers {
             handler: router.into(),
             agents,
             peers: others,
-            warden: None,
+            revocation: None,
             store: None,
         };
         tokio::spawn(serve(listener, tls, served, until));
@@ -92,7 +92,7 @@ async fn silent_connections_keep_nobody_out() {
     let mut known = port.connect(&port.known).await;
     ask(&mut known).await.unwrap();
     let mut silent = Vec::new();
-    for _ in 0..STRANGERS_MAX + 100 {
+    for _ in 0..ANONYMOUS_CONNECTIONS_MAX + 100 {
         silent.push(TcpStream::connect(port.address).await.unwrap());
     }
     let mut newcomer = port.connect(&port.stranger).await;
@@ -109,12 +109,21 @@ async fn silent_connections_keep_nobody_out() {
 #[test]
 fn known_clients_get_most_places() {
     let cases = [
-        (usize::MAX, (STRANGERS_MAX, KNOWN_MAX)),
-        (9700, (STRANGERS_MAX, 9700 - STRANGERS_MAX)),
+        (
+            usize::MAX,
+            (ANONYMOUS_CONNECTIONS_MAX, AUTHENTICATED_CONNECTIONS_MAX),
+        ),
+        (
+            9700,
+            (ANONYMOUS_CONNECTIONS_MAX, 9700 - ANONYMOUS_CONNECTIONS_MAX),
+        ),
         (250, (62, 188)),
     ];
     for (descriptors, (strangers, known)) in cases {
-        let expected = Limits { strangers, known };
+        let expected = Limits {
+            unauthenticated: strangers,
+            authenticated: known,
+        };
         assert_eq!(limits(descriptors), expected, "{descriptors}");
     }
 }

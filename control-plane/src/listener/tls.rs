@@ -9,7 +9,7 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::nodes;
 use crate::peers;
-use crate::pki::{AlsoExpired, Authorities, Current, Pki};
+use crate::pki::{AllowExpired, Authorities, CurrentCertificate, Pki};
 
 /// Why TLS cannot be set up.
 #[derive(Debug, thiserror::Error)]
@@ -25,13 +25,13 @@ pub enum TlsError {
 /// Accepts TLS connections, using the currently trusted CAs.
 pub struct Tls {
     authorities: watch::Receiver<Arc<Authorities>>,
-    shown: Arc<Current>,
-    made: Mutex<Made>,
+    shown: Arc<CurrentCertificate>,
+    cached: Mutex<CachedConfig>,
 }
 
 /// A TLS configuration and the CAs it was built for. Replacing it also discards the session cache, so a session with a
 /// certificate that is no longer trusted cannot be resumed.
-struct Made {
+struct CachedConfig {
     of: Arc<Authorities>,
     config: Arc<rustls::ServerConfig>,
 }
@@ -42,16 +42,19 @@ struct Made {
 /// # Errors
 /// [`TlsError`] if the keys and certificates do not match.
 pub fn tls_config(pki: &Pki) -> Result<Tls, TlsError> {
-    let (authorities, shown) = (pki.follow_authorities(), pki.current());
-    let made = make(authorities.borrow().clone(), &shown)?;
+    let (authorities, shown) = (pki.watch_authorities(), pki.current());
+    let cached = build_config(authorities.borrow().clone(), &shown)?;
     Ok(Tls {
         authorities,
         shown,
-        made: Mutex::new(made),
+        cached: Mutex::new(cached),
     })
 }
 
-fn make(of: Arc<Authorities>, shown: &Arc<Current>) -> Result<Made, TlsError> {
+fn build_config(
+    of: Arc<Authorities>,
+    shown: &Arc<CurrentCertificate>,
+) -> Result<CachedConfig, TlsError> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let roots = Arc::new(of.roots().map_err(TlsError::Certificate)?);
     let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider.clone())
@@ -61,33 +64,36 @@ fn make(of: Arc<Authorities>, shown: &Arc<Current>) -> Result<Made, TlsError> {
     let mut config = rustls::ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .map_err(TlsError::Certificate)?
-        .with_client_cert_verifier(Arc::new(AlsoExpired(verifier)))
+        .with_client_cert_verifier(Arc::new(AllowExpired(verifier)))
         .with_cert_resolver(shown.clone());
     config.alpn_protocols = [peers::ALPN, nodes::ALPN, b"h2", b"http/1.1"]
         .map(<[u8]>::to_vec)
         .to_vec();
     let config = Arc::new(config);
-    Ok(Made { of, config })
+    Ok(CachedConfig { of, config })
 }
 
 impl Tls {
     /// The acceptor for a new connection. Rebuilds the configuration if the CAs have changed.
     pub(crate) fn acceptor(&self) -> TlsAcceptor {
         let now = self.authorities.borrow().clone();
-        let mut made = self.made.lock().unwrap_or_else(PoisonError::into_inner);
-        if !Arc::ptr_eq(&made.of, &now) {
-            match make(now, &self.shown) {
-                Ok(newer) => *made = newer,
+        let mut cached = self.cached.lock().unwrap_or_else(PoisonError::into_inner);
+        if !Arc::ptr_eq(&cached.of, &now) {
+            match build_config(now, &self.shown) {
+                Ok(newer) => *cached = newer,
                 Err(error) => {
                     tracing::error!(%error, "cannot build a TLS configuration with the new CA")
                 }
             }
         }
-        made.config.clone().into()
+        cached.config.clone().into()
     }
 
     /// Waits until the CA with this name is no longer trusted.
-    pub(super) fn distrusts(&self, issuer: &[u8]) -> impl Future<Output = ()> + Send + use<> {
+    pub(super) fn wait_until_distrusted(
+        &self,
+        issuer: &[u8],
+    ) -> impl Future<Output = ()> + Send + use<> {
         let (mut authorities, issuer) = (self.authorities.clone(), issuer.to_owned());
         async move {
             let is_gone = |now: &Arc<Authorities>| !now.trusts(&issuer);

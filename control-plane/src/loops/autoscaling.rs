@@ -3,47 +3,48 @@
 
 use std::time::{Duration, Instant};
 
-use skiff_engine::autoscale::{self, Figures, Memory};
+use skiff_engine::autoscale::{self, AutoscaleMetrics, AutoscalerHistories};
 use skiff_engine::{Outcome, Write};
 use skiff_store::Store;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
-use super::{BATCH, Heard, RETRY, propose, stamper};
+use super::{BATCH, LiveReports, RETRY, propose, stamper};
 use crate::nodes::Caller;
 
 /// Interval between scaling decisions. Nodes are queried only if an autoscaler exists.
-const PACE: Duration = Duration::from_secs(5);
+const INTERVAL: Duration = Duration::from_secs(5);
 /// Attempts to scale up from zero per gateway report; controllers may be writing to the target concurrently.
 const WAKE_TRIES: usize = 5;
 
 /// Runs both loops until the future is dropped.
-pub(super) async fn run(store: Store, heard: Heard) {
-    tokio::join!(scale(&store, &heard), wake(&store, &heard));
+pub(super) async fn run(store: Store, reports: LiveReports) {
+    tokio::join!(scale(&store, &reports), wake(&store, &reports));
 }
 
-async fn scale(store: &Store, heard: &Heard) {
-    let (began, mut memory) = (Instant::now(), Memory::default());
-    let mut pace = interval(PACE);
-    pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
+async fn scale(store: &Store, reports: &LiveReports) {
+    let (began, mut memory) = (Instant::now(), AutoscalerHistories::default());
+    let mut ticker = interval(INTERVAL);
+    ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        pace.tick().await;
+        ticker.tick().await;
         let (nodes, duties) = autoscale::needs(&store.state());
-        heard.gateways.assign(duties);
-        let figures = Figures {
-            usage: heard.nodes.measure(nodes, Caller::Server).await,
-            traffic: heard.gateways.traffic(),
+        reports.gateways.assign(duties);
+        let metrics = AutoscaleMetrics {
+            usage: reports.nodes.measure(nodes, Caller::Server).await,
+            traffic: reports.gateways.traffic(),
             clock: began.elapsed(),
         };
-        let writes = autoscale::pass(&store.state(), &figures, &mut memory, &mut stamper());
+        let writes = autoscale::pass(&store.state(), &metrics, &mut memory, &mut stamper());
         write(store, &writes).await;
     }
 }
 
-async fn wake(store: &Store, heard: &Heard) {
+async fn wake(store: &Store, reports: &LiveReports) {
     loop {
-        heard.gateways.held().await;
+        reports.gateways.held().await;
         for _ in 0..WAKE_TRIES {
-            let writes = autoscale::wake(&store.state(), &heard.gateways.traffic(), &mut stamper());
+            let writes =
+                autoscale::wake(&store.state(), &reports.gateways.traffic(), &mut stamper());
             let is_done = write(store, &writes).await;
             sleep(RETRY).await;
             if is_done {

@@ -6,24 +6,24 @@ mod tests;
 use std::time::{Duration, Instant};
 
 use skiff_api::Millis;
-use skiff_engine::plan::{Steering, canary};
+use skiff_engine::plan::{CanaryUpdate, canary};
 use skiff_engine::{Outcome, Stamper, Write};
 use skiff_store::Store;
 use tokio::time::MissedTickBehavior;
 
 use super::propose;
-use crate::network::canary::{Canaries, Trial};
+use crate::network::canary::{Canaries, CanaryStatistics};
 
 /// Polling interval. Gateways report only every two seconds, so a shorter one would gain nothing.
-const PACE: Duration = Duration::from_secs(1);
+const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs the loop until the future is dropped.
 pub(super) async fn run(store: Store, canaries: Canaries) {
     canaries.forget();
-    let mut pace = tokio::time::interval(PACE);
-    pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticker = tokio::time::interval(INTERVAL);
+    ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        pace.tick().await;
+        ticker.tick().await;
         pass(&store, &canaries, Instant::now()).await;
     }
 }
@@ -32,12 +32,12 @@ pub(super) async fn run(store: Store, canaries: Canaries) {
 async fn pass(store: &Store, canaries: &Canaries, now: Instant) {
     let state = store.state();
     let mut stamper = Stamper::new(Millis::from(jiff::Timestamp::now()), rand::random());
-    for trial in canaries.trials(&state, now) {
-        let Trial { ingress, memory } = trial;
+    for stats in canaries.statistics(&state, now) {
+        let CanaryStatistics { ingress, memory } = stats;
         if let Some(steering) = canary(&state, &ingress, &memory, &mut stamper) {
             let waits = steering.write.is_none();
             if steer(store, steering).await && waits {
-                canaries.told(&ingress.meta().uid);
+                canaries.mark_wait_reported(&ingress.meta().uid);
             }
         }
     }
@@ -45,7 +45,7 @@ async fn pass(store: &Store, canaries: &Canaries, now: Instant) {
 
 /// Updates the Ingress and, if that succeeds, records the Event. Returns whether both writes were applied. A concurrent
 /// change wins, and the next pass decides again.
-async fn steer(store: &Store, steering: Steering) -> bool {
+async fn steer(store: &Store, steering: CanaryUpdate) -> bool {
     if let Some(write) = steering.write
         && !is_done(store, write).await
     {

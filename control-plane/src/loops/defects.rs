@@ -8,7 +8,7 @@ use skiff_store::Store;
 use super::{BATCH, propose, stamper};
 
 /// Interval between reports; well within the hour for which an Event is kept.
-const PACE: Duration = Duration::from_secs(600);
+const INTERVAL: Duration = Duration::from_secs(600);
 
 /// Runs the loop until the future is dropped.
 pub(super) async fn run(store: Store) {
@@ -32,6 +32,6 @@ pub(super) async fn run(store: Store) {
                 break;
             }
         }
-        tokio::time::sleep(PACE).await;
+        tokio::time::sleep(INTERVAL).await;
     }
 }

@@ -3,17 +3,17 @@
 
 use std::time::Instant;
 
-use skiff_engine::plan::Grantor;
+use skiff_engine::plan::LeaseGrantor;
 use skiff_store::Store;
 
-use super::{HEALTH_PACE, stamper, told};
+use super::{HEALTH_INTERVAL, log_failure, stamper};
 use crate::nodes::Nodes;
 
 /// Runs the loop until the future is dropped.
 pub(super) async fn run(store: Store, nodes: Nodes) {
-    let (mut grantor, mut granting_in, begun) = (Grantor::default(), 0, Instant::now());
+    let (mut grantor, mut granting_in, begun) = (LeaseGrantor::default(), 0, Instant::now());
     loop {
-        tokio::time::sleep(HEALTH_PACE).await;
+        tokio::time::sleep(HEALTH_INTERVAL).await;
         let Some(term) = store
             .leads_in()
             .filter(|_| store.state().fenced_pods().next().is_some())
@@ -21,7 +21,7 @@ pub(super) async fn run(store: Store, nodes: Nodes) {
             continue;
         };
         if std::mem::replace(&mut granting_in, term) != term {
-            grantor = Grantor::default();
+            grantor = LeaseGrantor::default();
         }
         let sent = nodes.sent();
         // The linearizable read proves that this server was still the leader when those heartbeats arrived.
@@ -33,14 +33,14 @@ pub(super) async fn run(store: Store, nodes: Nodes) {
         else {
             continue;
         };
-        let fencing = grantor.plan(&state, &sent, begun.elapsed(), &mut stamper());
+        let fencing = grantor.reconcile(&state, &sent, begun.elapsed(), &mut stamper());
         fencing
             .grants
             .iter()
             .for_each(|(node, grant)| nodes.grant(node, grant));
         if !fencing.writes.is_empty() {
             // A refused write is retried by the next iteration.
-            told(store.propose_in(term, fencing.writes).await).ok();
+            log_failure(store.propose_in(term, fencing.writes).await).ok();
         }
     }
 }

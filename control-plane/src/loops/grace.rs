@@ -12,7 +12,7 @@ use skiff_engine::plan::{GraceMonitor, Pings};
 use skiff_store::Store;
 use tokio::time::{MissedTickBehavior, timeout};
 
-use super::{HEALTH_PACE, RECONNECT, heard_since, propose, stamper};
+use super::{HEALTH_INTERVAL, RECONNECT_GRACE, heartbeats_since, propose, stamper};
 use crate::nodes::{Caller, Nodes};
 
 /// Time allowed for the pinging agent's response, on top of the ping timeout.
@@ -22,15 +22,15 @@ const BYTES_MAX: usize = 4096;
 
 /// Runs the loop until the future is dropped.
 pub(super) async fn run(store: Store, nodes: Nodes) {
-    let mut pace = tokio::time::interval(HEALTH_PACE);
-    pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let since = nodes.heartbeats().listening + RECONNECT;
+    let mut ticker = tokio::time::interval(HEALTH_INTERVAL);
+    ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let since = nodes.heartbeats().listening + RECONNECT_GRACE;
     let mut monitor = GraceMonitor::default();
     loop {
-        pace.tick().await;
-        let heartbeats = heard_since(nodes.heartbeats(), since);
-        let (rounds, mut writes) = monitor.plan(&store.state(), &heartbeats, stamper().at());
-        let replies = join_all(rounds.iter().map(|round| ask_all(&nodes, &round.requests))).await;
+        ticker.tick().await;
+        let heartbeats = heartbeats_since(nodes.heartbeats(), since);
+        let (rounds, mut writes) = monitor.reconcile(&store.state(), &heartbeats, stamper().at());
+        let replies = join_all(rounds.iter().map(|round| ping_all(&nodes, &round.requests))).await;
         for (round, replies) in rounds.into_iter().zip(replies) {
             writes.extend(monitor.conclude(round, &replies));
         }
@@ -41,17 +41,20 @@ pub(super) async fn run(store: Store, nodes: Nodes) {
     }
 }
 
-async fn ask_all(nodes: &Nodes, requests: &Pings) -> Pings {
-    let asked = requests.iter().map(|(witness, addresses)| async move {
-        let answered = timeout(PING_TIMEOUT + REPLY_MAX, ask(nodes, witness, addresses));
-        Some((witness.clone(), answered.await.ok()??))
+async fn ping_all(nodes: &Nodes, requests: &Pings) -> Pings {
+    let pings = requests.iter().map(|(witness, addresses)| async move {
+        let response = timeout(
+            PING_TIMEOUT + REPLY_MAX,
+            ping_via(nodes, witness, addresses),
+        );
+        Some((witness.clone(), response.await.ok()??))
     });
-    join_all(asked).await.into_iter().flatten().collect()
+    join_all(pings).await.into_iter().flatten().collect()
 }
 
 /// Has the agent of node `witness` ping `addresses`, and returns those that replied. `None` if the request fails, as it
 /// does with older agents.
-async fn ask(
+async fn ping_via(
     nodes: &Nodes,
     witness: &str,
     addresses: &BTreeSet<Ipv4Addr>,

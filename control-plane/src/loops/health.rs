@@ -13,34 +13,34 @@ use super::propose;
 use crate::nodes::Nodes;
 
 /// Interval between checks. Heartbeat timeouts are seconds long, so this adds little to the detection time.
-pub const PACE: Duration = Duration::from_millis(250);
+pub const INTERVAL: Duration = Duration::from_millis(250);
 
 /// Extra time for a node from which a new leader has never received a heartbeat, so that its agent can discover this
 /// server and connect. Other nodes get none: agents send heartbeats to every server, so those from before the election
 /// count.
-pub const RECONNECT: Duration = Duration::from_secs(10);
+pub const RECONNECT_GRACE: Duration = Duration::from_secs(10);
 
 /// Runs the loop until the future is dropped.
 pub(super) async fn run(store: Store, nodes: Nodes) {
-    let mut pace = tokio::time::interval(PACE);
-    pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let since = nodes.heartbeats().listening + RECONNECT;
+    let mut ticker = tokio::time::interval(INTERVAL);
+    ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let since = nodes.heartbeats().listening + RECONNECT_GRACE;
     loop {
-        pace.tick().await;
-        let heartbeats = heard_since(nodes.heartbeats(), since);
+        ticker.tick().await;
+        let heartbeats = heartbeats_since(nodes.heartbeats(), since);
         let mut stamper = Stamper::new(Millis::from(jiff::Timestamp::now()), rand::random());
-        let plan = node_health(&store.state(), &heartbeats, &mut stamper);
-        if !plan.writes.is_empty() {
+        let reconciliation = node_health(&store.state(), &heartbeats, &mut stamper);
+        if !reconciliation.writes.is_empty() {
             // A refused or failed write is retried at the next check.
-            propose(&store, plan.writes).await.ok();
+            propose(&store, reconciliation.writes).await.ok();
         }
     }
 }
 
 /// Adjusts `heartbeats` as if this server had only started listening `since` after its startup. Callers include
-/// [`RECONNECT`] in `since`.
+/// [`RECONNECT_GRACE`] in `since`.
 #[must_use]
-pub fn heard_since(mut heartbeats: Heartbeats, since: Duration) -> Heartbeats {
+pub fn heartbeats_since(mut heartbeats: Heartbeats, since: Duration) -> Heartbeats {
     heartbeats.listening = heartbeats.listening.saturating_sub(since);
     heartbeats
 }

@@ -12,19 +12,19 @@ use super::{BATCH, propose};
 use crate::network::gateways::Gateways;
 
 /// Polling interval; the same as the gateways' report interval.
-const PACE: Duration = Duration::from_secs(2);
+const INTERVAL: Duration = Duration::from_secs(2);
 
 /// How long a new leader waits before its first write. Every gateway has reported by then, so none is mistaken for
 /// absent.
-const LISTEN: Duration = Duration::from_secs(6);
+const STARTUP_DELAY: Duration = Duration::from_secs(6);
 
 /// Runs the loop until the future is dropped.
 pub(super) async fn run(store: Store, gateways: Gateways) {
-    tokio::time::sleep(LISTEN).await;
-    let mut pace = tokio::time::interval(PACE);
-    pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    tokio::time::sleep(STARTUP_DELAY).await;
+    let mut ticker = tokio::time::interval(INTERVAL);
+    ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        pace.tick().await;
+        ticker.tick().await;
         let state = store.state();
         let reached = gateways.reached(&state, Instant::now());
         let mut stamper = Stamper::new(Millis::from(jiff::Timestamp::now()), rand::random());

@@ -12,7 +12,7 @@ use skiff_engine::{Outcome, Stamper, State, Write, quota};
 use skiff_store::WRITE_BYTES;
 
 /// Delay before a key is reconciled again after its writes were refused for quota or size.
-const REFUSED: Duration = Duration::from_secs(10);
+const REFUSED_RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// The result of a pass.
 #[derive(Clone, Debug, Default)]
@@ -22,13 +22,13 @@ pub struct Pass {
     /// Keys to requeue, each with its delay.
     pub again: Vec<(Key, Duration)>,
     /// The key that produced each write, parallel to `writes`.
-    planned: Vec<Key>,
+    write_keys: Vec<Key>,
 }
 
 impl Pass {
     /// Reconciles `keys` on one snapshot.
     #[must_use]
-    pub fn plan(
+    pub fn reconcile(
         controller: &Controller,
         state: &State,
         keys: Vec<Key>,
@@ -36,11 +36,11 @@ impl Pass {
     ) -> Self {
         let mut pass = Self::default();
         for key in keys {
-            let plan = (controller.plan)(state, &key, stamper);
-            if let Some(at) = plan.again_at {
+            let plan = (controller.reconcile)(state, &key, stamper);
+            if let Some(at) = plan.requeue_at {
                 pass.again.push((key.clone(), at.since(stamper.at())));
             }
-            pass.planned
+            pass.write_keys
                 .extend(std::iter::repeat_n(key, plan.writes.len()));
             pass.writes.extend(plan.writes);
         }
@@ -48,21 +48,24 @@ impl Pass {
     }
 
     /// Removes and returns all writes of every key that has at least one `chosen` write.
-    pub fn take_plans(&mut self, chosen: impl Fn(&Write) -> bool) -> BTreeMap<Key, Vec<Write>> {
+    pub fn take_writes_by_key(
+        &mut self,
+        chosen: impl Fn(&Write) -> bool,
+    ) -> BTreeMap<Key, Vec<Write>> {
         let keys = self
-            .planned
+            .write_keys
             .iter()
             .zip(&self.writes)
             .filter(|(_, write)| chosen(write));
         let mut taken: BTreeMap<_, _> = keys.map(|(key, _)| (key.clone(), Vec::new())).collect();
-        for (key, write) in take(&mut self.planned)
+        for (key, write) in take(&mut self.write_keys)
             .into_iter()
             .zip(take(&mut self.writes))
         {
             if let Some(writes) = taken.get_mut(&key) {
                 writes.push(write);
             } else {
-                self.planned.push(key);
+                self.write_keys.push(key);
                 self.writes.push(write);
             }
         }
@@ -74,7 +77,7 @@ impl Pass {
     pub fn charge(&mut self, state: &State, stamper: &mut Stamper) {
         let has_quotas = state.list(Kind::ResourceQuota, None).next().is_some();
         let is_too_large = |write: &Write| write.size() > WRITE_BYTES;
-        for (key, writes) in self.take_plans(|write| has_quotas || is_too_large(write)) {
+        for (key, writes) in self.take_writes_by_key(|write| has_quotas || is_too_large(write)) {
             let writes = match quota::charge(state, &key.namespace, writes) {
                 Ok(writes) if writes.iter().any(is_too_large) => {
                     let why = "the objects that must be written together are too large";
@@ -83,7 +86,8 @@ impl Pass {
                 Ok(writes) => writes,
                 Err(refusal) => self.refuse(state, &key, &refusal.message, stamper),
             };
-            self.planned.extend(std::iter::repeat_n(key, writes.len()));
+            self.write_keys
+                .extend(std::iter::repeat_n(key, writes.len()));
             self.writes.extend(writes);
         }
     }
@@ -97,7 +101,7 @@ impl Pass {
         stamper: &mut Stamper,
     ) -> Vec<Write> {
         self.again.retain(|(other, _)| other != key);
-        self.again.push((key.clone(), REFUSED));
+        self.again.push((key.clone(), REFUSED_RETRY_DELAY));
         let note = state.get(key).map(|about| Note {
             about,
             severity: Severity::Warning,
@@ -115,7 +119,7 @@ impl Pass {
     pub fn refused(self, outcomes: &[Outcome]) -> Vec<Key> {
         let refused =
             |(index, _): &(usize, Key)| !matches!(outcomes.get(*index), Some(Outcome::Done(_)));
-        let keys = self.planned.into_iter().enumerate().filter(refused);
+        let keys = self.write_keys.into_iter().enumerate().filter(refused);
         keys.map(|(_, key)| key).collect()
     }
 }
@@ -136,14 +140,14 @@ mod tests {
         });
         let [large, small] = writes.each_ref().map(|write| write.key().clone());
         let mut pass = Pass {
-            planned: vec![large.clone(), small.clone()],
+            write_keys: vec![large.clone(), small.clone()],
             writes: writes.into(),
             again: Vec::new(),
         };
         pass.charge(&State::default(), &mut stamper);
         assert_eq!(
-            (pass.planned, pass.again),
-            (vec![small], vec![(large, REFUSED)])
+            (pass.write_keys, pass.again),
+            (vec![small], vec![(large, REFUSED_RETRY_DELAY)])
         );
     }
 }

@@ -13,16 +13,16 @@ use skiff_engine::webhook::{Attempt, Operation};
 use skiff_engine::{Expect, State, Write, admit, plan, quota};
 use skiff_store::Store;
 
-use super::{RETRY, stamper, told};
+use super::{RETRY, log_failure, stamper};
 use crate::webhooks::Webhooks;
 
 /// Maximum number of one workload's pods that are reviewed concurrently.
-const AT_ONCE: usize = 8;
+const CONCURRENCY: usize = 8;
 /// Delay before a workload is reconciled again after a denial.
 const BACK_OFF: Duration = Duration::from_secs(2);
 
 /// The context of one reconciliation whose writes are waiting for webhooks.
-pub(super) struct Pending {
+pub(super) struct PendingReview {
     pub(super) store: Store,
     pub(super) webhooks: Arc<Webhooks>,
     pub(super) term: u64,
@@ -40,7 +40,7 @@ pub(super) fn is_reviewed(webhooks: &Webhooks, state: &State, write: &Write) -> 
     })
 }
 
-impl Pending {
+impl PendingReview {
     /// Proposes the writes, with the pods as mutated by the webhooks. Returns the workload's key once it may be
     /// reconciled again.
     pub(super) async fn finish(self, writes: Vec<Write>) -> Key {
@@ -69,12 +69,12 @@ impl Pending {
         let pods: Vec<&Object> = pods.iter().filter_map(new_pod).collect();
         // Review the first pod alone: if it is denied, the others would be too.
         let (first, later) = pods.split_at(pods.len().min(1));
-        for (turn, some) in std::iter::once(first)
-            .chain(later.chunks(AT_ONCE))
+        for (index, some) in std::iter::once(first)
+            .chain(later.chunks(CONCURRENCY))
             .enumerate()
         {
             let (admitted, denial) = self.admit_all(some).await;
-            if turn == 0 && denial.is_some() {
+            if index == 0 && denial.is_some() {
                 let plan =
                     plan::workload(&self.state, &self.set, denial.as_deref(), &mut stamper());
                 self.propose(plan.writes).await;
@@ -100,7 +100,7 @@ impl Pending {
         is_current(&self.set)
             && is_current(&namespace)
             && !writes.is_empty()
-            && told(self.store.propose_in(self.term, writes).await).is_ok()
+            && log_failure(self.store.propose_in(self.term, writes).await).is_ok()
     }
 
     /// Returns the writes for the admitted pods, and the message of the last denial.

@@ -58,7 +58,7 @@ impl Scheduler {
     }
 
     /// Schedules a batch of pending pods and returns the writes, which may be empty. `None` if no pod needs an attempt.
-    pub fn place(&mut self, state: &State, stamper: &mut Stamper) -> Option<Vec<Write>> {
+    pub fn schedule_batch(&mut self, state: &State, stamper: &mut Stamper) -> Option<Vec<Write>> {
         let decisions = self.cluster.schedule(state, BATCH, stamper)?;
         Some(decisions.writes(state, stamper))
     }
@@ -66,7 +66,7 @@ impl Scheduler {
     /// Schedules pods until the view becomes unreliable and must be rebuilt.
     async fn run(mut self, store: &Store) {
         while self.is_live() {
-            let writes = self.place(&store.state(), &mut stamper());
+            let writes = self.schedule_batch(&store.state(), &mut stamper());
             match writes {
                 None => self.wait().await,
                 Some(writes) if writes.is_empty() => tokio::task::yield_now().await,

@@ -16,7 +16,7 @@ const ADDRESS_MAX: usize = 260;
 /// The join request of a server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Applicant {
+pub struct ServerJoinRequest {
     /// The requested server name.
     pub name: String,
     /// `HOST:PORT` at which other servers reach it.
@@ -42,7 +42,11 @@ pub struct Admission {
 ///
 /// # Errors
 /// A message with the cause and the remedy.
-pub fn admit(list: &List, status: &RaftStatus, applicant: &Applicant) -> Result<Admission, String> {
+pub fn admit(
+    list: &List,
+    status: &RaftStatus,
+    applicant: &ServerJoinRequest,
+) -> Result<Admission, String> {
     check_address(&applicant.address)?;
     format::check(&list.members, applicant.formats)?;
     let mut members = list.members.clone();
@@ -81,7 +85,7 @@ fn check_claim(
     member: &Member,
     role: Role,
     status: &RaftStatus,
-    applicant: &Applicant,
+    applicant: &ServerJoinRequest,
 ) -> Result<(), String> {
     let Member { name, address, .. } = member;
     let alive = is_active(status, member.id);
@@ -137,8 +141,8 @@ mod tests {
     use super::super::tests::{group, list, members};
     use super::*;
 
-    fn applicant(name: &str, address: &str) -> Applicant {
-        Applicant {
+    fn applicant(name: &str, address: &str) -> ServerJoinRequest {
+        ServerJoinRequest {
             name: name.into(),
             address: address.into(),
             formats: Formats::default(),

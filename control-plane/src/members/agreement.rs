@@ -32,10 +32,10 @@ pub enum Step {
 
 /// When each condition was first observed. Reset when leadership is lost.
 #[derive(Clone, Debug, Default)]
-pub struct Sightings(BTreeMap<(Sight, u64), Duration>);
+pub struct ConditionTimers(BTreeMap<(MemberCondition, u64), Duration>);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Sight {
+enum MemberCondition {
     CaughtUp,
     EntryOnly,
     LearnerOnly,
@@ -59,20 +59,20 @@ pub fn is_caught_up(status: &RaftStatus, follower: &FollowerStatus) -> bool {
 /// Returns the next change to perform at `now`, which is a time on any monotonic clock. Returns only one, because each
 /// change affects the next decision.
 #[must_use]
-pub fn plan(
+pub fn next_step(
     members: &Members,
     status: &RaftStatus,
-    sightings: &mut Sightings,
+    timers: &mut ConditionTimers,
     now: Duration,
 ) -> Option<Step> {
-    let seen = look(members, status);
-    sightings.0.retain(|sight, _| seen.contains(sight));
-    let mut due = seen.into_iter().filter_map(|sight| {
-        let since = *sightings.0.entry(sight).or_insert(now);
-        let (wait, step) = match sight.0 {
-            Sight::CaughtUp => (STEADY, Step::Promote(sight.1)),
-            Sight::EntryOnly => (STALE, Step::DropEntry(sight.1)),
-            Sight::LearnerOnly => (STALE, Step::RemoveLearner(sight.1)),
+    let seen = observe(members, status);
+    timers.0.retain(|condition, _| seen.contains(condition));
+    let mut due = seen.into_iter().filter_map(|condition| {
+        let since = *timers.0.entry(condition).or_insert(now);
+        let (wait, step) = match condition.0 {
+            MemberCondition::CaughtUp => (STEADY, Step::Promote(condition.1)),
+            MemberCondition::EntryOnly => (STALE, Step::DropEntry(condition.1)),
+            MemberCondition::LearnerOnly => (STALE, Step::RemoveLearner(condition.1)),
         };
         (now.saturating_sub(since) >= wait).then_some(step)
     });
@@ -82,7 +82,7 @@ pub fn plan(
     first
 }
 
-fn look(members: &Members, status: &RaftStatus) -> Vec<(Sight, u64)> {
+fn observe(members: &Members, status: &RaftStatus) -> Vec<(MemberCondition, u64)> {
     let mut seen = Vec::new();
     for follower in &status.followers {
         let id = follower.member;
@@ -91,14 +91,14 @@ fn look(members: &Members, status: &RaftStatus) -> Vec<(Sight, u64)> {
         }
         if !members.contains_key(&id) {
             if !follower.active {
-                seen.push((Sight::LearnerOnly, id));
+                seen.push((MemberCondition::LearnerOnly, id));
             }
         } else if is_caught_up(status, follower) {
-            seen.push((Sight::CaughtUp, id));
+            seen.push((MemberCondition::CaughtUp, id));
         }
     }
     let strays = members.keys().filter(|id| role(status, **id).is_none());
-    seen.extend(strays.map(|id| (Sight::EntryOnly, *id)));
+    seen.extend(strays.map(|id| (MemberCondition::EntryOnly, *id)));
     seen
 }
 
@@ -109,10 +109,10 @@ mod tests {
 
     /// What is planned when everything stays as it is for so long.
     fn after(wait: Duration, members: &Members, status: &RaftStatus) -> Option<Step> {
-        let mut sightings = Sightings::default();
+        let mut timers = ConditionTimers::default();
         let at = Duration::from_secs(100);
-        assert_eq!(plan(members, status, &mut sightings, at), None);
-        plan(members, status, &mut sightings, at + wait)
+        assert_eq!(next_step(members, status, &mut timers, at), None);
+        next_step(members, status, &mut timers, at + wait)
     }
 
     fn with(mut status: RaftStatus, id: u64, change: impl Fn(&mut FollowerStatus)) -> RaftStatus {
@@ -165,14 +165,14 @@ mod tests {
     fn a_learner_that_falls_back_begins_anew() {
         let (all, good) = (members([1, 2]), group(&[1], &[2], &[]));
         let bad = group(&[1], &[2], &[2]);
-        let mut sightings = Sightings::default();
+        let mut timers = ConditionTimers::default();
         let times = [(0, &good), (600, &bad), (900, &good), (1500, &good)];
         for (at, status) in times {
-            let step = plan(&all, status, &mut sightings, Duration::from_millis(at));
+            let step = next_step(&all, status, &mut timers, Duration::from_millis(at));
             assert_eq!(step, None, "after {at} ms");
         }
         let at = Duration::from_millis(1900);
-        let step = plan(&all, &good, &mut sightings, at);
+        let step = next_step(&all, &good, &mut timers, at);
         assert_eq!(step, Some(Step::Promote(2)));
     }
 

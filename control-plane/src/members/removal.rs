@@ -31,9 +31,9 @@ pub fn check(members: &Members, status: &RaftStatus, id: u64, force: bool) -> Re
             name(id)
         ));
     }
-    let silent = others.iter().filter(|other| !is_active(status, **other));
-    let silent: Vec<String> = silent.map(|other| name(*other)).collect();
-    let alive = others.len() - silent.len();
+    let unreachable = others.iter().filter(|other| !is_active(status, **other));
+    let unreachable: Vec<String> = unreachable.map(|other| name(*other)).collect();
+    let alive = others.len() - unreachable.len();
     let needed = quorum(others.len());
     if alive >= needed || force {
         return Ok(());
@@ -43,7 +43,7 @@ pub fn check(members: &Members, status: &RaftStatus, id: u64, force: bool) -> Re
              would fail; first restart or remove {}, or use --force",
         name(id),
         others.len(),
-        silent.join(", "),
+        unreachable.join(", "),
     ))
 }
 
@@ -101,8 +101,8 @@ mod tests {
             ),
         ];
         let all = members(1..=5);
-        for (name, voters, learners, silent, id, expected) in cases {
-            let status = group(voters, learners, silent);
+        for (name, voters, learners, unreachable, id, expected) in cases {
+            let status = group(voters, learners, unreachable);
             let refused = check(&all, &status, id, false).err();
             assert_eq!(refused.is_some(), expected.is_some(), "{name}: {refused:?}");
             let words = refused.unwrap_or_default();

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use skiff_api::Revision;
 use skiff_engine::State;
-use skiff_store::News;
+use skiff_store::StateUpdate;
 use tokio::sync::watch;
 
 use super::record::Record;
@@ -33,11 +33,11 @@ impl Roster {
     }
 
     /// Updates the list if the store has changed it or restored a snapshot.
-    pub fn take(&self, state: &State, news: News<'_>) {
+    pub fn on_applied(&self, state: &State, news: StateUpdate<'_>) {
         let list = key();
         let concerned = match news {
-            News::Changes(changes) => changes.iter().any(|change| *change.key() == list),
-            News::Restored => true,
+            StateUpdate::Changes(changes) => changes.iter().any(|change| *change.key() == list),
+            StateUpdate::Restored => true,
         };
         if concerned {
             self.observe(state);
@@ -102,7 +102,7 @@ mod tests {
         roster.observe(&State::default());
         assert_eq!(*roster.members(), members([1, 2]));
         list(&mut new, &members([1, 2, 3]));
-        roster.take(&new, News::Restored);
+        roster.on_applied(&new, StateUpdate::Restored);
         assert_eq!(**watch.borrow_and_update(), members([1, 2, 3]));
         assert_eq!(roster.revision(), new.revision().0);
     }

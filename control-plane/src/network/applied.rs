@@ -36,9 +36,9 @@ const WAIT_DEFAULT: Duration = Duration::from_secs(2);
 /// Upper limit for `timeoutMillis`. No caller that is stopping a pod can wait longer.
 const WAIT_MAX: Duration = Duration::from_secs(10);
 /// Polling interval for noticing that a lagging node has become unreachable and need not be waited for.
-const LOOK_AGAIN: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Maximum size of another server's response.
-const ANSWER_BYTES_MAX: usize = 64 << 10;
+const RESPONSE_BYTES_MAX: usize = 64 << 10;
 
 /// This server's view of which consumer has applied which revision. Cheap to clone.
 #[derive(Clone)]
@@ -61,7 +61,7 @@ pub(super) struct Wanted {
 
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Answer {
+struct AppliedResponse {
     revision: u64,
     waiting_for: Vec<String>,
 }
@@ -118,28 +118,28 @@ impl Applied {
             self.other_gateways(wanted.revision, until),
         );
         let waiting_for = nodes.into_iter().chain(own).chain(others).collect();
-        answer(wanted.revision, waiting_for)
+        response(wanted.revision, waiting_for)
     }
 
     pub(super) async fn by_gateway(&self, wanted: Wanted) -> Response {
         let until = Instant::now() + wanted.timeout;
         let own = self.own_gateway(wanted.revision, until).await;
-        answer(wanted.revision, own.into_iter().collect())
+        response(wanted.revision, own.into_iter().collect())
     }
 
     /// Waits for all nodes to apply `revision`. Returns those that still lag at the deadline `until`.
     async fn nodes(&self, revision: Revision, until: Instant) -> Vec<String> {
-        let mut news = self.0.nodes.applied_news();
+        let mut changes = self.0.nodes.subscribe_applied();
         loop {
-            news.mark_unchanged();
+            changes.mark_unchanged();
             let lagging = self.0.nodes.lagging(revision);
             let now = Instant::now();
             if lagging.is_empty() || now >= until {
                 return lagging;
             }
-            let look = until.min(now + LOOK_AGAIN);
+            let next_check = until.min(now + POLL_INTERVAL);
             // Check again after either a change or the timeout.
-            drop(timeout_at(look, news.changed()).await);
+            drop(timeout_at(next_check, changes.changed()).await);
         }
     }
 
@@ -154,19 +154,19 @@ impl Applied {
         let me = self.0.store.status().member;
         let members = members::of(&self.0.store.state());
         let others = members.keys().copied().filter(|member| *member != me);
-        let asked = others.map(|member| self.ask(member, revision, until));
-        join_all(asked).await.into_iter().flatten().collect()
+        let queries = others.map(|member| self.query_peer(member, revision, until));
+        join_all(queries).await.into_iter().flatten().collect()
     }
 
     /// Waits for another server's gateway and returns its name if it lags. An unreachable server has no gateway to wait
     /// for; one that times out counts as lagging.
-    async fn ask(&self, member: u64, revision: Revision, until: Instant) -> Option<String> {
-        let request = question(revision, until)?;
+    async fn query_peer(&self, member: u64, revision: Revision, until: Instant) -> Option<String> {
+        let request = gateway_request(revision, until)?;
         let exchange = async {
             let response = self.0.peers.forward(member, request).await.ok()?;
-            let body = Limited::new(response.into_body(), ANSWER_BYTES_MAX);
+            let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX);
             let body = body.collect().await.ok()?.to_bytes();
-            serde_json::from_slice::<Answer>(&body).ok()
+            serde_json::from_slice::<AppliedResponse>(&body).ok()
         };
         match timeout_at(until, exchange).await {
             Ok(Some(answer)) => answer.waiting_for.into_iter().next(),
@@ -182,7 +182,7 @@ impl Applied {
     }
 }
 
-fn question(revision: Revision, until: Instant) -> Option<Request<Bytes>> {
+fn gateway_request(revision: Revision, until: Instant) -> Option<Request<Bytes>> {
     let left = until.saturating_duration_since(Instant::now()).as_millis();
     let uri = format!("{GATEWAY}?revision={revision}&timeoutMillis={left}");
     let me = Identity::server();
@@ -192,8 +192,8 @@ fn question(revision: Revision, until: Instant) -> Option<Request<Bytes>> {
     Some(request)
 }
 
-fn answer(revision: Revision, waiting_for: Vec<String>) -> Response {
-    let answer = Answer {
+fn response(revision: Revision, waiting_for: Vec<String>) -> Response {
+    let answer = AppliedResponse {
         revision: revision.0,
         waiting_for,
     };

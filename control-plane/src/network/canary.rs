@@ -11,7 +11,7 @@ use skiff_api::canary::{Auto, Observed};
 use skiff_api::gateway::Host;
 use skiff_api::{Key, Kind, Object, Uid};
 use skiff_engine::State;
-use skiff_engine::plan::{self, Memory};
+use skiff_engine::plan::{self, CanaryStepStats};
 
 use self::windows::Windows;
 
@@ -21,11 +21,11 @@ pub struct Canaries(Arc<Mutex<Windows>>);
 
 /// A canary that gateways report on.
 #[derive(Clone, Debug)]
-pub(crate) struct Trial {
+pub(crate) struct CanaryStatistics {
     /// The current version of the canary's Ingress.
     pub(crate) ingress: Object,
     /// The statistics of its current step.
-    pub(crate) memory: Memory,
+    pub(crate) memory: CanaryStepStats,
 }
 
 impl Canaries {
@@ -61,14 +61,14 @@ impl Canaries {
     }
 
     /// The canaries under evaluation that gateways report on, each with the statistics of its current step.
-    pub(crate) fn trials(&self, state: &State, now: Instant) -> Vec<Trial> {
+    pub(crate) fn statistics(&self, state: &State, now: Instant) -> Vec<CanaryStatistics> {
         let mut windows = self.lock();
-        windows.drop_silent(now);
+        windows.drop_expired(now);
         let mut trials = Vec::new();
         windows.retain(|uid, window| match find(state, window.key(), uid) {
             Some((ingress, auto)) => {
                 window.enter(&auto.step, now);
-                trials.push(Trial {
+                trials.push(CanaryStatistics {
                     ingress: ingress.clone(),
                     memory: window.memory(now),
                 });
@@ -80,8 +80,8 @@ impl Canaries {
     }
 
     /// Notes that the Event saying why this canary is waiting has been recorded.
-    pub(crate) fn told(&self, ingress: &Uid) {
-        self.lock().told(ingress.as_str());
+    pub(crate) fn mark_wait_reported(&self, ingress: &Uid) {
+        self.lock().wait_reported(ingress.as_str());
     }
 
     fn lock(&self) -> MutexGuard<'_, Windows> {

@@ -20,7 +20,7 @@ use skiff_api::gateway::{Challenge, Gateway, Heard, Host, Known, PATH, Report, T
 use skiff_api::usage::{Duties, Traffics};
 use skiff_api::{Key, Kind, Reason};
 use skiff_engine::State;
-use skiff_engine::plan::Reached;
+use skiff_engine::plan::GatewayAddresses;
 use skiff_store::Store;
 use tokio::sync::Notify;
 
@@ -30,18 +30,18 @@ use crate::http::reply::{self, Refused, refuse};
 use crate::members;
 
 /// A gateway counts as gone after this long without a report: several report intervals.
-const SILENT: Duration = Duration::from_secs(10);
+const REPORT_EXPIRY: Duration = Duration::from_secs(10);
 
 /// Polling interval while waiting for gateways to receive ACME challenges.
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The gateways' latest reports, and the instructions that the leader returns to them. Cheap to clone.
 #[derive(Clone, Debug, Default)]
-pub struct Gateways(Arc<Mutex<Board>>);
+pub struct Gateways(Arc<Mutex<GatewayRegistry>>);
 
 #[derive(Debug, Default)]
-struct Board {
-    heard: BTreeMap<(Host, String), Last>,
+struct GatewayRegistry {
+    latest: BTreeMap<(Host, String), Last>,
     /// The ACME challenges sent to every gateway in the response to its report.
     challenges: Vec<Challenge>,
     /// The Services whose traffic gateways must count or hold for autoscalers.
@@ -61,9 +61,9 @@ struct Last {
 
 /// Guard that keeps ACME challenges published to the gateways until it is dropped.
 #[derive(Debug)]
-pub(crate) struct Posted(Gateways);
+pub(crate) struct PublishedChallenges(Gateways);
 
-impl Drop for Posted {
+impl Drop for PublishedChallenges {
     fn drop(&mut self) {
         self.0.lock().challenges.clear();
     }
@@ -102,8 +102,8 @@ async fn report(
         };
         let named = (host, gateway.name.clone());
         let judged = canaries.take(&named, &report.instance, report.canaries, &state, now);
-        let told = gateways.hear(named, gateway, report.traffic, now);
-        Ok(reply::value(StatusCode::OK, &Told { judged, ..told }))
+        let response = gateways.record_report(named, gateway, report.traffic, now);
+        Ok(reply::value(StatusCode::OK, &Told { judged, ..response }))
     };
     take().unwrap_or_else(|refused: Refused| reply::status(&refused))
 }
@@ -116,9 +116,9 @@ async fn list(Shared((store, gateways, _)): Shared<Parts>) -> Response {
 impl Gateways {
     /// The gateways that have reported recently, sorted by host and name.
     pub(crate) fn known(&self, state: &State, now: Instant) -> Vec<Known> {
-        let mut board = self.lock();
-        let all = &mut board.heard;
-        all.retain(|_, last| now.saturating_duration_since(last.at) < SILENT);
+        let mut registry = self.lock();
+        let all = &mut registry.latest;
+        all.retain(|_, last| now.saturating_duration_since(last.at) < REPORT_EXPIRY);
         let known = all.iter().map(|((host, name), last)| {
             let ago = now.saturating_duration_since(last.at).as_millis();
             Known {
@@ -132,8 +132,8 @@ impl Gateways {
     }
 
     /// The addresses and ports at which clients reach the active gateways.
-    pub(crate) fn reached(&self, state: &State, now: Instant) -> Reached {
-        let mut reached = Reached::new();
+    pub(crate) fn reached(&self, state: &State, now: Instant) -> GatewayAddresses {
+        let mut reached = GatewayAddresses::new();
         for known in self.known(state, now) {
             if let Some(address) = known.address {
                 let ports = reached.entry(address).or_default();
@@ -145,35 +145,35 @@ impl Gateways {
     }
 
     /// Records a gateway's report and returns the response for it.
-    fn hear(
+    fn record_report(
         &self,
         named: (Host, String),
         gateway: Gateway,
         mut traffic: Traffics,
         now: Instant,
     ) -> Told {
-        let mut board = self.lock();
+        let mut registry = self.lock();
         traffic.0.retain(|service, _| {
-            board
+            registry
                 .duties
                 .as_ref()
                 .is_some_and(|all| all.contains_key(service))
         });
         if traffic.0.values().any(|traffic| traffic.is_held) {
-            board.held.notify_one();
+            registry.held.notify_one();
         }
-        let before = board.heard.get(&named).map_or(0, |last| last.reports);
+        let before = registry.latest.get(&named).map_or(0, |last| last.reports);
         let last = Last {
             gateway,
             traffic,
             at: now,
             reports: before + 1,
         };
-        board.heard.insert(named, last);
+        registry.latest.insert(named, last);
         Told {
             judged: 0,
-            challenges: board.challenges.clone(),
-            duties: board.duties.clone(),
+            challenges: registry.challenges.clone(),
+            duties: registry.duties.clone(),
         }
     }
 
@@ -184,12 +184,12 @@ impl Gateways {
 
     /// The sum of the traffic that all active gateways reported.
     pub(crate) fn traffic(&self) -> Traffics {
-        let (board, mut sum) = (self.lock(), Traffics::default());
-        let heard = board
-            .heard
+        let (registry, mut sum) = (self.lock(), Traffics::default());
+        let latest = registry
+            .latest
             .values()
-            .filter(|last| last.at.elapsed() < SILENT);
-        for (service, traffic) in heard.flat_map(|last| &last.traffic.0) {
+            .filter(|last| last.at.elapsed() < REPORT_EXPIRY);
+        for (service, traffic) in latest.flat_map(|last| &last.traffic.0) {
             sum.add(service.clone(), *traffic);
         }
         sum
@@ -203,17 +203,17 @@ impl Gateways {
 
     /// Publishes ACME challenges and waits until all gateways have received them. Only one caller at a time may use
     /// this.
-    pub(crate) async fn post(&self, challenges: Vec<Challenge>) -> Posted {
-        let count = |board: &Board| -> BTreeMap<_, _> {
-            let all = board.heard.iter();
+    pub(crate) async fn post(&self, challenges: Vec<Challenge>) -> PublishedChallenges {
+        let count = |registry: &GatewayRegistry| -> BTreeMap<_, _> {
+            let all = registry.latest.iter();
             all.map(|(named, last)| (named.clone(), last.reports))
                 .collect()
         };
-        let posted = Posted(self.clone());
+        let posted = PublishedChallenges(self.clone());
         let before = {
-            let mut board = self.lock();
-            board.challenges = challenges;
-            count(&board)
+            let mut registry = self.lock();
+            registry.challenges = challenges;
+            count(&registry)
         };
         // A gateway receives the challenges in the response to its next report, and the report after that confirms it.
         // Stop waiting for a gateway after the time at which it would count as gone.
@@ -221,14 +221,14 @@ impl Gateways {
             let before = before.get(named).copied().unwrap_or(0);
             *now >= before + 2
         };
-        let deadline = Instant::now() + SILENT;
+        let deadline = Instant::now() + REPORT_EXPIRY;
         while Instant::now() < deadline && !count(&self.lock()).iter().all(knows) {
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         posted
     }
 
-    fn lock(&self) -> MutexGuard<'_, Board> {
+    fn lock(&self) -> MutexGuard<'_, GatewayRegistry> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

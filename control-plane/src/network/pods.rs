@@ -35,7 +35,7 @@ const CHUNK: usize = 64 << 10;
 /// `Retry-After` when the server has no leader.
 const RETRY_SECONDS: u32 = 1;
 
-pub(super) async fn answer(store: &Store, hub: &WatchHub) -> Result<Response, Refused> {
+pub(super) async fn handle(store: &Store, hub: &WatchHub) -> Result<Response, Refused> {
     let unavailable = |why: String| {
         let status = Status::failure(Reason::ServiceUnavailable, why);
         retry_after(status, RETRY_SECONDS)
@@ -78,14 +78,14 @@ impl Pods {
         }
         while out.is_empty() {
             let change = self.watch.next().await?;
-            tell(&change, &mut out);
+            append_change(&change, &mut out);
         }
         // Add changes that are already queued to the same chunk.
         while out.len() < CHUNK {
             let Some(change) = self.watch.try_next() else {
                 break;
             };
-            tell(&change, &mut out);
+            append_change(&change, &mut out);
         }
         Some(out.into())
     }
@@ -115,7 +115,7 @@ impl Pods {
 }
 
 /// Appends a line for `change` if it affects the fields in this stream.
-fn tell(change: &skiff_engine::Change, out: &mut Vec<u8>) {
+fn append_change(change: &skiff_engine::Change, out: &mut Vec<u8>) {
     let side = |side: &Option<Object>| side.as_ref().and_then(fields);
     let (was, now) = (side(&change.was), side(&change.now));
     let pod = change.object();
@@ -247,7 +247,7 @@ mod tests {
             lines(&rest),
             ["PUT b 10.42.0.3 4", "DELETE a - 6", "DELETE b - 7"]
         );
-        hub.take(&state, skiff_store::News::Restored);
+        hub.take(&state, skiff_store::StateUpdate::Restored);
         assert_eq!(pods.next().await, None, "the client starts over");
     }
 }

@@ -13,14 +13,14 @@ impl Nodes {
         let agents = self.lock();
         let lagging = agents.iter().filter(|(_, agent)| {
             let behind = agent.applied.is_some_and(|applied| applied < revision);
-            behind && agent.heard.elapsed() < ALIVE
+            behind && agent.heartbeat.elapsed() < ALIVE
         });
         lagging.map(|(node, _)| node.clone()).collect()
     }
 
     /// A receiver that is notified whenever a node reports a new endpoint revision.
     #[must_use]
-    pub fn applied_news(&self) -> watch::Receiver<()> {
+    pub fn subscribe_applied(&self) -> watch::Receiver<()> {
         self.0.applied.subscribe()
     }
 }

@@ -7,30 +7,30 @@ use std::time::Duration;
 use skiff_engine::plan::Heartbeats;
 
 /// Interval between clock checks.
-pub const PACE: Duration = Duration::from_millis(250);
+pub const INTERVAL: Duration = Duration::from_millis(250);
 
 /// A longer gap between two clock checks counts as a pause: four intervals.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Tracks pauses, based on the gaps between clock checks.
 #[derive(Debug, Default)]
-pub struct Attention {
-    looked: Duration,
+pub struct PauseDetector {
+    last_tick: Duration,
     /// When the last pause ended.
     since: Duration,
     /// The total duration of all pauses.
     paused: Duration,
 }
 
-impl Attention {
+impl PauseDetector {
     /// Records a clock check at `now`.
-    pub fn look(&mut self, now: Duration) {
-        let gap = now.saturating_sub(self.looked);
+    pub fn tick(&mut self, now: Duration) {
+        let gap = now.saturating_sub(self.last_tick);
         if gap > PAUSE {
             self.since = now;
             self.paused += gap;
         }
-        self.looked = self.looked.max(now);
+        self.last_tick = self.last_tick.max(now);
     }
 
     /// Computes each node's heartbeat age from the time of its last heartbeat. Ages count from the end of the last
@@ -38,12 +38,12 @@ impl Attention {
     pub fn heartbeats(
         &mut self,
         now: Duration,
-        heard: impl Iterator<Item = (String, Duration)>,
+        received: impl Iterator<Item = (String, Duration)>,
     ) -> Heartbeats {
-        self.look(now);
-        let silence = |heard: Duration| now.saturating_sub(heard.max(self.since));
+        self.tick(now);
+        let age = |received: Duration| now.saturating_sub(received.max(self.since));
         Heartbeats {
-            silent: heard.map(|(node, at)| (node, silence(at))).collect(),
+            without_heartbeat: received.map(|(node, at)| (node, age(at))).collect(),
             listening: now.saturating_sub(self.paused),
         }
     }
@@ -51,10 +51,10 @@ impl Attention {
 
 #[cfg(test)]
 mod tests {
-    use skiff_engine::plan::SILENT_AFTER;
+    use skiff_engine::plan::UNREACHABLE_AFTER;
 
     use super::*;
-    use crate::loops::{RECONNECT, heard_since};
+    use crate::loops::{RECONNECT_GRACE, heartbeats_since};
 
     const fn millis(millis: u64) -> Duration {
         Duration::from_millis(millis)
@@ -62,22 +62,22 @@ mod tests {
 
     /// Looks at the clock all the time but in the given pauses, is elected, and says at last
     /// whether a node counts as lost.
-    fn is_lost(heard: Option<u64>, elected: u64, pauses: &[(u64, u64)], now: u64) -> bool {
-        let mut attention = Attention::default();
-        let heard = || heard.map(|at| ("n1".to_owned(), millis(at))).into_iter();
+    fn is_lost(received: Option<u64>, elected: u64, pauses: &[(u64, u64)], now: u64) -> bool {
+        let mut attention = PauseDetector::default();
+        let received = || received.map(|at| ("n1".to_owned(), millis(at))).into_iter();
         let mut since = None;
         let paused = |time: &u64| pauses.iter().any(|(from, to)| time > from && time < to);
         for time in (0..now).step_by(50).filter(|time| !paused(time)) {
             let time_now = millis(time);
-            attention.look(time_now);
+            attention.tick(time_now);
             if time >= elected && since.is_none() {
-                let heartbeats = attention.heartbeats(time_now, heard());
-                since = Some(heartbeats.listening + RECONNECT);
+                let heartbeats = attention.heartbeats(time_now, received());
+                since = Some(heartbeats.listening + RECONNECT_GRACE);
             }
         }
-        let heartbeats = attention.heartbeats(millis(now), heard());
-        let heartbeats = heard_since(heartbeats, since.expect("elected before the end"));
-        heartbeats.silence("n1") >= SILENT_AFTER
+        let heartbeats = attention.heartbeats(millis(now), received());
+        let heartbeats = heartbeats_since(heartbeats, since.expect("elected before the end"));
+        heartbeats.heartbeat_age("n1") >= UNREACHABLE_AFTER
     }
 
     #[test]
@@ -173,20 +173,20 @@ mod tests {
                 false,
             ),
         ];
-        for (name, heard, elected, pauses, now, expected) in cases {
-            assert_eq!(is_lost(heard, elected, pauses, now), expected, "{name}");
+        for (name, received, elected, pauses, now, expected) in cases {
+            assert_eq!(is_lost(received, elected, pauses, now), expected, "{name}");
         }
     }
 
     #[test]
     fn a_busy_machine_is_no_pause() {
-        let mut attention = Attention::default();
+        let mut attention = PauseDetector::default();
         for time in (0..10_000).step_by(1000) {
-            attention.look(millis(time));
+            attention.tick(millis(time));
         }
-        let heard = [("n1".to_owned(), millis(5000))].into_iter();
-        let heartbeats = attention.heartbeats(millis(10_000), heard);
-        assert_eq!(heartbeats.silence("n1"), millis(5000));
+        let received = [("n1".to_owned(), millis(5000))].into_iter();
+        let heartbeats = attention.heartbeats(millis(10_000), received);
+        assert_eq!(heartbeats.heartbeat_age("n1"), millis(5000));
         assert_eq!(heartbeats.listening, millis(10_000));
     }
 }

@@ -6,7 +6,7 @@ use skiff_api::{Millis, Object};
 /// The Lease's duration in seconds: the time without a heartbeat after which a node counts as lost.
 const DURATION_SECONDS: i64 = 4;
 
-pub(super) fn of(node: &str, heard: Millis) -> Option<Object> {
+pub(super) fn of(node: &str, renewed_at: Millis) -> Option<Object> {
     let lease = json!({
         "apiVersion": "coordination.k8s.io/v1",
         "kind": "Lease",
@@ -14,7 +14,7 @@ pub(super) fn of(node: &str, heard: Millis) -> Option<Object> {
         "spec": {
             "holderIdentity": node,
             "leaseDurationSeconds": DURATION_SECONDS,
-            "renewTime": heard.rfc3339_micro(),
+            "renewTime": renewed_at.rfc3339_micro(),
         },
     });
     Object::from_value(lease).ok()

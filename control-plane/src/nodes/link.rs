@@ -12,7 +12,7 @@ use h2::{RecvStream, SendStream};
 use http::{Method, Request, Response};
 use tokio::io::{AsyncRead, AsyncWrite};
 
-use super::places::{Place, Places};
+use super::places::{RequestSlot, RequestSlots};
 
 /// Flow-control window: the maximum unread bytes of one response.
 const STREAM_WINDOW: u32 = 256 << 10;
@@ -23,13 +23,13 @@ const SMALL_FRAMES_MAX: usize = 64 << 20;
 /// Maximum frame size; large enough for the longest session record.
 const FRAME_MAX: u32 = 64 << 10;
 /// Maximum size of a response's headers.
-const HEAD_MAX: u32 = 16 << 10;
+const HEADERS_MAX: u32 = 16 << 10;
 
 /// The connection to one agent. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(super) struct Link {
     sender: SendRequest<Bytes>,
-    pub(super) clients: Places,
+    pub(super) clients: RequestSlots,
 }
 
 /// The body of a request. The stream is reset when both this and the response body are dropped.
@@ -39,7 +39,7 @@ pub(crate) struct Outgoing(SendStream<Bytes>);
 #[derive(Debug)]
 pub(crate) struct Incoming {
     body: RecvStream,
-    _place: Option<Place>,
+    _slot: Option<RequestSlot>,
 }
 
 impl Link {
@@ -50,24 +50,24 @@ impl Link {
     {
         let handshake = Builder::new()
             .enable_push(false)
-            .max_header_list_size(HEAD_MAX)
+            .max_header_list_size(HEADERS_MAX)
             .data_frame_budget(SMALL_FRAMES_MAX)
             .max_frame_size(FRAME_MAX)
             .initial_window_size(STREAM_WINDOW)
             .initial_connection_window_size(CONNECTION_WINDOW)
             .handshake(stream);
         let (sender, connection) = handshake.await.map_err(io::Error::other)?;
-        let clients = Places::default();
+        let clients = RequestSlots::default();
         Ok((Self { sender, clients }, connection))
     }
 
     /// Sends the request headers. `target` is a path, or an authority for CONNECT. The response body holds the slot
-    /// `place` until it is dropped.
+    /// `slot` until it is dropped.
     pub(super) fn begin(
         &self,
         method: Method,
         target: &str,
-        place: Option<Place>,
+        slot: Option<RequestSlot>,
     ) -> io::Result<(
         Outgoing,
         impl Future<Output = io::Result<Response<Incoming>>> + use<>,
@@ -82,19 +82,16 @@ impl Link {
             .method(method)
             .uri(format!("{origin}{target}"));
         let request = request.body(()).map_err(io::Error::other)?;
-        let (answer, body) = self
+        let (response, body) = self
             .sender
             .clone()
             .send_request(request, is_whole)
             .map_err(io::Error::other)?;
-        let answer = async {
-            let answer = answer.await.map_err(io::Error::other)?;
-            Ok(answer.map(|body| Incoming {
-                body,
-                _place: place,
-            }))
+        let response = async {
+            let response = response.await.map_err(io::Error::other)?;
+            Ok(response.map(|body| Incoming { body, _slot: slot }))
         };
-        Ok((Outgoing(body), answer))
+        Ok((Outgoing(body), response))
     }
 
     /// Sends a GET on the server's own behalf, which needs no client slot.

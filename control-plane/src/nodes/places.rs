@@ -10,15 +10,15 @@ pub(super) const CLIENTS_MAX: usize = 512;
 
 /// The number of slots that each user holds. Cheap to clone.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Places(Arc<Mutex<BTreeMap<Arc<str>, usize>>>);
+pub(super) struct RequestSlots(Arc<Mutex<BTreeMap<Arc<str>, usize>>>);
 
 /// One request slot, released on drop.
 #[derive(Debug)]
-pub(super) struct Place(Places, Arc<str>);
+pub(super) struct RequestSlot(RequestSlots, Arc<str>);
 
-impl Places {
+impl RequestSlots {
     /// Acquires a slot for `user`; `None` if the user's share is used up.
-    pub(super) fn take(&self, user: &str) -> Option<Place> {
+    pub(super) fn take(&self, user: &str) -> Option<RequestSlot> {
         // The ServiceAccounts of a namespace count as one user, because anyone who can edit the namespace can create
         // more.
         let namespace = user
@@ -29,7 +29,7 @@ impl Places {
         let free = CLIENTS_MAX - held.values().sum::<usize>();
         (held.get(&holder).copied().unwrap_or(0) < free).then(|| {
             *held.entry(Arc::clone(&holder)).or_default() += 1;
-            Place(self.clone(), holder)
+            RequestSlot(self.clone(), holder)
         })
     }
 
@@ -38,7 +38,7 @@ impl Places {
     }
 }
 
-impl Drop for Place {
+impl Drop for RequestSlot {
     fn drop(&mut self) {
         let mut held = self.0.lock();
         if let Some(count @ 2..) = held.remove(&self.1) {
@@ -53,7 +53,7 @@ mod tests {
 
     #[test]
     fn each_user_leaves_half_and_the_accounts_of_a_namespace_are_one_user() {
-        let places = Places::default();
+        let places = RequestSlots::default();
         let all = |user| std::iter::from_fn(|| places.take(user)).collect::<Vec<_>>();
         let held = [
             "ann",

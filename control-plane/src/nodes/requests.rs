@@ -17,9 +17,9 @@ use super::Nodes;
 use super::link::{Incoming, Outgoing};
 
 /// Timeout for the response headers of a GET.
-const ANSWER_MAX: Duration = Duration::from_secs(10);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for opening a pipe. It is long because Docker may have hundreds of commands to start.
-const OPEN_MAX: Duration = Duration::from_secs(90);
+const OPEN_TIMEOUT: Duration = Duration::from_secs(90);
 /// Maximum size of an error response body.
 const REFUSAL_MAX: usize = 4096;
 
@@ -46,8 +46,8 @@ impl Nodes {
         caller: Caller<'_>,
         path: &str,
     ) -> Result<Response<Body>, Status> {
-        let (_, answer) = self.begin(node, caller, Method::GET, path)?;
-        Ok(within(ANSWER_MAX, node, answer)
+        let (_, response) = self.begin(node, caller, Method::GET, path)?;
+        Ok(within(RESPONSE_TIMEOUT, node, response)
             .await?
             .map(Body::from_stream))
     }
@@ -62,7 +62,7 @@ impl Nodes {
         path: &str,
         body: impl Stream<Item = io::Result<Bytes>>,
     ) -> Result<Response<Body>, Status> {
-        let (mut to, answer) = self.begin(node, Caller::Server, Method::POST, path)?;
+        let (mut to, response) = self.begin(node, Caller::Server, Method::POST, path)?;
         let mut body = std::pin::pin!(body);
         let sending = async {
             // Ignore write errors: if the agent stops reading, its response gives the reason.
@@ -75,7 +75,7 @@ impl Nodes {
         };
         tokio::select! {
             Err(err) = sending => Err(Status::failure(Reason::ServiceUnavailable, format!("cannot read the data to send to the agent: {err}"))),
-            answer = answer => Ok(answer?.map(Body::from_stream)),
+            response = response => Ok(response?.map(Body::from_stream)),
         }
     }
 
@@ -114,17 +114,17 @@ impl Nodes {
         target: &str,
         first: &[u8],
     ) -> Result<Pipe, Status> {
-        let (mut to, answer) = self.begin(node, caller, method, target)?;
+        let (mut to, response) = self.begin(node, caller, method, target)?;
         let opening = async {
             // Ignore write errors: if the agent stops reading, its response gives the reason.
             drop(to.write_all(first).await);
-            let answer = answer.await?;
-            if !answer.status().is_success() {
-                return Err(refusal(answer.map(Body::from_stream)).await);
+            let response = response.await?;
+            if !response.status().is_success() {
+                return Err(refusal(response.map(Body::from_stream)).await);
             }
-            Ok(tokio::io::join(StreamReader::new(answer.into_body()), to))
+            Ok(tokio::io::join(StreamReader::new(response.into_body()), to))
         };
-        within(OPEN_MAX, node, opening).await
+        within(OPEN_TIMEOUT, node, opening).await
     }
 
     pub(super) fn begin<'a>(
@@ -142,7 +142,7 @@ impl Nodes {
     > {
         let link = self.lock().get(node).and_then(|agent| agent.sender.clone());
         let link = link.ok_or_else(|| unreachable(node, "it is not connected to this server"))?;
-        let place = match caller {
+        let slot = match caller {
             Caller::Server => None,
             Caller::Client(user) => Some(link.clients.take(user).ok_or_else(|| {
                 let message = format!(
@@ -152,17 +152,17 @@ impl Nodes {
             })?),
         };
         let broken = move |err| unreachable(node, err);
-        let (to, answer) = link.begin(method, target, place).map_err(broken)?;
-        Ok((to, async move { answer.await.map_err(broken) }))
+        let (to, response) = link.begin(method, target, slot).map_err(broken)?;
+        Ok((to, async move { response.await.map_err(broken) }))
     }
 }
 
 async fn within<T>(
     limit: Duration,
     node: &str,
-    answer: impl Future<Output = Result<T, Status>>,
+    response: impl Future<Output = Result<T, Status>>,
 ) -> Result<T, Status> {
-    tokio::time::timeout(limit, answer).await.map_err(|_| {
+    tokio::time::timeout(limit, response).await.map_err(|_| {
         let message = format!("the agent of node {node:?} did not respond in time");
         Status::failure(Reason::Timeout, message)
     })?
@@ -175,19 +175,19 @@ fn unreachable(node: &str, why: impl Display) -> Status {
 
 /// Converts an agent's error response to a `Status`. Only its message is passed on, so that an agent cannot redirect
 /// the client.
-pub(crate) async fn refusal(answer: Response<Body>) -> Status {
-    let code = answer.status();
-    let body = axum::body::to_bytes(answer.into_body(), REFUSAL_MAX).await;
-    let said = body
+pub(crate) async fn refusal(response: Response<Body>) -> Status {
+    let code = response.status();
+    let body = axum::body::to_bytes(response.into_body(), REFUSAL_MAX).await;
+    let reported = body
         .ok()
         .and_then(|body| serde_json::from_slice::<Status>(&body).ok());
     let reason = match code {
         StatusCode::BAD_REQUEST => Reason::BadRequest,
         _ => Reason::ServiceUnavailable,
     };
-    let words = said.map_or_else(
+    let message = reported.map_or_else(
         || format!("the agent responded with {code}"),
-        |said| said.message,
+        |reported| reported.message,
     );
-    Status::failure(reason, words.replace(char::is_control, " "))
+    Status::failure(reason, message.replace(char::is_control, " "))
 }

@@ -77,7 +77,7 @@ async fn an_agent_is_heard_and_answers_requests() {
         let nodes = nodes.clone();
         async move { nodes.serve("n1", server, pending()).await }
     });
-    until(|| nodes.heartbeats().silent.contains_key("n1")).await;
+    until(|| nodes.heartbeats().without_heartbeat.contains_key("n1")).await;
     let answer = nodes
         .get("n1", Caller::Client("u"), "/pods/d/p/u/log")
         .await
@@ -102,7 +102,7 @@ async fn logs_that_nobody_reads_on_do_not_stop_the_heartbeats() {
         let nodes = nodes.clone();
         async move { nodes.serve("n1", server, pending()).await }
     });
-    until(|| nodes.heartbeats().silent.contains_key("n1")).await;
+    until(|| nodes.heartbeats().without_heartbeat.contains_key("n1")).await;
     let mut unread = Vec::new();
     for user in 0..places::CLIENTS_MAX {
         let mut answer = nodes
@@ -122,7 +122,7 @@ async fn logs_that_nobody_reads_on_do_not_stop_the_heartbeats() {
     );
     unread.pop();
     nodes.get("n1", Caller::Client("u"), "/").await.unwrap();
-    let mut news = nodes.applied_news();
+    let mut news = nodes.subscribe_applied();
     for beat in [
         "{\"agentId\":\"a\",\"applied\":7}\n",
         "{\"agentId\":\"a\",\"applied\":8}\n",
@@ -143,7 +143,7 @@ async fn a_second_agent_cannot_speak_for_a_live_node() {
         let nodes = nodes.clone();
         async move { nodes.serve("n1", server, pending()).await }
     });
-    until(|| nodes.heartbeats().silent.contains_key("n1")).await;
+    until(|| nodes.heartbeats().without_heartbeat.contains_key("n1")).await;
     let (server, client) = tokio::io::duplex(1 << 16);
     let _beats = agent(client, "b");
     let refused = nodes.serve("n1", server, pending()).await;
@@ -183,9 +183,9 @@ async fn it_is_known_how_far_a_node_follows_the_endpoints() {
         let nodes = nodes.clone();
         async move { nodes.serve("n1", server, pending()).await }
     });
-    until(|| nodes.heartbeats().silent.contains_key("n1")).await;
+    until(|| nodes.heartbeats().without_heartbeat.contains_key("n1")).await;
     assert!(nodes.lagging(Revision(9)).is_empty(), "it sends to nobody");
-    let mut news = nodes.applied_news();
+    let mut news = nodes.subscribe_applied();
     beats
         .try_send("{\"agentId\":\"a\",\"applied\":7}\n")
         .unwrap();
@@ -209,12 +209,17 @@ async fn a_write_ends_a_silence() {
     let nodes = Nodes::default();
     let (server, client) = tokio::io::duplex(1 << 16);
     let _beats = agent(client, "a");
-    let silence = || nodes.lock().get("n1").map(|agent| agent.heard.elapsed());
+    let silence = || {
+        nodes
+            .lock()
+            .get("n1")
+            .map(|agent| agent.heartbeat.elapsed())
+    };
     tokio::select! {
         _ = nodes.serve("n1", server, pending()) => panic!("the connection has ended"),
         () = until(|| silence().is_some()) => {}
     }
-    nodes.lock().get_mut("n1").unwrap().heard -= HEARTBEAT_LATE;
+    nodes.lock().get_mut("n1").unwrap().heartbeat -= HEARTBEAT_LATE;
     nodes.has_written("n1");
     assert!(silence() < Some(HEARTBEAT_LATE));
 }

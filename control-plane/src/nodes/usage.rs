@@ -24,12 +24,12 @@ impl Nodes {
     /// Queries `nodes` concurrently, each on its own connection.
     pub(crate) async fn measure(&self, nodes: BTreeSet<Arc<str>>, caller: Caller<'_>) -> Measured {
         let (deadline, mut measured) = (Instant::now() + TIME_MAX, Measured::default());
-        let mut answers: FuturesUnordered<_> = nodes
+        let mut responses: FuturesUnordered<_> = nodes
             .into_iter()
             .map(|node| self.usage(node, caller))
             .collect();
-        while let Ok(Some(answer)) = timeout_at(deadline, answers.next()).await {
-            if let Some((node, usage)) = answer {
+        while let Ok(Some(response)) = timeout_at(deadline, responses.next()).await {
+            if let Some((node, usage)) = response {
                 measured.insert(node, usage);
             }
         }
@@ -37,8 +37,8 @@ impl Nodes {
     }
 
     async fn usage(&self, node: Arc<str>, caller: Caller<'_>) -> Option<(Arc<str>, NodeUsage)> {
-        let (_, answer) = self.begin(&node, caller, Method::GET, "/usage").ok()?;
-        let body = Body::from_stream(answer.await.ok()?.into_body());
+        let (_, response) = self.begin(&node, caller, Method::GET, "/usage").ok()?;
+        let body = Body::from_stream(response.await.ok()?.into_body());
         let usage = serde_json::from_slice(&to_bytes(body, BYTES_MAX).await.ok()?).ok()?;
         Some((Arc::clone(&node), usage))
     }

@@ -15,7 +15,7 @@ use raft::eraftpb::{Message, MessageType};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::Instant;
 
-use super::assemblies::{Assembling, Which};
+use super::assemblies::{SnapshotAssembler, SnapshotId};
 use super::book;
 use super::group::Group;
 use super::message::Decoder;
@@ -28,7 +28,7 @@ use crate::members::Members;
 /// Interval of keep-alive pings on an idle connection.
 const PING_EVERY: Duration = Duration::from_secs(5);
 /// The connection is closed if a ping gets no response within this time.
-const PING_MAX: Duration = Duration::from_secs(5);
+const PING_TIMEOUT: Duration = Duration::from_secs(5);
 /// Flow control window per request. 4 MiB allows 200 MB/s at a round-trip time of 20 ms.
 const WINDOW_BYTES: u32 = 4 << 20;
 /// Header size limit. It must fit the headers of any forwarded client request.
@@ -36,9 +36,9 @@ const HEADERS_BYTES_MAX: u32 = 512 << 10;
 /// Maximum number of concurrent requests from one server.
 pub(super) const STREAMS_MAX: u32 = 4096;
 /// Time allowed for requests in progress to finish when the transport stops.
-pub(super) const DRAIN_MAX: Duration = Duration::from_secs(1);
+pub(super) const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
-type Refusal = (StatusCode, String);
+type TextResponse = (StatusCode, String);
 
 impl Inner {
     /// Serves a peer connection until it closes, `over` completes, or the transport stops.
@@ -53,12 +53,12 @@ impl Inner {
         let stop = self.stop.clone();
         let service = service_fn(move |request: Request<Incoming>| {
             let (inner, handler) = (self.clone(), handler.clone());
-            async move { Ok::<_, Infallible>(inner.answer(request, handler).await) }
+            async move { Ok::<_, Infallible>(inner.handle(request, handler).await) }
         });
         let connection = hyper::server::conn::http2::Builder::new(TokioExecutor::new())
             .timer(TokioTimer::new())
             .keep_alive_interval(PING_EVERY)
-            .keep_alive_timeout(PING_MAX)
+            .keep_alive_timeout(PING_TIMEOUT)
             .initial_stream_window_size(WINDOW_BYTES)
             .initial_connection_window_size(4 * WINDOW_BYTES)
             .max_header_list_size(HEADERS_BYTES_MAX)
@@ -69,7 +69,7 @@ impl Inner {
             ended = connection.as_mut() => ended,
             () = async { tokio::select! { () = over => {}, () = stop.cancelled() => {} } } => {
                 connection.as_mut().graceful_shutdown();
-                tokio::time::timeout(DRAIN_MAX, connection).await.unwrap_or(Ok(()))
+                tokio::time::timeout(DRAIN_TIMEOUT, connection).await.unwrap_or(Ok(()))
             }
         };
         if let Err(err) = ended {
@@ -77,7 +77,7 @@ impl Inner {
         }
     }
 
-    async fn answer(self: Arc<Self>, request: Request<Incoming>, handler: Handler) -> Response {
+    async fn handle(self: Arc<Self>, request: Request<Incoming>, handler: Handler) -> Response {
         let from = request.headers().get(MEMBER);
         let Some(from) = from.and_then(|value| value.to_str().ok()?.parse().ok()) else {
             return plain(bad("the skiff-member header is missing or invalid"));
@@ -104,10 +104,10 @@ impl Inner {
         }
         let answered = match (request.method(), request.uri().path()) {
             (&Method::POST, MESSAGES_PATH) => {
-                self.take_messages(from, request, group.as_ref()).await
+                self.receive_messages(from, request, group.as_ref()).await
             }
-            (&Method::GET, SNAPSHOT_PATH) => self.standing(from, &request, group.as_ref()),
-            (&Method::POST, SNAPSHOT_PATH) => self.take_snapshot(from, request, group).await,
+            (&Method::GET, SNAPSHOT_PATH) => self.snapshot_progress(from, &request, group.as_ref()),
+            (&Method::POST, SNAPSHOT_PATH) => self.receive_snapshot(from, request, group).await,
             _ => Err((StatusCode::NOT_FOUND, "unknown peer route".into())),
         };
         plain(answered.unwrap_or_else(|refusal| refusal))
@@ -116,8 +116,8 @@ impl Inner {
     /// The reason for rejecting a server, if any.
     pub(super) fn refusal(&self, from: u64, group: &dyn Group) -> Option<String> {
         let listed: Arc<Members> = self.members.borrow().clone();
-        let stranger = book::is_stranger(from, self.member, &listed, &group.status());
-        stranger.then(|| {
+        let is_rejected = book::is_non_member(from, self.member, &listed, &group.status());
+        is_rejected.then(|| {
             if from == self.member {
                 format!(
                     "two servers both claim to be server {from}; was its data directory copied?"
@@ -129,12 +129,12 @@ impl Inner {
     }
 
     /// Receives Raft messages until the stream ends or the sender is no longer a member.
-    async fn take_messages(
+    async fn receive_messages(
         &self,
         from: u64,
         request: Request<Incoming>,
         group: &dyn Group,
-    ) -> Result<Refusal, Refusal> {
+    ) -> Result<TextResponse, TextResponse> {
         let mut members = self.members.clone();
         let mut body = request.into_body();
         let mut decoder = Decoder::default();
@@ -161,7 +161,7 @@ impl Inner {
         }
     }
 
-    fn checked(&self, from: u64, message: Message) -> Result<Message, Refusal> {
+    fn checked(&self, from: u64, message: Message) -> Result<Message, TextResponse> {
         if message.from != from || message.to != self.member {
             return Err(bad(&format!(
                 "a message from server {} to server {} arrived on the connection from server {from} to server {}",
@@ -175,12 +175,12 @@ impl Inner {
     }
 
     /// Responds with the number of snapshot frames already received, or 204 if the snapshot is not needed.
-    fn standing(
+    fn snapshot_progress(
         &self,
         from: u64,
         request: &Request<Incoming>,
         group: &dyn Group,
-    ) -> Result<Refusal, Refusal> {
+    ) -> Result<TextResponse, TextResponse> {
         let number = |name| {
             number(request, name).ok_or_else(|| bad("the index and term parameters are required"))
         };
@@ -188,30 +188,30 @@ impl Inner {
         if group.status().applied >= index {
             return Ok((StatusCode::NO_CONTENT, String::new()));
         }
-        let which = Which { from, index, term };
+        let which = SnapshotId { from, index, term };
         let frames = self.unfinished.frames(which, Instant::now());
         Ok((StatusCode::OK, frames.to_string()))
     }
 
-    async fn take_snapshot(
+    async fn receive_snapshot(
         &self,
         from: u64,
         request: Request<Incoming>,
         group: Arc<dyn Group>,
-    ) -> Result<Refusal, Refusal> {
+    ) -> Result<TextResponse, TextResponse> {
         let full = |_| {
             (
                 StatusCode::SERVICE_UNAVAILABLE,
                 "too many snapshots are being received".to_owned(),
             )
         };
-        let turn = self.receiving.clone().try_acquire_owned().map_err(full)?;
+        let permit = self.receiving.clone().try_acquire_owned().map_err(full)?;
         let frames =
             number(&request, "frames").ok_or_else(|| bad("the frames parameter is required"))?;
         let mut body = request.into_body();
         let (message, rest) = first_message(&mut body).await?;
         let metadata = message.get_snapshot().get_metadata();
-        let which = Which {
+        let which = SnapshotId {
             from,
             index: metadata.index,
             term: metadata.term,
@@ -231,7 +231,7 @@ impl Inner {
                 format!("cannot resume there: {there} frames were received"),
             ));
         }
-        let assembling = Assembling::start(which, assembly, self.unfinished.clone());
+        let assembling = SnapshotAssembler::start(which, assembly, self.unfinished.clone());
         if !feed(&mut body, rest, &assembling).await {
             return Err(bad("the snapshot stream was interrupted"));
         }
@@ -239,7 +239,7 @@ impl Inner {
         // Install in a separate task, so that a complete snapshot reaches Raft even if the sender disconnects now.
         let installing = tokio::spawn(async move {
             let installed = group.install(message, state).await;
-            drop(turn);
+            drop(permit);
             installed
         });
         let installed = installing.await.unwrap_or_else(|err| Err(err.to_string()));
@@ -249,7 +249,7 @@ impl Inner {
 }
 
 /// Reads the Raft message at the start of a snapshot stream. Also returns the bytes that follow it.
-async fn first_message(body: &mut Incoming) -> Result<(Message, bytes::Bytes), Refusal> {
+async fn first_message(body: &mut Incoming) -> Result<(Message, bytes::Bytes), TextResponse> {
     let mut decoder = Decoder::default();
     loop {
         let Some(Ok(frame)) = body.frame().await else {
@@ -263,7 +263,7 @@ async fn first_message(body: &mut Incoming) -> Result<(Message, bytes::Bytes), R
 }
 
 /// Feeds the stream to the assembler. Returns `false` if the stream was interrupted.
-async fn feed(body: &mut Incoming, first: bytes::Bytes, assembling: &Assembling) -> bool {
+async fn feed(body: &mut Incoming, first: bytes::Bytes, assembling: &SnapshotAssembler) -> bool {
     let mut wanted = assembling.push(first).await;
     while wanted {
         match body.frame().await {
@@ -282,12 +282,12 @@ async fn feed(body: &mut Incoming, first: bytes::Bytes, assembling: &Assembling)
 
 /// Handles a forwarded request as if the client were connected to this server.
 pub(super) async fn forward(mut request: Request<Body>, handler: Handler) -> Response {
-    if !headers::take_in(&mut request) {
+    if !headers::attach_identity(&mut request) {
         return plain(bad(
             "the identity headers of the forwarded request are invalid",
         ));
     }
-    handler.answer(request).await
+    handler.handle(request).await
 }
 
 fn number(request: &Request<Incoming>, name: &str) -> Option<u64> {
@@ -296,11 +296,11 @@ fn number(request: &Request<Incoming>, name: &str) -> Option<u64> {
     values.find(|(key, _)| *key == name)?.1.parse().ok()
 }
 
-fn bad(why: &str) -> Refusal {
+fn bad(why: &str) -> TextResponse {
     (StatusCode::BAD_REQUEST, why.to_owned())
 }
 
-fn plain((code, text): Refusal) -> Response {
+fn plain((code, text): TextResponse) -> Response {
     const TEXT: HeaderValue = reply::TEXT;
     reply::full(code, TEXT, text)
 }

@@ -19,7 +19,7 @@ const PIECES: usize = 16;
 
 /// Identifies a snapshot. It includes the sender, because two senders may encode the same index differently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Which {
+pub(super) struct SnapshotId {
     pub(super) from: u64,
     pub(super) index: u64,
     pub(super) term: u64,
@@ -27,18 +27,18 @@ pub(super) struct Which {
 
 /// Partly received snapshots.
 #[derive(Debug, Default)]
-pub(super) struct Unfinished(Mutex<Vec<Kept>>);
+pub(super) struct PartialSnapshots(Mutex<Vec<PartialSnapshot>>);
 
 #[derive(Debug)]
-struct Kept {
-    which: Which,
+struct PartialSnapshot {
+    which: SnapshotId,
     assembly: Assembly,
     since: Instant,
 }
 
-impl Unfinished {
+impl PartialSnapshots {
     /// Number of frames already received for this snapshot.
-    pub(super) fn frames(&self, which: Which, now: Instant) -> u64 {
+    pub(super) fn frames(&self, which: SnapshotId, now: Instant) -> u64 {
         let mut kept = self.lock();
         forget_old(&mut kept, now);
         let found = kept.iter().find(|one| one.which == which);
@@ -46,15 +46,17 @@ impl Unfinished {
     }
 
     /// Removes and returns the partly received snapshot, so that the transfer can resume; a new one if there is none.
-    pub(super) fn take(&self, which: Which, now: Instant) -> Assembly {
+    pub(super) fn take(&self, which: SnapshotId, now: Instant) -> Assembly {
         let mut kept = self.lock();
         forget_old(&mut kept, now);
-        let place = kept.iter().position(|one| one.which == which);
-        place.map_or_else(Assembly::default, |place| kept.swap_remove(place).assembly)
+        let position = kept.iter().position(|one| one.which == which);
+        position.map_or_else(Assembly::default, |position| {
+            kept.swap_remove(position).assembly
+        })
     }
 
     /// Stores a partly received snapshot, evicting the oldest if necessary.
-    pub(super) fn keep(&self, which: Which, mut assembly: Assembly, now: Instant) {
+    pub(super) fn keep(&self, which: SnapshotId, mut assembly: Assembly, now: Instant) {
         if assembly.frames() == 0 {
             return;
         }
@@ -65,7 +67,7 @@ impl Unfinished {
         if kept.len() >= KEPT_MAX {
             kept.remove(0);
         }
-        kept.push(Kept {
+        kept.push(PartialSnapshot {
             which,
             assembly,
             since: now,
@@ -77,17 +79,17 @@ impl Unfinished {
         forget_old(&mut self.lock(), now);
     }
 
-    fn lock(&self) -> MutexGuard<'_, Vec<Kept>> {
+    fn lock(&self) -> MutexGuard<'_, Vec<PartialSnapshot>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-fn forget_old(kept: &mut Vec<Kept>, now: Instant) {
+fn forget_old(kept: &mut Vec<PartialSnapshot>, now: Instant) {
     kept.retain(|one| now.saturating_duration_since(one.since) < KEPT_FOR);
 }
 
 /// A snapshot that is being assembled on a blocking thread. If it is dropped early, the partial snapshot is kept.
-pub(super) struct Assembling {
+pub(super) struct SnapshotAssembler {
     pieces: mpsc::Sender<Piece>,
     thread: JoinHandle<Result<StateAt, SnapshotError>>,
 }
@@ -97,8 +99,12 @@ enum Piece {
     End,
 }
 
-impl Assembling {
-    pub(super) fn start(which: Which, assembly: Assembly, unfinished: Arc<Unfinished>) -> Self {
+impl SnapshotAssembler {
+    pub(super) fn start(
+        which: SnapshotId,
+        assembly: Assembly,
+        unfinished: Arc<PartialSnapshots>,
+    ) -> Self {
         let (pieces, received) = mpsc::channel(PIECES);
         let thread =
             tokio::task::spawn_blocking(move || assemble(received, which, assembly, &unfinished));
@@ -124,9 +130,9 @@ impl Assembling {
 
 fn assemble(
     mut pieces: mpsc::Receiver<Piece>,
-    which: Which,
+    which: SnapshotId,
     mut assembly: Assembly,
-    unfinished: &Unfinished,
+    unfinished: &PartialSnapshots,
 ) -> Result<StateAt, SnapshotError> {
     loop {
         match pieces.blocking_recv() {
@@ -145,8 +151,8 @@ mod tests {
     use super::*;
     use skiff_store::snapshot::StateAt;
 
-    fn which(index: u64) -> Which {
-        Which {
+    fn which(index: u64) -> SnapshotId {
+        SnapshotId {
             from: 1,
             index,
             term: 1,
@@ -162,7 +168,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn few_are_kept_and_not_for_long() {
-        let unfinished = Unfinished::default();
+        let unfinished = PartialSnapshots::default();
         let now = Instant::now();
         unfinished.keep(which(1), Assembly::default(), now);
         assert_eq!(unfinished.lock().len(), 0, "there is nothing to go on with");
@@ -180,16 +186,16 @@ mod tests {
 
     #[tokio::test]
     async fn a_broken_stream_goes_on_with_the_next_whole_frame() {
-        let unfinished = Arc::new(Unfinished::default());
+        let unfinished = Arc::new(PartialSnapshots::default());
         let frames: Vec<Bytes> = StateAt::default().frames().collect();
-        let first = Assembling::start(which(7), Assembly::default(), unfinished.clone());
+        let first = SnapshotAssembler::start(which(7), Assembly::default(), unfinished.clone());
         assert!(first.push(frames[0].clone()).await);
         assert!(first.push(frames[1].slice(..3)).await);
         drop(first.pieces);
         assert!(first.thread.await.unwrap().is_err());
         assert_eq!(unfinished.frames(which(7), Instant::now()), 1);
         let assembly = unfinished.take(which(7), Instant::now());
-        let second = Assembling::start(which(7), assembly, unfinished);
+        let second = SnapshotAssembler::start(which(7), assembly, unfinished);
         for frame in &frames[1..] {
             assert!(second.push(frame.clone()).await);
         }

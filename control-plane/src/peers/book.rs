@@ -42,7 +42,7 @@ pub(super) fn changes(dialled: &BTreeMap<u64, String>, listed: &Members, own: u6
 /// The local list may be stale: a server that was added while this one was down is missing from it, yet may be the
 /// leader or need this server's vote. So a server rejects others only while it knows a leader, and never rejects that
 /// leader.
-pub(super) fn is_stranger(from: u64, own: u64, listed: &Members, status: &RaftStatus) -> bool {
+pub(super) fn is_non_member(from: u64, own: u64, listed: &Members, status: &RaftStatus) -> bool {
     let known = listed.contains_key(&from)
         || status.voters.contains(&from)
         || status.learners.contains(&from);
@@ -117,7 +117,7 @@ mod tests {
                 ..RaftStatus::default()
             };
             assert_eq!(
-                is_stranger(from, 1, &listed(list), &status),
+                is_non_member(from, 1, &listed(list), &status),
                 expected,
                 "{name}"
             );

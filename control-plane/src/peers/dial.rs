@@ -14,12 +14,12 @@ use tokio_rustls::TlsConnector;
 use tokio_util::task::AbortOnDropHandle;
 
 /// Timeout for the TCP connection, and again for the TLS handshake. An election takes about as long.
-const CONNECT_MAX: Duration = Duration::from_secs(1);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Interval of keep-alive pings on an idle connection.
 const PING_EVERY: Duration = Duration::from_millis(500);
 /// The connection is closed if a ping gets no response within this time. A slower link could not sustain a leader
 /// anyway.
-const PING_MAX: Duration = Duration::from_millis(1500);
+const PING_TIMEOUT: Duration = Duration::from_millis(1500);
 /// Callers within this time after a failed attempt share its error, so that many waiting writes do not each open a
 /// connection.
 const REDIAL_AFTER: Duration = Duration::from_millis(50);
@@ -83,14 +83,14 @@ pub(super) async fn connect(tls: &TlsConnector, address: &str) -> Result<Connect
         host: host.to_owned(),
         source,
     })?;
-    let connected = in_time(TcpStream::connect(address)).await;
+    let connected = with_timeout(TcpStream::connect(address)).await;
     let stream = connected
         .and_then(|stream| stream.set_nodelay(true).map(|()| stream))
         .map_err(|source| DialError::Connect {
             address: address.to_owned(),
             source,
         })?;
-    let secured = in_time(tls.connect(name, stream)).await;
+    let secured = with_timeout(tls.connect(name, stream)).await;
     let stream = secured.map_err(|source| DialError::Tls {
         address: address.to_owned(),
         source,
@@ -98,7 +98,7 @@ pub(super) async fn connect(tls: &TlsConnector, address: &str) -> Result<Connect
     let handshake = hyper::client::conn::http2::Builder::new(TokioExecutor::new())
         .timer(TokioTimer::new())
         .keep_alive_interval(PING_EVERY)
-        .keep_alive_timeout(PING_MAX)
+        .keep_alive_timeout(PING_TIMEOUT)
         .keep_alive_while_idle(true)
         .initial_stream_window_size(WINDOW_BYTES)
         .initial_connection_window_size(4 * WINDOW_BYTES)
@@ -118,8 +118,8 @@ pub(super) async fn connect(tls: &TlsConnector, address: &str) -> Result<Connect
     })
 }
 
-async fn in_time<T>(step: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    let timed = tokio::time::timeout(CONNECT_MAX, step).await;
+async fn with_timeout<T>(step: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    let timed = tokio::time::timeout(CONNECT_TIMEOUT, step).await;
     timed.unwrap_or_else(|_| Err(io::Error::new(io::ErrorKind::TimedOut, "timed out")))
 }
 
@@ -135,15 +135,15 @@ fn host_of(address: &str) -> Option<&str> {
 
 /// The connection for snapshots and forwarded requests, separate so that they never delay heartbeats. Opened on demand.
 #[derive(Default)]
-pub(super) struct Bulk(Mutex<Held>);
+pub(super) struct BulkConnection(Mutex<BulkState>);
 
 #[derive(Default)]
-struct Held {
+struct BulkState {
     connection: Option<Connection>,
     failed: Option<(Instant, String)>,
 }
 
-impl Bulk {
+impl BulkConnection {
     /// Returns a sender on the existing connection, or connects first.
     ///
     /// # Errors

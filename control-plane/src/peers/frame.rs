@@ -29,7 +29,7 @@ pub(super) fn append<E: From<TooLong>>(
         len.ok_or_else(|| TooLong { bytes, most }.into())
     });
     match (written, out.get_mut(begun..begun + LEN_BYTES)) {
-        (Ok(len), Some(place)) => place.copy_from_slice(&len.to_le_bytes()),
+        (Ok(len), Some(len_field)) => len_field.copy_from_slice(&len.to_le_bytes()),
         (written, _) => {
             out.truncate(begun);
             written?;

@@ -28,13 +28,13 @@ const OBJECTS: [&str; 2] = ["/api/", "/apis/"];
 /// Body size limit. Larger requests would delay the ones behind them.
 const BODY_BYTES_MAX: usize = 64 << 10;
 /// How long to avoid the stream after a server turned out not to support it. The server may be upgraded meanwhile.
-const UNKNOWN_FOR: Duration = Duration::from_secs(60);
+const UNSUPPORTED_FOR: Duration = Duration::from_secs(60);
 
 /// The forwarding stream to one member, opened on demand.
 #[derive(Default)]
-pub(super) struct Lane {
+pub(super) struct Forwarding {
     open: Mutex<Option<Arc<Stream>>>,
-    unknown_until: Mutex<Option<Instant>>,
+    unsupported_until: Mutex<Option<Instant>>,
 }
 
 /// Whether a request may use the forwarding stream: both it and its response must be small.
@@ -47,15 +47,15 @@ fn carries(request: &Request<Bytes>) -> bool {
         && request.body().len() <= BODY_BYTES_MAX
 }
 
-impl Lane {
+impl Forwarding {
     /// Sends a request to the member and returns the response. `None` means that it must be sent as an ordinary
     /// request.
-    pub(super) async fn ask(
+    pub(super) async fn send(
         &self,
         link: &Arc<Link>,
         request: &Request<Bytes>,
     ) -> Option<Result<Response<Bytes>, ForwardError>> {
-        if !carries(request) || self.is_unknown() {
+        if !carries(request) || self.is_unsupported() {
             return None;
         }
         let stream = match self.stream(link).await {
@@ -63,17 +63,17 @@ impl Lane {
             Err(unreachable) => return Some(Err(unreachable)),
         };
         // A request with oversized headers also falls back to an ordinary request.
-        let asked = stream.ask(request)?;
+        let asked = stream.send(request)?;
         Some(asked.await)
     }
 
-    fn is_unknown(&self) -> bool {
-        lock(&self.unknown_until).is_some_and(|until| Instant::now() < until)
+    fn is_unsupported(&self) -> bool {
+        lock(&self.unsupported_until).is_some_and(|until| Instant::now() < until)
     }
 
     /// Records that the member does not support the forwarding stream.
-    fn forget(&self) {
-        *lock(&self.unknown_until) = Some(Instant::now() + UNKNOWN_FOR);
+    fn mark_unsupported(&self) {
+        *lock(&self.unsupported_until) = Some(Instant::now() + UNSUPPORTED_FOR);
     }
 
     #[cfg(test)]

@@ -16,9 +16,9 @@ use tokio::time::Instant;
 use tokio_rustls::TlsConnector;
 use tokio_util::sync::CancellationToken;
 
-use super::dial::{self, Bulk, DialError};
+use super::dial::{self, BulkConnection, DialError};
 use super::group::Group;
-use super::lane::Lane;
+use super::lane::Forwarding;
 use super::queue::Queue;
 use super::{MEMBER, MESSAGES_PATH, chain};
 
@@ -41,14 +41,14 @@ pub(super) struct Link {
     pub(super) address: String,
     pub(super) tls: TlsConnector,
     pub(super) queue: Arc<Queue>,
-    pub(super) bulk: Bulk,
-    pub(super) lane: Lane,
+    pub(super) bulk: BulkConnection,
+    pub(super) forwarding: Forwarding,
     pub(super) stop: CancellationToken,
 }
 
 /// Why the message stream ended.
 #[derive(Debug, thiserror::Error)]
-enum Ended {
+enum LinkError {
     #[error("cannot connect")]
     Dial(#[from] DialError),
     #[error("cannot build the request")]
@@ -58,7 +58,7 @@ enum Ended {
     #[error("the peer rejected this server: {0}")]
     Refused(String),
     #[error("the peer ended the message stream with {code}: {why}")]
-    Answered { code: StatusCode, why: String },
+    Closed { code: StatusCode, why: String },
 }
 
 impl Link {
@@ -79,17 +79,17 @@ impl Link {
             if wait.is_zero() {
                 failures = 0;
             }
-            let refused = matches!(ended, Ended::Refused(_));
+            let refused = matches!(ended, LinkError::Refused(_));
             refusals = if refused { refusals + 1 } else { 0 };
             failures += 1;
-            self.complain(&ended, failures, refusals);
+            self.log_failure(&ended, failures, refusals);
             tokio::time::sleep(wait).await;
         }
     }
 
     /// Logs a connection failure: one warning for the first failure, one error for persistent rejection, debug
     /// otherwise.
-    fn complain(&self, ended: &Ended, failures: u32, refusals: u32) {
+    fn log_failure(&self, ended: &LinkError, failures: u32, refusals: u32) {
         let (member, address, error) = (self.member, &self.address, chain(ended));
         if refusals == REFUSALS {
             tracing::error!(member, address, error, "a peer keeps rejecting this server");
@@ -105,7 +105,7 @@ impl Link {
         }
     }
 
-    async fn send_messages(&self, group: &dyn Group) -> Ended {
+    async fn send_messages(&self, group: &dyn Group) -> LinkError {
         let mut connection = match dial::connect(&self.tls, &self.address).await {
             Ok(connection) => connection,
             Err(err) => return err.into(),
@@ -117,7 +117,7 @@ impl Link {
         let request = self.request(http::Method::POST, MESSAGES_PATH, body);
         let request = match request {
             Ok(request) => request,
-            Err(err) => return Ended::Request(err),
+            Err(err) => return LinkError::Request(err),
         };
         tracing::info!(
             member = self.member,
@@ -173,17 +173,17 @@ fn messages(queue: Arc<Queue>, over: CancellationToken) -> Body {
     }))
 }
 
-async fn ended_by(answered: hyper::Result<http::Response<Incoming>>) -> Ended {
+async fn ended_by(answered: hyper::Result<http::Response<Incoming>>) -> LinkError {
     let response = match answered {
         Ok(response) => response,
-        Err(err) => return Ended::Broken(err),
+        Err(err) => return LinkError::Broken(err),
     };
     let code = response.status();
     let why = text_of(response.into_body()).await;
     if code == StatusCode::FORBIDDEN {
-        Ended::Refused(why)
+        LinkError::Refused(why)
     } else {
-        Ended::Answered { code, why }
+        LinkError::Closed { code, why }
     }
 }
 

@@ -23,14 +23,14 @@ pub(super) const AT_ONCE: usize = 2;
 /// Attempts at a transfer before the failure is reported to Raft.
 const TRIES: u32 = 8;
 /// Delay before an interrupted transfer is resumed.
-const AGAIN: Duration = Duration::from_millis(500);
+const RESUME_DELAY: Duration = Duration::from_millis(500);
 /// Initial delay after a failed snapshot, before Raft may start another. It doubles after each failure.
 const FAILED_MIN: Duration = Duration::from_secs(1);
 /// Maximum of that delay. Sending the whole state in vain is expensive.
 const FAILED_MAX: Duration = Duration::from_secs(60);
 /// Timeout for a transfer without progress. It includes the time that the member needs to build its state after the
 /// last frame.
-const IDLE_MAX: Duration = Duration::from_secs(900);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(900);
 
 /// Why a snapshot transfer failed.
 #[derive(Debug, thiserror::Error)]
@@ -46,7 +46,7 @@ enum SendError {
     #[error("cannot encode the snapshot's frames")]
     Frames(#[source] tokio::task::JoinError),
     #[error("the peer returned {code}: {why}")]
-    Answered { code: StatusCode, why: String },
+    Rejected { code: StatusCode, why: String },
 }
 
 /// The outcome of a snapshot transfer.
@@ -59,11 +59,11 @@ enum End {
 
 impl SendError {
     /// Whether the transfer can be resumed. That includes a wrong resume position (409) and a busy receiver (503).
-    fn may_go_on(&self) -> bool {
+    fn is_resumable(&self) -> bool {
         match self {
             Self::Dial(_) | Self::Broken(_) => true,
             Self::Request(_) | Self::Frame(_) | Self::Frames(_) => false,
-            Self::Answered { code, .. } => {
+            Self::Rejected { code, .. } => {
                 matches!(
                     *code,
                     StatusCode::CONFLICT | StatusCode::SERVICE_UNAVAILABLE
@@ -79,11 +79,11 @@ impl Link {
         let mut wait = FAILED_MIN;
         while let Some(message) = self.stop.run_until_cancelled(self.queue.snapshot()).await {
             let sending = async {
-                let turn = at_once.acquire().await.ok()?;
+                let permit = at_once.acquire().await.ok()?;
                 let progress = Progress::new();
                 let delivery = Box::pin(self.deliver(message, group, &progress));
-                let sent = progress.unless_idle(IDLE_MAX, delivery).await;
-                drop(turn);
+                let sent = progress.unless_idle(IDLE_TIMEOUT, delivery).await;
+                drop(permit);
                 let end = sent.unwrap_or(End::Failed);
                 if matches!(end, End::Failed) {
                     // Delay the failure report, because Raft starts the next snapshot as soon as it gets it.
@@ -125,7 +125,7 @@ impl Link {
             if self.queue.has_snapshot() {
                 return End::Superseded;
             }
-            if !err.may_go_on() || attempt == TRIES {
+            if !err.is_resumable() || attempt == TRIES {
                 tracing::warn!(member, index, error, "cannot send a snapshot to a server");
                 return End::Failed;
             }
@@ -136,7 +136,7 @@ impl Link {
                 attempt,
                 "snapshot transfer interrupted; will resume"
             );
-            tokio::time::sleep(AGAIN).await;
+            tokio::time::sleep(RESUME_DELAY).await;
         }
         End::Failed
     }
@@ -147,7 +147,7 @@ impl Link {
         snapshot: &StateAt,
         progress: Progress,
     ) -> Result<(), SendError> {
-        let Some(frames) = self.frames_there(message).await? else {
+        let Some(frames) = self.received_frames(message).await? else {
             return Ok(());
         };
         let rest = frames_from(snapshot, frames).await?;
@@ -165,7 +165,7 @@ impl Link {
         let response = self.bulk().await?.send_request(request).await?;
         match response.status() {
             StatusCode::OK => Ok(()),
-            code => Err(SendError::Answered {
+            code => Err(SendError::Rejected {
                 code,
                 why: text_of(response.into_body()).await,
             }),
@@ -173,7 +173,7 @@ impl Link {
     }
 
     /// Asks how many frames the member has from an earlier attempt; `None` if it no longer needs the snapshot.
-    async fn frames_there(&self, message: &Message) -> Result<Option<u64>, SendError> {
+    async fn received_frames(&self, message: &Message) -> Result<Option<u64>, SendError> {
         let metadata = message.get_snapshot().get_metadata();
         let path = format!(
             "{SNAPSHOT_PATH}?index={}&term={}",
@@ -186,7 +186,7 @@ impl Link {
         match (code, why.parse()) {
             (StatusCode::NO_CONTENT, _) => Ok(None),
             (StatusCode::OK, Ok(frames)) => Ok(Some(frames)),
-            _ => Err(SendError::Answered { code, why }),
+            _ => Err(SendError::Rejected { code, why }),
         }
     }
 }

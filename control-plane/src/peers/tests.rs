@@ -123,11 +123,11 @@ impl Half {
         tokio::spawn(listener::serve(
             listener,
             tls,
-            listener::Served {
+            listener::ConnectionHandlers {
                 handler: router.into(),
                 agents: Nodes::default(),
                 peers: peers.clone(),
-                warden: None,
+                revocation: None,
                 store: None,
             },
             stop.clone(),

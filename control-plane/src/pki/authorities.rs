@@ -9,45 +9,45 @@ use rustls::pki_types::CertificateDer;
 
 use super::ca::Ca;
 use super::files::Pair;
-use super::kept::Kept;
+use super::kept::RotationState;
 use super::{PkiError, certificate, sha256_hex};
-use crate::succession::{Stage, Succession};
+use crate::succession::{CaRotation, Stage};
 
 /// An immutable snapshot of a server's CAs.
 #[derive(Debug)]
 pub(crate) struct Authorities {
     /// The CA rotation step that this server has reached.
     step: u64,
-    shown: Arc<Ca>,
+    serving: Arc<Ca>,
     next: Option<Arc<Ca>>,
-    old: Option<Old>,
+    old: Option<RetiredCa>,
 }
 
 /// A replaced CA that is still trusted. Its key is no longer needed.
 #[derive(Clone, Debug)]
-struct Old {
+struct RetiredCa {
     pem: String,
     der: CertificateDer<'static>,
 }
 
 impl Authorities {
     /// Builds the CAs from the stored files. `dir` is used in error messages.
-    pub(super) fn new(shown: Ca, kept: Kept, dir: &Path) -> Result<Self, PkiError> {
+    pub(super) fn new(shown: Ca, kept: RotationState, dir: &Path) -> Result<Self, PkiError> {
         let next = kept.next.map(|pair| Ca::read(pair, dir)).transpose()?;
-        let old = kept.old.map(|pem| Old::read(pem, dir)).transpose()?;
+        let old = kept.old.map(|pem| RetiredCa::read(pem, dir)).transpose()?;
         Ok(Self {
             step: kept.step,
-            shown: Arc::new(shown),
+            serving: Arc::new(shown),
             next: next.map(Arc::new),
             old,
         })
     }
 
     /// The CAs in their on-disk form.
-    pub(super) fn kept(&self) -> Kept {
-        Kept {
+    pub(super) fn stored(&self) -> RotationState {
+        RotationState {
             step: self.step,
-            shown: Some(pair(&self.shown)),
+            shown: Some(pair(&self.serving)),
             next: self.next.as_deref().map(pair),
             old: self.old.as_ref().map(|old| old.pem.clone()),
         }
@@ -59,13 +59,13 @@ impl Authorities {
     }
 
     /// The serving CA, which signs the servers' certificates. Join tokens contain its hash.
-    pub(crate) fn shown(&self) -> &Ca {
-        &self.shown
+    pub(crate) fn serving(&self) -> &Ca {
+        &self.serving
     }
 
     /// The CA that signs client certificates.
     pub(crate) fn signing(&self) -> &Ca {
-        self.next.as_ref().unwrap_or(&self.shown)
+        self.next.as_ref().unwrap_or(&self.serving)
     }
 
     /// The certificate and key of the new CA, while it is introduced but not yet used by servers.
@@ -75,7 +75,7 @@ impl Authorities {
 
     /// All trusted CAs, the signing CA first.
     fn trusted(&self) -> impl Iterator<Item = (&str, &CertificateDer<'static>)> {
-        let with_key = self.next.iter().chain([&self.shown]);
+        let with_key = self.next.iter().chain([&self.serving]);
         let old = self.old.iter().map(|old| (old.pem.as_str(), &old.der));
         with_key.map(|ca| (ca.pem(), ca.der())).chain(old)
     }
@@ -116,25 +116,25 @@ impl Authorities {
     /// The CAs after the rotation step `to`; `None` if this server has already reached it.
     ///
     /// # Errors
-    /// [`PkiError::Left`] if this server lacks the new CA's key.
-    pub(super) fn follow(&self, to: &Succession, dir: &Path) -> Result<Option<Self>, PkiError> {
+    /// [`PkiError::MissedRotation`] if this server lacks the new CA's key.
+    pub(super) fn after_step(&self, to: &CaRotation, dir: &Path) -> Result<Option<Self>, PkiError> {
         if to.step <= self.step {
             return Ok(None);
         }
         let (shown, next, old) = match &to.stage {
             Stage::Introduced { ca, key } => {
                 let next = Ca::read((ca.clone(), key.clone()), dir)?;
-                (self.shown.clone(), Some(Arc::new(next)), None)
+                (self.serving.clone(), Some(Arc::new(next)), None)
             }
             Stage::InUse { ca, old } => {
-                let old = Old::read(old.clone(), dir)?;
+                let old = RetiredCa::read(old.clone(), dir)?;
                 (self.with_key(ca, dir)?, None, Some(old))
             }
             Stage::Settled { ca } => (self.with_key(ca, dir)?, None, None),
         };
         Ok(Some(Self {
             step: to.step,
-            shown,
+            serving: shown,
             next,
             old,
         }))
@@ -143,13 +143,13 @@ impl Authorities {
     /// Finds the CA with this certificate among those whose key this server has.
     fn with_key(&self, pem: &str, dir: &Path) -> Result<Arc<Ca>, PkiError> {
         let wanted = certificate::first(pem, dir)?;
-        let mut all = self.next.iter().chain([&self.shown]);
+        let mut all = self.next.iter().chain([&self.serving]);
         let found = all.find(|ca| *ca.der() == wanted).cloned();
-        found.ok_or(PkiError::Left)
+        found.ok_or(PkiError::MissedRotation)
     }
 }
 
-impl Old {
+impl RetiredCa {
     fn read(pem: String, dir: &Path) -> Result<Self, PkiError> {
         let der = certificate::first(&pem, dir)?;
         Ok(Self { pem, der })

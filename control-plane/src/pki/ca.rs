@@ -12,16 +12,16 @@ use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, Signature};
 use rustls::pki_types::CertificateDer;
 use skiff_api::Millis;
 
-use super::certificate::{end, first};
+use super::certificate::{expires_at, first};
 use super::error::certificate;
-use super::files::{Pair, belong_together};
+use super::files::{Pair, key_matches};
 use super::{PkiError, ServerNames, sha256_hex};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 /// Lifetime of a CA. It is long because rotating a CA requires an administrator.
-const CA_LIFE: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
+const CA_LIFETIME: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 /// Lifetime of server and admin certificates. They are renewed in the last third of it.
-pub(super) const SERVER_LIFE: Duration = Duration::from_secs(365 * 24 * 3600);
+pub(super) const SERVER_LIFETIME: Duration = Duration::from_secs(365 * 24 * 3600);
 /// Lifetime of a node certificate. Agents renew after two thirds of it, so a machine can be off for a month and still
 /// reconnect. Access is revoked by deleting the Node, not by expiry.
 pub const NODE_LIFE: Duration = Duration::from_secs(90 * 24 * 3600);
@@ -43,11 +43,11 @@ impl std::fmt::Debug for Ca {
 impl Ca {
     /// Generates the certificate and key of a new CA. Each CA gets a unique name, because OpenSSL looks up a
     /// certificate's issuer by name alone.
-    pub(crate) fn make() -> Result<Pair, PkiError> {
+    pub(crate) fn generate() -> Result<Pair, PkiError> {
         let key = KeyPair::generate().map_err(certificate("generate the CA's key"))?;
         let hash = sha256_hex(&key.subject_public_key_info());
         let name = format!("skiff-ca-{}", hash.get(..8).unwrap_or_default());
-        let mut params = base_params(&name, CA_LIFE)?;
+        let mut params = base_params(&name, CA_LIFETIME)?;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let cert = params
@@ -59,7 +59,7 @@ impl Ca {
     /// Parses a CA. `path` is the certificate's file, used in error messages.
     pub(super) fn read((pem, key): Pair, path: &Path) -> Result<Self, PkiError> {
         let der = first(&pem, path)?;
-        if !belong_together(&pem, &key) {
+        if !key_matches(&pem, &key) {
             return Err(PkiError::NoKey { path: path.into() });
         }
         let key = KeyPair::from_pem(&key).map_err(certificate("read the CA's key"))?;
@@ -99,8 +99,8 @@ impl Ca {
     }
 
     /// When the CA expires.
-    pub(crate) fn end(&self) -> Option<Millis> {
-        end(&self.der)
+    pub(crate) fn expires_at(&self) -> Option<Millis> {
+        expires_at(&self.der)
     }
 
     /// Issues a new key and certificate for a server.
@@ -176,7 +176,7 @@ fn server_params(names: &ServerNames) -> Result<CertificateParams, PkiError> {
         .iter()
         .cloned()
         .chain(names.ips.iter().map(ToString::to_string));
-    let mut params = base_params("skiff-server", SERVER_LIFE)?;
+    let mut params = base_params("skiff-server", SERVER_LIFETIME)?;
     let named = CertificateParams::new(texts.collect::<Vec<_>>())
         .map_err(certificate("set the server certificate's names"))?;
     params.subject_alt_names = named.subject_alt_names;

@@ -29,11 +29,11 @@ pub(super) fn subject(der: &[u8]) -> Option<Vec<u8>> {
 /// Whether the certificate's issuer name is this CA's name. Does not verify the signature.
 pub(super) fn is_issued_by(pem: &str, ca: &Ca) -> bool {
     let name = subject(ca.der());
-    holds(pem, |cert| name.as_deref() == Some(cert.issuer().as_raw()))
+    satisfies(pem, |cert| name.as_deref() == Some(cert.issuer().as_raw()))
 }
 
 /// When a certificate expires.
-pub(crate) fn end(der: &[u8]) -> Option<Millis> {
+pub(crate) fn expires_at(der: &[u8]) -> Option<Millis> {
     let (_, cert) = x509_parser::parse_x509_certificate(der).ok()?;
     Some(Millis(
         cert.validity().not_after.timestamp().saturating_mul(1000),
@@ -46,7 +46,7 @@ pub(super) fn is_fresh(pem: &str, now: SystemTime) -> bool {
         .duration_since(SystemTime::UNIX_EPOCH)
         .map_or(0, |since| since.as_secs());
     let now = i64::try_from(now).unwrap_or(i64::MAX);
-    holds(pem, |cert| {
+    satisfies(pem, |cert| {
         let validity = cert.validity();
         let (start, end) = (
             validity.not_before.timestamp(),
@@ -58,7 +58,7 @@ pub(super) fn is_fresh(pem: &str, now: SystemTime) -> bool {
 
 /// Whether a server's certificate is valid for all these names.
 pub(super) fn covers(pem: &str, names: &ServerNames) -> bool {
-    holds(pem, |cert| {
+    satisfies(pem, |cert| {
         let Ok(Some(listed)) = cert.subject_alternative_name() else {
             return false;
         };
@@ -81,11 +81,11 @@ pub(super) fn covers(pem: &str, names: &ServerNames) -> bool {
 }
 
 /// Applies a predicate to a PEM certificate; `false` if it cannot be parsed.
-fn holds(pem: &str, is_so: impl FnOnce(&X509Certificate<'_>) -> bool) -> bool {
+fn satisfies(pem: &str, predicate: impl FnOnce(&X509Certificate<'_>) -> bool) -> bool {
     let Ok(der) = CertificateDer::from_pem_slice(pem.as_bytes()) else {
         return false;
     };
-    x509_parser::parse_x509_certificate(&der).is_ok_and(|(_, cert)| is_so(&cert))
+    x509_parser::parse_x509_certificate(&der).is_ok_and(|(_, cert)| predicate(&cert))
 }
 
 /// The public key of a certificate, without its algorithm.

@@ -11,9 +11,9 @@ use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, 
 
 /// Wraps a verifier and skips only its expiry check.
 #[derive(Debug)]
-pub(crate) struct AlsoExpired(pub(crate) Arc<dyn ClientCertVerifier>);
+pub(crate) struct AllowExpired(pub(crate) Arc<dyn ClientCertVerifier>);
 
-impl ClientCertVerifier for AlsoExpired {
+impl ClientCertVerifier for AllowExpired {
     fn client_auth_mandatory(&self) -> bool {
         self.0.client_auth_mandatory()
     }

@@ -54,7 +54,7 @@ pub enum PkiError {
         "the cluster's CA was rotated while this server was offline, and it lacks the new CA's key: move \
              its data directory away and join again"
     )]
-    Left,
+    MissedRotation,
     /// The CA's key is damaged or does not match its certificate.
     #[error(
         "the CA's key is damaged or does not match {path}: restore ca.crt and ca.key from a backup or from another server"

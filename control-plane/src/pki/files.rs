@@ -15,7 +15,7 @@ pub(super) type Pair = (String, String);
 
 /// Loads the cluster's CA, or creates one if this data directory has never had one. A lost CA is never replaced,
 /// because that would invalidate all certificates.
-pub(super) fn load_or_make_ca(
+pub(super) fn load_or_create_ca(
     dir: &Path,
     make: impl FnOnce() -> Result<Pair, PkiError>,
 ) -> Result<Pair, PkiError> {
@@ -31,7 +31,7 @@ pub(super) fn load_or_make_ca(
             missing: missing.unwrap_or_default(),
         });
     }
-    let pair = make_pair(dir, "ca", make)?;
+    let pair = create_pair(dir, "ca", make)?;
     // Make the CA durable before it signs anything, in case of a power failure.
     sync_dir(dir)?;
     Ok(pair)
@@ -39,15 +39,15 @@ pub(super) fn load_or_make_ca(
 
 /// Loads `NAME.crt` and `NAME.key`, or creates both if they are missing, not `usable`, or mismatched. They can be
 /// mismatched if the server was killed between writing them.
-pub(super) fn load_or_make(
+pub(super) fn load_or_create(
     dir: &Path,
     name: &str,
     usable: impl Fn(&str) -> bool,
     make: impl FnOnce() -> Result<Pair, PkiError>,
 ) -> Result<Pair, PkiError> {
     match load(dir, name)? {
-        Some((cert, key)) if belong_together(&cert, &key) && usable(&cert) => Ok((cert, key)),
-        Some(_) | None => make_pair(dir, name, make),
+        Some((cert, key)) if key_matches(&cert, &key) && usable(&cert) => Ok((cert, key)),
+        Some(_) | None => create_pair(dir, name, make),
     }
 }
 
@@ -63,7 +63,7 @@ pub(super) fn read(path: &Path) -> Result<String, PkiError> {
     Ok(fs::read_to_string(path).map_err(FileError::of("read", path))?)
 }
 
-fn make_pair(
+fn create_pair(
     dir: &Path,
     name: &str,
     make: impl FnOnce() -> Result<Pair, PkiError>,
@@ -75,7 +75,7 @@ fn make_pair(
 }
 
 /// Whether the certificate's public key matches the private key.
-pub(super) fn belong_together(cert: &str, key: &str) -> bool {
+pub(super) fn key_matches(cert: &str, key: &str) -> bool {
     let (Ok(der), Ok(key)) = (
         CertificateDer::from_pem_slice(cert.as_bytes()),
         KeyPair::from_pem(key),

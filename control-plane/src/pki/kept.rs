@@ -14,7 +14,7 @@ const FILE: &str = "succession.json";
 
 /// The content of the rotation state file. Certificates and keys are in PEM.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(super) struct Kept {
+pub(super) struct RotationState {
     /// The CA rotation step that this server has reached.
     pub(super) step: u64,
     /// The serving CA, until it has been copied to `ca.crt` and `ca.key`.
@@ -28,7 +28,7 @@ pub(super) struct Kept {
     pub(super) old: Option<String>,
 }
 
-impl Kept {
+impl RotationState {
     /// Reads the file, and completes a `save` that was interrupted.
     pub(super) fn load(dir: &Path) -> Result<Self, PkiError> {
         let path = dir.join(FILE);
@@ -39,7 +39,7 @@ impl Kept {
         let damaged = |source: serde_json::Error| FileError::of("read", &path)(source.into());
         let mut kept: Self = serde_json::from_str(&text).map_err(damaged)?;
         if kept.shown.is_some() {
-            kept.put_in_place(dir)?;
+            kept.install_serving_ca(dir)?;
         }
         Ok(kept)
     }
@@ -47,11 +47,11 @@ impl Kept {
     /// Durably writes the rotation state, `ca.crt` and `ca.key`.
     pub(super) fn save(mut self, dir: &Path) -> Result<(), PkiError> {
         self.write(dir)?;
-        self.put_in_place(dir)
+        self.install_serving_ca(dir)
     }
 
     /// Writes the serving CA to `ca.crt` and `ca.key`, then removes it from the state file.
-    fn put_in_place(&mut self, dir: &Path) -> Result<(), PkiError> {
+    fn install_serving_ca(&mut self, dir: &Path) -> Result<(), PkiError> {
         if let Some((cert, key)) = self.shown.take() {
             write_secret(&dir.join("ca.key"), key.as_bytes())?;
             write_secret(&dir.join("ca.crt"), cert.as_bytes())?;

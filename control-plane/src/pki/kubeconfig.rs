@@ -79,8 +79,8 @@ fn sec1(pem: &str) -> Option<String> {
     let (private, public) = numbers.split_at_checked(32)?;
     let text = STANDARD.encode([SEC1, private, CURVE, public].concat());
     let mut pem = String::from("-----BEGIN EC PRIVATE KEY-----\n");
-    for (place, character) in text.chars().enumerate() {
-        if place > 0 && place % 64 == 0 {
+    for (index, character) in text.chars().enumerate() {
+        if index > 0 && index % 64 == 0 {
             pem.push('\n');
         }
         pem.push(character);

@@ -49,7 +49,7 @@ pub(super) fn check(pki: &Path, authorities: &Authorities) -> Result<(), PkiErro
         Some(pinned) => [pinned.sha256, of_kubeconfig(pki)].concat(),
         None => of_kubeconfig(pki),
     };
-    let found = authorities.shown().hash();
+    let found = authorities.serving().hash();
     match known.first() {
         Some(expected) if !known.contains(&found) => Err(PkiError::ForeignCa {
             path: pki.to_owned(),
@@ -75,7 +75,7 @@ fn of_kubeconfig(pki: &Path) -> Vec<String> {
 mod tests {
     use super::*;
     use crate::pki::{Ca, Pki, ServerNames};
-    use crate::succession::{Stage, Succession};
+    use crate::succession::{CaRotation, Stage};
 
     fn open(dir: &Path) -> Result<Pki, PkiError> {
         let dns = vec!["localhost".into()];
@@ -111,8 +111,8 @@ mod tests {
 
     #[test]
     fn a_foreign_ca_is_refused_at_every_stage_of_a_rotation() {
-        let (dir, foreign) = (tempfile::tempdir().unwrap(), Ca::make().unwrap());
-        let (dir, (ca, key)) = (dir.path(), Ca::make().unwrap());
+        let (dir, foreign) = (tempfile::tempdir().unwrap(), Ca::generate().unwrap());
+        let (dir, (ca, key)) = (dir.path(), Ca::generate().unwrap());
         let first = open(dir).unwrap();
         assert_pinned(dir, &foreign);
         let stages = [
@@ -129,7 +129,7 @@ mod tests {
         for (step, stage) in (1..).zip(stages) {
             let pki = open(dir).unwrap();
             let before = [FILE, KUBECONFIG].map(|name| (name, fs::read(dir.join(name)).unwrap()));
-            pki.follow(&Succession { step, stage }).unwrap();
+            pki.apply_rotation(&CaRotation { step, stage }).unwrap();
             assert_eq!(
                 of_kubeconfig(&dir.join("pki")),
                 pki.authorities().hashes(),

@@ -6,7 +6,7 @@ use rcgen::{CertificateParams, DnType, KeyPair};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 
-use super::ca::SERVER_LIFE;
+use super::ca::SERVER_LIFETIME;
 use super::*;
 
 /// A file of the PKI in a data directory.
@@ -132,7 +132,7 @@ fn a_certificate_in_its_last_third_is_not_fresh() {
     Pki::open(dir.path(), &names("one")).unwrap();
     let (certificate, now) = (file(&dir, "server.crt"), SystemTime::now());
     assert!(is_fresh(&certificate, now));
-    assert!(!is_fresh(&certificate, now + SERVER_LIFE * 3 / 4));
+    assert!(!is_fresh(&certificate, now + SERVER_LIFETIME * 3 / 4));
     assert!(!is_fresh("nonsense", now));
 }
 
@@ -141,10 +141,10 @@ fn a_certificate_is_renewed_while_it_is_in_use() {
     let dir = tempfile::tempdir().unwrap();
     let pki = Pki::open(dir.path(), &names("one")).unwrap();
     let (certificate, now) = (file(&dir, "server.crt"), SystemTime::now());
-    assert!(!pki.renew_if_due(now + SERVER_LIFE / 2).unwrap());
+    assert!(!pki.renew_if_due(now + SERVER_LIFETIME / 2).unwrap());
     assert_eq!(file(&dir, "server.crt"), certificate);
     let shown = pki.current().get();
-    assert!(pki.renew_if_due(now + SERVER_LIFE * 3 / 4).unwrap());
+    assert!(pki.renew_if_due(now + SERVER_LIFETIME * 3 / 4).unwrap());
     assert_ne!(file(&dir, "server.crt"), certificate);
     assert_ne!(pki.current().get().cert, shown.cert);
 }

@@ -20,9 +20,9 @@ use super::{Authorities, Pki, sha256_hex};
 
 /// The certificate and key that new connections use.
 #[derive(Debug)]
-pub struct Current(RwLock<Arc<CertifiedKey>>);
+pub struct CurrentCertificate(RwLock<Arc<CertifiedKey>>);
 
-impl Current {
+impl CurrentCertificate {
     pub(super) fn new(key: CertifiedKey) -> Self {
         Self(RwLock::new(Arc::new(key)))
     }
@@ -37,13 +37,13 @@ impl Current {
     }
 }
 
-impl ResolvesServerCert for Current {
+impl ResolvesServerCert for CurrentCertificate {
     fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         Some(self.get())
     }
 }
 
-impl ResolvesClientCert for Current {
+impl ResolvesClientCert for CurrentCertificate {
     fn resolve(&self, _: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
         Some(self.get())
     }
@@ -72,7 +72,7 @@ impl Pki {
     /// # Errors
     /// If TLS cannot be set up.
     pub fn client_tls(&self) -> Result<ClientConfig, Error> {
-        let builder = trusting(Whom::Cluster(self.follow_authorities()))?;
+        let builder = trusting(TrustAnchors::Cluster(self.watch_authorities()))?;
         Ok(builder.with_client_cert_resolver(self.current()))
     }
 }
@@ -83,7 +83,7 @@ impl Pki {
 /// # Errors
 /// If TLS cannot be set up.
 pub(crate) fn joining_tls(ca_hash: &str) -> Result<ClientConfig, Error> {
-    Ok(trusting(Whom::Pinned(ca_hash.to_owned()))?.with_no_client_auth())
+    Ok(trusting(TrustAnchors::Pinned(ca_hash.to_owned()))?.with_no_client_auth())
 }
 
 /// TLS configuration for calling a webhook. It trusts the PEM `bundle`, or the machine's trust store if that is empty.
@@ -98,7 +98,7 @@ pub(crate) fn bundle_tls(bundle: &[u8]) -> Result<ClientConfig, Error> {
     if certificates.is_empty() {
         return Err(Error::General("caBundle holds no certificate".into()));
     }
-    Ok(trusting(Whom::Bundle(certificates))?.with_no_client_auth())
+    Ok(trusting(TrustAnchors::Bundle(certificates))?.with_no_client_auth())
 }
 
 /// TLS configuration for the proxy to a pod. Any certificate is accepted, as in Kubernetes; the pod's own agent opens
@@ -107,13 +107,13 @@ pub(crate) fn bundle_tls(bundle: &[u8]) -> Result<ClientConfig, Error> {
 /// # Errors
 /// If rustls has no protocol version to offer.
 pub(crate) fn pod_tls() -> Result<ClientConfig, Error> {
-    Ok(trusting(Whom::Anybody)?.with_no_client_auth())
+    Ok(trusting(TrustAnchors::Any)?.with_no_client_auth())
 }
 
-fn trusting(whom: Whom) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, Error> {
+fn trusting(anchors: TrustAnchors) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, Error> {
     let provider = Arc::new(ring::default_provider());
-    let trust = Trust {
-        whom,
+    let trust = TrustVerifier {
+        anchors,
         provider: provider.clone(),
     };
     let builder = ClientConfig::builder_with_provider(provider)
@@ -125,9 +125,9 @@ fn trusting(whom: Whom) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, 
 
 /// Which server certificates are trusted.
 #[derive(Debug)]
-enum Whom {
+enum TrustAnchors {
     /// Any certificate.
-    Anybody,
+    Any,
     /// Certificates from the CA with this hash, which the server must include in its chain.
     Pinned(String),
     /// These certificates, and those signed by them.
@@ -138,22 +138,22 @@ enum Whom {
 
 /// Verifies server certificates against the configured trust anchors.
 #[derive(Debug)]
-struct Trust {
-    whom: Whom,
+struct TrustVerifier {
+    anchors: TrustAnchors,
     provider: Arc<CryptoProvider>,
 }
 
-impl Trust {
+impl TrustVerifier {
     fn roots(&self, shown: &[CertificateDer<'_>]) -> Result<RootCertStore, Error> {
         let mut roots = RootCertStore::empty();
-        match &self.whom {
-            Whom::Anybody => {}
-            Whom::Cluster(authorities) => return authorities.borrow().roots(),
-            Whom::Pinned(hash) => {
+        match &self.anchors {
+            TrustAnchors::Any => {}
+            TrustAnchors::Cluster(authorities) => return authorities.borrow().roots(),
+            TrustAnchors::Pinned(hash) => {
                 let ca = shown.iter().find(|cert| sha256_hex(cert) == *hash);
                 roots.add(ca.ok_or_else(unknown)?.clone().into_owned())?;
             }
-            Whom::Bundle(all) => {
+            TrustAnchors::Bundle(all) => {
                 roots.add_parsable_certificates(all.iter().cloned());
             }
         }
@@ -182,7 +182,7 @@ const fn unknown() -> Error {
     Error::InvalidCertificate(CertificateError::UnknownIssuer)
 }
 
-impl ServerCertVerifier for Trust {
+impl ServerCertVerifier for TrustVerifier {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -191,10 +191,10 @@ impl ServerCertVerifier for Trust {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        if matches!(self.whom, Whom::Anybody) {
+        if matches!(self.anchors, TrustAnchors::Any) {
             return Ok(ServerCertVerified::assertion());
         }
-        if matches!(&self.whom, Whom::Bundle(all) if all.contains(end_entity)) {
+        if matches!(&self.anchors, TrustAnchors::Bundle(all) if all.contains(end_entity)) {
             return verify_listed(end_entity, server_name, now);
         }
         let roots = Arc::new(self.roots(intermediates)?);

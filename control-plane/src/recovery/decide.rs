@@ -47,7 +47,7 @@ impl Verdict {
 pub enum JudgeError {
     /// The chosen survivor is not in the list.
     #[error("no survivor was specified")]
-    Nobody,
+    NoSurvivor,
     /// A report has an unsupported format version.
     #[error("the report of member {id} was created by a different version of Skiff")]
     Format {
@@ -73,13 +73,13 @@ pub enum JudgeError {
 /// # Errors
 /// [`JudgeError`] if the reports are inconsistent.
 pub fn judge(survivors: &[Survivor], chosen: usize) -> Result<Verdict, JudgeError> {
-    let one = survivors.get(chosen).ok_or(JudgeError::Nobody)?;
+    let one = survivors.get(chosen).ok_or(JudgeError::NoSurvivor)?;
     check(survivors, one)?;
     let best = survivors
         .iter()
         .enumerate()
         .max_by_key(|(at, other)| (other.last_term, other.last_index, *at == chosen));
-    let (best, most) = best.ok_or(JudgeError::Nobody)?;
+    let (best, most) = best.ok_or(JudgeError::NoSurvivor)?;
     let present: BTreeSet<u64> = survivors.iter().map(|survivor| survivor.id).collect();
     let voters: BTreeSet<u64> = most.voters.iter().chain(&most.outgoing).copied().collect();
     let missing: BTreeSet<u64> = voters.difference(&present).copied().collect();

@@ -26,7 +26,7 @@ pub(super) fn fresh_id(at: &StateAt) -> u64 {
 
 /// Advances the state's revision by `margin` and reduces the member list to `kept`, or to nothing if `kept` is not
 /// listed. New members get ids from `next` on. The returned mark has the new revision.
-pub(super) fn moved_on(
+pub(super) fn advance_revision(
     at: StateAt,
     kept: u64,
     next: u64,

@@ -9,7 +9,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use skiff_store::StoreConfig;
 
-use super::{Found, RecoveryError, Restored, Survivor, doors, examine, restore};
+use super::{ExaminedStore, RecoveryError, Restored, Survivor, doors, examine, restore};
 use crate::backup::{Backup, Keys};
 use crate::join::check_name;
 use crate::members::record::Record;
@@ -75,7 +75,7 @@ impl DataDir {
     ///
     /// # Errors
     /// [`RecoveryError`] if the store is damaged or in use.
-    pub fn examine(&self) -> Result<Found, RecoveryError> {
+    pub fn examine(&self) -> Result<ExaminedStore, RecoveryError> {
         let mut found = examine(&mut self.store()?, &self.cluster()?)?;
         let Survivor {
             id, name, names, ..
@@ -121,7 +121,7 @@ impl Keys {
     /// Checks that the certificate has this hash and matches the key.
     ///
     /// # Errors
-    /// [`RecoveryError::Ca`] if not.
+    /// [`RecoveryError::RestoredCa`] if not.
     pub fn check(&self, ca_hash: &str) -> Result<(), RecoveryError> {
         let (der, found) = hash(&self.ca_cert)?;
         if found != ca_hash {
@@ -178,10 +178,10 @@ pub fn restore_into(
         keys.check(&backup.header.ca_hash)?;
     }
     let at = backup.at.ok_or(RecoveryError::Sealed)?;
-    let ca = keys.map_or(doors::Ca::New, |_| doors::Ca::Kept);
+    let ca = keys.map_or(doors::RestoredCa::New, |_| doors::RestoredCa::Kept);
     let now = jiff::Timestamp::now().into();
-    let at = doors::closed(at, ca, &backup.header.ca_hash, now);
-    refuse_full(dir)?;
+    let at = doors::reset_credentials(at, ca, &backup.header.ca_hash, now);
+    require_empty(dir)?;
     let _lock = lock(dir)?;
     let marker = dir.join(UNFINISHED);
     let begin = || File::create(&marker)?.sync_all();
@@ -212,7 +212,7 @@ fn record(dir: &Path) -> Result<Record, RecoveryError> {
     Ok(Record::load(dir)?.unwrap_or_else(|| Record::founder("")))
 }
 
-fn refuse_full(dir: &Path) -> Result<(), RecoveryError> {
+fn require_empty(dir: &Path) -> Result<(), RecoveryError> {
     let entries = match fs::read_dir(dir) {
         Ok(entries) => entries,
         Err(err) if err.kind() == io::ErrorKind::NotFound => return Ok(()),

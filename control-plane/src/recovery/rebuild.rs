@@ -8,7 +8,7 @@ use skiff_store::StoreConfig;
 use skiff_store::checkpoint::Mark;
 use skiff_store::log::{Base, Log, LogError};
 
-use super::{Found, RecoveryError, list};
+use super::{ExaminedStore, RecoveryError, list};
 
 /// The rebuilt single-member group.
 #[derive(Clone, Debug, PartialEq)]
@@ -26,15 +26,15 @@ pub struct Rebuilt {
 /// started.
 pub fn rebuild(
     config: &mut StoreConfig,
-    found: Found,
+    found: ExaminedStore,
     margin: u64,
 ) -> Result<Rebuilt, RecoveryError> {
-    let Found {
+    let ExaminedStore {
         mut log, at, lock, ..
     } = found;
     let next = list::fresh_id(&at);
     let term = log.view().hard_state().term + 1;
-    let mut at = list::moved_on(at, config.member, next, margin)?;
+    let mut at = list::advance_revision(at, config.member, next, margin)?;
     at.mark.conf_state = only(config.member);
     // Write two checkpoints: a start may fall back to the second newest, which must not restore the old group.
     config

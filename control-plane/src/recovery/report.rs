@@ -50,7 +50,7 @@ pub struct Survivor {
 }
 
 /// The loaded store of a stopped member. Its directory stays locked until this is dropped.
-pub struct Found {
+pub struct ExaminedStore {
     /// The report on this member.
     pub survivor: Survivor,
     pub(super) log: Log,
@@ -63,7 +63,7 @@ pub struct Found {
 ///
 /// # Errors
 /// [`RecoveryError`] if the store is missing, in use or damaged.
-pub fn examine(config: &mut StoreConfig, cluster: &str) -> Result<Found, RecoveryError> {
+pub fn examine(config: &mut StoreConfig, cluster: &str) -> Result<ExaminedStore, RecoveryError> {
     if !holds_a_store(config) {
         let dir = config.dir.clone();
         return Err(RecoveryError::NoStore { dir });
@@ -84,7 +84,7 @@ pub fn examine(config: &mut StoreConfig, cluster: &str) -> Result<Found, Recover
     let checkpoint_index = checkpoint.mark.index;
     let at = replay::replay(config.member, checkpoint, &log.view())?;
     let survivor = describe(config.member, cluster, checkpoint_index, &log, &at);
-    Ok(Found {
+    Ok(ExaminedStore {
         survivor,
         log,
         at,

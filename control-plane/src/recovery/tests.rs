@@ -320,7 +320,7 @@ fn a_checkpoint_that_cannot_be_written_leaves_the_old_group_or_the_new_one() {
 fn a_damaged_checkpoint_does_not_bring_the_old_group_back() {
     let world = lone_survivor(5);
     world.recover().unwrap();
-    world.checkpoints.kept.spoil_newest();
+    world.checkpoints.kept.corrupt_newest();
     assert_goes_on(&world, "the newest checkpoint is gone");
 }
 

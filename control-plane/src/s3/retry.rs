@@ -23,16 +23,16 @@ pub(super) struct Retries {
 }
 
 impl Retries {
-    /// The delay before the next attempt, or `None` to give up. `chance` is a random number between 0 and 1.
+    /// The delay before the next attempt, or `None` to give up. `jitter` is a random number between 0 and 1.
     pub(super) fn next(
         &mut self,
         failure: &Failure,
         has_responded: bool,
         now: Instant,
-        chance: f64,
+        jitter: f64,
     ) -> Option<Duration> {
         let backoff = BACKOFF_FIRST.saturating_mul(2_u32.saturating_pow(self.failures));
-        let jittered = backoff.min(BACKOFF_MAX).mul_f64(f64::midpoint(1.0, chance));
+        let jittered = backoff.min(BACKOFF_MAX).mul_f64(f64::midpoint(1.0, jitter));
         let wait = jittered.saturating_add(failure.retry_after.unwrap_or_default());
         self.failures += 1;
         let spent = now - *self.first_at.get_or_insert(now);
@@ -48,10 +48,10 @@ mod tests {
     use super::*;
 
     /// All waits in milliseconds, if every attempt fails at once in this way.
-    fn waits(failure: &Failure, has_responded: bool, chance: f64) -> Vec<u128> {
+    fn waits(failure: &Failure, has_responded: bool, jitter: f64) -> Vec<u128> {
         let (mut retries, mut now) = (Retries::default(), Instant::now());
         let next = || {
-            let wait = retries.next(failure, has_responded, now, chance)?;
+            let wait = retries.next(failure, has_responded, now, jitter)?;
             now += wait;
             Some(wait.as_millis())
         };

@@ -34,7 +34,7 @@ const PART_UNKNOWN: u64 = 48 * MIB;
 /// Maximum length of a part's ETag.
 const ETAG_MAX: usize = 256;
 /// How long S3 may take to assemble the parts before it responds.
-const COMPLETE_MAX: Duration = Duration::from_secs(900);
+const COMPLETE_TIMEOUT: Duration = Duration::from_secs(900);
 /// How long a failed upload waits for its abort before it reports the failure.
 const ABORT_WAIT: Duration = Duration::from_secs(5);
 /// Metadata header with a random value that distinguishes this upload's object from an earlier one.
@@ -168,7 +168,7 @@ impl Upload {
         let list = format!("<CompleteMultipartUpload>{parts}</CompleteMultipartUpload>");
         let mut complete = call(Method::POST, &self.query);
         complete.body = Bytes::from(list).into();
-        complete.idle_max = COMPLETE_MAX;
+        complete.idle_max = COMPLETE_TIMEOUT;
         complete.expects = "</CompleteMultipartUploadResult>";
         match self.object.exchange(&complete).await {
             // An attempt whose response was lost may have completed the upload.

@@ -13,7 +13,7 @@ use crate::audit::Audit;
 pub use crate::audit::AuditConfig;
 use crate::authn::oidc::Oidc;
 pub use crate::authn::oidc::OidcConfig;
-use crate::joining::Invitation;
+use crate::joining::JoinOptions;
 use crate::pki;
 
 /// The settings that a server is started with.
@@ -29,7 +29,7 @@ pub struct ServerConfig {
     /// The server's name in the cluster. Defaults to its previous name, or else the host name.
     pub name: Option<String>,
     /// The cluster to join. For an existing member, it must not refer to a different cluster.
-    pub invitation: Invitation,
+    pub join: JoinOptions,
     /// Pod CIDR for a new cluster. Defaults to 10.42.0.0/16 or the next free range.
     pub pod_cidr: Option<Range>,
     /// Service CIDR for a new cluster. Defaults to 10.43.0.0/16 or the next free range.
@@ -58,7 +58,7 @@ impl ServerConfig {
             listen,
             advertise: None,
             name: None,
-            invitation: Invitation::default(),
+            join: JoinOptions::default(),
             pod_cidr: None,
             service_cidr: None,
             storage_key: None,
@@ -72,7 +72,7 @@ impl ServerConfig {
 
     /// Validates the network ranges, audit policy and OIDC settings, before anything is written to disk.
     pub(super) fn check(&self) -> Result<(Settings, Arc<Audit>, Option<Oidc>), ServerError> {
-        let network = Settings::beside(self.pod_cidr, self.service_cidr, &self.taken);
+        let network = Settings::avoiding(self.pod_cidr, self.service_cidr, &self.taken);
         let oidc = self.oidc.clone().map(Oidc::new).transpose();
         Ok((
             network.map_err(ServerError::Network)?,

@@ -11,7 +11,7 @@ use skiff_engine::network::Settings;
 use skiff_store::open::{self, Stopped};
 use skiff_store::private;
 use skiff_store::watch::WatchHub;
-use skiff_store::{News, OpenError, Store, StoreConfig};
+use skiff_store::{OpenError, StateUpdate, Store, StoreConfig};
 use tokio::net::TcpListener;
 
 use super::{ServerConfig, ServerError};
@@ -44,7 +44,7 @@ pub(super) async fn read_files(
     let found = found.transpose()?;
     let has_log = server.data_dir.join(skiff_store::DIR).exists();
     if let Some(pki) = found.as_ref().filter(|_| has_log) {
-        joining::check_restart(&server.data_dir, &server.invitation, record, pki).await?;
+        joining::check_restart(&server.data_dir, &server.join, record, pki).await?;
     }
     let (dir, key) = (server.data_dir.clone(), server.storage_key.clone());
     let (member, founders) = (record.id, record.founders.clone());
@@ -71,8 +71,8 @@ pub(super) async fn open_store(
     let opening = tokio::task::spawn_blocking(move || {
         let hub = WatchHub::new(Revision(0), HISTORY_BYTES);
         let publisher = hub.clone();
-        let on_applied = Box::new(move |state: &State, news: News<'_>| {
-            roster.take(state, news);
+        let on_applied = Box::new(move |state: &State, news: StateUpdate<'_>| {
+            roster.on_applied(state, news);
             publisher.take(state, news);
         });
         let store = Store::resume(config, stopped, on_applied)?;

@@ -11,31 +11,32 @@ use super::{ServerConfig, ServerError};
 use crate::ask::host_of;
 use crate::join;
 use crate::joining;
-use crate::members::admission::{self, Applicant};
+use crate::members::admission::{self, ServerJoinRequest};
 use crate::members::record::Record;
 use crate::members::{FORMAT, Formats, Member};
 use crate::pki::ServerNames;
 
 /// Fallback server name, used if the host name is not a valid server name.
-const NAME: &str = "server";
+const FALLBACK_NAME: &str = "server";
 
 /// Timeout for resolving the advertised host name. Startup waits for it.
-const LOOKUP_MAX: Duration = Duration::from_secs(1);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Returns the server's member record, from the data directory or by joining, and the member entry that it should have
 /// now.
-pub(super) async fn find_place(
+pub(super) async fn resolve_identity(
     config: &ServerConfig,
     address: SocketAddr,
 ) -> Result<(Record, Member), ServerError> {
-    let applicant = Applicant {
+    let applicant = ServerJoinRequest {
         name: config.name.clone().unwrap_or_else(host_name),
         address: advertised(config, address),
         formats: Formats::default(),
     };
     join::check_name("server", &applicant.name).map_err(|no| ServerError::Name(no.message))?;
     admission::check_address(&applicant.address).map_err(ServerError::Name)?;
-    let mut record = joining::find_place(&config.data_dir, &config.invitation, &applicant).await?;
+    let mut record =
+        joining::resolve_membership(&config.data_dir, &config.join, &applicant).await?;
     let me = Member {
         id: record.id,
         name: config.name.clone().unwrap_or_else(|| record.name.clone()),
@@ -53,7 +54,7 @@ pub(crate) fn host_name() -> String {
     let uname = rustix::system::uname();
     let name = uname.nodename().to_str().unwrap_or_default().to_lowercase();
     let good = join::check_name("server", &name).is_ok();
-    if good { name } else { NAME.to_owned() }
+    if good { name } else { FALLBACK_NAME.to_owned() }
 }
 
 /// `HOST:PORT` at which others reach this server.
@@ -86,12 +87,12 @@ pub(super) async fn kubeconfig_url(
     if config.advertise.is_none() {
         return local.to_owned();
     }
-    let found = timeout(LOOKUP_MAX, lookup_host(&advertised)).await;
+    let found = timeout(LOOKUP_TIMEOUT, lookup_host(&advertised)).await;
     let found: Vec<SocketAddr> = found.into_iter().flatten().flatten().collect();
     let ip = address.ip();
     let is_own = |to: &SocketAddr| {
-        let is_heard = ip == to.ip() || (ip.is_unspecified() && ip.is_ipv4() == to.is_ipv4());
-        is_heard && to.port() == address.port() && UdpSocket::bind((to.ip(), 0)).is_ok()
+        let is_listening = ip == to.ip() || (ip.is_unspecified() && ip.is_ipv4() == to.is_ipv4());
+        is_listening && to.port() == address.port() && UdpSocket::bind((to.ip(), 0)).is_ok()
     };
     match !found.is_empty() && found.iter().all(is_own) {
         true => format!("https://{advertised}"),

@@ -9,16 +9,16 @@ use crate::audit::{Audit, history};
 use crate::auth;
 use crate::authn::{Authenticator, oidc::Oidc};
 use crate::backup;
-use crate::bodies::Intake;
+use crate::bodies::BodyReader;
 use crate::cluster::Cluster;
-use crate::credentials::warden::Warden;
+use crate::credentials::warden::RevocationCheck;
 use crate::forward::Forwarder;
 use crate::handler::Handler;
 use crate::http::{self, Api};
 use crate::images;
 use crate::join::{self, Join};
-use crate::listener::Served;
-use crate::loops::Heard;
+use crate::listener::ConnectionHandlers;
+use crate::loops::LiveReports;
 use crate::network::{self, applied::Applied};
 use crate::peers::Peers;
 use crate::volumes;
@@ -28,15 +28,15 @@ use crate::volumes;
 pub(super) fn all(
     cluster: &Cluster,
     hub: &WatchHub,
-    heard: &Heard,
+    heard: &LiveReports,
     peers: &Peers,
     applied: &Applied,
     (audit, oidc): (Arc<Audit>, Option<Oidc>),
-) -> Served {
+) -> ConnectionHandlers {
     let (store, pki) = (cluster.store().clone(), cluster.pki());
-    let warden = Warden::new(store.clone(), pki.follow_authorities());
+    let revocation = RevocationCheck::new(store.clone(), pki.watch_authorities());
     let nodes = &heard.nodes;
-    let authn = Authenticator::new(store.clone(), pki.follow_authorities(), oidc);
+    let authn = Authenticator::new(store.clone(), pki.watch_authorities(), oidc);
     let api = Api::new(store.clone(), hub.clone(), nodes.clone(), authn.clone());
     let backup = backup::router(store.clone(), pki.clone());
     let gateways = network::gateways::router(
@@ -48,7 +48,7 @@ pub(super) fn all(
     let join = Join {
         store: store.clone(),
         pki: pki.clone(),
-        warden: warden.clone(),
+        warden: revocation.clone(),
     };
     let ours = join::router(join)
         .merge(cluster.router())
@@ -75,16 +75,16 @@ pub(super) fn all(
     let handler = Handler::new(move |request| http::serve(Arc::clone(&api), request))
         .or(is_ours, ours.into())
         .behind(forwarder)
-        .behind(Intake::new(store.clone()))
+        .behind(BodyReader::new(store.clone()))
         .or(is_archive, auth::guard(archives, store).into())
-        .behind(warden.clone())
+        .behind(revocation.clone())
         .behind(authn)
         .behind(audit);
-    Served {
+    ConnectionHandlers {
         handler,
         agents: nodes.clone(),
         peers: peers.clone(),
-        warden: Some(warden),
+        revocation: Some(revocation),
         store: Some(cluster.store().clone()),
     }
 }

@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::{LEAVE_MAX, PodLink, QUEUE, Session, beside, deliver};
+use super::{DRAIN_TIMEOUT, PodLink, QUEUE, Session, deliver, run_with_reader};
 
 /// How long a client may take to open the streams of exec or attach.
 const STREAMS_WAIT: Duration = Duration::from_secs(30);
@@ -47,7 +47,7 @@ pub(crate) async fn process(
         let (id, _) = streams.iter().find(|(_, found)| **found == channel)?;
         Some(spdy::data(*id, &data))
     };
-    let end = beside(reading, session.run(inputs, &client.to, frame)).await;
+    let end = run_with_reader(reading, session.run(inputs, &client.to, frame)).await;
     let mut last = end
         .and_then(|end| frame(Output::End(end).encode()))
         .unwrap_or_default();
@@ -95,7 +95,7 @@ pub(crate) async fn ports(mut client: Connection, pod: PodLink) -> io::Result<()
         .serve(Reader::new(&mut client.from, &client.to), &client.to)
         .await;
     forwards.inputs.clear();
-    drop(timeout(LEAVE_MAX, forwards.tasks.join_all()).await);
+    drop(timeout(DRAIN_TIMEOUT, forwards.tasks.join_all()).await);
     read
 }
 

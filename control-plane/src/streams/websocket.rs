@@ -9,7 +9,7 @@ use skiff_streams::{Connection, Input, Output, PIECE_MAX, Stdio, channel, read_s
 use tokio::io::AsyncWriteExt as _;
 use tokio::sync::mpsc;
 
-use super::{PodLink, QUEUE, Session, beside, deliver, spdy};
+use super::{PodLink, QUEUE, Session, deliver, run_with_reader, spdy};
 
 /// Maximum number of ports per request. Each uses two channels, and the last channel is [`channel::CLOSE`].
 pub(crate) const PORTS_MAX: usize = 127;
@@ -44,7 +44,7 @@ pub(crate) async fn process(
             .contains(&(channel, true))
             .then(|| Server.on_channel((channel, data)))
     };
-    let end = beside(reading, session.run(inputs, &client.to, frame)).await;
+    let end = run_with_reader(reading, session.run(inputs, &client.to, frame)).await;
     let status = end.map(|end| Server.on_channel(Output::End(end).encode()));
     client
         .close([status.unwrap_or_default(), Server.close()].concat())
@@ -88,7 +88,7 @@ pub(crate) async fn ports(mut client: Connection, pod: PodLink, ports: Vec<u16>)
         }
         Ok(())
     };
-    beside(reading, try_join_all(sessions)).await?;
+    run_with_reader(reading, try_join_all(sessions)).await?;
     client.close(Server.close()).await
 }
 
@@ -109,9 +109,9 @@ pub(crate) async fn tunnelled(mut client: Connection, pod: PodLink) -> io::Resul
         }
         io::Result::Ok(())
     };
-    beside(
+    run_with_reader(
         up,
-        beside(spdy::ports(skiff_streams::spdy::open(inner), pod), down),
+        run_with_reader(spdy::ports(skiff_streams::spdy::open(inner), pod), down),
     )
     .await?;
     client.close(Server.close()).await

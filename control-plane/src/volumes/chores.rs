@@ -10,7 +10,7 @@ use futures_util::future::{BoxFuture, FutureExt as _};
 use skiff_api::volume::{self, Purpose, Step};
 use skiff_api::{Key, Kind, Object, json};
 use skiff_engine::event::{self, Note, Severity};
-use skiff_engine::volume::chores::{self, Chore};
+use skiff_engine::volume::chores::{self, VolumeTask};
 use skiff_engine::volume::copies;
 use skiff_engine::{Draft, State};
 use skiff_store::Store;
@@ -18,12 +18,12 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::transfer::{Transfer, Written};
-use super::{stamper, take, update};
+use super::{perform_step, stamper, update};
 use crate::nodes::Nodes;
 use crate::progress::Progress;
 
 /// Interval between scans of the volumes.
-const PACE: Duration = Duration::from_secs(2);
+const INTERVAL: Duration = Duration::from_secs(2);
 /// Interval between two measurements of a volume.
 const MEASURE_EVERY: Duration = Duration::from_secs(60);
 /// Retry delay after a failed measurement or removal.
@@ -34,42 +34,44 @@ const BACKUP_RETRY: Duration = Duration::from_secs(300);
 const NODES_MAX: usize = 8;
 
 /// A volume and the task to run on it.
-type Job = (Key, Chore);
+type Job = (Key, VolumeTask);
 /// Identifies a work queue by node and task kind. Each queue runs sequentially, so a slow node delays only itself.
-type Lane = (String, Discriminant<Chore>);
+type QueueKey = (String, Discriminant<VolumeTask>);
 
 /// Runs the loop until the future is dropped.
 pub(crate) async fn run(store: Store, nodes: Nodes) {
     let transfer = Transfer { store, nodes };
-    let mut resting: BTreeMap<Job, Instant> = BTreeMap::new();
-    let mut running: HashMap<Lane, AbortOnDropHandle<Vec<(Job, Instant)>>> = HashMap::new();
+    let mut not_before: BTreeMap<Job, Instant> = BTreeMap::new();
+    let mut running: HashMap<QueueKey, AbortOnDropHandle<Vec<(Job, Instant)>>> = HashMap::new();
     loop {
-        sleep(PACE).await;
-        for (lane, task) in std::mem::take(&mut running) {
+        sleep(INTERVAL).await;
+        for (queue, task) in std::mem::take(&mut running) {
             if task.is_finished() {
-                resting.extend(task.await.unwrap_or_default());
+                not_before.extend(task.await.unwrap_or_default());
             } else {
-                running.insert(lane, task);
+                running.insert(queue, task);
             }
         }
-        resting.retain(|_, until| Instant::now() < *until);
-        for (lane, jobs) in lanes(&transfer.store.state(), &resting) {
-            if running.keys().filter(|other| other.1 == lane.1).count() < NODES_MAX {
+        not_before.retain(|_, until| Instant::now() < *until);
+        for (queue, jobs) in queues(&transfer.store.state(), &not_before) {
+            if running.keys().filter(|other| other.1 == queue.1).count() < NODES_MAX {
                 let start = || AbortOnDropHandle::new(tokio::spawn(work(transfer.clone(), jobs)));
-                running.entry(lane).or_insert_with(start);
+                running.entry(queue).or_insert_with(start);
             }
         }
     }
 }
 
-fn lanes(state: &State, resting: &BTreeMap<Job, Instant>) -> HashMap<Lane, Vec<Job>> {
-    let mut lanes: HashMap<Lane, Vec<Job>> = HashMap::new();
+fn queues(state: &State, not_before: &BTreeMap<Job, Instant>) -> HashMap<QueueKey, Vec<Job>> {
+    let mut lanes: HashMap<QueueKey, Vec<Job>> = HashMap::new();
     for volume in state.list(Kind::PersistentVolume, None) {
         let jobs = due(state, volume)
             .into_iter()
             .map(|chore| (volume.key().clone(), chore));
-        for job in jobs.filter(|job| !resting.contains_key(job)) {
-            let (Chore::Remove(data) | Chore::Measure(data) | Chore::Backup(data, ..)) = &job.1;
+        for job in jobs.filter(|job| !not_before.contains_key(job)) {
+            let (VolumeTask::Remove(data)
+            | VolumeTask::Measure(data)
+            | VolumeTask::Backup(data, ..)) = &job.1;
             lanes
                 .entry((data.node.clone(), discriminant(&job.1)))
                 .or_default()
@@ -79,7 +81,7 @@ fn lanes(state: &State, resting: &BTreeMap<Job, Instant>) -> HashMap<Lane, Vec<J
     lanes
 }
 
-fn due(state: &State, volume: &Object) -> Vec<Chore> {
+fn due(state: &State, volume: &Object) -> Vec<VolumeTask> {
     chores::due(state, volume, jiff::Timestamp::now().into())
 }
 
@@ -92,17 +94,17 @@ fn current<'a>(state: &'a State, (key, chore): &Job) -> Option<&'a Object> {
 
 /// Runs the jobs in order. Returns the earliest time at which each may run again.
 async fn work(transfer: Transfer, jobs: Vec<Job>) -> Vec<(Job, Instant)> {
-    let mut rests = Vec::new();
+    let mut delays = Vec::new();
     for job in jobs {
         if current(&transfer.store.state(), &job).is_none() {
             continue;
         }
-        let rest = match (carry_out(&transfer, &job).await, &job.1) {
-            (Ok(()), Chore::Measure(_)) => MEASURE_EVERY,
-            (Ok(()), Chore::Remove(_) | Chore::Backup(..)) => Duration::ZERO,
+        let delay = match (run_job(&transfer, &job).await, &job.1) {
+            (Ok(()), VolumeTask::Measure(_)) => MEASURE_EVERY,
+            (Ok(()), VolumeTask::Remove(_) | VolumeTask::Backup(..)) => Duration::ZERO,
             // Not worth a warning: the directory does not exist until the volume's first pod starts.
-            (Err(_), Chore::Measure(_)) => RETRY,
-            (Err(error), Chore::Remove(_)) => {
+            (Err(_), VolumeTask::Measure(_)) => RETRY,
+            (Err(error), VolumeTask::Remove(_)) => {
                 warn(
                     &transfer.store,
                     &job.0,
@@ -112,33 +114,33 @@ async fn work(transfer: Transfer, jobs: Vec<Job>) -> Vec<(Job, Instant)> {
                 .await;
                 RETRY
             }
-            (Err(error), Chore::Backup(_, claim, _)) => {
+            (Err(error), VolumeTask::Backup(_, claim, _)) => {
                 warn(&transfer.store, claim, "BackupFailed", &error.to_string()).await;
                 BACKUP_RETRY
             }
         };
-        rests.push((job, Instant::now() + rest));
+        delays.push((job, Instant::now() + delay));
     }
-    rests
+    delays
 }
 
-async fn carry_out(transfer: &Transfer, job: &Job) -> io::Result<()> {
+async fn run_job(transfer: &Transfer, job: &Job) -> io::Result<()> {
     match &job.1 {
-        Chore::Remove(data) => {
+        VolumeTask::Remove(data) => {
             transfer.walk(data, "remove").await?;
             update(&transfer.store, |state| {
                 current(state, job).map(chores::removed)
             })
             .await
         }
-        Chore::Measure(data) => {
+        VolumeTask::Measure(data) => {
             let bytes = json::int(&transfer.walk(data, "measure").await?, "/bytes").max(0);
             update(&transfer.store, |state| {
                 chores::measured(current(state, job)?, bytes)
             })
             .await
         }
-        Chore::Backup(_, claim, to) => back_up(transfer, &job.0, claim, to).await,
+        VolumeTask::Backup(_, claim, to) => back_up(transfer, &job.0, claim, to).await,
     }
 }
 
@@ -146,25 +148,33 @@ async fn back_up(transfer: &Transfer, volume: &Key, claim: &Key, to: &str) -> io
     let (store, taken, progress) = (&transfer.store, stamper().at().rfc3339(), Progress::new());
     let from = format!("pv/{}", volume.name);
     let source = transfer.open(&from, &progress).await?;
-    let (place, written) = match to.strip_prefix("node/").map(str::to_owned) {
+    let (location, written) = match to.strip_prefix("node/").map(str::to_owned) {
         None => (to.to_owned(), transfer.write(to, source, &progress).await?),
         node => {
             let purpose = Purpose::Backup;
-            let copy = take(store, claim, &Step::Reserve { node, purpose }).await?;
-            let place = format!("pv/{}", copy.name);
+            let copy = perform_step(store, claim, &Step::Reserve { node, purpose }).await?;
+            let location = format!("pv/{}", copy.name);
             let written = fill(
                 store,
                 &copy,
-                transfer.write(&place, source, &progress).boxed(),
+                transfer.write(&location, source, &progress).boxed(),
             )
             .await?;
-            (place, written)
+            (location, written)
         }
     };
     let defect = written
         .warning
-        .map(|warning| format!("the backup at {place} is incomplete: {warning}"));
-    take(store, claim, &Step::Record { place, taken }).await?;
+        .map(|warning| format!("the backup at {location} is incomplete: {warning}"));
+    perform_step(
+        store,
+        claim,
+        &Step::Record {
+            place: location,
+            taken,
+        },
+    )
+    .await?;
     for message in defect
         .into_iter()
         .chain(incomplete_copies(&store.state(), claim))

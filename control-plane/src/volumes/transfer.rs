@@ -16,7 +16,7 @@ use serde_json::Value;
 use skiff_api::json::{self, annotation, text};
 use skiff_api::volume::{TAKEN, trailer::Trailer};
 use skiff_api::{Key, Kind, Millis, Status};
-use skiff_engine::volume::chores::Data;
+use skiff_engine::volume::chores::DataLocation;
 use skiff_store::Store;
 use tokio::time::timeout;
 
@@ -27,11 +27,11 @@ use crate::s3::{S3Object, SECRET, Settings};
 /// Idle timeout for the sender of an archive.
 const STALL: Duration = Duration::from_secs(60);
 /// Idle timeout of an import. It covers the retries of a download and the node's final sync.
-const IMPORT_IDLE_MAX: Duration = Duration::from_secs(900);
+const IMPORT_IDLE_TIMEOUT: Duration = Duration::from_secs(900);
 /// Timeout for measuring or removing a volume, which may have millions of files.
-const WALK_MAX: Duration = Duration::from_secs(3600);
+const WALK_TIMEOUT: Duration = Duration::from_secs(3600);
 /// Size limit for an agent's response, which holds a number or a time.
-const ANSWER_BYTES_MAX: usize = 4096;
+const RESPONSE_BYTES_MAX: usize = 4096;
 
 /// A stream of a tar archive. An incomplete archive ends with an error.
 pub(super) type Archive = BoxStream<'static, io::Result<Bytes>>;
@@ -62,34 +62,34 @@ pub(super) struct Transfer {
 
 impl Transfer {
     /// Opens the archive at a location.
-    pub(super) async fn read(&self, place: &str, progress: &Progress) -> io::Result<Archive> {
-        let Some(name) = place.strip_prefix("pv/") else {
-            return Ok(self.object(place, progress)?.get().await?.0);
+    pub(super) async fn read(&self, location: &str, progress: &Progress) -> io::Result<Archive> {
+        let Some(name) = location.strip_prefix("pv/") else {
+            return Ok(self.object(location, progress)?.get().await?.0);
         };
-        let (_, Data { node, path }) = self.volume(name).await?;
+        let (_, DataLocation { node, path }) = self.volume(name).await?;
         accepted(&node, self.nodes.get(&node, Caller::Server, &path).await)
             .await
             .map(archive)
     }
 
     /// Opens the archive at a location and estimates its size.
-    pub(super) async fn open(&self, place: &str, progress: &Progress) -> io::Result<Source> {
-        let Some(name) = place.strip_prefix("pv/") else {
-            let (archive, size) = self.object(place, progress)?.get().await?;
+    pub(super) async fn open(&self, location: &str, progress: &Progress) -> io::Result<Source> {
+        let Some(name) = location.strip_prefix("pv/") else {
+            let (archive, size) = self.object(location, progress)?.get().await?;
             return Ok(Source { archive, size });
         };
         // The measured disk usage is too low for sparse files, which take their full size in an archive. Older agents
         // cannot estimate.
         let estimate = self.walk(&self.volume(name).await?.1, "estimate").await;
-        let size = estimate.ok().and_then(|said| said.get("bytes")?.as_u64());
-        let archive = self.read(place, progress).await?;
+        let size = estimate.ok().and_then(|reply| reply.get("bytes")?.as_u64());
+        let archive = self.read(location, progress).await?;
         Ok(Source { archive, size })
     }
 
     /// Stores an archive at a location.
     pub(super) async fn write(
         &self,
-        place: &str,
+        location: &str,
         source: Source,
         progress: &Progress,
     ) -> io::Result<Written> {
@@ -101,10 +101,10 @@ impl Transfer {
                 .unwrap_or_else(PoisonError::into_inner)
                 .push(piece);
         });
-        let taken = match place.strip_prefix("pv/") {
+        let taken = match location.strip_prefix("pv/") {
             Some(name) => self.import(name, archive.boxed(), progress).await?,
             None => {
-                let object = self.object(place, progress)?;
+                let object = self.object(location, progress)?;
                 object.put(archive.boxed(), source.size).await?;
                 None
             }
@@ -130,37 +130,48 @@ impl Transfer {
         }
         let counter = progress.clone();
         let archive = archive.inspect_ok(move |piece| counter.add(piece.len()));
-        let importing = self.ask(&data, "import", archive.boxed());
-        let said = progress.unless_idle(IMPORT_IDLE_MAX, importing).await??;
-        Ok(Millis::parse(text(&said, "/taken")))
+        let importing = self.call_agent(&data, "import", archive.boxed());
+        let reply = progress
+            .unless_idle(IMPORT_IDLE_TIMEOUT, importing)
+            .await??;
+        Ok(Millis::parse(text(&reply, "/taken")))
     }
 
-    fn object(&self, place: &str, progress: &Progress) -> io::Result<Arc<S3Object>> {
+    fn object(&self, location: &str, progress: &Progress) -> io::Result<Arc<S3Object>> {
         let store = self.store.clone();
-        S3Object::at(place, move || bucket_settings(&store), progress.clone())
+        S3Object::at(location, move || bucket_settings(&store), progress.clone())
     }
 
     /// Runs an operation on a node that visits all files of a volume.
-    pub(super) async fn walk(&self, data: &Data, verb: &str) -> io::Result<Value> {
-        timeout(WALK_MAX, self.ask(data, verb, stream::empty().boxed())).await?
+    pub(super) async fn walk(&self, data: &DataLocation, verb: &str) -> io::Result<Value> {
+        timeout(
+            WALK_TIMEOUT,
+            self.call_agent(data, verb, stream::empty().boxed()),
+        )
+        .await?
     }
 
     /// Sends an operation on a volume's data to its node. The caller must apply a timeout.
-    async fn ask(&self, data: &Data, verb: &str, body: Archive) -> io::Result<Value> {
+    async fn call_agent(
+        &self,
+        data: &DataLocation,
+        verb: &str,
+        body: Archive,
+    ) -> io::Result<Value> {
         let answer = self
             .nodes
             .post(&data.node, &format!("{}/{verb}", data.path), body)
             .await;
-        let body = to_bytes(accepted(&data.node, answer).await?, ANSWER_BYTES_MAX).await;
+        let body = to_bytes(accepted(&data.node, answer).await?, RESPONSE_BYTES_MAX).await;
         Ok(serde_json::from_slice(&body.map_err(io::Error::other)?).unwrap_or_default())
     }
 
-    async fn volume(&self, name: &str) -> io::Result<(Value, Data)> {
+    async fn volume(&self, name: &str) -> io::Result<(Value, DataLocation)> {
         // Read the latest state, because the leader may have only just created the volume.
         let state = self.store.read().await.map_err(io::Error::other)?;
         let volume = state.get(&Key::cluster(Kind::PersistentVolume, name));
         let volume = volume.map(skiff_api::Object::to_value).unwrap_or_default();
-        let data = Data::of(&volume).ok_or_else(|| {
+        let data = DataLocation::of(&volume).ok_or_else(|| {
             io::Error::other(format!(
                 "pv/{name} is not a directory volume created by Skiff"
             ))

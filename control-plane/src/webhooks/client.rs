@@ -27,11 +27,11 @@ use crate::pki::bundle_tls;
 /// streams.
 const CALLS_MAX: usize = 16;
 /// Go's timeout message, which clients match on.
-const TOO_LATE: &str = "context deadline exceeded";
+const DEADLINE_EXCEEDED: &str = "context deadline exceeded";
 /// Maximum number of idle connections over all webhooks. The oldest is closed first.
 const IDLE_MAX: usize = 32;
 /// Response size limit: enough for a base64 patch that replaces the largest object.
-const ANSWER_BYTES_MAX: usize = 6 << 20;
+const RESPONSE_BYTES_MAX: usize = 6 << 20;
 
 type Failed = Box<dyn std::error::Error + Send + Sync>;
 
@@ -39,7 +39,7 @@ type Failed = Box<dyn std::error::Error + Send + Sync>;
 pub(crate) struct Webhooks {
     nodes: Nodes,
     /// The concurrency limiter of each webhook that is being called.
-    places: Mutex<BTreeMap<ClientConfig, Arc<Semaphore>>>,
+    slots: Mutex<BTreeMap<ClientConfig, Arc<Semaphore>>>,
     idle: Mutex<Vec<Connection>>,
 }
 
@@ -54,7 +54,7 @@ impl Webhooks {
     pub(crate) fn new(nodes: Nodes) -> Self {
         Self {
             nodes,
-            places: Mutex::default(),
+            slots: Mutex::default(),
             idle: Mutex::default(),
         }
     }
@@ -73,7 +73,7 @@ impl Webhooks {
             Ok(Ok(answer)) if answer.status().is_success() => return Ok(answer.into_body()),
             Ok(Ok(answer)) => format!("the webhook returned {}", answer.status()),
             Ok(Err(err)) => err.to_string(),
-            Err(_) => TOO_LATE.to_owned(),
+            Err(_) => DEADLINE_EXCEEDED.to_owned(),
         };
         Err(format!(
             "failed to call webhook: Post {:?}: {why}",
@@ -106,7 +106,7 @@ impl Webhooks {
             Some(service) => backends(state, service, port)?,
             None => vec![Backend::Host(host.to_owned(), port)],
         };
-        let _place = self.places(config).acquire_owned().await?;
+        let _slot = self.slots(config).acquire_owned().await?;
         // The webhook may have just closed the idle connection. In that case, fall back to a new one.
         if let Some(idle) = self.take_idle(config, &backends)
             && let Ok(answer) = self.exchange(idle, request.clone()).await
@@ -116,19 +116,19 @@ impl Webhooks {
         backends.shuffle(&mut rand::rng());
         let mut failure = Failed::from("no endpoints available");
         // Split the timeout, so that an unresponsive backend leaves time for two others.
-        let patience = hook.timeout / u32::try_from(backends.len().clamp(1, 3))?;
+        let connect_timeout = hook.timeout / u32::try_from(backends.len().clamp(1, 3))?;
         for backend in backends {
-            match tokio::time::timeout(patience, self.connect(config, host, backend)).await {
+            match tokio::time::timeout(connect_timeout, self.connect(config, host, backend)).await {
                 Ok(Ok(connection)) => return self.exchange(connection, request).await,
                 Ok(Err(err)) => failure = err,
-                Err(_) => failure = TOO_LATE.into(),
+                Err(_) => failure = DEADLINE_EXCEEDED.into(),
             }
         }
         Err(failure)
     }
 
-    fn places(&self, config: &ClientConfig) -> Arc<Semaphore> {
-        let mut all = lock(&self.places);
+    fn slots(&self, config: &ClientConfig) -> Arc<Semaphore> {
+        let mut all = lock(&self.slots);
         all.retain(|_, places| Arc::strong_count(places) > 1);
         Arc::clone(
             all.entry(config.clone())
@@ -139,10 +139,10 @@ impl Webhooks {
     fn take_idle(&self, config: &ClientConfig, backends: &[Backend]) -> Option<Connection> {
         let mut idle = lock(&self.idle);
         idle.retain(|one| !one.sender.is_closed());
-        let place = idle
+        let index = idle
             .iter()
             .rposition(|one| one.config == *config && backends.contains(&one.backend))?;
-        Some(idle.remove(place))
+        Some(idle.remove(index))
     }
 
     async fn connect(
@@ -186,7 +186,7 @@ impl Webhooks {
     ) -> Result<Response<Bytes>, Failed> {
         connection.sender.ready().await?;
         let (head, body) = connection.sender.send_request(request).await?.into_parts();
-        let body = Limited::new(body, ANSWER_BYTES_MAX).collect().await?;
+        let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await?;
         let mut idle = lock(&self.idle);
         if idle.len() == IDLE_MAX {
             idle.remove(0);

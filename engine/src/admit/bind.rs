@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use skiff_api::{Kind, Object, Status};
 
 use super::field::{At, Errors};
-use super::identity::check_same_life;
+use super::identity::check_same_instance;
 use super::{Request, entry, finish, map};
 
 /// Binds a pod to the node named in a `v1 Binding`.
@@ -14,7 +14,7 @@ use super::{Request, entry, finish, map};
 /// being deleted.
 pub fn bind(pod: &Object, binding: &Value, request: &Request<'_>) -> Result<Object, Status> {
     let key = pod.key();
-    check_same_life(pod, binding)?;
+    check_same_instance(pod, binding)?;
     let at = At::root(binding);
     let target = at.field("target");
     let mut errors = Errors::default();

@@ -4,7 +4,7 @@
 use serde_json::Value;
 use skiff_api::{Kind, Millis, Object, Reason, Status};
 
-use super::identity::check_life;
+use super::identity::check_preconditions;
 use super::{Request, entry, finish, metadata};
 use crate::kinds::CLEANUP;
 
@@ -122,7 +122,7 @@ pub fn delete(
     request: &Request<'_>,
 ) -> Result<Deletion, Status> {
     let key = old.key();
-    check_life(
+    check_preconditions(
         old,
         options.uid.as_deref().unwrap_or(""),
         options.resource_version.as_deref().unwrap_or(""),
@@ -174,7 +174,7 @@ pub fn delete(
 /// Whether an object marked for deletion has no grace period and no finalizers left. After an update that removes the
 /// last finalizer, the caller must remove the object instead of storing it.
 #[must_use]
-pub fn is_gone(object: &Object) -> bool {
+pub fn is_removable(object: &Object) -> bool {
     let Some(deletion) = object.meta().deletion else {
         return false;
     };

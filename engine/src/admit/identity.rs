@@ -44,11 +44,11 @@ pub(super) fn check_identity(of: &Resource, namespace: &str, value: &Value) -> R
 /// Checks that an update matches the stored object's kind, namespace, name, UID and resourceVersion.
 pub(super) fn check_same(of: &Resource, old: &Object, value: &Value) -> Result<(), Status> {
     check_identity(of, &old.key().namespace, value)?;
-    check_same_life(old, value)
+    check_same_instance(old, value)
 }
 
 /// Checks only name, UID and resourceVersion. For bodies of a different kind than their target, such as a Binding.
-pub(super) fn check_same_life(old: &Object, value: &Value) -> Result<(), Status> {
+pub(super) fn check_same_instance(old: &Object, value: &Value) -> Result<(), Status> {
     let key = old.key();
     let name = text(value, "metadata", "name");
     if !name.is_empty() && name != key.name.as_ref() {
@@ -58,7 +58,7 @@ pub(super) fn check_same_life(old: &Object, value: &Value) -> Result<(), Status>
         );
         return Err(Status::failure(Reason::BadRequest, message));
     }
-    check_life(
+    check_preconditions(
         old,
         text(value, "metadata", "uid"),
         text(value, "metadata", "resourceVersion"),
@@ -66,7 +66,7 @@ pub(super) fn check_same_life(old: &Object, value: &Value) -> Result<(), Status>
 }
 
 /// Checks the UID and resourceVersion preconditions. An empty one is skipped.
-pub(super) fn check_life(old: &Object, uid: &str, revision: &str) -> Result<(), Status> {
+pub(super) fn check_preconditions(old: &Object, uid: &str, revision: &str) -> Result<(), Status> {
     let key = old.key();
     let stored = old.meta().uid.as_str();
     if !uid.is_empty() && uid != stored {

@@ -90,11 +90,13 @@ fn restore(old: &Map<String, Value>, meta: &mut Map<String, Value>, fields: &[&s
 /// Increments `generation` if the desired state changed: any field other than `metadata` and a status subresource.
 pub(super) fn count_generation(of: &Resource, old: &Object, before: &Value, value: &mut Value) {
     let has_status = of.has(Subresource::Status);
-    let wish = |object| At::root(object).entries();
-    let is_wish =
+    let fields = |object| At::root(object).entries();
+    let is_desired_state =
         |(name, _): &(&str, &Value)| *name != "metadata" && !(has_status && *name == "status");
-    let is_counted =
-        old.meta().generation > 0 && wish(before).filter(is_wish).ne(wish(value).filter(is_wish));
+    let is_counted = old.meta().generation > 0
+        && fields(before)
+            .filter(is_desired_state)
+            .ne(fields(value).filter(is_desired_state));
     if is_counted {
         let generation = old.meta().generation.saturating_add(1);
         entry(value, "metadata").insert("generation".into(), generation.into());

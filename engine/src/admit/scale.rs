@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use skiff_api::{Cause, Kind, Object, Reason, Resource, Revision, Status, Subresource};
 
 use super::field::{At, Errors};
-use super::identity::check_same_life;
+use super::identity::check_same_instance;
 use super::{Request, field, finish_with, metadata};
 use crate::kinds::{custom, pod_selector};
 
@@ -51,7 +51,7 @@ pub fn scale(old: &Object, value: Value, request: &Request<'_>) -> Result<Object
         let message = format!("{kind} cannot be handled as a Scale");
         return Err(Status::failure(Reason::BadRequest, message));
     }
-    check_same_life(old, &value)?;
+    check_same_instance(old, &value)?;
     let name = &old.key().name;
     let asked = value.get("spec").and_then(|spec| spec.get("replicas"));
     let replicas = match asked.filter(|asked| !asked.is_null()) {

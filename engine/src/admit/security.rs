@@ -16,7 +16,7 @@ const PODS_MAX: usize = 3000;
 
 /// Non-blocking Pod Security findings for an admitted object.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Remarks {
+pub struct SecurityFindings {
     /// Warnings returned to the client.
     pub warnings: Vec<String>,
     /// The violation of the `audit` level, for the server's log.
@@ -89,33 +89,33 @@ fn images(pod: &Value) -> Vec<Option<&Value>> {
 
 /// The Pod Security warnings and audit message for an admitted create or update.
 #[must_use]
-pub fn remarks(state: &State, before: Option<&Object>, now: &Object) -> Remarks {
+pub fn security_findings(state: &State, before: Option<&Object>, now: &Object) -> SecurityFindings {
     if let (Kind::Namespace, Some(before)) = (now.kind(), before) {
-        return Remarks {
+        return SecurityFindings {
             warnings: existing_pods(state, before, now),
             audit: None,
         };
     }
-    let Some(place) = rules(now.kind()).pod else {
-        return Remarks::default();
+    let Some(pod_path) = rules(now.kind()).pod else {
+        return SecurityFindings::default();
     };
     let policy = Policy::of(state, &now.key().namespace);
-    let is_silent = |standard: Standard| standard.level == Level::Privileged;
-    if is_silent(policy.warn) && is_silent(policy.audit) {
-        return Remarks::default();
+    let is_privileged = |standard: Standard| standard.level == Level::Privileged;
+    if is_privileged(policy.warn) && is_privileged(policy.audit) {
+        return SecurityFindings::default();
     }
     let value = now.to_value();
-    let pod = value.pointer(place).unwrap_or(&Value::Null);
+    let pod = value.pointer(pod_path).unwrap_or(&Value::Null);
     if now.kind() == Kind::Pod && before.is_some_and(|before| has_images_of(pod, before)) {
-        return Remarks::default();
+        return SecurityFindings::default();
     }
-    let said = |standard: Standard| {
+    let message = |standard: Standard| {
         let found = standard.violations(pod, Detail::Full)?;
         Some(format!("would violate PodSecurity \"{standard}\": {found}"))
     };
-    Remarks {
-        warnings: said(policy.warn).into_iter().collect(),
-        audit: said(policy.audit),
+    SecurityFindings {
+        warnings: message(policy.warn).into_iter().collect(),
+        audit: message(policy.audit),
     }
 }
 

@@ -42,7 +42,7 @@ pub(super) struct History {
     /// The last time the target was busy. The idle time for scale-to-zero is measured from here.
     pub(super) needed: Duration,
     /// When `status.currentMetrics` is next refreshed.
-    pub(super) figures_due: Duration,
+    pub(super) metrics_due: Duration,
     /// Recent passes, oldest first.
     pub(super) passes: VecDeque<Pass>,
 }

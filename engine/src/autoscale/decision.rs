@@ -11,7 +11,7 @@ use skiff_api::{Millis, Object};
 use super::behavior::{Behavior, History, WARM_UP};
 use super::metric::Inputs;
 use super::target::Target;
-use super::{Figures, Why, services, zero_after};
+use super::{AutoscaleMetrics, ReasonMessage, services, zero_after};
 use crate::event::{self, Note, Severity};
 use crate::plan::condition::{self, Condition};
 use crate::{Draft, Stamper, State, Write};
@@ -21,10 +21,10 @@ const ACTIVE: &str = "ScalingActive";
 const LIMITED: &str = "ScalingLimited";
 /// Condition that is true if the autoscaler itself scaled to zero. A target that a user scaled to zero is not scaled up
 /// again.
-const ASLEEP: &str = "ScaledToZero";
+const SCALED_TO_ZERO: &str = "ScaledToZero";
 
 /// Minimum interval between status writes that only update `currentMetrics`.
-const FIGURES_EVERY: Duration = Duration::from_secs(14);
+const METRICS_WRITE_INTERVAL: Duration = Duration::from_secs(14);
 
 /// An evaluation in progress, collecting its writes.
 pub(super) struct Decision<'a, 's> {
@@ -61,7 +61,7 @@ impl<'a, 's> Decision<'a, 's> {
             .ok()?;
         self.status["currentReplicas"] = target.replicas.into();
         self.status["desiredReplicas"] = target.replicas.into();
-        self.say(ABLE, true, "ReadyForNewScale", "the target can be scaled");
+        self.set_condition(ABLE, true, "ReadyForNewScale", "the target can be scaled");
         Some(target)
     }
 
@@ -76,8 +76,9 @@ impl<'a, 's> Decision<'a, 's> {
         }
     }
 
-    pub(super) fn is_asleep(&self) -> bool {
-        condition::find(&self.status, ASLEEP).is_some_and(|asleep| asleep["status"] == "True")
+    pub(super) fn is_scaled_to_zero(&self) -> bool {
+        condition::find(&self.status, SCALED_TO_ZERO)
+            .is_some_and(|asleep| asleep["status"] == "True")
     }
 
     pub(super) fn yield_to(&mut self, other: &str) {
@@ -92,8 +93,8 @@ impl<'a, 's> Decision<'a, 's> {
 
     /// Evaluates a target that has zero replicas.
     pub(super) fn at_zero(&mut self, target: &Target<'_>, traffic: &Traffics) {
-        if !self.is_asleep() {
-            return self.say(
+        if !self.is_scaled_to_zero() {
+            return self.set_condition(
                 ACTIVE,
                 false,
                 "ScalingDisabled",
@@ -112,7 +113,7 @@ impl<'a, 's> Decision<'a, 's> {
             Some(_) => return,
         };
         if self.scale(target, self.bounds().0, why) {
-            condition::remove(&mut self.status, ASLEEP);
+            condition::remove(&mut self.status, SCALED_TO_ZERO);
         }
     }
 
@@ -120,11 +121,11 @@ impl<'a, 's> Decision<'a, 's> {
     pub(super) fn running(
         &mut self,
         target: &Target<'a>,
-        figures: &Figures,
+        measured: &AutoscaleMetrics,
         history: &mut History,
     ) {
-        condition::remove(&mut self.status, ASLEEP);
-        let ((min, max), replicas, now) = (self.bounds(), target.replicas, figures.clock);
+        condition::remove(&mut self.status, SCALED_TO_ZERO);
+        let ((min, max), replicas, now) = (self.bounds(), target.replicas, measured.clock);
         if !(min..=max).contains(&replicas) {
             self.scale(
                 target,
@@ -141,7 +142,7 @@ impl<'a, 's> Decision<'a, 's> {
         let inputs = Inputs {
             autoscaler: &self.value.clone(),
             pods: &pods,
-            figures,
+            measured,
             baseline: behavior.baseline(replicas),
             now: self.stamper.at(),
         };
@@ -149,10 +150,10 @@ impl<'a, 's> Decision<'a, 's> {
         let (recommended, metric) = found.unwrap_or((replicas, String::new()));
         let desired = self.damp(&behavior, history, now, replicas, recommended);
         let is_needed = recommended > min || inputs.ready_pods() == 0 || !behavior.may_scale_down();
-        if self.is_idle(figures, history, is_needed) {
+        if self.is_idle(measured, history, is_needed) {
             if self.scale(target, 0, "no requests") {
-                self.say(
-                    ASLEEP,
+                self.set_condition(
+                    SCALED_TO_ZERO,
                     true,
                     "NoRequests",
                     "the next request through a gateway will start the pods",
@@ -163,9 +164,9 @@ impl<'a, 's> Decision<'a, 's> {
         } else if desired < replicas {
             self.scale(target, desired, "All metrics below target");
         }
-        if self.status != self.value["status"] || now >= history.figures_due {
+        if self.status != self.value["status"] || now >= history.metrics_due {
             self.status["currentMetrics"] = current;
-            history.figures_due = now.saturating_add(FIGURES_EVERY);
+            history.metrics_due = now.saturating_add(METRICS_WRITE_INTERVAL);
         }
     }
 
@@ -188,7 +189,7 @@ impl<'a, 's> Decision<'a, 's> {
         let highest =
             highest.filter(|(count, _)| failure.is_none() || *count > inputs.baseline.replicas);
         if let Some((_, name)) = &highest {
-            self.say(
+            self.set_condition(
                 ACTIVE,
                 true,
                 "ValidMetricFound",
@@ -211,13 +212,13 @@ impl<'a, 's> Decision<'a, 's> {
     ) -> i64 {
         let stable = behavior.stabilize(history, now, replicas, recommended);
         match stable.cmp(&recommended) {
-            Ordering::Greater => self.say(
+            Ordering::Greater => self.set_condition(
                 ABLE,
                 true,
                 "ScaleDownStabilized",
                 "recent recommendations were higher",
             ),
-            Ordering::Less => self.say(
+            Ordering::Less => self.set_condition(
                 ABLE,
                 true,
                 "ScaleUpStabilized",
@@ -250,22 +251,22 @@ impl<'a, 's> Decision<'a, 's> {
                 "the desired count is within the acceptable range",
             ),
         };
-        self.say(LIMITED, desired != stable, reason, message);
+        self.set_condition(LIMITED, desired != stable, reason, message);
         desired
     }
 
     /// Whether the target has been idle long enough to scale to zero. A Service that no gateway reports on counts as
     /// busy.
-    fn is_idle(&self, figures: &Figures, history: &mut History, is_needed: bool) -> bool {
+    fn is_idle(&self, measured: &AutoscaleMetrics, history: &mut History, is_needed: bool) -> bool {
         let idle = |service| {
-            figures
+            measured
                 .traffic
                 .0
                 .get::<String>(&service)
                 .map_or(0, |traffic| traffic.idle_millis)
         };
         let idle = services(&self.value).map(idle).min().filter(|_| !is_needed);
-        let since = |time| figures.clock.saturating_sub(time);
+        let since = |time| measured.clock.saturating_sub(time);
         history.needed = history
             .needed
             .max(since(Duration::from_millis(idle.unwrap_or(0))));
@@ -285,8 +286,8 @@ impl<'a, 's> Decision<'a, 's> {
             Ok(write) => {
                 self.status["lastScaleTime"] = self.stamper.at().rfc3339().into();
                 let message = format!("New size: {replicas}; reason: {why}");
-                self.say(ABLE, true, "SucceededRescale", &message);
-                self.note(Severity::Normal, "SuccessfulRescale", &message);
+                self.set_condition(ABLE, true, "SucceededRescale", &message);
+                self.record_event(Severity::Normal, "SuccessfulRescale", &message);
                 self.scaling = Some(write);
             }
             Err(why) => self.fail(ABLE, &why),
@@ -295,7 +296,7 @@ impl<'a, 's> Decision<'a, 's> {
     }
 
     /// Sets a condition. If called repeatedly for one type, only the last call takes effect.
-    fn say(&mut self, kind: &str, holds: bool, reason: &str, message: &str) {
+    fn set_condition(&mut self, kind: &str, holds: bool, reason: &str, message: &str) {
         let stored = condition::find(&self.value["status"], kind);
         if let Some((entry, stored)) = condition::find_mut(&mut self.status, kind).zip(stored) {
             entry.clone_from(stored);
@@ -314,16 +315,16 @@ impl<'a, 's> Decision<'a, 's> {
     }
 
     /// Sets a condition to false, and records a warning Event if its reason changed.
-    fn fail(&mut self, kind: &str, (reason, message): &Why) {
+    fn fail(&mut self, kind: &str, (reason, message): &ReasonMessage) {
         if condition::find(&self.value["status"], kind)
             .is_none_or(|stored| stored["reason"] != *reason)
         {
-            self.note(Severity::Warning, reason, message);
+            self.record_event(Severity::Warning, reason, message);
         }
-        self.say(kind, false, reason, message);
+        self.set_condition(kind, false, reason, message);
     }
 
-    fn note(&mut self, severity: Severity, reason: &str, message: &str) {
+    fn record_event(&mut self, severity: Severity, reason: &str, message: &str) {
         let note = Note {
             about: self.autoscaler,
             severity,
@@ -336,7 +337,7 @@ impl<'a, 's> Decision<'a, 's> {
     }
 
     /// Groups the scale, status and Event writes atomically, so that the autoscaler never scales to zero without
-    /// setting [`ASLEEP`].
+    /// setting [`SCALED_TO_ZERO`].
     pub(super) fn writes(self) -> Option<Write> {
         let status = Draft::of(self.autoscaler)
             .with("status", self.status)

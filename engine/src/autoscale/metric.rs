@@ -8,7 +8,7 @@ use skiff_api::usage::{REQUESTS, Usage};
 use skiff_api::{Millis, Object, Phase, PodView, quantity};
 
 use super::ratio::{Baseline, Load, Reading, Sample, whole};
-use super::{Figures, Why};
+use super::{AutoscaleMetrics, ReasonMessage};
 
 /// The supported metric types, each with the name of its source field.
 pub(crate) const SOURCES: [(&str, &str); 3] = [
@@ -51,13 +51,13 @@ pub(super) struct Recommendation {
 pub(super) struct Inputs<'a> {
     pub(super) autoscaler: &'a Value,
     pub(super) pods: &'a [&'a Object],
-    pub(super) figures: &'a Figures,
+    pub(super) measured: &'a AutoscaleMetrics,
     pub(super) baseline: Baseline,
     pub(super) now: Millis,
 }
 
 impl Inputs<'_> {
-    pub(super) fn recommend(&self, metric: &Value) -> Result<Recommendation, Why> {
+    pub(super) fn recommend(&self, metric: &Value) -> Result<Recommendation, ReasonMessage> {
         let field = source_field(text(metric, "/type")).unwrap_or_default();
         let source = &metric[field];
         let (reason, found) = match field {
@@ -88,7 +88,7 @@ impl Inputs<'_> {
 
     fn of_service(&self, source: &Value) -> Result<(i64, Value), String> {
         let service = service(self.autoscaler, source);
-        let Some(traffic) = self.figures.traffic.0.get(&service) else {
+        let Some(traffic) = self.measured.traffic.0.get(&service) else {
             return Err(format!(
                 "no gateway has reported metrics for Service {service} yet; check that an Ingress routes to it"
             ));
@@ -195,7 +195,7 @@ impl Inputs<'_> {
         if view.phase == Phase::Pending {
             return Some(Reading::Unready);
         }
-        let (usage, window) = self.figures.usage.pod(pod)?;
+        let (usage, window) = self.measured.usage.pod(pod)?;
         let amount = |usage: &Usage| match is_cpu {
             true => usage.cpu_nanocores as f64 / 1e6,
             false => usage.memory_bytes as f64 * 1e3,

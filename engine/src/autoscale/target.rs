@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use skiff_api::json::{int, namespace, text};
 use skiff_api::{Key, Kind, LabelSelector, Object, Resource, Scope, Status, Subresource};
 
-use super::Why;
+use super::ReasonMessage;
 use crate::admit::{self, Request, Stamp};
 use crate::ownership::Writer;
 use crate::{Stamper, State, Write};
@@ -20,7 +20,7 @@ pub(super) struct Target<'a> {
 
 impl<'a> Target<'a> {
     /// Resolves `scaleTargetRef`, only within the autoscaler's namespace.
-    pub(super) fn find(state: &'a State, autoscaler: &Value) -> Result<Self, Why> {
+    pub(super) fn find(state: &'a State, autoscaler: &Value) -> Result<Self, ReasonMessage> {
         let reference = &autoscaler["spec"]["scaleTargetRef"];
         let [version, kind, name] =
             ["/apiVersion", "/kind", "/name"].map(|field| text(reference, field));
@@ -49,7 +49,7 @@ impl<'a> Target<'a> {
 
     /// The target's pods, excluding those that have terminated, are being deleted, or were replaced because their node
     /// is unreachable.
-    pub(super) fn pods(&self, state: &'a State) -> Result<Vec<&'a Object>, Why> {
+    pub(super) fn pods(&self, state: &'a State) -> Result<Vec<&'a Object>, ReasonMessage> {
         let key = self.object.key();
         let selector = LabelSelector::parse(&self.selector)
             .ok()
@@ -76,7 +76,7 @@ impl<'a> Target<'a> {
         state: &State,
         replicas: i64,
         stamper: &mut Stamper,
-    ) -> Result<Write, Why> {
+    ) -> Result<Write, ReasonMessage> {
         let request = Request {
             state,
             stamp: Stamp::draw(stamper),

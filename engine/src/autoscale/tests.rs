@@ -47,8 +47,8 @@ fn cpu(percent: i64) -> Value {
 /// Pods request 100 millicores. Each uses 40 of them, and 300 bytes.
 struct Rig {
     world: World,
-    memory: Memory,
-    figures: Figures,
+    memory: AutoscalerHistories,
+    figures: AutoscaleMetrics,
     reporter: &'static str,
 }
 
@@ -205,11 +205,11 @@ fn a_new_leader_waits_for_a_whole_window_and_for_the_policys_period() {
         &json!({}),
     );
     assert_eq!([rig.after(10), rig.after(290)], [8, 8]);
-    rig.memory = Memory::default();
+    rig.memory = AutoscalerHistories::default();
     assert_eq!([rig.after(20), rig.after(299)], [8, 8]);
     assert_eq!(rig.reason("AbleToScale"), "ScaleDownStabilized");
     assert_eq!(rig.after(1), 7);
-    rig.memory = Memory::default();
+    rig.memory = AutoscalerHistories::default();
     assert_eq!([rig.after(5), rig.after(594), rig.after(1)], [7, 7, 6]);
     assert_eq!(rig.reason("ScalingLimited"), "ScaleDownLimit");
 }
@@ -223,7 +223,7 @@ fn bounds_hold_and_one_target_has_one_autoscaler() {
     rig.world.put(second);
     assert_eq!([rig.after(0), rig.after(20)], [10, 10]);
     assert_eq!(rig.reason("ScalingLimited"), "TooManyReplicas");
-    assert_eq!(rig.world.said("AmbiguousSelector").len(), 1);
+    assert_eq!(rig.world.event_messages("AmbiguousSelector").len(), 1);
 }
 
 #[test]
@@ -236,7 +236,7 @@ fn an_idle_target_goes_to_zero_and_only_then_a_request_starts_it() {
         "no gateway could wake it"
     );
     rig.report(|of| of.idle_millis = 900_000);
-    rig.memory = Memory::default();
+    rig.memory = AutoscalerHistories::default();
     assert_eq!(
         [rig.after(5), rig.after(59), rig.after(1), rig.wake()],
         [2, 2, 0, 0]

@@ -36,13 +36,13 @@ impl Share {
         Self { hits, of }
     }
 
-    pub(super) fn is_of_nothing(self) -> bool {
+    pub(super) fn is_empty(self) -> bool {
         self.of == 0
     }
 
     /// The proportion as a fraction; 0 if there were no requests.
     fn estimate(self) -> f64 {
-        if self.is_of_nothing() {
+        if self.is_empty() {
             return 0.0;
         }
         // The precision loss above 2^53 requests does not matter.
@@ -50,7 +50,7 @@ impl Share {
     }
 
     /// Formats the proportion as `7.0 % of its 57`, where `whose` is `its`.
-    pub(super) fn in_words(self, whose: &str) -> String {
+    pub(super) fn describe(self, whose: &str) -> String {
         format!("{:.1} % of {whose} {}", self.estimate() * 100.0, self.of)
     }
 
@@ -67,7 +67,7 @@ impl Share {
 
 /// Compares the canary's rate with the stable version's. If the stable version had no requests, its rate counts as 0.
 pub(super) fn weigh(canary: Share, stable: Share, margin: f64) -> Evidence {
-    if canary.is_of_nothing() {
+    if canary.is_empty() {
         return Evidence::None;
     }
     let difference = canary.estimate() - stable.estimate();
@@ -75,7 +75,7 @@ pub(super) fn weigh(canary: Share, stable: Share, margin: f64) -> Evidence {
         return Evidence::None;
     }
     let below = canary.estimate() - canary.bounds().0;
-    let above = if stable.is_of_nothing() {
+    let above = if stable.is_empty() {
         0.0
     } else {
         stable.bounds().1 - stable.estimate()

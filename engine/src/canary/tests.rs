@@ -39,13 +39,13 @@ fn said(verdict: Verdict) -> String {
 /// Judges a step so many seconds after it began.
 fn judged(settings: &Settings, weight_percent: u8, age: u64, stable: &str, canary: &str) -> String {
     let (stable, canary) = (counts(stable), counts(canary));
-    let seen = Seen {
+    let seen = StepObservation {
         weight_percent,
         age: Duration::from_secs(age),
         stable: &stable,
         canary: &canary,
     };
-    said(judge(settings, &seen))
+    said(evaluate_step(settings, &seen))
 }
 
 #[test]
@@ -250,13 +250,16 @@ fn rolled_back(stable: Behaviour, canary: Behaviour) -> usize {
                     request(&mut of_stable, stable, draws);
                 }
             }
-            let seen = Seen {
+            let seen = StepObservation {
                 weight_percent: 25,
                 age: Duration::ZERO,
                 stable: &of_stable,
                 canary: &of_canary,
             };
-            matches!(judge(&Settings::default(), &seen), Verdict::RollBack(_))
+            matches!(
+                evaluate_step(&Settings::default(), &seen),
+                Verdict::RollBack(_)
+            )
         })
     };
     (0..300).filter(|_| is_rolled_back(&mut draws)).count()

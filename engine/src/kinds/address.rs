@@ -19,14 +19,14 @@ pub(super) fn address(at: &At<'_, '_>, errors: &mut Errors) -> Option<IpAddr> {
 /// Validates an IP address that traffic can be sent to.
 pub(super) fn target(at: &At<'_, '_>, errors: &mut Errors) {
     if let Some(address) = address(at, errors) {
-        ordinary(at, address, errors);
+        reject_special(at, address, errors);
     }
 }
 
 /// Validates an IPv4 address that traffic can be sent to.
 pub(super) fn target_v4(at: &At<'_, '_>, errors: &mut Errors) {
     match at.text().parse() {
-        Ok(address) => ordinary(at, IpAddr::V4(address), errors),
+        Ok(address) => reject_special(at, IpAddr::V4(address), errors),
         Err(_) => errors.invalid(at, "must be a valid IPv4 address"),
     }
 }
@@ -34,14 +34,14 @@ pub(super) fn target_v4(at: &At<'_, '_>, errors: &mut Errors) {
 /// Validates an IPv6 address that traffic can be sent to.
 pub(super) fn target_v6(at: &At<'_, '_>, errors: &mut Errors) {
     match at.text().parse() {
-        Ok(address) => ordinary(at, IpAddr::V6(address), errors),
+        Ok(address) => reject_special(at, IpAddr::V6(address), errors),
         Err(_) => errors.invalid(at, "must be a valid IPv6 address"),
     }
 }
 
 /// Rejects unspecified, loopback and link-local addresses. They mean something different on each host, and could expose
 /// host-local services.
-fn ordinary(at: &At<'_, '_>, address: IpAddr, errors: &mut Errors) {
+fn reject_special(at: &At<'_, '_>, address: IpAddr, errors: &mut Errors) {
     if address.is_unspecified() {
         errors.invalid(at, &format!("may not be unspecified ({})", at.text()));
     }

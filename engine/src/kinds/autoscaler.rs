@@ -245,13 +245,13 @@ fn targets(object: &Value) -> String {
             .to_owned(),
     };
     let metrics = items(object, "/spec/metrics").iter().enumerate();
-    let cells = metrics.filter_map(|(place, metric)| {
+    let cells = metrics.filter_map(|(index, metric)| {
         let field = source_field(text(metric, "/type"))?;
         let source = metric.get(field)?;
         let name = text(source.get("metric").unwrap_or(source), "/name");
         let current = at(
             object,
-            &format!("/status/currentMetrics/{place}/{field}/current"),
+            &format!("/status/currentMetrics/{index}/{field}/current"),
         );
         Some(format!(
             "{name}: {}/{}",

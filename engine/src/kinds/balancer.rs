@@ -34,12 +34,12 @@ pub(super) fn validate(object: &At<'_, '_>, errors: &mut Errors) {
 }
 
 /// The load balancer's addresses, formatted for `kubectl get`.
-pub(super) fn places(object: &Value) -> String {
+pub(super) fn addresses(object: &Value) -> String {
     let all = items(object, "/status/loadBalancer/ingress").iter();
     let all = all.map(|one| match text(one, "/ip") {
         "" => text(one, "/hostname"),
         ip => ip,
     });
-    let all: BTreeSet<&str> = all.filter(|place| !place.is_empty()).collect();
+    let all: BTreeSet<&str> = all.filter(|entry| !entry.is_empty()).collect();
     all.into_iter().collect::<Vec<_>>().join(",")
 }

@@ -232,23 +232,25 @@ fn number(schema: &Value, value: &Value, at: &At<'_, '_>, errors: &mut Errors) {
     let limit = |name: &str| schema.get(name).and_then(Value::as_f64);
     let is = |mark: &str| schema.get(mark) == Some(&Value::Bool(true));
     let Some(number) = value.as_f64() else { return };
-    let mut say = |what: String| errors.invalid(at, &format!("{at} in body should be {what}"));
+    let mut report = |what: String| errors.invalid(at, &format!("{at} in body should be {what}"));
     match limit("minimum") {
         Some(least) if is("exclusiveMinimum") && number <= least => {
-            say(format!("greater than {least}"))
+            report(format!("greater than {least}"))
         }
-        Some(least) if number < least => say(format!("greater than or equal to {least}")),
+        Some(least) if number < least => report(format!("greater than or equal to {least}")),
         _ => {}
     }
     match limit("maximum") {
-        Some(most) if is("exclusiveMaximum") && number >= most => say(format!("less than {most}")),
-        Some(most) if number > most => say(format!("less than or equal to {most}")),
+        Some(most) if is("exclusiveMaximum") && number >= most => {
+            report(format!("less than {most}"))
+        }
+        Some(most) if number > most => report(format!("less than or equal to {most}")),
         _ => {}
     }
     if let Some(step) = limit("multipleOf").filter(|step| *step > 0.0)
         && (number / step - (number / step).round()).abs() > 1e-9
     {
-        say(format!("a multiple of {step}"));
+        report(format!("a multiple of {step}"));
     }
 }
 
@@ -303,7 +305,7 @@ fn size(schema: &Value, [least, most]: [&str; 2], at: &At<'_, '_>, errors: &mut 
 /// Whether a string matches an OpenAPI `format`. Unknown formats always match.
 fn has_format(format: &str, text: &str) -> bool {
     let is_uuid = || {
-        let shape = |(place, letter): (usize, char)| match place {
+        let shape = |(index, letter): (usize, char)| match index {
             8 | 13 | 18 | 23 => letter == '-',
             _ => letter.is_ascii_hexdigit(),
         };

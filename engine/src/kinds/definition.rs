@@ -27,8 +27,8 @@ pub(super) static RULES: Rules = Rules {
     default,
     first_status: |definition| Some(first_status(definition)),
     keep: |before, definition| {
-        if holds(before) && !at(before, "/metadata/deletionTimestamp").is_null() {
-            hold(definition);
+        if has_cleanup_finalizer(before) && !at(before, "/metadata/deletionTimestamp").is_null() {
+            add_cleanup_finalizer(definition);
         }
     },
     validate,
@@ -82,14 +82,14 @@ fn default(definition: &mut Value) {
     }
 }
 
-fn holds(definition: &Value) -> bool {
+fn has_cleanup_finalizer(definition: &Value) -> bool {
     let finalizers = at(definition, "/metadata/finalizers").as_array();
     finalizers.is_some_and(|all| all.iter().any(|one| one == CLEANUP))
 }
 
 /// Adds the [`CLEANUP`] finalizer if it is missing.
-fn hold(definition: &mut Value) {
-    if holds(definition) {
+fn add_cleanup_finalizer(definition: &mut Value) {
+    if has_cleanup_finalizer(definition) {
         return;
     }
     let mut finalizers = items(definition, "/metadata/finalizers").to_vec();

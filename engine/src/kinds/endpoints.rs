@@ -83,14 +83,14 @@ fn shown(endpoints: &Value) -> String {
             all.extend(addresses().map(str::to_owned));
         }
         for port in ports {
-            all.extend(addresses().map(|ip| place(ip, int(port, "/port"))));
+            all.extend(addresses().map(|ip| host_port(ip, int(port, "/port"))));
         }
     }
     some_of(all, "<none>")
 }
 
 /// Formats an address with its port: `10.42.0.7:80`, `[fd00::7]:80`.
-fn place(ip: &str, port: i64) -> String {
+fn host_port(ip: &str, port: i64) -> String {
     match ip.parse() {
         Ok(IpAddr::V6(_)) => format!("[{ip}]:{port}"),
         Ok(IpAddr::V4(_)) | Err(_) => format!("{ip}:{port}"),

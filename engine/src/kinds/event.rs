@@ -56,23 +56,23 @@ fn validate(object: &At<'_, '_>, errors: &mut Errors) {
 }
 
 /// The first non-null value at any of these JSON pointers.
-fn given<'a>(event: &'a Value, places: &[&str]) -> &'a Value {
-    let mut found = places.iter().map(|place| at(event, place));
+fn first_present<'a>(event: &'a Value, pointers: &[&str]) -> &'a Value {
+    let mut found = pointers.iter().map(|pointer| at(event, pointer));
     found.find(|value| !value.is_null()).unwrap_or(&Value::Null)
 }
 
 fn first(event: &Value) -> &Value {
-    given(event, &["/firstTimestamp", "/eventTime"])
+    first_present(event, &["/firstTimestamp", "/eventTime"])
 }
 
 fn last(event: &Value) -> &Value {
-    let places = [
+    let pointers = [
         "/series/lastObservedTime",
         "/lastTimestamp",
         "/firstTimestamp",
         "/eventTime",
     ];
-    given(event, &places)
+    first_present(event, &pointers)
 }
 
 fn count(event: &Value) -> i64 {

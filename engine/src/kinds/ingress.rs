@@ -34,7 +34,7 @@ pub(super) static RULES: Rules = Rules {
             or_none(text(ingress, "/spec/ingressClassName")).into()
         }),
         Column::text("Hosts", |ingress, _| hosts(ingress).into()),
-        Column::text("Address", |ingress, _| balancer::places(ingress).into()),
+        Column::text("Address", |ingress, _| balancer::addresses(ingress).into()),
         Column::text("Ports", |ingress, _| {
             let is_encrypted = !items(ingress, "/spec/tls").is_empty();
             if is_encrypted { "80, 443" } else { "80" }.into()

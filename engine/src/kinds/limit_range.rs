@@ -70,8 +70,8 @@ fn validate(range: &At<'_, '_>, errors: &mut Errors) {
 }
 
 fn validate_amounts(item: &At<'_, '_>, errors: &mut Errors) {
-    for (place, lower) in RISING.into_iter().enumerate() {
-        for higher in RISING.into_iter().skip(place + 1) {
+    for (index, lower) in RISING.into_iter().enumerate() {
+        for higher in RISING.into_iter().skip(index + 1) {
             let (lows, highs) = (item.field(lower), item.field(higher));
             for (name, _) in highs.entries() {
                 let (low, high) = (lows.key(name), highs.key(name));

@@ -39,8 +39,10 @@ pub(super) static RULES: Rules = Rules {
             if is_gang { "Gang" } else { "Basic" }.into()
         }),
         Column::text("Status", |group, _| {
-            let said = condition(group, GROUP_SCHEDULED);
-            said.map_or("Pending", |said| text(said, "/reason")).into()
+            let scheduled = condition(group, GROUP_SCHEDULED);
+            scheduled
+                .map_or("Pending", |scheduled| text(scheduled, "/reason"))
+                .into()
         }),
         AGE,
     ],

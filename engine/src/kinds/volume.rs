@@ -110,7 +110,10 @@ fn validate(object: &At<'_, '_>, errors: &mut Errors) {
     let spec = object.field("spec");
     validate_terms(&spec, &spec.field("capacity").key("storage"), errors);
     errors.one_of(&spec.field("persistentVolumeReclaimPolicy"), &POLICIES);
-    let is_managed = object.value().and_then(crate::volume::place).is_some();
+    let is_managed = object
+        .value()
+        .and_then(crate::volume::managed_location)
+        .is_some();
     let mut sources = SOURCES.into_iter().filter(|name| spec.field(name).exists());
     match sources.next() {
         None => errors.required(

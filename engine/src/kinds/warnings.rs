@@ -19,7 +19,7 @@ pub fn warnings(kind: Kind, value: &Value) -> Vec<String> {
     let mut found = Warnings::default();
     (rules(kind).warn)(&At::root(value), &mut found);
     for warning in kind.schema().size_warnings(value) {
-        found.say(warning);
+        found.push(warning);
     }
     found.0
 }
@@ -39,10 +39,10 @@ impl Warnings {
     }
 
     pub(super) fn add(&mut self, at: &At<'_, '_>, what: &str) {
-        self.say(format!("{at}: {what}"));
+        self.push(format!("{at}: {what}"));
     }
 
-    pub(super) fn say(&mut self, warning: String) {
+    pub(super) fn push(&mut self, warning: String) {
         if self.0.len() < WARNINGS_MAX {
             self.0.push(warning);
         }

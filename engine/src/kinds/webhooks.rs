@@ -14,7 +14,8 @@ use crate::admit::field::{At, Errors};
 use crate::admit::{fill, map, names};
 
 /// Resources that Skiff's controllers write without calling webhooks.
-const WRITTEN_UNASKED: [&str; 4] = ["replicasets", "endpoints", "endpointslices", "pods/binding"];
+const BYPASSED_BY_CONTROLLERS: [&str; 4] =
+    ["replicasets", "endpoints", "endpointslices", "pods/binding"];
 
 pub(super) static RULES: Rules = Rules {
     default,
@@ -156,7 +157,7 @@ fn warn(configuration: &At<'_, '_>, found: &mut Warnings) {
             let resources = rule.field("resources");
             for resource in resources
                 .each()
-                .filter(|one| WRITTEN_UNASKED.contains(&one.text()))
+                .filter(|one| BYPASSED_BY_CONTROLLERS.contains(&one.text()))
             {
                 found.add(&resource, "the webhook is called when clients write this resource, but not when Skiff's controllers \
                      do");

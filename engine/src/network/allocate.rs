@@ -16,10 +16,10 @@ use crate::state::State;
 
 /// Size limits of the static band: the first addresses of the range, left for Services that request a specific IP and
 /// only allocated automatically when all others are taken. Same limits as in Kubernetes.
-const ASKED_FOR_MIN: u64 = 16;
-const ASKED_FOR_MAX: u64 = 256;
+const STATIC_BAND_MIN: u64 = 16;
+const STATIC_BAND_MAX: u64 = 256;
 /// The static band is the range's size divided by this.
-const ASKED_FOR_SHARE: u64 = 16;
+const STATIC_BAND_DIVISOR: u64 = 16;
 
 /// Allocates `spec.clusterIP`, `spec.clusterIPs` and each port's `nodePort` for an admitted Service, as its type
 /// requires. Values that are already set are validated and kept.
@@ -32,7 +32,7 @@ const ASKED_FOR_SHARE: u64 = 16;
 pub fn allocate(state: &State, service: Object) -> Result<Object, Status> {
     let mut value = service.to_value();
     let settings = Settings::read(state);
-    let others = Others::of(state, service.key());
+    let others = OtherServices::of(state, service.key());
     let mut causes = Vec::new();
     if value["spec"]["clusterIP"] == "None" {
         value["spec"]["clusterIPs"] = json!(["None"]);
@@ -43,15 +43,15 @@ pub fn allocate(state: &State, service: Object) -> Result<Object, Status> {
     if !causes.is_empty() {
         return Err(Status::invalid(Kind::Service, &service.key().name, causes));
     }
-    Object::from_value(value).map_err(|err: Malformed| broken(&err.to_string()))
+    Object::from_value(value).map_err(|err: Malformed| internal_error(&err.to_string()))
 }
 
 /// All Services except the one being allocated.
-pub(super) struct Others<'a> {
+pub(super) struct OtherServices<'a> {
     views: Vec<&'a ServiceView>,
 }
 
-impl<'a> Others<'a> {
+impl<'a> OtherServices<'a> {
     fn of(state: &'a State, but: &Key) -> Self {
         let services = state.list(Kind::Service, None);
         let others = services.filter(|service| service.key() != but);
@@ -79,7 +79,7 @@ fn address(
     value: &mut Value,
     service: &Object,
     settings: &Settings,
-    others: &Others<'_>,
+    others: &OtherServices<'_>,
     causes: &mut Vec<Cause>,
 ) -> Result<(), Status> {
     let spec = &mut value["spec"];
@@ -155,9 +155,9 @@ fn free(key: &Key, settings: &Settings, taken: &BTreeSet<Ipv4Addr>) -> Option<Ip
     }
     // Skip the network address, the API Service's address and the broadcast address.
     let (first, end) = (2, range.len().saturating_sub(1));
-    let asked_for = range.len() / ASKED_FOR_SHARE;
-    let asked_for = asked_for.clamp(ASKED_FOR_MIN, ASKED_FOR_MAX);
-    let low = (first + asked_for).min(end);
+    let static_band = range.len() / STATIC_BAND_DIVISOR;
+    let static_band = static_band.clamp(STATIC_BAND_MIN, STATIC_BAND_MAX);
+    let low = (first + static_band).min(end);
     let name = [key.namespace.as_bytes(), key.name.as_bytes()];
     let numbers = around(low, end, digest(name)).chain(first..low);
     numbers.map(|n| range.nth(n)).find(|ip| !taken.contains(ip))
@@ -172,10 +172,10 @@ pub(super) fn around(first: u64, end: u64, hash: u64) -> impl Iterator<Item = u6
 
 /// The error for a range with no free value.
 pub(super) fn exhausted(what: &str) -> Status {
-    broken(&format!("failed to allocate {what}: range is full"))
+    internal_error(&format!("failed to allocate {what}: range is full"))
 }
 
-fn broken(why: &str) -> Status {
+fn internal_error(why: &str) -> Status {
     Status::failure(
         Reason::InternalError,
         format!("Internal error occurred: {why}"),

@@ -22,7 +22,7 @@ impl Settings {
     ///
     /// # Errors
     /// [`SettingsError`] if a given range has an invalid size or the two overlap.
-    pub fn beside(
+    pub fn avoiding(
         pods: Option<Range>,
         services: Option<Range>,
         taken: &[Range],
@@ -123,14 +123,15 @@ mod tests {
                 .split_whitespace()
                 .map(|r| r.parse().unwrap())
                 .collect();
-            let found = Settings::beside(pods.parse().ok(), services.parse().ok(), &taken).unwrap();
+            let found =
+                Settings::avoiding(pods.parse().ok(), services.parse().ok(), &taken).unwrap();
             let found = format!("{} {}", found.pods, found.services);
             assert_eq!(found, expected, "{case}");
         }
         let all: Vec<Range> = (0..=255)
             .map(|second| Range::new(Ipv4Addr::new(10, second, 0, 0), PREFIX))
             .collect();
-        let last = Settings::beside(None, None, &all).unwrap();
+        let last = Settings::avoiding(None, None, &all).unwrap();
         assert_eq!(last, Settings::default(), "nothing is free");
     }
 }

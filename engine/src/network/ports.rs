@@ -6,21 +6,21 @@ use serde_json::Value;
 use skiff_api::{Cause, Key, Status};
 
 use super::Settings;
-use super::allocate::{Others, around, exhausted};
+use super::allocate::{OtherServices, around, exhausted};
 use crate::stamp::digest;
 
 /// Size limits of the static band: the first ports of the range, left for Services that request a specific port and
 /// only allocated automatically when all others are taken. Same limits as in Kubernetes.
-const ASKED_FOR_MIN: u64 = 16;
-const ASKED_FOR_MAX: u64 = 128;
+const STATIC_BAND_MIN: u64 = 16;
+const STATIC_BAND_MAX: u64 = 128;
 /// The static band is the range's size divided by this.
-const ASKED_FOR_SHARE: u64 = 32;
+const STATIC_BAND_DIVISOR: u64 = 32;
 
 pub(super) fn allocate(
     value: &mut Value,
     key: &Key,
     settings: &Settings,
-    others: &Others<'_>,
+    others: &OtherServices<'_>,
     causes: &mut Vec<Cause>,
 ) -> Result<(), Status> {
     let spec = &mut value["spec"];
@@ -33,7 +33,7 @@ pub(super) fn allocate(
         return Ok(());
     };
     let taken = others.ports();
-    let mut own = Own::default();
+    let mut own = AssignedPorts::default();
     for (index, port) in ports.iter().enumerate() {
         let Some(asked) = asked(port) else { continue };
         let why = if !settings.node_ports.contains(&asked) {
@@ -73,9 +73,9 @@ fn asked(port: &Value) -> Option<u16> {
 
 /// The node ports assigned to this Service so far, as (node port, protocol, Service port).
 #[derive(Default)]
-struct Own(BTreeSet<(u16, String, u64)>);
+struct AssignedPorts(BTreeSet<(u16, String, u64)>);
 
-impl Own {
+impl AssignedPorts {
     /// Assigns a node port. Returns false if the Service already uses it with the same protocol.
     fn claim(&mut self, port: &Value, number: u16) -> bool {
         let protocol = protocol(port);
@@ -114,12 +114,12 @@ fn free(
     port: &Value,
     settings: &Settings,
     taken: &BTreeSet<u16>,
-    own: &Own,
+    own: &AssignedPorts,
 ) -> Option<u16> {
     let (first, last) = (settings.node_ports.start(), settings.node_ports.end());
     let (first, end) = (u64::from(*first), u64::from(*last) + 1);
-    let asked_for = (end - first) / ASKED_FOR_SHARE;
-    let low = (first + asked_for.clamp(ASKED_FOR_MIN, ASKED_FOR_MAX)).min(end);
+    let static_band = (end - first) / STATIC_BAND_DIVISOR;
+    let low = (first + static_band.clamp(STATIC_BAND_MIN, STATIC_BAND_MAX)).min(end);
     let name = port["name"].as_str().unwrap_or("");
     let at = [
         key.namespace.as_bytes(),

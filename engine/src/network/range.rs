@@ -14,7 +14,7 @@ pub struct Range {
 /// Why a string is not a valid IPv4 CIDR range.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{text:?} is not an IPv4 CIDR range: {why}")]
-pub struct NotRange {
+pub struct InvalidRange {
     text: String,
     why: &'static str,
 }
@@ -87,10 +87,10 @@ fn mask(prefix: u8) -> u32 {
 }
 
 impl FromStr for Range {
-    type Err = NotRange;
+    type Err = InvalidRange;
 
-    fn from_str(text: &str) -> Result<Self, NotRange> {
-        let no = |why| NotRange {
+    fn from_str(text: &str) -> Result<Self, InvalidRange> {
+        let no = |why| InvalidRange {
             text: text.to_owned(),
             why,
         };

@@ -11,7 +11,7 @@ use crate::admit::metadata::ANNOTATIONS_BYTES_MAX;
 use super::{MANAGED, Scope, managed, merge, release, take_managed, walk};
 
 /// The manager that gets all existing fields when an object without `managedFields` is first applied to.
-const BEFORE: &str = "before-first-apply";
+const BEFORE_FIRST_APPLY: &str = "before-first-apply";
 /// The manager name of `kubectl apply`, which may take over the fields of an earlier client-side apply.
 const KUBECTL: &str = "kubectl";
 /// The annotation in which client-side apply records its configuration.
@@ -42,8 +42,8 @@ pub fn apply(live: Option<Value>, config: &Value, request: &Apply<'_>) -> Result
         None => Vec::new(),
     };
     let manager = scope.manager(request.manager, Operation::Apply);
-    let place = owners.iter().position(|owner| owner.manager == manager);
-    let before = place.map(|place| owners.remove(place).fields);
+    let index = owners.iter().position(|owner| owner.manager == manager);
+    let before = index.map(|index| owners.remove(index).fields);
     let claimed = scope.owned(walk::claimed(config, of));
     let mut new = match live.clone() {
         Some(live) => merge::merged(live, config, of),
@@ -62,7 +62,7 @@ pub fn apply(live: Option<Value>, config: &Value, request: &Apply<'_>) -> Result
         refuse_conflicts(&owners, &changes.set, &taken, &version)?;
     }
     release(&mut owners, &changes);
-    entries::give(&mut owners, manager, claimed, scope.at);
+    entries::assign(&mut owners, manager, claimed, scope.at);
     take_managed(&mut new);
     note_last_applied(&mut new, config, request.manager);
     let entries = entries::write(owners, &version);
@@ -103,7 +103,7 @@ fn check(config: &Value, request: &Apply<'_>) -> Result<(), Status> {
     ))
 }
 
-/// The object's current field owners. If it has none, all its fields are assigned to [`BEFORE`].
+/// The object's current field owners. If it has none, all its fields are assigned to [`BEFORE_FIRST_APPLY`].
 fn owners(live: &Value, scope: &Scope<'_>) -> Vec<Entry> {
     let version = scope.version();
     let known = managed(live).and_then(|entries| entries::read(entries, &version).ok());
@@ -113,9 +113,9 @@ fn owners(live: &Value, scope: &Scope<'_>) -> Vec<Entry> {
             part: None,
             ..*scope
         };
-        let manager = whole.manager(BEFORE, Operation::Update);
+        let manager = whole.manager(BEFORE_FIRST_APPLY, Operation::Update);
         let fields = whole.changes(None, live).set;
-        entries::give(&mut owners, manager, fields, scope.at);
+        entries::assign(&mut owners, manager, fields, scope.at);
     }
     owners
 }
@@ -133,7 +133,7 @@ fn taken_over(live: Option<&Value>, request: &Apply<'_>) -> Fields {
     let mut same = scope.owned(walk::claimed(&last, of));
     let changes = walk::changes(Some(&last), live, of);
     same.subtract(&changes.set);
-    same.subtract(&changes.gone);
+    same.subtract(&changes.removed);
     same
 }
 
@@ -183,27 +183,27 @@ fn refuse_conflicts(
         }
     }
     conflicts.sort();
-    let words = |manager: &Manager| {
-        let mut words = format!("{:?}", manager.name);
+    let describe = |manager: &Manager| {
+        let mut describe = format!("{:?}", manager.name);
         if !manager.subresource.is_empty() {
-            words += &format!(" with subresource {:?}", manager.subresource);
+            describe += &format!(" with subresource {:?}", manager.subresource);
         }
         if manager.operation == Operation::Update {
-            words += &format!(" using {version}");
+            describe += &format!(" using {version}");
         }
-        words
+        describe
     };
     let message = match conflicts.as_slice() {
         [] => return Ok(()),
         [(manager, fields)] if fields.len() == 1 => {
             let field = fields.concat();
-            let with = words(manager);
+            let with = describe(manager);
             format!("Apply failed with 1 conflict: conflict with {with}: {field}")
         }
         many => {
             let count: usize = many.iter().map(|(_, fields)| fields.len()).sum();
             let lists = many.iter().map(|(manager, fields)| {
-                let with = words(manager);
+                let with = describe(manager);
                 format!("conflicts with {with}:\n- {}", fields.join("\n- "))
             });
             let lists: Vec<String> = lists.collect();
@@ -211,7 +211,7 @@ fn refuse_conflicts(
         }
     };
     let causes = conflicts.into_iter().flat_map(|(manager, fields)| {
-        let message = format!("conflict with {}", words(manager));
+        let message = format!("conflict with {}", describe(manager));
         fields.into_iter().map(move |field| Cause {
             reason: "FieldManagerConflict".to_owned(),
             message: message.clone(),

@@ -129,7 +129,7 @@ impl Entry {
 }
 
 /// Adds fields to a manager's entry, creating it if necessary, and sets its timestamp to `at`.
-pub(super) fn give(entries: &mut Vec<Entry>, manager: Manager, fields: Fields, at: Millis) {
+pub(super) fn assign(entries: &mut Vec<Entry>, manager: Manager, fields: Fields, at: Millis) {
     let time = at.rfc3339();
     match entries.iter_mut().find(|entry| entry.manager == manager) {
         Some(entry) => {
@@ -150,7 +150,7 @@ pub(super) fn cap(entries: &mut Vec<Entry>) {
         let updates = entries.iter().enumerate();
         let updates = updates.filter(|(_, entry)| entry.manager.operation == Operation::Update);
         let mut updates: Vec<(&str, usize)> = updates
-            .map(|(place, entry)| (entry.time.as_str(), place))
+            .map(|(index, entry)| (entry.time.as_str(), index))
             .collect();
         if updates.len() <= UPDATES_MAX {
             return;

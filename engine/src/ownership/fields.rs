@@ -105,8 +105,8 @@ impl Fields {
 
     /// The subtree under `step`.
     pub(super) fn get(&self, step: &Step) -> Option<&Self> {
-        let place = self.steps.binary_search_by(|(own, _)| own.cmp(step));
-        let (_, fields) = self.steps.get(place.ok()?)?;
+        let position = self.steps.binary_search_by(|(own, _)| own.cmp(step));
+        let (_, fields) = self.steps.get(position.ok()?)?;
         Some(fields)
     }
 
@@ -200,8 +200,8 @@ impl Fields {
 
     fn write_after(&self, begin: &str, out: &mut String) {
         out.push_str(begin);
-        for (place, (Step(text), fields)) in self.steps.iter().enumerate() {
-            if place > 0 || begin.ends_with('}') {
+        for (position, (Step(text), fields)) in self.steps.iter().enumerate() {
+            if position > 0 || begin.ends_with('}') {
                 out.push(',');
             }
             quote(text, out);

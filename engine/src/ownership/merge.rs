@@ -10,7 +10,7 @@ use super::fields::{Fields, Step};
 use super::walk::{Part, item_step, parts};
 
 /// Top-level fields that are never pruned, even if everything applied inside them is dropped.
-const LASTING: [&str; 3] = ["metadata", "spec", "status"];
+const NEVER_PRUNED: [&str; 3] = ["metadata", "spec", "status"];
 
 /// An item of the old list.
 enum Old {
@@ -51,15 +51,16 @@ fn merged_items(old: Vec<Value>, claims: &[Part<'_, '_>], of: Type<'_>) -> Vec<V
     let Node::List(item, kind) = of.node() else {
         return old;
     };
-    let places = claims.iter().enumerate();
-    let places: BTreeMap<&Step, usize> = places.map(|(place, part)| (&part.step, place)).collect();
+    let indexes = claims.iter().enumerate();
+    let indexes: BTreeMap<&Step, usize> =
+        indexes.map(|(index, part)| (&part.step, index)).collect();
     let mut claimed = BTreeMap::new();
     let sort = |value: Value| {
         let step = item_step(&value, of.at(*item), kind);
-        match step.and_then(|step| places.get(&step).copied()) {
-            Some(place) => {
-                claimed.insert(place, value);
-                Old::Claimed(place)
+        match step.and_then(|step| indexes.get(&step).copied()) {
+            Some(index) => {
+                claimed.insert(index, value);
+                Old::Claimed(index)
             }
             None => Old::Other(value),
         }
@@ -71,8 +72,8 @@ fn merged_items(old: Vec<Value>, claims: &[Part<'_, '_>], of: Type<'_>) -> Vec<V
         match one {
             Old::Other(value) => items.push(value),
             Old::Claimed(last) => {
-                while let Some((place, part)) = claims.next_if(|(place, _)| *place <= last) {
-                    items.push(joined(claimed.remove(&place), part));
+                while let Some((index, part)) = claims.next_if(|(index, _)| *index <= last) {
+                    items.push(joined(claimed.remove(&index), part));
                 }
             }
         }
@@ -85,7 +86,7 @@ fn merged_items(old: Vec<Value>, claims: &[Part<'_, '_>], of: Type<'_>) -> Vec<V
 /// the entries that others added.
 pub(super) fn prune(object: &mut Value, of: Type<'_>, before: &Fields, kept: &Fields) {
     let mut kept = kept.clone();
-    let lasting = LASTING.map(|name| (Step::field(name), Fields::whole()));
+    let lasting = NEVER_PRUNED.map(|name| (Step::field(name), Fields::whole()));
     kept.unite(lasting.into_iter().collect());
     prune_parts(object, of, before, &kept);
 }

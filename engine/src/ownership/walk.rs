@@ -20,14 +20,14 @@ pub(super) struct Part<'v, 's> {
 #[derive(Debug, Default)]
 pub(super) struct Changes {
     /// Fields that only the old value has.
-    pub(super) gone: Fields,
+    pub(super) removed: Fields,
     /// Fields that were added or changed in the new value.
     pub(super) set: Fields,
 }
 
 impl Changes {
     pub(super) fn is_empty(&self) -> bool {
-        self.gone.is_empty() && self.set.is_empty()
+        self.removed.is_empty() && self.set.is_empty()
     }
 }
 
@@ -132,7 +132,7 @@ pub(super) fn changes(old: Option<&Value>, new: Option<&Value>, of: Type<'_>) ->
     {
         // One value is atomic and the other is not: treat it as a removal plus an addition.
         return Changes {
-            gone: changes(old, None, of).gone,
+            removed: changes(old, None, of).removed,
             set: changes(None, new, of).set,
         };
     }
@@ -141,7 +141,7 @@ pub(super) fn changes(old: Option<&Value>, new: Option<&Value>, of: Type<'_>) ->
     if before.is_empty() && after.is_empty() {
         let mut changes = Changes::default();
         changes.set.is_member = new.is_some();
-        changes.gone.is_member = new.is_none();
+        changes.removed.is_member = new.is_none();
         return changes;
     }
     between(before, after)
@@ -149,24 +149,24 @@ pub(super) fn changes(old: Option<&Value>, new: Option<&Value>, of: Type<'_>) ->
 
 fn between(before: Vec<Part<'_, '_>>, after: Vec<Part<'_, '_>>) -> Changes {
     let (before, mut after) = (in_order(before), in_order(after).peekable());
-    let (mut gone, mut set) = (Vec::new(), Vec::with_capacity(after.len()));
+    let (mut removed, mut set) = (Vec::new(), Vec::with_capacity(after.len()));
     for part in before {
         while let Some(new) = after.next_if(|new| new.step < part.step) {
             set.push(added(new));
         }
         let other = after.next_if(|new| new.step == part.step);
-        let is_gone = other.is_none();
+        let is_removed = other.is_none();
         let mut inner = changes(Some(part.value), other.map(|other| other.value), part.of);
         // A removed part is itself in the removed set, so that its owners lose it.
-        inner.gone.is_member |= is_gone;
-        if !inner.gone.is_empty() {
-            gone.push((part.step.clone(), inner.gone));
+        inner.removed.is_member |= is_removed;
+        if !inner.removed.is_empty() {
+            removed.push((part.step.clone(), inner.removed));
         }
         set.push((part.step, inner.set));
     }
     set.extend(after.map(added));
     Changes {
-        gone: gone.into_iter().collect(),
+        removed: removed.into_iter().collect(),
         set: set.into_iter().collect(),
     }
 }

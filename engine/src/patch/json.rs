@@ -271,19 +271,19 @@ impl Document {
             return Ok(());
         };
         let last = path.tokens.last().map_or("", String::as_str);
-        let place = match parent {
+        let slot = match parent {
             // Contrary to the RFC, kube-apiserver lets `replace` create a missing key, and webhooks rely on that.
             Value::Object(map) => Some(map.entry(last).or_insert(Value::Null)),
             Value::Array(list) => position(last).and_then(|at| list.get_mut(at)),
             Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => None,
         };
-        let place = place.ok_or_else(|| {
+        let slot = slot.ok_or_else(|| {
             missing(&format!(
                 "replace operation does not apply: doc is missing key: {}",
                 path.text
             ))
         })?;
-        *place = value;
+        *slot = value;
         Ok(())
     }
 }

@@ -8,7 +8,7 @@ use serde_json::json;
 use skiff_api::json::items;
 use skiff_api::{Key, Kind, LabelSelector};
 
-use super::{Controller, Plan, all};
+use super::{Controller, Reconciliation, all};
 use crate::rbac::Rule;
 use crate::{Draft, Stamper, State};
 
@@ -19,14 +19,14 @@ pub(super) const CONTROLLER: Controller = Controller {
         _ => Vec::new(),
     },
     resync: |state| all(state, Kind::ClusterRole),
-    plan,
+    reconcile,
 };
 
-fn plan(state: &State, key: &Key, _: &mut Stamper) -> Plan {
-    let mut plan = Plan::default();
+fn reconcile(state: &State, key: &Key, _: &mut Stamper) -> Reconciliation {
+    let mut result = Reconciliation::default();
     let draft = state.get(key).map(Draft::of);
     let Some(draft) = draft.filter(|draft| !draft.value["aggregationRule"].is_null()) else {
-        return plan;
+        return result;
     };
     let (mut seen, mut open) = (BTreeSet::from([key]), vec![draft.value.clone()]);
     let mut rules = BTreeSet::new();
@@ -44,7 +44,7 @@ fn plan(state: &State, key: &Key, _: &mut Stamper) -> Plan {
         }
     }
     if !rules.iter().eq(&Rule::all(&draft.value)) {
-        plan.change(draft.with("rules", json!(rules)));
+        result.change(draft.with("rules", json!(rules)));
     }
-    plan
+    result
 }

@@ -14,7 +14,7 @@ use skiff_api::canary::{Auto, Counts, Phase, STATUS, Status, Step, WEIGHT};
 use skiff_api::{Kind, Object};
 
 use super::endpoint_slice::SERVICE_NAME;
-use crate::canary::{Pending, Seen, Verdict, judge};
+use crate::canary::{Pending, StepObservation, Verdict, evaluate_step};
 use crate::command::Write;
 use crate::draft::Draft;
 use crate::event::{self, Note, Severity};
@@ -23,7 +23,7 @@ use crate::state::State;
 
 /// The leader's in-memory statistics for a canary's current step.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Memory {
+pub struct CanaryStepStats {
     /// The step that these statistics belong to.
     pub step: Step,
     /// How long the leader has observed the canary at this step.
@@ -33,12 +33,12 @@ pub struct Memory {
     /// The canary's response counts during this step.
     pub canary: Counts,
     /// Whether a `CanaryWaiting` Event has already been recorded for this step.
-    pub told: bool,
+    pub wait_reported: bool,
 }
 
 /// The writes that the controller has decided on for a canary.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Steering {
+pub struct CanaryUpdate {
     /// The update to the Ingress, if any. The Event is accurate only after this write succeeds.
     pub write: Option<Write>,
     /// The write that records the Event.
@@ -62,26 +62,27 @@ pub fn auto(ingress: &Object) -> Option<Auto> {
 pub fn canary(
     state: &State,
     ingress: &Object,
-    memory: &Memory,
+    memory: &CanaryStepStats,
     stamper: &mut Stamper,
-) -> Option<Steering> {
+) -> Option<CanaryUpdate> {
     // Statistics from a different step do not apply to the current one.
     let auto = auto(ingress).filter(|auto| auto.step == memory.step)?;
-    let turn = if auto.status.is_none() {
+    let decision = if auto.status.is_none() {
         begin(state, ingress, &auto)
     } else {
-        go_on(&auto, memory)
+        decide_step(&auto, memory)
     };
-    let turn = turn.filter(|turn| turn.change.is_some() || !memory.told)?;
+    let decision =
+        decision.filter(|decision| decision.change.is_some() || !memory.wait_reported)?;
     let said = Note {
         about: ingress,
-        severity: turn.severity,
-        reason: turn.reason,
-        message: &turn.message,
+        severity: decision.severity,
+        reason: decision.reason,
+        message: &decision.message,
         source: "canary-controller",
     };
-    Some(Steering {
-        write: turn
+    Some(CanaryUpdate {
+        write: decision
             .change
             .and_then(|change| change.write(ingress, &auto.step.service, stamper)),
         said: event::record(state, &said, stamper),
@@ -89,22 +90,22 @@ pub fn canary(
 }
 
 /// A decision about a canary: an optional change to the Ingress, and the Event that reports it.
-struct Turn {
-    change: Option<Change>,
+struct CanaryDecision {
+    change: Option<AnnotationChange>,
     severity: Severity,
     reason: &'static str,
     message: String,
 }
 
 /// The new values of the canary's annotations.
-struct Change {
+struct AnnotationChange {
     weight_percent: u8,
     phase: Phase,
     /// The reason for a rollback; empty in the other phases.
     why: String,
 }
 
-impl Change {
+impl AnnotationChange {
     fn write(&self, ingress: &Object, service: &str, stamper: &Stamper) -> Option<Write> {
         let at = stamper.at().rfc3339();
         let detail = match self.phase {
@@ -124,7 +125,7 @@ impl Change {
     }
 }
 
-impl Turn {
+impl CanaryDecision {
     fn waits(message: String) -> Self {
         Self {
             change: None,
@@ -136,21 +137,21 @@ impl Turn {
 }
 
 /// Starts the canary at the weight that the user has set, or else at one step above zero.
-fn begin(state: &State, ingress: &Object, auto: &Auto) -> Option<Turn> {
+fn begin(state: &State, ingress: &Object, auto: &Auto) -> Option<CanaryDecision> {
     // Wait for ready pods. Otherwise the first requests would fail, and the canary would be rolled back permanently.
     let missing = auto
         .services()
         .find(|service| !is_ready(state, &ingress.key().namespace, service));
     if let Some(service) = missing {
         let message = format!("Service {service} has no ready endpoint yet");
-        return Some(Turn::waits(message));
+        return Some(CanaryDecision::waits(message));
     }
     let weight_percent = match auto.step.weight_percent {
         0 => auto.settings.step_percent.min(100),
         set => set,
     };
-    Some(Turn {
-        change: Some(Change {
+    Some(CanaryDecision {
+        change: Some(AnnotationChange {
             weight_percent,
             phase: Phase::Progressing,
             why: String::new(),
@@ -177,22 +178,22 @@ fn has_ready(slice: &Object) -> bool {
     })
 }
 
-fn go_on(auto: &Auto, memory: &Memory) -> Option<Turn> {
+fn decide_step(auto: &Auto, memory: &CanaryStepStats) -> Option<CanaryDecision> {
     let service = &auto.step.service;
-    let seen = Seen {
+    let seen = StepObservation {
         weight_percent: auto.step.weight_percent,
         age: memory.age,
         stable: &memory.stable,
         canary: &memory.canary,
     };
-    let (reason, severity, message, change) = match judge(&auto.settings, &seen) {
+    let (reason, severity, message, change) = match evaluate_step(&auto.settings, &seen) {
         Verdict::Wait(Pending::Young | Pending::Paused) => return None,
         Verdict::Wait(pending @ (Pending::FewRequests | Pending::Unclear(_))) => {
             // Report the wait only once the step has lasted twice its interval.
             if memory.age < auto.settings.interval * 2 {
                 return None;
             }
-            return Some(Turn::waits(words::waits(auto, pending)));
+            return Some(CanaryDecision::waits(words::waits(auto, pending)));
         }
         Verdict::Advance(weight) => (
             "CanaryAdvanced",
@@ -214,8 +215,8 @@ fn go_on(auto: &Auto, memory: &Memory) -> Option<Turn> {
         ),
     };
     let (weight_percent, phase, why) = change;
-    Some(Turn {
-        change: Some(Change {
+    Some(CanaryDecision {
+        change: Some(AnnotationChange {
             weight_percent,
             phase,
             why,

@@ -31,14 +31,14 @@ const DIRECTORY: &str = "gateway.skiff.io/acme-directory";
 #[derive(Clone, Debug, Default)]
 pub struct Certificates {
     /// Certificates that are missing or due for renewal.
-    pub lacking: Vec<Lacking>,
+    pub lacking: Vec<NeededCertificate>,
     /// Certificates that are up to date.
-    pub current: Vec<Stored>,
+    pub current: Vec<StoredCertificate>,
 }
 
 /// A Secret with a certificate that Skiff has ordered.
 #[derive(Clone, Debug)]
-pub struct Stored {
+pub struct StoredCertificate {
     /// The Secret.
     pub secret: Object,
     /// The Secret's `tls.crt`: base64-encoded PEM.
@@ -49,7 +49,7 @@ pub struct Stored {
     renew_at: Option<Millis>,
 }
 
-impl Stored {
+impl StoredCertificate {
     /// Parses a Secret; `None` if it is not managed by Skiff.
     fn read(secret: &Object) -> Option<Self> {
         let value = secret.to_value();
@@ -89,7 +89,7 @@ impl Stored {
 
 /// A certificate that needs to be ordered.
 #[derive(Clone, Debug)]
-pub struct Lacking {
+pub struct NeededCertificate {
     /// The Ingress that requests the certificate.
     pub ingress: Object,
     /// The Secret that will store the certificate.
@@ -99,14 +99,14 @@ pub struct Lacking {
     /// Why the certificate cannot be ordered, if that is the case.
     pub refused: Option<String>,
     /// The existing certificate, which stays in use until the new one is issued.
-    pub stored: Option<Stored>,
+    pub stored: Option<StoredCertificate>,
 }
 
-impl Lacking {
+impl NeededCertificate {
     /// The existing certificate that an order from `directory` replaces. It must share a host with the order and must
     /// not come from another ACME server.
     #[must_use]
-    pub fn replaced(&self, directory: &str) -> Option<&Stored> {
+    pub fn replaced(&self, directory: &str) -> Option<&StoredCertificate> {
         let stored = self.stored.as_ref()?;
         let mut hosts = stored.hosts.split(',');
         let shares_a_host = hosts.any(|host| self.hosts.contains(host));
@@ -116,7 +116,7 @@ impl Lacking {
 
 /// A certificate issued by an ACME server, with its private key.
 #[derive(Clone, Debug)]
-pub struct Issued {
+pub struct IssuedCertificate {
     /// The certificate chain, as base64-encoded PEM.
     pub chain: String,
     /// The private key, as base64-encoded PEM.
@@ -133,7 +133,7 @@ pub struct Issued {
 pub fn certificates(state: &State, directory: Option<&str>, now: Millis) -> Certificates {
     let asking: Vec<&Object> = state
         .list(Kind::Ingress, None)
-        .filter(|one| asks(one))
+        .filter(|one| requests_certificate(one))
         .collect();
     if asking.is_empty() {
         return Certificates::default();
@@ -157,7 +157,7 @@ pub fn certificates(state: &State, directory: Option<&str>, now: Millis) -> Cert
             match named.get(&secret) {
                 None if !name.is_empty() => {
                     named.insert(secret.clone(), hosts.clone());
-                    let stored = state.get(&secret).and_then(Stored::read);
+                    let stored = state.get(&secret).and_then(StoredCertificate::read);
                     match stored {
                         Some(stored) if is_current(&stored, &hosts, directory, now) => {
                             found.current.push(stored)
@@ -169,13 +169,13 @@ pub fn certificates(state: &State, directory: Option<&str>, now: Millis) -> Cert
                         }
                     }
                 }
-                Some(first) if !hosts.is_subset(first) => found.lacking.push(Lacking {
+                Some(first) if !hosts.is_subset(first) => found.lacking.push(NeededCertificate {
                     ingress: ingress.clone(),
                     secret,
                     hosts,
                     refused: Some(format!(
                         "the Secret is already used for {}; choose another secretName",
-                        words(first)
+                        host_list(first)
                     )),
                     stored: None,
                 }),
@@ -186,18 +186,18 @@ pub fn certificates(state: &State, directory: Option<&str>, now: Millis) -> Cert
     found
 }
 
-fn asks(ingress: &Object) -> bool {
-    let is_going = ingress.meta().deletion.is_some();
-    !is_going && ingress.to_value()["metadata"]["annotations"][ACME] == "true"
+fn requests_certificate(ingress: &Object) -> bool {
+    let is_deleted = ingress.meta().deletion.is_some();
+    !is_deleted && ingress.to_value()["metadata"]["annotations"][ACME] == "true"
 }
 
 fn is_current(
-    stored: &Stored,
+    stored: &StoredCertificate,
     hosts: &BTreeSet<String>,
     directory: Option<&str>,
     now: Millis,
 ) -> bool {
-    stored.hosts == words(hosts)
+    stored.hosts == host_list(hosts)
         && stored.renew_at.is_some_and(|at| now < at)
         && !directory.is_some_and(|directory| stored.is_not_from(directory))
 }
@@ -206,14 +206,14 @@ fn lacking(
     state: &State,
     (ingress, hosts): (&Object, BTreeSet<String>),
     secret: Key,
-    stored: Option<Stored>,
-) -> Lacking {
+    stored: Option<StoredCertificate>,
+) -> NeededCertificate {
     let refused = if stored.is_none() && state.get(&secret).is_some() {
         Some("the Secret already exists and was not created by Skiff".to_owned())
     } else {
         refusal(state, ingress, &hosts)
     };
-    Lacking {
+    NeededCertificate {
         ingress: ingress.clone(),
         secret,
         hosts,
@@ -251,7 +251,7 @@ fn refusal(state: &State, ingress: &Object, hosts: &BTreeSet<String>) -> Option<
     })
 }
 
-fn words(hosts: &BTreeSet<String>) -> String {
+fn host_list(hosts: &BTreeSet<String>) -> String {
     let hosts: Vec<&str> = hosts.iter().map(String::as_str).collect();
     hosts.join(",")
 }
@@ -261,8 +261,8 @@ fn words(hosts: &BTreeSet<String>) -> String {
 #[must_use]
 pub fn certificate(
     state: &State,
-    lacking: &Lacking,
-    issued: &Issued,
+    lacking: &NeededCertificate,
+    issued: &IssuedCertificate,
     stamper: &mut Stamper,
 ) -> Option<Write> {
     let known = state.get(&lacking.secret);
@@ -277,7 +277,7 @@ pub fn certificate(
     if known.is_some() && draft.value["metadata"]["annotations"][HOSTS].is_null() {
         return None;
     }
-    draft.annotate(HOSTS, Some(&words(&lacking.hosts)));
+    draft.annotate(HOSTS, Some(&host_list(&lacking.hosts)));
     draft.annotate(DIRECTORY, Some(&issued.directory));
     draft.annotate(RENEW_AT, Some(&issued.renew_at.rfc3339()));
     draft.value["data"] = json!({"tls.crt": issued.chain, "tls.key": issued.key});
@@ -303,9 +303,9 @@ mod tests {
 
     /// `SECRET=HOST,HOST`, and what is wrong.
     fn said(world: &World) -> Vec<String> {
-        let spell = |one: Lacking| {
+        let spell = |one: NeededCertificate| {
             let refused = one.refused.map_or(String::new(), |why| format!(": {why}"));
-            format!("{}={}{refused}", one.secret.name, words(&one.hosts))
+            format!("{}={}{refused}", one.secret.name, host_list(&one.hosts))
         };
         let all = certificates(&world.state, Some("ca"), world.now).lacking;
         all.into_iter().map(spell).collect()
@@ -324,7 +324,7 @@ mod tests {
             let lacking = certificates(&world.state, None, world.now)
                 .lacking
                 .remove(0);
-            let issued = Issued {
+            let issued = IssuedCertificate {
                 chain: "eA==".to_owned(),
                 key: "eQ==".to_owned(),
                 directory: "ca".to_owned(),

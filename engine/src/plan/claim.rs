@@ -3,7 +3,7 @@
 
 use skiff_api::{Kind, LabelSelector, Object};
 
-use super::Plan;
+use super::Reconciliation;
 use crate::draft::Draft;
 use crate::state::State;
 
@@ -15,7 +15,7 @@ pub(super) fn claim<'a>(
     owner: &'a Object,
     selector: &LabelSelector,
     kind: Kind,
-    plan: &mut Plan,
+    plan: &mut Reconciliation,
 ) -> Vec<&'a Object> {
     let uid = &owner.meta().uid;
     let mut claimed = Vec::new();

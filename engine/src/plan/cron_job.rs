@@ -8,9 +8,11 @@ use serde_json::{Value, json};
 use skiff_api::json::{annotation, flag, text};
 use skiff_api::{Key, Kind, Millis, Object};
 
-use super::deletion::{self, Haste};
+use super::deletion::{self, DeletionMode};
 use super::workload::is_deleted;
-use super::{Controller, Plan, all, controllers_of, dependents, is_open, job};
+use super::{
+    Controller, Reconciliation, accepts_new_objects, all, controllers_of, dependents, job,
+};
 use crate::admit::{Propagation, entry};
 use crate::cron::{Schedule, zone};
 use crate::event::{self, Note, Severity};
@@ -27,47 +29,48 @@ pub(super) const CONTROLLER: Controller = Controller {
         _ => Vec::new(),
     },
     resync: |state| all(state, Kind::CronJob),
-    plan,
+    reconcile,
 };
 
 /// The working state of one pass over a CronJob.
-struct Timer<'a> {
+struct CronJobPass<'a> {
     state: &'a State,
     owner: &'a Object,
     draft: Draft,
     stamper: &'a mut Stamper,
-    plan: Plan,
+    result: Reconciliation,
 }
 
-fn plan(state: &State, key: &Key, stamper: &mut Stamper) -> Plan {
+fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation {
     let Some(owner) = state
         .get(key)
-        .filter(|owner| !is_deleted(owner) && is_open(state, &key.namespace))
+        .filter(|owner| !is_deleted(owner) && accepts_new_objects(state, &key.namespace))
     else {
-        return Plan::default();
+        return Reconciliation::default();
     };
-    let mut timer = Timer {
+    let mut pass = CronJobPass {
         state,
         owner,
         draft: Draft::of(owner),
         stamper,
-        plan: Plan::default(),
+        result: Reconciliation::default(),
     };
-    let active = timer.review();
-    let started = timer
+    let active = pass.review();
+    let started = pass
         .due()
-        .map(|at| timer.start(at, &active))
+        .map(|at| pass.start(at, &active))
         .unwrap_or_default();
-    let Timer {
-        draft, mut plan, ..
-    } = timer;
-    plan.writes
+    let CronJobPass {
+        draft, mut result, ..
+    } = pass;
+    result
+        .writes
         .extend(draft.write().into_iter().chain(started).reduce(Write::and));
-    plan.again_if_written(stamper.at());
-    plan
+    result.requeue_if_written(stamper.at());
+    result
 }
 
-impl<'a> Timer<'a> {
+impl<'a> CronJobPass<'a> {
     /// Updates the status from the Jobs, and deletes Jobs beyond the history limits. Returns the unfinished scheduled
     /// Jobs.
     fn review(&mut self) -> Vec<&'a Object> {
@@ -98,7 +101,7 @@ impl<'a> Timer<'a> {
             *left -= 1;
             if *left < 0 {
                 let write = self.delete(job);
-                self.plan.writes.extend(write);
+                self.result.writes.extend(write);
             }
         }
         let status = entry(&mut self.draft.value, "status");
@@ -121,12 +124,12 @@ impl<'a> Timer<'a> {
             .time("/status/lastScheduleTime")
             .unwrap_or(self.owner.meta().created);
         let (last, next) = schedule.around(since, self.stamper.at());
-        self.plan.again_at = next;
+        self.result.requeue_at = next;
         let (at, deadline) = (last?, spec["startingDeadlineSeconds"].as_u64());
         let late = self.stamper.at().since(at).as_secs();
         if deadline.is_some_and(|deadline| late > deadline) {
             let message = format!("Missed scheduled time to start a job: {}", at.rfc3339());
-            self.say_once(at, Severity::Warning, "MissSchedule", &message);
+            self.record_once(at, Severity::Warning, "MissSchedule", &message);
             return None;
         }
         Some(at)
@@ -143,7 +146,7 @@ impl<'a> Timer<'a> {
         );
         if spec["concurrencyPolicy"] == "Forbid" && !active.is_empty() {
             let message = "Not starting job because prior execution is running and concurrency policy is Forbid";
-            self.say_once(at, Severity::Normal, "JobAlreadyActive", message);
+            self.record_once(at, Severity::Normal, "JobAlreadyActive", message);
             return Vec::new();
         }
         self.draft.value["status"]["lastScheduleTime"] = at.rfc3339().into();
@@ -152,7 +155,7 @@ impl<'a> Timer<'a> {
             .get(&Key::new(Kind::Job, namespace, &name))
             .is_some()
         {
-            self.say_once(
+            self.record_once(
                 at,
                 Severity::Warning,
                 "FailedCreate",
@@ -167,7 +170,7 @@ impl<'a> Timer<'a> {
             .with("status", json!({}));
         job.annotate(SCHEDULED, Some(&at.rfc3339()));
         (kinds::rules(Kind::Job).default)(&mut job.value);
-        self.say_once(
+        self.record_once(
             at,
             Severity::Normal,
             "SuccessfulCreate",
@@ -186,7 +189,7 @@ impl<'a> Timer<'a> {
         deletion::delete(
             self.state,
             job,
-            Haste::Graceful,
+            DeletionMode::Graceful,
             Some(Propagation::Background),
             self.stamper,
         )
@@ -197,7 +200,7 @@ impl<'a> Timer<'a> {
     }
 
     /// Records an Event, unless an identical one was recorded at or after `since`.
-    fn say_once(&mut self, since: Millis, severity: Severity, reason: &str, message: &str) {
+    fn record_once(&mut self, since: Millis, severity: Severity, reason: &str, message: &str) {
         let note = Note {
             about: self.owner,
             severity,
@@ -206,7 +209,7 @@ impl<'a> Timer<'a> {
             source: "cronjob-controller",
         };
         if event::last_recorded(self.state, &note) < Some(since) {
-            self.plan.note(self.state, &note, self.stamper);
+            self.result.note(self.state, &note, self.stamper);
         }
     }
 }

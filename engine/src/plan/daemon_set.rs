@@ -10,10 +10,10 @@ use serde_json::{Value, json};
 use skiff_api::json::{flag, items, text};
 use skiff_api::{Key, Kind, Object};
 
-use super::workload::revisions::{self, LABEL, Revision};
+use super::workload::revisions::{self, LABEL, TemplateRevision};
 use super::workload::{self, Workload, has_ended, is_deleted, is_ready, reload};
 use super::{Controller, all};
-use crate::schedule::daemon::{Welcome, welcome};
+use crate::schedule::daemon::{DaemonEligibility, daemon_eligibility};
 use crate::share::{Round, scaled};
 use crate::{Change, State};
 
@@ -32,7 +32,7 @@ pub(super) const CONTROLLER: Controller = Controller {
     name: "daemon_set",
     wakes,
     resync: |state| all(state, Kind::DaemonSet),
-    plan: workload::plan,
+    reconcile: workload::reconcile,
 };
 
 fn wakes(state: &State, change: &Change) -> Vec<Key> {
@@ -48,7 +48,7 @@ fn wakes(state: &State, change: &Change) -> Vec<Key> {
 }
 
 /// A node that should run a pod of the DaemonSet, with the DaemonSet's pods on it.
-struct Post<'a> {
+struct NodePods<'a> {
     node: &'a str,
     /// The oldest active pod of the latest revision.
     new: Option<&'a Object>,
@@ -58,8 +58,8 @@ struct Post<'a> {
     spare: Vec<&'a Object>,
 }
 
-impl<'a> Post<'a> {
-    fn new(node: &'a str, mut pods: Vec<&'a Object>, latest: &Revision) -> Self {
+impl<'a> NodePods<'a> {
+    fn new(node: &'a str, mut pods: Vec<&'a Object>, latest: &TemplateRevision) -> Self {
         pods.sort_by_key(|pod| pod.meta().created);
         let mut take = |is_new| {
             let place = pods
@@ -84,27 +84,27 @@ pub(super) fn decide(set: &mut Workload<'_>, pods: &[&Object]) {
     let (latest, _) = revisions::sync(set, pods);
     let mut spec = latest.template["spec"].clone();
     tolerate(&mut spec);
-    let welcome = welcome(&spec);
+    let welcome = daemon_eligibility(&spec);
     let mut strays: BTreeMap<String, Vec<&Object>> = BTreeMap::new();
     for pod in pods {
         strays.entry(node_of(pod)).or_default().push(pod);
     }
-    let (mut posts, mut kept) = (Vec::new(), 0);
+    let (mut targets, mut kept) = (Vec::new(), 0);
     for node in set.state.list(Kind::Node, None) {
         let name = &*node.key().name;
         match welcome(node) {
-            Welcome::Wanted => posts.push(Post::new(
+            DaemonEligibility::Wanted => targets.push(NodePods::new(
                 name,
                 strays.remove(name).unwrap_or_default(),
                 &latest,
             )),
-            Welcome::Kept => kept += usize::from(strays.remove(name).is_some()),
-            Welcome::Unwanted => {}
+            DaemonEligibility::Kept => kept += usize::from(strays.remove(name).is_some()),
+            DaemonEligibility::Unwanted => {}
         }
     }
-    if set.is_acting() {
+    if set.may_change_pods() {
         strays.values().flatten().for_each(|pod| set.delete(pod));
-        for node in roll(set, &posts) {
+        for node in roll(set, &targets) {
             let mut pod = set.next_pod("").with_label(LABEL, &latest.label);
             let spec = &mut pod.value["spec"];
             tolerate(spec);
@@ -116,8 +116,8 @@ pub(super) fn decide(set: &mut Workload<'_>, pods: &[&Object]) {
             }
         }
     }
-    report(set, &posts, kept + strays.len());
-    set.plan.again_if_written(set.now());
+    report(set, &targets, kept + strays.len());
+    set.result.requeue_if_written(set.now());
 }
 
 fn tolerate(spec: &mut Value) {
@@ -143,9 +143,9 @@ fn node_of(pod: &Object) -> String {
 }
 
 /// Advances the rollout: deletes surplus and outdated pods, and returns the nodes that need a new pod.
-fn roll<'a>(set: &mut Workload<'_>, posts: &[Post<'a>]) -> Vec<&'a str> {
+fn roll<'a>(set: &mut Workload<'_>, targets: &[NodePods<'a>]) -> Vec<&'a str> {
     let strategy = &set.spec["updateStrategy"];
-    let nodes = i64::try_from(posts.len()).unwrap_or(i64::MAX);
+    let nodes = i64::try_from(targets.len()).unwrap_or(i64::MAX);
     let bound = |name| {
         strategy["rollingUpdate"]
             .get(name)
@@ -153,32 +153,32 @@ fn roll<'a>(set: &mut Workload<'_>, posts: &[Post<'a>]) -> Vec<&'a str> {
     };
     let surges = bound("maxSurge") > 0;
     let mut left = bound(if surges { "maxSurge" } else { "maxUnavailable" });
-    for post in posts {
-        let is_down = !post.serving().is_some_and(|pod| set.is_available(pod));
+    for node_pods in targets {
+        let is_down = !node_pods.serving().is_some_and(|pod| set.is_available(pod));
         left -= i64::from(if surges {
-            post.old.and(post.new).is_some()
+            node_pods.old.and(node_pods.new).is_some()
         } else {
             is_down
         });
     }
-    let mut lacking = Vec::new();
-    for post in posts {
-        for pod in &post.spare {
+    let mut need_pod = Vec::new();
+    for node_pods in targets {
+        for pod in &node_pods.spare {
             if !has_ended(pod) || set.may_replace(pod) {
                 set.delete(pod);
             }
         }
-        match (post.old, post.new) {
-            (None, None) if post.spare.is_empty() => lacking.push(post.node),
+        match (node_pods.old, node_pods.new) {
+            (None, None) if node_pods.spare.is_empty() => need_pod.push(node_pods.node),
             (Some(old), Some(new)) if set.is_available(new) || !is_ready(old) => set.delete(old),
             (Some(old), None) if strategy["type"] != "OnDelete" => {
                 let is_up = set.is_available(old);
-                if is_up && (left <= 0 || !post.spare.is_empty()) {
+                if is_up && (left <= 0 || !node_pods.spare.is_empty()) {
                     continue;
                 }
                 left -= i64::from(is_up);
                 if surges && is_up {
-                    lacking.push(post.node)
+                    need_pod.push(node_pods.node)
                 } else {
                     set.delete(old)
                 }
@@ -186,16 +186,16 @@ fn roll<'a>(set: &mut Workload<'_>, posts: &[Post<'a>]) -> Vec<&'a str> {
             (None | Some(_), _) => {}
         }
     }
-    lacking
+    need_pod
 }
 
-fn report(set: &mut Workload<'_>, posts: &[Post<'_>], misplaced: usize) {
-    let serving = || posts.iter().filter_map(Post::serving);
+fn report(set: &mut Workload<'_>, targets: &[NodePods<'_>], misplaced: usize) {
+    let serving = || targets.iter().filter_map(NodePods::serving);
     let available = serving().filter(|pod| set.is_available(pod)).count();
-    let updated = posts
+    let updated = targets
         .iter()
-        .filter(|post| post.new.is_some() && post.old.is_none());
-    set.report("desiredNumberScheduled", Some(posts.len()));
+        .filter(|node_pods| node_pods.new.is_some() && node_pods.old.is_none());
+    set.report("desiredNumberScheduled", Some(targets.len()));
     set.report("currentNumberScheduled", Some(serving().count()));
     set.report(
         "numberReady",
@@ -204,5 +204,5 @@ fn report(set: &mut Workload<'_>, posts: &[Post<'_>], misplaced: usize) {
     set.report("numberMisscheduled", Some(misplaced));
     set.count("updatedNumberScheduled", updated.count());
     set.count("numberAvailable", available);
-    set.count("numberUnavailable", posts.len() - available);
+    set.count("numberUnavailable", targets.len() - available);
 }

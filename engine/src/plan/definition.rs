@@ -3,8 +3,8 @@
 
 use skiff_api::{Key, Kind};
 
-use super::deletion::{self, Haste};
-use super::{Controller, Plan, all, garbage};
+use super::deletion::{self, DeletionMode};
+use super::{Controller, Reconciliation, all, garbage};
 use crate::admit;
 use crate::apply::Change;
 use crate::command::Write;
@@ -21,7 +21,7 @@ pub(super) const CONTROLLER: Controller = Controller {
     name: "definition",
     wakes,
     resync: |state| all(state, Kind::CustomResourceDefinition),
-    plan,
+    reconcile,
 };
 
 fn wakes(state: &State, change: &Change) -> Vec<Key> {
@@ -31,19 +31,19 @@ fn wakes(state: &State, change: &Change) -> Vec<Key> {
         kind if kind.is_custom() => definition_key(kind),
         _ => return Vec::new(),
     };
-    let is_ending = state
+    let is_terminating = state
         .get(&definition)
         .is_some_and(|object| object.meta().deletion.is_some());
-    is_ending.then_some(definition).into_iter().collect()
+    is_terminating.then_some(definition).into_iter().collect()
 }
 
-fn plan(state: &State, key: &Key, stamper: &mut Stamper) -> Plan {
-    let mut plan = Plan::default();
+fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation {
+    let mut result = Reconciliation::default();
     let ending = state
         .get(key)
         .filter(|object| object.meta().deletion.is_some());
     let Some(definition) = ending else {
-        return plan;
+        return result;
     };
     let kind = definition.definition().map(|defined| defined.kind);
     let mut objects = kind
@@ -51,29 +51,30 @@ fn plan(state: &State, key: &Key, stamper: &mut Stamper) -> Plan {
         .flat_map(|kind| state.list(kind, None))
         .peekable();
     if objects.peek().is_some() {
-        let deletions = objects
-            .filter_map(|object| deletion::delete(state, object, Haste::Graceful, None, stamper));
-        plan.writes.extend(deletions.take(BURST));
-        plan.again_if_written(stamper.at());
-        return plan;
+        let deletions = objects.filter_map(|object| {
+            deletion::delete(state, object, DeletionMode::Graceful, None, stamper)
+        });
+        result.writes.extend(deletions.take(BURST));
+        result.requeue_if_written(stamper.at());
+        return result;
     }
     // Collect dependents now: once the definition is gone, the garbage collector cannot tell that an owner of this
     // kind was deleted.
     if let Some(kind) = kind {
-        plan = garbage::dependents_of(state, kind, stamper);
+        result = garbage::dependents_of(state, kind, stamper);
     }
-    if !plan.writes.is_empty() {
-        plan.again_if_written(stamper.at());
-        return plan;
+    if !result.writes.is_empty() {
+        result.requeue_if_written(stamper.at());
+        return result;
     }
     let mut draft = Draft::of(definition);
     draft.retain("finalizers", |finalizer| finalizer != CLEANUP);
-    if admit::is_gone(&draft.clone().object()) {
-        plan.writes.push(Write::remove(definition));
+    if admit::is_removable(&draft.clone().object()) {
+        result.writes.push(Write::remove(definition));
     } else {
-        plan.change(draft);
+        result.change(draft);
     }
-    plan
+    result
 }
 
 #[cfg(test)]
@@ -114,7 +115,7 @@ mod tests {
         let mut stamper = Stamper::new(skiff_api::Millis(0), 7);
         let mut passes = 0;
         loop {
-            let writes = plan(&state, definition.key(), &mut stamper).writes;
+            let writes = reconcile(&state, definition.key(), &mut stamper).writes;
             if writes.is_empty() {
                 break;
             }

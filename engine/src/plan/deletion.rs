@@ -16,24 +16,24 @@ const USER: &str = "system:serviceaccount:kube-system:controller";
 
 /// The grace period to use for a deletion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Haste {
+pub(crate) enum DeletionMode {
     /// The object's own grace period.
     Graceful,
     /// No grace period, because no agent is left to stop the pod.
-    AtOnce,
+    Immediate,
 }
 
 /// The write that deletes an object; `None` if it is already being deleted or deletion is not allowed.
 pub(crate) fn delete(
     state: &State,
     object: &Object,
-    haste: Haste,
+    mode: DeletionMode,
     propagation: Option<Propagation>,
     stamper: &mut Stamper,
 ) -> Option<Write> {
-    let grace_seconds = match haste {
-        Haste::Graceful => None,
-        Haste::AtOnce => Some(0),
+    let grace_seconds = match mode {
+        DeletionMode::Graceful => None,
+        DeletionMode::Immediate => Some(0),
     };
     let options = DeleteOptions {
         grace_seconds,
@@ -76,15 +76,15 @@ pub(crate) fn disrupted(deletion: Write, reason: &str, message: &str, now: Milli
 
 /// The write that deletes a pod with its own grace period.
 pub(crate) fn delete_pod(state: &State, pod: &Object, stamper: &mut Stamper) -> Option<Write> {
-    delete(state, pod, Haste::Graceful, None, stamper)
+    delete(state, pod, DeletionMode::Graceful, None, stamper)
 }
 
 /// Removes a finalizer, and removes the object if that completes its deletion.
-pub(crate) fn let_go(object: &Object, finalizer: &str) -> Write {
+pub(crate) fn remove_finalizer(object: &Object, finalizer: &str) -> Write {
     let mut draft = Draft::of(object);
     draft.retain("finalizers", |entry| entry != finalizer);
     let freed = draft.object();
-    if admit::is_gone(&freed) {
+    if admit::is_removable(&freed) {
         Write::remove(object)
     } else {
         Write::replace(object, freed)

@@ -16,7 +16,7 @@ use skiff_api::{Key, Kind, Object};
 
 use self::rollout::Rollout;
 use super::workload::{adopters, reload, selector};
-use super::{Controller, Plan, all, controller_key, controllers_of, is_open};
+use super::{Controller, Reconciliation, accepts_new_objects, all, controller_key, controllers_of};
 use crate::apply::Change;
 use crate::stamp::Stamper;
 use crate::state::State;
@@ -28,7 +28,7 @@ pub(super) const CONTROLLER: Controller = Controller {
     name: "deployment",
     wakes,
     resync: |state| all(state, Kind::Deployment),
-    plan,
+    reconcile,
 };
 
 fn wakes(state: &State, change: &Change) -> Vec<Key> {
@@ -57,27 +57,30 @@ fn of_pod(state: &State, change: &Change) -> Vec<Key> {
         .collect()
 }
 
-fn plan(state: &State, key: &Key, stamper: &mut Stamper) -> Plan {
-    let mut plan = Plan::default();
+fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation {
+    let mut result = Reconciliation::default();
     let Some(deployment) = state.get(key) else {
-        return plan;
+        return result;
     };
-    plan.writes.extend(reload::plan(state, deployment, stamper));
-    let Some(mut rollout) = Rollout::read(state, deployment, &mut plan) else {
-        plan.again_if_written(stamper.at());
-        return plan;
+    result
+        .writes
+        .extend(reload::reconcile(state, deployment, stamper));
+    let Some(mut rollout) = Rollout::read(state, deployment, &mut result) else {
+        result.requeue_if_written(stamper.at());
+        return result;
     };
-    let deciding = deployment.meta().deletion.is_none() && is_open(state, &key.namespace);
+    let deciding =
+        deployment.meta().deletion.is_none() && accepts_new_objects(state, &key.namespace);
     if deciding && !rollout.decide(stamper) {
-        rollout.report_collision(stamper.at(), &mut plan);
-        return plan;
+        rollout.report_collision(stamper.at(), &mut result);
+        return result;
     }
-    rollout.report(deciding, stamper.at(), &mut plan);
+    rollout.report(deciding, stamper.at(), &mut result);
     if deciding && !rollout.is_paused() {
-        rollback::decide(&mut rollout, stamper, &mut plan);
+        rollback::decide(&mut rollout, stamper, &mut result);
     }
-    rollout.write(stamper, &mut plan);
-    plan
+    rollout.write(stamper, &mut result);
+    result
 }
 
 #[cfg(test)]

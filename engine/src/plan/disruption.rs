@@ -5,7 +5,7 @@ use serde_json::json;
 use skiff_api::{Key, Kind};
 
 use super::condition::{self, Condition};
-use super::{Controller, Plan, all};
+use super::{Controller, Reconciliation, all};
 use crate::budget::Budget;
 use crate::{Change, Draft, Stamper, State};
 
@@ -13,7 +13,7 @@ pub(super) const CONTROLLER: Controller = Controller {
     name: "disruption",
     wakes,
     resync: |state| all(state, Kind::PodDisruptionBudget),
-    plan,
+    reconcile,
 };
 
 fn wakes(state: &State, change: &Change) -> Vec<Key> {
@@ -28,10 +28,10 @@ fn wakes(state: &State, change: &Change) -> Vec<Key> {
     }
 }
 
-fn plan(state: &State, key: &Key, stamper: &mut Stamper) -> Plan {
-    let mut plan = Plan::default();
+fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation {
+    let mut result = Reconciliation::default();
     let Some(object) = state.get(key) else {
-        return plan;
+        return result;
     };
     let (budget, draft) = (Budget::read(state, object), Draft::of(object));
     let allowed = (budget.healthy - budget.needed).max(0);
@@ -62,6 +62,6 @@ fn plan(state: &State, key: &Key, stamper: &mut Stamper) -> Plan {
         },
         stamper.at(),
     );
-    plan.change(draft.with("status", report));
-    plan
+    result.change(draft.with("status", report));
+    result
 }

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use skiff_api::{Key, Kind, Object};
 
 use super::endpoint_slice::{MANAGED_BY, Port, SERVICE_NAME, SLICE_MAX, name};
-use super::{Controller, Plan, all, is_open};
+use super::{Controller, Reconciliation, accepts_new_objects, all};
 use crate::apply::Change;
 use crate::command::Write;
 use crate::draft::Draft;
@@ -26,7 +26,7 @@ pub(super) const CONTROLLER: Controller = Controller {
     name: "endpoint_mirror",
     wakes,
     resync: |state| all(state, Kind::Endpoints),
-    plan,
+    reconcile,
 };
 
 fn wakes(_state: &State, change: &Change) -> Vec<Key> {
@@ -50,11 +50,11 @@ fn mirrored(slice: &Object) -> Option<Key> {
     Some(Key::new(Kind::Endpoints, &slice.key().namespace, name))
 }
 
-fn plan(state: &State, key: &Key, stamper: &mut Stamper) -> Plan {
-    let mut plan = Plan::default();
+fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation {
+    let mut result = Reconciliation::default();
     let Some(endpoints) = state.get(key) else {
         // The garbage collector deletes the slices of deleted Endpoints.
-        return plan;
+        return result;
     };
     let mut old = slices(state, endpoints);
     let contents = if is_to_be_mirrored(state, endpoints) {
@@ -64,9 +64,9 @@ fn plan(state: &State, key: &Key, stamper: &mut Stamper) -> Plan {
     };
     let mut names = BTreeSet::new();
     for content in contents {
-        let draft = match take_fitting(&mut old, &content) {
+        let draft = match take_best_match(&mut old, &content) {
             Some(slice) => Draft::of(slice),
-            None if is_open(state, &key.namespace) => {
+            None if accepts_new_objects(state, &key.namespace) => {
                 let name = name(state, endpoints, &mut names);
                 Draft::new(Kind::EndpointSlice, &key.namespace, &name, stamper)
                     .with_meta("generateName", format!("{}-", key.name).into())
@@ -74,10 +74,10 @@ fn plan(state: &State, key: &Key, stamper: &mut Stamper) -> Plan {
             }
             None => continue,
         };
-        plan.change(write(draft, endpoints, content));
+        result.change(write(draft, endpoints, content));
     }
-    plan.writes.extend(old.into_iter().map(Write::remove));
-    plan
+    result.writes.extend(old.into_iter().map(Write::remove));
+    result
 }
 
 fn is_to_be_mirrored(state: &State, endpoints: &Object) -> bool {
@@ -99,14 +99,14 @@ fn slices<'a>(state: &'a State, endpoints: &Object) -> Vec<&'a Object> {
 }
 
 /// The desired contents of one slice.
-struct Content {
+struct MirroredSlice {
     family: &'static str,
     ports: Vec<Port>,
     endpoints: Vec<Value>,
 }
 
 /// Groups the addresses into slices by address family and ports. Subsets with the same ports are merged.
-fn contents(endpoints: &Value) -> Vec<Content> {
+fn contents(endpoints: &Value) -> Vec<MirroredSlice> {
     let mut groups: BTreeMap<(&str, Vec<Port>), Vec<Value>> = BTreeMap::new();
     for subset in endpoints["subsets"].as_array().into_iter().flatten() {
         let ports = Port::all(&subset["ports"]);
@@ -121,7 +121,7 @@ fn contents(endpoints: &Value) -> Vec<Content> {
     }
     let mut contents = Vec::new();
     for ((family, ports), endpoints) in groups {
-        let chunks = endpoints.chunks(SLICE_MAX).map(|chunk| Content {
+        let chunks = endpoints.chunks(SLICE_MAX).map(|chunk| MirroredSlice {
             family,
             ports: ports.clone(),
             endpoints: chunk.to_vec(),
@@ -153,7 +153,10 @@ fn endpoint(address: &Value, ready: bool) -> Value {
 
 /// Removes and returns the existing slice that best fits `content`. It must have the same address family. Equal ports
 /// are preferred, then the most addresses in common.
-fn take_fitting<'a>(slices: &mut Vec<&'a Object>, content: &Content) -> Option<&'a Object> {
+fn take_best_match<'a>(
+    slices: &mut Vec<&'a Object>,
+    content: &MirroredSlice,
+) -> Option<&'a Object> {
     let wanted: BTreeSet<&str> = content.endpoints.iter().filter_map(ip).collect();
     let fitness = |value: &Value| {
         let endpoints = value["endpoints"].as_array().into_iter().flatten();
@@ -171,7 +174,7 @@ fn ip(endpoint: &Value) -> Option<&str> {
     endpoint["addresses"][0].as_str()
 }
 
-fn write(draft: Draft, endpoints: &Object, content: Content) -> Draft {
+fn write(draft: Draft, endpoints: &Object, content: MirroredSlice) -> Draft {
     let mut labels = endpoints.to_value()["metadata"]["labels"].clone();
     if !labels.is_object() {
         labels = json!({});

@@ -16,7 +16,7 @@ use skiff_api::{Key, Kind, Object};
 pub(super) use members::{Group, Member, Port, groups};
 pub(super) use place::SLICE_MAX;
 
-use super::{Controller, Plan, all, is_open};
+use super::{Controller, Reconciliation, accepts_new_objects, all};
 use crate::apply::Change;
 use crate::draft::Draft;
 use crate::stamp::{Stamper, digest, letters};
@@ -38,11 +38,11 @@ pub(super) const CONTROLLER: Controller = Controller {
     name: "endpoint_slice",
     wakes,
     resync: |state| all(state, Kind::Service),
-    plan,
+    reconcile,
 };
 
 fn wakes(state: &State, change: &Change) -> Vec<Key> {
-    let mut keys = concerned(state, change);
+    let mut keys = affected_services(state, change);
     if change.key().kind == Kind::EndpointSlice {
         let sides = [&change.was, &change.now].into_iter().flatten();
         keys.extend(sides.filter(|slice| is_ours(slice)).filter_map(service_of));
@@ -51,12 +51,13 @@ fn wakes(state: &State, change: &Change) -> Vec<Key> {
 }
 
 /// The Services whose endpoints or ports may be affected by a change.
-pub(super) fn concerned(state: &State, change: &Change) -> Vec<Key> {
+pub(super) fn affected_services(state: &State, change: &Change) -> Vec<Key> {
     match change.key().kind {
         Kind::Service => vec![change.key().clone()],
         Kind::Pod => {
             let sides = [change.was.as_ref(), change.now.as_ref()];
-            if change.was.as_ref().map(facts) == change.now.as_ref().map(facts) {
+            if change.was.as_ref().map(endpoint_fields) == change.now.as_ref().map(endpoint_fields)
+            {
                 return Vec::new();
             }
             let services = state.list(Kind::Service, Some(&change.key().namespace));
@@ -70,7 +71,7 @@ pub(super) fn concerned(state: &State, change: &Change) -> Vec<Key> {
 }
 
 /// The pod fields that affect its endpoint. Changes to other fields are ignored.
-fn facts(pod: &Object) -> impl PartialEq + '_ {
+fn endpoint_fields(pod: &Object) -> impl PartialEq + '_ {
     let meta = pod.meta();
     let view = pod.pod().map(|view| {
         let ended = view.phase.is_terminal();
@@ -96,36 +97,36 @@ fn service_of(slice: &Object) -> Option<Key> {
     Some(Key::new(Kind::Service, &slice.key().namespace, name))
 }
 
-fn plan(state: &State, key: &Key, stamper: &mut Stamper) -> Plan {
-    let mut plan = Plan::default();
+fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation {
+    let mut result = Reconciliation::default();
     let Some(service) = state.get(key) else {
         // The garbage collector deletes the slices of a deleted Service.
-        return plan;
+        return result;
     };
     let slices = slices(state, service);
     let selected = service
         .service()
         .is_some_and(|view| !view.selector.is_empty());
     if !selected && slices.is_empty() {
-        return plan;
+        return result;
     }
     let value = service.to_value();
     let groups = groups(state, service, &value["spec"]);
     let drafts: Vec<Draft> = slices.iter().map(|slice| Draft::of(slice)).collect();
     let mut names: BTreeSet<String> = BTreeSet::new();
-    for (slice, content) in place::place(&drafts, groups) {
+    for (slice, content) in place::assign(&drafts, groups) {
         let draft = match slice.and_then(|index| drafts.get(index)) {
             Some(draft) => draft.clone(),
-            None if is_open(state, &key.namespace) => {
+            None if accepts_new_objects(state, &key.namespace) => {
                 let name = name(state, service, &mut names);
                 Draft::new(Kind::EndpointSlice, &key.namespace, &name, stamper)
                     .with_meta("generateName", format!("{}-", key.name).into())
             }
             None => continue,
         };
-        plan.change(write(draft, service, &value, &content));
+        result.change(write(draft, service, &value, &content));
     }
-    plan
+    result
 }
 
 /// The slices that this controller manages for a Service, sorted by name. Includes slices that lost either their owner
@@ -142,7 +143,7 @@ fn slices<'a>(state: &'a State, service: &Object) -> Vec<&'a Object> {
 
 /// Generates an unused slice name, deterministically from the owner's uid and the existing names. Two passes over the
 /// same state, on any server, therefore cannot create duplicate slices.
-pub(super) fn name(state: &State, owner: &Object, made: &mut BTreeSet<String>) -> String {
+pub(super) fn name(state: &State, owner: &Object, generated: &mut BTreeSet<String>) -> String {
     let key = owner.key();
     let prefix = key.name.get(..NAME_PREFIX_MAX).unwrap_or(&key.name);
     let uid = owner.meta().uid.as_str().as_bytes();
@@ -154,7 +155,7 @@ pub(super) fn name(state: &State, owner: &Object, made: &mut BTreeSet<String>) -
     loop {
         let name = draw(n);
         let taken = Key::new(Kind::EndpointSlice, &key.namespace, &name);
-        if state.get(&taken).is_none() && made.insert(name.clone()) {
+        if state.get(&taken).is_none() && generated.insert(name.clone()) {
             return name;
         }
         n += 1;
@@ -162,7 +163,7 @@ pub(super) fn name(state: &State, owner: &Object, made: &mut BTreeSet<String>) -
 }
 
 /// Sets the labels, owner, endpoints and ports of a slice's draft.
-fn write(draft: Draft, service: &Object, value: &Value, content: &place::Content) -> Draft {
+fn write(draft: Draft, service: &Object, value: &Value, content: &place::SliceContent) -> Draft {
     let mut labels = value["metadata"]["labels"].clone();
     if !labels.is_object() {
         labels = json!({});

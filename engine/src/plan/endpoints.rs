@@ -7,9 +7,9 @@
 use serde_json::{Map, Value, json};
 use skiff_api::{Key, Kind, Object};
 
-use super::deletion::{self, Haste};
-use super::endpoint_slice::{Group, HEADLESS, Member, Port, concerned, groups};
-use super::{Controller, Plan, all, is_open};
+use super::deletion::{self, DeletionMode};
+use super::endpoint_slice::{Group, HEADLESS, Member, Port, affected_services, groups};
+use super::{Controller, Reconciliation, accepts_new_objects, all};
 use crate::apply::Change;
 use crate::draft::Draft;
 use crate::stamp::Stamper;
@@ -29,7 +29,7 @@ pub(super) const CONTROLLER: Controller = Controller {
     name: "endpoints",
     wakes,
     resync: |state| all(state, Kind::Service),
-    plan,
+    reconcile,
 };
 
 fn wakes(state: &State, change: &Change) -> Vec<Key> {
@@ -39,32 +39,32 @@ fn wakes(state: &State, change: &Change) -> Vec<Key> {
         // Endpoints may be created before their Service. Do not reconcile them then, which would delete them.
         return state.get(&service).map(|_| service).into_iter().collect();
     }
-    concerned(state, change)
+    affected_services(state, change)
 }
 
-fn plan(state: &State, key: &Key, stamper: &mut Stamper) -> Plan {
-    let mut plan = Plan::default();
+fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation {
+    let mut result = Reconciliation::default();
     let own = Key::new(Kind::Endpoints, &key.namespace, &key.name);
     let old = state.get(&own);
     let Some(service) = state.get(key) else {
-        let delete = |old| deletion::delete(state, old, Haste::Graceful, None, stamper);
-        plan.writes.extend(old.and_then(delete));
-        return plan;
+        let delete = |old| deletion::delete(state, old, DeletionMode::Graceful, None, stamper);
+        result.writes.extend(old.and_then(delete));
+        return result;
     };
     let selects = |service: &Object| service.service().is_some_and(|s| !s.selector.is_empty());
     if !selects(service) {
-        return plan;
+        return result;
     }
     let draft = match old {
         Some(old) => Draft::of(old),
-        None if !is_open(state, &key.namespace) => return plan,
+        None if !accepts_new_objects(state, &key.namespace) => return result,
         None => Draft::new(Kind::Endpoints, &key.namespace, &key.name, stamper),
     };
     let value = service.to_value();
     let groups = groups(state, service, &value["spec"]);
     let publish = value["spec"]["publishNotReadyAddresses"] == true;
-    plan.change(write(draft, service, &value, &groups, publish));
-    plan
+    result.change(write(draft, service, &value, &groups, publish));
+    result
 }
 
 fn write(
@@ -82,7 +82,7 @@ fn write(
     if value["spec"]["clusterIP"] == "None" {
         labels[HEADLESS] = "".into();
     }
-    let mut room = ADDRESSES_MAX;
+    let mut remaining = ADDRESSES_MAX;
     let listed = |member: &&Member<'_>| publish || !member.terminating;
     let all: usize = groups
         .iter()
@@ -91,8 +91,8 @@ fn write(
     let subsets: Vec<Value> = groups
         .iter()
         .filter_map(|(ports, members)| {
-            let members: Vec<_> = members.iter().filter(listed).take(room).collect();
-            room -= members.len();
+            let members: Vec<_> = members.iter().filter(listed).take(remaining).collect();
+            remaining -= members.len();
             (!members.is_empty()).then(|| subset(ports, &members))
         })
         .collect();

@@ -6,7 +6,7 @@ use skiff_api::json::items;
 use skiff_api::volume::claim_name;
 use skiff_api::{Key, Kind, Object, Phase, Status};
 
-use super::{Controller, Plan, controllers_of};
+use super::{Controller, Reconciliation, controllers_of};
 use crate::admit::{self, Request, Stamp};
 use crate::event::{self, Note, Severity};
 use crate::ownership::Writer;
@@ -26,7 +26,7 @@ pub(super) const CONTROLLER: Controller = Controller {
         let pods = state.list(Kind::Pod, None).filter(|pod| needs_claims(pod));
         pods.map(|pod| pod.key().clone()).collect()
     },
-    plan,
+    reconcile,
 };
 
 fn needs_claims(pod: &Object) -> bool {
@@ -35,10 +35,10 @@ fn needs_claims(pod: &Object) -> bool {
         && mentions(pod, "volumeClaimTemplate")
 }
 
-fn plan(state: &State, key: &Key, stamper: &mut Stamper) -> Plan {
-    let mut plan = Plan::default();
+fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation {
+    let mut result = Reconciliation::default();
     let Some(pod) = state.get(key).filter(|pod| needs_claims(pod)) else {
-        return plan;
+        return result;
     };
     let value = pod.to_value();
     for volume in items(&value, "/spec/volumes") {
@@ -62,7 +62,7 @@ fn plan(state: &State, key: &Key, stamper: &mut Stamper) -> Plan {
             Some(_) => format!("claim {name} already exists and is not owned by this pod"),
             None => match claim(state, pod, &name, template, stamper) {
                 Ok(claim) => {
-                    plan.writes.push(Write::create(claim));
+                    result.writes.push(Write::create(claim));
                     continue;
                 }
                 Err(refusal) => refusal.message,
@@ -76,10 +76,10 @@ fn plan(state: &State, key: &Key, stamper: &mut Stamper) -> Plan {
             source: SOURCE,
         };
         if event::last_recorded(state, &note).is_none() {
-            plan.note(state, &note, stamper);
+            result.note(state, &note, stamper);
         }
     }
-    plan
+    result
 }
 
 fn claim(

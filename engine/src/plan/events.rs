@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use skiff_api::{Key, Kind, Millis, Object};
 
-use super::{Controller, Plan, all};
+use super::{Controller, Reconciliation, all};
 use crate::command::Write;
 use crate::stamp::Stamper;
 use crate::state::State;
 
 /// How long an Event is kept after it was last seen, as in Kubernetes.
-const KEPT: Duration = Duration::from_secs(3600);
+const EVENT_TTL: Duration = Duration::from_secs(3600);
 /// The minimum interval between passes. An Event may outlive its expiry by this much.
-const PAUSE: Duration = Duration::from_secs(60);
+const MIN_INTERVAL: Duration = Duration::from_secs(60);
 /// The maximum number of Events deleted by one command.
 const BURST: usize = 1000;
 
@@ -24,37 +24,40 @@ pub(super) const CONTROLLER: Controller = Controller {
     // Only the passing of time creates work here: a new Event is never the next one to expire.
     wakes: |_, _| Vec::new(),
     resync: |state| all(state, Kind::Namespace),
-    plan,
+    reconcile,
 };
 
-fn plan(state: &State, key: &Key, stamper: &mut Stamper) -> Plan {
+fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation {
     let now = stamper.at();
-    let mut plan = Plan::default();
-    let mut next = now.after(KEPT);
-    let crowded = crowded(state.list(Kind::Event, Some(&key.name)), BYTES_MAX);
+    let mut result = Reconciliation::default();
+    let mut next = now.after(EVENT_TTL);
+    let crowded = overflow_cutoff(state.list(Kind::Event, Some(&key.name)), BYTES_MAX);
     for event in state.list(Kind::Event, Some(&key.name)) {
-        if plan.writes.len() == BURST {
+        if result.writes.len() == BURST {
             next = now;
             break;
         }
-        let ends = ends(event, now);
+        let ends = expiry(event, now);
         if ends <= now || crowded.is_some_and(|until| event.meta().created <= until) {
-            plan.writes.push(Write::remove(event));
+            result.writes.push(Write::remove(event));
         } else {
             next = next.min(ends);
         }
     }
-    let full = plan.writes.len() == BURST;
-    plan.look_again(if full {
+    let full = result.writes.len() == BURST;
+    result.requeue(if full {
         now
     } else {
-        next.max(now.after(PAUSE))
+        next.max(now.after(MIN_INTERVAL))
     });
-    plan
+    result
 }
 
 /// If the Events exceed `bytes_max`, the creation time up to which they must be deleted so that the rest fit.
-fn crowded<'a>(events: impl Iterator<Item = &'a Object>, bytes_max: usize) -> Option<Millis> {
+fn overflow_cutoff<'a>(
+    events: impl Iterator<Item = &'a Object>,
+    bytes_max: usize,
+) -> Option<Millis> {
     let mut sizes: Vec<(Millis, usize)> = events
         .map(|event| (event.meta().created, event.body().len()))
         .collect();
@@ -72,8 +75,8 @@ fn crowded<'a>(events: impl Iterator<Item = &'a Object>, bytes_max: usize) -> Op
 }
 
 /// When an Event expires. Checks the creation time first, to avoid parsing recent Events.
-fn ends(event: &Object, now: Millis) -> Millis {
-    let created = event.meta().created.after(KEPT);
+fn expiry(event: &Object, now: Millis) -> Millis {
+    let created = event.meta().created.after(EVENT_TTL);
     if created > now {
         return created;
     }
@@ -85,8 +88,8 @@ fn ends(event: &Object, now: Millis) -> Millis {
         .and_then(Millis::parse);
     let last = times.into_iter().chain([series]).flatten().max();
     // Clients set these timestamps, so ignore one that is far in the future.
-    let last = last.filter(|last| *last <= now.after(KEPT));
-    last.map_or(created, |last| last.after(KEPT))
+    let last = last.filter(|last| *last <= now.after(EVENT_TTL));
+    last.map_or(created, |last| last.after(EVENT_TTL))
 }
 
 #[cfg(test)]
@@ -109,7 +112,7 @@ mod tests {
         let hour = 3600;
         // seen last in this second, and when it goes, looked at after two hours
         for (last, expected) in [(0, hour), (hour, 2 * hour), (99 * hour, hour)] {
-            let ends = ends(&event(0, last), Millis(2 * hour * 1000));
+            let ends = expiry(&event(0, last), Millis(2 * hour * 1000));
             assert_eq!(ends, Millis(expected * 1000), "{last}");
         }
     }
@@ -118,7 +121,7 @@ mod tests {
     fn the_oldest_events_make_room() {
         let events: Vec<Object> = (0..10).map(|second| event(second, second)).collect();
         let bytes = events[0].body().len();
-        let crowded = |bytes_max| crowded(events.iter(), bytes_max);
+        let crowded = |bytes_max| overflow_cutoff(events.iter(), bytes_max);
         assert_eq!(crowded(10 * bytes), None);
         assert_eq!(crowded(4 * bytes), Some(Millis(5000)));
     }

@@ -41,16 +41,16 @@ const SYSTEM_PATHS: [&str; 15] = [
 
 /// The exclusive data of a pod template, by volume name.
 #[derive(Clone, Debug)]
-pub(super) struct Exclusive(Vec<(String, Data)>);
+pub(super) struct ExclusiveData(Vec<(String, Data)>);
 
 /// The reason why a replacement pod is not created yet.
-pub(super) struct Wait {
+pub(super) struct ReplacementWait {
     pub(super) severity: Severity,
     reason: &'static str,
     message: String,
 }
 
-impl Wait {
+impl ReplacementWait {
     pub(super) fn condition(&self) -> Condition<'_> {
         Condition {
             kind: REPLACEMENT_WAITING,
@@ -61,7 +61,7 @@ impl Wait {
     }
 }
 
-impl Exclusive {
+impl ExclusiveData {
     /// Finds the exclusive data of a pod or pod template.
     pub(super) fn of(state: &State, namespace: &str, template: &Value) -> Self {
         let listed = template["metadata"]["annotations"][EXCLUSIVE_VOLUMES].as_str();
@@ -111,12 +111,15 @@ impl Exclusive {
     }
 
     /// Describes the first lost or terminating pod that may still be writing the data.
-    pub(super) fn wait<'a>(&self, pods: impl Iterator<Item = &'a Object>) -> Option<Wait> {
+    pub(super) fn wait<'a>(
+        &self,
+        pods: impl Iterator<Item = &'a Object>,
+    ) -> Option<ReplacementWait> {
         let mut away = pods.filter(|pod| is_lost(pod) || is_deleted(pod));
         let (pod, data) = away.find_map(|pod| Some((pod, self.held_by(pod)?)))?;
         let (name, node) = (&pod.key().name, pod.pod()?.node.as_deref()?);
         if !is_lost(pod) {
-            return Some(Wait {
+            return Some(ReplacementWait {
                 severity: Severity::Normal,
                 reason: "PodTerminating",
                 message: format!(
@@ -135,7 +138,7 @@ impl Exclusive {
                 "To replace it on another node, without that data, run `skiff delete pod {name} -n {namespace}`"
             )
         };
-        Some(Wait {
+        Some(ReplacementWait {
             severity: Severity::Warning,
             reason: "NodeUnavailable",
             message: format!(

@@ -13,8 +13,8 @@ use std::time::Duration;
 use skiff_api::fence::{Grant, LEASE, MARGIN};
 use skiff_api::{Key, Kind, Millis, NOT_READY, NodeView, Object, Uid};
 
-use super::deletion::{self, Haste};
-use super::node_health::UNREADY_PATIENCE;
+use super::deletion::{self, DeletionMode};
+use super::node_health::UNREADY_TIMEOUT;
 use super::workload::may_run;
 use crate::event::{self, Note, Severity};
 use crate::{Stamper, State, Write};
@@ -26,7 +26,7 @@ pub(super) fn is_fenced(pod: &Object) -> bool {
 /// The leases granted in one leader term. A pod seen for the first time counts as just renewed, which covers any lease
 /// granted by an earlier leader.
 #[derive(Debug, Default)]
-pub struct Grantor(BTreeMap<Uid, Lease>);
+pub struct LeaseGrantor(BTreeMap<Uid, Lease>);
 
 #[derive(Debug)]
 struct Lease {
@@ -39,24 +39,24 @@ struct Lease {
 
 /// The result of one fencing pass.
 #[derive(Debug, Default)]
-pub struct Fencing {
+pub struct FencingPass {
     /// The lease grants to send, by node name.
     pub grants: BTreeMap<Arc<str>, Grant>,
     /// The writes, which must be proposed in this term and before the next pass.
     pub writes: Vec<Write>,
 }
 
-impl Grantor {
+impl LeaseGrantor {
     /// Runs one pass. `sent` holds the send time of each node's last heartbeat, on that node's clock. `state` must come
     /// from a linearizable read that began after those heartbeats arrived. `now` is the leader's monotonic clock.
-    pub fn plan(
+    pub fn reconcile(
         &mut self,
         state: &State,
         sent: &BTreeMap<String, Duration>,
         now: Duration,
         stamper: &mut Stamper,
-    ) -> Fencing {
-        let (mut before, mut fencing) = (std::mem::take(&mut self.0), Fencing::default());
+    ) -> FencingPass {
+        let (mut before, mut fencing) = (std::mem::take(&mut self.0), FencingPass::default());
         for pod in state.fenced_pods().filter(|pod| may_run(pod)) {
             let Some((name, node)) = node_of(state, pod) else {
                 continue;
@@ -73,7 +73,7 @@ impl Grantor {
                 extension,
             });
             lease.extension = extension;
-            let news = sent
+            let new_heartbeat = sent
                 .get(&**name)
                 .filter(|sent| lease.answered != Some(**sent));
             let is_stranded = !node.ready
@@ -81,7 +81,7 @@ impl Grantor {
                 && pod.pod().is_some_and(|view| view.stranded);
             let should_leave =
                 (is_stranded || is_broken(node, stamper.at())) && has_ready_node(state);
-            if let Some(sent) = news.filter(|_| !should_leave) {
+            if let Some(sent) = new_heartbeat.filter(|_| !should_leave) {
                 (lease.answered, lease.renewed) = (Some(*sent), now);
                 let grant = fencing.grants.entry(Arc::clone(name)).or_default();
                 grant.sent = *sent;
@@ -117,7 +117,7 @@ fn is_broken(node: &NodeView, now: Millis) -> bool {
         .iter()
         .filter(|taint| &*taint.key == NOT_READY)
         .filter_map(|taint| taint.added);
-    !node.ready && since.any(|since| since.after(UNREADY_PATIENCE) <= now)
+    !node.ready && since.any(|since| since.after(UNREADY_TIMEOUT) <= now)
 }
 
 fn remove(state: &State, pod: &Object, node: &str, stamper: &mut Stamper) -> Option<Write> {
@@ -125,7 +125,7 @@ fn remove(state: &State, pod: &Object, node: &str, stamper: &mut Stamper) -> Opt
         "Fenced",
         &format!("The pod's fencing lease has expired, so node {node} no longer runs it"),
     );
-    let write = deletion::delete(state, pod, Haste::AtOnce, None, stamper)?;
+    let write = deletion::delete(state, pod, DeletionMode::Immediate, None, stamper)?;
     let note = Note {
         about: pod,
         severity: Severity::Warning,

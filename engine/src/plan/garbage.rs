@@ -9,8 +9,8 @@ use std::collections::BTreeSet;
 
 use skiff_api::{Key, Kind, Object, Owner, Scope, Uid};
 
-use super::deletion::{self, Haste, let_go};
-use super::{Controller, Plan};
+use super::deletion::{self, DeletionMode, remove_finalizer};
+use super::{Controller, Reconciliation};
 use crate::admit::Propagation;
 use crate::apply::Change;
 
@@ -28,7 +28,7 @@ pub(super) const CONTROLLER: Controller = Controller {
     name: "garbage",
     wakes,
     resync,
-    plan,
+    reconcile,
 };
 
 fn wakes(state: &State, change: &Change) -> Vec<Key> {
@@ -44,7 +44,7 @@ fn wakes(state: &State, change: &Change) -> Vec<Key> {
         (was, Some(now)) => {
             let owners = |object: &Object| object.meta().owners.clone();
             let new_owners = was.as_ref().map(owners) != Some(owners(now));
-            if waits(now).is_some() || (new_owners && !now.meta().owners.is_empty()) {
+            if pending_propagation(now).is_some() || (new_owners && !now.meta().owners.is_empty()) {
                 keys.push(now.key().clone());
             }
         }
@@ -56,7 +56,11 @@ fn wakes(state: &State, change: &Change) -> Vec<Key> {
             .owners
             .iter()
             .filter_map(|owner| state.owner_key(object, owner));
-        keys.extend(owners.filter(|key| state.get(key).is_some_and(|o| waits(o).is_some())));
+        keys.extend(owners.filter(|key| {
+            state
+                .get(key)
+                .is_some_and(|o| pending_propagation(o).is_some())
+        }));
     }
     keys
 }
@@ -64,8 +68,8 @@ fn wakes(state: &State, change: &Change) -> Vec<Key> {
 fn resync(state: &State) -> Vec<Key> {
     let concerned = |object: &&Object| {
         let mut owners = object.meta().owners.iter();
-        waits(object).is_some()
-            || owners.any(|owner| standing(state, object, owner) == Standing::Gone)
+        pending_propagation(object).is_some()
+            || owners.any(|owner| owner_state(state, object, owner) == OwnerState::Gone)
     };
     state
         .objects()
@@ -74,24 +78,24 @@ fn resync(state: &State) -> Vec<Key> {
         .collect()
 }
 
-fn plan(state: &State, key: &Key, stamper: &mut Stamper) -> Plan {
-    let mut plan = Plan::default();
+fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation {
+    let mut result = Reconciliation::default();
     let Some(object) = state.get(key) else {
-        return plan;
+        return result;
     };
-    match waits(object) {
-        Some(Propagation::Orphan) => orphan(state, object, stamper, &mut plan),
-        Some(Propagation::Foreground) => foreground(state, object, stamper, &mut plan),
+    match pending_propagation(object) {
+        Some(Propagation::Orphan) => orphan(state, object, stamper, &mut result),
+        Some(Propagation::Foreground) => foreground(state, object, stamper, &mut result),
         Some(Propagation::Background) => {}
-        None if object.meta().deletion.is_none() => collect(state, object, stamper, &mut plan),
+        None if object.meta().deletion.is_none() => collect(state, object, stamper, &mut result),
         None => {}
     }
-    plan
+    result
 }
 
 /// Garbage-collects the dependents of deleted owners of `kind`.
-pub(super) fn dependents_of(state: &State, kind: Kind, stamper: &mut Stamper) -> Plan {
-    let mut plan = Plan::default();
+pub(super) fn dependents_of(state: &State, kind: Kind, stamper: &mut Stamper) -> Reconciliation {
+    let mut result = Reconciliation::default();
     for object in state
         .objects()
         .filter(|object| object.meta().deletion.is_none())
@@ -101,15 +105,15 @@ pub(super) fn dependents_of(state: &State, kind: Kind, stamper: &mut Stamper) ->
             .owners
             .iter()
             .filter_map(|owner| state.owner_key(object, owner));
-        if plan.writes.len() < BURST && owners.any(|owner| owner.kind == kind) {
-            collect(state, object, stamper, &mut plan);
+        if result.writes.len() < BURST && owners.any(|owner| owner.kind == kind) {
+            collect(state, object, stamper, &mut result);
         }
     }
-    plan
+    result
 }
 
 /// The propagation policy that an object being deleted is waiting for, according to its finalizers.
-fn waits(object: &Object) -> Option<Propagation> {
+fn pending_propagation(object: &Object) -> Option<Propagation> {
     object.meta().deletion?;
     object
         .meta()
@@ -124,18 +128,18 @@ fn waits(object: &Object) -> Option<Propagation> {
 
 /// The state of an owner, as it affects a dependent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Standing {
+enum OwnerState {
     /// The owner exists, or its existence cannot be checked.
-    Solid,
+    Live,
     /// The owner is being deleted in the foreground and waits for its dependents.
     Waiting,
     /// The owner no longer exists.
     Gone,
 }
 
-fn standing(state: &State, object: &Object, owner: &Owner) -> Standing {
+fn owner_state(state: &State, object: &Object, owner: &Owner) -> OwnerState {
     let Some(key) = state.owner_key(object, owner) else {
-        return Standing::Solid;
+        return OwnerState::Live;
     };
     let unreachable =
         key.kind.info().scope == Scope::Namespaced && object.key().namespace.is_empty();
@@ -143,69 +147,71 @@ fn standing(state: &State, object: &Object, owner: &Owner) -> Standing {
         .get(&key)
         .filter(|found| found.meta().uid == owner.uid)
     {
-        Some(found) if waits(found) == Some(Propagation::Foreground) => Standing::Waiting,
-        Some(_) => Standing::Solid,
-        None if unreachable => Standing::Solid,
-        None => Standing::Gone,
+        Some(found) if pending_propagation(found) == Some(Propagation::Foreground) => {
+            OwnerState::Waiting
+        }
+        Some(_) => OwnerState::Live,
+        None if unreachable => OwnerState::Live,
+        None => OwnerState::Gone,
     }
 }
 
 /// Deletes an object whose owners are all gone. If a live owner remains, only removes the dangling owner references.
-fn collect(state: &State, object: &Object, stamper: &mut Stamper, plan: &mut Plan) {
+fn collect(state: &State, object: &Object, stamper: &mut Stamper, result: &mut Reconciliation) {
     let owners = &object.meta().owners;
     let count = |wanted| {
         owners
             .iter()
-            .filter(|o| standing(state, object, o) == wanted)
+            .filter(|o| owner_state(state, object, o) == wanted)
             .count()
     };
-    let gone = count(Standing::Gone);
+    let gone = count(OwnerState::Gone);
     if gone == 0 {
         return;
     }
     if gone == owners.len() {
-        plan.writes.extend(deletion::delete(
+        result.writes.extend(deletion::delete(
             state,
             object,
-            Haste::Graceful,
+            DeletionMode::Graceful,
             None,
             stamper,
         ));
-    } else if count(Standing::Solid) > 0 {
+    } else if count(OwnerState::Live) > 0 {
         let lost = owners
             .iter()
-            .filter(|o| standing(state, object, o) == Standing::Gone);
+            .filter(|o| owner_state(state, object, o) == OwnerState::Gone);
         let draft = lost.fold(Draft::of(object), |draft, owner| {
             draft.released_by(&owner.uid)
         });
-        plan.change(draft);
+        result.change(draft);
     }
 }
 
 /// Removes the owner's references from its dependents, and then removes its `orphan` finalizer.
-fn orphan(state: &State, owner: &Object, stamper: &Stamper, plan: &mut Plan) {
+fn orphan(state: &State, owner: &Object, stamper: &Stamper, result: &mut Reconciliation) {
     let uid = &owner.meta().uid;
     for dependent in state.owned_by(uid).take(BURST) {
-        plan.change(Draft::of(dependent).released_by(uid));
+        result.change(Draft::of(dependent).released_by(uid));
     }
-    plan.again_if_written(stamper.at());
-    if plan.writes.is_empty() {
-        plan.writes.push(let_go(owner, ORPHAN));
+    result.requeue_if_written(stamper.at());
+    if result.writes.is_empty() {
+        result.writes.push(remove_finalizer(owner, ORPHAN));
     }
 }
 
 /// Deletes the owner's dependents, and removes its finalizer once no blocking dependent remains.
-fn foreground(state: &State, owner: &Object, stamper: &mut Stamper, plan: &mut Plan) {
+fn foreground(state: &State, owner: &Object, stamper: &mut Stamper, result: &mut Reconciliation) {
     let uid = &owner.meta().uid;
     // Ignore objects in other namespaces: they cannot have this owner, even if they name its uid.
     let namespace = &owner.key().namespace;
-    let is_near = |one: &&Object| namespace.is_empty() || one.key().namespace == *namespace;
-    let dependents: Vec<&Object> = state.owned_by(uid).filter(is_near).collect();
+    let in_scope = |one: &&Object| namespace.is_empty() || one.key().namespace == *namespace;
+    let dependents: Vec<&Object> = state.owned_by(uid).filter(in_scope).collect();
     for dependent in dependents
         .iter()
         .filter(|object| object.meta().deletion.is_none())
     {
-        if plan.writes.len() == BURST {
+        if result.writes.len() == BURST {
             break;
         }
         let mut others = dependent
@@ -213,24 +219,24 @@ fn foreground(state: &State, owner: &Object, stamper: &mut Stamper, plan: &mut P
             .owners
             .iter()
             .filter(|other| other.uid != *uid);
-        if others.any(|other| standing(state, dependent, other) == Standing::Solid) {
-            plan.change(Draft::of(dependent).released_by(uid));
+        if others.any(|other| owner_state(state, dependent, other) == OwnerState::Live) {
+            result.change(Draft::of(dependent).released_by(uid));
             continue;
         }
         let has_own = state.owned_by(&dependent.meta().uid).next().is_some();
         let propagation = has_own.then_some(Propagation::Foreground);
-        plan.writes.extend(deletion::delete(
+        result.writes.extend(deletion::delete(
             state,
             dependent,
-            Haste::Graceful,
+            DeletionMode::Graceful,
             propagation,
             stamper,
         ));
     }
-    plan.again_if_written(stamper.at());
+    result.requeue_if_written(stamper.at());
     let blocks = |dependent: &&Object| blocks(dependent, uid) && !waits_for(state, dependent, uid);
     if !dependents.iter().any(blocks) {
-        plan.writes.push(let_go(owner, FOREGROUND));
+        result.writes.push(remove_finalizer(owner, FOREGROUND));
     }
 }
 
@@ -249,7 +255,8 @@ fn waits_for(state: &State, object: &Object, owner: &Uid) -> bool {
         if uid == owner {
             return true;
         }
-        if waits(object) == Some(Propagation::Foreground) && seen.insert(uid.clone()) {
+        if pending_propagation(object) == Some(Propagation::Foreground) && seen.insert(uid.clone())
+        {
             ahead.extend(state.owned_by(uid).filter(|next| blocks(next, uid)));
         }
     }

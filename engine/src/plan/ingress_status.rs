@@ -19,7 +19,7 @@ use crate::stamp::Stamper;
 use crate::state::State;
 
 /// The addresses or host names at which clients reach gateways, each with its ports.
-pub type Reached = BTreeMap<String, BTreeSet<u16>>;
+pub type GatewayAddresses = BTreeMap<String, BTreeSet<u16>>;
 
 /// The Event message for an Ingress without an address. It mentions approval because unapproved gateways do not report.
 const NO_GATEWAY: &str = "No gateway is available for this Ingress. Start an agent with --gateway, and approve it: `skiff label \
@@ -28,7 +28,11 @@ const NO_GATEWAY: &str = "No gateway is available for this Ingress. Start an age
 /// The writes that publish these addresses on every Ingress that Skiff serves, and remove them from all others. Records
 /// an Event on an Ingress that moved to another class, has no existing class, or has no gateway.
 #[must_use]
-pub fn ingress_statuses(state: &State, reached: &Reached, stamper: &mut Stamper) -> Vec<Write> {
+pub fn ingress_statuses(
+    state: &State,
+    reached: &GatewayAddresses,
+    stamper: &mut Stamper,
+) -> Vec<Write> {
     let here: Vec<Value> = reached.iter().map(entry).collect();
     let listed = ingress_class::list(state);
     let classes = ingress_class::read(&listed);
@@ -36,19 +40,22 @@ pub fn ingress_statuses(state: &State, reached: &Reached, stamper: &mut Stamper)
     for ingress in state.list(Kind::Ingress, None) {
         let mut draft = Draft::of(ingress);
         let why = elsewhere(ingress_class::named(&draft.value), &classes);
-        let is_nobodys = matches!(why, Some(Elsewhere::Unknown(_) | Elsewhere::NoDefault));
+        let has_no_controller = matches!(why, Some(Elsewhere::Unknown(_) | Elsewhere::NoDefault));
         let why = why.map(|why| format!("Skiff's gateways do not serve this Ingress: {why}"));
         let note = why.as_deref().map(|why| not_served(ingress, why));
         let known = draft.value["status"]["loadBalancer"]["ingress"].as_array();
         let known = known.map_or(&[][..], Vec::as_slice);
         let wanted = if why.is_none() { &here[..] } else { &[] };
-        if let Some(note) = note.filter(|_| is_nobodys && known.is_empty())
-            && super::is_open(state, &ingress.key().namespace)
+        if let Some(note) = note.filter(|_| has_no_controller && known.is_empty())
+            && super::accepts_new_objects(state, &ingress.key().namespace)
             && event::last_recorded(state, &note).is_none()
         {
             writes.push(event::record(state, &note, stamper));
         }
-        if why.is_none() && here.is_empty() && super::is_open(state, &ingress.key().namespace) {
+        if why.is_none()
+            && here.is_empty()
+            && super::accepts_new_objects(state, &ingress.key().namespace)
+        {
             let note = Note {
                 reason: "NoGateway",
                 ..not_served(ingress, NO_GATEWAY)
@@ -131,7 +138,7 @@ mod tests {
 
     /// Lets the plan do what it likes, and nothing more the second time.
     fn settle(world: &mut World, reached: &[(&str, u16)]) {
-        let mut wanted = Reached::new();
+        let mut wanted = GatewayAddresses::new();
         for (address, port) in reached {
             let ports = wanted.entry((*address).to_owned()).or_default();
             ports.insert(*port);
@@ -164,8 +171,8 @@ mod tests {
             settle(&mut world, reached);
             assert_eq!(statuses(&world), expected);
         }
-        assert!(world.said("NotServed").is_empty());
-        assert_eq!(world.said("NoGateway"), [NO_GATEWAY; 2]);
+        assert!(world.event_messages("NotServed").is_empty());
+        assert_eq!(world.event_messages("NoGateway"), [NO_GATEWAY; 2]);
     }
 
     #[test]
@@ -184,7 +191,10 @@ mod tests {
             world.put(moved);
             settle(&mut world, &[("10.0.0.1", 80)]);
             assert_eq!(
-                (statuses(&world).as_str(), world.said("NotServed").len()),
+                (
+                    statuses(&world).as_str(),
+                    world.event_messages("NotServed").len()
+                ),
                 ("a=", 1)
             );
         }
@@ -204,7 +214,7 @@ mod tests {
         // The gateway's address may have changed at the same time.
         settle(&mut world, &[("10.0.0.7", 80)]);
         assert_eq!(statuses(&world), "a=10.0.0.7:80 b=");
-        let said = world.said("NotServed");
+        let said = world.event_messages("NotServed");
         assert_eq!(said.len(), 1, "{said:?}");
         let why = "it names no class, and no IngressClass is the default";
         assert!(said[0].contains(why), "{said:?}");

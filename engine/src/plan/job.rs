@@ -18,9 +18,9 @@ use skiff_api::{Key, Kind, Millis, Object};
 
 use self::tally::Tally;
 use super::condition::{self, Condition};
-use super::deletion::{self, Haste, let_go};
+use super::deletion::{self, DeletionMode, remove_finalizer};
 use super::workload::{self, BURST, BURST_BYTES, Workload, has_ended, is_deleted, is_ready};
-use super::{Controller, Plan, all, controller_key};
+use super::{Controller, Reconciliation, all, controller_key};
 use crate::admit::Propagation;
 use crate::event::Severity;
 use crate::{Change, Stamper, State, Write};
@@ -34,7 +34,7 @@ pub(super) const CONTROLLER: Controller = Controller {
     name: "job",
     wakes,
     resync,
-    plan,
+    reconcile,
 };
 
 fn wakes(state: &State, change: &Change) -> Vec<Key> {
@@ -94,50 +94,50 @@ fn number(of: &Value, field: &str) -> Option<usize> {
     of[field].as_u64()?.try_into().ok()
 }
 
-fn plan(state: &State, key: &Key, stamper: &mut Stamper) -> Plan {
-    let mut plan = Plan::default();
+fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation {
+    let mut result = Reconciliation::default();
     match state.get(key) {
         Some(job) if key.kind == Kind::Job && !is_deleted(job) => {
-            return workload::plan(state, key, stamper);
+            return workload::reconcile(state, key, stamper);
         }
         Some(pod) if key.kind == Kind::Pod && is_stray(state, pod) => {
-            plan.writes.push(let_go(pod, TRACKING))
+            result.writes.push(remove_finalizer(pod, TRACKING))
         }
         Some(_) | None => {}
     }
-    plan
+    result
 }
 
-pub(super) fn decide(mut job: Workload<'_>, pods: &[&Object]) -> Plan {
+pub(super) fn decide(mut job: Workload<'_>, pods: &[&Object]) -> Reconciliation {
     if let Some(end) = end(&job.draft.value) {
         let ended = condition::time(end, "lastTransitionTime").unwrap_or_default();
         return expire(job, pods, ended);
     }
     if !is_ours(job.spec) {
-        return job.plan;
+        return job.result;
     }
     let mut tally = Tally::read(&job);
-    let over = pods
+    let to_count = pods
         .iter()
-        .filter(|pod| is_tracked(pod) && !run::holds_place(&job, pod));
+        .filter(|pod| is_tracked(pod) && !run::counts_as_active(&job, pod));
     let mut bytes = 0;
     let fits = |pod: &&Object| {
         let before = bytes;
         bytes += pod.body().len();
         before < BURST_BYTES
     };
-    let over: Vec<&Object> = over.copied().take(BURST).take_while(fits).collect();
-    over.iter().for_each(|pod| tally.count(&job, pod));
+    let to_count: Vec<&Object> = to_count.copied().take(BURST).take_while(fits).collect();
+    to_count.iter().for_each(|pod| tally.count(&job, pod));
     tally.write(&mut job);
     let running: Vec<&Object> = pods
         .iter()
         .copied()
         .filter(|pod| workload::may_run(pod))
         .collect();
-    if verdict::reach(&mut job, &tally, &running) {
-        run::dismiss(&mut job, &running);
+    if verdict::record_outcome(&mut job, &tally, &running) {
+        run::delete_uncounted(&mut job, &running);
         // Do not wait for deleted pods on unreachable nodes: they may never report that they have terminated.
-        if over.is_empty()
+        if to_count.is_empty()
             && running
                 .iter()
                 .all(|pod| is_deleted(pod) && workload::is_lost(pod))
@@ -145,8 +145,8 @@ pub(super) fn decide(mut job: Workload<'_>, pods: &[&Object]) -> Plan {
             verdict::conclude(&mut job);
         }
     } else if is_suspended(&mut job) {
-        run::dismiss(&mut job, &running);
-    } else if over.is_empty() && job.is_acting() && queue::admits(&mut job) {
+        run::delete_uncounted(&mut job, &running);
+    } else if to_count.is_empty() && job.may_change_pods() && queue::admits(&mut job) {
         if job.draft.value["status"]["startTime"].is_null() {
             job.report("startTime", Some(job.now().rfc3339()));
         }
@@ -155,18 +155,18 @@ pub(super) fn decide(mut job: Workload<'_>, pods: &[&Object]) -> Plan {
     report(&mut job, &running);
     let (now, unchanged) = (
         job.now(),
-        (!over.is_empty()).then(|| Write::unchanged(job.owner)),
+        (!to_count.is_empty()).then(|| Write::unchanged(job.owner)),
     );
-    let (mut plan, draft) = job.finish();
-    let counted = over.iter().map(|pod| let_go(pod, TRACKING));
-    plan.writes.extend(
+    let (mut result, draft) = job.finish();
+    let counted = to_count.iter().map(|pod| remove_finalizer(pod, TRACKING));
+    result.writes.extend(
         draft
             .write()
             .or(unchanged)
             .map(|status| counted.fold(status, Write::and)),
     );
-    plan.again_if_written(now);
-    plan
+    result.requeue_if_written(now);
+    result
 }
 
 fn report(job: &mut Workload<'_>, running: &[&Object]) {
@@ -202,25 +202,25 @@ fn is_suspended(job: &mut Workload<'_>) -> bool {
 }
 
 /// Deletes a Job `ttlSecondsAfterFinished` after it has finished.
-fn expire(mut job: Workload<'_>, pods: &[&Object], ended: Millis) -> Plan {
+fn expire(mut job: Workload<'_>, pods: &[&Object], ended: Millis) -> Reconciliation {
     let late = pods
         .iter()
         .filter(|pod| is_tracked(pod) && (has_ended(pod) || is_deleted(pod)));
-    job.plan
+    job.result
         .writes
-        .extend(late.take(BURST).map(|pod| let_go(pod, TRACKING)));
+        .extend(late.take(BURST).map(|pod| remove_finalizer(pod, TRACKING)));
     let life = job.spec["ttlSecondsAfterFinished"]
         .as_u64()
         .map(Duration::from_secs);
     if life.is_some_and(|life| job.is_due(ended.after(life))) {
         let with_pods = Some(Propagation::Background);
-        job.plan.writes.extend(deletion::delete(
+        job.result.writes.extend(deletion::delete(
             job.state,
             job.owner,
-            Haste::Graceful,
+            DeletionMode::Graceful,
             with_pods,
             job.stamper,
         ));
     }
-    job.plan
+    job.result
 }

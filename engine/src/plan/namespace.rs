@@ -6,8 +6,8 @@ use std::time::Duration;
 use skiff_api::identity::ROOT_CA;
 use skiff_api::{Key, Kind, Object, Scope};
 
-use super::deletion::{self, Haste};
-use super::{Controller, Plan, all};
+use super::deletion::{self, DeletionMode};
+use super::{Controller, Reconciliation, all};
 use crate::admit;
 use crate::apply::Change;
 use crate::command::Write;
@@ -31,7 +31,7 @@ pub(super) const CONTROLLER: Controller = Controller {
     name: "namespace",
     wakes,
     resync: |state| all(state, Kind::Namespace),
-    plan,
+    reconcile,
 };
 
 fn wakes(state: &State, change: &Change) -> Vec<Key> {
@@ -54,27 +54,32 @@ fn wakes(state: &State, change: &Change) -> Vec<Key> {
     }
 }
 
-fn plan(state: &State, key: &Key, stamper: &mut Stamper) -> Plan {
-    let mut plan = Plan::default();
+fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation {
+    let mut result = Reconciliation::default();
     match state.get(key) {
         Some(namespace) if namespace.meta().deletion.is_some() => {
-            empty(state, namespace, stamper, &mut plan);
+            empty(state, namespace, stamper, &mut result);
         }
         Some(_) => {
-            give_account(state, &key.name, stamper, &mut plan);
-            plan.writes.extend(copy_trust(state, &key.name, stamper));
+            ensure_default_account(state, &key.name, stamper, &mut result);
+            result.writes.extend(copy_trust(state, &key.name, stamper));
         }
         None => {}
     }
-    plan
+    result
 }
 
-fn give_account(state: &State, namespace: &str, stamper: &mut Stamper, plan: &mut Plan) {
+fn ensure_default_account(
+    state: &State,
+    namespace: &str,
+    stamper: &mut Stamper,
+    result: &mut Reconciliation,
+) {
     if state
         .get(&Key::new(Kind::ServiceAccount, namespace, ACCOUNT))
         .is_none()
     {
-        plan.change(Draft::new(
+        result.change(Draft::new(
             Kind::ServiceAccount,
             namespace,
             ACCOUNT,
@@ -83,13 +88,13 @@ fn give_account(state: &State, namespace: &str, stamper: &mut Stamper, plan: &mu
     }
 }
 
-fn empty(state: &State, namespace: &Object, stamper: &mut Stamper, plan: &mut Plan) {
+fn empty(state: &State, namespace: &Object, stamper: &mut Stamper, result: &mut Reconciliation) {
     let begins = namespace
         .meta()
         .deletion
         .map(|asked| asked.due.after(DELAY));
     if let Some(begins) = begins.filter(|begins| stamper.at() < *begins) {
-        return plan.look_again(begins);
+        return result.requeue(begins);
     }
     let kinds = state.kinds();
     let kinds = kinds.filter(|kind| kind.info().scope == Scope::Namespaced);
@@ -97,13 +102,14 @@ fn empty(state: &State, namespace: &Object, stamper: &mut Stamper, plan: &mut Pl
         .flat_map(|kind| state.list(kind, Some(&namespace.key().name)))
         .peekable();
     if content.peek().is_none() {
-        plan.writes.extend(finalize(namespace));
+        result.writes.extend(finalize(namespace));
         return;
     }
-    let deletions = content
-        .filter_map(|object| deletion::delete(state, object, Haste::Graceful, None, stamper));
-    plan.writes.extend(deletions.take(BURST));
-    plan.again_if_written(stamper.at());
+    let deletions = content.filter_map(|object| {
+        deletion::delete(state, object, DeletionMode::Graceful, None, stamper)
+    });
+    result.writes.extend(deletions.take(BURST));
+    result.requeue_if_written(stamper.at());
 }
 
 /// Removes the `kubernetes` finalizer from an empty namespace, and removes the namespace if no other finalizer remains.
@@ -113,7 +119,7 @@ fn finalize(namespace: &Object) -> Option<Write> {
     if let Some(finalizers) = finalizers.and_then(serde_json::Value::as_array_mut) {
         finalizers.retain(|finalizer| finalizer != CONTENT);
     }
-    if admit::is_gone(&draft.clone().object()) {
+    if admit::is_removable(&draft.clone().object()) {
         return Some(Write::remove(namespace));
     }
     draft.write()

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use serde_json::json;
 use skiff_api::{Key, Kind, Object};
 
-use super::{Controller, Plan};
+use super::{Controller, Reconciliation};
 use crate::apply::Change;
 use crate::draft::Draft;
 use crate::event::{self, Note, Severity};
@@ -26,7 +26,7 @@ pub(super) const CONTROLLER: Controller = Controller {
     name: "node_cidr",
     wakes,
     resync: |_| vec![all_nodes()],
-    plan,
+    reconcile,
 };
 
 /// The single key that covers all nodes. No real node has an empty name.
@@ -39,7 +39,7 @@ fn wakes(_state: &State, change: &Change) -> Vec<Key> {
         return Vec::new();
     }
     // A deleted node frees its range for a node that has none.
-    let concerned = change.now.as_ref().is_none_or(lacks);
+    let concerned = change.now.as_ref().is_none_or(needs_range);
     concerned.then(all_nodes).into_iter().collect()
 }
 
@@ -47,16 +47,16 @@ fn range(node: &Object) -> Option<&str> {
     node.node()?.pod_cidr.as_deref()
 }
 
-fn lacks(node: &Object) -> bool {
+fn needs_range(node: &Object) -> bool {
     range(node).is_none() && node.meta().deletion.is_none()
 }
 
-fn plan(state: &State, _key: &Key, stamper: &mut Stamper) -> Plan {
-    let mut plan = Plan::default();
+fn reconcile(state: &State, _key: &Key, stamper: &mut Stamper) -> Reconciliation {
+    let mut result = Reconciliation::default();
     let nodes = || state.list(Kind::Node, None);
-    let mut lacking = nodes().filter(|node| lacks(node)).peekable();
+    let mut lacking = nodes().filter(|node| needs_range(node)).peekable();
     if lacking.peek().is_none() {
-        return plan;
+        return result;
     }
     let settings = Settings::read(state);
     let taken = nodes().filter_map(|node| range(node)?.parse().ok());
@@ -67,8 +67,8 @@ fn plan(state: &State, _key: &Key, stamper: &mut Stamper) -> Plan {
     let mut free = ranges
         .filter(|range| !taken.contains(range) && !odd.iter().any(|other| other.overlaps(*range)));
     for node in lacking {
-        if plan.writes.len() == BURST {
-            plan.look_again(stamper.at());
+        if result.writes.len() == BURST {
+            result.requeue(stamper.at());
             break;
         }
         match free.next() {
@@ -77,16 +77,22 @@ fn plan(state: &State, _key: &Key, stamper: &mut Stamper) -> Plan {
                 let text = range.to_string();
                 draft.value["spec"]["podCIDR"] = text.as_str().into();
                 draft.value["spec"]["podCIDRs"] = json!([text]);
-                plan.change(draft);
+                result.change(draft);
             }
-            None => tell(state, node, &settings, stamper, &mut plan),
+            None => report_exhausted(state, node, &settings, stamper, &mut result),
         }
     }
-    plan
+    result
 }
 
 /// Records an Event that no range is free, unless that Event still exists.
-fn tell(state: &State, node: &Object, settings: &Settings, stamper: &mut Stamper, plan: &mut Plan) {
+fn report_exhausted(
+    state: &State,
+    node: &Object,
+    settings: &Settings,
+    stamper: &mut Stamper,
+    result: &mut Reconciliation,
+) {
     let message = format!(
         "Node {} has no addresses for its pods: every /{} range of {} is in use",
         node.key().name,
@@ -101,7 +107,7 @@ fn tell(state: &State, node: &Object, settings: &Settings, stamper: &mut Stamper
         source: SOURCE,
     };
     if event::last_recorded(state, &note).is_none() {
-        plan.note(state, &note, stamper);
+        result.note(state, &note, stamper);
     }
 }
 

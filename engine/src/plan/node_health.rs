@@ -21,8 +21,8 @@ use std::time::Duration;
 
 use skiff_api::{Kind, Millis, Object, json};
 
-use self::brake::Fallen;
-use super::Plan;
+use self::brake::NodeFailures;
+use super::Reconciliation;
 use super::condition::{self, Condition};
 use crate::draft::Draft;
 use crate::event::{Note, Severity};
@@ -37,7 +37,7 @@ const SOURCE: &str = "node-controller";
 
 /// A node is unreachable after this long without a heartbeat: three missed heartbeats. Failover takes up to two more
 /// seconds, and the goal is that other pods serve the traffic after five.
-pub const SILENT_AFTER: Duration = Duration::from_secs(3);
+pub const UNREACHABLE_AFTER: Duration = Duration::from_secs(3);
 
 /// A node's heartbeat is late after this long, and the node may be about to become unreachable. Nodes that are cut off
 /// at the same time send their last heartbeats within one interval; half an interval is added for transit.
@@ -45,22 +45,22 @@ const LATE_AFTER: Duration = Duration::from_millis(1500);
 
 /// A node whose agent reports not ready is treated as unreachable after this long. The delay keeps a restart of Docker
 /// from replacing all of the node's pods.
-pub(super) const UNREADY_PATIENCE: Duration = Duration::from_secs(30);
+pub(super) const UNREADY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The shorter delay for a pod that has lost a container on a not-ready node. Such a pod serves no traffic, so it waits
 /// only for a very quick restart of Docker.
-const STRANDED_PATIENCE: Duration = Duration::from_secs(2);
+const STRANDED_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The reasons for `Ready=Unknown`.
-const SILENT: &str = "NodeStatusUnknown";
-const NEVER_HEARD: &str = "NodeStatusNeverUpdated";
+const REASON_UNREACHABLE: &str = "NodeStatusUnknown";
+const REASON_NEVER_REPORTED: &str = "NodeStatusNeverUpdated";
 const SHUTDOWN: &str = "NodeShutdown";
 
 /// The leader's record of node heartbeats.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Heartbeats {
     /// The time since each node's last heartbeat. A missing node has never sent one to this leader.
-    pub silent: BTreeMap<String, Duration>,
+    pub without_heartbeat: BTreeMap<String, Duration>,
     /// How long this leader has been receiving heartbeats.
     pub listening: Duration,
 }
@@ -68,8 +68,11 @@ pub struct Heartbeats {
 impl Heartbeats {
     /// The time since a node's last heartbeat, or since this leader began listening if it has received none.
     #[must_use]
-    pub fn silence(&self, node: &str) -> Duration {
-        self.silent.get(node).copied().unwrap_or(self.listening)
+    pub fn heartbeat_age(&self, node: &str) -> Duration {
+        self.without_heartbeat
+            .get(node)
+            .copied()
+            .unwrap_or(self.listening)
     }
 }
 
@@ -80,25 +83,25 @@ enum Health {
     /// The agent reports not ready, or has not reported yet.
     Unready,
     /// The agent was stopped cleanly and is expected back by this time.
-    Away(Millis),
+    Restarting(Millis),
     /// The node has missed its heartbeats, or its host is shutting down.
-    Silent,
+    Unreachable,
     /// Heartbeats have resumed, but the agent has not updated the `Ready` condition yet.
-    Back,
+    Reconnected,
 }
 
 impl Health {
     fn of(node: &Draft, silence: Duration, grace: Option<Millis>) -> Self {
         if let Some(until) = grace.filter(|_| !away::has_failed(node)) {
-            return Self::Away(until);
+            return Self::Restarting(until);
         }
-        if silence >= SILENT_AFTER || away::is_shutting_down(node) {
-            return Self::Silent;
+        if silence >= UNREACHABLE_AFTER || away::is_shutting_down(node) {
+            return Self::Unreachable;
         }
         let ready = condition::find(&node.value["status"], "Ready");
         match ready.and_then(|ready| ready["status"].as_str()) {
             Some("True") => Self::Ready,
-            Some("Unknown") => Self::Back,
+            Some("Unknown") => Self::Reconnected,
             Some(_) | None => Self::Unready,
         }
     }
@@ -106,38 +109,42 @@ impl Health {
 
 /// Reconciles all nodes together, because the response to one unreachable node depends on the health of the others.
 #[must_use]
-pub fn node_health(state: &State, heartbeats: &Heartbeats, stamper: &mut Stamper) -> Plan {
-    let mut plan = Plan::default();
-    let mut nodes: Vec<Tended> = Vec::new();
-    let mut fallen = Fallen::default();
+pub fn node_health(
+    state: &State,
+    heartbeats: &Heartbeats,
+    stamper: &mut Stamper,
+) -> Reconciliation {
+    let mut plan = Reconciliation::default();
+    let mut nodes: Vec<UpdatedNode> = Vec::new();
+    let mut failures = NodeFailures::default();
     for node in state.list(Kind::Node, None) {
-        fallen.nodes += 1;
-        let silence = heartbeats.silence(&node.key().name);
-        if silence < SILENT_AFTER {
-            plan.look_again(stamper.at().after(SILENT_AFTER - silence));
+        failures.nodes += 1;
+        let silence = heartbeats.heartbeat_age(&node.key().name);
+        if silence < UNREACHABLE_AFTER {
+            plan.requeue(stamper.at().after(UNREACHABLE_AFTER - silence));
             if silence >= LATE_AFTER {
-                fallen.late.insert(node.key().name.clone());
+                failures.late.insert(node.key().name.clone());
             }
         }
-        if is_well(node, silence) {
+        if is_healthy(node, silence) {
             continue;
         }
-        let tended = tend(state, node, silence, stamper, &mut plan);
-        if let Some(since) = tended.since {
-            fallen.since.insert(node.key().name.clone(), since);
+        let updated = update_node(state, node, silence, stamper, &mut plan);
+        if let Some(since) = updated.since {
+            failures.since.insert(node.key().name.clone(), since);
         }
-        nodes.push(tended);
+        nodes.push(updated);
     }
-    fallen.now = stamper.at();
-    let evicted = eviction::plan(state, &nodes, &fallen, stamper, &mut plan);
-    lost::plan(state, &nodes, &fallen, &evicted, &mut plan);
+    failures.now = stamper.at();
+    let evicted = eviction::reconcile(state, &nodes, &failures, stamper, &mut plan);
+    lost::reconcile(state, &nodes, &failures, &evicted, &mut plan);
     plan
 }
 
 /// Whether a node is healthy and needs no update. A fast path that does not parse the node's JSON.
-fn is_well(node: &Object, silence: Duration) -> bool {
+fn is_healthy(node: &Object, silence: Duration) -> bool {
     node.node().is_some_and(|view| {
-        silence < SILENT_AFTER
+        silence < UNREACHABLE_AFTER
             && view.ready
             && !view.disk_pressure
             && !view.unschedulable
@@ -147,10 +154,10 @@ fn is_well(node: &Object, silence: Duration) -> bool {
 }
 
 /// A node with the updates of this pass applied.
-struct Tended {
+struct UpdatedNode {
     node: Object,
     health: Health,
-    silence: Duration,
+    heartbeat_age: Duration,
     /// Since when the node has been not ready, by the leader's clock; `None` if it is ready or in its restart grace
     /// period.
     since: Option<Millis>,
@@ -159,28 +166,28 @@ struct Tended {
 }
 
 /// Updates a node's `Ready` condition and taints.
-fn tend(
+fn update_node(
     state: &State,
     node: &Object,
     silence: Duration,
     stamper: &mut Stamper,
-    plan: &mut Plan,
-) -> Tended {
+    plan: &mut Reconciliation,
+) -> UpdatedNode {
     let now = stamper.at();
     let mut draft = Draft::of(node);
     let grace = away::until(&draft, silence, now);
     let health = Health::of(&draft, silence, grace);
     let name = &node.key().name;
-    let said = match health {
-        Health::Silent => silent(state, &draft, silence, grace, now),
-        Health::Away(until) => away::said(&draft, until),
-        Health::Ready | Health::Unready | Health::Back => None,
+    let notice = match health {
+        Health::Unreachable => without_heartbeat(state, &draft, silence, grace, now),
+        Health::Restarting(until) => away::notice(&draft, until),
+        Health::Ready | Health::Unready | Health::Reconnected => None,
     };
-    if let Some(Said {
+    if let Some(NodeNotice {
         reason,
         severity,
         message,
-    }) = said
+    }) = notice
     {
         let unknown = Condition {
             kind: "Ready",
@@ -212,33 +219,36 @@ fn tend(
         crate::Write::Delete { .. } | crate::Write::Group(_) => None,
     });
     plan.writes.extend(write);
-    Tended {
+    UpdatedNode {
         node: written.unwrap_or_else(|| node.clone()),
         health,
-        silence,
+        heartbeat_age: silence,
         since,
         grace,
     }
 }
 
 /// The condition and Event text for an unreachable node or a stopped agent, reported once per outage.
-struct Said {
+struct NodeNotice {
     reason: &'static str,
     severity: Severity,
     message: String,
 }
 
 /// The report for a node that has just become unreachable: the cause, and when its pods will be deleted.
-fn silent(
+fn without_heartbeat(
     state: &State,
     node: &Draft,
     silence: Duration,
     grace: Option<Millis>,
     now: Millis,
-) -> Option<Said> {
+) -> Option<NodeNotice> {
     let ready = condition::find(&node.value["status"], "Ready");
     let reason = ready.map(|ready| ready["reason"].as_str().unwrap_or(""));
-    if matches!(reason, Some(SILENT | NEVER_HEARD | SHUTDOWN)) {
+    if matches!(
+        reason,
+        Some(REASON_UNREACHABLE | REASON_NEVER_REPORTED | SHUTDOWN)
+    ) {
         return None;
     }
     let deadline = eviction::first_deadline(state, json::name(&node.value), now).map(|at| {
@@ -249,18 +259,18 @@ fn silent(
         (SHUTDOWN, "The host is shutting down.".to_owned())
     } else if grace.is_some() {
         let cause = "The agent was stopped, and its pods no longer respond.";
-        (SILENT, cause.to_owned())
+        (REASON_UNREACHABLE, cause.to_owned())
     } else if reason.is_some() {
         let since = now.before(silence).rfc3339();
         (
-            SILENT,
+            REASON_UNREACHABLE,
             format!("No heartbeat from the agent since {since}."),
         )
     } else {
         let cause = "Waiting for the agent's first heartbeat.";
-        (NEVER_HEARD, cause.to_owned())
+        (REASON_NEVER_REPORTED, cause.to_owned())
     };
-    Some(Said {
+    Some(NodeNotice {
         reason,
         severity: Severity::Warning,
         message: cause + &deadline.unwrap_or_default(),

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 
 use skiff_api::{Key, Kind, Object};
 
-use super::deletion::{self, Haste};
-use super::{Controller, Plan};
+use super::deletion::{self, DeletionMode};
+use super::{Controller, Reconciliation};
 use crate::apply::Change;
 use crate::stamp::Stamper;
 use crate::state::State;
@@ -18,7 +18,7 @@ pub(super) const CONTROLLER: Controller = Controller {
     name: "pod_gc",
     wakes,
     resync,
-    plan,
+    reconcile,
 };
 
 fn wakes(state: &State, change: &Change) -> Vec<Key> {
@@ -27,7 +27,7 @@ fn wakes(state: &State, change: &Change) -> Vec<Key> {
         Kind::Pod => change
             .now
             .as_ref()
-            .and_then(|pod| lost_node(state, pod))
+            .and_then(|pod| missing_node(state, pod))
             .into_iter()
             .collect(),
         _ => Vec::new(),
@@ -37,32 +37,32 @@ fn wakes(state: &State, change: &Change) -> Vec<Key> {
 fn resync(state: &State) -> Vec<Key> {
     let nodes: BTreeSet<Key> = state
         .list(Kind::Pod, None)
-        .filter_map(|pod| lost_node(state, pod))
+        .filter_map(|pod| missing_node(state, pod))
         .collect();
     nodes.into_iter().collect()
 }
 
 /// The key of the pod's node, if the pod is bound to a node that does not exist.
-fn lost_node(state: &State, pod: &Object) -> Option<Key> {
+fn missing_node(state: &State, pod: &Object) -> Option<Key> {
     let key = Key::cluster(Kind::Node, pod.pod()?.node.as_ref()?);
     state.get(&key).is_none().then_some(key)
 }
 
-fn plan(state: &State, key: &Key, stamper: &mut Stamper) -> Plan {
-    let mut plan = Plan::default();
+fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation {
+    let mut result = Reconciliation::default();
     if state.get(key).is_some() {
-        return plan;
+        return result;
     }
     for pod in state.pods_on(&key.name) {
-        if plan.writes.len() == BURST {
-            plan.look_again(stamper.at());
+        if result.writes.len() == BURST {
+            result.requeue(stamper.at());
             break;
         }
-        let write = deletion::delete(state, pod, Haste::AtOnce, None, stamper);
+        let write = deletion::delete(state, pod, DeletionMode::Immediate, None, stamper);
         let why = "PodGC: node no longer exists";
-        plan.writes.extend(
+        result.writes.extend(
             write.map(|write| deletion::disrupted(write, "DeletionByPodGC", why, stamper.at())),
         );
     }
-    plan
+    result
 }

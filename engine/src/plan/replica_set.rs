@@ -10,7 +10,7 @@ mod surplus;
 
 use skiff_api::{Kind, Labels, Object};
 
-use self::stand_ins::STANDS_IN_FOR;
+use self::stand_ins::REPLACES_ANNOTATION;
 use super::workload::{self, BURST, Workload, has_ended, is_deleted, is_lost, is_ready};
 use super::{Controller, all, deletion};
 
@@ -26,7 +26,7 @@ pub(super) const CONTROLLER: Controller = Controller {
             .concat()
     },
     resync: |state| KINDS.map(|kind| all(state, kind)).concat(),
-    plan: workload::plan,
+    reconcile: workload::reconcile,
 };
 
 pub(super) fn decide(set: &mut Workload<'_>, pods: &[&Object]) {
@@ -35,12 +35,12 @@ pub(super) fn decide(set: &mut Workload<'_>, pods: &[&Object]) {
     let (lost, mut active): (Vec<Object>, Vec<Object>) = others
         .into_iter()
         .partition(|pod| is_lost(pod) && !set.exclusive.is_held_by(pod));
-    if set.is_acting() {
+    if set.may_change_pods() {
         let desired = set.spec["replicas"].as_u64().unwrap_or(1);
         let desired = usize::try_from(desired).unwrap_or(usize::MAX);
         let (old, fresh): (Vec<Object>, Vec<Object>) =
             ended.into_iter().partition(|pod| set.may_replace(pod));
-        bury(set, old);
+        prune_terminated(set, old);
         if active.len() > desired {
             shrink(set, &mut active, &lost, desired);
         } else {
@@ -60,10 +60,10 @@ pub(super) fn decide(set: &mut Workload<'_>, pods: &[&Object]) {
 }
 
 /// Deletes terminated pods, except for the newest [`FAILED_KEPT`].
-fn bury(set: &mut Workload<'_>, mut finished: Vec<Object>) {
+fn prune_terminated(set: &mut Workload<'_>, mut finished: Vec<Object>) {
     finished.sort_by_key(|pod| (std::cmp::Reverse(pod.meta().created), pod.key().clone()));
     for pod in finished.iter().skip(FAILED_KEPT) {
-        set.plan
+        set.result
             .writes
             .extend(deletion::delete_pod(set.state, pod, set.stamper));
     }
@@ -72,16 +72,16 @@ fn bury(set: &mut Workload<'_>, mut finished: Vec<Object>) {
 /// Creates the missing pods. The first ones are annotated as replacements for lost pods.
 fn grow(set: &mut Workload<'_>, active: &mut Vec<Object>, lost: &[Object], desired: usize) {
     if lost.is_empty() {
-        set.plan.writes.extend(stand_ins::promote(active));
+        set.result.writes.extend(stand_ins::promote(active));
     }
     if active.len() >= desired {
         return;
     }
-    let mut vacancies = stand_ins::vacancies(lost, active).into_iter();
+    let mut vacancies = stand_ins::unreplaced(lost, active).into_iter();
     while active.len() < desired {
         let mut pod = set.next_pod("");
         if let Some(original) = vacancies.next() {
-            pod.annotate(STANDS_IN_FOR, Some(&original));
+            pod.annotate(REPLACES_ANNOTATION, Some(&original));
         }
         let Some(pod) = set.create(pod) else { break };
         active.push(pod);
@@ -93,21 +93,21 @@ fn shrink(set: &mut Workload<'_>, active: &mut Vec<Object>, lost: &[Object], des
     surplus::sort(set.state, set.owner, active, lost);
     let mut pairs = stand_ins::undecided(set.state, active, set.now());
     // Older versions of Skiff also created replacements for writers of exclusive data. Delete those without waiting.
-    let holds = |place: usize| {
+    let holds = |index: usize| {
         active
-            .get(place)
+            .get(index)
             .is_some_and(|pod| set.exclusive.is_held_by(pod))
     };
     pairs.retain(|pair| !holds(pair.original));
     if let Some(until) = pairs.iter().map(|pair| pair.until).min() {
-        set.plan.look_again(until);
+        set.result.requeue(until);
     }
     let surplus = stand_ins::surplus(&pairs, active.len(), desired);
     if surplus.len() > BURST {
-        set.plan.look_again(set.now());
+        set.result.requeue(set.now());
     }
-    for (gone, place) in surplus.into_iter().take(BURST).enumerate() {
-        set.delete(&active.remove(place - gone));
+    for (gone, index) in surplus.into_iter().take(BURST).enumerate() {
+        set.delete(&active.remove(index - gone));
     }
 }
 

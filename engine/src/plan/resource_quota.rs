@@ -3,7 +3,7 @@
 use skiff_api::{Key, Kind, Object};
 
 use super::workload::has_ended;
-use super::{Controller, Plan, all};
+use super::{Controller, Reconciliation, all};
 use crate::quota::Quota;
 use crate::{Change, State};
 
@@ -11,13 +11,13 @@ pub(super) const CONTROLLER: Controller = Controller {
     name: "resource_quota",
     wakes,
     resync: |state| all(state, Kind::ResourceQuota),
-    plan: |state, key, _| {
+    reconcile: |state, key, _| {
         let report = state
             .get(key)
             .and_then(|quota| Quota::read(state, quota, &|_| true).report().write());
-        Plan {
+        Reconciliation {
             writes: report.into_iter().collect(),
-            again_at: None,
+            requeue_at: None,
         }
     },
 };

@@ -13,7 +13,7 @@ use std::ops::Range;
 
 use skiff_api::{Key, Kind, Object, Phase, fence, json};
 
-use super::workload::revisions::{self, LABEL, Revision};
+use super::workload::revisions::{self, LABEL, TemplateRevision};
 use super::workload::{self, Workload, has_ended, is_deleted, is_ready, reload};
 use super::{Controller, all};
 use crate::share::{Round, scaled};
@@ -23,7 +23,7 @@ pub(super) const CONTROLLER: Controller = Controller {
     name: "stateful_set",
     wakes,
     resync: |state| all(state, Kind::StatefulSet),
-    plan: workload::plan,
+    reconcile: workload::reconcile,
 };
 
 fn wakes(state: &State, change: &Change) -> Vec<Key> {
@@ -42,14 +42,14 @@ fn wakes(state: &State, change: &Change) -> Vec<Key> {
 }
 
 /// The pods of a StatefulSet by ordinal, with the desired ordinals and revisions.
-struct Members<'a> {
+struct StatefulSetPods<'a> {
     pods: BTreeMap<i64, &'a Object>,
     wanted: Range<i64>,
     /// Pods below this ordinal are not updated.
     partition: i64,
-    latest: Revision,
+    latest: TemplateRevision,
     /// The last revision that was fully rolled out.
-    current: Revision,
+    current: TemplateRevision,
     /// Whether `podManagementPolicy` is `OrderedReady`.
     is_ordered: bool,
 }
@@ -70,7 +70,7 @@ pub(super) fn decide(set: &mut Workload<'_>, pods: &[&Object]) {
         &set.owner.key().name,
         json::int(set.spec, "/ordinals/start"),
     );
-    let members = Members {
+    let members = StatefulSetPods {
         pods: pods
             .iter()
             .filter_map(|pod| Some((ordinal(name, &pod.key().name)?, *pod)))
@@ -81,25 +81,25 @@ pub(super) fn decide(set: &mut Workload<'_>, pods: &[&Object]) {
         latest,
         is_ordered: set.spec["podManagementPolicy"] != "Parallel",
     };
-    if set.is_acting()
-        && claims::have_owners(set, &members)
+    if set.may_change_pods()
+        && claims::sync_owners(set, &members)
         && members.grow(set)
         && members.shrink(set)
     {
         members.update(set);
     }
     members.report(set);
-    set.plan.again_if_written(set.now());
+    set.result.requeue_if_written(set.now());
 }
 
-impl Members<'_> {
+impl StatefulSetPods<'_> {
     /// Creates missing pods and deletes terminated ones. Returns whether scale-down and updates may proceed.
     fn grow(&self, set: &mut Workload<'_>) -> bool {
         for ordinal in self.wanted.clone() {
             match self.pods.get(&ordinal) {
                 None if self.create(set, ordinal).is_none() => return !self.is_ordered,
                 None => {}
-                Some(pod) if self.is_spent(set, ordinal, pod) => set.delete(pod),
+                Some(pod) if self.needs_replacing(set, ordinal, pod) => set.delete(pod),
                 Some(pod) if set.is_available(pod) => continue,
                 Some(_) => {}
             }
@@ -112,7 +112,7 @@ impl Members<'_> {
 
     /// Whether a pod must be replaced because it has terminated, or is an unready leftover of an abandoned rollout.
     /// Kubernetes requires the latter to be deleted manually.
-    fn is_spent(&self, set: &mut Workload<'_>, ordinal: i64, pod: &Object) -> bool {
+    fn needs_replacing(&self, set: &mut Workload<'_>, ordinal: i64, pod: &Object) -> bool {
         if has_ended(pod) {
             return set.may_replace(pod);
         }
@@ -152,9 +152,9 @@ impl Members<'_> {
         if !json::text(set.spec, "/serviceName").is_empty() {
             pod.value["spec"]["subdomain"] = set.spec["serviceName"].clone();
         }
-        let made = claims::provide(set, &mut pod.value)?;
+        let new_claims = claims::provide(set, &mut pod.value)?;
         if json::annotation(&pod.value, fence::FENCED).is_empty()
-            && claims::can_move(set.state, &pod.value, &made)
+            && claims::can_move(set.state, &pod.value, &new_claims)
         {
             pod.annotate(fence::FENCED, Some("true"));
         }
@@ -195,7 +195,7 @@ impl Members<'_> {
             .rev()
             .take_while(|(ordinal, _)| **ordinal >= self.partition)
         {
-            let is_outdated = !self.latest.has(pod) && !self.is_spent(set, *ordinal, pod);
+            let is_outdated = !self.latest.has(pod) && !self.needs_replacing(set, *ordinal, pod);
             let is_available = set.is_available(pod);
             // Deleting an unavailable pod does not reduce availability, so allow it once all higher ordinals are
             // updated.
@@ -209,7 +209,7 @@ impl Members<'_> {
 
     fn report(&self, set: &mut Workload<'_>) {
         let pods = || self.pods.values();
-        let of = |revision: &Revision| {
+        let of = |revision: &TemplateRevision| {
             pods()
                 .filter(|pod| !is_deleted(pod) && revision.has(pod))
                 .count()
@@ -218,7 +218,7 @@ impl Members<'_> {
             && pods().all(|pod| is_ready(pod) && self.latest.has(pod));
         let current = if is_done { &self.latest } else { &self.current };
         if set.draft.value["status"]["currentRevision"] != current.label {
-            set.plan.look_again(set.now());
+            set.result.requeue(set.now());
         }
         let available = pods().filter(|pod| set.is_available(pod)).count();
         set.report("replicas", Some(self.pods.len()));

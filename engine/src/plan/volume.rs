@@ -6,18 +6,18 @@ use skiff_api::json::{annotation, text};
 use skiff_api::volume::{self, COPY_OF, TAKEN};
 use skiff_api::{Key, Kind, Object};
 
-use super::deletion::{self, Haste};
-use super::{Controller, Plan, all, let_go};
+use super::deletion::{self, DeletionMode};
+use super::{Controller, Reconciliation, all, remove_finalizer};
 use crate::volume::chores::{is_disposable, removal};
 use crate::volume::copies::is_abandoned;
-use crate::volume::{VOLUME_PROTECTION, holder, protect};
+use crate::volume::{VOLUME_PROTECTION, bound_claim, protect};
 use crate::{Change, Draft, Stamper, State, Write};
 
 pub(super) const CONTROLLER: Controller = Controller {
     name: "volume",
     wakes,
     resync: |state| all(state, Kind::PersistentVolume),
-    plan,
+    reconcile,
 };
 
 fn wakes(state: &State, change: &Change) -> Vec<Key> {
@@ -31,32 +31,34 @@ fn wakes(state: &State, change: &Change) -> Vec<Key> {
     }
 }
 
-fn plan(state: &State, key: &Key, stamper: &mut Stamper) -> Plan {
-    let mut plan = Plan::default();
+fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation {
+    let mut result = Reconciliation::default();
     let Some(object) = state.get(key) else {
-        return plan;
+        return result;
     };
     let mut draft = Draft::of(object);
     let (meta, volume) = (object.meta(), &mut draft.value);
-    if holder(state, volume).is_some() {
+    if bound_claim(state, volume).is_some() {
         // The claim controller updates volumes that have a claim.
-        return plan;
+        return result;
     }
     let is_protected = meta
         .finalizers
         .iter()
         .any(|one| &**one == VOLUME_PROTECTION);
     if meta.deletion.is_some() && is_protected && removal(state, volume).is_none() {
-        plan.writes.push(let_go(object, VOLUME_PROTECTION));
+        result
+            .writes
+            .push(remove_finalizer(object, VOLUME_PROTECTION));
     } else if meta.deletion.is_none() && is_abandoned(object, stamper.at()) {
-        plan.writes.extend(reclaim(state, object, stamper));
+        result.writes.extend(reclaim(state, object, stamper));
     } else {
         protect(volume, VOLUME_PROTECTION);
         volume["status"] = status(volume);
-        plan.change(draft);
+        result.change(draft);
     }
-    plan.again_if_written(stamper.at());
-    plan
+    result.requeue_if_written(stamper.at());
+    result
 }
 
 /// The status of a volume without a claim.
@@ -86,5 +88,5 @@ fn status(volume: &Value) -> Value {
 /// Deletes a volume if its reclaim policy is `Delete` and Skiff can remove its data.
 pub(super) fn reclaim(state: &State, volume: &Object, stamper: &mut Stamper) -> Option<Write> {
     is_disposable(&volume.to_value())
-        .then(|| deletion::delete(state, volume, Haste::Graceful, None, stamper))?
+        .then(|| deletion::delete(state, volume, DeletionMode::Graceful, None, stamper))?
 }

@@ -9,7 +9,7 @@ use skiff_api::volume::{self, COPY_OF, LAST_BACKUP_AT};
 use skiff_api::{Key, Kind, Object};
 
 use super::condition::{self, Condition};
-use super::{Controller, Plan, all};
+use super::{Controller, Reconciliation, all};
 use crate::event::{self, Note, Severity};
 use crate::plan::mentions;
 use crate::volume::copies::{MOVING, follow_backups};
@@ -25,13 +25,13 @@ const ATTENTION: &str = "NeedsAttention";
 const FIRST_CONSUMER: &str = "WaitForFirstConsumer";
 
 /// A claim's problem, as a condition reason and message.
-type Trouble = (&'static str, String);
+type ClaimProblem = (&'static str, String);
 
 pub(super) const CONTROLLER: Controller = Controller {
     name: "volume_claim",
     wakes,
     resync: |state| all(state, Kind::PersistentVolumeClaim),
-    plan,
+    reconcile,
 };
 
 fn wakes(state: &State, change: &Change) -> Vec<Key> {
@@ -73,18 +73,18 @@ fn wakes(state: &State, change: &Change) -> Vec<Key> {
     }
 }
 
-fn plan(state: &State, key: &Key, stamper: &mut Stamper) -> Plan {
-    let mut plan = Plan::default();
+fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation {
+    let mut result = Reconciliation::default();
     let Some(claim) = state.get(key) else {
-        return plan;
+        return result;
     };
     let mut draft = Draft::of(claim);
     if !annotation(&draft.value, MOVING).is_empty() && active_users(state, key).next().is_some() {
         draft.annotate(MOVING, None);
     }
-    let (other, trouble) = if claim.meta().deletion.is_none() {
+    let (other, problem) = if claim.meta().deletion.is_none() {
         complete_claim(state, &mut draft.value);
-        settle(state, &mut draft, stamper)
+        sync_binding(state, &mut draft, stamper)
     } else if let Some((pod, _)) = users(state, key).next() {
         (
             None,
@@ -97,31 +97,32 @@ fn plan(state: &State, key: &Key, stamper: &mut Stamper) -> Plan {
             )),
         )
     } else {
-        plan.writes.extend(release(state, claim, stamper));
-        return plan;
+        result.writes.extend(release(state, claim, stamper));
+        return result;
     };
-    let event = report(state, claim, &mut draft.value, trouble, stamper);
+    let event = report(state, claim, &mut draft.value, problem, stamper);
     let own = draft
         .write()
         .or_else(|| other.is_some().then(|| Write::unchanged(claim)));
-    plan.writes
+    result
+        .writes
         .extend(own.into_iter().chain(other).chain(event).reduce(Write::and));
-    plan
+    result
 }
 
 /// Binds a claim, or updates an existing binding. Returns the write for the volume and the claim's problem, if any.
-fn settle(
+fn sync_binding(
     state: &State,
     claim: &mut Draft,
     stamper: &mut Stamper,
-) -> (Option<Write>, Option<Trouble>) {
+) -> (Option<Write>, Option<ClaimProblem>) {
     let bound = bound_volume(state, &claim.value).map(Draft::of);
     let mut found = match bound.map_or_else(|| choose::volume(state, claim, stamper), Ok) {
         Ok(found) => found,
-        Err(trouble) => {
+        Err(problem) => {
             let was_bound = matches!(text(&claim.value, "/status/phase"), "Bound" | "Lost");
             claim.value["status"]["phase"] = if was_bound { "Lost" } else { "Pending" }.into();
-            return (None, Some(trouble));
+            return (None, Some(problem));
         }
     };
     follow_backups(state, &claim.value, &mut found);
@@ -133,11 +134,11 @@ fn settle(
             claim["spec"]["resources"]["requests"]["storage"].clone();
     }
     bind(claim, volume);
-    let trouble = lost_node(state, claim, volume).or_else(|| overfull(volume));
-    (found.write(), trouble)
+    let problem = lost_node(state, claim, volume).or_else(|| overfull(volume));
+    (found.write(), problem)
 }
 
-fn lost_node(state: &State, claim: &Value, volume: &Value) -> Option<Trouble> {
+fn lost_node(state: &State, claim: &Value, volume: &Value) -> Option<ClaimProblem> {
     let node = volume::node(volume).filter(|node| is_lost(state, node))?;
     let (reason, is) = match find_node(state, node) {
         Some(_) => ("NodeNotReady", "is not ready"),
@@ -162,7 +163,7 @@ fn lost_node(state: &State, claim: &Value, volume: &Value) -> Option<Trouble> {
     ))
 }
 
-fn overfull(volume: &Value) -> Option<Trouble> {
+fn overfull(volume: &Value) -> Option<ClaimProblem> {
     let size = text(volume, "/spec/capacity/storage");
     (volume::used(volume)? > volume::capacity(volume)).then(|| {
         ("OverCapacity", format!("the volume holds more than its {size} and can fill the node's disk; remove data or request more"))
@@ -174,15 +175,16 @@ fn report(
     state: &State,
     about: &Object,
     claim: &mut Value,
-    trouble: Option<Trouble>,
+    problem: Option<ClaimProblem>,
     stamper: &mut Stamper,
 ) -> Option<Write> {
     let status = &mut claim["status"];
-    let Some((reason, message)) = &trouble else {
+    let Some((reason, message)) = &problem else {
         condition::remove(status, ATTENTION);
         return None;
     };
-    let is_news = condition::find(status, ATTENTION).is_none_or(|old| old["message"] != *message);
+    let has_changed =
+        condition::find(status, ATTENTION).is_none_or(|old| old["message"] != *message);
     let (severity, word) = if *reason == FIRST_CONSUMER {
         (Severity::Normal, "False")
     } else {
@@ -205,7 +207,7 @@ fn report(
         message,
         source: "persistentvolume-controller",
     };
-    is_news.then(|| event::record(state, &note, stamper))
+    has_changed.then(|| event::record(state, &note, stamper))
 }
 
 /// Removes a deleted claim that has no other finalizers, and reclaims its volume in the same atomic write.

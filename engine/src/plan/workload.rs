@@ -14,10 +14,10 @@ use serde_json::Value;
 use skiff_api::{Key, Kind, LabelSelector, Millis, Object};
 
 use super::condition::{self, Condition, REPLICA_FAILURE};
-use super::exclusive::{Exclusive, REPLACEMENT_WAITING, Wait};
+use super::exclusive::{ExclusiveData, REPLACEMENT_WAITING, ReplacementWait};
 use super::{
-    Plan, claim, controllers_of, daemon_set, deletion, is_open, job, mentions, replica_set,
-    stateful_set,
+    Reconciliation, accepts_new_objects, claim, controllers_of, daemon_set, deletion, job,
+    mentions, replica_set, stateful_set,
 };
 use crate::event::{Note, Severity};
 use crate::quota::Quotas;
@@ -32,7 +32,7 @@ pub(super) const BURST_BYTES: usize = 1 << 20;
 /// recreated in a tight loop.
 pub(super) const BACK_OFF: Duration = Duration::from_secs(10);
 /// The maximum number of Events per pass for created pods, and for deleted pods. The last Event summarizes the rest.
-pub(super) const NOTES: usize = 10;
+pub(super) const POD_EVENTS_MAX: usize = 10;
 
 /// The working state of one pass over a workload.
 pub(super) struct Workload<'a> {
@@ -43,11 +43,11 @@ pub(super) struct Workload<'a> {
     /// The owner, with the changes of this pass.
     pub(super) draft: Draft,
     pub(super) stamper: &'a mut Stamper,
-    pub(super) plan: Plan,
+    pub(super) result: Reconciliation,
     /// The data that a pod must not share with its replacement.
-    pub(super) exclusive: Exclusive,
+    pub(super) exclusive: ExclusiveData,
     /// Why a replacement pod is not created in this pass.
-    pub(super) wait: Option<Wait>,
+    pub(super) wait: Option<ReplacementWait>,
     selector: LabelSelector,
     /// An admission webhook's reason for denying new pods.
     denial: Option<&'a str>,
@@ -62,23 +62,36 @@ pub(super) struct Workload<'a> {
 }
 
 /// Reconciles a workload of any kind. If a webhook's `denial` is given, creates no pods and reports it in the status.
-pub fn workload(state: &State, key: &Key, denial: Option<&str>, stamper: &mut Stamper) -> Plan {
-    let mut plan = Plan::default();
+pub fn workload(
+    state: &State,
+    key: &Key,
+    denial: Option<&str>,
+    stamper: &mut Stamper,
+) -> Reconciliation {
+    let mut result = Reconciliation::default();
     let Some(owner) = state.get(key) else {
-        return plan;
+        return result;
     };
     let draft = Draft::of(owner);
     let Some(selector) = selector(&draft.value) else {
-        return plan;
+        return result;
     };
-    let pods = claim::claim(state, owner, &selector, Kind::Pod, &mut plan);
+    let pods = claim::claim(state, owner, &selector, Kind::Pod, &mut result);
     if matches!(key.kind, Kind::StatefulSet | Kind::DaemonSet) {
-        claim::claim(state, owner, &selector, Kind::ControllerRevision, &mut plan);
-        plan.writes.extend(reload::plan(state, owner, stamper));
+        claim::claim(
+            state,
+            owner,
+            &selector,
+            Kind::ControllerRevision,
+            &mut result,
+        );
+        result
+            .writes
+            .extend(reload::reconcile(state, owner, stamper));
     }
-    if !plan.writes.is_empty() {
-        plan.look_again(stamper.at());
-        return plan;
+    if !result.writes.is_empty() {
+        result.requeue(stamper.at());
+        return result;
     }
     let spec = draft.value["spec"].clone();
     let mut workload = Workload {
@@ -87,8 +100,8 @@ pub fn workload(state: &State, key: &Key, denial: Option<&str>, stamper: &mut St
         spec: &spec,
         draft,
         stamper,
-        plan,
-        exclusive: Exclusive::of(state, &key.namespace, &spec["template"]),
+        result,
+        exclusive: ExclusiveData::of(state, &key.namespace, &spec["template"]),
         wait: None,
         selector,
         denial,
@@ -105,13 +118,13 @@ pub fn workload(state: &State, key: &Key, denial: Option<&str>, stamper: &mut St
         _ => replica_set::decide(&mut workload, &pods),
     }
     workload.draft.value["status"]["observedGeneration"] = owner.meta().generation.into();
-    let (mut plan, draft) = workload.finish();
-    plan.change(draft);
-    plan
+    let (mut result, draft) = workload.finish();
+    result.change(draft);
+    result
 }
 
 /// [`workload`] without a denial, in the signature that a `Controller` needs.
-pub(super) fn plan(state: &State, key: &Key, stamper: &mut Stamper) -> Plan {
+pub(super) fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation {
     workload(state, key, None, stamper)
 }
 
@@ -203,24 +216,25 @@ impl Workload<'_> {
     }
 
     /// Whether pods may be created and deleted: neither the workload nor its namespace is being deleted.
-    pub(super) fn is_acting(&self) -> bool {
-        !is_deleted(self.owner) && is_open(self.state, &self.owner.key().namespace)
+    pub(super) fn may_change_pods(&self) -> bool {
+        !is_deleted(self.owner) && accepts_new_objects(self.state, &self.owner.key().namespace)
     }
 
     /// Whether the time `at` has been reached. If not, requeues the workload for that time.
     pub(super) fn is_due(&mut self, at: Millis) -> bool {
         if at > self.now() {
-            self.plan.look_again(at);
+            self.result.requeue(at);
         }
         at <= self.now()
     }
 
     /// Whether a pod has been ready for `minReadySeconds`.
     pub(super) fn is_available(&mut self, pod: &Object) -> bool {
-        let settle = Duration::from_secs(self.spec["minReadySeconds"].as_u64().unwrap_or(0));
+        let min_ready = Duration::from_secs(self.spec["minReadySeconds"].as_u64().unwrap_or(0));
         let since = pod.pod().and_then(|view| view.ready_since);
         is_ready(pod)
-            && (settle.is_zero() || since.is_none_or(|since| self.is_due(since.after(settle))))
+            && (min_ready.is_zero()
+                || since.is_none_or(|since| self.is_due(since.after(min_ready))))
     }
 
     /// Whether a terminated pod is old enough to be replaced.
@@ -229,21 +243,21 @@ impl Workload<'_> {
     }
 
     /// Whether this pass can take another write after `count` of the same type. If not, requeues the workload.
-    fn has_room(&mut self, count: usize) -> bool {
-        let bytes: usize = self.plan.writes.iter().map(Write::size).sum();
+    fn has_capacity(&mut self, count: usize) -> bool {
+        let bytes: usize = self.result.writes.iter().map(Write::size).sum();
         let has_room = count < BURST && bytes < BURST_BYTES;
         if !has_room {
-            self.plan.look_again(self.now());
+            self.result.requeue(self.now());
         }
         has_room
     }
 
     /// Deletes a pod with its own grace period.
     pub(super) fn delete(&mut self, pod: &Object) {
-        if self.has_room(self.deleted.len())
+        if self.has_capacity(self.deleted.len())
             && let Some(write) = deletion::delete_pod(self.state, pod, self.stamper)
         {
-            self.plan.writes.push(write);
+            self.result.writes.push(write);
             self.deleted.push(pod.clone());
         }
     }
@@ -292,18 +306,18 @@ impl Workload<'_> {
             message,
             source: &source(self.owner.kind()),
         };
-        self.plan.note(self.state, &note, self.stamper);
+        self.result.note(self.state, &note, self.stamper);
     }
 
     /// Records the Events and conditions for created, deleted and rejected pods. The caller must write the returned
     /// draft of the owner.
-    pub(super) fn finish(mut self) -> (Plan, Draft) {
+    pub(super) fn finish(mut self) -> (Reconciliation, Draft) {
         let (created, deleted) = (
             std::mem::take(&mut self.created),
             std::mem::take(&mut self.deleted),
         );
-        self.tell("SuccessfulCreate", "Created", &created);
-        self.tell("SuccessfulDelete", "Deleted", &deleted);
+        self.record_pod_events("SuccessfulCreate", "Created", &created);
+        self.record_pod_events("SuccessfulDelete", "Deleted", &deleted);
         match &self.refusal.take() {
             Some(message) => {
                 let failure = Condition {
@@ -320,11 +334,15 @@ impl Workload<'_> {
             Some(wait) => self.declare(wait.severity, &wait.condition()),
             None => condition::remove(&mut self.draft.value["status"], REPLACEMENT_WAITING),
         }
-        (self.plan, self.draft)
+        (self.result, self.draft)
     }
 
-    fn tell(&mut self, reason: &str, verb: &str, pods: &[Object]) {
-        let single = if pods.len() > NOTES { NOTES - 1 } else { NOTES };
+    fn record_pod_events(&mut self, reason: &str, verb: &str, pods: &[Object]) {
+        let single = if pods.len() > POD_EVENTS_MAX {
+            POD_EVENTS_MAX - 1
+        } else {
+            POD_EVENTS_MAX
+        };
         for pod in pods.iter().take(single) {
             self.note(
                 Severity::Normal,

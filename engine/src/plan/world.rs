@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use skiff_api::{Key, Kind, Millis, Object};
 
-use super::{Controller, Plan, condition, controllers};
+use super::{Controller, Reconciliation, condition, controllers};
 use crate::apply::Outcome;
 use crate::command::{Command, Write};
 use crate::draft::Draft;
@@ -103,7 +103,7 @@ impl World {
     }
 
     /// Acts as the agent: removes deleted pods and starts new ones. Then runs the controllers until they converge.
-    pub(crate) fn obey(&mut self) {
+    pub(crate) fn run_agent(&mut self) {
         self.reap();
         self.run_all();
         self.settle();
@@ -137,12 +137,12 @@ impl World {
 
     /// Reconciles one key and applies the writes. Asserts that a second pass writes nothing, unless the first requeued
     /// immediately.
-    pub(crate) fn step(&mut self, controller: &Controller, key: &Key) -> Plan {
+    pub(crate) fn step(&mut self, controller: &Controller, key: &Key) -> Reconciliation {
         let mut stamper = self.stamper();
-        let plan = (controller.plan)(&self.state, key, &mut stamper);
+        let plan = (controller.reconcile)(&self.state, key, &mut stamper);
         self.apply(plan.writes.clone());
-        if plan.again_at.is_none_or(|at| at > self.now) {
-            let second = (controller.plan)(&self.state, key, &mut stamper);
+        if plan.requeue_at.is_none_or(|at| at > self.now) {
+            let second = (controller.reconcile)(&self.state, key, &mut stamper);
             assert_eq!(
                 second.writes,
                 [],
@@ -164,7 +164,7 @@ impl World {
                     if !plan.writes.is_empty() {
                         rest = false;
                     }
-                    again = again.into_iter().chain(plan.again_at).min();
+                    again = again.into_iter().chain(plan.requeue_at).min();
                 }
             }
             if rest {
@@ -223,7 +223,7 @@ impl World {
     }
 
     /// The messages of the Events with this reason, in the order they were written.
-    pub(crate) fn said(&self, reason: &str) -> Vec<String> {
+    pub(crate) fn event_messages(&self, reason: &str) -> Vec<String> {
         let events = self.state.list(Kind::Event, None).cloned();
         let mut events: Vec<Object> = events
             .filter(|event| event.to_value()["reason"] == reason)
@@ -283,7 +283,7 @@ pub(crate) fn with(kind: Kind, spec: Value) -> (World, Key) {
 }
 
 /// Summarizes a pod as its image, followed by `?` if it is not ready or `-` if it is terminating.
-pub(crate) fn look(pod: &Object) -> String {
+pub(crate) fn summarize(pod: &Object) -> String {
     let mark = match (pod.meta().deletion, pod.pod().unwrap().ready) {
         (Some(_), _) => "-",
         (None, false) => "?",

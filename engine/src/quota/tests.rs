@@ -44,7 +44,7 @@ fn a_workload_gets_the_pods_that_fit_and_says_why_no_more() {
         world
             .admit(Kind::ReplicationController, replicas(3))
             .unwrap();
-        let said = world.said("FailedCreate").concat();
+        let said = world.event_messages("FailedCreate").concat();
         assert!(
             world.active().len() == pods && said.ends_with(why),
             "{spec}: {said}"

@@ -134,19 +134,19 @@ impl Measure {
 
     /// The comma-separated names of the containers that do not specify the CPU or memory value that this measure
     /// requires.
-    pub(super) fn unsaid(&self, pod: &Value) -> Option<String> {
+    pub(super) fn unspecified(&self, pod: &Value) -> Option<String> {
         let Self::Compute(list, resource) = self else {
             return None;
         };
-        let is_silent = |holder: &&Value| holder["resources"][list][resource].is_null();
+        let is_unset = |holder: &&Value| holder["resources"][list][resource].is_null();
         let all = items(pod, "/spec/initContainers")
             .iter()
             .chain(items(pod, "/spec/containers"));
         let names: Vec<&str> = all
-            .filter(is_silent)
+            .filter(is_unset)
             .map(|container| text(container, "/name"))
             .collect();
-        let is_needed = matches!(&**resource, "cpu" | "memory") && is_silent(&&pod["spec"]);
+        let is_needed = matches!(&**resource, "cpu" | "memory") && is_unset(&&pod["spec"]);
         (is_needed && !names.is_empty()).then(|| names.join(","))
     }
 }

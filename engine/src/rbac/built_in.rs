@@ -98,22 +98,22 @@ fn roles() -> impl Iterator<Item = (&'static str, Vec<Rule>)> {
 fn rule(line: &str) -> Rule {
     let mut cells = line.split('|').map(str::trim);
     let [verbs, group, things] = [(); 3].map(|()| cells.next().unwrap_or_default());
-    let words = |cell: &str| cell.split(' ').map(str::to_owned).collect();
+    let split_cell = |cell: &str| cell.split(' ').map(str::to_owned).collect();
     let verbs = verbs
         .replace("read", "get list watch")
         .replace("write", "create delete deletecollection patch update");
     let rule = Rule {
-        verbs: words(&verbs),
+        verbs: split_cell(&verbs),
         ..Rule::default()
     };
     match group {
         "/" => Rule {
-            non_resource_urls: words(things),
+            non_resource_urls: split_cell(things),
             ..rule
         },
         _ => Rule {
-            api_groups: words(group),
-            resources: words(things),
+            api_groups: split_cell(group),
+            resources: split_cell(things),
             ..rule
         },
     }

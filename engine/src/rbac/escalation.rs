@@ -82,9 +82,9 @@ pub fn escalation(
 
 /// The first [`NAMED_MAX`] granted permissions that are not held; `None` if there are too many to compare.
 fn lacking(held: &[&Rule], granted: &[Rule]) -> Option<Vec<String>> {
-    let words: usize = held.iter().map(|rule| rule.words()).sum();
+    let entries: usize = held.iter().map(|rule| rule.entry_count()).sum();
     let mut actions = granted.iter().flat_map(Rule::actions);
-    let compared = actions.by_ref().take(COMPARISONS_MAX / words.max(1));
+    let compared = actions.by_ref().take(COMPARISONS_MAX / entries.max(1));
     let lacking = compared.filter(|action| !held.iter().any(|rule| rule.allows(action)));
     let lacking: Vec<String> = lacking.take(NAMED_MAX).map(describe).collect();
     (!lacking.is_empty() || actions.next().is_none()).then_some(lacking)

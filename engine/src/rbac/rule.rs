@@ -145,7 +145,7 @@ impl Rule {
     }
 
     /// The total number of entries in the rule's lists.
-    pub(super) fn words(&self) -> usize {
+    pub(super) fn entry_count(&self) -> usize {
         let lists = [
             &self.verbs,
             &self.api_groups,

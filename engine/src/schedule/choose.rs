@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BinaryHeap};
 
 use super::cluster::Cluster;
 use super::demand::Pod;
-use super::filter::{Filter, has_room};
+use super::filter::{Filter, has_capacity};
 use super::node::{Presence, Slot};
 use super::score::Score;
 use super::topology::Tally;
@@ -31,14 +31,14 @@ pub(super) struct Choice<'a> {
     /// Nodes that did not fit. They are retried when the minimum count of a per-node spread constraint rises.
     rejected: Vec<Candidate>,
     /// The number of pods with the same controller on each node, indexed by slot.
-    sisters: Vec<i64>,
+    siblings: Vec<i64>,
 }
 
 impl<'a> Choice<'a> {
     /// Filters and scores all nodes.
     pub(super) fn begin(cluster: &Cluster, filter: Filter<'a>) -> Self {
         let mut choice = Self {
-            sisters: sisters(cluster, &filter),
+            siblings: siblings(cluster, &filter),
             filter,
             heaps: Vec::new(),
             rejected: Vec::new(),
@@ -46,7 +46,8 @@ impl<'a> Choice<'a> {
         let mut heaps: BTreeMap<Vec<Option<usize>>, usize> = BTreeMap::new();
         let mut domains = Vec::new();
         for (rank, (slot, node)) in cluster.nodes().enumerate() {
-            if !has_room(node, choice.filter.demand) || choice.filter.excludes(slot, node).is_some()
+            if !has_capacity(node, choice.filter.demand)
+                || choice.filter.excludes(slot, node).is_some()
             {
                 continue;
             }
@@ -77,7 +78,7 @@ impl<'a> Choice<'a> {
         }
         let minima = self.minima();
         self.filter.place(cluster, pod, best.slot, Presence::Bound);
-        self.sisters[best.slot.0] += 1;
+        self.siblings[best.slot.0] += 1;
         best.score = self.score(cluster, best.slot);
         self.heaps[best.heap].push(Reverse(best));
         if self.minima() > minima {
@@ -104,7 +105,11 @@ impl<'a> Choice<'a> {
     }
 
     fn score(&self, cluster: &Cluster, slot: Slot) -> Score {
-        let score = Score::of(cluster.node(slot), self.filter.demand, self.sisters[slot.0]);
+        let score = Score::of(
+            cluster.node(slot),
+            self.filter.demand,
+            self.siblings[slot.0],
+        );
         self.local()
             .fold(score, |score, tally| score.with(tally, slot))
     }
@@ -125,7 +130,7 @@ impl<'a> Choice<'a> {
     }
 }
 
-fn sisters(cluster: &Cluster, filter: &Filter<'_>) -> Vec<i64> {
+fn siblings(cluster: &Cluster, filter: &Filter<'_>) -> Vec<i64> {
     let mut sisters = vec![0; cluster.rows()];
     let controller = &filter.demand.id.controller;
     let templates = cluster

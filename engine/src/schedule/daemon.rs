@@ -7,7 +7,7 @@ use super::affinity::Affinity;
 
 /// Whether a node should run a DaemonSet's pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Welcome {
+pub(crate) enum DaemonEligibility {
     /// The node should run the pod.
     Wanted,
     /// The node keeps an existing pod, but gets no new one.
@@ -17,7 +17,7 @@ pub(crate) enum Welcome {
 }
 
 /// Returns a function that classifies nodes for a DaemonSet's pod spec.
-pub(crate) fn welcome(spec: &Value) -> impl Fn(&Object) -> Welcome {
+pub(crate) fn daemon_eligibility(spec: &Value) -> impl Fn(&Object) -> DaemonEligibility {
     let affinity = Affinity::read(spec);
     let tolerations: Vec<_> = json::items(spec, "/tolerations")
         .iter()
@@ -34,11 +34,11 @@ pub(crate) fn welcome(spec: &Value) -> impl Fn(&Object) -> Welcome {
         let is_meant =
             (named.is_empty() || named == &**name) && affinity.admits(name, &node.meta().labels);
         if !is_meant || repels(Effect::NoExecute) {
-            Welcome::Unwanted
+            DaemonEligibility::Unwanted
         } else if repels(Effect::NoSchedule) {
-            Welcome::Kept
+            DaemonEligibility::Kept
         } else {
-            Welcome::Wanted
+            DaemonEligibility::Wanted
         }
     }
 }

@@ -71,7 +71,7 @@ pub(super) struct Demand {
     pub(super) may_preempt: bool,
     /// `spec.priority`. Higher priorities are scheduled first.
     pub(super) priority: i64,
-    pub(super) room: Room,
+    pub(super) amounts: Amounts,
     /// Requests for extended resources, by name.
     pub(super) others: Vec<(Box<str>, i64)>,
     pub(super) ports: Vec<HostPort>,
@@ -85,7 +85,7 @@ pub(super) struct Demand {
 
 /// Amounts of the standard resources, used for requests, usage and capacity alike.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Room {
+pub(super) struct Amounts {
     pub(super) cpu_millicores: i64,
     pub(super) memory_bytes: i64,
     pub(super) storage_bytes: i64,
@@ -96,7 +96,7 @@ pub(super) struct Room {
     pub(super) weight_bytes: i64,
 }
 
-impl Room {
+impl Amounts {
     /// The resources that one pod with these requests uses.
     pub(super) fn of_pod(requests: &Requests) -> Self {
         let assumed = |asked: i64, assumed: i64| if asked == 0 { assumed } else { asked };
@@ -151,7 +151,7 @@ impl Demand {
             is_ours: is_ours(spec),
             may_preempt: spec["preemptionPolicy"] != "Never",
             priority: spec["priority"].as_i64().unwrap_or(0),
-            room: Room::of_pod(&view.requests),
+            amounts: Amounts::of_pod(&view.requests),
             others: view.requests.others,
             ports: view.host_ports,
             affinity: Affinity::read(spec),
@@ -163,7 +163,7 @@ impl Demand {
     }
 
     /// The first `NoSchedule` or `NoExecute` taint that the pod does not tolerate.
-    pub(super) fn kept_off<'a>(&self, taints: &'a [Taint]) -> Option<&'a Taint> {
+    pub(super) fn blocking_taint<'a>(&self, taints: &'a [Taint]) -> Option<&'a Taint> {
         taints.iter().find(|taint| match taint.effect {
             Effect::NoSchedule | Effect::NoExecute => !self.tolerates(taint),
             Effect::PreferNoSchedule => false,
@@ -171,7 +171,7 @@ impl Demand {
     }
 
     /// The number of `PreferNoSchedule` taints that the pod does not tolerate.
-    pub(super) fn unwelcome(&self, taints: &[Taint]) -> usize {
+    pub(super) fn soft_taint_count(&self, taints: &[Taint]) -> usize {
         let prefer = taints
             .iter()
             .filter(|taint| taint.effect == Effect::PreferNoSchedule);

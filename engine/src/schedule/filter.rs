@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use super::cluster::Cluster;
-use super::demand::{Demand, Pod, Room};
+use super::demand::{Amounts, Demand, Pod};
 use super::node::{Node, Presence, Slot};
 use super::pool::Pool;
 use super::topology::{Domains, Tally, When};
@@ -66,13 +66,13 @@ impl<'a> Filter<'a> {
 
     /// Why a node is excluded regardless of the pods on it: cordon, taints, affinity or volumes.
     pub(super) fn excludes(&self, slot: Slot, node: &Node) -> Option<Unfit> {
-        nature(node, self.demand).or_else(|| self.volumes.excludes(slot, node))
+        static_mismatch(node, self.demand).or_else(|| self.volumes.excludes(slot, node))
     }
 
     /// Whether the next pod fits on a node.
     pub(super) fn fits(&self, cluster: &Cluster, slot: Slot) -> bool {
         let node = cluster.node(slot);
-        has_room(node, self.demand)
+        has_capacity(node, self.demand)
             && self.excludes(slot, node).is_none()
             && self.conflict(cluster, slot).is_none()
             && cluster.has_ports(node, &self.demand.ports)
@@ -129,11 +129,11 @@ impl<'a> Filter<'a> {
 }
 
 /// Why a node's cordon, taints or labels exclude the pod.
-fn nature(node: &Node, demand: &Demand) -> Option<Unfit> {
+fn static_mismatch(node: &Node, demand: &Demand) -> Option<Unfit> {
     if node.unschedulable && !demand.ignores_cordon() {
         return Some(Unfit::Unschedulable);
     }
-    if let Some(taint) = demand.kept_off(&node.taints) {
+    if let Some(taint) = demand.blocking_taint(&node.taints) {
         let (key, value) = (taint.key.clone(), taint.value.clone());
         return Some(Unfit::Taint { key, value });
     }
@@ -141,15 +141,15 @@ fn nature(node: &Node, demand: &Demand) -> Option<Unfit> {
 }
 
 /// Whether the node has enough free resources for the pod. Runs for every node and pod, so it must not allocate.
-pub(super) fn has_room(node: &Node, demand: &Demand) -> bool {
+pub(super) fn has_capacity(node: &Node, demand: &Demand) -> bool {
     let free = node.allocatable.minus(node.used);
-    let Room {
+    let Amounts {
         cpu_millicores,
         memory_bytes,
         storage_bytes,
         pods,
         ..
-    } = demand.room;
+    } = demand.amounts;
     free.pods >= pods
         && fits(cpu_millicores, free.cpu_millicores)
         && fits(memory_bytes, free.memory_bytes)
@@ -171,13 +171,13 @@ fn shortages(cluster: &Cluster, node: &Node, demand: &Demand) -> Vec<Unfit> {
         return vec![Unfit::Ports];
     }
     let free = node.allocatable.minus(node.used);
-    let many = (free.pods < demand.room.pods).then_some(Unfit::TooManyPods);
+    let many = (free.pods < demand.amounts.pods).then_some(Unfit::TooManyPods);
     let amounts = [
-        ("cpu", demand.room.cpu_millicores, free.cpu_millicores),
-        ("memory", demand.room.memory_bytes, free.memory_bytes),
+        ("cpu", demand.amounts.cpu_millicores, free.cpu_millicores),
+        ("memory", demand.amounts.memory_bytes, free.memory_bytes),
         (
             "ephemeral-storage",
-            demand.room.storage_bytes,
+            demand.amounts.storage_bytes,
             free.storage_bytes,
         ),
     ];

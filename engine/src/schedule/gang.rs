@@ -80,13 +80,13 @@ impl<'a> Gang<'a> {
         if known.is_some_and(|known| known["status"] == "True") {
             return None;
         }
-        let said = Condition {
+        let wanted = Condition {
             kind: GROUP_SCHEDULED,
             status,
             reason,
             message,
         };
-        condition::set(&mut draft.value["status"], &said, now);
+        condition::set(&mut draft.value["status"], &wanted, now);
         draft.write()
     }
 }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use skiff_api::{Effect, HostPort, Key, Labels, NOT_READY, Object, Taint, UNREACHABLE};
 
-use super::demand::{Pod, Room};
-use super::offer::offered;
+use super::demand::{Amounts, Pod};
+use super::offer::read_allocatable;
 
 /// A node's index in the cluster's node table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -31,10 +31,10 @@ pub(super) struct Node {
     pub(super) unschedulable: bool,
     pub(super) taints: Vec<Taint>,
     pub(super) labels: Labels,
-    pub(super) allocatable: Room,
+    pub(super) allocatable: Amounts,
     /// Allocatable extended resources, by name.
     pub(super) others: BTreeMap<Box<str>, i64>,
-    pub(super) used: Room,
+    pub(super) used: Amounts,
     pub(super) pods: Vec<(Pod, Presence)>,
 }
 
@@ -50,13 +50,13 @@ impl Node {
             self.taints.extend(not_ready(&self.taints));
         }
         self.labels = object.meta().labels.clone();
-        let offered = offered(&object.to_value()["status"]);
-        self.allocatable = offered.room;
+        let offered = read_allocatable(&object.to_value()["status"]);
+        self.allocatable = offered.amounts;
         self.others = offered.others.into_iter().collect();
     }
 
     pub(super) fn add(&mut self, pod: Pod, presence: Presence) {
-        self.used = self.used.plus(pod.demand.room);
+        self.used = self.used.plus(pod.demand.amounts);
         self.pods.push((pod, presence));
     }
 
@@ -64,8 +64,8 @@ impl Node {
         let at = self.pods.iter().rposition(|(pod, _)| pod.key() == key)?;
         let removed = self.pods.swap_remove(at);
         // Recompute the sum, because subtracting from a saturated sum would be wrong.
-        let rooms = self.pods.iter().map(|(pod, _)| pod.demand.room);
-        self.used = rooms.fold(Room::default(), Room::plus);
+        let amounts = self.pods.iter().map(|(pod, _)| pod.demand.amounts);
+        self.used = amounts.fold(Amounts::default(), Amounts::plus);
         Some(removed)
     }
 
@@ -89,10 +89,10 @@ impl Node {
 
 /// The taint to assume for a not-ready node until the node controller has written one.
 fn not_ready(taints: &[Taint]) -> Option<Taint> {
-    let told = taints
+    let is_tainted = taints
         .iter()
         .any(|taint| [NOT_READY, UNREACHABLE].contains(&&*taint.key));
-    (!told).then(|| Taint {
+    (!is_tainted).then(|| Taint {
         key: NOT_READY.into(),
         value: "".into(),
         effect: Effect::NoSchedule,

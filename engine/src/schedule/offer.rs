@@ -3,31 +3,31 @@
 use serde_json::Value;
 use skiff_api::quantity;
 
-use super::demand::Room;
+use super::demand::Amounts;
 
 /// Kubernetes' default for the maximum number of pods on a node.
 const PODS_DEFAULT: i64 = 110;
 
 /// A node's allocatable resources.
-pub(super) struct Offer {
+pub(super) struct Allocatable {
     /// The standard resources.
-    pub(super) room: Room,
+    pub(super) amounts: Amounts,
     /// Extended resources, by name.
     pub(super) others: Vec<(Box<str>, i64)>,
 }
 
 /// Reads a node's `allocatable`, falling back to its `capacity`.
-pub(super) fn offered(status: &Value) -> Offer {
+pub(super) fn read_allocatable(status: &Value) -> Allocatable {
     let list = if status["allocatable"].is_object() {
         "allocatable"
     } else {
         "capacity"
     };
-    let mut room = Room {
+    let mut amounts = Amounts {
         // If the node does not report its ephemeral storage, treat it as unlimited.
         storage_bytes: i64::MAX,
         pods: PODS_DEFAULT,
-        ..Room::default()
+        ..Amounts::default()
     };
     let mut others = Vec::new();
     for (name, amount) in status[list].as_object().into_iter().flatten() {
@@ -37,18 +37,18 @@ pub(super) fn offered(status: &Value) -> Offer {
             Value::Null | Value::Bool(_) | Value::Array(_) | Value::Object(_) => continue,
         };
         if name == "cpu" {
-            room.cpu_millicores = quantity::millicores(&text).unwrap_or(0);
+            amounts.cpu_millicores = quantity::millicores(&text).unwrap_or(0);
             continue;
         }
         let Ok(units) = quantity::units(&text) else {
             continue;
         };
         match name.as_str() {
-            "memory" => room.memory_bytes = units,
-            "ephemeral-storage" => room.storage_bytes = units,
-            "pods" => room.pods = units,
+            "memory" => amounts.memory_bytes = units,
+            "ephemeral-storage" => amounts.storage_bytes = units,
+            "pods" => amounts.pods = units,
             other => others.push((other.into(), units)),
         }
     }
-    Offer { room, others }
+    Allocatable { amounts, others }
 }

@@ -59,13 +59,13 @@ impl Pool {
         for claim in others {
             let selected = cluster.find(annotation(&claim.value, SELECTED_NODE));
             if let Some(slot) = selected.or_else(|| cluster.users(claim.object.key()).next()) {
-                self.promise(claim, cluster.node(slot), &mut promised);
+                self.reserve_volume(claim, cluster.node(slot), &mut promised);
             }
         }
         let unserved = cluster.nodes().filter(|(_, node)| {
             let mut promised = promised.clone();
             !own.iter()
-                .all(|claim| self.promise(claim, node, &mut promised))
+                .all(|claim| self.reserve_volume(claim, node, &mut promised))
         });
         let mut slots: Vec<Slot> = unserved.map(|(slot, _)| slot).collect();
         slots.sort();
@@ -73,7 +73,7 @@ impl Pool {
     }
 
     /// Reserves the smallest volume that satisfies a claim on a node. Returns false if there is none.
-    fn promise(&self, claim: &Storage, node: &Node, promised: &mut [bool]) -> bool {
+    fn reserve_volume(&self, claim: &Storage, node: &Node, promised: &mut [bool]) -> bool {
         for ((affinity, volume), is_promised) in self.volumes.iter().zip(promised) {
             if !*is_promised && affinity.admits(&node.name, &node.labels) && serves(volume, claim) {
                 *is_promised = true;

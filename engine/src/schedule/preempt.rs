@@ -74,7 +74,10 @@ impl<'a> Preemption<'a> {
                 continue;
             };
             let mut budgets = self.budgets.clone();
-            match victims.iter().try_for_each(|pod| budgets.take(&pod.object)) {
+            match victims
+                .iter()
+                .try_for_each(|pod| budgets.reserve(&pod.object))
+            {
                 Ok(()) => best = Some((cost(&victims), slot, victims, budgets)),
                 Err(exhausted) => self.obstacle = Some(exhausted),
             }
@@ -131,7 +134,7 @@ impl<'a> Preemption<'a> {
         pods.sort_by_key(|pod| {
             (
                 Reverse(pod.demand.priority),
-                pod.demand.room,
+                pod.demand.amounts,
                 pod.object.meta().created,
                 pod.key(),
             )
@@ -143,7 +146,7 @@ impl<'a> Preemption<'a> {
         let (free, protected): (Vec<_>, Vec<_>) = pods
             .into_iter()
             .rev()
-            .partition(|pod| budgets.take(&pod.object).is_ok());
+            .partition(|pod| budgets.reserve(&pod.object).is_ok());
         free.into_iter().chain(protected).rev().cloned().collect()
     }
 }

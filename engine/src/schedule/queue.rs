@@ -9,17 +9,17 @@ use skiff_api::{Key, Millis};
 use super::demand::Pod;
 
 type Rank = (Reverse<i64>, Millis, Key);
-type Line = BTreeMap<Rank, Pod>;
+type SubQueue = BTreeMap<Rank, Pod>;
 
 /// Each pending pod is in exactly one of these sub-queues, or in the batch of the running pass.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Queue {
     /// Pods not tried since they were created or changed.
-    fresh: Line,
+    fresh: SubQueue,
     /// Parked pods that are due for a retry. Refilled only when empty, so that no parked pod starves.
-    retries: Line,
+    retries: SubQueue,
     /// Nominated pods. They are in every batch, because each pass must reserve their resources.
-    nominated: Line,
+    nominated: SubQueue,
     parked: Parked,
     /// Parked pods that may fit once another pod is placed.
     dependents: Parked,
@@ -27,7 +27,7 @@ pub(super) struct Queue {
 
 #[derive(Clone, Debug, Default)]
 struct Parked {
-    pods: Line,
+    pods: SubQueue,
     is_woken: bool,
 }
 
@@ -109,7 +109,7 @@ impl Queue {
         batch.into_iter().map(|(_, pod)| pod).collect()
     }
 
-    const fn lines(&mut self) -> [&mut Line; 5] {
+    const fn lines(&mut self) -> [&mut SubQueue; 5] {
         [
             &mut self.fresh,
             &mut self.retries,

@@ -19,15 +19,15 @@ use super::node::{Presence, Slot};
 use super::topology::When;
 use super::writes::{evict, note};
 use crate::budget::Budgets;
-use crate::plan::{Controller, Plan};
+use crate::plan::{Controller, Reconciliation};
 use crate::{Stamper, State, Write, event};
 
 /// A Deployment opts in by setting this annotation to `true`.
-const WANTED: &str = "skiff.io/rebalance";
+const OPT_IN_ANNOTATION: &str = "skiff.io/rebalance";
 /// How long after its creation a node counts as new.
 const WINDOW: Duration = Duration::from_secs(600);
 /// Minimum interval between two moves, cluster-wide.
-const PAUSE: Duration = Duration::from_secs(10);
+const MOVE_INTERVAL: Duration = Duration::from_secs(10);
 /// How many of a Deployment's fullest nodes are tried as the source of a move. Each try visits all nodes.
 const TRIES_MAX: usize = 8;
 
@@ -39,41 +39,41 @@ pub(crate) const REBALANCE: Controller = Controller {
         has_joined.then(Key::least).into_iter().collect()
     },
     resync: |_| vec![Key::least()],
-    plan,
+    reconcile,
 };
 
-fn plan(state: &State, _: &Key, stamper: &mut Stamper) -> Plan {
-    let (now, mut plan) = (stamper.at(), Plan::default());
+fn reconcile(state: &State, _: &Key, stamper: &mut Stamper) -> Reconciliation {
+    let (now, mut result) = (stamper.at(), Reconciliation::default());
     if !state.list(Kind::Node, None).any(|node| is_new(node, now)) {
-        return plan;
+        return result;
     }
-    let willing: Vec<&Object> = state
+    let opted_in: Vec<&Object> = state
         .list(Kind::Deployment, None)
-        .filter(|deployment| is_willing(&deployment.to_value()))
+        .filter(|deployment| has_opted_in(&deployment.to_value()))
         .collect();
-    if willing.is_empty() {
-        return plan;
+    if opted_in.is_empty() {
+        return result;
     }
-    plan.again_at = Some(now.after(PAUSE));
-    let mut all = willing
+    result.requeue_at = Some(now.after(MOVE_INTERVAL));
+    let mut all = opted_in
         .iter()
         .flat_map(|deployment| pods(state, deployment));
-    if all.all(|pod| now.since(last_moved(pod)) >= PAUSE) {
+    if all.all(|pod| now.since(last_moved(pod)) >= MOVE_INTERVAL) {
         let mut cluster = Cluster::read(state);
-        let mut whole = willing
+        let mut stable = opted_in
             .iter()
-            .filter(|deployment| is_whole(state, deployment));
-        plan.writes.extend(
-            whole.find_map(|deployment| move_one(state, &mut cluster, deployment, stamper)),
+            .filter(|deployment| is_stable(state, deployment));
+        result.writes.extend(
+            stable.find_map(|deployment| move_one(state, &mut cluster, deployment, stamper)),
         );
     }
-    plan
+    result
 }
 
 /// Whether the Deployment opts in. Templates with `nodeName` are excluded, because the replacement would return to the
 /// same node.
-fn is_willing(deployment: &Value) -> bool {
-    annotation(deployment, WANTED) == "true"
+fn has_opted_in(deployment: &Value) -> bool {
+    annotation(deployment, OPT_IN_ANNOTATION) == "true"
         && text(deployment, "/spec/template/spec/nodeName").is_empty()
 }
 
@@ -98,7 +98,7 @@ fn last_moved(pod: &Object) -> Millis {
 }
 
 /// Whether a Deployment has exactly its replicas, all ready and of one revision.
-fn is_whole(state: &State, deployment: &Object) -> bool {
+fn is_stable(state: &State, deployment: &Object) -> bool {
     let pods: Vec<_> = pods(state, deployment).collect();
     usize::try_from(int(&deployment.to_value(), "/spec/replicas")) == Ok(pods.len())
         && pods.iter().all(|pod| {
@@ -143,7 +143,7 @@ fn move_one(
             .get(&Key::cluster(Kind::Node, new))
             .filter(|node| is_new(node, stamper.at()))?;
         let mut budgets = Budgets::new(state);
-        budgets.take(&pod.object).ok()?;
+        budgets.reserve(&pod.object).ok()?;
         let message = format!(
             "Evicted pod {}: node {old} has {} replicas, and the new node {new} has {}",
             pod.key().name,
@@ -153,8 +153,8 @@ fn move_one(
         let [of_pod, of_deployment] =
             [&pod.object, deployment].map(|about| note(about, "Rebalanced", &message));
         let eviction = evict(state, &of_pod, "RebalancingByScheduler", stamper)?;
-        let told = eviction.and(event::record(state, &of_deployment, stamper));
-        Some(budgets.charge(told, stamper.at()))
+        let writes = eviction.and(event::record(state, &of_deployment, stamper));
+        Some(budgets.charge(writes, stamper.at()))
     })
 }
 

@@ -13,24 +13,24 @@ use super::topology::Tally;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Score {
     preference: Reverse<i64>,
-    unwelcome: usize,
+    soft_taints: usize,
     crowding: i64,
-    sisters: i64,
+    siblings: i64,
     used_per_million: i64,
 }
 
 impl Score {
     /// The score of a node that already has `sisters` pods of the same controller.
-    pub(super) fn of(node: &Node, demand: &Demand, sisters: i64) -> Self {
-        let used = node.used.plus(demand.room);
+    pub(super) fn of(node: &Node, demand: &Demand, siblings: i64) -> Self {
+        let used = node.used.plus(demand.amounts);
         let all = node.allocatable;
         let share = |used: i64, all: i64| used.saturating_mul(500_000) / all.max(1);
         // Memory is counted in MiB here, so that scaling it does not overflow.
         let memory = share(used.weight_bytes >> 20, all.memory_bytes >> 20);
         Self {
             preference: Reverse(demand.affinity.preference(&node.name, &node.labels)),
-            unwelcome: demand.unwelcome(&node.taints),
-            sisters,
+            soft_taints: demand.soft_taint_count(&node.taints),
+            siblings,
             crowding: 0,
             used_per_million: memory
                 .saturating_add(share(used.weight_millicores, all.cpu_millicores)),

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use skiff_api::{Kind, Millis, Object};
 
 use self::world::World;
-use super::writes::SAY_AGAIN;
+use super::writes::REPORT_INTERVAL;
 use super::*;
 use crate::plan::condition;
 use crate::{Command, Stamper, Write};
@@ -316,7 +316,7 @@ fn numbers_that_change_are_not_told_at_once() {
     apply(&mut state, vec![Write::create(node)]);
     placed(&mut state);
     assert_eq!(said(&state), "0/1 nodes are available: 1 Insufficient cpu.");
-    let later = Millis(1_795_398_400_000).after(SAY_AGAIN);
+    let later = Millis(1_795_398_400_000).after(REPORT_INTERVAL);
     let writes = schedule(&state, &mut Stamper::new(later, 1));
     apply(&mut state, writes);
     assert_eq!(said(&state), "0/2 nodes are available: 2 Insufficient cpu.");

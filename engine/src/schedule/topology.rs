@@ -205,7 +205,7 @@ impl<'a> Tally<'a> {
         for (slot, node) in cluster.nodes() {
             let counts = labels.iter().all(|label| label.of[slot.0].is_some())
                 && (!spread.honours_affinity || demand.affinity.admits(&node.name, &node.labels))
-                && (!spread.honours_taints || demand.kept_off(&node.taints).is_none());
+                && (!spread.honours_taints || demand.blocking_taint(&node.taints).is_none());
             match domains.of[slot.0].filter(|_| counts) {
                 Some(domain) => eligible[domain] = true,
                 None => domains.of[slot.0] = None,

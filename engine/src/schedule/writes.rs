@@ -19,9 +19,9 @@ use crate::{Draft, Stamper, State, Write};
 const SCHEDULED: &str = "PodScheduled";
 
 /// The `PodScheduled` field that records when its message was last written. A message that differs only in its numbers
-/// is rewritten at most once per `SAY_AGAIN`, so that thousands of pending pods do not flood the log.
-const SAID: &str = "lastProbeTime";
-pub(super) const SAY_AGAIN: Duration = Duration::from_secs(10);
+/// is rewritten at most once per `REPORT_INTERVAL`, so that thousands of pending pods do not flood the log.
+const REPORTED_AT: &str = "lastProbeTime";
+pub(super) const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The decisions of one scheduling pass.
 #[derive(Debug, Default)]
@@ -89,7 +89,7 @@ pub(super) fn refuse(
     const NOMINATED: &str = "nominatedNodeName";
     let mut value = pod.to_value();
     if value["status"][NOMINATED].as_str() == nominated
-        && is_told(&value["status"], why, stamper.at())
+        && is_reported(&value["status"], why, stamper.at())
     {
         return Vec::new();
     }
@@ -104,8 +104,8 @@ pub(super) fn refuse(
         message: why,
     };
     condition::set(&mut value["status"], &unschedulable, stamper.at());
-    if let Some(told) = condition::find_mut(&mut value["status"], SCHEDULED) {
-        told[SAID] = stamper.at().rfc3339().into();
+    if let Some(stored) = condition::find_mut(&mut value["status"], SCHEDULED) {
+        stored[REPORTED_AT] = stamper.at().rfc3339().into();
     }
     let note = Note {
         severity: Severity::Warning,
@@ -118,7 +118,7 @@ pub(super) fn refuse(
 }
 
 /// Whether the status already has this message, or recently got one that differs only in its numbers.
-fn is_told(status: &Value, why: &str, now: Millis) -> bool {
+fn is_reported(status: &Value, why: &str, now: Millis) -> bool {
     fn words(text: &str) -> Vec<&str> {
         let mut words: Vec<_> = text
             .split(|c: char| !c.is_alphabetic())
@@ -128,9 +128,9 @@ fn is_told(status: &Value, why: &str, now: Millis) -> bool {
         words
     }
     condition::find(status, SCHEDULED).is_some_and(|known| {
-        let said = text(known, "/message");
-        let age = now.since(condition::time(known, SAID).unwrap_or_default());
-        said == why || (age < SAY_AGAIN && words(said) == words(why))
+        let previous = text(known, "/message");
+        let age = now.since(condition::time(known, REPORTED_AT).unwrap_or_default());
+        previous == why || (age < REPORT_INTERVAL && words(previous) == words(why))
     })
 }
 

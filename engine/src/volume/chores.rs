@@ -5,9 +5,9 @@ use skiff_api::json::{self, annotation, text};
 use skiff_api::volume::{self, BACKUP_EVERY, BACKUP_TO, DOCKER, LAST_BACKUP_AT, USED};
 use skiff_api::{Key, Kind, Millis, Object, duration};
 
-use super::{VOLUME_PROTECTION, any_node, find_node, holder, is_ready, place};
-use crate::plan::let_go;
+use super::{VOLUME_PROTECTION, any_node, bound_claim, find_node, is_ready, managed_location};
 use crate::plan::mentions;
+use crate::plan::remove_finalizer;
 use crate::{Draft, State, Write};
 
 /// A new size is only recorded if it differs from the old one by more than 1/`PRECISION`.
@@ -15,18 +15,18 @@ const PRECISION: u64 = 20;
 
 /// The location of a volume's data on a node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Data {
+pub struct DataLocation {
     /// The node that handles requests for the data.
     pub node: String,
     /// The request path on the node's agent: `/volumes/DIRECTORY` or `/docker-volumes/NAME`.
     pub path: String,
 }
 
-impl Data {
+impl DataLocation {
     /// The location of a managed volume's directory; `None` for other volumes.
     #[must_use]
     pub fn of(volume: &Value) -> Option<Self> {
-        let (node, directory) = place(volume)?;
+        let (node, directory) = managed_location(volume)?;
         Some(Self {
             node: node.into(),
             path: format!("/volumes/{directory}"),
@@ -36,25 +36,27 @@ impl Data {
 
 /// A task for one volume.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Chore {
+pub enum VolumeTask {
     /// Delete the data permanently.
-    Remove(Data),
+    Remove(DataLocation),
     /// Measure the data's size.
-    Measure(Data),
+    Measure(DataLocation),
     /// Back up this claim to `node/NAME` or `s3://BUCKET/KEY`.
-    Backup(Data, Key, String),
+    Backup(DataLocation, Key, String),
 }
 
 /// The tasks that are due for a volume. The caller must rate-limit the recurring ones.
 #[must_use]
-pub fn due(state: &State, volume: &Object, now: Millis) -> Vec<Chore> {
+pub fn due(state: &State, volume: &Object, now: Millis) -> Vec<VolumeTask> {
     let volume = volume.to_value();
-    let is_up = |data: &Data| is_ready(state, &data.node);
-    let (Some(claim), Some(data)) = (holder(state, &volume), Data::of(&volume).filter(is_up))
-    else {
+    let is_up = |data: &DataLocation| is_ready(state, &data.node);
+    let (Some(claim), Some(data)) = (
+        bound_claim(state, &volume),
+        DataLocation::of(&volume).filter(is_up),
+    ) else {
         return removal(state, &volume)
             .filter(is_up)
-            .map(Chore::Remove)
+            .map(VolumeTask::Remove)
             .into_iter()
             .collect();
     };
@@ -62,27 +64,30 @@ pub fn due(state: &State, volume: &Object, now: Millis) -> Vec<Chore> {
     let every = duration::parse(annotation(&volume, BACKUP_EVERY));
     let is_due = every.is_ok_and(|every| last.is_none_or(|last| last.after(every) <= now));
     let backup = is_due.then(|| {
-        Chore::Backup(
+        VolumeTask::Backup(
             data.clone(),
             claim.key().clone(),
             annotation(&volume, BACKUP_TO).into(),
         )
     });
-    backup.into_iter().chain([Chore::Measure(data)]).collect()
+    backup
+        .into_iter()
+        .chain([VolumeTask::Measure(data)])
+        .collect()
 }
 
 /// Whether a volume's data is deleted with the volume. Skiff never deletes data under a user-specified path.
 pub(crate) fn is_disposable(volume: &Value) -> bool {
     volume["spec"]["persistentVolumeReclaimPolicy"] == "Delete"
-        && (place(volume).is_some() || volume["spec"]["csi"]["driver"] == DOCKER)
+        && (managed_location(volume).is_some() || volume["spec"]["csi"]["driver"] == DOCKER)
 }
 
 /// The data that must be deleted before a terminating volume can be removed. Data on a node that has left the cluster
 /// is left there.
-pub(crate) fn removal(state: &State, volume: &Value) -> Option<Data> {
+pub(crate) fn removal(state: &State, volume: &Value) -> Option<DataLocation> {
     let is_deleted = volume["metadata"]["deletionTimestamp"].is_string()
         && json::texts(volume, "/metadata/finalizers").any(|one| one == VOLUME_PROTECTION);
-    if !is_deleted || !is_disposable(volume) || holder(state, volume).is_some() {
+    if !is_deleted || !is_disposable(volume) || bound_claim(state, volume).is_some() {
         return None;
     }
     let handle = text(volume, "/spec/csi/volumeHandle");
@@ -94,7 +99,8 @@ pub(crate) fn removal(state: &State, volume: &Value) -> Option<Data> {
         .filter(|other| mentions(other, name))
         .map(Object::to_value);
     if others.any(|other| {
-        place(&other) == place(volume) && text(&other, "/spec/csi/volumeHandle") == handle
+        managed_location(&other) == managed_location(volume)
+            && text(&other, "/spec/csi/volumeHandle") == handle
     }) {
         return None;
     }
@@ -104,8 +110,8 @@ pub(crate) fn removal(state: &State, volume: &Value) -> Option<Data> {
         None if volume["spec"]["nodeAffinity"].is_null() => any_node(state).unwrap_or_default(),
         None => return None,
     };
-    Data::of(volume).or_else(|| {
-        Some(Data {
+    DataLocation::of(volume).or_else(|| {
+        Some(DataLocation {
             node: node.into(),
             path: format!("/docker-volumes/{handle}"),
         })
@@ -115,7 +121,7 @@ pub(crate) fn removal(state: &State, volume: &Value) -> Option<Data> {
 /// Removes the protection finalizer from a volume whose data has been deleted.
 #[must_use]
 pub fn removed(volume: &Object) -> Write {
-    let_go(volume, VOLUME_PROTECTION)
+    remove_finalizer(volume, VOLUME_PROTECTION)
 }
 
 /// Records a volume's size if it changed significantly or crossed the volume's capacity.
@@ -123,10 +129,10 @@ pub fn removed(volume: &Object) -> Write {
 pub fn measured(volume: &Object, bytes: i64) -> Option<Write> {
     let mut draft = Draft::of(volume);
     let capacity = volume::capacity(&draft.value);
-    let is_news = volume::used(&draft.value).is_none_or(|old| {
+    let has_changed = volume::used(&draft.value).is_none_or(|old| {
         (old > capacity) != (bytes > capacity)
             || old.abs_diff(bytes) > old.unsigned_abs() / PRECISION
     });
     draft.annotate(USED, Some(&bytes.to_string()));
-    draft.write().filter(|_| is_news)
+    draft.write().filter(|_| has_changed)
 }

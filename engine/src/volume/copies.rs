@@ -13,10 +13,10 @@ use skiff_api::{Key, Kind, Millis, Object};
 
 use super::{
     SELECTED_NODE, active_users, any_node, bind, bound_volume, class_of, draft_for, is_lost,
-    is_ready, local_source, place,
+    is_ready, local_source, managed_location,
 };
 use crate::plan::controller_key;
-use crate::plan::deletion::{self, Haste};
+use crate::plan::deletion::{self, DeletionMode};
 use crate::{Draft, Stamper, State, Write};
 
 /// An incomplete copy expires this long after its last recorded activity.
@@ -28,7 +28,7 @@ pub(crate) const MOVING: &str = "skiff.io/moving-to";
 const PURPOSE: &str = "skiff.io/copied-for";
 
 /// The claim whose data is being copied, with its bound volume.
-struct Subject<'a> {
+struct CopiedClaim<'a> {
     state: &'a State,
     claim: &'a Object,
     volume: Option<&'a Object>,
@@ -48,17 +48,20 @@ pub fn decide(
         .get(claim)
         .ok_or_else(|| format!("claim {} does not exist", claim.name))?;
     let volume = bound_volume(state, &claim.to_value());
-    if volume.is_some_and(|volume| place(&volume.to_value()).is_none()) {
+    if volume.is_some_and(|volume| managed_location(&volume.to_value()).is_none()) {
         return Err("the claim's volume is not a local volume provisioned by Skiff".into());
     }
-    let subject = Subject {
+    let subject = CopiedClaim {
         state,
         claim,
         volume,
     };
     let writes = match step {
         Step::Reserve { node, purpose } => subject.reserve(node.as_deref(), *purpose, stamper)?,
-        Step::Record { place, taken } => subject.record(place, taken, stamper)?,
+        Step::Record {
+            place: destination,
+            taken,
+        } => subject.record(destination, taken, stamper)?,
         Step::Switch(copy) => subject.switch(copy, stamper)?,
         Step::Discard(copy) => subject.discard(copy, stamper)?,
     };
@@ -70,7 +73,7 @@ pub fn decide(
 
 /// Deletes a copy, which also deletes its directory.
 pub fn delete(state: &State, copy: &Object, stamper: &mut Stamper) -> Option<Write> {
-    deletion::delete(state, copy, Haste::Graceful, None, stamper)
+    deletion::delete(state, copy, DeletionMode::Graceful, None, stamper)
 }
 
 fn is_incomplete(copy: &Object, purpose: Purpose) -> bool {
@@ -121,8 +124,8 @@ pub(crate) fn follow_backups(state: &State, claim: &Value, volume: &mut Draft) {
             )
         })
         .max();
-    let (taken, place) = newest.filter(|(taken, _)| taken.as_str() >= born).unzip();
-    volume.annotate(LAST_BACKUP, place.as_deref());
+    let (taken, destination) = newest.filter(|(taken, _)| taken.as_str() >= born).unzip();
+    volume.annotate(LAST_BACKUP, destination.as_deref());
     volume.annotate(LAST_BACKUP_AT, taken.as_deref());
 }
 
@@ -137,7 +140,7 @@ fn how_to_stop(state: &State, pod: &Object) -> &'static str {
     }
 }
 
-impl Subject<'_> {
+impl CopiedClaim<'_> {
     /// Whether a restore may be reading one of the claim's backups.
     fn is_restoring(&self, now: Millis) -> bool {
         self.state.list(Kind::PersistentVolume, None).any(|copy| {
@@ -214,15 +217,15 @@ impl Subject<'_> {
     /// Records a finished backup. A backup on a node replaces the claim's previous backup on that node.
     fn record(
         &self,
-        place: &str,
+        destination: &str,
         taken: &str,
         stamper: &mut Stamper,
     ) -> Result<Vec<Write>, String> {
         let mut volume = Draft::of(self.volume.ok_or("the claim is not bound")?);
-        volume.annotate(LAST_BACKUP, Some(place));
+        volume.annotate(LAST_BACKUP, Some(destination));
         volume.annotate(LAST_BACKUP_AT, Some(taken));
         mark_existing(&mut volume);
-        let Some(name) = place.strip_prefix("pv/") else {
+        let Some(name) = destination.strip_prefix("pv/") else {
             return Ok(writes([volume]));
         };
         let mut copy = Draft::of(self.copy(name)?);
@@ -280,7 +283,7 @@ impl Subject<'_> {
         // Force-delete pods on lost nodes: their node cannot confirm termination, and they would keep their
         // replacements from using the claim.
         writes.extend(lost.filter_map(|(pod, _)| {
-            deletion::delete(self.state, pod, Haste::AtOnce, None, stamper)
+            deletion::delete(self.state, pod, DeletionMode::Immediate, None, stamper)
         }));
         Ok(writes)
     }

@@ -3,7 +3,7 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 use skiff_api::volume::{Purpose, Step};
 
-use super::chores::Chore;
+use super::chores::VolumeTask;
 use super::*;
 use crate::admit::field::{At, Errors};
 use crate::plan::mentions;
@@ -80,8 +80,8 @@ fn removals(world: &mut World) -> Vec<String> {
     let volumes = world.state.list(Kind::PersistentVolume, None);
     let due = volumes.flat_map(|volume| chores::due(&world.state, volume, world.now));
     due.filter_map(|chore| match chore {
-        Chore::Remove(data) => Some(data.node),
-        Chore::Measure(_) | Chore::Backup(..) => None,
+        VolumeTask::Remove(data) => Some(data.node),
+        VolumeTask::Measure(_) | VolumeTask::Backup(..) => None,
     })
     .collect()
 }
@@ -256,7 +256,10 @@ fn a_move_fails_if_a_pod_came_and_went_meanwhile() {
     let copy = reserve(&mut world, Purpose::Move).unwrap();
     step(&mut world, &Step::Switch(copy.clone())).unwrap();
     assert!(step(&mut world, &Step::Switch(copy.clone())).is_err());
-    assert_eq!(place(&bound(&world).to_value()), Some(("n2", &*copy)));
+    assert_eq!(
+        managed_location(&bound(&world).to_value()),
+        Some(("n2", &*copy))
+    );
     step(&mut world, &Step::Discard(copy)).unwrap();
     assert_eq!(removals(&mut world), ["n1"]);
     world.now = world.now.after(copies::COPY_MAX * 2);
@@ -279,7 +282,7 @@ fn a_backup_is_replaced_only_by_a_complete_one_and_no_claim_takes_it() {
         assert_eq!(removals(&mut world).len(), replaced);
         assert!(
             world
-                .said("FailedBinding")
+                .event_messages("FailedBinding")
                 .contains(&format!("volume {copy} is a copy"))
         );
     }
@@ -345,7 +348,7 @@ proptest! {
                 3 => delete(&mut world, &key),
                 _ => {
                     let old = &past[past.len().saturating_sub(lag + 1)];
-                    let writes = (binder.plan)(old, &key, &mut world.stamper()).writes;
+                    let writes = (binder.reconcile)(old, &key, &mut world.stamper()).writes;
                     drop(world.state.apply(&crate::Command { term: 1, at: world.now, writes }));
                 }
             }
@@ -401,7 +404,7 @@ fn a_claim_is_given_up_only_on_a_node_that_has_failed() {
             node["status"]["conditions"][0]["status"] = ready.into();
         });
         world.settle();
-        let advice = world.said("NodeNotReady");
+        let advice = world.event_messages("NodeNotReady");
         assert_eq!(advice.len(), usize::from(expected), "{name}: {advice:?}");
     }
 }

@@ -128,18 +128,18 @@ fn internal(why: &str) -> Status {
     )
 }
 
-fn denial(name: &str, said: &Value) -> Status {
-    let reason = text(said, "/reason");
-    let why = match (text(said, "/message"), reason) {
+fn denial(name: &str, status: &Value) -> Status {
+    let reason = text(status, "/reason");
+    let why = match (text(status, "/message"), reason) {
         ("", "") => " without explanation".to_owned(),
         ("", why) | (why, _) => format!(": {why}"),
     };
     let message = format!("admission webhook {name:?} denied the request{why}");
-    let code = u16::try_from(int(said, "/code")).ok();
+    let code = u16::try_from(int(status, "/code")).ok();
     Status {
         code: code.filter(|code| (400..600).contains(code)).unwrap_or(400),
         reason: reason.to_owned(),
-        details: Some(Details::deserialize(at(said, "/details")).unwrap_or_default()),
+        details: Some(Details::deserialize(at(status, "/details")).unwrap_or_default()),
         ..Status::failure(Reason::BadRequest, message)
     }
 }

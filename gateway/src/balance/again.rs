@@ -4,9 +4,9 @@ use std::net::{IpAddr, SocketAddr};
 
 /// The part of a request that ties it to an endpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Again {
+pub enum Affinity {
     /// Cookie affinity: the cookie holds the ID of an endpoint.
-    Name {
+    Cookie {
         /// The seed from which endpoint IDs are computed.
         seed: u64,
         /// The endpoint ID in the cookie.
@@ -16,12 +16,12 @@ pub enum Again {
     Group(u64),
 }
 
-impl Again {
+impl Affinity {
     /// Whether the session cookie refers to `endpoint`.
     #[must_use]
-    pub fn names(self, endpoint: SocketAddr) -> bool {
+    pub fn refers_to(self, endpoint: SocketAddr) -> bool {
         match self {
-            Self::Name { seed, name } => name_of(seed, endpoint) == name,
+            Self::Cookie { seed, name } => endpoint_id(seed, endpoint) == name,
             Self::Group(_) => false,
         }
     }
@@ -36,14 +36,14 @@ impl Again {
     ) -> Option<usize> {
         let mut all = all.enumerate();
         match self {
-            Self::Name { .. } => {
-                let (place, _) = all.find(|(_, endpoint)| self.names(*endpoint))?;
-                fit(place).then_some(place)
+            Self::Cookie { .. } => {
+                let (index, _) = all.find(|(_, endpoint)| self.refers_to(*endpoint))?;
+                fit(index).then_some(index)
             }
             Self::Group(group) => {
-                let fit = all.filter(|(place, _)| fit(*place));
-                let most = fit.max_by_key(|(_, endpoint)| name_of(group, *endpoint));
-                most.map(|(place, _)| place)
+                let fit = all.filter(|(index, _)| fit(*index));
+                let most = fit.max_by_key(|(_, endpoint)| endpoint_id(group, *endpoint));
+                most.map(|(index, _)| index)
             }
         }
     }
@@ -51,22 +51,22 @@ impl Again {
 
 /// The opaque ID of an endpoint, as used in cookies. Every gateway computes the same ID.
 #[must_use]
-pub fn name_of(seed: u64, endpoint: SocketAddr) -> u64 {
+pub fn endpoint_id(seed: u64, endpoint: SocketAddr) -> u64 {
     let address = match endpoint.ip() {
         IpAddr::V4(v4) => v4.to_ipv6_mapped(),
         IpAddr::V6(v6) => v6,
     };
-    let after = more(seed, &address.octets());
-    mixed(more(after, &endpoint.port().to_be_bytes()))
+    let after = fnv1a(seed, &address.octets());
+    mixed(fnv1a(after, &endpoint.port().to_be_bytes()))
 }
 
 /// FNV-1a hash. A non-cryptographic hash is enough, because collisions give an attacker no advantage.
 #[must_use]
 pub fn hash(bytes: &[u8]) -> u64 {
-    mixed(more(0xcbf2_9ce4_8422_2325, bytes))
+    mixed(fnv1a(0xcbf2_9ce4_8422_2325, bytes))
 }
 
-fn more(before: u64, bytes: &[u8]) -> u64 {
+fn fnv1a(before: u64, bytes: &[u8]) -> u64 {
     let add = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
     bytes.iter().fold(before, add)
 }
@@ -85,22 +85,22 @@ mod tests {
     #[test]
     fn groups_are_spread_evenly_and_stay_where_they_are() {
         let all: Vec<SocketAddr> = (1..=5).map(|last| ([10, 0, 0, last], 80).into()).collect();
-        let place = |group: u64, out: usize| {
-            let chosen = Again::Group(hash(&group.to_be_bytes()));
+        let index = |group: u64, out: usize| {
+            let chosen = Affinity::Group(hash(&group.to_be_bytes()));
             chosen
-                .choose(all.iter().copied(), |place| place != out)
+                .choose(all.iter().copied(), |index| index != out)
                 .unwrap()
         };
-        let before: Vec<usize> = (0..5000).map(|group| place(group, usize::MAX)).collect();
+        let before: Vec<usize> = (0..5000).map(|group| index(group, usize::MAX)).collect();
         for endpoint in 0..5 {
-            let count = before.iter().filter(|place| **place == endpoint).count();
+            let count = before.iter().filter(|index| **index == endpoint).count();
             assert!(
                 (800..1200).contains(&count),
                 "{endpoint} has {count} of 5000"
             );
         }
         for (group, was) in (0..5000).zip(before) {
-            let now = place(group, 2);
+            let now = index(group, 2);
             assert!(now == was || was == 2, "{group} moved for nothing");
         }
     }

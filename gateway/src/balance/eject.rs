@@ -12,7 +12,7 @@ const FIRST_MS: Tick = 5_000;
 const LONGEST_MS: Tick = 60_000;
 
 /// The backoff is reset if the last ejection ended longer ago than this.
-const FORGIVEN_MS: Tick = 300_000;
+const BACKOFF_RESET_MS: Tick = 300_000;
 
 /// The failure history of an endpoint.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -27,7 +27,7 @@ pub struct History {
 
 /// The outcome of a request, as it counts for the endpoint's health.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ending {
+pub enum Outcome {
     /// The endpoint responded.
     Good,
     /// The connection failed, no response arrived, or the status was 502, 503 or 504.
@@ -39,16 +39,16 @@ pub enum Ending {
 #[must_use]
 pub fn after(
     history: History,
-    ending: Ending,
+    outcome: Outcome,
     now: Tick,
     (others_out, count): (usize, usize),
 ) -> History {
-    match ending {
-        Ending::Good => History {
+    match outcome {
+        Outcome::Good => History {
             in_a_row: 0,
             ..history
         },
-        Ending::Bad => {
+        Outcome::Bad => {
             let in_a_row = history.in_a_row.saturating_add(1);
             let is_out = history.until > now;
             let may = (others_out + 1) * 2 <= count;
@@ -58,8 +58,8 @@ pub fn after(
                     ..history
                 };
             }
-            let forgiven = now.saturating_sub(history.until) > FORGIVEN_MS;
-            let times = if forgiven { 0 } else { history.times };
+            let backoff_expired = now.saturating_sub(history.until) > BACKOFF_RESET_MS;
+            let times = if backoff_expired { 0 } else { history.times };
             let pause = FIRST_MS.saturating_mul(1 << times.min(8)).min(LONGEST_MS);
             History {
                 // After the ejection, a single failure ejects the endpoint again.

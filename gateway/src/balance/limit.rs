@@ -14,9 +14,9 @@ pub type Nanos = u64;
 /// If the bucket is empty, how long the client should wait.
 pub fn pass(full_at: Nanos, now: Nanos, rate: Rate) -> Result<Nanos, Duration> {
     let cost = nanos(rate.interval);
-    let room = cost.saturating_mul(u64::from(rate.burst));
+    let capacity = cost.saturating_mul(u64::from(rate.burst));
     let full_at = full_at.max(now).saturating_add(cost);
-    let too_far = full_at.saturating_sub(now.saturating_add(room));
+    let too_far = full_at.saturating_sub(now.saturating_add(capacity));
     if too_far > 0 {
         return Err(Duration::from_nanos(too_far));
     }

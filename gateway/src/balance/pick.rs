@@ -21,14 +21,14 @@ const SHARE_MIN_PERMILLE: u64 = 100;
 /// Maximum number of random draws before falling back to any usable endpoint.
 const DRAWS_MAX: u32 = 8;
 
-/// Returns the index of one of `count` endpoints, or `None` if `count` is zero. `chance` supplies random numbers.
+/// Returns the index of one of `count` endpoints, or `None` if `count` is zero. `random` supplies random numbers.
 /// `avoid` is the endpoint at which the request just failed.
 pub fn choose(
     count: usize,
     load: impl Fn(usize) -> Load,
     (now, slow_start): (Tick, Tick),
     avoid: Option<usize>,
-    mut chance: impl FnMut() -> u32,
+    mut random: impl FnMut() -> u32,
 ) -> Option<usize> {
     if count <= 1 {
         return (count == 1).then_some(0);
@@ -37,14 +37,14 @@ pub fn choose(
     // Fallbacks: `last` is the last index drawn, `fit` the last one that is usable if slow start is ignored.
     let (mut last, mut fit) = (0, None);
     for _ in 0..DRAWS_MAX {
-        let index = draw(count, chance());
+        let index = draw(count, random());
         let found = load(index);
         last = index;
         if found.ejected_until > now || avoid == Some(index) {
             continue;
         }
         fit = Some(index);
-        if !warm(found.since, now, slow_start, chance()) {
+        if !passes_slow_start(found.since, now, slow_start, random()) {
             continue;
         }
         match best {
@@ -61,13 +61,13 @@ pub fn choose(
         }
     }
     let best = best.map(|(index, _)| index).or(fit);
-    best.or_else(|| next_fit(count, last, &load, now, avoid))
+    best.or_else(|| next_usable(count, last, &load, now, avoid))
         .or(Some(last))
 }
 
 /// Fallback when no random draw was usable: the next endpoint that is neither ejected nor avoided. The search starts at
 /// the last draw, so that no position is favored.
-fn next_fit(
+fn next_usable(
     count: usize,
     last: usize,
     load: impl Fn(usize) -> Load,
@@ -86,18 +86,18 @@ pub fn slow_start(longest: Tick, now: Tick, oldest: Tick) -> Tick {
 }
 
 /// Maps a random number to a uniformly distributed index below `count`.
-fn draw(count: usize, chance: u32) -> usize {
+fn draw(count: usize, random: u32) -> usize {
     let count = u64::try_from(count).unwrap_or(u64::MAX);
-    let index = (u64::from(chance).wrapping_mul(count)) >> 32;
+    let index = (u64::from(random).wrapping_mul(count)) >> 32;
     usize::try_from(index).unwrap_or(0)
 }
 
 /// Whether an endpoint accepts this draw. During slow start the probability grows linearly with the endpoint's age.
-fn warm(since: Tick, now: Tick, slow_start: Tick, chance: u32) -> bool {
+fn passes_slow_start(since: Tick, now: Tick, slow_start: Tick, random: u32) -> bool {
     let age = now.saturating_sub(since);
     if age >= slow_start {
         return true;
     }
     let share = (age * 1000 / slow_start).max(SHARE_MIN_PERMILLE);
-    (u64::from(chance) * 1000) >> 32 < share
+    (u64::from(random) * 1000) >> 32 < share
 }

@@ -7,10 +7,10 @@ use http::Method;
 const SHARE_PERMILLE: u32 = 200;
 
 /// The initial retry budget, in thousandths of a retry.
-const SAVED_MIN: u32 = 10 * 1000;
+const BUDGET_INITIAL: u32 = 10 * 1000;
 
 /// The maximum retry budget, in thousandths of a retry.
-const SAVED_MAX: u32 = 100 * 1000;
+const BUDGET_MAX: u32 = 100 * 1000;
 
 /// Why an attempt failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,12 +22,12 @@ pub enum Failure {
     /// The connection broke before the response headers arrived.
     Broken,
     /// The response headers did not arrive in time.
-    Late,
+    TimedOut,
 }
 
 /// The facts about a request that decide whether it may be retried.
 #[derive(Clone, Copy, Debug)]
-pub struct Asked<'a> {
+pub struct RetryContext<'a> {
     /// The request's method.
     pub method: &'a Method,
     /// Whether any of its body may have been sent.
@@ -40,15 +40,15 @@ pub struct Asked<'a> {
 
 /// Whether the request may be retried. Does not check the budget.
 #[must_use]
-pub fn may(failure: Failure, asked: &Asked<'_>) -> bool {
-    if asked.tries > asked.retries_max || asked.body_used {
+pub fn is_allowed(failure: Failure, context: &RetryContext<'_>) -> bool {
+    if context.tries > context.retries_max || context.body_used {
         return false;
     }
     match failure {
         Failure::Connect => true,
-        Failure::Stale | Failure::Broken => is_idempotent(asked.method),
+        Failure::Stale | Failure::Broken => is_idempotent(context.method),
         // The endpoint is probably still processing the request, so a retry would only double the load.
-        Failure::Late => false,
+        Failure::TimedOut => false,
     }
 }
 
@@ -67,7 +67,7 @@ pub struct Budget(u32);
 
 impl Default for Budget {
     fn default() -> Self {
-        Self(SAVED_MIN)
+        Self(BUDGET_INITIAL)
     }
 }
 
@@ -87,7 +87,7 @@ impl Budget {
     /// Adds the fraction of a retry that each request earns.
     #[must_use]
     pub fn earn(self) -> Self {
-        Self(self.0.saturating_add(SHARE_PERMILLE).min(SAVED_MAX))
+        Self(self.0.saturating_add(SHARE_PERMILLE).min(BUDGET_MAX))
     }
 
     /// The budget after one retry, or `None` if it is exhausted.

@@ -5,9 +5,9 @@ use std::time::Duration;
 use http::Method;
 use proptest::prelude::*;
 
-use super::eject::{self, Ending, FAILURES_MAX, History};
+use super::eject::{self, FAILURES_MAX, History, Outcome};
 use super::pick::{self, Load};
-use super::retry::{self, Asked, Budget, Failure};
+use super::retry::{self, Budget, Failure, RetryContext};
 use super::{Tick, limit};
 use crate::route::Rate;
 
@@ -74,18 +74,18 @@ fn a_new_endpoint_gets_more_from_moment_to_moment() {
 fn failures_in_a_row_leave_an_endpoint_out_for_longer_each_time() {
     let mut history = History::default();
     for _ in 1..FAILURES_MAX {
-        history = eject::after(history, Ending::Bad, 100, (0, 4));
+        history = eject::after(history, Outcome::Bad, 100, (0, 4));
         assert_eq!(history.until, 0);
     }
-    let once = eject::after(history, Ending::Good, 100, (0, 4));
+    let once = eject::after(history, Outcome::Good, 100, (0, 4));
     assert_eq!(once.in_a_row, 0, "a success forgives");
-    let first = eject::after(history, Ending::Bad, 100, (0, 4));
-    let second = eject::after(first, Ending::Bad, first.until + 1, (0, 4));
+    let first = eject::after(history, Outcome::Bad, 100, (0, 4));
+    let second = eject::after(first, Outcome::Bad, first.until + 1, (0, 4));
     assert!(
         second.until - first.until > first.until - 100,
         "{first:?} {second:?}"
     );
-    let none = eject::after(history, Ending::Bad, 100, (0, 1));
+    let none = eject::after(history, Outcome::Bad, 100, (0, 1));
     assert_eq!(none.until, 0, "the only one stays");
 }
 
@@ -96,7 +96,7 @@ proptest! {
         for (now, index) in endings.into_iter().enumerate() {
             let (now, index) = (now as Tick, index % count);
             let others = all.iter().enumerate().filter(|(i, one)| *i != index && one.until > now).count();
-            all[index] = eject::after(all[index], Ending::Bad, now, (others, count));
+            all[index] = eject::after(all[index], Outcome::Bad, now, (others, count));
             let out = all.iter().filter(|one| one.until > now).count();
             prop_assert!(out * 2 <= count, "{out} of {count}");
         }
@@ -149,18 +149,21 @@ fn only_what_does_no_harm_twice_is_tried_again() {
             true,
             false,
         ),
-        ("it is slow", Failure::Late, Method::GET, false, false),
+        ("it is slow", Failure::TimedOut, Method::GET, false, false),
     ];
     for (name, failure, method, body_used, expected) in cases {
-        let mut asked = Asked {
+        let mut asked = RetryContext {
             method: &method,
             body_used,
             tries: 1,
             retries_max: 1,
         };
-        assert_eq!(retry::may(failure, &asked), expected, "{name}");
+        assert_eq!(retry::is_allowed(failure, &asked), expected, "{name}");
         asked.tries = 2;
-        assert!(!retry::may(failure, &asked), "{name}: once is enough");
+        assert!(
+            !retry::is_allowed(failure, &asked),
+            "{name}: once is enough"
+        );
     }
 }
 

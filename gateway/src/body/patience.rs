@@ -9,16 +9,16 @@ use tokio::time::{Instant, Sleep, sleep};
 
 /// Detects that a body has stalled. The timer is allocated only when the body first has to wait.
 #[derive(Debug)]
-pub(super) struct Patience {
-    pause_max: Duration,
+pub(super) struct IdleTimer {
+    idle_timeout: Duration,
     timer: Option<Pin<Box<Sleep>>>,
     moved: bool,
 }
 
-impl Patience {
-    pub(super) fn new(pause_max: Duration) -> Self {
+impl IdleTimer {
+    pub(super) fn new(idle_timeout: Duration) -> Self {
         Self {
-            pause_max,
+            idle_timeout,
             timer: None,
             moved: false,
         }
@@ -29,17 +29,17 @@ impl Patience {
     }
 
     /// Ready once no data has moved for `pause_max`. Detection can take up to twice that long.
-    pub(super) fn poll_over(&mut self, context: &mut Context<'_>) -> Poll<()> {
-        let pause_max = self.pause_max;
+    pub(super) fn poll_expired(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        let idle_timeout = self.idle_timeout;
         let timer = self.timer.get_or_insert_with(|| {
             self.moved = false;
-            Box::pin(sleep(pause_max))
+            Box::pin(sleep(idle_timeout))
         });
         while timer.as_mut().poll(context).is_ready() {
             if !std::mem::take(&mut self.moved) {
                 return Poll::Ready(());
             }
-            timer.as_mut().reset(Instant::now() + pause_max);
+            timer.as_mut().reset(Instant::now() + idle_timeout);
         }
         Poll::Pending
     }

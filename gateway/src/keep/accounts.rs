@@ -6,16 +6,16 @@ use std::sync::Arc;
 
 use super::Objects;
 use crate::login::{Accounts, Logins};
-use crate::route::{self, Note};
+use crate::route::{self, IngressWarning};
 
 /// Installs the passwords that the Ingresses refer to. Returns warnings about unusable Secrets and entries.
-pub(super) fn take_over(logins: &Logins, objects: &Objects) -> Vec<Note> {
+pub(super) fn install(logins: &Logins, objects: &Objects) -> Vec<IngressWarning> {
     let mut notes = Vec::new();
     let mut accounts = HashMap::new();
     for (ingress, secret) in route::login_secrets(&objects.ingresses, &objects.classes) {
         let name = (Arc::clone(&ingress.namespace), secret);
-        let mut tell = |why: String| {
-            notes.push(Note {
+        let mut warn = |why: String| {
+            notes.push(IngressWarning {
                 ingress: ingress.clone(),
                 reason: "BadAuthSecret",
                 message: format!("Secret {}: {why}", name.1),
@@ -24,17 +24,17 @@ pub(super) fn take_over(logins: &Logins, objects: &Objects) -> Vec<Note> {
         match objects.passwords.get(&name) {
             // The Secret has not been fetched yet.
             None => {}
-            Some(Err(why)) => tell(format!("{why}; all requests are denied")),
+            Some(Err(why)) => warn(format!("{why}; all requests are denied")),
             Some(Ok(file)) => {
                 let (read, unreadable) = Accounts::read(file);
                 if !unreadable.is_empty() {
                     let users = unreadable.join(", ");
-                    tell(format!(
+                    warn(format!(
                         "unsupported password hash for these users: {users}"
                     ));
                 }
                 // Reuse the accounts of an unchanged file, to keep their cache of verified passwords.
-                let known = logins.get(&name).filter(|known| known.is_of(file));
+                let known = logins.get(&name).filter(|known| known.is_parsed_from(file));
                 accounts.insert(name, known.unwrap_or_else(|| Arc::new(read)));
             }
         }

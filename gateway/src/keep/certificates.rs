@@ -7,19 +7,19 @@ use std::sync::Arc;
 use rustls::sign::CertifiedKey;
 
 use super::{Name, Objects, Pair};
-use crate::route::{self, Note};
-use crate::tls::{self, BadSecret, Certificates, Life, Validity};
+use crate::route::{self, IngressWarning};
+use crate::tls::{self, BadSecret, Certificates, Validity, ValidityPeriod};
 
 /// The loaded certificates and keys, by Secret.
 #[derive(Default)]
-pub(super) struct Keys(HashMap<Name, Known>);
+pub(super) struct Keys(HashMap<Name, CachedSecret>);
 
 /// The cached state of a TLS Secret.
-struct Known {
+struct CachedSecret {
     /// The content that was read last, valid or not.
     pair: Pair,
     /// The parsed form of `pair`, or the parse error.
-    found: Result<(Arc<CertifiedKey>, Life), String>,
+    found: Result<(Arc<CertifiedKey>, ValidityPeriod), String>,
     /// The validity of `found` at the last check.
     validity: Option<Validity>,
     /// The certificate in use: the last one that was valid when checked. It may have expired since.
@@ -28,7 +28,11 @@ struct Known {
 
 impl Keys {
     /// Returns the certificates of all hosts, and warnings about Secrets. `now` is in Unix seconds.
-    pub(super) fn choose(&mut self, objects: &Objects, now: i64) -> (Certificates, Vec<Note>) {
+    pub(super) fn choose(
+        &mut self,
+        objects: &Objects,
+        now: i64,
+    ) -> (Certificates, Vec<IngressWarning>) {
         let wanted = route::tls_secrets(&objects.ingresses, &objects.classes);
         let mut certificates = Certificates::default();
         let mut notes = Vec::new();
@@ -38,7 +42,7 @@ impl Keys {
             // The Secret has not been fetched yet: keep its previous certificate, if any, and do not warn.
             let Some(pair) = objects.secrets.get(&name) else {
                 if let Some(mut known) = self.0.remove(&name) {
-                    known.judge(now);
+                    known.check_validity(now);
                     add(&mut certificates, &hosts, known.key.as_ref());
                     kept.insert(name, known);
                 }
@@ -50,8 +54,8 @@ impl Keys {
             let Some(known) = kept.get(&name) else {
                 continue;
             };
-            if let Some(wrong) = known.wrong() {
-                notes.push(Note {
+            if let Some(wrong) = known.warning() {
+                notes.push(IngressWarning {
                     ingress: ingress.clone(),
                     reason: "BadTlsSecret",
                     message: format!("Secret {secret}: {wrong}"),
@@ -69,43 +73,43 @@ impl Keys {
         all.any(|known| known.validity_at(now) != known.validity)
     }
 
-    fn renew(&mut self, name: &Name, pair: &Pair, now: i64) -> Known {
+    fn renew(&mut self, name: &Name, pair: &Pair, now: i64) -> CachedSecret {
         let before = self.0.remove(name);
         let mut known = match before {
             Some(before) if before.pair == *pair => before,
-            before => Known {
+            before => CachedSecret {
                 pair: pair.clone(),
                 found: read(pair),
                 validity: None,
                 key: before.and_then(|known| known.key),
             },
         };
-        known.judge(now);
+        known.check_validity(now);
         known
     }
 }
 
-impl Known {
+impl CachedSecret {
     fn validity_at(&self, now: i64) -> Option<Validity> {
         let (_, life) = self.found.as_ref().ok()?;
         Some(life.at(now))
     }
 
     /// Switches to the parsed certificate if it is valid at `now`. Otherwise the previous one stays in use.
-    fn judge(&mut self, now: i64) {
+    fn check_validity(&mut self, now: i64) {
         self.validity = self.validity_at(now);
-        if let (Ok((key, _)), Some(Validity::Now)) = (&self.found, self.validity) {
+        if let (Ok((key, _)), Some(Validity::Valid)) = (&self.found, self.validity) {
             self.key = Some(Arc::clone(key));
         }
     }
 
     /// The warning for the Ingress, if the Secret has a problem.
-    fn wrong(&self) -> Option<String> {
+    fn warning(&self) -> Option<String> {
         let why = match (&self.found, self.validity) {
             (Err(why), _) => why,
             (Ok(_), Some(Validity::NotYet)) => "the certificate is not valid yet",
-            (Ok(_), Some(Validity::Over)) => "the certificate has expired",
-            (Ok(_), Some(Validity::Now) | None) => return None,
+            (Ok(_), Some(Validity::Expired)) => "the certificate has expired",
+            (Ok(_), Some(Validity::Valid) | None) => return None,
         };
         let is_in_use = |key| {
             let found = self.found.as_ref();
@@ -120,7 +124,7 @@ impl Known {
     }
 }
 
-fn read(pair: &Pair) -> Result<(Arc<CertifiedKey>, Life), String> {
+fn read(pair: &Pair) -> Result<(Arc<CertifiedKey>, ValidityPeriod), String> {
     let (chain, key) = pair.as_ref().map_err(|why| why.to_string())?;
     let (key, life) = tls::read_pair(chain, key).map_err(|bad: BadSecret| bad.to_string())?;
     Ok((Arc::new(key), life))

@@ -20,7 +20,7 @@ use super::{File, Objects, Pair};
 use crate::route;
 
 /// Polling interval for Secrets. A changed certificate takes effect within this time.
-const SECRETS_AGAIN: Duration = Duration::from_secs(10);
+const SECRET_POLL_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Capacity of the queue of watch events. When it is full, the watches wait.
 const QUEUE: usize = 256;
@@ -31,7 +31,7 @@ const KINDS: [Kind; 2] = [Kind::Ingress, Kind::IngressClass];
 type Name = (String, String);
 
 #[derive(Default)]
-struct Known {
+struct ObjectCache {
     ingresses: BTreeMap<Name, Ingress>,
     classes: BTreeMap<Name, IngressClass>,
     secrets: BTreeMap<super::Name, Pair>,
@@ -39,31 +39,31 @@ struct Known {
     missing: BTreeSet<&'static str>,
 }
 
-/// Publishes the current objects in `shown` until the future is dropped.
-pub(crate) async fn follow(client: Client, shown: watch::Sender<Arc<Objects>>) {
-    let (tell, mut told) = mpsc::channel(QUEUE);
+/// Publishes the current objects in `published` until the future is dropped.
+pub(crate) async fn follow(client: Client, published: watch::Sender<Arc<Objects>>) {
+    let (sender, mut receiver) = mpsc::channel(QUEUE);
     let mut watches = JoinSet::new();
     for kind in KINDS {
-        watches.spawn(watch_kind(client.clone(), kind, tell.clone()));
+        watches.spawn(watch_kind(client.clone(), kind, sender.clone()));
     }
-    let mut known = Known {
+    let mut known = ObjectCache {
         missing: KINDS.iter().map(|kind| kind.info().plural).collect(),
-        ..Known::default()
+        ..ObjectCache::default()
     };
     let mut is_first = true;
-    let mut again = interval(SECRETS_AGAIN);
-    again.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut poll = interval(SECRET_POLL_INTERVAL);
+    poll.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         let changed = tokio::select! {
-            event = told.recv() => {
+            event = receiver.recv() => {
                 let Some((kind, event)) = event else { return };
-                known.take(kind, event);
-                while let Ok((kind, event)) = told.try_recv() {
-                    known.take(kind, event);
+                known.apply_event(kind, event);
+                while let Ok((kind, event)) = receiver.try_recv() {
+                    known.apply_event(kind, event);
                 }
                 true
             }
-            _ = again.tick() => false,
+            _ = poll.tick() => false,
         };
         if !known.missing.is_empty() {
             continue;
@@ -72,27 +72,27 @@ pub(crate) async fn follow(client: Client, shown: watch::Sender<Arc<Objects>>) {
         if std::mem::take(&mut is_first) {
             // Start from the Secrets in the agent's state file, in case the servers become unreachable before the
             // first fetch.
-            let saved = Arc::clone(&shown.borrow());
+            let saved = Arc::clone(&published.borrow());
             known.secrets.clone_from(&saved.secrets);
             known.passwords.clone_from(&saved.passwords);
         }
         // Fetch Secrets first, so that an Ingress is never published without the Secret that it refers to.
         let renewed = known.read_secrets(&client, only_new).await;
         if changed || renewed {
-            shown.send_replace(Arc::new(known.objects()));
+            published.send_replace(Arc::new(known.objects()));
         }
     }
 }
 
-impl Known {
-    fn take(&mut self, kind: Kind, event: Event) {
+impl ObjectCache {
+    fn apply_event(&mut self, kind: Kind, event: Event) {
         if matches!(event, Event::Restarted(_)) {
             self.missing.remove(kind.info().plural);
         }
         if kind == Kind::Ingress {
-            take(&mut self.ingresses, event);
+            apply_event(&mut self.ingresses, event);
         } else if kind == Kind::IngressClass {
-            take(&mut self.classes, event);
+            apply_event(&mut self.classes, event);
         }
     }
 
@@ -193,7 +193,7 @@ fn field(secret: &Value, name: &str) -> File {
     decoded.map_err(|_| format!("key {name} is not valid base64").into())
 }
 
-fn take<T: WireType>(known: &mut BTreeMap<Name, T>, event: Event) {
+fn apply_event<T: WireType>(known: &mut BTreeMap<Name, T>, event: Event) {
     match event {
         Event::Restarted(all) => {
             known.clear();
@@ -234,14 +234,14 @@ fn name(value: &Value) -> Name {
     )
 }
 
-async fn watch_kind(client: Client, kind: Kind, tell: mpsc::Sender<(Kind, Event)>) {
+async fn watch_kind(client: Client, kind: Kind, sender: mpsc::Sender<(Kind, Event)>) {
     let mut watcher = Watcher::new(client, kind, None, ListOptions::default());
     let mut failing = false;
     loop {
         match watcher.next().await {
             Ok(event) => {
                 failing = false;
-                if tell.send((kind, event)).await.is_err() {
+                if sender.send((kind, event)).await.is_err() {
                     return;
                 }
             }

@@ -7,13 +7,17 @@ use skiff_api::{Kind, Reason};
 use skiff_client::{Client, WriteOptions};
 use tokio::sync::mpsc;
 
-use crate::route::Note;
+use crate::route::IngressWarning;
 
 /// The longest message that Kubernetes keeps in an event, in characters.
 const MESSAGE_MAX: usize = 1024;
 
 /// Creates an Event for each warning until all senders are dropped.
-pub(crate) async fn tell(client: Client, host: String, mut notes: mpsc::Receiver<Note>) {
+pub(crate) async fn send_events(
+    client: Client,
+    host: String,
+    mut notes: mpsc::Receiver<IngressWarning>,
+) {
     while let Some(note) = notes.recv().await {
         let event = event(&note, &host, &jiff::Timestamp::now().to_string());
         let namespace = Some(&*note.ingress.namespace);
@@ -29,10 +33,10 @@ pub(crate) async fn tell(client: Client, host: String, mut notes: mpsc::Receiver
     }
 }
 
-fn event(note: &Note, host: &str, now: &str) -> Value {
+fn event(note: &IngressWarning, host: &str, now: &str) -> Value {
     let ingress = &note.ingress;
-    let told = format!("{}\n{}\n{}", ingress.uid, note.reason, note.message);
-    let mut hash = hex::encode(digest(&SHA256, told.as_bytes()));
+    let content = format!("{}\n{}\n{}", ingress.uid, note.reason, note.message);
+    let mut hash = hex::encode(digest(&SHA256, content.as_bytes()));
     hash.truncate(16);
     let message: String = note.message.chars().take(MESSAGE_MAX).collect();
     // Event timestamps have no fractional seconds: `2026-01-02T03:04:05Z`.

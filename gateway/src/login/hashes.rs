@@ -56,7 +56,7 @@ impl Hash {
     }
 
     /// Whether `password` matches this hash.
-    pub(super) fn is_of(&self, password: &[u8]) -> bool {
+    pub(super) fn verify(&self, password: &[u8]) -> bool {
         match self {
             Self::Bcrypt(hash) => bcrypt::verify(password, hash).unwrap_or(false),
             Self::Md5 { magic, salt, hash } => md5_crypt(password, magic, salt) == **hash,
@@ -98,12 +98,12 @@ fn md5_crypt(password: &[u8], magic: &str, salt: &str) -> String {
         context.update(end);
         sum = context.finalize();
     }
-    let at = |place: usize| sum.get(place).copied().map_or(0, u32::from);
+    let at = |index: usize| sum.get(index).copied().map_or(0, u32::from);
     let mut text = String::with_capacity(22);
-    for place in 0..5 {
+    for index in 0..5 {
         // The fifth group takes byte 5, because the digest has no byte 16.
-        let third = if place == 4 { 5 } else { place + 12 };
-        let bits = at(place) << 16 | at(place + 6) << 8 | at(third);
+        let third = if index == 4 { 5 } else { index + 12 };
+        let bits = at(index) << 16 | at(index + 6) << 8 | at(third);
         push_letters(&mut text, bits, 4);
     }
     push_letters(&mut text, at(11), 2);
@@ -116,7 +116,7 @@ fn push_letters(text: &mut String, mut bits: u32, count: usize) {
     for _ in 0..count {
         let letter = usize::try_from(bits & 63)
             .ok()
-            .and_then(|place| LETTERS.get(place));
+            .and_then(|index| LETTERS.get(index));
         text.push(char::from(letter.copied().unwrap_or(b'.')));
         bits >>= 6;
     }
@@ -146,9 +146,9 @@ mod tests {
         ];
         for (text, password) in cases {
             let hash = Hash::read(text).unwrap();
-            assert!(hash.is_of(password.as_bytes()), "{text}");
-            assert!(!hash.is_of(b"Secret"), "{text}");
-            assert!(!hash.is_of(b""), "{text}");
+            assert!(hash.verify(password.as_bytes()), "{text}");
+            assert!(!hash.verify(b"Secret"), "{text}");
+            assert!(!hash.verify(b""), "{text}");
         }
         let others = [
             "secret",

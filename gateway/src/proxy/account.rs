@@ -9,14 +9,14 @@ use http::header::HeaderValue;
 use http::request::Parts;
 use http::{StatusCode, Version};
 
-use super::{Connection, Refusal, headers};
+use super::{Connection, LocalResponse, headers};
 use crate::access_log::Entry;
 use crate::live::LiveRoute;
 use crate::metrics;
-use crate::serve::{Activity, Turn};
+use crate::serve::{Activity, StallPeriod};
 
 /// Tracks one request. Its connection counts as busy until this value is dropped.
-pub(crate) struct Account {
+pub(crate) struct RequestRecord {
     connection: Arc<Connection>,
     began: Instant,
     live: Option<Arc<LiveRoute>>,
@@ -28,12 +28,12 @@ pub(crate) struct Account {
     /// With HTTP/2, the client can stall this one response through flow control.
     is_http2: bool,
     /// Set while the response waits for the client to read.
-    waiting: Option<Turn>,
+    waiting: Option<StallPeriod>,
     /// Present only if the access log is enabled.
     entry: Option<Box<Entry>>,
 }
 
-impl Account {
+impl RequestRecord {
     pub(super) fn begin(connection: &Arc<Connection>, head: &Parts) -> Self {
         connection.activity.begin();
         let request_id = headers::request_id(&head.headers)
@@ -95,14 +95,14 @@ impl Account {
     }
 
     /// Records the response status, once the response headers are available.
-    pub(super) fn answered(&mut self, code: StatusCode) {
+    pub(super) fn responded(&mut self, code: StatusCode) {
         let after = self.began.elapsed();
-        self.connection.worker.shared.totals.answered(code);
+        self.connection.worker.shared.totals.record_response(code);
         match &self.live {
             Some(live) => {
-                live.stats.of(self.version).answered(code, after);
-                if let Some(trial) = live.trial.as_ref().filter(|_| self.is_chosen) {
-                    trial.answered(self.version, code, after);
+                live.stats.of(self.version).record_response(code, after);
+                if let Some(canary_stats) = live.canary_stats.as_ref().filter(|_| self.is_chosen) {
+                    canary_stats.record_response(self.version, code, after);
                 }
             }
             None => {
@@ -119,14 +119,14 @@ impl Account {
     }
 
     /// Records a response that the gateway generated itself.
-    pub(super) fn refused(&mut self, refusal: &Refusal) {
-        if let (Refusal::Limited(_), Some(live)) = (refusal, &self.live) {
+    pub(super) fn responded_locally(&mut self, local: &LocalResponse) {
+        if let (LocalResponse::Limited(_), Some(live)) = (local, &self.live) {
             live.stats.limited.fetch_add(1, Ordering::Relaxed);
         }
         if let Some(entry) = &mut self.entry {
-            entry.reason = Some(refusal.reason());
+            entry.reason = Some(local.reason());
         }
-        self.answered(refusal.code());
+        self.responded(local.code());
     }
 
     /// Counts body bytes sent to the client.
@@ -136,30 +136,30 @@ impl Account {
     }
 
     /// Marks an HTTP/2 response as waiting for the client to read.
-    pub(crate) fn waits(&mut self) {
+    pub(crate) fn start_waiting(&mut self) {
         if self.is_http2 && self.waiting.is_none() {
             self.waiting = Some(self.connection.activity.wait());
         }
     }
 
     /// Marks the response as no longer waiting for the client.
-    pub(crate) fn goes_on(&mut self) {
-        if let Some(turn) = self.waiting.take() {
-            self.connection.activity.go_on(turn);
+    pub(crate) fn stop_waiting(&mut self) {
+        if let Some(period) = self.waiting.take() {
+            self.connection.activity.resume(period);
         }
     }
 
     /// Records that the response was aborted.
-    pub(crate) fn broke(&mut self) {
+    pub(crate) fn aborted(&mut self) {
         if let Some(entry) = &mut self.entry {
             entry.reason = Some("answer-broke-off");
         }
     }
 }
 
-impl Drop for Account {
+impl Drop for RequestRecord {
     fn drop(&mut self) {
-        self.goes_on();
+        self.stop_waiting();
         self.connection.activity.end();
         if let Some(live) = &self.live {
             live.stats.of(self.version).sent(self.sent_bytes);

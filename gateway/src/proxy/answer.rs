@@ -12,14 +12,14 @@ use http::{Response, StatusCode};
 
 use crate::body::Reply;
 use crate::route::Backend;
-use crate::upstream::Trouble;
+use crate::upstream::BackendError;
 
 /// The header that carries the reason keyword.
 const REASON: HeaderName = HeaderName::from_static("x-skiff-reason");
 
 /// Why the gateway responds itself instead of proxying a response.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Refusal {
+pub(crate) enum LocalResponse {
     /// `CONNECT`, which only forward proxies support.
     Method,
     /// The host is missing or invalid.
@@ -35,7 +35,7 @@ pub(crate) enum Refusal {
     /// The client's address is not allowed.
     Source,
     /// The key authorization for an ACME HTTP-01 challenge.
-    Proof(Arc<str>),
+    AcmeChallenge(Arc<str>),
     /// A CORS preflight request. The caller adds the CORS headers.
     Preflight,
     /// Authentication is required. Holds the `WWW-Authenticate` value.
@@ -51,18 +51,18 @@ pub(crate) enum Refusal {
     /// The client aborted the request body or sent it too slowly.
     Body,
     /// The backend has no usable endpoint.
-    Nobody(Option<Backend>, Trouble),
+    Unavailable(Option<Backend>, BackendError),
     /// No endpoint could be reached, or the endpoint closed the connection.
     Unreachable(Backend),
     /// The endpoint did not respond in time.
-    Late(Backend),
+    TimedOut(Backend),
     /// The client requested a WebSocket, but the backend uses HTTP/2.
     Upgrade(Backend),
     /// A WebSocket upgrade request has a body.
     UpgradeBody,
 }
 
-impl Refusal {
+impl LocalResponse {
     pub(crate) fn code(&self) -> StatusCode {
         match self {
             Self::Method => StatusCode::METHOD_NOT_ALLOWED,
@@ -71,17 +71,17 @@ impl Refusal {
             Self::Redirect(_) => StatusCode::PERMANENT_REDIRECT,
             Self::Moved(code, _) => *code,
             Self::Source => StatusCode::FORBIDDEN,
-            Self::Proof(_) => StatusCode::OK,
+            Self::AcmeChallenge(_) => StatusCode::OK,
             Self::Preflight => StatusCode::NO_CONTENT,
             Self::Login(_) => StatusCode::UNAUTHORIZED,
             Self::Limited(_) => StatusCode::TOO_MANY_REQUESTS,
             Self::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
             Self::Body => StatusCode::REQUEST_TIMEOUT,
-            Self::Nobody(..) | Self::LoginBusy | Self::NoAccounts => {
+            Self::Unavailable(..) | Self::LoginBusy | Self::NoAccounts => {
                 StatusCode::SERVICE_UNAVAILABLE
             }
             Self::Unreachable(_) | Self::Upgrade(_) => StatusCode::BAD_GATEWAY,
-            Self::Late(_) => StatusCode::GATEWAY_TIMEOUT,
+            Self::TimedOut(_) => StatusCode::GATEWAY_TIMEOUT,
         }
     }
 
@@ -95,7 +95,7 @@ impl Refusal {
             Self::Redirect(_) => "tls-required",
             Self::Moved(..) => "moved",
             Self::Source => "address-not-allowed",
-            Self::Proof(_) => "acme-challenge",
+            Self::AcmeChallenge(_) => "acme-challenge",
             Self::Preflight => "cors-preflight",
             Self::Login(_) => "password-required",
             Self::LoginBusy => "too-many-logins",
@@ -103,15 +103,15 @@ impl Refusal {
             Self::Limited(_) => "rate-limited",
             Self::TooLarge => "body-too-large",
             Self::Body => "body-broke-off",
-            Self::Nobody(_, trouble) => trouble.reason(),
+            Self::Unavailable(_, error) => error.reason(),
             Self::Unreachable(_) => "endpoint-unreachable",
-            Self::Late(_) => "endpoint-timeout",
+            Self::TimedOut(_) => "endpoint-timeout",
             Self::Upgrade(_) => "no-upgrade",
             Self::UpgradeBody => "upgrade-with-body",
         }
     }
 
-    fn sentence(&self) -> String {
+    fn message(&self) -> String {
         match self {
             Self::Method => "The gateway does not support this method.".to_owned(),
             Self::Host => "The Host header is missing or invalid.".to_owned(),
@@ -123,7 +123,7 @@ impl Refusal {
                 format!("Redirecting to {to}")
             }
             Self::Source => "Access from your IP address is not allowed.".to_owned(),
-            Self::Proof(answer) => answer.to_string(),
+            Self::AcmeChallenge(answer) => answer.to_string(),
             Self::Preflight => String::new(),
             Self::Login(_) => "A user name and password are required.".to_owned(),
             Self::LoginBusy => "Too many logins are in progress. Try again later.".to_owned(),
@@ -131,12 +131,12 @@ impl Refusal {
             Self::Limited(_) => "Rate limit exceeded.".to_owned(),
             Self::TooLarge => "The request body exceeds the size limit.".to_owned(),
             Self::Body => "The request body was incomplete or timed out.".to_owned(),
-            Self::Nobody(Some(backend), trouble) => format!("{backend}: {trouble}."),
-            Self::Nobody(None, trouble) => format!("The route has no backend: {trouble}."),
+            Self::Unavailable(Some(backend), error) => format!("{backend}: {error}."),
+            Self::Unavailable(None, error) => format!("The route has no backend: {error}."),
             Self::Unreachable(backend) => {
                 format!("{backend}: no pod could be reached, or the pod closed the connection.")
             }
-            Self::Late(backend) => format!("{backend}: timed out waiting for a response."),
+            Self::TimedOut(backend) => format!("{backend}: timed out waiting for a response."),
             Self::Upgrade(backend) => {
                 format!("{backend}: WebSockets need HTTP/1.1, but the service port uses HTTP/2.")
             }
@@ -148,14 +148,14 @@ impl Refusal {
     pub(crate) fn answer(&self, is_head: bool) -> Response<Reply> {
         if let Self::Preflight = self {
             // A 204 response must have neither a body nor a `Content-Length`.
-            let mut response = Response::new(Reply::Own(Bytes::new()));
+            let mut response = Response::new(Reply::Generated(Bytes::new()));
             *response.status_mut() = self.code();
             return response;
         }
-        let text = self.sentence() + "\n";
+        let text = self.message() + "\n";
         let length = text.len();
         let body = if is_head { Bytes::new() } else { text.into() };
-        let mut response = Response::new(Reply::Own(body));
+        let mut response = Response::new(Reply::Generated(body));
         *response.status_mut() = self.code();
         let headers = response.headers_mut();
         headers.insert(
@@ -185,15 +185,15 @@ impl Refusal {
             | Self::Path
             | Self::NoRoute
             | Self::Source
-            | Self::Proof(_)
+            | Self::AcmeChallenge(_)
             | Self::Preflight
             | Self::LoginBusy
             | Self::NoAccounts
             | Self::TooLarge
             | Self::Body
-            | Self::Nobody(..)
+            | Self::Unavailable(..)
             | Self::Unreachable(_)
-            | Self::Late(_)
+            | Self::TimedOut(_)
             | Self::Upgrade(_)
             | Self::UpgradeBody => {}
         }

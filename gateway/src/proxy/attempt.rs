@@ -12,16 +12,19 @@ use http::{Request, Response, Uri, Version};
 use hyper::body::Body as _;
 use tokio::time::{Instant, sleep};
 
-use self::failed::{Failed, failed, fault_of_client, not_connected, too_late};
-use super::spare::Spare;
-use super::{Account, Refusal, Tunnel, headers, is_failure, times};
-use crate::balance::again::Again;
-use crate::balance::eject::Ending;
-use crate::balance::retry::{self, Asked, Failure};
+use self::failed::{Failed, client_error, endpoint_removed, failed, not_connected};
+use super::spare::RetryCopy;
+use super::{LocalResponse, RequestRecord, Tunnel, headers, is_failure, times};
+use crate::balance::again::Affinity;
+use crate::balance::eject::Outcome;
+use crate::balance::retry::{self, Failure, RetryContext};
 use crate::body::{Payload, Progress, Reply, Source};
 use crate::live::LiveRoute;
 use crate::serve::Worker;
-use crate::upstream::{Driven, Endpoint, Lease, Link, Protocol, Shared, Socket, Stream, Upstream};
+use crate::upstream::{
+    Endpoint, Http1Body, Http1Connection, Http2Connection, Lease, Protocol, Socket, Stream,
+    Upstream,
+};
 
 /// The context shared by all attempts of one request.
 pub(super) struct Attempts<'a> {
@@ -30,36 +33,38 @@ pub(super) struct Attempts<'a> {
     pub(super) upstream: &'a Upstream,
     pub(super) host: &'a HeaderValue,
     /// The request's session affinity, if any.
-    pub(super) again: Option<Again>,
+    pub(super) again: Option<Affinity>,
     /// Timeout for the response headers.
-    pub(super) head_max: Duration,
+    pub(super) response_timeout: Duration,
 }
 
 /// An endpoint's response that is being returned to the client.
-pub(super) struct Passing {
-    pub(super) response: Response<Carried>,
+pub(super) struct ProxiedResponse {
+    pub(super) response: Response<ResponseContent>,
     pub(super) lease: Lease,
-    pub(super) pause_max: Duration,
+    pub(super) idle_timeout: Duration,
 }
 
 /// What follows the response headers.
-pub(super) enum Carried {
+pub(super) enum ResponseContent {
     /// An ordinary response body.
     Body(Source),
     /// An upgraded connection, and the bytes already read from it.
     Tunnel((Socket, Bytes)),
 }
 
-impl Passing {
+impl ProxiedResponse {
     /// Converts this into the response for the client. For an upgrade, hands the tunnel to the client connection.
-    pub(super) fn finish(self, account: Account) -> Response<Reply> {
+    pub(super) fn finish(self, record: RequestRecord) -> Response<Reply> {
         let (head, carried) = self.response.into_parts();
         let body = match carried {
-            Carried::Body(source) => Reply::passed(source, self.lease, self.pause_max, account),
-            Carried::Tunnel(stream) => {
-                let activity = account.activity();
-                activity.switch(Tunnel::new(stream, self.lease, self.pause_max, account));
-                Reply::Own(Bytes::new())
+            ResponseContent::Body(source) => {
+                Reply::proxied(source, self.lease, self.idle_timeout, record)
+            }
+            ResponseContent::Tunnel(stream) => {
+                let activity = record.activity();
+                activity.switch(Tunnel::new(stream, self.lease, self.idle_timeout, record));
+                Reply::Generated(Bytes::new())
             }
         };
         Response::from_parts(head, body)
@@ -71,8 +76,8 @@ impl Attempts<'_> {
     pub(super) async fn send(
         &self,
         request: Request<Payload>,
-        account: &mut Account,
-    ) -> Result<Passing, Refusal> {
+        record: &mut RequestRecord,
+    ) -> Result<ProxiedResponse, LocalResponse> {
         let settings = &self.live.route.settings;
         self.upstream.earn_retry();
         let method = request.method().clone();
@@ -84,67 +89,69 @@ impl Attempts<'_> {
             let lease = self
                 .upstream
                 .pick(times, avoid, self.again)
-                .map_err(|trouble| self.nobody(trouble))?;
-            account.tried(lease.endpoint.address);
+                .map_err(|error| self.unavailable(error))?;
+            record.tried(lease.endpoint.address);
             tries += 1;
             let may_repeat = progress.is_none() && retry::is_idempotent(&method);
-            let spare = (may_repeat && tries <= settings.retries).then(|| Spare::of(&next));
+            let spare = (may_repeat && tries <= settings.retries).then(|| RetryCopy::of(&next));
             let failed = match self.once(&lease, next, progress.as_deref(), fresh).await {
                 Ok(response) => {
                     let bad = is_failure(response.status());
-                    let ending = if bad { Ending::Bad } else { Ending::Good };
-                    self.upstream.ended(&lease, ending, times.0);
-                    return Ok(self.passing(response, lease));
+                    let outcome = if bad { Outcome::Bad } else { Outcome::Good };
+                    self.upstream.record_outcome(&lease, outcome, times.0);
+                    return Ok(self.proxied(response, lease));
                 }
                 Err(failed) => failed,
             };
-            if let Some(refusal) = progress.as_deref().and_then(fault_of_client) {
+            if let Some(refusal) = progress.as_deref().and_then(client_error) {
                 return Err(refusal);
             }
-            if failed.is_its_fault {
+            if failed.is_endpoint_fault {
                 let now = self.worker.shared.clock.tick();
-                self.upstream.ended(&lease, Ending::Bad, now);
+                self.upstream.record_outcome(&lease, Outcome::Bad, now);
             }
-            let asked = Asked {
+            let retry_context = RetryContext {
                 method: &method,
                 body_used: progress.as_ref().is_some_and(|progress| progress.is_used()),
                 tries,
                 retries_max: settings.retries,
             };
             let again = failed.request.or_else(|| spare?.request());
-            let may = retry::may(failed.failure, &asked);
+            let may = retry::is_allowed(failed.failure, &retry_context);
             // Retrying after a stale pooled connection adds no load to the service, so it does not use the budget.
             let is_free = failed.failure == Failure::Stale && !fresh;
             match again {
                 Some(again) if may && (is_free || self.upstream.spend_retry()) => next = again,
-                _ => return Err(self.refusal(failed.failure)),
+                _ => return Err(self.error_response(failed.failure)),
             }
-            account.retried();
+            record.retried();
             fresh |= failed.failure == Failure::Stale;
-            avoid = failed.is_its_fault.then_some(lease.endpoint.address);
+            avoid = failed.is_endpoint_fault.then_some(lease.endpoint.address);
         }
     }
 
-    pub(super) fn passing(&self, response: Response<Source>, lease: Lease) -> Passing {
+    pub(super) fn proxied(&self, response: Response<Source>, lease: Lease) -> ProxiedResponse {
         let (mut head, source) = response.into_parts();
-        headers::end_hop(&mut head.headers);
+        headers::remove_hop_by_hop(&mut head.headers);
         head.version = Version::HTTP_11;
-        Passing {
-            response: Response::from_parts(head, Carried::Body(source)),
+        ProxiedResponse {
+            response: Response::from_parts(head, ResponseContent::Body(source)),
             lease,
-            pause_max: self.live.route.settings.idle_timeout,
+            idle_timeout: self.live.route.settings.idle_timeout,
         }
     }
 
-    pub(super) fn nobody(&self, trouble: crate::upstream::Trouble) -> Refusal {
-        Refusal::Nobody(Some(self.upstream.backend.clone()), trouble)
+    pub(super) fn unavailable(&self, error: crate::upstream::BackendError) -> LocalResponse {
+        LocalResponse::Unavailable(Some(self.upstream.backend.clone()), error)
     }
 
-    pub(super) fn refusal(&self, failure: Failure) -> Refusal {
+    pub(super) fn error_response(&self, failure: Failure) -> LocalResponse {
         let backend = self.upstream.backend.clone();
         match failure {
-            Failure::Connect | Failure::Stale | Failure::Broken => Refusal::Unreachable(backend),
-            Failure::Late => Refusal::Late(backend),
+            Failure::Connect | Failure::Stale | Failure::Broken => {
+                LocalResponse::Unreachable(backend)
+            }
+            Failure::TimedOut => LocalResponse::TimedOut(backend),
         }
     }
 
@@ -175,9 +182,9 @@ impl Attempts<'_> {
             let chunked = HeaderValue::from_static("chunked");
             request.headers_mut().insert(TRANSFER_ENCODING, chunked);
         }
-        let kept = if fresh { None } else { endpoint.take(id) };
-        let is_kept = kept.is_some();
-        let link = match kept {
+        let pooled = if fresh { None } else { endpoint.take(id) };
+        let is_pooled = pooled.is_some();
+        let link = match pooled {
             Some(link) => link,
             None => match self.open(endpoint).await {
                 Ok(link) => link,
@@ -185,15 +192,15 @@ impl Attempts<'_> {
             },
         };
         if endpoint.is_retired() {
-            return Err(too_late(request));
+            return Err(endpoint_removed(request));
         }
         let answered = self
-            .in_time(Box::pin(link.exchange(request)), progress)
+            .with_response_timeout(Box::pin(link.exchange(request)), progress)
             .await?;
-        let (response, link) = answered.map_err(|unsent| failed(unsent, is_kept, progress))?;
+        let (response, link) = answered.map_err(|unsent| failed(unsent, is_pooled, progress))?;
         let clock = self.worker.shared.clock;
         let home = (Arc::clone(endpoint), id);
-        Ok(response.map(|body| Source::Driven(Driven::new((body, link), home, clock))))
+        Ok(response.map(|body| Source::Driven(Http1Body::new((body, link), home, clock))))
     }
 
     async fn once_http2(
@@ -209,7 +216,7 @@ impl Attempts<'_> {
         } else {
             endpoint.enter_shared(id)
         };
-        let is_kept = entered.is_some();
+        let is_pooled = entered.is_some();
         let stream = match entered {
             Some(stream) => stream,
             None => match self.open_shared(endpoint).await {
@@ -218,24 +225,25 @@ impl Attempts<'_> {
             },
         };
         if endpoint.is_retired() {
-            return Err(too_late(request));
+            return Err(endpoint_removed(request));
         }
         self.absolute(&mut request);
         let answered = self
-            .in_time(Box::pin(stream.exchange(request)), progress)
+            .with_response_timeout(Box::pin(stream.exchange(request)), progress)
             .await?;
-        let response = answered.map_err(|unsent| failed(unsent, is_kept, progress))?;
+        let response = answered.map_err(|unsent| failed(unsent, is_pooled, progress))?;
         Ok(response.map(Source::Shared))
     }
 
     /// Opens a new HTTP/1.1 connection.
-    pub(super) async fn open(&self, endpoint: &Endpoint) -> std::io::Result<Box<Link>> {
-        Link::over(self.connect(endpoint).await?).await
+    pub(super) async fn open(&self, endpoint: &Endpoint) -> std::io::Result<Box<Http1Connection>> {
+        Http1Connection::handshake(self.connect(endpoint).await?).await
     }
 
     /// Opens a new HTTP/2 connection, reserves a stream on it and adds the connection to the pool.
     async fn open_shared(&self, endpoint: &Endpoint) -> std::io::Result<Stream> {
-        let shared = Shared::over(self.connect(endpoint).await?, endpoint.address).await?;
+        let shared =
+            Http2Connection::handshake(self.connect(endpoint).await?, endpoint.address).await?;
         // Reserve the stream before other requests can use up the connection.
         let stream = shared.enter().ok_or(std::io::ErrorKind::ResourceBusy)?;
         endpoint.share(self.worker.id, &shared);
@@ -244,7 +252,12 @@ impl Attempts<'_> {
 
     async fn connect(&self, endpoint: &Endpoint) -> std::io::Result<Socket> {
         let timeout = self.live.route.settings.connect_timeout;
-        Socket::connect(endpoint.address, timeout, &self.worker.shared.places).await
+        Socket::connect(
+            endpoint.address,
+            timeout,
+            &self.worker.shared.upstream_slots,
+        )
+        .await
     }
 
     /// Converts the request to HTTP/2, which carries the host in the URI instead of a `Host` header.
@@ -261,12 +274,12 @@ impl Attempts<'_> {
     }
 
     /// Waits for the response headers. The timeout restarts as long as the request body makes progress.
-    async fn in_time<T>(
+    async fn with_response_timeout<T>(
         &self,
         mut answer: impl Future<Output = T> + Unpin,
         progress: Option<&Progress>,
     ) -> Result<T, Failed> {
-        let longest = self.head_max;
+        let longest = self.response_timeout;
         let mut timer = std::pin::pin!(sleep(longest));
         let mut before = 0;
         loop {
@@ -279,9 +292,9 @@ impl Attempts<'_> {
             if bytes <= before {
                 let by_client = progress.is_some_and(Progress::give_up);
                 return Err(Failed {
-                    failure: Failure::Late,
+                    failure: Failure::TimedOut,
                     request: None,
-                    is_its_fault: !by_client,
+                    is_endpoint_fault: !by_client,
                 });
             }
             before = bytes;

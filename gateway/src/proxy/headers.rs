@@ -115,7 +115,7 @@ pub(super) fn forward(head: &mut Parts, via: &Via, host: &HeaderValue, id: Heade
         .headers
         .get(header::TE)
         .is_some_and(|te| te.to_str().is_ok_and(|te| te.contains("trailers")));
-    end_hop(&mut head.headers);
+    remove_hop_by_hop(&mut head.headers);
     let headers = &mut head.headers;
     headers.reserve(ADDED);
     if wants_trailers {
@@ -126,7 +126,7 @@ pub(super) fn forward(head: &mut Parts, via: &Via, host: &HeaderValue, id: Heade
     headers.insert(header::HOST, host.clone());
     // Clients can forge forwarding headers. Replace them instead of appending, because many services trust the first
     // entry.
-    remove(headers, is_claim);
+    remove(headers, is_forwarding_header);
     headers.insert(FORWARDED_FOR, via.address.clone());
     headers.insert(FORWARDED_PROTO, via.proto.clone());
     headers.insert(FORWARDED_HOST, host.clone());
@@ -162,7 +162,7 @@ fn join_cookies(headers: &mut HeaderMap) {
 
 /// Whether this is a forwarding header, which only a proxy may set. Also matches `_` in place of `-`, because some
 /// services treat them alike.
-fn is_claim(name: &HeaderName) -> bool {
+fn is_forwarding_header(name: &HeaderName) -> bool {
     const PREFIX: &[u8] = b"x-forwarded-";
     let name = name.as_str().as_bytes();
     let begins = |prefix: &[u8]| {
@@ -186,7 +186,7 @@ fn remove(headers: &mut HeaderMap, which: impl Fn(&HeaderName) -> bool) {
 }
 
 /// Removes hop-by-hop headers (RFC 9110, 7.6.1).
-pub(super) fn end_hop(headers: &mut HeaderMap) {
+pub(super) fn remove_hop_by_hop(headers: &mut HeaderMap) {
     if headers.contains_key(header::CONNECTION) {
         let named: Vec<HeaderName> = headers
             .get_all(header::CONNECTION)
@@ -200,7 +200,7 @@ pub(super) fn end_hop(headers: &mut HeaderMap) {
         }
         headers.remove(header::CONNECTION);
     }
-    const ENDS_HERE: [HeaderName; 8] = [
+    const HOP_BY_HOP: [HeaderName; 8] = [
         KEEP_ALIVE,
         PROXY_CONNECTION,
         PROXY,
@@ -210,7 +210,7 @@ pub(super) fn end_hop(headers: &mut HeaderMap) {
         header::TRANSFER_ENCODING,
         header::UPGRADE,
     ];
-    remove(headers, |name| ENDS_HERE.contains(name));
+    remove(headers, |name| HOP_BY_HOP.contains(name));
 }
 
 /// The client's request ID, if it is valid and can be forwarded.
@@ -221,10 +221,10 @@ pub(super) fn request_id(headers: &HeaderMap) -> Option<HeaderValue> {
 }
 
 /// Formats 128 random bits as a hexadecimal request ID.
-pub(super) fn new_request_id(chance: u128) -> HeaderValue {
+pub(super) fn new_request_id(random: u128) -> HeaderValue {
     let mut text = [0; 32];
-    for (place, byte) in text.chunks_exact_mut(2).zip(chance.to_be_bytes()) {
-        for (digit, half) in place.iter_mut().zip([byte >> 4, byte & 15]) {
+    for (pair, byte) in text.chunks_exact_mut(2).zip(random.to_be_bytes()) {
+        for (digit, half) in pair.iter_mut().zip([byte >> 4, byte & 15]) {
             *digit = if half < 10 {
                 b'0' + half
             } else {

@@ -7,7 +7,7 @@ use crate::body::Payload;
 
 /// A copy of a request without a body. The headers are copied into one buffer, because cloning each would update the
 /// reference count of the client's request head.
-pub(super) struct Spare {
+pub(super) struct RetryCopy {
     method: Method,
     uri: Uri,
     version: Version,
@@ -16,7 +16,7 @@ pub(super) struct Spare {
     lengths: Vec<(usize, usize)>,
 }
 
-impl Spare {
+impl RetryCopy {
     pub(super) fn of(request: &Request<Payload>) -> Self {
         let headers = request.headers();
         let mut text = Vec::with_capacity(1024);
@@ -69,7 +69,7 @@ mod tests {
             .header("x-bytes", HeaderValue::from_bytes(b"\xff\xfe").unwrap())
             .body(Payload::none())
             .unwrap();
-        let again = Spare::of(&request).request().unwrap();
+        let again = RetryCopy::of(&request).request().unwrap();
         assert_eq!(again.headers(), request.headers());
         assert_eq!(
             (again.method(), again.uri(), again.version()),

@@ -8,9 +8,9 @@ use http::request::Parts;
 use http::{Method, Uri};
 use hyper::body::Incoming;
 
-use super::attempt::Passing;
-use super::{Account, Connection, Refusal, Routed, clean_path, forward};
-use crate::balance::again::Again;
+use super::attempt::ProxiedResponse;
+use super::{Connection, LocalResponse, RequestRecord, Routed, clean_path, forward};
+use crate::balance::again::Affinity;
 use crate::live::LiveRoute;
 use crate::login::Denied;
 use crate::route::{Extras, PathKind};
@@ -21,9 +21,9 @@ pub(super) async fn serve(
     connection: &Connection,
     routed: &Routed,
     (mut head, body): (Parts, Incoming),
-    account: &mut Account,
+    record: &mut RequestRecord,
     added: &mut HeaderMap,
-) -> Result<Passing, Refusal> {
+) -> Result<ProxiedResponse, LocalResponse> {
     let route = &routed.live.route;
     let extras = route.settings.extras.as_deref();
     if let Some(extras) = extras {
@@ -32,18 +32,21 @@ pub(super) async fn serve(
     if let Some(rewrite) = &route.rewrite
         && let Some(changed) = rewrite.of(head.uri.path(), head.uri.query())
     {
-        head.uri = changed.parse::<Uri>().map_err(|_| Refusal::Path)?;
+        head.uri = changed.parse::<Uri>().map_err(|_| LocalResponse::Path)?;
         // Capture groups that are harmless separately can combine into `..` and escape the rewrite target.
-        let made = head.uri.clone();
+        let rewritten = head.uri.clone();
         clean_path(&mut head.uri)?;
-        if head.uri != made {
-            return Err(Refusal::Path);
+        if head.uri != rewritten {
+            return Err(LocalResponse::Path);
         }
     }
-    let passing = forward(connection, routed, head, body, account).await?;
+    let passing = forward(connection, routed, head, body, record).await?;
     if let Some(session) = extras.and_then(|extras| extras.session.as_ref()) {
         let endpoint = passing.lease.endpoint.address;
-        if !routed.again.is_some_and(|again| again.names(endpoint)) {
+        if !routed
+            .affinity
+            .is_some_and(|again| again.refers_to(endpoint))
+        {
             let path = match route.kind {
                 PathKind::Exact | PathKind::Prefix => &*route.path,
                 PathKind::Pattern | PathKind::Default => "/",
@@ -63,24 +66,24 @@ async fn admit(
     extras: &Extras,
     head: &mut Parts,
     added: &mut HeaderMap,
-) -> Result<(), Refusal> {
+) -> Result<(), LocalResponse> {
     if let Some((code, to)) = &extras.redirect {
-        return Err(Refusal::Moved(*code, to.clone()));
+        return Err(LocalResponse::Moved(*code, to.clone()));
     }
     if let Some(to) = extras.app_root.as_ref().filter(|_| head.uri.path() == "/") {
-        return Err(Refusal::Moved(http::StatusCode::FOUND, to.clone()));
+        return Err(LocalResponse::Moved(http::StatusCode::FOUND, to.clone()));
     }
     if !extras.sources.admit(connection.client) {
-        return Err(Refusal::Source);
+        return Err(LocalResponse::Source);
     }
     if let (Some(cors), Some(origin)) = (&extras.cors, head.headers.get(header::ORIGIN)) {
-        cors.answer(origin, added);
-        let asks = head
+        cors.add_headers(origin, added);
+        let is_preflight = head
             .headers
             .contains_key(header::ACCESS_CONTROL_REQUEST_METHOD);
         // Respond before authentication: browsers send preflight requests without credentials.
-        if head.method == Method::OPTIONS && asks {
-            return Err(Refusal::Preflight);
+        if head.method == Method::OPTIONS && is_preflight {
+            return Err(LocalResponse::Preflight);
         }
     }
     if let Some(login) = &extras.login {
@@ -88,9 +91,9 @@ async fn admit(
         let logins = &connection.worker.shared.logins;
         let checked = logins.check(&name, &head.headers).await;
         checked.map_err(|denied| match denied {
-            Denied::Unknown => Refusal::Login(login.challenge.clone()),
-            Denied::Busy => Refusal::LoginBusy,
-            Denied::NoAccounts => Refusal::NoAccounts,
+            Denied::BadCredentials => LocalResponse::Login(login.challenge.clone()),
+            Denied::Busy => LocalResponse::LoginBusy,
+            Denied::NoAccounts => LocalResponse::NoAccounts,
         })?;
         // The credentials are for the gateway and must not reach the pod.
         head.headers.remove(header::AUTHORIZATION);
@@ -99,16 +102,16 @@ async fn admit(
 }
 
 /// The request's affinity: its session cookie if it has one, otherwise its `upstream-hash-by` hash.
-pub(super) fn again(client: IpAddr, live: &LiveRoute, head: &Parts) -> Option<Again> {
+pub(super) fn affinity(client: IpAddr, live: &LiveRoute, head: &Parts) -> Option<Affinity> {
     let extras = live.route.settings.extras.as_ref()?;
     let named = extras.session.as_ref().and_then(|session| {
         let name = session.read(&head.headers)?;
         let seed = session.seed();
-        Some(Again::Name { seed, name })
+        Some(Affinity::Cookie { seed, name })
     });
     named.or_else(|| {
         let group = extras.grouping.as_ref()?.of(client, head)?;
-        Some(Again::Group(group))
+        Some(Affinity::Group(group))
     })
 }
 

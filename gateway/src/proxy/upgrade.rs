@@ -9,23 +9,23 @@ use bytes::Bytes;
 use http::header::{self, HeaderValue};
 use http::request::Parts;
 use http::{HeaderMap, Method, Request, StatusCode, Version};
-use skiff_door::Place;
+use skiff_door::ConnectionSlot;
 use tokio::io::AsyncWriteExt as _;
 use tokio::time::timeout;
 
-use super::attempt::{Attempts, Carried, Passing};
-use super::{Account, Connection, Refusal, times};
-use crate::balance::eject::Ending;
+use super::attempt::{Attempts, ProxiedResponse, ResponseContent};
+use super::{Connection, LocalResponse, RequestRecord, times};
+use crate::balance::eject::Outcome;
 use crate::balance::retry::Failure;
 use crate::body::{Payload, Source};
 use crate::serve::Tracked;
-use crate::upstream::{Driven, Lease, Link, Protocol, Socket};
+use crate::upstream::{Http1Body, Http1Connection, Lease, Protocol, Socket};
 
 /// Copy buffer size for each direction.
 const BUFFER: usize = 8 * 1024;
 
 /// How often a tunnel is checked for activity.
-const LOOK: Duration = Duration::from_secs(5);
+const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Timeout for taking over the upstream connection after a 101 response.
 const SWITCH_MAX: Duration = Duration::from_secs(5);
@@ -35,9 +35,9 @@ pub(crate) struct Tunnel {
     stream: Socket,
     /// Bytes already read from the endpoint after its 101 response.
     read: Bytes,
-    pause_max: Duration,
+    idle_timeout: Duration,
     _lease: Lease,
-    account: Account,
+    record: RequestRecord,
 }
 
 /// The only protocol that upgrades may use. Tunneling HTTP (such as h2c) would bypass all routing and access rules.
@@ -45,7 +45,7 @@ const WEBSOCKET: HeaderValue = HeaderValue::from_static("websocket");
 
 /// Whether the request asks for a WebSocket upgrade and offers no other protocol.
 pub(super) fn is_wanted(head: &Parts) -> bool {
-    let says_so = |value: &HeaderValue| {
+    let has_upgrade_token = |value: &HeaderValue| {
         let text = value.to_str().unwrap_or_default();
         text.split(',')
             .any(|token| token.trim().eq_ignore_ascii_case("upgrade"))
@@ -53,7 +53,7 @@ pub(super) fn is_wanted(head: &Parts) -> bool {
     let all = head.headers.get_all(header::CONNECTION);
     head.version == Version::HTTP_11
         && head.method == Method::GET
-        && all.iter().any(says_so)
+        && all.iter().any(has_upgrade_token)
         && names_websocket(&head.headers)
 }
 
@@ -69,39 +69,39 @@ pub(super) async fn switch(
     connection: &Connection,
     attempts: &Attempts<'_>,
     mut request: Request<Payload>,
-    account: &mut Account,
-) -> Result<Passing, Refusal> {
+    record: &mut RequestRecord,
+) -> Result<ProxiedResponse, LocalResponse> {
     let settings = &attempts.live.route.settings;
     let head = request.headers_mut();
     head.insert(header::CONNECTION, HeaderValue::from_static("upgrade"));
     head.insert(header::UPGRADE, WEBSOCKET);
-    let (lease, link) = connect(attempts, account).await?;
+    let (lease, link) = connect(attempts, record).await?;
     let worker = &connection.worker;
     let now = worker.shared.clock.tick();
     let answered = timeout(settings.response_timeout, Box::pin(link.exchange(request))).await;
     let Ok(Ok((response, link))) = answered else {
-        attempts.upstream.ended(&lease, Ending::Bad, now);
+        attempts.upstream.record_outcome(&lease, Outcome::Bad, now);
         let failure = if answered.is_err() {
-            Failure::Late
+            Failure::TimedOut
         } else {
             Failure::Broken
         };
-        return Err(attempts.refusal(failure));
+        return Err(attempts.error_response(failure));
     };
-    attempts.upstream.ended(&lease, Ending::Good, now);
+    attempts.upstream.record_outcome(&lease, Outcome::Good, now);
     if response.status() != StatusCode::SWITCHING_PROTOCOLS {
-        let response = response.map(|body| Source::Driven(Driven::last(body, link)));
-        return Ok(attempts.passing(response, lease));
+        let response = response.map(|body| Source::Driven(Http1Body::without_reuse(body, link)));
+        return Ok(attempts.proxied(response, lease));
     }
     if !names_websocket(response.headers()) {
-        return Err(attempts.refusal(Failure::Broken));
+        return Err(attempts.error_response(Failure::Broken));
     }
     let stream = timeout(SWITCH_MAX, Box::pin(link.into_stream())).await;
-    let stream = stream.map_err(|_| attempts.refusal(Failure::Late))?;
-    Ok(Passing {
-        response: response.map(|_| Carried::Tunnel(stream)),
+    let stream = stream.map_err(|_| attempts.error_response(Failure::TimedOut))?;
+    Ok(ProxiedResponse {
+        response: response.map(|_| ResponseContent::Tunnel(stream)),
         lease,
-        pause_max: settings.idle_timeout,
+        idle_timeout: settings.idle_timeout,
     })
 }
 
@@ -109,8 +109,8 @@ pub(super) async fn switch(
 /// connection.
 async fn connect(
     attempts: &Attempts<'_>,
-    account: &mut Account,
-) -> Result<(Lease, Box<Link>), Refusal> {
+    record: &mut RequestRecord,
+) -> Result<(Lease, Box<Http1Connection>), LocalResponse> {
     let settings = &attempts.live.route.settings;
     attempts.upstream.earn_retry();
     let mut avoid: Option<SocketAddr> = None;
@@ -119,59 +119,64 @@ async fn connect(
             if !attempts.upstream.spend_retry() {
                 break;
             }
-            account.retried();
+            record.retried();
         }
         let times = times(attempts.worker, attempts.live);
         let picked = attempts.upstream.pick(times, avoid, attempts.again);
-        let lease = picked.map_err(|trouble| attempts.nobody(trouble))?;
+        let lease = picked.map_err(|error| attempts.unavailable(error))?;
         if lease.protocol == Protocol::Http2 {
-            return Err(Refusal::Upgrade(attempts.upstream.backend.clone()));
+            return Err(LocalResponse::Upgrade(attempts.upstream.backend.clone()));
         }
-        account.tried(lease.endpoint.address);
+        record.tried(lease.endpoint.address);
         match attempts.open(&lease.endpoint).await {
             Ok(link) if !lease.endpoint.is_retired() => return Ok((lease, link)),
             Ok(_) => {}
             Err(error) if error.kind() == ErrorKind::ResourceBusy => break,
             Err(_) => {
                 let now = attempts.worker.shared.clock.tick();
-                attempts.upstream.ended(&lease, Ending::Bad, now);
+                attempts.upstream.record_outcome(&lease, Outcome::Bad, now);
             }
         }
         avoid = Some(lease.endpoint.address);
     }
-    Err(attempts.refusal(Failure::Connect))
+    Err(attempts.error_response(Failure::Connect))
 }
 
 impl Tunnel {
     pub(super) fn new(
         (stream, read): (Socket, Bytes),
         lease: Lease,
-        pause_max: Duration,
-        account: Account,
+        idle_timeout: Duration,
+        record: RequestRecord,
     ) -> Self {
         Self {
             stream,
             read,
-            pause_max,
+            idle_timeout,
             _lease: lease,
-            account,
+            record,
         }
     }
 }
 
 /// Copies bytes in both directions until the connection ends or the idle timeout expires.
-pub(crate) async fn carry(mut client: Tracked, early: Bytes, mut tunnel: Tunnel, place: &Place) {
+pub(crate) async fn run_tunnel(
+    mut client: Tracked,
+    early: Bytes,
+    mut tunnel: Tunnel,
+    slot: &ConnectionSlot,
+) {
     let activity = client.activity();
     let before = activity.written_bytes();
-    exchange(&mut client, early, &mut tunnel, place).await;
+    exchange(&mut client, early, &mut tunnel, slot).await;
     // Count the bytes after an error too: most clients disconnect without a clean close.
     let sent = activity.written_bytes().wrapping_sub(before);
     tunnel
-        .account
+        .record
         .sent(usize::try_from(sent).unwrap_or(usize::MAX));
 }
 
-async fn exchange(client: &mut Tracked, early: Bytes, tunnel: &mut Tunnel, place: &Place) {
+async fn exchange(client: &mut Tracked, early: Bytes, tunnel: &mut Tunnel, slot: &ConnectionSlot) {
     let begun = async {
         client.write_all(&tunnel.read).await?;
         client.flush().await?;
@@ -184,18 +189,18 @@ async fn exchange(client: &mut Tracked, early: Bytes, tunnel: &mut Tunnel, place
     let copying =
         tokio::io::copy_bidirectional_with_sizes(client, &mut tunnel.stream, BUFFER, BUFFER);
     let mut copying = Box::pin(copying);
-    let look = LOOK.min(tunnel.pause_max);
-    let (mut before, mut silent) = (activity.moved_bytes(), Duration::ZERO);
-    while timeout(look, &mut copying).await.is_err() {
+    let check_interval = IDLE_CHECK_INTERVAL.min(tunnel.idle_timeout);
+    let (mut before, mut idle) = (activity.moved_bytes(), Duration::ZERO);
+    while timeout(check_interval, &mut copying).await.is_err() {
         let now = activity.moved_bytes();
         if now == before {
-            silent += look;
-            if silent >= tunnel.pause_max {
+            idle += check_interval;
+            if idle >= tunnel.idle_timeout {
                 return;
             }
         } else {
-            silent = Duration::ZERO;
-            place.touch();
+            idle = Duration::ZERO;
+            slot.touch();
         }
         before = now;
     }

@@ -19,7 +19,7 @@ use skiff_api::duration::parse as duration;
 use skiff_api::gateway::ACME;
 
 use self::canary::Parts;
-use super::{Backend, Canary, IngressRef, Note, Rate, Settings};
+use super::{Backend, Canary, IngressRef, IngressWarning, Rate, Settings};
 
 pub(super) use self::special::Special;
 
@@ -40,21 +40,21 @@ const RETRIES_MAX: u8 = 10;
 const BURST_MAX: u32 = 1_000_000;
 
 /// Maximum characters of a value quoted in a warning. Some values are entire configuration snippets.
-const TOLD_MAX: usize = 80;
+const QUOTED_MAX: usize = 80;
 
 /// The parsed annotations of one Ingress.
 #[derive(Debug, Default)]
-pub(super) struct Read {
+pub(super) struct ParsedAnnotations {
     pub(super) settings: Arc<Settings>,
     pub(super) special: Special,
     /// If set, the Ingress must not be served, for this reason.
     pub(super) refused: Option<Arc<str>>,
     /// Keyed by the stable backend.
     canaries: BTreeMap<Backend, Canary>,
-    pub(super) notes: Vec<Note>,
+    pub(super) notes: Vec<IngressWarning>,
 }
 
-impl Read {
+impl ParsedAnnotations {
     pub(super) fn canary_of(&self, backend: &Backend) -> Option<Canary> {
         self.canaries.get(backend).cloned()
     }
@@ -72,13 +72,17 @@ struct Draft {
 }
 
 /// Parses the annotations of an Ingress. `stable` holds the backends that its rules refer to.
-pub(super) fn read(ingress: &Ingress, whose: &IngressRef, stable: &BTreeSet<Backend>) -> Read {
+pub(super) fn read(
+    ingress: &Ingress,
+    owner: &IngressRef,
+    stable: &BTreeSet<Backend>,
+) -> ParsedAnnotations {
     let annotations = ingress.metadata.annotations.as_ref();
     let tls = ingress.spec.as_ref().and_then(|spec| spec.tls.as_ref());
     let mut draft = Draft {
         settings: Settings::default(),
         canary: Parts::default(),
-        special: special::Parts::new(whose),
+        special: special::Parts::new(owner),
         has_tls: tls.is_some_and(|tls| !tls.is_empty()),
         refused: None,
         faults: Vec::new(),
@@ -93,12 +97,12 @@ pub(super) fn read(ingress: &Ingress, whose: &IngressRef, stable: &BTreeSet<Back
     }
     let lookup = |name: &str| annotations?.get(name).map(String::as_str);
     let auto = Auto::read(lookup);
-    let canaries = draft.canary.finish(&whose.namespace, stable, auto);
+    let canaries = draft.canary.finish(&owner.namespace, stable, auto);
     let canaries = canaries.unwrap_or_else(|why| {
         draft.faults.push(format!("{PREFIX}canary-service: {why}"));
         BTreeMap::new()
     });
-    let finished = draft.special.finish(&whose.namespace, lookup);
+    let finished = draft.special.finish(&owner.namespace, lookup);
     let (special, extras) = finished.unwrap_or_else(|why| {
         draft.refused.get_or_insert_with(|| why.as_str().into());
         draft.faults.push(why);
@@ -114,12 +118,12 @@ pub(super) fn read(ingress: &Ingress, whose: &IngressRef, stable: &BTreeSet<Back
             )
         }));
     }
-    let notes = draft.faults.into_iter().map(|message| Note {
-        ingress: whose.clone(),
+    let notes = draft.faults.into_iter().map(|message| IngressWarning {
+        ingress: owner.clone(),
         reason: "BadAnnotation",
         message,
     });
-    Read {
+    ParsedAnnotations {
         settings: Arc::new(draft.settings),
         special,
         refused: draft.refused,
@@ -139,9 +143,9 @@ impl Draft {
         let Err(why) = taken else {
             return;
         };
-        let told: String = value.chars().take(TOLD_MAX).collect();
-        let mut fault = format!("{name}: {told:?}: {why}");
-        if protects(short) && !["false", "off", ""].contains(&value) {
+        let quoted: String = value.chars().take(QUOTED_MAX).collect();
+        let mut fault = format!("{name}: {quoted:?}: {why}");
+        if restricts_access(short) && !["false", "off", ""].contains(&value) {
             fault += "; the Ingress is not served because this annotation restricts access";
             self.refused.get_or_insert_with(|| fault.as_str().into());
         }
@@ -167,10 +171,10 @@ impl Draft {
                     .ok_or("requires a valid rate-limit annotation")?;
                 rate.burst = number(value, BURST_MAX)?.max(1);
             }
-            "redirect-https" => settings.redirect_https = yes(value)?,
+            "redirect-https" => settings.redirect_https = parse_bool(value)?,
             // The servers act on this annotation. The gateway only validates it.
             "acme" => {
-                yes(value)?;
+                parse_bool(value)?;
             }
             _ => match name.strip_prefix("canary-") {
                 Some(name) => self.canary.set(name, value)?,
@@ -182,11 +186,11 @@ impl Draft {
 }
 
 /// Whether an annotation restricts access. An invalid one must fail closed.
-fn protects(name: &str) -> bool {
+fn restricts_access(name: &str) -> bool {
     name.starts_with("auth-") || name.ends_with("-source-range") || name == "enable-modsecurity"
 }
 
-pub(super) fn yes(value: &str) -> Result<bool, String> {
+pub(super) fn parse_bool(value: &str) -> Result<bool, String> {
     match value {
         "true" => Ok(true),
         "false" => Ok(false),

@@ -9,22 +9,23 @@ use k8s_openapi::api::networking::v1::{
 use skiff_api::gateway::login_secret;
 use skiff_network::ServiceKey;
 
-use super::annotations::{self, Read};
+use super::annotations::{self, ParsedAnnotations};
 use super::{
-    Backend, Canary, IngressRef, Note, PathKind, Pattern, PortRef, Rewrite, Route, Table, is_ours,
+    Backend, Canary, IngressRef, IngressWarning, PathKind, Pattern, PortRef, Rewrite, Route, Table,
+    is_ours,
 };
 
 /// Builds the table from the Ingresses that this gateway serves. Also returns the warnings about them.
 #[must_use]
-pub fn build(ingresses: &[Ingress], classes: &[IngressClass]) -> (Table, BTreeSet<Note>) {
+pub fn build(ingresses: &[Ingress], classes: &[IngressClass]) -> (Table, BTreeSet<IngressWarning>) {
     let mut builder = Builder::default();
     let ours = in_order(ingresses, classes);
-    for (ingress, whose) in &ours {
-        builder.rules(ingress, whose);
+    for (ingress, owner) in &ours {
+        builder.rules(ingress, owner);
     }
     // Add default backends last, so that the explicit rules of every Ingress take precedence.
-    for (ingress, whose) in &ours {
-        builder.defaults(ingress, whose);
+    for (ingress, owner) in &ours {
+        builder.defaults(ingress, owner);
     }
     (builder.table, builder.notes)
 }
@@ -37,7 +38,7 @@ pub fn tls_secrets(
     classes: &[IngressClass],
 ) -> Vec<(IngressRef, Arc<str>, Vec<String>)> {
     let mut found = Vec::new();
-    for (ingress, whose) in in_order(ingresses, classes) {
+    for (ingress, owner) in in_order(ingresses, classes) {
         let sections = ingress
             .spec
             .iter()
@@ -50,7 +51,7 @@ pub fn tls_secrets(
             {
                 let hosts = section.hosts.iter().flatten();
                 let hosts = hosts.map(|host| host.to_ascii_lowercase()).collect();
-                found.push((whose.clone(), Arc::from(secret), hosts));
+                found.push((owner.clone(), Arc::from(secret), hosts));
             }
         }
     }
@@ -63,11 +64,11 @@ pub fn login_secrets(
     ingresses: &[Ingress],
     classes: &[IngressClass],
 ) -> Vec<(IngressRef, Arc<str>)> {
-    let named = |(ingress, whose): (&Ingress, IngressRef)| {
+    let named = |(ingress, owner): (&Ingress, IngressRef)| {
         let annotations = ingress.metadata.annotations.as_ref()?;
         let lookup = |name: &str| annotations.get(name).map(String::as_str);
-        let secret = login_secret(&whose.namespace, lookup)?.into();
-        Some((whose, secret))
+        let secret = login_secret(&owner.namespace, lookup)?.into();
+        Some((owner, secret))
     };
     let ours = in_order(ingresses, classes);
     ours.into_iter().filter_map(named).collect()
@@ -116,40 +117,40 @@ impl IngressRef {
 #[derive(Default)]
 struct Builder {
     table: Table,
-    notes: BTreeSet<Note>,
-    read: BTreeMap<IngressRef, Arc<Read>>,
+    notes: BTreeSet<IngressWarning>,
+    read: BTreeMap<IngressRef, Arc<ParsedAnnotations>>,
 }
 
 impl Builder {
-    fn note(&mut self, whose: &IngressRef, reason: &'static str, message: String) {
-        self.notes.insert(Note {
-            ingress: whose.clone(),
+    fn note(&mut self, owner: &IngressRef, reason: &'static str, message: String) {
+        self.notes.insert(IngressWarning {
+            ingress: owner.clone(),
             reason,
             message,
         });
     }
 
-    fn rules(&mut self, ingress: &Ingress, whose: &IngressRef) {
+    fn rules(&mut self, ingress: &Ingress, owner: &IngressRef) {
         let services = services(ingress);
-        let read = annotations::read(ingress, whose, &services);
+        let read = annotations::read(ingress, owner, &services);
         self.notes.extend(read.notes.iter().cloned());
         let read = Arc::new(read);
-        self.read.insert(whose.clone(), Arc::clone(&read));
+        self.read.insert(owner.clone(), Arc::clone(&read));
         let rules = ingress
             .spec
             .iter()
             .flat_map(|spec| spec.rules.iter().flatten());
         for rule in rules {
             for path in rule.http.iter().flat_map(|http| &http.paths) {
-                self.path(whose, &read, host(rule), path);
+                self.path(owner, &read, host(rule), path);
             }
         }
     }
 
     fn path(
         &mut self,
-        whose: &IngressRef,
-        read: &Read,
+        owner: &IngressRef,
+        read: &ParsedAnnotations,
         host: Option<Arc<str>>,
         at: &HTTPIngressPath,
     ) {
@@ -164,13 +165,13 @@ impl Builder {
             .as_deref()
             .filter(|path| !path.is_empty())
             .unwrap_or("/");
-        self.route(whose, read, (host, path, kind), &at.backend);
+        self.route(owner, read, (host, path, kind), &at.backend);
     }
 
     fn route(
         &mut self,
-        whose: &IngressRef,
-        read: &Read,
+        owner: &IngressRef,
+        read: &ParsedAnnotations,
         (host, path, kind): (Option<Arc<str>>, &str, PathKind),
         wire: &IngressBackend,
     ) {
@@ -178,14 +179,14 @@ impl Builder {
         let pattern = match pattern.transpose() {
             Ok(pattern) => pattern,
             Err(why) => {
-                self.note(whose, "BadPath", why);
+                self.note(owner, "BadPath", why);
                 return;
             }
         };
-        let (backend, canary) = self.backends(whose, read, wire);
+        let (backend, canary) = self.backends(owner, read, wire);
         let rewrite = pattern.clone().zip(read.special.target.clone());
         let route = Route {
-            ingress: whose.clone(),
+            ingress: owner.clone(),
             host,
             path: path.into(),
             kind,
@@ -194,7 +195,7 @@ impl Builder {
             settings: Arc::clone(&read.settings),
             rewrite: rewrite.map(|(pattern, target)| Arc::new(Rewrite { pattern, target })),
         };
-        let words = words(&route);
+        let words = host_and_path(&route);
         if let Err(known) = self.table.add(route, pattern)
             && let Some(known) = self.table.routes.get(known)
             && kind != PathKind::Default
@@ -203,24 +204,24 @@ impl Builder {
                 "{words} is already served by the older Ingress {}",
                 known.ingress
             );
-            self.note(whose, "DuplicateRoute", message);
+            self.note(owner, "DuplicateRoute", message);
         }
     }
 
     /// Resolves an Ingress backend to the stable backend and its canary, if any.
     fn backends(
         &mut self,
-        whose: &IngressRef,
-        read: &Read,
+        owner: &IngressRef,
+        read: &ParsedAnnotations,
         wire: &IngressBackend,
     ) -> (Result<Backend, Arc<str>>, Option<Canary>) {
         if let Some(why) = &read.refused {
             // The annotation parser has already emitted the warning.
             return (Err(Arc::clone(why)), None);
         }
-        let mut backend = backend(&whose.namespace, wire);
+        let mut backend = backend(&owner.namespace, wire);
         if let Err(why) = &backend {
-            self.note(whose, "BackendRefused", why.to_string());
+            self.note(owner, "BackendRefused", why.to_string());
         }
         let found = backend.as_ref().ok();
         let mut canary = found.and_then(|backend| read.canary_of(backend));
@@ -233,8 +234,8 @@ impl Builder {
 
     /// Adds the default backend for each host in the Ingress's rules. If there are no rules, or a rule has no host, it
     /// applies to all hosts.
-    fn defaults(&mut self, ingress: &Ingress, whose: &IngressRef) {
-        let (Some(spec), Some(read)) = (ingress.spec.as_ref(), self.read.get(whose).cloned())
+    fn defaults(&mut self, ingress: &Ingress, owner: &IngressRef) {
+        let (Some(spec), Some(read)) = (ingress.spec.as_ref(), self.read.get(owner).cloned())
         else {
             return;
         };
@@ -242,7 +243,7 @@ impl Builder {
             return;
         };
         for host in default_hosts(spec) {
-            self.route(whose, &read, (host, "/", PathKind::Default), wire);
+            self.route(owner, &read, (host, "/", PathKind::Default), wire);
         }
     }
 }
@@ -260,7 +261,7 @@ fn host(rule: &IngressRule) -> Option<Arc<str>> {
     Some(host.to_ascii_lowercase().into())
 }
 
-fn words(route: &Route) -> String {
+fn host_and_path(route: &Route) -> String {
     format!("{}{}", route.host.as_deref().unwrap_or("*"), route.path)
 }
 

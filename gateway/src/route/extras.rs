@@ -11,7 +11,7 @@ use std::sync::Arc;
 use http::{HeaderValue, StatusCode};
 
 pub use cors::Cors;
-pub use grouping::Grouping;
+pub use grouping::HashBy;
 pub use session::Session;
 pub use sources::AddressRules;
 
@@ -27,16 +27,16 @@ pub struct Extras {
     /// The CORS policy.
     pub cors: Option<Cors>,
     /// Basic authentication.
-    pub login: Option<Login>,
+    pub login: Option<BasicAuth>,
     /// Session affinity by cookie.
     pub session: Option<Session>,
     /// Consistent hashing by a request attribute (`upstream-hash-by`).
-    pub grouping: Option<Grouping>,
+    pub grouping: Option<HashBy>,
 }
 
 /// Basic authentication (RFC 7617).
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Login {
+pub struct BasicAuth {
     /// The Secret with users and passwords, in the namespace of the Ingress.
     pub secret: Arc<str>,
     /// The `WWW-Authenticate` value of 401 responses.

@@ -55,7 +55,7 @@ impl Pattern {
     }
 
     /// Whether the normalized `path` matches.
-    pub(super) fn fits(&self, path: &str) -> bool {
+    pub(super) fn is_match(&self, path: &str) -> bool {
         self.regex.is_match(path)
     }
 }
@@ -119,25 +119,25 @@ impl Rewrite {
     /// The rewritten, percent-encoded path and query. Returns `None` if the path does not match.
     #[must_use]
     pub fn of(&self, path: &str, query: Option<&str>) -> Option<String> {
-        let plain = spelling::plain(path);
+        let plain = spelling::normalized(path);
         let found = self.pattern.regex.captures(&plain)?;
-        let mut made = [String::new(), String::new()];
+        let mut rewritten = [String::new(), String::new()];
         let begin = self.target.query.unwrap_or(usize::MAX);
-        for (place, (text, group)) in self.target.parts.iter().enumerate() {
-            let [path, query] = &mut made;
-            let into = if place < begin { path } else { query };
+        for (index, (text, group)) in self.target.parts.iter().enumerate() {
+            let [path, query] = &mut rewritten;
+            let into = if index < begin { path } else { query };
             into.push_str(text);
             let group = group.and_then(|group| found.get(group));
             into.push_str(group.map_or("", |group| group.as_str()));
         }
-        let [path, own] = made;
+        let [path, own] = rewritten;
         let both = [own.as_str(), query.unwrap_or_default()];
         let query: Vec<String> = both
             .into_iter()
             .filter(|part| !part.is_empty())
-            .map(query_coded)
+            .map(encode_query)
             .collect();
-        let path = spelling::coded(&path);
+        let path = spelling::percent_encode(&path);
         Some(if query.is_empty() {
             path
         } else {
@@ -147,8 +147,8 @@ impl Rewrite {
 }
 
 /// Percent-encodes a query. Unlike a path, a query may contain `?`.
-fn query_coded(text: &str) -> String {
-    let parts: Vec<String> = text.split('?').map(spelling::coded).collect();
+fn encode_query(text: &str) -> String {
+    let parts: Vec<String> = text.split('?').map(spelling::percent_encode).collect();
     parts.join("?")
 }
 
@@ -179,8 +179,8 @@ mod tests {
                 Some((path, query)) => (path, Some(query)),
                 None => (request, None),
             };
-            let made = rewrite.of(path, query).unwrap_or("-".to_owned());
-            assert_eq!(made, expected, "{pattern} to {target}: {request}");
+            let rewritten = rewrite.of(path, query).unwrap_or("-".to_owned());
+            assert_eq!(rewritten, expected, "{pattern} to {target}: {request}");
         }
     }
 
@@ -194,6 +194,6 @@ mod tests {
         }
         // Takes other engines for ever.
         let slow = Pattern::parse("/(a+)+$").unwrap();
-        assert!(!slow.fits(&format!("/{}b", "a".repeat(5000))));
+        assert!(!slow.is_match(&format!("/{}b", "a".repeat(5000))));
     }
 }

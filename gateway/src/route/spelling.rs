@@ -8,10 +8,10 @@ use std::borrow::Cow;
 use std::fmt::Write as _;
 
 /// Normalizes a path: merges repeated slashes and decodes all percent-escapes except `%2F`, `%25` and invalid UTF-8.
-pub(super) fn plain(path: &str) -> Cow<'_, str> {
+pub(super) fn normalized(path: &str) -> Cow<'_, str> {
     // Fast path: almost no path contains escapes.
     if !path.contains('%') {
-        return single(Cow::Borrowed(path));
+        return merge_slashes(Cow::Borrowed(path));
     }
     let mut bytes = Vec::with_capacity(path.len());
     let mut rest = path.as_bytes();
@@ -39,11 +39,11 @@ pub(super) fn plain(path: &str) -> Cow<'_, str> {
             write!(text, "%{byte:02X}").unwrap_or_default();
         }
     }
-    single(Cow::Owned(text))
+    merge_slashes(Cow::Owned(text))
 }
 
 /// Merges repeated slashes.
-fn single(path: Cow<'_, str>) -> Cow<'_, str> {
+fn merge_slashes(path: Cow<'_, str>) -> Cow<'_, str> {
     if !path.contains("//") {
         return path;
     }
@@ -68,7 +68,7 @@ pub(super) fn lenient(plain: &str) -> Option<String> {
         .split('/')
         .map(|part| part.split(';').next().unwrap_or_default());
     let names: Vec<&str> = names.collect();
-    Some(single(Cow::Owned(names.join("/"))).into_owned())
+    Some(merge_slashes(Cow::Owned(names.join("/"))).into_owned())
 }
 
 /// Parses two hexadecimal digits.
@@ -82,7 +82,7 @@ fn byte(digits: &[u8]) -> Option<u8> {
 }
 
 /// Percent-encodes a normalized path for use in a URL.
-pub(super) fn coded(path: &str) -> String {
+pub(super) fn percent_encode(path: &str) -> String {
     let mut text = String::with_capacity(path.len());
     for byte in path.bytes() {
         if byte.is_ascii_alphanumeric() || b"-._~!$&'()*+,;=:@/%".contains(&byte) {
@@ -120,7 +120,7 @@ mod tests {
             ("//a///b//", "/a/b/"),
         ];
         for (path, expected) in cases {
-            assert_eq!(plain(path), expected, "{path}");
+            assert_eq!(normalized(path), expected, "{path}");
         }
     }
 
@@ -141,10 +141,10 @@ mod tests {
                 }
             }
             let expected = path.replace('%', "%25");
-            prop_assert_eq!(plain(&spelled), expected.as_str());
-            prop_assert_eq!(plain(&expected), expected.as_str(), "nothing is left to do");
-            let sent = coded(&expected);
-            prop_assert_eq!(plain(&sent), expected.as_str());
+            prop_assert_eq!(normalized(&spelled), expected.as_str());
+            prop_assert_eq!(normalized(&expected), expected.as_str(), "nothing is left to do");
+            let sent = percent_encode(&expected);
+            prop_assert_eq!(normalized(&sent), expected.as_str());
             let sent = format!("/{sent}");
             prop_assert!(sent.parse::<http::uri::PathAndQuery>().is_ok(), "{}", sent);
         }

@@ -36,7 +36,10 @@ impl Table {
     /// [`Ambiguous`] if a lenient server would read the path as belonging to a different route. The request could
     /// otherwise bypass that route's authentication.
     pub fn find(&self, host: &str, path: &str) -> Result<Option<RouteId>, Ambiguous> {
-        let (mut host, path) = (Cow::Borrowed(without_port(host)), spelling::plain(path));
+        let (mut host, path) = (
+            Cow::Borrowed(without_port(host)),
+            spelling::normalized(path),
+        );
         if host.bytes().any(|byte| byte.is_ascii_uppercase()) {
             host = host.to_ascii_lowercase().into();
         }
@@ -71,7 +74,7 @@ impl Table {
         };
         match pattern {
             Some(pattern) => paths.add_pattern(pattern, id)?,
-            None => paths.add(route.kind, &spelling::plain(&route.path), id)?,
+            None => paths.add(route.kind, &spelling::normalized(&route.path), id)?,
         }
         self.routes.push(route);
         Ok(())
@@ -98,14 +101,14 @@ impl Paths {
 
     fn add_pattern(&mut self, pattern: Pattern, id: RouteId) -> Result<(), RouteId> {
         let order = |pattern: &Pattern| (pattern.text().len(), pattern.text().to_owned());
-        let place = order(&pattern);
-        let place = self
+        let position = order(&pattern);
+        let position = self
             .patterns
-            .partition_point(|(known, _)| order(known) > place);
-        match self.patterns.get(place) {
+            .partition_point(|(known, _)| order(known) > position);
+        match self.patterns.get(position) {
             Some((known, id)) if *known == pattern => Err(*id),
             Some(_) | None => {
-                self.patterns.insert(place, (pattern, id));
+                self.patterns.insert(position, (pattern, id));
                 Ok(())
             }
         }
@@ -123,7 +126,7 @@ impl Paths {
             .patterns
             .iter()
             .take_while(|(pattern, _)| pattern.text().len() > length);
-        let mut fitting = longer.filter(|(pattern, _)| pattern.fits(path));
+        let mut fitting = longer.filter(|(pattern, _)| pattern.is_match(path));
         let found = fitting.next().map(|(_, id)| *id);
         found.or(literal.map(|(id, _)| id))
     }

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use skiff_door::{Door, Limits, Place};
+use skiff_door::{ConnectionLimiter, ConnectionSlot, Limits};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio_rustls::TlsAcceptor;
@@ -18,16 +18,16 @@ use tokio_util::task::TaskTracker;
 use super::{Shared, Worker, connection};
 
 /// An accepted connection that is being handed to a worker.
-struct Arrived {
+struct Accepted {
     stream: std::net::TcpStream,
     client: IpAddr,
     tls: bool,
-    place: Place,
+    slot: ConnectionSlot,
 }
 
 /// A worker thread, with its queue and its connection count.
 struct Thread {
-    queue: mpsc::UnboundedSender<Arrived>,
+    queue: mpsc::UnboundedSender<Accepted>,
     load: Arc<AtomicUsize>,
     thread: JoinHandle<()>,
 }
@@ -36,26 +36,26 @@ struct Thread {
 /// in the same process.
 pub(crate) struct Workers {
     threads: Vec<Thread>,
-    door: Door,
-    hurry: CancellationToken,
+    limiter: ConnectionLimiter,
+    force_close: CancellationToken,
 }
 
 /// An HTTP or HTTPS listener.
 #[derive(Debug)]
-pub(crate) struct Front {
+pub(crate) struct HttpListener {
     pub(super) listener: TcpListener,
     pub(super) tls: bool,
 }
 
-impl Front {
+impl HttpListener {
     pub(crate) fn address(&self) -> io::Result<SocketAddr> {
         self.listener.local_addr()
     }
 }
 
-pub(crate) fn listen(address: SocketAddr, tls: bool) -> io::Result<Front> {
+pub(crate) fn listen(address: SocketAddr, tls: bool) -> io::Result<HttpListener> {
     let listener = skiff_door::listen(address)?;
-    Ok(Front { listener, tls })
+    Ok(HttpListener { listener, tls })
 }
 
 impl Workers {
@@ -67,7 +67,7 @@ impl Workers {
         tls: &TlsAcceptor,
         stop: &CancellationToken,
     ) -> io::Result<Self> {
-        let hurry = CancellationToken::new();
+        let force_close = CancellationToken::new();
         let mut threads = Vec::with_capacity(count);
         for id in 0..count {
             let worker = Arc::new(Worker {
@@ -77,42 +77,42 @@ impl Workers {
                 tls: tls.clone(),
                 seen: Mutex::default(),
             });
-            threads.push(Thread::start(worker, hurry.clone())?);
+            threads.push(Thread::start(worker, force_close.clone())?);
         }
         Ok(Self {
             threads,
             // The limiter treats all gateway clients as unauthenticated.
-            door: Door::new(Limits {
-                strangers: connections_max,
-                known: 0,
+            limiter: ConnectionLimiter::new(Limits {
+                unauthenticated: connections_max,
+                authenticated: 0,
             }),
-            hurry,
+            force_close,
         })
     }
 
     /// Accepts connections on one listener until `stop`.
-    pub(crate) async fn take_in(&self, front: Front, stop: &CancellationToken) {
+    pub(crate) async fn accept_loop(&self, front: HttpListener, stop: &CancellationToken) {
         loop {
-            let (stream, peer, place) = tokio::select! {
-                taken = self.door.accept(&front.listener) => taken,
+            let (stream, peer, slot) = tokio::select! {
+                taken = self.limiter.accept(&front.listener) => taken,
                 () = stop.cancelled() => return,
             };
             if let Ok(stream) = stream.into_std() {
-                self.hand_over(Arrived {
+                self.hand_over(Accepted {
                     stream,
                     client: peer.ip(),
                     tls: front.tls,
-                    place,
+                    slot,
                 });
             }
         }
     }
 
-    fn hand_over(&self, arrived: Arrived) {
+    fn hand_over(&self, accepted: Accepted) {
         let load = |thread: &&Thread| thread.load.load(Ordering::Relaxed);
         if let Some(thread) = self.threads.iter().min_by_key(load) {
             thread.load.fetch_add(1, Ordering::Relaxed);
-            if thread.queue.send(arrived).is_err() {
+            if thread.queue.send(accepted).is_err() {
                 tracing::error!(
                     "cannot hand over a connection: the gateway worker thread has exited"
                 );
@@ -128,7 +128,7 @@ impl Workers {
             .map(|thread| (thread.queue, thread.thread))
             .unzip();
         drop(queues);
-        let hurry = self.hurry;
+        let force_close = self.force_close;
         let mut joined = tokio::task::spawn_blocking(move || {
             threads.into_iter().all(|thread| thread.join().is_ok())
         });
@@ -136,7 +136,7 @@ impl Workers {
             return;
         }
         tracing::info!("drain timeout expired; closing the remaining connections");
-        hurry.cancel();
+        force_close.cancel();
         if !matches!(joined.await, Ok(true)) {
             tracing::error!("a gateway worker thread panicked");
         }
@@ -144,7 +144,7 @@ impl Workers {
 }
 
 impl Thread {
-    fn start(worker: Arc<Worker>, hurry: CancellationToken) -> io::Result<Self> {
+    fn start(worker: Arc<Worker>, force_close: CancellationToken) -> io::Result<Self> {
         let (queue, arrivals) = mpsc::unbounded_channel();
         let load = Arc::new(AtomicUsize::new(0));
         let runtime = tokio::runtime::Builder::new_current_thread()
@@ -153,7 +153,7 @@ impl Thread {
         let count = Arc::clone(&load);
         let thread = std::thread::Builder::new()
             .name(format!("gateway-{}", worker.id))
-            .spawn(move || runtime.block_on(work(worker, arrivals, count, hurry)))?;
+            .spawn(move || runtime.block_on(work(worker, arrivals, count, force_close)))?;
         Ok(Self {
             queue,
             load,
@@ -165,21 +165,21 @@ impl Thread {
 /// Serves incoming connections until the queue is closed and all have finished, or until `hurry` is cancelled.
 async fn work(
     worker: Arc<Worker>,
-    mut arrivals: mpsc::UnboundedReceiver<Arrived>,
+    mut arrivals: mpsc::UnboundedReceiver<Accepted>,
     load: Arc<AtomicUsize>,
-    hurry: CancellationToken,
+    force_close: CancellationToken,
 ) {
     let tracker = TaskTracker::new();
     let serve = async {
-        while let Some(arrived) = arrivals.recv().await {
+        while let Some(accepted) = arrivals.recv().await {
             let (worker, load) = (Arc::clone(&worker), Arc::clone(&load));
             tracker.spawn(async move {
-                if let Ok(stream) = tokio::net::TcpStream::from_std(arrived.stream) {
+                if let Ok(stream) = tokio::net::TcpStream::from_std(accepted.stream) {
                     connection(
                         worker,
                         stream,
-                        (arrived.client, arrived.tls),
-                        &arrived.place,
+                        (accepted.client, accepted.tls),
+                        &accepted.slot,
                     )
                     .await;
                 }
@@ -191,6 +191,6 @@ async fn work(
     };
     tokio::select! {
         () = serve => {}
-        () = hurry.cancelled() => {}
+        () = force_close.cancelled() => {}
     }
 }

@@ -12,14 +12,14 @@ const UNREAD_MAX: Duration = Duration::from_secs(60);
 
 /// Stalled responses are counted per period of this length, instead of having a timer each. A response may stall for
 /// three full periods.
-const TURN: Duration = Duration::from_secs(UNREAD_MAX.as_secs() / 3);
+const PERIOD: Duration = Duration::from_secs(UNREAD_MAX.as_secs() / 3);
 
 /// Number of period counters: three full periods and the current one.
-const TURNS: usize = 4;
+const PERIODS: usize = 4;
 
 /// The period in which a response started waiting for its client.
 #[derive(Debug)]
-pub(crate) struct Turn(usize);
+pub(crate) struct StallPeriod(usize);
 
 /// The counters of one connection. Only the connection's worker thread uses them, so relaxed ordering is enough.
 #[derive(Default)]
@@ -34,14 +34,14 @@ pub(crate) struct Activity {
     /// The last write would have blocked.
     blocked: AtomicBool,
     /// Number of responses stalled by HTTP/2 flow control, by the period in which they stalled.
-    waiting: [AtomicU32; TURNS],
-    turn: AtomicUsize,
+    waiting: [AtomicU32; PERIODS],
+    period: AtomicUsize,
     tunnel: Mutex<Option<Tunnel>>,
 }
 
 /// The result of checking a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Look {
+pub(super) enum ConnectionState {
     /// A request or response is in progress.
     Busy,
     /// No request is in progress.
@@ -61,13 +61,13 @@ pub(super) enum Stuck {
 
 /// State carried from one check of a connection to the next.
 #[derive(Debug, Default)]
-pub(super) struct Earlier {
+pub(super) struct CheckState {
     /// How long the request headers have been incomplete.
     head: Duration,
     /// How long writes have made no progress.
     blocked: Duration,
     /// Time since the current period started.
-    turn: Duration,
+    period: Duration,
     written_bytes: u64,
 }
 
@@ -101,34 +101,34 @@ impl Activity {
     }
 
     /// Registers a response that is waiting for the client to read.
-    pub(crate) fn wait(&self) -> Turn {
-        let turn = self.turn.load(Ordering::Relaxed);
-        if let Some(count) = self.waiting.get(turn) {
+    pub(crate) fn wait(&self) -> StallPeriod {
+        let period = self.period.load(Ordering::Relaxed);
+        if let Some(count) = self.waiting.get(period) {
             count.fetch_add(1, Ordering::Relaxed);
         }
-        Turn(turn)
+        StallPeriod(period)
     }
 
     /// Unregisters a response that `wait` registered.
-    pub(crate) fn go_on(&self, Turn(turn): Turn) {
-        if let Some(count) = self.waiting.get(turn) {
+    pub(crate) fn resume(&self, StallPeriod(period): StallPeriod) {
+        if let Some(count) = self.waiting.get(period) {
             count.fetch_sub(1, Ordering::Relaxed);
         }
     }
 
     /// Starts the next period when it is due. Returns whether a response has stalled for three full periods.
-    fn is_held_up(&self, earlier: &mut Earlier, since: Duration) -> bool {
-        earlier.turn += since;
-        if earlier.turn < TURN {
+    fn has_stalled_response(&self, earlier: &mut CheckState, since: Duration) -> bool {
+        earlier.period += since;
+        if earlier.period < PERIOD {
             return false;
         }
-        let next = (self.turn.load(Ordering::Relaxed) + 1) % TURNS;
+        let next = (self.period.load(Ordering::Relaxed) + 1) % PERIODS;
         let waiting = self.waiting.get(next);
         if waiting.is_some_and(|count| count.load(Ordering::Relaxed) > 0) {
             return true;
         }
-        earlier.turn = Duration::ZERO;
-        self.turn.store(next, Ordering::Relaxed);
+        earlier.period = Duration::ZERO;
+        self.period.store(next, Ordering::Relaxed);
         false
     }
 
@@ -166,9 +166,9 @@ impl Activity {
     }
 
     /// Checks the connection's state and timeouts. `since` is the time since the previous check.
-    pub(super) fn look(&self, earlier: &mut Earlier, since: Duration) -> Look {
-        if self.is_held_up(earlier, since) {
-            return Look::Stuck(Stuck::Unread);
+    pub(super) fn check(&self, earlier: &mut CheckState, since: Duration) -> ConnectionState {
+        if self.has_stalled_response(earlier, since) {
+            return ConnectionState::Stuck(Stuck::Unread);
         }
         let written = self.written_bytes();
         let moved = written != std::mem::replace(&mut earlier.written_bytes, written);
@@ -179,26 +179,26 @@ impl Activity {
                 earlier.blocked + since
             };
             if earlier.blocked >= UNREAD_MAX {
-                return Look::Stuck(Stuck::Unread);
+                return ConnectionState::Stuck(Stuck::Unread);
             }
             // Busy even if the request has finished: the rest of its response is still buffered.
-            return Look::Busy;
+            return ConnectionState::Busy;
         }
         earlier.blocked = Duration::ZERO;
         if self.open.load(Ordering::Relaxed) > 0 {
             earlier.head = Duration::ZERO;
-            return Look::Busy;
+            return ConnectionState::Busy;
         }
         let read = self.read_bytes.load(Ordering::Relaxed);
         if read == self.read_at_begin.load(Ordering::Relaxed) {
             earlier.head = Duration::ZERO;
-            return Look::Idle;
+            return ConnectionState::Idle;
         }
         earlier.head += since;
         if earlier.head >= HEAD_TIME_MAX {
-            return Look::Stuck(Stuck::Head);
+            return ConnectionState::Stuck(Stuck::Head);
         }
-        Look::Busy
+        ConnectionState::Busy
     }
 }
 
@@ -208,84 +208,91 @@ mod tests {
 
     const SECOND: Duration = Duration::from_secs(1);
 
-    fn looks(activity: &Activity, earlier: &mut Earlier, seconds: u64) -> Look {
-        let looks = (0..seconds).map(|_| activity.look(earlier, SECOND));
+    fn looks(activity: &Activity, earlier: &mut CheckState, seconds: u64) -> ConnectionState {
+        let looks = (0..seconds).map(|_| activity.check(earlier, SECOND));
         looks.last().unwrap()
     }
 
     #[test]
     fn a_connection_is_idle_busy_or_stuck() {
-        let (activity, mut earlier) = (Activity::default(), Earlier::default());
+        let (activity, mut earlier) = (Activity::default(), CheckState::default());
         assert_eq!(
             looks(&activity, &mut earlier, 100),
-            Look::Idle,
+            ConnectionState::Idle,
             "nothing came"
         );
         activity.read(3);
         assert_eq!(
             looks(&activity, &mut earlier, 14),
-            Look::Busy,
+            ConnectionState::Busy,
             "a head began"
         );
         activity.read(3);
         let slow = looks(&activity, &mut earlier, 1);
         assert!(
-            matches!(slow, Look::Stuck(_)),
+            matches!(slow, ConnectionState::Stuck(_)),
             "it drips for too long: {slow:?}"
         );
     }
 
     #[test]
     fn a_request_may_take_its_time_and_its_end_is_idleness() {
-        let (activity, mut earlier) = (Activity::default(), Earlier::default());
+        let (activity, mut earlier) = (Activity::default(), CheckState::default());
         activity.read(100);
         activity.begin();
-        assert_eq!(looks(&activity, &mut earlier, 1000), Look::Busy);
+        assert_eq!(looks(&activity, &mut earlier, 1000), ConnectionState::Busy);
         activity.read(100);
         activity.end();
-        assert_eq!(looks(&activity, &mut earlier, 1), Look::Idle);
+        assert_eq!(looks(&activity, &mut earlier, 1), ConnectionState::Idle);
     }
 
     #[test]
     fn a_client_that_reads_nothing_is_stuck_and_a_slow_one_is_not() {
-        let (activity, mut earlier) = (Activity::default(), Earlier::default());
+        let (activity, mut earlier) = (Activity::default(), CheckState::default());
         activity.begin();
         activity.set_blocked(true);
         activity.written(1);
-        assert_eq!(looks(&activity, &mut earlier, 59), Look::Busy);
+        assert_eq!(looks(&activity, &mut earlier, 59), ConnectionState::Busy);
         activity.written(1);
-        assert_eq!(looks(&activity, &mut earlier, 60), Look::Busy);
+        assert_eq!(looks(&activity, &mut earlier, 60), ConnectionState::Busy);
         activity.end();
         activity.written(1);
         let last = looks(&activity, &mut earlier, 1);
-        assert_eq!(last, Look::Busy, "the end of the answer is on its way");
-        assert!(matches!(looks(&activity, &mut earlier, 60), Look::Stuck(_)));
+        assert_eq!(
+            last,
+            ConnectionState::Busy,
+            "the end of the answer is on its way"
+        );
+        assert!(matches!(
+            looks(&activity, &mut earlier, 60),
+            ConnectionState::Stuck(_)
+        ));
     }
 
     #[test]
     fn an_answer_that_its_client_holds_up_makes_the_connection_stuck_whatever_else_moves() {
-        let (activity, mut earlier) = (Activity::default(), Earlier::default());
+        let (activity, mut earlier) = (Activity::default(), CheckState::default());
         activity.begin();
         for _ in 0..300 {
             // Each waits for a while, and another one begins to wait before it goes on.
             let one = activity.wait();
-            assert_eq!(looks(&activity, &mut earlier, 30), Look::Busy);
+            assert_eq!(looks(&activity, &mut earlier, 30), ConnectionState::Busy);
             let other = activity.wait();
-            activity.go_on(one);
-            assert_eq!(looks(&activity, &mut earlier, 25), Look::Busy);
-            activity.go_on(other);
+            activity.resume(one);
+            assert_eq!(looks(&activity, &mut earlier, 25), ConnectionState::Busy);
+            activity.resume(other);
         }
         let held_up = activity.wait();
         for second in 1..=UNREAD_MAX.as_secs() {
             activity.written(1);
             let moving = activity.wait();
             let look = looks(&activity, &mut earlier, 1);
-            assert_eq!(look, Look::Busy, "after {second} seconds");
-            activity.go_on(moving);
+            assert_eq!(look, ConnectionState::Busy, "after {second} seconds");
+            activity.resume(moving);
         }
-        let last = looks(&activity, &mut earlier, TURN.as_secs());
-        assert_eq!(last, Look::Stuck(Stuck::Unread));
-        activity.go_on(held_up);
-        assert_eq!(looks(&activity, &mut earlier, 1), Look::Busy);
+        let last = looks(&activity, &mut earlier, PERIOD.as_secs());
+        assert_eq!(last, ConnectionState::Stuck(Stuck::Unread));
+        activity.resume(held_up);
+        assert_eq!(looks(&activity, &mut earlier, 1), ConnectionState::Busy);
     }
 }

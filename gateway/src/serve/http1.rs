@@ -8,31 +8,31 @@ use bytes::Bytes;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
-use skiff_door::Place;
+use skiff_door::ConnectionSlot;
 use tokio::io::AsyncReadExt as _;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::activity::{Earlier, Look};
-use super::presence::Presence;
-use super::{Connection, HEAD_MAX, Io, LOOK, Served, Tracked, carry};
+use super::activity::{CheckState, ConnectionState};
+use super::presence::ActivityReporter;
+use super::{CHECK_INTERVAL, Connection, HEAD_MAX, Io, Served, Tracked, run_tunnel};
 use crate::proxy;
 
 /// Maximum size of hyper's read and write buffers.
 const BUFFER_MAX: usize = 64 * 1024;
 
-/// Delay before the first idle check. It then doubles up to [`LOOK`]. It is short so that a client with a single
+/// Delay before the first idle check. It then doubles up to [`CHECK_INTERVAL`]. It is short so that a client with a single
 /// request releases its buffers quickly, and new connections reuse that memory.
-const LOOK_FIRST: Duration = Duration::from_millis(50);
+const FIRST_CHECK_DELAY: Duration = Duration::from_millis(50);
 
 /// Limits, in bytes and time, for discarding what a client still sends after the response.
-const REST_MAX: usize = 64 << 20;
-const REST_TIME: Duration = Duration::from_secs(5);
+const DISCARD_MAX: usize = 64 << 20;
+const DISCARD_TIME: Duration = Duration::from_secs(5);
 
 /// Reads and discards the client's remaining input. Closing with unread data would reset the connection, and the client
 /// could lose the response.
-async fn let_finish(mut client: Tracked) {
+async fn discard_input(mut client: Tracked) {
     let mut buffer = vec![0; 16 << 10];
-    let mut left = REST_MAX;
+    let mut left = DISCARD_MAX;
     let reading = async {
         while left > 0 {
             match client.read(&mut buffer).await {
@@ -42,7 +42,7 @@ async fn let_finish(mut client: Tracked) {
         }
     };
     // The connection is closed either way, so the result does not matter.
-    drop(timeout(REST_TIME, reading).await);
+    drop(timeout(DISCARD_TIME, reading).await);
 }
 
 fn builder() -> http1::Builder {
@@ -59,51 +59,51 @@ pub(super) async fn serve(
     connection: &Arc<Connection>,
     io: Io,
     early: Bytes,
-    place: &Place,
+    slot: &ConnectionSlot,
 ) -> Served {
     let activity = Arc::clone(&connection.activity);
     let io = TokioIo::new(Tracked::new(io, early, Arc::clone(&activity)));
     let shared = Arc::clone(connection);
     let service = service_fn(move |request| proxy::serve(Arc::clone(&shared), request));
     let mut served = builder().serve_connection(io, service);
-    let mut pause = LOOK_FIRST;
-    let mut next_look = pin!(sleep(pause));
-    let (mut earlier, mut stopping) = (Earlier::default(), false);
-    let mut presence = Presence::new(place);
+    let mut pause = FIRST_CHECK_DELAY;
+    let mut next_check = pin!(sleep(pause));
+    let (mut earlier, mut stopping) = (CheckState::default(), false);
+    let mut presence = ActivityReporter::new(slot);
     loop {
         tokio::select! {
             biased;
             ended = Pin::new(&mut served) => {
                 let tunnel = activity.take_tunnel();
                 if ended.is_err() {
-                    return Served::Over;
+                    return Served::Closed;
                 }
                 let parts = served.into_parts();
                 let client = parts.io.into_inner();
-                presence.tell(&activity);
+                presence.report(&activity);
                 match tunnel {
-                    Some(tunnel) => Box::pin(carry(client, parts.read_buf, tunnel, place)).await,
-                    None => Box::pin(let_finish(client)).await,
+                    Some(tunnel) => Box::pin(run_tunnel(client, parts.read_buf, tunnel, slot)).await,
+                    None => Box::pin(discard_input(client)).await,
                 }
-                return Served::Over;
+                return Served::Closed;
             }
-            () = &mut next_look => {}
+            () = &mut next_check => {}
         }
         // Poll `stop` instead of awaiting it: awaiting takes a lock shared by all connections on every wake-up.
         if !stopping && connection.worker.stop.is_cancelled() {
             stopping = true;
             Pin::new(&mut served).graceful_shutdown();
         }
-        presence.tell(&activity);
-        match activity.look(&mut earlier, pause) {
-            Look::Busy => {
-                pause = (pause * 2).min(LOOK);
-                next_look.as_mut().reset(Instant::now() + pause);
+        presence.report(&activity);
+        match activity.check(&mut earlier, pause) {
+            ConnectionState::Busy => {
+                pause = (pause * 2).min(CHECK_INTERVAL);
+                next_check.as_mut().reset(Instant::now() + pause);
             }
-            Look::Idle if stopping => {
-                next_look.as_mut().reset(Instant::now() + pause);
+            ConnectionState::Idle if stopping => {
+                next_check.as_mut().reset(Instant::now() + pause);
             }
-            Look::Idle => {
+            ConnectionState::Idle => {
                 let parts = served.into_parts();
                 let (io, early) = parts.io.into_inner().into_parts();
                 let read = if parts.read_buf.is_empty() {
@@ -113,11 +113,11 @@ pub(super) async fn serve(
                 };
                 return Served::Idle(io, read);
             }
-            Look::Stuck(why) => {
+            ConnectionState::Stuck(why) => {
                 tracing::debug!(client = %connection.client, ?why, "closing a stalled connection");
                 // Break a reference cycle: an unused tunnel holds its request's record, which holds this connection.
                 drop(activity.take_tunnel());
-                return Served::Over;
+                return Served::Closed;
             }
         }
     }

@@ -8,12 +8,12 @@ use bytes::Bytes;
 use hyper::server::conn::http2;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use skiff_door::Place;
+use skiff_door::ConnectionSlot;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 
-use super::activity::{Earlier, Look, Stuck};
-use super::presence::Presence;
-use super::{Connection, HEAD_MAX, HEAD_TIME_MAX, IDLE_MAX, Io, LOOK, Tracked};
+use super::activity::{CheckState, ConnectionState, Stuck};
+use super::presence::ActivityReporter;
+use super::{CHECK_INTERVAL, Connection, HEAD_MAX, HEAD_TIME_MAX, IDLE_MAX, Io, Tracked};
 use crate::proxy;
 
 /// Maximum concurrent streams per connection.
@@ -41,38 +41,38 @@ fn builder() -> http2::Builder<TokioExecutor> {
     builder
 }
 
-pub(super) async fn serve(connection: &Arc<Connection>, io: Io, place: &Place) {
+pub(super) async fn serve(connection: &Arc<Connection>, io: Io, slot: &ConnectionSlot) {
     let activity = Arc::clone(&connection.activity);
     let io = TokioIo::new(Tracked::new(io, Bytes::new(), Arc::clone(&activity)));
     let shared = Arc::clone(connection);
     let service = service_fn(move |request| proxy::serve(Arc::clone(&shared), request));
     let mut served = pin!(builder().serve_connection(io, service));
-    let mut looks = interval_at(Instant::now() + LOOK, LOOK);
-    looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (mut earlier, mut ending) = (Earlier::default(), false);
+    let mut checks = interval_at(Instant::now() + CHECK_INTERVAL, CHECK_INTERVAL);
+    checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let (mut earlier, mut ending) = (CheckState::default(), false);
     let (mut idle, mut begun, mut unread) = (Duration::ZERO, 0, Duration::ZERO);
-    let mut presence = Presence::new(place);
+    let mut presence = ActivityReporter::new(slot);
     loop {
         tokio::select! {
             biased;
             _ = served.as_mut() => return,
-            _ = looks.tick() => {
+            _ = checks.tick() => {
                 // Poll `stop` instead of awaiting it: awaiting takes a lock shared by all connections on every
                 // wake-up.
                 if !ending && connection.worker.stop.is_cancelled() {
                     ending = true;
                     served.as_mut().graceful_shutdown();
                 }
-                presence.tell(&activity);
+                presence.report(&activity);
                 let now = activity.begun();
-                let rests = match activity.look(&mut earlier, LOOK) {
-                    Look::Busy => now == 0,
-                    Look::Idle => now == begun,
+                let is_idle = match activity.check(&mut earlier, CHECK_INTERVAL) {
+                    ConnectionState::Busy => now == 0,
+                    ConnectionState::Idle => now == begun,
                     // In HTTP/2, bytes outside a request are control frames, not slow headers. Count the connection as
                     // idle.
-                    Look::Stuck(Stuck::Head) => true,
-                    Look::Stuck(why @ Stuck::Unread) => {
-                        unread += LOOK;
+                    ConnectionState::Stuck(Stuck::Head) => true,
+                    ConnectionState::Stuck(why @ Stuck::Unread) => {
+                        unread += CHECK_INTERVAL;
                         if unread >= UNREAD_MAX {
                             tracing::debug!(client = %connection.client, ?why, "closing a stalled connection");
                             return;
@@ -85,7 +85,7 @@ pub(super) async fn serve(connection: &Arc<Connection>, io: Io, place: &Place) {
                         false
                     }
                 };
-                idle = if rests { idle + LOOK } else { Duration::ZERO };
+                idle = if is_idle { idle + CHECK_INTERVAL } else { Duration::ZERO };
                 let longest = if now == 0 { HEAD_TIME_MAX } else { IDLE_MAX };
                 if idle >= 2 * longest {
                     return;

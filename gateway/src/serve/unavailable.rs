@@ -9,7 +9,7 @@ use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use super::Front;
+use super::HttpListener;
 
 /// Delay before rejecting starts. On a normal start the routes load sooner, while connections wait in the listen
 /// backlog.
@@ -26,7 +26,7 @@ const RESPONSE: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\n\
     retry-after: 5\r\ncontent-length: 0\r\nconnection: close\r\n\r\n";
 
 /// Rejects connections until the future is dropped.
-pub(crate) async fn reject(fronts: &[Front]) -> Infallible {
+pub(crate) async fn reject(fronts: &[HttpListener]) -> Infallible {
     sleep(ROUTES_WAIT).await;
     tracing::warn!(
         "the gateway has no routes yet; responding with 503 until a server provides them"
@@ -35,7 +35,7 @@ pub(crate) async fn reject(fronts: &[Front]) -> Infallible {
     std::future::pending().await
 }
 
-async fn reject_at(front: &Front) -> Infallible {
+async fn reject_at(front: &HttpListener) -> Infallible {
     let mut responses = JoinSet::new();
     loop {
         let Ok((stream, _)) = front.listener.accept().await else {

@@ -11,7 +11,7 @@ use skiff_api::usage::{Duty, Traffic};
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::{Instant, timeout};
 
-use super::Trouble;
+use super::BackendError;
 
 /// Maximum held requests per backend. All of them are released to the first ready pod at once.
 const HELD_MAX: usize = 256;
@@ -27,9 +27,9 @@ pub(crate) struct Demand {
     holds: AtomicBool,
     /// Whether any pod is ready. Terminating pods do not count.
     ready: watch::Sender<bool>,
-    places: Semaphore,
+    hold_slots: Semaphore,
     requests: AtomicU64,
-    answers: AtomicU64,
+    responses: AtomicU64,
     latency_micros: AtomicU64,
     recent: Mutex<Recent>,
 }
@@ -48,7 +48,7 @@ impl Drop for Stopwatch<'_> {
     fn drop(&mut self) {
         let micros = self.1.elapsed().as_micros().try_into().unwrap_or(0);
         self.0.latency_micros.fetch_add(micros, Relaxed);
-        self.0.answers.fetch_add(1, Relaxed);
+        self.0.responses.fetch_add(1, Relaxed);
     }
 }
 
@@ -58,9 +58,9 @@ impl Demand {
             counts: false.into(),
             holds: false.into(),
             ready: watch::Sender::new(false),
-            places: Semaphore::new(HELD_MAX),
+            hold_slots: Semaphore::new(HELD_MAX),
             requests: 0.into(),
-            answers: 0.into(),
+            responses: 0.into(),
             latency_micros: 0.into(),
             recent: Mutex::default(),
         }
@@ -79,7 +79,10 @@ impl Demand {
 
     /// Counts a request and, if holding is enabled, waits for a ready pod. Notifies `urgent` when the first request is
     /// held.
-    pub(crate) async fn admit(&self, urgent: &Notify) -> Result<Option<Stopwatch<'_>>, Trouble> {
+    pub(crate) async fn admit(
+        &self,
+        urgent: &Notify,
+    ) -> Result<Option<Stopwatch<'_>>, BackendError> {
         if !self.counts.load(Relaxed) {
             return Ok(None);
         }
@@ -90,29 +93,29 @@ impl Demand {
         Ok(Some(Stopwatch(self, Instant::now())))
     }
 
-    async fn hold(&self, urgent: &Notify) -> Result<(), Trouble> {
+    async fn hold(&self, urgent: &Notify) -> Result<(), BackendError> {
         let is_first = !self.is_held();
-        let _place = self
-            .places
+        let _slot = self
+            .hold_slots
             .try_acquire()
-            .map_err(|_| Trouble::TooManyHeld)?;
+            .map_err(|_| BackendError::TooManyHeld)?;
         if is_first {
             urgent.notify_one();
         }
         let mut ready = self.ready.subscribe();
         let waited = timeout(HOLD_MAX, ready.wait_for(|ready| *ready)).await;
-        waited.map(drop).map_err(|_| Trouble::NoEndpoints)
+        waited.map(drop).map_err(|_| BackendError::NoEndpoints)
     }
 
     fn is_held(&self) -> bool {
-        self.places.available_permits() < HELD_MAX
+        self.hold_slots.available_permits() < HELD_MAX
     }
 
     /// Takes a sample for a report. `is_busy` returns whether any pod has a request in flight.
     pub(super) fn traffic(&self, is_busy: impl Fn() -> bool) -> Option<Traffic> {
         let mut recent = self.counts.load(Relaxed).then(|| self.recent())?;
         let (now, is_held) = (Instant::now(), self.is_held());
-        let counted = [&self.requests, &self.answers, &self.latency_micros]
+        let counted = [&self.requests, &self.responses, &self.latency_micros]
             .map(|counter| counter.load(Relaxed));
         let is_same = recent
             .samples
@@ -171,11 +174,11 @@ mod tests {
         let (all, ()) = tokio::join!(join_all((0..=HELD_MAX).map(|_| ask())), start);
         assert_eq!(
             Vec::from_iter(all.into_iter().flatten()),
-            [Trouble::TooManyHeld]
+            [BackendError::TooManyHeld]
         );
         assert_eq!(demand.traffic(|| false).unwrap().latency_micros, 0);
         demand.set_ready(false);
-        assert_eq!(ask().await, Some(Trouble::NoEndpoints));
+        assert_eq!(ask().await, Some(BackendError::NoEndpoints));
         demand.set_duty(Some(Duty::Count));
         assert_eq!(ask().await, None);
     }

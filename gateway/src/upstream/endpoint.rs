@@ -5,25 +5,25 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use super::h2::{Shared, Stream};
-use super::link::Link;
+use super::h2::{Http2Connection, Stream};
+use super::link::Http1Connection;
 use crate::balance::Tick;
-use crate::balance::eject::{self, Ending, History};
+use crate::balance::eject::{self, History, Outcome};
 use crate::balance::pick::Load;
 
 /// Maximum idle HTTP/1.1 connections per worker and endpoint. Higher concurrency is rare, and each connection costs the
 /// pod a file descriptor.
-const KEPT_MAX: usize = 256;
+const POOLED_MAX: usize = 256;
 
 /// Idle timeout of a pooled connection, in milliseconds. Shorter than that of most servers.
-const KEPT_MS: Tick = 30_000;
+const POOL_IDLE_MS: Tick = 30_000;
 
 /// Maximum pooled HTTP/2 connections per worker and endpoint, each with up to 100 streams. Further connections serve
 /// only the request that opened them.
 const SHARED_MAX: usize = 64;
 
 /// Idle connections with the time at which each became idle, most recently used last.
-type Kept = Vec<(Box<Link>, Tick)>;
+type IdlePool = Vec<(Box<Http1Connection>, Tick)>;
 
 /// One address that serves a backend.
 pub(crate) struct Endpoint {
@@ -35,8 +35,8 @@ pub(crate) struct Endpoint {
     history: Mutex<History>,
     retired: AtomicBool,
     /// One pool per worker, because a connection is bound to the runtime that created it.
-    kept: Box<[Mutex<Kept>]>,
-    shared: Box<[Mutex<Vec<Shared>>]>,
+    kept: Box<[Mutex<IdlePool>]>,
+    shared: Box<[Mutex<Vec<Http2Connection>>]>,
 }
 
 impl Endpoint {
@@ -91,14 +91,14 @@ impl Endpoint {
         for kept in &self.kept {
             // The pool is a stack, so the longest-idle connections come first.
             let mut kept = lock(kept);
-            let old = kept.partition_point(|(_, since)| since + KEPT_MS <= now);
+            let old = kept.partition_point(|(_, since)| since + POOL_IDLE_MS <= now);
             let dropped: Vec<_> = kept.drain(..old).collect();
             drop(kept);
             drop(dropped);
         }
         for shared in &self.shared {
             let mut shared = lock(shared);
-            shared.retain(Shared::is_usable);
+            shared.retain(Http2Connection::is_usable);
             // Streams fill the first connections first. Close the idle ones at the end, but keep one spare.
             let idle = shared.iter().rev().take_while(|one| one.is_idle()).count();
             let kept = shared.len() - idle.saturating_sub(1);
@@ -108,14 +108,19 @@ impl Endpoint {
         }
     }
 
-    pub(super) fn ended(&self, ending: Ending, now: Tick, others: impl FnOnce() -> (usize, usize)) {
-        if ending == Ending::Good && self.failures.load(Ordering::Relaxed) == 0 {
+    pub(super) fn record_outcome(
+        &self,
+        outcome: Outcome,
+        now: Tick,
+        others: impl FnOnce() -> (usize, usize),
+    ) {
+        if outcome == Outcome::Good && self.failures.load(Ordering::Relaxed) == 0 {
             return;
         }
         let others = others();
         let mut history = lock(&self.history);
         let was_out = history.until > now;
-        *history = eject::after(*history, ending, now, others);
+        *history = eject::after(*history, outcome, now, others);
         self.failures.store(history.in_a_row, Ordering::Relaxed);
         self.ejected_until.store(history.until, Ordering::Relaxed);
         if !was_out && history.until > now {
@@ -125,7 +130,7 @@ impl Endpoint {
     }
 
     /// Takes a usable HTTP/1.1 connection from the pool.
-    pub(crate) fn take(&self, worker: usize) -> Option<Box<Link>> {
+    pub(crate) fn take(&self, worker: usize) -> Option<Box<Http1Connection>> {
         let kept = self.kept.get(worker)?;
         loop {
             let (mut link, _) = lock(kept).pop()?;
@@ -136,13 +141,13 @@ impl Endpoint {
     }
 
     /// Returns an HTTP/1.1 connection to the pool.
-    pub(crate) fn keep(&self, worker: usize, link: Box<Link>, now: Tick) {
+    pub(crate) fn put_back(&self, worker: usize, link: Box<Http1Connection>, now: Tick) {
         let Some(kept) = self.kept.get(worker) else {
             return;
         };
         let mut kept = lock(kept);
         // Check under the lock. `retire` sets the flag before it empties the pool, so no connection is left behind.
-        if !self.is_retired() && kept.len() < KEPT_MAX {
+        if !self.is_retired() && kept.len() < POOLED_MAX {
             kept.push((link, now));
         }
     }
@@ -150,12 +155,12 @@ impl Endpoint {
     /// Reserves a stream on a pooled HTTP/2 connection, if one has capacity.
     pub(crate) fn enter_shared(&self, worker: usize) -> Option<Stream> {
         let mut shared = lock(self.shared.get(worker)?);
-        shared.retain(Shared::is_usable);
-        shared.iter().find_map(Shared::enter)
+        shared.retain(Http2Connection::is_usable);
+        shared.iter().find_map(Http2Connection::enter)
     }
 
     /// Adds an HTTP/2 connection to the pool.
-    pub(crate) fn share(&self, worker: usize, new: &Shared) {
+    pub(crate) fn share(&self, worker: usize, new: &Http2Connection) {
         let Some(shared) = self.shared.get(worker) else {
             return;
         };

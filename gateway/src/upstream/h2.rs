@@ -18,7 +18,7 @@ use rustix::net::sockopt;
 
 use super::Socket;
 use super::link::Unsent;
-use crate::body::{Payload, Stalled};
+use crate::body::{BodyError, Payload};
 
 /// TCP keepalive idle time and probe interval. If the probes get no reply, `TCP_USER_TIMEOUT` closes the connection.
 const KEEPALIVE: Duration = Duration::from_secs(10);
@@ -32,7 +32,7 @@ const STREAMS_MAX: usize = 100;
 
 /// A handle to the connection. The connection closes when all handles are dropped and all requests have finished.
 #[derive(Clone)]
-pub(crate) struct Shared {
+pub(crate) struct Http2Connection {
     sender: http2::SendRequest<Payload>,
     streams: Arc<Streams>,
 }
@@ -44,17 +44,17 @@ struct Streams {
 }
 
 /// A stream reserved for one request.
-pub(crate) struct Stream(Shared);
+pub(crate) struct Stream(Http2Connection);
 
 /// A response body. It keeps its stream reserved until dropped.
-pub(crate) struct Streamed {
+pub(crate) struct Http2Body {
     body: Incoming,
     _stream: Stream,
 }
 
-impl Shared {
+impl Http2Connection {
     /// Performs the HTTP/2 handshake and spawns the task that drives the connection.
-    pub(crate) async fn over(socket: Socket, address: SocketAddr) -> std::io::Result<Self> {
+    pub(crate) async fn handshake(socket: Socket, address: SocketAddr) -> std::io::Result<Self> {
         sockopt::set_socket_keepalive(socket.stream(), true)?;
         sockopt::set_tcp_keepidle(socket.stream(), KEEPALIVE)?;
         sockopt::set_tcp_keepintvl(socket.stream(), KEEPALIVE)?;
@@ -70,14 +70,14 @@ impl Shared {
             open: AtomicUsize::new(0),
             most: AtomicUsize::new(STREAMS_MAX),
         });
-        let told = Arc::clone(&streams);
+        let limits = Arc::clone(&streams);
         tokio::spawn(async move {
             let driven = std::future::poll_fn(|context| {
                 let polled = Pin::new(&mut connection).poll(context);
                 // Allow at least one stream: if the server currently allows none, the request waits for it.
                 let allowed = connection.current_max_send_streams();
                 let most = allowed.clamp(1, STREAMS_MAX);
-                told.most.store(most, Ordering::Relaxed);
+                limits.most.store(most, Ordering::Relaxed);
                 polled
             });
             if let Err(error) = driven.await {
@@ -111,7 +111,7 @@ impl Stream {
     pub(crate) async fn exchange(
         mut self,
         request: Request<Payload>,
-    ) -> Result<Response<Streamed>, Unsent> {
+    ) -> Result<Response<Http2Body>, Unsent> {
         if let Err(error) = self.0.sender.ready().await {
             return Err(Unsent {
                 error,
@@ -124,7 +124,7 @@ impl Stream {
         };
         let sent = self.0.sender.try_send_request(request);
         let response = sent.await.map_err(unsent)?;
-        Ok(response.map(|body| Streamed {
+        Ok(response.map(|body| Http2Body {
             body,
             _stream: self,
         }))
@@ -137,13 +137,13 @@ impl Drop for Stream {
     }
 }
 
-impl Streamed {
+impl Http2Body {
     pub(crate) fn poll_frame(
         &mut self,
         context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Stalled>>> {
+    ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
         let polled = Pin::new(&mut self.body).poll_frame(context);
-        polled.map(|frame| frame.map(|frame| frame.map_err(|_| Stalled::Broken)))
+        polled.map(|frame| frame.map(|frame| frame.map_err(|_| BodyError::Broken)))
     }
 
     pub(crate) fn is_end_stream(&self) -> bool {
@@ -161,7 +161,7 @@ mod tests {
     use tokio::net::{TcpListener, TcpStream};
 
     use super::*;
-    use crate::upstream::Places;
+    use crate::upstream::UpstreamSlots;
 
     const TIMEOUT: Duration = Duration::from_secs(20);
     const SETTINGS: u8 = 4;
@@ -169,13 +169,13 @@ mod tests {
     const PING: u8 = 6;
 
     /// A connection, and the endpoint's side of it, which allows so many streams.
-    async fn connected(streams: u8) -> (Shared, TcpStream) {
+    async fn connected(streams: u8) -> (Http2Connection, TcpStream) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let places = Places::default();
+        let places = UpstreamSlots::default();
         places.add(1);
         let socket = Socket::connect(address, TIMEOUT, &places).await.unwrap();
-        let shared = Shared::over(socket, address).await.unwrap();
+        let shared = Http2Connection::handshake(socket, address).await.unwrap();
         let (mut server, _) = listener.accept().await.unwrap();
         let settings = [0, 0, 6, SETTINGS, 0, 0, 0, 0, 0, 0, 3, 0, 0, 0, streams];
         server.write_all(&settings).await.unwrap();

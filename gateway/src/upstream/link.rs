@@ -12,9 +12,9 @@ use hyper::body::{Body as _, Frame, Incoming, SizeHint};
 use hyper::client::conn::{TrySendError, http1};
 use hyper_util::rt::TokioIo;
 
-use super::socket::Patience;
+use super::socket::UserTimeout;
 use super::{Endpoint, Socket};
-use crate::body::{Payload, Stalled};
+use crate::body::{BodyError, Payload};
 use crate::clock::Clock;
 
 /// Maximum size of a response head. It is generous, but limits the memory per connection.
@@ -28,19 +28,19 @@ pub(crate) struct Unsent {
 }
 
 /// Both halves of a hyper client connection. Always boxed, because it is large and moves with every request.
-pub(crate) struct Link {
+pub(crate) struct Http1Connection {
     sender: http1::SendRequest<Payload>,
     connection: Connection,
-    patience: Patience,
+    user_timeout: UserTimeout,
     ended: bool,
 }
 
 type Connection = http1::Connection<TokioIo<Socket>, Payload>;
 
-impl Link {
+impl Http1Connection {
     /// Sets up HTTP/1.1 on a connected socket.
-    pub(crate) async fn over(socket: Socket) -> std::io::Result<Box<Self>> {
-        let patience = socket.patience();
+    pub(crate) async fn handshake(socket: Socket) -> std::io::Result<Box<Self>> {
+        let user_timeout = socket.user_timeout();
         let mut builder = http1::Builder::new();
         builder.max_buf_size(HEAD_MAX);
         let (sender, connection) = builder
@@ -50,7 +50,7 @@ impl Link {
         Ok(Box::new(Self {
             sender,
             connection,
-            patience,
+            user_timeout,
             ended: false,
         }))
     }
@@ -75,7 +75,8 @@ impl Link {
         request: Request<Payload>,
     ) -> Result<(Response<Incoming>, Box<Self>), Unsent> {
         let link = &mut *self;
-        link.patience.with(request.body().size_hint().exact());
+        link.user_timeout
+            .set_for_body(request.body().size_hint().exact());
         let mut answer = pin!(link.sender.try_send_request(request));
         let answered = std::future::poll_fn(|context| {
             if !link.ended {
@@ -104,50 +105,50 @@ impl Link {
         })
         .await;
         // A tunnel carries an unknown amount of data, so use the long TCP timeout.
-        self.patience.with(None);
+        self.user_timeout.set_for_body(None);
         let parts = self.connection.into_parts();
         (parts.io.into_inner(), parts.read_buf)
     }
 }
 
 /// A response body that drives its connection, and returns the connection to the pool when it ends.
-pub(crate) struct Driven {
+pub(crate) struct Http1Body {
     body: Incoming,
-    link: Option<Box<Link>>,
+    link: Option<Box<Http1Connection>>,
     /// The endpoint and worker whose pool gets the connection back, and the clock for its idle time.
-    home: Option<(Arc<Endpoint>, usize, Clock)>,
+    pool: Option<(Arc<Endpoint>, usize, Clock)>,
 }
 
-impl Driven {
+impl Http1Body {
     pub(crate) fn new(
-        (body, link): (Incoming, Box<Link>),
+        (body, link): (Incoming, Box<Http1Connection>),
         (endpoint, worker): (Arc<Endpoint>, usize),
         clock: Clock,
     ) -> Self {
         let mut driven = Self {
             body,
             link: Some(link),
-            home: Some((endpoint, worker, clock)),
+            pool: Some((endpoint, worker, clock)),
         };
         if driven.body.is_end_stream() {
-            driven.give_back();
+            driven.return_to_pool();
         }
         driven
     }
 
     /// A body whose connection is not reused. After a refused upgrade, the connection's protocol state is uncertain.
-    pub(crate) fn last(body: Incoming, link: Box<Link>) -> Self {
+    pub(crate) fn without_reuse(body: Incoming, link: Box<Http1Connection>) -> Self {
         Self {
             body,
             link: Some(link),
-            home: None,
+            pool: None,
         }
     }
 
     pub(crate) fn poll_frame(
         &mut self,
         context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Stalled>>> {
+    ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
         let mut polled = Pin::new(&mut self.body).poll_frame(context);
         // The body gets data only when the connection is driven, so drive it and poll the body again.
         if polled.is_pending()
@@ -157,9 +158,9 @@ impl Driven {
             polled = Pin::new(&mut self.body).poll_frame(context);
         }
         if matches!(polled, Poll::Ready(None)) || self.body.is_end_stream() {
-            self.give_back();
+            self.return_to_pool();
         }
-        polled.map(|frame| frame.map(|frame| frame.map_err(|_| Stalled::Broken)))
+        polled.map(|frame| frame.map(|frame| frame.map_err(|_| BodyError::Broken)))
     }
 
     pub(crate) fn is_end_stream(&self) -> bool {
@@ -170,11 +171,11 @@ impl Driven {
         self.body.size_hint()
     }
 
-    fn give_back(&mut self) {
-        if let (Some(mut link), Some((endpoint, worker, clock))) = (self.link.take(), &self.home)
+    fn return_to_pool(&mut self) {
+        if let (Some(mut link), Some((endpoint, worker, clock))) = (self.link.take(), &self.pool)
             && link.is_usable()
         {
-            endpoint.keep(*worker, link, clock.tick());
+            endpoint.put_back(*worker, link, clock.tick());
         }
     }
 }

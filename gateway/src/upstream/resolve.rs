@@ -21,7 +21,7 @@ pub enum Protocol {
 
 /// Why a backend cannot be served.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Trouble {
+pub enum BackendError {
     /// The service does not exist.
     NoService,
     /// The service has no such port.
@@ -38,7 +38,7 @@ pub enum Trouble {
     Refused(Arc<str>),
 }
 
-impl Trouble {
+impl BackendError {
     /// The keyword for the `x-skiff-reason` header.
     #[must_use]
     pub fn reason(&self) -> &'static str {
@@ -55,7 +55,7 @@ impl Trouble {
 }
 
 /// Formats a clause that can follow the backend's name.
-impl fmt::Display for Trouble {
+impl fmt::Display for BackendError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NoService => f.write_str("the service does not exist"),
@@ -86,13 +86,13 @@ pub struct Resolved {
 /// Looks up the endpoints of a backend.
 ///
 /// # Errors
-/// [`Trouble`] if the backend has no usable endpoint.
-pub fn resolve(catalog: &Catalog, backend: &Backend) -> Result<Resolved, Trouble> {
+/// [`BackendError`] if the backend has no usable endpoint.
+pub fn resolve(catalog: &Catalog, backend: &Backend) -> Result<Resolved, BackendError> {
     let service = catalog
         .service(&backend.service)
-        .ok_or(Trouble::NoService)?;
+        .ok_or(BackendError::NoService)?;
     if matches!(service.reach, Reach::Name(_)) {
-        return Err(Trouble::ExternalName);
+        return Err(BackendError::ExternalName);
     }
     let wanted = |port: &&Port| {
         port.protocol == Transport::Tcp
@@ -101,7 +101,11 @@ pub fn resolve(catalog: &Catalog, backend: &Backend) -> Result<Resolved, Trouble
                 PortRef::Name(name) => port.name == *name,
             }
     };
-    let port = service.ports.iter().find(wanted).ok_or(Trouble::NoPort)?;
+    let port = service
+        .ports
+        .iter()
+        .find(wanted)
+        .ok_or(BackendError::NoPort)?;
     let protocol = if backend.speaks_http2 {
         Protocol::Http2
     } else {
@@ -113,7 +117,7 @@ pub fn resolve(catalog: &Catalog, backend: &Backend) -> Result<Resolved, Trouble
         .map(|backend| SocketAddr::new(backend.address, backend.port))
         .collect();
     if addresses.is_empty() {
-        return Err(Trouble::NoEndpoints);
+        return Err(BackendError::NoEndpoints);
     }
     Ok(Resolved {
         protocol,
@@ -121,11 +125,11 @@ pub fn resolve(catalog: &Catalog, backend: &Backend) -> Result<Resolved, Trouble
     })
 }
 
-fn protocol(named: Option<&str>) -> Result<Protocol, Trouble> {
+fn protocol(named: Option<&str>) -> Result<Protocol, BackendError> {
     match named.map(str::to_ascii_lowercase).as_deref() {
         Some("kubernetes.io/h2c" | "h2c" | "grpc") => Ok(Protocol::Http2),
         Some("https" | "kubernetes.io/wss" | "wss" | "tls" | "h2") => {
-            Err(Trouble::Protocol(named.unwrap_or_default().into()))
+            Err(BackendError::Protocol(named.unwrap_or_default().into()))
         }
         // Any other `appProtocol` gets HTTP/1.1, the default for an Ingress.
         Some(_) | None => Ok(Protocol::Http1),

@@ -16,23 +16,23 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 /// The socket's `TCP_USER_TIMEOUT`: how long sent data may stay unacknowledged. Since Linux 5.11 it also limits how
 /// long the peer may advertise a zero window.
 #[derive(Clone, Debug)]
-pub(crate) struct Patience(Arc<AtomicU32>);
+pub(crate) struct UserTimeout(Arc<AtomicU32>);
 
-impl Patience {
+impl UserTimeout {
     /// Timeout in milliseconds for short requests, which a live host acknowledges immediately. It allows a few
     /// retransmissions, and still lets a request fail over before its client gives up.
-    const WITH_HOSTS: u32 = 1_500;
+    const SHORT_MS: u32 = 1_500;
     /// Timeout in milliseconds for long bodies, which a busy application may read slowly.
-    const WITH_PROGRAMS: u32 = 60_000;
+    const LONG_MS: u32 = 60_000;
 
     /// Selects the timeout for a request body. A body of unknown length, or one larger than the kernel's buffers,
     /// depends on the application reading it.
-    pub(super) fn with(&self, body_bytes: Option<u64>) {
+    pub(super) fn set_for_body(&self, body_bytes: Option<u64>) {
         const BUFFERED: u64 = 32 << 10;
         let is_short = body_bytes.is_some_and(|bytes| bytes <= BUFFERED);
         let patience = match is_short {
-            true => Self::WITH_HOSTS,
-            false => Self::WITH_PROGRAMS,
+            true => Self::SHORT_MS,
+            false => Self::LONG_MS,
         };
         self.0.store(patience, Ordering::Relaxed);
     }
@@ -40,15 +40,15 @@ impl Patience {
 
 /// Limits upstream connections to the file descriptors reserved for them.
 #[derive(Clone, Debug)]
-pub(crate) struct Places(Arc<Semaphore>);
+pub(crate) struct UpstreamSlots(Arc<Semaphore>);
 
-impl Default for Places {
+impl Default for UpstreamSlots {
     fn default() -> Self {
         Self(Arc::new(Semaphore::new(0)))
     }
 }
 
-impl Places {
+impl UpstreamSlots {
     /// Adds `count` slots.
     pub(crate) fn add(&self, count: usize) {
         self.0.add_permits(count.min(Semaphore::MAX_PERMITS));
@@ -58,10 +58,10 @@ impl Places {
 /// A connection to an endpoint.
 pub(crate) struct Socket {
     stream: TcpStream,
-    patience: Patience,
+    user_timeout: UserTimeout,
     /// The `TCP_USER_TIMEOUT` currently set on the socket, in milliseconds.
-    told: u32,
-    _place: OwnedSemaphorePermit,
+    applied_ms: u32,
+    _slot: OwnedSemaphorePermit,
 }
 
 impl Socket {
@@ -72,30 +72,30 @@ impl Socket {
     pub(crate) async fn connect(
         address: SocketAddr,
         timeout: Duration,
-        places: &Places,
+        slots: &UpstreamSlots,
     ) -> io::Result<Self> {
-        let place = Arc::clone(&places.0).try_acquire_owned();
-        let place = place.map_err(|_| io::Error::from(io::ErrorKind::ResourceBusy))?;
+        let slot = Arc::clone(&slots.0).try_acquire_owned();
+        let slot = slot.map_err(|_| io::Error::from(io::ErrorKind::ResourceBusy))?;
         let socket = if address.is_ipv4() {
             TcpSocket::new_v4()?
         } else {
             TcpSocket::new_v6()?
         };
         socket.set_nodelay(true)?;
-        let told = Patience::WITH_HOSTS;
-        set_tcp_user_timeout(&socket, told)?;
+        let applied_ms = UserTimeout::SHORT_MS;
+        set_tcp_user_timeout(&socket, applied_ms)?;
         let connecting = tokio::time::timeout(timeout, socket.connect(address));
         let connected = connecting.await;
         Ok(Self {
             stream: connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))?,
-            patience: Patience(Arc::new(AtomicU32::new(told))),
-            told,
-            _place: place,
+            user_timeout: UserTimeout(Arc::new(AtomicU32::new(applied_ms))),
+            applied_ms,
+            _slot: slot,
         })
     }
 
-    pub(crate) fn patience(&self) -> Patience {
-        self.patience.clone()
+    pub(crate) fn user_timeout(&self) -> UserTimeout {
+        self.user_timeout.clone()
     }
 
     /// The underlying stream, for setting socket options.
@@ -103,11 +103,11 @@ impl Socket {
         &self.stream
     }
 
-    fn tell(&mut self) -> io::Result<()> {
-        let wanted = self.patience.0.load(Ordering::Relaxed);
-        if wanted != self.told {
+    fn apply_user_timeout(&mut self) -> io::Result<()> {
+        let wanted = self.user_timeout.0.load(Ordering::Relaxed);
+        if wanted != self.applied_ms {
             set_tcp_user_timeout(&self.stream, wanted)?;
-            self.told = wanted;
+            self.applied_ms = wanted;
         }
         Ok(())
     }
@@ -129,7 +129,7 @@ impl AsyncWrite for Socket {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        self.tell()?;
+        self.apply_user_timeout()?;
         Pin::new(&mut self.stream).poll_write(context, bytes)
     }
 
@@ -138,7 +138,7 @@ impl AsyncWrite for Socket {
         context: &mut Context<'_>,
         pieces: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        self.tell()?;
+        self.apply_user_timeout()?;
         Pin::new(&mut self.stream).poll_write_vectored(context, pieces)
     }
 
@@ -166,23 +166,23 @@ mod tests {
     async fn a_program_may_take_a_long_body_later() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let places = Places::default();
-        let connect = || Socket::connect(address, Duration::from_secs(5), &places);
+        let slots = UpstreamSlots::default();
+        let connect = || Socket::connect(address, Duration::from_secs(5), &slots);
         assert!(connect().await.is_err(), "there is no place");
-        places.add(1);
+        slots.add(1);
         let mut socket = connect().await.unwrap();
         assert!(connect().await.is_err(), "the place is taken");
         let (mut program, _) = listener.accept().await.unwrap();
-        socket.patience().with(None);
+        socket.user_timeout().set_for_body(None);
         let sent = vec![1; 32 << 20];
         let sending = tokio::spawn(async move {
             let sent = socket.write_all(&sent).await;
-            sent.map(|()| socket.told)
+            sent.map(|()| socket.applied_ms)
         });
         // Longer than a host may be silent.
         tokio::time::sleep(Duration::from_millis(2_500)).await;
         let mut read = vec![0; 32 << 20];
         program.read_exact(&mut read).await.unwrap();
-        assert_eq!(sending.await.unwrap().unwrap(), Patience::WITH_PROGRAMS);
+        assert_eq!(sending.await.unwrap().unwrap(), UserTimeout::LONG_MS);
     }
 }

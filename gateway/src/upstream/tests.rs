@@ -36,7 +36,7 @@ fn who_comes_too_late_finds_nobody_instead_of_asking_for_ever() {
     ];
     for (name, upstream) in cases {
         let picked = upstream.pick((1, 0), None, None);
-        assert_eq!(picked.unwrap_err(), Trouble::NoEndpoints, "{name}");
+        assert_eq!(picked.unwrap_err(), BackendError::NoEndpoints, "{name}");
         let open = upstream.endpoints(1).iter().map(|one| one.1).sum::<u32>();
         assert_eq!(open, 0, "{name}: nobody is counted as served");
     }

@@ -19,7 +19,7 @@ use skiff_api::gateway::{Challenge, Report};
 use skiff_api::{Kind, Revision};
 use skiff_client::Event;
 use skiff_gateway::config::{Config, Listen};
-use skiff_gateway::route::Note;
+use skiff_gateway::route::IngressWarning;
 use skiff_gateway::{Gateway, Objects, Sources};
 use skiff_network::Catalog;
 use tokio::net::TcpListener;
@@ -37,7 +37,7 @@ pub(crate) struct Rig {
     pub(crate) http: SocketAddr,
     pub(crate) https: SocketAddr,
     pub(crate) admin: SocketAddr,
-    pub(crate) notes: mpsc::Receiver<Note>,
+    pub(crate) notes: mpsc::Receiver<IngressWarning>,
     pub(crate) applied: watch::Receiver<Revision>,
     pub(crate) reports: watch::Receiver<Arc<Report>>,
     /// What certificate authorities may ask.

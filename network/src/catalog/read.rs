@@ -51,7 +51,7 @@ fn put(catalog: &mut Catalog, kind: Kind, value: Value) {
             catalog.services.insert(read.key.clone(), Arc::new(read));
         }
     } else if kind == Kind::EndpointSlice {
-        note(catalog, &value);
+        advance_revision(catalog, &value);
         // Remove the old entry first: the slice may have moved to another service.
         remove(catalog, kind, &value);
         if let Some(read) = typed::<EndpointSlice>(&value).and_then(slice) {
@@ -71,7 +71,7 @@ fn remove(catalog: &mut Catalog, kind: Kind, value: &Value) {
     if kind == Kind::Service {
         catalog.services.remove(&ServiceKey::new(namespace, name));
     } else if kind == Kind::EndpointSlice {
-        note(catalog, value);
+        advance_revision(catalog, value);
         let all = catalog
             .slices
             .range((ServiceKey::new(namespace, ""), Arc::from(""))..);
@@ -88,7 +88,7 @@ fn remove(catalog: &mut Catalog, kind: Kind, value: &Value) {
 }
 
 /// Advances the catalog's revision to the slice's `resourceVersion`, if that is newer.
-fn note(catalog: &mut Catalog, slice: &Value) {
+fn advance_revision(catalog: &mut Catalog, slice: &Value) {
     let revision = slice.pointer("/metadata/resourceVersion");
     let revision = revision
         .and_then(Value::as_str)
@@ -227,8 +227,8 @@ fn node(wire: WireNode) -> Option<Node> {
     })
 }
 
-fn protocol(word: Option<&str>) -> Protocol {
-    match word {
+fn protocol(text: Option<&str>) -> Protocol {
+    match text {
         Some("UDP") => Protocol::Udp,
         Some("SCTP") => Protocol::Sctp,
         _ => Protocol::Tcp,
@@ -246,13 +246,13 @@ fn parse_all(texts: &[String]) -> Vec<IpAddr> {
 /// The error for an invalid CIDR string.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0:?} is not a valid CIDR range; expected one like 10.42.0.0/16")]
-pub struct NotCidr(String);
+pub struct ParseCidrError(String);
 
 impl std::str::FromStr for Cidr {
-    type Err = NotCidr;
+    type Err = ParseCidrError;
 
-    fn from_str(text: &str) -> Result<Self, NotCidr> {
-        let refuse = || NotCidr(text.to_owned());
+    fn from_str(text: &str) -> Result<Self, ParseCidrError> {
+        let refuse = || ParseCidrError(text.to_owned());
         let (address, prefix) = text.split_once('/').ok_or_else(refuse)?;
         let address: IpAddr = address.parse().map_err(|_| refuse())?;
         let prefix: u8 = prefix.parse().map_err(|_| refuse())?;

@@ -2,7 +2,7 @@ use serde_json::{Value, json};
 use skiff_api::{Kind, Revision};
 use skiff_client::Event;
 
-use super::{Catalog, Cidr, Leaving, Reach, ServiceKey};
+use super::{Catalog, Cidr, DrainState, Reach, ServiceKey};
 
 fn service(name: &str) -> Value {
     json!({"apiVersion": "v1", "kind": "Service",
@@ -127,15 +127,18 @@ fn a_pod_has_left_when_no_slice_sends_it_anything_new() {
         ])
     };
     let ready = with(&[(2, true, true, false)]);
-    assert_eq!(ready.leaving("shop", "u2"), Leaving::StillWanted);
-    assert_eq!(ready.leaving("shop", "u5"), Leaving::NoEndpoint);
-    assert_eq!(ready.leaving("elsewhere", "u2"), Leaving::NoEndpoint);
+    assert_eq!(ready.drain_state("shop", "u2"), DrainState::StillReceiving);
+    assert_eq!(ready.drain_state("shop", "u5"), DrainState::NoEndpoint);
+    assert_eq!(ready.drain_state("elsewhere", "u2"), DrainState::NoEndpoint);
     let going = with(&[(2, false, true, true)]);
-    assert_eq!(going.leaving("shop", "u2"), Leaving::SeenAt(Revision(9)));
+    assert_eq!(
+        going.drain_state("shop", "u2"),
+        DrainState::DrainingSince(Revision(9))
+    );
     let published = with(&[(2, true, true, true)]);
     assert_eq!(
-        published.leaving("shop", "u2"),
-        Leaving::SeenAt(Revision(9)),
+        published.drain_state("shop", "u2"),
+        DrainState::DrainingSince(Revision(9)),
         "its service publishes what is not ready"
     );
 }

@@ -7,8 +7,8 @@ use hickory_proto::op::{Query, ResponseCode};
 use hickory_proto::rr::rdata::{CNAME, NS, PTR, SRV, TXT};
 use hickory_proto::rr::{DNSClass, Name, RData, Record, RecordType};
 
-use super::labels::{self, Asked};
-use super::records::{Entry, Leads, Port, Records};
+use super::labels::{self, ParsedName};
+use super::records::{Entry, Port, Records, ResolvesTo};
 use super::zone::{Zone, address_data, address_record};
 use super::{Settings, TTL};
 
@@ -49,9 +49,9 @@ pub enum Decision {
 
 /// Answers a query or decides to forward it. `turn` rotates the order of the records, for round-robin.
 #[must_use]
-pub fn answer(records: &Records, settings: &Settings, query: &Query, turn: usize) -> Decision {
-    let asked = labels::read(query.name(), settings);
-    if asked == Asked::Elsewhere {
+pub fn answer(records: &Records, settings: &Settings, query: &Query, rotation: usize) -> Decision {
+    let parsed = labels::read(query.name(), settings);
+    if parsed == ParsedName::External {
         return Decision::Forward;
     }
     let kind = query.query_type();
@@ -61,16 +61,16 @@ pub fn answer(records: &Records, settings: &Settings, query: &Query, turn: usize
     let Some(zone) = Zone::new(settings) else {
         return Decision::Answer(Answer::code(ResponseCode::ServFail));
     };
-    let asker = Asker {
+    let lookup = Lookup {
         records,
         settings,
         zone,
         owner: query.name().clone(),
         kind,
-        turn,
+        rotation,
         links: 0,
     };
-    asker.decide(asked)
+    lookup.decide(parsed)
 }
 
 const fn is_transfer(kind: RecordType) -> bool {
@@ -92,47 +92,50 @@ impl Answer {
 }
 
 /// The state of resolving one query.
-struct Asker<'a> {
+struct Lookup<'a> {
     records: &'a Records,
     settings: &'a Settings,
     zone: Zone,
     owner: Name,
     kind: RecordType,
-    turn: usize,
+    rotation: usize,
     links: usize,
 }
 
-impl Asker<'_> {
-    fn decide(self, asked: Asked) -> Decision {
-        let answer = match asked {
-            Asked::Elsewhere => return Decision::Forward,
-            Asked::Reverse(address) => return self.reverse(address),
-            Asked::Apex => self.apex(),
-            Asked::Version => {
+impl Lookup<'_> {
+    fn decide(self, parsed: ParsedName) -> Decision {
+        let answer = match parsed {
+            ParsedName::External => return Decision::Forward,
+            ParsedName::Reverse(address) => return self.reverse(address),
+            ParsedName::Apex => self.apex(),
+            ParsedName::Version => {
                 let version = RData::TXT(TXT::new(vec![SCHEMA.to_owned()]));
-                self.give([version], Vec::new())
+                self.respond_with([version], Vec::new())
             }
-            Asked::NameServer => self.addresses([self.settings.address]),
-            Asked::Between => self.no_data(),
-            Asked::Pod(address) => self.addresses([address]),
-            Asked::Nothing => self.no_name(),
-            Asked::Namespace(_) | Asked::Service(..) | Asked::Below(..) | Asked::Port { .. }
+            ParsedName::NameServer => self.addresses([self.settings.address]),
+            ParsedName::EmptyNonTerminal => self.no_data(),
+            ParsedName::Pod(address) => self.addresses([address]),
+            ParsedName::Nonexistent => self.nx_domain(),
+            ParsedName::Namespace(_)
+            | ParsedName::Service(..)
+            | ParsedName::Below(..)
+            | ParsedName::Port { .. }
                 if !self.records.complete =>
             {
                 Answer::code(ResponseCode::ServFail)
             }
-            Asked::Namespace(name) if self.records.has_namespace(&name) => self.no_data(),
-            Asked::Namespace(_) => self.no_name(),
-            Asked::Service(namespace, name) => return self.service(&namespace, &name),
-            Asked::Below(namespace, name, below) => self.below(&namespace, &name, &below),
-            Asked::Port {
+            ParsedName::Namespace(name) if self.records.has_namespace(&name) => self.no_data(),
+            ParsedName::Namespace(_) => self.nx_domain(),
+            ParsedName::Service(namespace, name) => return self.service(&namespace, &name),
+            ParsedName::Below(namespace, name, below) => self.below(&namespace, &name, &below),
+            ParsedName::Port {
                 namespace,
                 service,
                 protocol,
                 port,
             } => match self.records.service(&namespace, &service) {
                 Some(entry) => self.port(entry, &protocol, &port),
-                None => self.no_name(),
+                None => self.nx_domain(),
             },
         };
         Decision::Answer(answer)
@@ -148,24 +151,24 @@ impl Asker<'_> {
             };
         }
         let additional = address_record(&server, self.settings.address);
-        self.give([RData::NS(NS(server))], vec![additional])
+        self.respond_with([RData::NS(NS(server))], vec![additional])
     }
 
     fn service(self, namespace: &str, name: &str) -> Decision {
         let Some(entry) = self.records.service(namespace, name) else {
-            return Decision::Answer(self.no_name());
+            return Decision::Answer(self.nx_domain());
         };
         let answer = match &entry.leads {
-            Leads::Addresses { ips, .. } => self.addresses(ips.iter().copied()),
-            Leads::Endpoints => {
+            ResolvesTo::Addresses { ips, .. } => self.addresses(ips.iter().copied()),
+            ResolvesTo::Endpoints => {
                 let endpoints = entry.endpoints();
                 if endpoints.is_empty() {
-                    self.no_name()
+                    self.nx_domain()
                 } else {
                     self.addresses(endpoints.into_iter().map(|endpoint| endpoint.ip))
                 }
             }
-            Leads::Name(target) => return self.alias(target),
+            ResolvesTo::Name(target) => return self.alias(target),
         };
         Decision::Answer(answer)
     }
@@ -185,8 +188,8 @@ impl Asker<'_> {
         if self.kind == RecordType::CNAME {
             return Decision::Answer(begun);
         }
-        let asked = labels::read(&target, self.settings);
-        if asked == Asked::Elsewhere {
+        let parsed = labels::read(&target, self.settings);
+        if parsed == ParsedName::External {
             return Decision::Continue(begun, target);
         }
         self.links += 1;
@@ -194,7 +197,7 @@ impl Asker<'_> {
             return Decision::Answer(Answer::code(ResponseCode::ServFail));
         }
         self.owner = target.clone();
-        match self.decide(asked) {
+        match self.decide(parsed) {
             Decision::Answer(failed) if failed.code == ResponseCode::ServFail => {
                 Decision::Answer(failed)
             }
@@ -212,14 +215,14 @@ impl Asker<'_> {
 
     fn below(&self, namespace: &str, name: &str, below: &str) -> Answer {
         let Some(entry) = self.records.service(namespace, name) else {
-            return self.no_name();
+            return self.nx_domain();
         };
         if let Some(protocol) = below.strip_prefix('_') {
             let mut ports = all_ports(entry);
             return if ports.any(|port| port.protocol == protocol) {
                 self.no_data()
             } else {
-                self.no_name()
+                self.nx_domain()
             };
         }
         let address = labels::undashed(below);
@@ -230,7 +233,7 @@ impl Asker<'_> {
             .map(|endpoint| endpoint.ip)
             .peekable();
         if found.peek().is_none() {
-            return self.no_name();
+            return self.nx_domain();
         }
         self.addresses(found)
     }
@@ -239,12 +242,12 @@ impl Asker<'_> {
         let is_it = |port: &&Port| port.protocol == protocol && &*port.name == name;
         let mut found: Vec<(u16, Option<Name>, Vec<IpAddr>)> = Vec::new();
         match &entry.leads {
-            Leads::Addresses { ips, ports } => {
+            ResolvesTo::Addresses { ips, ports } => {
                 let target = || self.zone.service(entry);
-                let places = ports.iter().filter(is_it);
-                found.extend(places.map(|port| (port.port, target(), ips.clone())));
+                let targets = ports.iter().filter(is_it);
+                found.extend(targets.map(|port| (port.port, target(), ips.clone())));
             }
-            Leads::Endpoints => {
+            ResolvesTo::Endpoints => {
                 for group in &entry.groups {
                     for port in group.ports.iter().filter(is_it) {
                         found.extend(group.endpoints.iter().map(|endpoint| {
@@ -254,19 +257,19 @@ impl Asker<'_> {
                     }
                 }
             }
-            Leads::Name(_) => {}
+            ResolvesTo::Name(_) => {}
         }
         if found.is_empty() {
-            return self.no_name();
+            return self.nx_domain();
         }
-        let mut places = Vec::new();
+        let mut targets = Vec::new();
         let mut additionals = Vec::new();
         for (port, target, ips) in found {
             let Some(target) = target else { continue };
             additionals.extend(ips.into_iter().map(|ip| address_record(&target, ip)));
-            places.push(RData::SRV(SRV::new(0, WEIGHT, port, target)));
+            targets.push(RData::SRV(SRV::new(0, WEIGHT, port, target)));
         }
-        self.give(places, additionals)
+        self.respond_with(targets, additionals)
     }
 
     /// Answers a reverse lookup with the service that has this cluster IP, or else with the endpoints at this address.
@@ -277,7 +280,7 @@ impl Asker<'_> {
             .iter()
             .find(|range| range.contains(address));
         let of_services = self.records.at(address).filter(
-            |entry| matches!(&entry.leads, Leads::Addresses { ips, .. } if ips.contains(&address)),
+            |entry| matches!(&entry.leads, ResolvesTo::Addresses { ips, .. } if ips.contains(&address)),
         );
         let mut names: Vec<Name> = of_services
             .filter_map(|entry| self.zone.service(entry))
@@ -294,7 +297,7 @@ impl Asker<'_> {
             if names.is_empty() {
                 return Decision::Forward;
             }
-            return Decision::Answer(self.point(names, 0));
+            return Decision::Answer(self.ptr_answer(names, 0));
         };
         let zone_labels = match range.address {
             IpAddr::V4(_) => range.prefix / 8,
@@ -302,7 +305,7 @@ impl Asker<'_> {
         };
         let depth = 2 + usize::from(zone_labels);
         if !names.is_empty() {
-            return Decision::Answer(self.point(names, depth));
+            return Decision::Answer(self.ptr_answer(names, depth));
         }
         if !self.records.complete {
             return Decision::Answer(Answer::code(ResponseCode::ServFail));
@@ -314,8 +317,8 @@ impl Asker<'_> {
         })
     }
 
-    fn point(&self, names: Vec<Name>, depth: usize) -> Answer {
-        let mut answer = self.give(
+    fn ptr_answer(&self, names: Vec<Name>, depth: usize) -> Answer {
+        let mut answer = self.respond_with(
             names.into_iter().map(|name| RData::PTR(PTR(name))),
             Vec::new(),
         );
@@ -332,11 +335,15 @@ impl Asker<'_> {
         all.sort();
         all.dedup();
         let data = all.into_iter().map(address_data);
-        self.give(data, Vec::new())
+        self.respond_with(data, Vec::new())
     }
 
     /// Answers with the records that match the query type, in rotated order. If none matches, the response is NODATA.
-    fn give(&self, data: impl IntoIterator<Item = RData>, additionals: Vec<Record>) -> Answer {
+    fn respond_with(
+        &self,
+        data: impl IntoIterator<Item = RData>,
+        additionals: Vec<Record>,
+    ) -> Answer {
         let wanted = |data: &RData| self.kind == RecordType::ANY || data.record_type() == self.kind;
         let mut answers: Vec<Record> = data
             .into_iter()
@@ -346,7 +353,7 @@ impl Asker<'_> {
         if answers.is_empty() {
             return self.no_data();
         }
-        let first = self.turn % answers.len();
+        let first = self.rotation % answers.len();
         answers.rotate_left(first);
         Answer {
             answers,
@@ -362,7 +369,7 @@ impl Asker<'_> {
         }
     }
 
-    fn no_name(&self) -> Answer {
+    fn nx_domain(&self) -> Answer {
         Answer {
             code: ResponseCode::NXDomain,
             ..self.no_data()
@@ -372,9 +379,9 @@ impl Asker<'_> {
 
 fn all_ports(entry: &Entry) -> impl Iterator<Item = &Port> {
     let (own, of_endpoints) = match &entry.leads {
-        Leads::Addresses { ports, .. } => (ports.as_slice(), [].as_slice()),
-        Leads::Endpoints => ([].as_slice(), entry.groups.as_slice()),
-        Leads::Name(_) => ([].as_slice(), [].as_slice()),
+        ResolvesTo::Addresses { ports, .. } => (ports.as_slice(), [].as_slice()),
+        ResolvesTo::Endpoints => ([].as_slice(), entry.groups.as_slice()),
+        ResolvesTo::Name(_) => ([].as_slice(), [].as_slice()),
     };
     own.iter()
         .chain(of_endpoints.iter().flat_map(|group| &group.ports))

@@ -42,7 +42,7 @@ impl Question {
     }
 }
 
-struct Kept {
+struct CacheEntry {
     answer: Answer,
     since: Instant,
     until: Instant,
@@ -51,7 +51,7 @@ struct Kept {
 /// Cached responses by query.
 #[derive(Default)]
 pub(super) struct Cache {
-    kept: HashMap<Question, Kept>,
+    kept: HashMap<Question, CacheEntry>,
 }
 
 impl Cache {
@@ -76,11 +76,11 @@ impl Cache {
             return;
         }
         if self.kept.len() >= ENTRIES_MAX {
-            self.make_room(now);
+            self.evict(now);
         }
         let until = now + Duration::from_secs(seconds.into());
         let (answer, since) = (answer.clone(), now);
-        let kept = Kept {
+        let kept = CacheEntry {
             answer,
             since,
             until,
@@ -90,7 +90,7 @@ impl Cache {
 
     /// Evicts expired entries. If the cache is still over half full, also evicts half of the rest, so that eviction
     /// does not run on every insert.
-    fn make_room(&mut self, now: Instant) {
+    fn evict(&mut self, now: Instant) {
         self.kept.retain(|_, kept| now < kept.until);
         let mut keep = false;
         if self.kept.len() > ENTRIES_MAX / 2 {

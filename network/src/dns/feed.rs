@@ -51,7 +51,7 @@ pub enum Line {
 
 /// The messages of a full snapshot of `catalog`.
 #[must_use]
-pub fn everything(catalog: &Catalog) -> Vec<Line> {
+pub fn snapshot(catalog: &Catalog) -> Vec<Line> {
     let services = catalog.services();
     let entries = services.filter_map(|service| Entry::read(catalog, &service.key));
     std::iter::once(Line::Begin)
@@ -82,13 +82,13 @@ pub fn changes(before: &Catalog, after: &Catalog) -> Vec<Line> {
 /// Applies messages to the records. A snapshot takes effect only at `End`, so that no name is missing while it is
 /// transferred.
 #[derive(Debug, Default)]
-pub struct Listener {
+pub struct FeedReader {
     building: Option<Records>,
 }
 
-impl Listener {
+impl FeedReader {
     /// Applies one message.
-    pub fn take(&mut self, line: Line, records: &mut Records) {
+    pub fn apply(&mut self, line: Line, records: &mut Records) {
         match line {
             Line::Begin => self.building = Some(Records::default()),
             Line::Put(entry) => self.building.as_mut().unwrap_or(records).put(entry),

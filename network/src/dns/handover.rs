@@ -19,7 +19,7 @@ pub(super) const SOCKETS: usize = 2;
 const BYTE: [u8; 1] = [b'!'];
 
 /// Sends the sockets to the peer.
-pub(super) async fn give(
+pub(super) async fn send(
     stream: &UnixStream,
     sockets: [BorrowedFd<'_>; SOCKETS],
 ) -> io::Result<()> {
@@ -43,7 +43,7 @@ pub(super) async fn give(
 }
 
 /// Receives the sockets from the peer.
-pub(super) async fn take(stream: &UnixStream) -> io::Result<[OwnedFd; SOCKETS]> {
+pub(super) async fn receive(stream: &UnixStream) -> io::Result<[OwnedFd; SOCKETS]> {
     loop {
         stream.readable().await?;
         let received = stream.try_io(Interest::READABLE, || {

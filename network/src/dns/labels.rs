@@ -8,7 +8,7 @@ use super::Settings;
 
 /// What a queried name refers to.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Asked {
+pub(super) enum ParsedName {
     /// The cluster's domain itself.
     Apex,
     /// `dns-version`: the version of the DNS schema.
@@ -16,7 +16,7 @@ pub(super) enum Asked {
     /// The zone's name server.
     NameServer,
     /// An empty non-terminal such as `svc`: it has subdomains but no records.
-    Between,
+    EmptyNonTerminal,
     /// `NAMESPACE.svc`.
     Namespace(String),
     /// A service: namespace and name.
@@ -33,15 +33,15 @@ pub(super) enum Asked {
     /// A pod's name, which encodes its address: `10-42-0-5.NAMESPACE.pod`.
     Pod(IpAddr),
     /// A name in the cluster domain that can never exist.
-    Nothing,
+    Nonexistent,
     /// A reverse lookup of this address.
     Reverse(IpAddr),
     /// A name outside the cluster domain.
-    Elsewhere,
+    External,
 }
 
 /// Classifies `name`.
-pub(super) fn read(name: &Name, settings: &Settings) -> Asked {
+pub(super) fn read(name: &Name, settings: &Settings) -> ParsedName {
     let labels: Vec<String> = name
         .iter()
         .map(|label| String::from_utf8_lossy(label).to_lowercase())
@@ -54,38 +54,38 @@ pub(super) fn read(name: &Name, settings: &Settings) -> Asked {
         return inside(&rest);
     }
     match name.parse_arpa_name() {
-        Ok(net) if net.prefix_len() == net.max_prefix_len() => Asked::Reverse(net.addr()),
-        Ok(_) | Err(_) => Asked::Elsewhere,
+        Ok(net) if net.prefix_len() == net.max_prefix_len() => ParsedName::Reverse(net.addr()),
+        Ok(_) | Err(_) => ParsedName::External,
     }
 }
 
 /// Classifies a name in the cluster domain. `labels` excludes the domain and is in reverse order.
-fn inside(labels: &[&str]) -> Asked {
+fn inside(labels: &[&str]) -> ParsedName {
     let own = |text: &str| text.to_owned();
     match *labels {
-        [] => Asked::Apex,
-        ["dns-version"] => Asked::Version,
-        ["dns", "ns"] => Asked::NameServer,
-        ["dns" | "svc" | "pod"] | ["pod", _] => Asked::Between,
-        ["svc", namespace] => Asked::Namespace(own(namespace)),
-        ["svc", namespace, service] => Asked::Service(own(namespace), own(service)),
+        [] => ParsedName::Apex,
+        ["dns-version"] => ParsedName::Version,
+        ["dns", "ns"] => ParsedName::NameServer,
+        ["dns" | "svc" | "pod"] | ["pod", _] => ParsedName::EmptyNonTerminal,
+        ["svc", namespace] => ParsedName::Namespace(own(namespace)),
+        ["svc", namespace, service] => ParsedName::Service(own(namespace), own(service)),
         ["svc", namespace, service, below] => {
-            Asked::Below(own(namespace), own(service), own(below))
+            ParsedName::Below(own(namespace), own(service), own(below))
         }
         ["svc", namespace, service, protocol, port] => {
             let word = |label: &str| label.strip_prefix('_').map(str::to_owned);
             match (word(protocol), word(port)) {
-                (Some(protocol), Some(port)) => Asked::Port {
+                (Some(protocol), Some(port)) => ParsedName::Port {
                     namespace: own(namespace),
                     service: own(service),
                     protocol,
                     port,
                 },
-                (None, _) | (_, None) => Asked::Nothing,
+                (None, _) | (_, None) => ParsedName::Nonexistent,
             }
         }
-        ["pod", _, address] => undashed(address).map_or(Asked::Nothing, Asked::Pod),
-        _ => Asked::Nothing,
+        ["pod", _, address] => undashed(address).map_or(ParsedName::Nonexistent, ParsedName::Pod),
+        _ => ParsedName::Nonexistent,
     }
 }
 

@@ -18,7 +18,7 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
-use super::feed::{Hello, LINE_MAX, Line, Listener};
+use super::feed::{FeedReader, Hello, LINE_MAX, Line};
 use super::resolv_conf::ResolvConf;
 use super::server::Resolver;
 use super::sockets::{self, Sockets};
@@ -32,16 +32,16 @@ pub const FEED: &str = "feed.sock";
 pub const PID: &str = "pid";
 
 /// Interval for checking the exit conditions and rereading `resolv.conf`.
-const LOOK: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The process exits if its listen address is missing for this long. Recreating the bridge takes less time.
-const ADDRESS_AWAY_MAX: Duration = Duration::from_secs(60);
+const ADDRESS_MISSING_MAX: Duration = Duration::from_secs(60);
 
 /// How long a successor waits for its first snapshot before it starts serving without one.
-const FIRST_WORD_MAX: Duration = Duration::from_secs(5);
+const FIRST_SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// After handing over its sockets, the process waits this long for upstream queries in flight.
-const LAST_ANSWERS: Duration = Duration::from_secs(2);
+const DRAIN_TIME: Duration = Duration::from_secs(2);
 
 /// The configuration of the DNS server process.
 #[derive(Clone, Debug)]
@@ -122,12 +122,12 @@ pub async fn run(config: ProcessConfig) -> Result<(), ProcessError> {
         hello: config.hello(),
         resolver,
         sockets,
-        learned: Notify::new(),
-        gave: Notify::new(),
+        snapshot_received: Notify::new(),
+        handed_over: Notify::new(),
     });
     let listening = tokio::spawn(Arc::clone(&process).listen(feed));
-    if begins == sockets::Begins::AfterAnother {
-        process.first_word().await;
+    if begins == sockets::StartMode::TookOver {
+        process.wait_for_snapshot().await;
     }
     let mut serving = JoinSet::new();
     let (udp, tcp) = (&process.sockets.udp, &process.sockets.tcp);
@@ -135,21 +135,21 @@ pub async fn run(config: ProcessConfig) -> Result<(), ProcessError> {
     serving.spawn(Arc::clone(&process.resolver).serve_tcp(Arc::clone(tcp)));
     tracing::info!(listen = %config.listen, "DNS server started");
     tokio::select! {
-        () = process.gave.notified() => {
+        () = process.handed_over.notified() => {
             serving.abort_all();
             tracing::info!("handed the sockets over to a new DNS server process");
-            tokio::time::sleep(LAST_ANSWERS).await;
+            tokio::time::sleep(DRAIN_TIME).await;
         }
-        why = process.look(&config, place) => tracing::info!(why, "DNS server is exiting"),
+        why = process.monitor(&config, place) => tracing::info!(why, "DNS server is exiting"),
     }
     listening.abort();
     Ok(())
 }
 
 /// A file's device and inode, to detect that another file has replaced it.
-type Place = (u64, u64);
+type FileId = (u64, u64);
 
-fn open_feed(dir: &Path) -> Result<(UnixListener, Place), ProcessError> {
+fn open_feed(dir: &Path) -> Result<(UnixListener, FileId), ProcessError> {
     let path = dir.join(FEED);
     let failed = || ProcessError::new("listen at", path.display());
     match fs::remove_file(&path) {
@@ -157,14 +157,14 @@ fn open_feed(dir: &Path) -> Result<(UnixListener, Place), ProcessError> {
         Ok(()) | Err(_) => {}
     }
     let feed = UnixListener::bind(&path).map_err(failed())?;
-    let place = place(&path).map_err(failed())?;
+    let place = file_id(&path).map_err(failed())?;
     let pid = dir.join(PID);
     fs::write(&pid, std::process::id().to_string())
         .map_err(ProcessError::new("write", pid.display()))?;
     Ok((feed, place))
 }
 
-fn place(path: &Path) -> io::Result<Place> {
+fn file_id(path: &Path) -> io::Result<FileId> {
     let file = fs::metadata(path)?;
     Ok((file.dev(), file.ino()))
 }
@@ -173,8 +173,8 @@ struct Process {
     hello: Hello,
     resolver: Arc<Resolver>,
     sockets: Sockets,
-    learned: Notify,
-    gave: Notify,
+    snapshot_received: Notify,
+    handed_over: Notify,
 }
 
 impl Process {
@@ -184,26 +184,26 @@ impl Process {
                 Ok((stream, _)) => {
                     let me = Arc::clone(&self);
                     tokio::spawn(async move {
-                        if let Err(error) = me.hear(stream).await {
+                        if let Err(error) = me.handle_connection(stream).await {
                             tracing::warn!(%error, "cannot read updates from the agent");
                         }
                     });
                 }
                 Err(error) => {
                     tracing::warn!(%error, "cannot accept a connection from the agent; will retry");
-                    tokio::time::sleep(LOOK).await;
+                    tokio::time::sleep(CHECK_INTERVAL).await;
                 }
             }
         }
     }
 
     /// Handles one connection from an agent or a successor until it closes.
-    async fn hear(&self, stream: UnixStream) -> io::Result<()> {
+    async fn handle_connection(&self, stream: UnixStream) -> io::Result<()> {
         let mut stream = BufReader::new(stream);
         let mut hello = serde_json::to_vec(&self.hello)?;
         hello.push(b'\n');
         stream.write_all(&hello).await?;
-        let mut listener = Listener::default();
+        let mut listener = FeedReader::default();
         let mut text = Vec::new();
         loop {
             text.clear();
@@ -214,50 +214,55 @@ impl Process {
             let line: Line = serde_json::from_slice(&text)?;
             if line == Line::HandOver {
                 let sockets = [self.sockets.udp.as_fd(), self.sockets.tcp.as_fd()];
-                handover::give(stream.get_ref(), sockets).await?;
-                self.gave.notify_one();
+                handover::send(stream.get_ref(), sockets).await?;
+                self.handed_over.notify_one();
                 return Ok(());
             }
-            self.resolver.learn(|records| listener.take(line, records));
+            self.resolver
+                .update_records(|records| listener.apply(line, records));
             if self.resolver.is_complete() {
-                self.learned.notify_one();
+                self.snapshot_received.notify_one();
             }
         }
     }
 
     /// Waits for the first full snapshot, so that a successor does not fail queries that its predecessor could answer.
-    async fn first_word(&self) {
-        let told = async {
+    async fn wait_for_snapshot(&self) {
+        let received = async {
             while !self.resolver.is_complete() {
-                self.learned.notified().await;
+                self.snapshot_received.notified().await;
             }
         };
-        if tokio::time::timeout(FIRST_WORD_MAX, told).await.is_err() {
+        if tokio::time::timeout(FIRST_SNAPSHOT_TIMEOUT, received)
+            .await
+            .is_err()
+        {
             tracing::warn!("no records received from the agent; serving without them");
         }
     }
 
     /// Reloads the upstream servers periodically. Returns the reason when the process should exit.
-    async fn look(&self, config: &ProcessConfig, feed: Place) -> &'static str {
+    async fn monitor(&self, config: &ProcessConfig, feed: FileId) -> &'static str {
         let mut read = None;
-        let mut away: Option<Instant> = None;
+        let mut missing_since: Option<Instant> = None;
         loop {
-            self.follow(&config.resolv_conf, &mut read);
-            match place(&config.dir.join(FEED)) {
+            self.reload_upstreams(&config.resolv_conf, &mut read);
+            match file_id(&config.dir.join(FEED)) {
                 Ok(now) if now == feed => {}
                 Ok(_) => return "another process has replaced it",
                 Err(_) => return "its directory was deleted",
             }
-            if is_ours(config.listen.ip()) {
-                away = None;
-            } else if away.get_or_insert_with(Instant::now).elapsed() > ADDRESS_AWAY_MAX {
+            if is_local_address(config.listen.ip()) {
+                missing_since = None;
+            } else if missing_since.get_or_insert_with(Instant::now).elapsed() > ADDRESS_MISSING_MAX
+            {
                 return "its listen address no longer exists";
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(CHECK_INTERVAL).await;
         }
     }
 
-    fn follow(&self, path: &Path, read: &mut Option<String>) {
+    fn reload_upstreams(&self, path: &Path, read: &mut Option<String>) {
         // The file may be in the middle of being replaced. Try again at the next check.
         let Ok(text) = fs::read_to_string(path) else {
             return;
@@ -265,14 +270,14 @@ impl Process {
         if read.as_ref() != Some(&text) {
             self.resolver
                 .upstream
-                .ask(&ResolvConf::parse(&text).servers);
+                .set_servers(&ResolvConf::parse(&text).servers);
             *read = Some(text);
         }
     }
 }
 
 /// Whether `address` is an address of this machine.
-fn is_ours(address: IpAddr) -> bool {
+fn is_local_address(address: IpAddr) -> bool {
     let tried = StdUdpSocket::bind((address, 0));
     !tried.is_err_and(|error| error.kind() == io::ErrorKind::AddrNotAvailable)
 }

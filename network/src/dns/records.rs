@@ -17,7 +17,7 @@ pub struct Entry {
     /// The service's name.
     pub name: Arc<str>,
     /// What the service's name resolves to.
-    pub leads: Leads,
+    pub leads: ResolvesTo,
     /// The endpoints that are published in DNS.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub groups: Vec<Group>,
@@ -26,7 +26,7 @@ pub struct Entry {
 /// What a service's name resolves to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub enum Leads {
+pub enum ResolvesTo {
     /// The service's cluster IPs.
     Addresses {
         /// The cluster IPs.
@@ -93,12 +93,12 @@ impl Entry {
     pub fn read(catalog: &Catalog, key: &ServiceKey) -> Option<Self> {
         let service = catalog.service(key)?;
         let leads = match &service.reach {
-            Reach::ClusterIp(ips) => Leads::Addresses {
+            Reach::ClusterIp(ips) => ResolvesTo::Addresses {
                 ips: ips.clone(),
                 ports: named(service.ports.iter().map(|p| (&p.name, p.protocol, p.port))),
             },
-            Reach::Endpoints => Leads::Endpoints,
-            Reach::Name(name) => Leads::Name(Arc::clone(name)),
+            Reach::Endpoints => ResolvesTo::Endpoints,
+            Reach::Name(name) => ResolvesTo::Name(Arc::clone(name)),
         };
         let group = |slice: &Arc<crate::catalog::Slice>| {
             let wanted = slice
@@ -136,8 +136,8 @@ impl Entry {
 
     fn addresses(&self) -> impl Iterator<Item = IpAddr> {
         let own = match &self.leads {
-            Leads::Addresses { ips, .. } => ips.as_slice(),
-            Leads::Endpoints | Leads::Name(_) => &[],
+            ResolvesTo::Addresses { ips, .. } => ips.as_slice(),
+            ResolvesTo::Endpoints | ResolvesTo::Name(_) => &[],
         };
         let endpoints = self.groups.iter().flat_map(|group| &group.endpoints);
         own.iter()
@@ -151,7 +151,7 @@ fn named<'a>(ports: impl Iterator<Item = (&'a Arc<str>, Protocol, u16)>) -> Vec<
         .filter(|(name, _, _)| !name.is_empty())
         .map(|(name, protocol, port)| Port {
             name: Arc::clone(name),
-            protocol: protocol.word().to_owned(),
+            protocol: protocol.as_str().to_owned(),
             port,
         })
         .collect()

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use hickory_proto::op::{Query, ResponseCode};
 use hickory_proto::rr::Name;
-use skiff_door::{Door, Limits};
+use skiff_door::{ConnectionLimiter, Limits};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::time::timeout;
@@ -17,7 +17,7 @@ use super::Settings;
 use super::answer::{Answer, Decision, answer};
 use super::records::Records;
 use super::upstream::Upstream;
-use super::wire::{Asked, Transport, Unread, read};
+use super::wire::{DnsRequest, InvalidPacket, Transport, read};
 
 /// Maximum TCP connections; each holds a socket and at most two packets. At the limit, the client with the most
 /// connections loses its longest-idle one.
@@ -30,7 +30,7 @@ const IDLE_MAX: Duration = Duration::from_secs(10);
 const DATAGRAM_MAX: usize = 4096;
 
 /// Delay after a socket error, so that a persistent error does not cause a busy loop.
-const PAUSE: Duration = Duration::from_millis(20);
+const ERROR_DELAY: Duration = Duration::from_millis(20);
 
 /// The DNS server's records and request handling.
 pub struct Resolver {
@@ -41,10 +41,10 @@ pub struct Resolver {
 }
 
 /// The result of handling a query locally.
-enum Begun {
+enum LocalResult {
     Ready(Vec<u8>),
     /// The query must be forwarded. Holds the request, the upstream query and the CNAME records found so far.
-    Upstream(Box<Asked>, Query, Answer),
+    Upstream(Box<DnsRequest>, Query, Answer),
     Nothing,
 }
 
@@ -60,7 +60,7 @@ impl Resolver {
     }
 
     /// Updates the records under the write lock.
-    pub fn learn(&self, change: impl FnOnce(&mut Records)) {
+    pub fn update_records(&self, change: impl FnOnce(&mut Records)) {
         change(&mut self.records.write().unwrap_or_else(PoisonError::into_inner));
     }
 
@@ -71,29 +71,29 @@ impl Resolver {
         records.unwrap_or_else(PoisonError::into_inner).complete
     }
 
-    fn begin(&self, bytes: &[u8], transport: Transport) -> Begun {
-        let asked = match read(bytes, transport) {
-            Ok(asked) => asked,
-            Err(Unread::Ignore) => return Begun::Nothing,
-            Err(Unread::Refuse(bytes)) => return Begun::Ready(bytes),
+    fn begin(&self, bytes: &[u8], transport: Transport) -> LocalResult {
+        let request = match read(bytes, transport) {
+            Ok(request) => request,
+            Err(InvalidPacket::Ignore) => return LocalResult::Nothing,
+            Err(InvalidPacket::Refuse(bytes)) => return LocalResult::Ready(bytes),
         };
         // Rotate randomly. With a counter, a client that always queries both A and AAAA would get only even offsets
         // for one of them.
-        let turn = usize::from(rand::random::<u16>());
+        let rotation = usize::from(rand::random::<u16>());
         let decision = {
             let records = self.records.read().unwrap_or_else(PoisonError::into_inner);
-            answer(&records, &self.settings, &asked.query, turn)
+            answer(&records, &self.settings, &request.query, rotation)
         };
         match decision {
-            Decision::Answer(answer) => ready(&asked, answer, true),
+            Decision::Answer(answer) => ready(&request, answer, true),
             Decision::Forward => {
-                let query = asked.query.clone();
-                let begun = Answer::code(ResponseCode::NoError);
-                Begun::Upstream(Box::new(asked), query, begun)
+                let query = request.query.clone();
+                let partial = Answer::code(ResponseCode::NoError);
+                LocalResult::Upstream(Box::new(request), query, partial)
             }
-            Decision::Continue(begun, name) => {
-                let query = renamed(&asked.query, name);
-                Begun::Upstream(Box::new(asked), query, begun)
+            Decision::Continue(partial, name) => {
+                let query = renamed(&request.query, name);
+                LocalResult::Upstream(Box::new(request), query, partial)
             }
         }
     }
@@ -101,21 +101,21 @@ impl Resolver {
     async fn finish(
         &self,
         from: IpAddr,
-        (asked, query, mut begun): (&Asked, &Query, Answer),
+        (request, query, mut partial): (&DnsRequest, &Query, Answer),
     ) -> Option<Vec<u8>> {
-        match self.upstream.resolve(from, query, asked).await {
-            Some(mut heard) => {
-                begun.truncated = heard.truncated;
-                begun.answers.append(&mut heard.answers);
-                begun.code = heard.code;
-                begun.authorities = heard.authorities;
-                begun.additionals = heard.additionals;
+        match self.upstream.resolve(from, query, request).await {
+            Some(mut received) => {
+                partial.truncated = received.truncated;
+                partial.answers.append(&mut received.answers);
+                partial.code = received.code;
+                partial.authorities = received.authorities;
+                partial.additionals = received.additionals;
             }
-            None => begun.code = ResponseCode::ServFail,
+            None => partial.code = ResponseCode::ServFail,
         }
-        match ready(asked, begun, false) {
-            Begun::Ready(bytes) => Some(bytes),
-            Begun::Nothing | Begun::Upstream(..) => None,
+        match ready(request, partial, false) {
+            LocalResult::Ready(bytes) => Some(bytes),
+            LocalResult::Nothing | LocalResult::Upstream(..) => None,
         }
     }
 
@@ -127,41 +127,41 @@ impl Resolver {
                 Ok(received) => received,
                 Err(error) => {
                     tracing::debug!(%error, "cannot receive a DNS query");
-                    tokio::time::sleep(PAUSE).await;
+                    tokio::time::sleep(ERROR_DELAY).await;
                     continue;
                 }
             };
             let packet = bytes.get(..count).unwrap_or_default();
             match self.begin(packet, Transport::Udp) {
-                Begun::Ready(bytes) => send(&socket, &bytes, from).await,
-                Begun::Upstream(asked, query, begun) => {
+                LocalResult::Ready(bytes) => send(&socket, &bytes, from).await,
+                LocalResult::Upstream(request, query, partial) => {
                     let (me, socket) = (Arc::clone(&self), Arc::clone(&socket));
                     // The per-client query limit bounds these tasks: queries beyond it fail immediately.
                     tokio::spawn(async move {
-                        let begun = (&*asked, &query, begun);
-                        if let Some(bytes) = me.finish(from.ip(), begun).await {
+                        let partial = (&*request, &query, partial);
+                        if let Some(bytes) = me.finish(from.ip(), partial).await {
                             send(&socket, &bytes, from).await;
                         }
                     });
                 }
-                Begun::Nothing => {}
+                LocalResult::Nothing => {}
             }
         }
     }
 
     /// Serves TCP connections until the future is dropped.
     pub async fn serve_tcp(self: Arc<Self>, listener: Arc<TcpListener>) {
-        let door = Door::new(Limits {
-            strangers: CONNECTIONS_MAX,
-            known: 0,
+        let limiter = ConnectionLimiter::new(Limits {
+            unauthenticated: CONNECTIONS_MAX,
+            authenticated: 0,
         });
         loop {
-            let (stream, from, place) = door.accept(&listener).await;
+            let (stream, from, slot) = limiter.accept(&listener).await;
             let me = Arc::clone(&self);
             tokio::spawn(async move {
                 let ended = tokio::select! {
-                    ended = me.converse(stream, from.ip()) => ended,
-                    () = place.dismissed() => Ok(()),
+                    ended = me.serve_connection(stream, from.ip()) => ended,
+                    () = slot.evicted() => Ok(()),
                 };
                 if let Err(error) = ended {
                     tracing::debug!(%error, "DNS connection failed");
@@ -170,25 +170,25 @@ impl Resolver {
         }
     }
 
-    async fn converse(&self, mut stream: TcpStream, from: IpAddr) -> io::Result<()> {
+    async fn serve_connection(&self, mut stream: TcpStream, from: IpAddr) -> io::Result<()> {
         loop {
             let mut packet = Vec::new();
-            let heard = timeout(IDLE_MAX, async {
+            let received = timeout(IDLE_MAX, async {
                 let length = stream.read_u16().await?;
                 packet.resize(length.into(), 0);
                 stream.read_exact(&mut packet).await
             });
-            match heard.await {
+            match received.await {
                 Ok(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(()),
                 Ok(read) => read?,
                 Err(_) => return Ok(()),
             };
             let bytes = match self.begin(&packet, Transport::Tcp) {
-                Begun::Ready(bytes) => Some(bytes),
-                Begun::Upstream(asked, query, begun) => {
-                    self.finish(from, (&asked, &query, begun)).await
+                LocalResult::Ready(bytes) => Some(bytes),
+                LocalResult::Upstream(request, query, partial) => {
+                    self.finish(from, (&request, &query, partial)).await
                 }
-                Begun::Nothing => return Ok(()),
+                LocalResult::Nothing => return Ok(()),
             };
             let Some(bytes) = bytes else { return Ok(()) };
             let length = u16::try_from(bytes.len()).unwrap_or(u16::MAX);
@@ -205,15 +205,15 @@ fn renamed(query: &Query, name: Name) -> Query {
     renamed
 }
 
-fn ready(asked: &Asked, answer: Answer, authoritative: bool) -> Begun {
-    match asked.reply(answer, authoritative) {
-        Ok(bytes) => Begun::Ready(bytes),
+fn ready(request: &DnsRequest, answer: Answer, authoritative: bool) -> LocalResult {
+    match request.reply(answer, authoritative) {
+        Ok(bytes) => LocalResult::Ready(bytes),
         Err(error) => {
             tracing::debug!(%error, "cannot encode a DNS response");
             let failed = Answer::code(ResponseCode::ServFail);
-            asked
+            request
                 .reply(failed, false)
-                .map_or(Begun::Nothing, Begun::Ready)
+                .map_or(LocalResult::Nothing, LocalResult::Ready)
         }
     }
 }

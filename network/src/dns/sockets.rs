@@ -20,10 +20,10 @@ use super::process::{FEED, PID, ProcessConfig, ProcessError};
 const HANDOVER_MAX: Duration = Duration::from_secs(2);
 
 /// How long to wait for a killed process to exit.
-const DEATH_MAX: Duration = Duration::from_secs(2);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Interval for polling whether a killed process has exited.
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Size of the UDP socket's receive buffer, which holds queries while the CPU is busy.
 const RECEIVE_BUFFER: usize = 1 << 20;
@@ -36,20 +36,20 @@ pub(super) struct Sockets {
 
 /// How the process obtained its sockets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Begins {
+pub(super) enum StartMode {
     /// It bound new sockets.
-    Anew,
+    Fresh,
     /// It took them over from a running process, which had records.
-    AfterAnother,
+    TookOver,
 }
 
 /// Takes over the sockets of the running DNS server, or binds new ones.
 ///
 /// # Errors
 /// [`ProcessError`] if the address cannot be bound.
-pub(super) async fn acquire(config: &ProcessConfig) -> Result<(Sockets, Begins), ProcessError> {
+pub(super) async fn acquire(config: &ProcessConfig) -> Result<(Sockets, StartMode), ProcessError> {
     match timeout(HANDOVER_MAX, take_over(config)).await {
-        Ok(Ok(Some(sockets))) => return Ok((sockets, Begins::AfterAnother)),
+        Ok(Ok(Some(sockets))) => return Ok((sockets, StartMode::TookOver)),
         Ok(Ok(None)) => {}
         Ok(Err(error)) => {
             tracing::debug!(%error, "no previous DNS server to take the sockets from")
@@ -58,9 +58,9 @@ pub(super) async fn acquire(config: &ProcessConfig) -> Result<(Sockets, Begins),
             tracing::warn!("the previous DNS server did not hand over its sockets; killing it")
         }
     }
-    end_other(&config.dir).await;
+    kill_previous(&config.dir).await;
     let sockets = bind(config).map_err(ProcessError::new("listen at", config.listen))?;
-    Ok((sockets, Begins::Anew))
+    Ok((sockets, StartMode::Fresh))
 }
 
 /// Requests the sockets of the running process, which then exits. Returns `None` if they are bound to a different
@@ -74,7 +74,7 @@ async fn take_over(config: &ProcessConfig) -> io::Result<Option<Sockets>> {
     let mut line = serde_json::to_vec(&Line::HandOver)?;
     line.push(b'\n');
     stream.write_all(&line).await?;
-    let [udp, tcp] = handover::take(stream.get_ref()).await?;
+    let [udp, tcp] = handover::receive(stream.get_ref()).await?;
     if hello.listen != config.listen {
         return Ok(None);
     }
@@ -101,8 +101,8 @@ fn bind(config: &ProcessConfig) -> io::Result<Sockets> {
 }
 
 /// Kills the process in the directory's PID file, if it is still running, to free the address.
-async fn end_other(dir: &Path) {
-    let Some(pid) = living(dir) else {
+async fn kill_previous(dir: &Path) {
+    let Some(pid) = running_pid(dir) else {
         return;
     };
     if let Err(error) = kill_process(pid, Signal::KILL) {
@@ -110,14 +110,14 @@ async fn end_other(dir: &Path) {
         return;
     }
     let began = Instant::now();
-    while test_kill_process(pid).is_ok() && began.elapsed() < DEATH_MAX {
-        sleep(LOOK).await;
+    while test_kill_process(pid).is_ok() && began.elapsed() < EXIT_TIMEOUT {
+        sleep(POLL_INTERVAL).await;
     }
 }
 
 /// The PID in the directory's PID file, if that process is running. PIDs are reused, so its command line must contain
 /// the directory.
-fn living(dir: &Path) -> Option<Pid> {
+fn running_pid(dir: &Path) -> Option<Pid> {
     let pid: i32 = fs::read_to_string(dir.join(PID))
         .ok()?
         .trim()

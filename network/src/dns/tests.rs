@@ -10,7 +10,7 @@ use skiff_client::Event;
 use super::Settings;
 use super::answer::{Answer, Decision, answer};
 use super::records::Records;
-use super::wire::{self, Transport, Unread};
+use super::wire::{self, InvalidPacket, Transport};
 use crate::Catalog;
 
 mod cache;
@@ -338,8 +338,8 @@ fn what_cannot_be_read_is_refused_and_never_the_end() {
     let good = packet("cart.SVC A", Some(1232));
     let code = |bytes: &[u8]| match wire::read(bytes, Transport::Udp) {
         Ok(_) => "read".to_owned(),
-        Err(Unread::Ignore) => "ignored".to_owned(),
-        Err(Unread::Refuse(bytes)) => {
+        Err(InvalidPacket::Ignore) => "ignored".to_owned(),
+        Err(InvalidPacket::Refuse(bytes)) => {
             let reply = Message::from_bytes(&bytes).unwrap();
             assert_eq!(reply.metadata.message_type, MessageType::Response);
             assert_eq!(reply.metadata.id, 77);

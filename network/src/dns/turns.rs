@@ -23,7 +23,7 @@ const OPEN_MAX: usize = 256;
 const CLIENTS_MAX: usize = 512;
 
 /// The slots for upstream queries, overall and per client.
-pub(super) struct Turns {
+pub(super) struct QuerySlots {
     all: Semaphore,
     clients: Mutex<HashMap<IpAddr, Arc<Client>>>,
 }
@@ -34,18 +34,18 @@ struct Client {
 }
 
 /// An admitted query, which may wait for a slot.
-pub(super) struct Open {
+pub(super) struct AdmittedQuery {
     client: Arc<Client>,
     _open: OwnedSemaphorePermit,
 }
 
 /// Permission to send one upstream query. Released on drop.
-pub(super) struct Turn<'a> {
+pub(super) struct QuerySlot<'a> {
     _share: SemaphorePermit<'a>,
     _all: SemaphorePermit<'a>,
 }
 
-impl Default for Turns {
+impl Default for QuerySlots {
     fn default() -> Self {
         Self {
             all: Semaphore::new(IN_FLIGHT_MAX),
@@ -54,12 +54,12 @@ impl Default for Turns {
     }
 }
 
-impl Turns {
+impl QuerySlots {
     /// Admits a client's query. Returns `None` if the client has too many pending queries.
-    pub(super) fn open(&self, from: IpAddr) -> Option<Open> {
+    pub(super) fn open(&self, from: IpAddr) -> Option<AdmittedQuery> {
         let client = self.client(from);
         let open = Arc::clone(&client.open).try_acquire_owned().ok()?;
-        Some(Open {
+        Some(AdmittedQuery {
             client,
             _open: open,
         })
@@ -80,16 +80,20 @@ impl Turns {
     }
 
     /// Waits for a per-client slot, then for a global one. Returns `None` if `until` passes first.
-    pub(super) async fn wait<'a>(&'a self, open: &'a Open, until: Instant) -> Option<Turn<'a>> {
-        let turn = async {
+    pub(super) async fn wait<'a>(
+        &'a self,
+        open: &'a AdmittedQuery,
+        until: Instant,
+    ) -> Option<QuerySlot<'a>> {
+        let slot = async {
             let share = open.client.share.acquire().await.ok()?;
             let all = self.all.acquire().await.ok()?;
-            Some(Turn {
+            Some(QuerySlot {
                 _share: share,
                 _all: all,
             })
         };
         let left: Duration = until.saturating_duration_since(Instant::now());
-        timeout(left, turn).await.ok().flatten()
+        timeout(left, slot).await.ok().flatten()
     }
 }

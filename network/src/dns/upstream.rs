@@ -16,26 +16,26 @@ use tokio::time::timeout;
 
 use super::answer::Answer;
 use super::cache::{Cache, Question};
-use super::turns::Turns;
-use super::wire::{Asked, UDP_MAX};
+use super::turns::QuerySlots;
+use super::wire::{DnsRequest, UDP_MAX};
 
 const PORT: u16 = 53;
 
 /// Total timeout of a forwarded query. It is shorter than clients' timeouts, so that they get SERVFAIL before they
 /// retry.
-const PATIENCE: Duration = Duration::from_millis(1900);
+const QUERY_TIMEOUT: Duration = Duration::from_millis(1900);
 
 /// Maximum number of upstream servers, as in libc resolvers.
 const SERVERS_MAX: usize = 3;
 
 /// For this long after a failure, a server is tried after the others.
-const AWAY: Duration = Duration::from_secs(10);
+const FAILURE_PENALTY: Duration = Duration::from_secs(10);
 
 /// Forwards queries to upstream servers and caches the responses.
 pub struct Upstream {
     own: IpAddr,
     state: Mutex<State>,
-    turns: Turns,
+    slots: QuerySlots,
 }
 
 #[derive(Default)]
@@ -43,32 +43,32 @@ struct State {
     servers: Vec<Server>,
     cache: Cache,
     /// Queries in flight, each with a channel for its response.
-    under_way: HashMap<Question, Heard>,
+    in_flight: HashMap<Question, ResponseReceiver>,
 }
 
 /// Receives the response to a query that another task is sending.
-type Heard = watch::Receiver<Option<Answer>>;
+type ResponseReceiver = watch::Receiver<Option<Answer>>;
 
 /// The result of looking a query up in the cache and among the queries in flight.
-enum Begun<'a> {
+enum QueryState<'a> {
     /// The response is cached.
-    Answered(Answer),
+    Cached(Answer),
     /// Another task is already sending this query.
-    UnderWay(Heard),
+    InFlight(ResponseReceiver),
     /// This task must send the query.
-    Ours(Asking<'a>),
+    Ours(InFlightQuery<'a>),
 }
 
 /// Registers a query as in flight until dropped, so that other tasks can wait for its response.
-struct Asking<'a> {
+struct InFlightQuery<'a> {
     upstream: &'a Upstream,
     question: Question,
-    tell: watch::Sender<Option<Answer>>,
+    sender: watch::Sender<Option<Answer>>,
 }
 
-impl Drop for Asking<'_> {
+impl Drop for InFlightQuery<'_> {
     fn drop(&mut self) {
-        self.upstream.state().under_way.remove(&self.question);
+        self.upstream.state().in_flight.remove(&self.question);
     }
 }
 
@@ -76,14 +76,14 @@ impl Drop for Asking<'_> {
 struct Server {
     address: SocketAddr,
     /// When the server last failed. `None` if its last query succeeded.
-    away: Option<Instant>,
+    failed_at: Option<Instant>,
 }
 
 /// Why an upstream server gave no usable response.
 #[derive(Debug, thiserror::Error)]
-enum NoAnswer {
+enum UpstreamError {
     #[error("timed out")]
-    Late(#[from] tokio::time::error::Elapsed),
+    TimedOut(#[from] tokio::time::error::Elapsed),
     #[error("socket error")]
     Socket(#[from] io::Error),
     #[error("cannot encode the query or decode the response")]
@@ -97,25 +97,25 @@ impl Upstream {
         Self {
             own,
             state: Mutex::default(),
-            turns: Turns::default(),
+            slots: QuerySlots::default(),
         }
     }
 
     /// Sets the upstream servers. This server's own address is excluded, because it would cause a forwarding loop.
-    pub fn ask(&self, servers: &[IpAddr]) {
+    pub fn set_servers(&self, servers: &[IpAddr]) {
         let wanted = servers.iter().filter(|server| **server != self.own);
-        self.ask_at(wanted.map(|server| SocketAddr::new(*server, PORT)));
+        self.set_server_addresses(wanted.map(|server| SocketAddr::new(*server, PORT)));
     }
 
     /// Sets the upstream servers with explicit ports.
-    pub(super) fn ask_at(&self, servers: impl Iterator<Item = SocketAddr>) {
+    pub(super) fn set_server_addresses(&self, servers: impl Iterator<Item = SocketAddr>) {
         let mut state = self.state();
         let known = std::mem::take(&mut state.servers);
         let servers = servers.take(SERVERS_MAX).map(|address| {
             let same = known.iter().find(|server| server.address == address);
             same.cloned().unwrap_or(Server {
                 address,
-                away: None,
+                failed_at: None,
             })
         });
         state.servers = servers.collect();
@@ -123,92 +123,102 @@ impl Upstream {
 
     /// Resolves a query from the cache or upstream. Returns `None` if no server responds in time or the client exceeds
     /// its limit.
-    pub async fn resolve(&self, from: IpAddr, query: &Query, asked: &Asked) -> Option<Answer> {
-        let question = Question::new(query, asked.dnssec(), asked.unchecked());
+    pub async fn resolve(
+        &self,
+        from: IpAddr,
+        query: &Query,
+        request: &DnsRequest,
+    ) -> Option<Answer> {
+        let question = Question::new(query, request.dnssec(), request.checking_disabled());
         if let Some(answer) = self.state().cache.get(&question, Instant::now()) {
             return Some(answer);
         }
-        let deadline = Instant::now() + PATIENCE;
-        let Some(open) = self.turns.open(from) else {
+        let deadline = Instant::now() + QUERY_TIMEOUT;
+        let Some(open) = self.slots.open(from) else {
             tracing::debug!(%from, "query refused: the client has too many pending queries");
             return None;
         };
         // A query counts as in flight only once it has a slot, so joining it never waits for another client's slot.
-        let asked_already = self.state().under_way.get(&question).cloned();
-        if let Some(heard) = asked_already {
-            return hear(heard).await;
+        let existing = self.state().in_flight.get(&question).cloned();
+        if let Some(response) = existing {
+            return wait_for_response(response).await;
         }
-        let Some(turn) = self.turns.wait(&open, deadline).await else {
+        let Some(slot) = self.slots.wait(&open, deadline).await else {
             tracing::debug!(%from, "query refused: too many upstream queries are in flight");
             return None;
         };
-        let asking = match self.begin(question) {
-            Begun::Answered(answer) => return Some(answer),
-            Begun::UnderWay(heard) => {
-                drop(turn);
-                return hear(heard).await;
+        let own_query = match self.begin(question) {
+            QueryState::Cached(answer) => return Some(answer),
+            QueryState::InFlight(response) => {
+                drop(slot);
+                return wait_for_response(response).await;
             }
-            Begun::Ours(asking) => asking,
+            QueryState::Ours(own_query) => own_query,
         };
-        let answer = self.ask_all(query, asked, deadline).await?;
-        let (question, now) = (asking.question.clone(), Instant::now());
+        let answer = self.query_servers(query, request, deadline).await?;
+        let (question, now) = (own_query.question.clone(), Instant::now());
         self.state().cache.put(question, &answer, now);
-        asking.tell.send_replace(Some(answer.clone()));
+        own_query.sender.send_replace(Some(answer.clone()));
         Some(answer)
     }
 
-    fn begin(&self, question: Question) -> Begun<'_> {
+    fn begin(&self, question: Question) -> QueryState<'_> {
         let mut state = self.state();
         if let Some(answer) = state.cache.get(&question, Instant::now()) {
-            return Begun::Answered(answer);
+            return QueryState::Cached(answer);
         }
-        if let Some(heard) = state.under_way.get(&question) {
-            return Begun::UnderWay(heard.clone());
+        if let Some(response) = state.in_flight.get(&question) {
+            return QueryState::InFlight(response.clone());
         }
-        let (tell, heard) = watch::channel(None);
-        state.under_way.insert(question.clone(), heard);
-        Begun::Ours(Asking {
+        let (sender, response) = watch::channel(None);
+        state.in_flight.insert(question.clone(), response);
+        QueryState::Ours(InFlightQuery {
             upstream: self,
             question,
-            tell,
+            sender,
         })
     }
 
-    async fn ask_all(&self, query: &Query, asked: &Asked, deadline: Instant) -> Option<Answer> {
-        let servers = self.in_turn();
-        let mut said = None;
+    async fn query_servers(
+        &self,
+        query: &Query,
+        request: &DnsRequest,
+        deadline: Instant,
+    ) -> Option<Answer> {
+        let servers = self.servers_in_order();
+        let mut fallback = None;
         for (at, server) in servers.iter().enumerate() {
             let left = deadline.saturating_duration_since(Instant::now());
-            let turns = u32::try_from(servers.len() - at).unwrap_or(1);
-            let heard = match timeout(left / turns, exchange(*server, query, asked)).await {
-                Ok(heard) => heard,
+            let slots = u32::try_from(servers.len() - at).unwrap_or(1);
+            let response = match timeout(left / slots, exchange(*server, query, request)).await {
+                Ok(response) => response,
                 Err(late) => Err(late.into()),
             };
-            match heard {
+            match response {
                 Ok(answer) => {
-                    self.note(*server, None);
+                    self.record_result(*server, None);
                     if matches!(answer.code, ResponseCode::NoError | ResponseCode::NXDomain) {
                         return Some(answer);
                     }
                     // Try the next server, but keep this error response as the fallback.
-                    said = Some(answer);
+                    fallback = Some(answer);
                 }
-                Err(error) => self.note(*server, Some(&error)),
+                Err(error) => self.record_result(*server, Some(&error)),
             }
         }
-        said
+        fallback
     }
 
     /// The servers in the order to try them: responsive ones first. A single server is listed twice, because a datagram
     /// may be lost.
-    fn in_turn(&self) -> Vec<SocketAddr> {
+    fn servers_in_order(&self) -> Vec<SocketAddr> {
         let now = Instant::now();
         let mut servers = self.state().servers.clone();
-        let is_away = |server: &Server| {
-            let since = server.away;
-            since.is_some_and(|since| now.saturating_duration_since(since) < AWAY)
+        let failed_recently = |server: &Server| {
+            let since = server.failed_at;
+            since.is_some_and(|since| now.saturating_duration_since(since) < FAILURE_PENALTY)
         };
-        servers.sort_by_key(is_away);
+        servers.sort_by_key(failed_recently);
         let mut addresses: Vec<SocketAddr> = servers.iter().map(|server| server.address).collect();
         if let [only] = addresses[..] {
             addresses.push(only);
@@ -217,21 +227,21 @@ impl Upstream {
     }
 
     /// Records whether a server responded, and logs when that changes.
-    fn note(&self, address: SocketAddr, error: Option<&NoAnswer>) {
+    fn record_result(&self, address: SocketAddr, error: Option<&UpstreamError>) {
         let mut state = self.state();
         let mut all = state.servers.iter_mut();
         let Some(server) = all.find(|server| server.address == address) else {
             return;
         };
-        match (error, server.away) {
+        match (error, server.failed_at) {
             (Some(error), None) => {
                 tracing::warn!(server = %address.ip(), %error, "upstream DNS server is not responding");
-                server.away = Some(Instant::now());
+                server.failed_at = Some(Instant::now());
             }
-            (Some(_), Some(_)) => server.away = Some(Instant::now()),
+            (Some(_), Some(_)) => server.failed_at = Some(Instant::now()),
             (None, Some(_)) => {
                 tracing::info!(server = %address.ip(), "upstream DNS server is responding again");
-                server.away = None;
+                server.failed_at = None;
             }
             (None, None) => {}
         }
@@ -243,29 +253,36 @@ impl Upstream {
 }
 
 /// Waits for the response to another task's query. Returns `None` if that query fails.
-async fn hear(mut answer: Heard) -> Option<Answer> {
-    let heard = answer.wait_for(Option::is_some).await;
-    heard.ok()?.clone()
+async fn wait_for_response(mut answer: ResponseReceiver) -> Option<Answer> {
+    let response = answer.wait_for(Option::is_some).await;
+    response.ok()?.clone()
 }
 
 /// Queries one server over UDP, and again over TCP if the response is truncated.
-async fn exchange(server: SocketAddr, query: &Query, asked: &Asked) -> Result<Answer, NoAnswer> {
+async fn exchange(
+    server: SocketAddr,
+    query: &Query,
+    request: &DnsRequest,
+) -> Result<Answer, UpstreamError> {
     let mut message = Message::new(rand::random(), MessageType::Query, OpCode::Query);
     message.metadata.recursion_desired = true;
-    message.metadata.checking_disabled = asked.unchecked();
+    message.metadata.checking_disabled = request.checking_disabled();
     message.add_query(query.clone());
     let mut edns = Edns::new();
-    edns.set_max_payload(UDP_MAX).set_dnssec_ok(asked.dnssec());
+    edns.set_max_payload(UDP_MAX)
+        .set_dnssec_ok(request.dnssec());
     message.set_edns(edns);
-    let heard = by_udp(server, &message).await?;
-    if !heard.metadata.truncation {
-        return Ok(taken(heard));
+    let response = by_udp(server, &message).await?;
+    if !response.metadata.truncation {
+        return Ok(into_answer(response));
     }
     // If TCP fails, return the truncated response with its TC flag set.
-    Ok(taken(by_tcp(server, &message).await.unwrap_or(heard)))
+    Ok(into_answer(
+        by_tcp(server, &message).await.unwrap_or(response),
+    ))
 }
 
-fn taken(message: Message) -> Answer {
+fn into_answer(message: Message) -> Answer {
     Answer {
         code: message.metadata.response_code,
         truncated: message.metadata.truncation,
@@ -275,7 +292,7 @@ fn taken(message: Message) -> Answer {
     }
 }
 
-async fn by_udp(server: SocketAddr, message: &Message) -> Result<Message, NoAnswer> {
+async fn by_udp(server: SocketAddr, message: &Message) -> Result<Message, UpstreamError> {
     let any: IpAddr = if server.is_ipv4() {
         Ipv4Addr::UNSPECIFIED.into()
     } else {
@@ -288,16 +305,16 @@ async fn by_udp(server: SocketAddr, message: &Message) -> Result<Message, NoAnsw
     loop {
         let count = socket.recv(&mut bytes).await?;
         // Ignore packets that do not match the query: they may be spoofed.
-        let heard = bytes.get(..count).map(Message::from_bytes);
-        if let Some(Ok(heard)) = heard
-            && answers(&heard, message)
+        let response = bytes.get(..count).map(Message::from_bytes);
+        if let Some(Ok(response)) = response
+            && answers(&response, message)
         {
-            return Ok(heard);
+            return Ok(response);
         }
     }
 }
 
-async fn by_tcp(server: SocketAddr, message: &Message) -> Result<Message, NoAnswer> {
+async fn by_tcp(server: SocketAddr, message: &Message) -> Result<Message, UpstreamError> {
     let mut stream = TcpStream::connect(server).await?;
     let bytes = message.to_vec()?;
     let length = u16::try_from(bytes.len()).unwrap_or(u16::MAX);
@@ -307,9 +324,9 @@ async fn by_tcp(server: SocketAddr, message: &Message) -> Result<Message, NoAnsw
     let mut bytes = vec![0; length.into()];
     stream.read_exact(&mut bytes).await?;
     let unreadable = |error| io::Error::new(io::ErrorKind::InvalidData, error);
-    let heard = Message::from_bytes(&bytes).map_err(unreadable)?;
-    if answers(&heard, message) {
-        return Ok(heard);
+    let response = Message::from_bytes(&bytes).map_err(unreadable)?;
+    if answers(&response, message) {
+        return Ok(response);
     }
     let other = io::Error::new(
         io::ErrorKind::InvalidData,
@@ -319,8 +336,8 @@ async fn by_tcp(server: SocketAddr, message: &Message) -> Result<Message, NoAnsw
 }
 
 /// Whether a message is the response to a query: same ID and same question.
-fn answers(heard: &Message, asked: &Message) -> bool {
-    heard.metadata.id == asked.metadata.id
-        && heard.metadata.message_type == MessageType::Response
-        && heard.queries == asked.queries
+fn answers(response: &Message, request: &Message) -> bool {
+    response.metadata.id == request.metadata.id
+        && response.metadata.message_type == MessageType::Response
+        && response.queries == request.queries
 }

@@ -18,7 +18,7 @@ pub const UDP_MAX: u16 = 1232;
 const HEADER: usize = 12;
 
 /// The QR bit in the header's third byte, which marks responses.
-const IS_ANSWER: u8 = 0x80;
+const IS_RESPONSE: u8 = 0x80;
 
 /// The transport of a query, which determines the maximum response size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,7 +31,7 @@ pub enum Transport {
 
 /// A parsed DNS request.
 #[derive(Clone, Debug)]
-pub struct Asked {
+pub struct DnsRequest {
     /// The question.
     pub query: Query,
     message: Message,
@@ -40,7 +40,7 @@ pub struct Asked {
 
 /// How to handle a packet that is not a valid query.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Unread {
+pub enum InvalidPacket {
     /// Drop it: it is a response, or shorter than a header.
     Ignore,
     /// Send this encoded error response.
@@ -50,17 +50,17 @@ pub enum Unread {
 /// Parses a packet.
 ///
 /// # Errors
-/// [`Unread`] unless it is a well-formed query with exactly one question.
-pub fn read(bytes: &[u8], transport: Transport) -> Result<Asked, Unread> {
-    let header = bytes.get(..HEADER).ok_or(Unread::Ignore)?;
-    if header.get(2).is_none_or(|flags| flags & IS_ANSWER != 0) {
-        return Err(Unread::Ignore);
+/// [`InvalidPacket`] unless it is a well-formed query with exactly one question.
+pub fn read(bytes: &[u8], transport: Transport) -> Result<DnsRequest, InvalidPacket> {
+    let header = bytes.get(..HEADER).ok_or(InvalidPacket::Ignore)?;
+    if header.get(2).is_none_or(|flags| flags & IS_RESPONSE != 0) {
+        return Err(InvalidPacket::Ignore);
     }
     let Ok(message) = Message::from_bytes(bytes) else {
         return Err(refuse(header, ResponseCode::FormErr));
     };
     if message.metadata.message_type != MessageType::Query {
-        return Err(Unread::Ignore);
+        return Err(InvalidPacket::Ignore);
     }
     if message.metadata.op_code != OpCode::Query {
         return Err(refuse(header, ResponseCode::NotImp));
@@ -69,28 +69,30 @@ pub fn read(bytes: &[u8], transport: Transport) -> Result<Asked, Unread> {
         return Err(refuse(header, ResponseCode::FormErr));
     };
     let query = query.clone();
-    let asked = Asked {
+    let request = DnsRequest {
         query,
         message,
         transport,
     };
-    if asked.message.version() > 0 && asked.message.edns.is_some() {
-        let version = asked.reply(Answer::code(ResponseCode::BADVERS), true);
-        return Err(version.map_or(Unread::Ignore, Unread::Refuse));
+    if request.message.version() > 0 && request.message.edns.is_some() {
+        let version = request.reply(Answer::code(ResponseCode::BADVERS), true);
+        return Err(version.map_or(InvalidPacket::Ignore, InvalidPacket::Refuse));
     }
-    Ok(asked)
+    Ok(request)
 }
 
 /// Builds an error response from only the header of a packet.
-fn refuse(header: &[u8], code: ResponseCode) -> Unread {
+fn refuse(header: &[u8], code: ResponseCode) -> InvalidPacket {
     let byte = |at: usize| header.get(at).copied().unwrap_or(0);
     let id = u16::from_be_bytes([byte(0), byte(1)]);
     let op_code = OpCode::from_u8((byte(2) >> 3) & 0x0f);
     let message = Message::error_msg(id, op_code, code);
-    message.to_vec().map_or(Unread::Ignore, Unread::Refuse)
+    message
+        .to_vec()
+        .map_or(InvalidPacket::Ignore, InvalidPacket::Refuse)
 }
 
-impl Asked {
+impl DnsRequest {
     /// Whether the client accepts DNSSEC records (the DO bit).
     #[must_use]
     pub fn dnssec(&self) -> bool {
@@ -100,7 +102,7 @@ impl Asked {
 
     /// Whether the client validates DNSSEC itself (the CD bit).
     #[must_use]
-    pub const fn unchecked(&self) -> bool {
+    pub const fn checking_disabled(&self) -> bool {
         self.message.metadata.checking_disabled
     }
 
@@ -127,10 +129,10 @@ impl Asked {
                 .set_version(0);
             message.set_edns(edns);
         }
-        fit(message, self.room())
+        fit(message, self.size_limit())
     }
 
-    fn room(&self) -> u16 {
+    fn size_limit(&self) -> u16 {
         match (self.transport, &self.message.edns) {
             (Transport::Tcp, _) => u16::MAX,
             (Transport::Udp, None) => PLAIN_MAX,
@@ -142,14 +144,14 @@ impl Asked {
 /// Encodes a message in at most `room` bytes. Drops the additional section first, then sets TC and drops the authority
 /// section and trailing answers. Clients that do not retry over TCP still get the answers that fit.
 fn fit(mut message: Message, room: u16) -> Result<Vec<u8>, ProtoError> {
-    let room_bytes = usize::from(room);
+    let limit_bytes = usize::from(room);
     let bytes = encode(&message)?;
-    if bytes.len() <= room_bytes {
+    if bytes.len() <= limit_bytes {
         return Ok(bytes);
     }
     message.additionals.clear();
     let bytes = encode(&message)?;
-    if bytes.len() <= room_bytes {
+    if bytes.len() <= limit_bytes {
         return Ok(bytes);
     }
     message.authorities.clear();
@@ -161,7 +163,7 @@ fn fit(mut message: Message, room: u16) -> Result<Vec<u8>, ProtoError> {
         let half = fits.midpoint(too_many);
         message.answers = all.iter().take(half).cloned().collect();
         let bytes = encode(&message)?;
-        if bytes.len() <= room_bytes {
+        if bytes.len() <= limit_bytes {
             (fits, best) = (half, bytes);
         } else {
             too_many = half;

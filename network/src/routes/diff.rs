@@ -5,7 +5,7 @@ use std::fmt;
 use std::net::IpAddr;
 
 use super::Mac;
-use super::plan::{Device, Hop, Plan};
+use super::plan::{DesiredRoutes, Device, Hop};
 use crate::catalog::Cidr;
 
 /// The cluster's routes and VXLAN state, as found in the kernel.
@@ -31,7 +31,7 @@ pub enum Change {
     /// Removes the VXLAN device, with its routes, neighbour entries and FDB entries.
     RemoveDevice,
     /// Creates the VXLAN device.
-    MakeDevice(Device),
+    CreateDevice(Device),
     /// Removes a neighbour entry from the device.
     RemoveNeighbour(IpAddr, Mac),
     /// Removes an FDB entry.
@@ -50,7 +50,7 @@ impl fmt::Display for Change {
         match self {
             Self::RemoveRoute(range, hop) => write!(f, "remove the route {range} {hop}"),
             Self::RemoveDevice => f.write_str("remove the VXLAN device"),
-            Self::MakeDevice(device) => write!(f, "create the VXLAN device {}", device.name),
+            Self::CreateDevice(device) => write!(f, "create the VXLAN device {}", device.name),
             Self::RemoveNeighbour(at, mac) => write!(f, "remove the neighbour {at} {mac}"),
             Self::RemoveForwarding(mac, to) => write!(f, "remove the FDB entry {mac} to {to}"),
             Self::AddForwarding(mac, to) => write!(f, "add the FDB entry {mac} to {to}"),
@@ -62,38 +62,38 @@ impl fmt::Display for Change {
 
 /// The changes that turn the observed state into the desired state, in dependency order.
 #[must_use]
-pub fn diff(plan: &Plan, observed: &Observed) -> Vec<Change> {
+pub fn diff(desired: &DesiredRoutes, observed: &Observed) -> Vec<Change> {
     let mut changes = Vec::new();
-    let keeps_device = observed.device.is_some() && observed.device == plan.device;
+    let keeps_device = observed.device.is_some() && observed.device == desired.device;
     let stale = observed
         .routes
         .iter()
-        .filter(|(range, hop)| plan.routes.get(range) != Some(hop));
+        .filter(|(range, hop)| desired.routes.get(range) != Some(hop));
     changes.extend(stale.map(|(range, hop)| Change::RemoveRoute(*range, *hop)));
     if observed.has_device && !keeps_device {
         changes.push(Change::RemoveDevice);
     }
     if !keeps_device {
-        changes.extend(plan.device.clone().map(Change::MakeDevice));
+        changes.extend(desired.device.clone().map(Change::CreateDevice));
     }
     // Removing the device also removes its neighbour and FDB entries.
     let nothing = Observed::default();
     let left = if keeps_device { observed } else { &nothing };
-    let gone = left.neighbours.difference(&plan.neighbours);
+    let removed = left.neighbours.difference(&desired.neighbours);
     // Skip an address whose MAC address has changed: `SetNeighbour` below replaces its entry.
-    let gone = gone.filter(|(at, _)| !plan.neighbours.iter().any(|(new, _)| new == at));
-    changes.extend(gone.map(|(at, mac)| Change::RemoveNeighbour(*at, *mac)));
-    let gone = left.forwarding.difference(&plan.forwarding);
-    changes.extend(gone.map(|(mac, to)| Change::RemoveForwarding(*mac, *to)));
-    let new = plan.forwarding.difference(&left.forwarding);
+    let removed = removed.filter(|(at, _)| !desired.neighbours.iter().any(|(new, _)| new == at));
+    changes.extend(removed.map(|(at, mac)| Change::RemoveNeighbour(*at, *mac)));
+    let removed = left.forwarding.difference(&desired.forwarding);
+    changes.extend(removed.map(|(mac, to)| Change::RemoveForwarding(*mac, *to)));
+    let new = desired.forwarding.difference(&left.forwarding);
     changes.extend(new.map(|(mac, to)| Change::AddForwarding(*mac, *to)));
-    let new = plan.neighbours.difference(&left.neighbours);
+    let new = desired.neighbours.difference(&left.neighbours);
     changes.extend(new.map(|(at, mac)| Change::SetNeighbour(*at, *mac)));
     let is_there = |range: &Cidr, hop: &Hop| {
         let survives = keeps_device || matches!(hop, Hop::Direct { .. });
         survives && observed.routes.get(range) == Some(hop)
     };
-    let new = plan
+    let new = desired
         .routes
         .iter()
         .filter(|(range, hop)| !is_there(range, hop));

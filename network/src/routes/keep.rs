@@ -9,7 +9,7 @@ use futures_util::StreamExt as _;
 use tokio::sync::watch;
 
 use super::diff::diff;
-use super::plan::{Me, Plan, plan};
+use super::plan::{DesiredRoutes, LocalNode, desired};
 use super::{Claim, Kernel, KernelError, Overlay, Unmarked};
 use crate::catalog::{Catalog, Cidr, Node};
 
@@ -24,7 +24,7 @@ const PASS_GAP: Duration = Duration::from_millis(100);
 
 /// The status of the routes, for reporting.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Seen {
+pub struct RouteStatus {
     /// Whether the routes have been fully applied at least once.
     pub done: bool,
     /// The error of the last pass, if it failed.
@@ -35,31 +35,35 @@ pub struct Seen {
 
 /// Keeps the routes of one machine in sync.
 #[derive(Clone, Debug)]
-pub struct Keeper {
+pub struct RouteSyncer {
     /// This node.
-    pub me: Me,
+    pub me: LocalNode,
 }
 
 /// The result of one pass.
 #[derive(Debug)]
-struct Passed {
+struct PassResult {
     /// Nodes whose pods cannot be reached, each with the reason.
     unreachable: BTreeMap<Arc<str>, String>,
     /// The changes that the kernel rejected. All others were applied.
     refused: Vec<KernelError>,
 }
 
-impl Keeper {
+impl RouteSyncer {
     /// Runs until the catalog's sender is dropped. Leaves the routes in place, because the pods keep running.
-    pub async fn run(self, mut catalog: watch::Receiver<Arc<Catalog>>, told: watch::Sender<Seen>) {
+    pub async fn run(
+        self,
+        mut catalog: watch::Receiver<Arc<Catalog>>,
+        status: watch::Sender<RouteStatus>,
+    ) {
         // Wait for the initial sync: an empty catalog would remove all routes.
         if catalog.wait_for(|catalog| catalog.synced).await.is_err() {
             return;
         }
         loop {
-            let ended = self.connected(&mut catalog, &told).await;
+            let ended = self.connected(&mut catalog, &status).await;
             let Err(error) = ended else { return };
-            tell(&told, Err(error));
+            publish_status(&status, Err(error));
             tokio::time::sleep(RETRY).await;
         }
     }
@@ -68,7 +72,7 @@ impl Keeper {
     async fn connected(
         &self,
         catalog: &mut watch::Receiver<Arc<Catalog>>,
-        told: &watch::Sender<Seen>,
+        status: &watch::Sender<RouteStatus>,
     ) -> Result<(), KernelError> {
         // Subscribe before reading the routes, so that no change is missed.
         let mut changes = Kernel::changes()?;
@@ -77,19 +81,19 @@ impl Keeper {
         // and the two agents would loop.
         let mut unmarked = Unmarked::All;
         loop {
-            let shown = Arc::clone(&catalog.borrow_and_update());
-            let passed = self.pass(&kernel, &shown, unmarked).await;
-            let is_done = passed
+            let current = Arc::clone(&catalog.borrow_and_update());
+            let result = self.pass(&kernel, &current, unmarked).await;
+            let is_done = result
                 .as_ref()
-                .is_ok_and(|passed| passed.refused.is_empty());
+                .is_ok_and(|result| result.refused.is_empty());
             let wait = if is_done { RESYNC } else { RETRY };
-            if passed.is_ok() {
+            if result.is_ok() {
                 unmarked = Unmarked::ToPods;
             }
-            tell(told, passed);
+            publish_status(status, result);
             tokio::time::sleep(PASS_GAP).await;
             tokio::select! {
-                gone = another(catalog, &shown) => if gone.is_err() { return Ok(()) },
+                gone = nodes_changed(catalog, &current) => if gone.is_err() { return Ok(()) },
                 Some(()) = changes.next() => {}
                 () = tokio::time::sleep(wait) => {}
             }
@@ -105,9 +109,9 @@ impl Keeper {
         kernel: &Kernel,
         catalog: &Catalog,
         unmarked: Unmarked,
-    ) -> Result<Passed, KernelError> {
+    ) -> Result<PassResult, KernelError> {
         match self.attempt(kernel, catalog, unmarked).await {
-            Ok(passed) if passed.refused.is_empty() => Ok(passed),
+            Ok(result) if result.refused.is_empty() => Ok(result),
             Ok(_) | Err(_) => self.attempt(kernel, catalog, unmarked).await,
         }
     }
@@ -117,10 +121,10 @@ impl Keeper {
         kernel: &Kernel,
         catalog: &Catalog,
         unmarked: Unmarked,
-    ) -> Result<Passed, KernelError> {
-        let Me { overlay, pods, .. } = self.me;
+    ) -> Result<PassResult, KernelError> {
+        let LocalNode { overlay, pods, .. } = self.me;
         let links = kernel.links().await?;
-        let planned = plan(catalog, &self.me, &links);
+        let desired = desired(catalog, &self.me, &links);
         let claim = Claim {
             overlay,
             pods,
@@ -128,13 +132,13 @@ impl Keeper {
         };
         let observed = kernel.observe(&claim).await?;
         let mut refused = Vec::new();
-        for change in diff(&planned, &observed) {
+        for change in diff(&desired, &observed) {
             tracing::debug!(%change, "route");
             // A rejected change does not stop the others.
             refused.extend(kernel.change(&change, overlay).await.err());
         }
-        Ok(Passed {
-            unreachable: planned.unreachable,
+        Ok(PassResult {
+            unreachable: desired.unreachable,
             refused,
         })
     }
@@ -152,57 +156,57 @@ pub async fn remove(pods: Cidr, overlay: Overlay) -> Result<(), KernelError> {
         unmarked: Unmarked::ToPods,
     };
     let observed = kernel.observe(&claim).await?;
-    for change in diff(&Plan::default(), &observed) {
+    for change in diff(&DesiredRoutes::default(), &observed) {
         kernel.change(&change, overlay).await?;
     }
     Ok(())
 }
 
-/// Waits until the nodes differ from those in `shown`. Ignores service changes, which are far more frequent.
-async fn another(
+/// Waits until the nodes differ from those in `current`. Ignores service changes, which are far more frequent.
+async fn nodes_changed(
     catalog: &mut watch::Receiver<Arc<Catalog>>,
-    shown: &Catalog,
+    current: &Catalog,
 ) -> Result<(), watch::error::RecvError> {
     let nodes = |catalog: &Catalog| -> Vec<Arc<Node>> { catalog.nodes().cloned().collect() };
-    let before = nodes(shown);
+    let before = nodes(current);
     catalog
         .wait_for(|catalog| nodes(catalog) != before)
         .await
         .map(drop)
 }
 
-fn tell(told: &watch::Sender<Seen>, passed: Result<Passed, KernelError>) {
-    let seen = match passed {
-        Ok(passed) => {
-            let refused: Vec<String> = passed.refused.iter().map(ToString::to_string).collect();
+fn publish_status(status: &watch::Sender<RouteStatus>, result: Result<PassResult, KernelError>) {
+    let latest = match result {
+        Ok(result) => {
+            let refused: Vec<String> = result.refused.iter().map(ToString::to_string).collect();
             let is_done = refused.is_empty();
-            Seen {
-                done: is_done || told.borrow().done,
+            RouteStatus {
+                done: is_done || status.borrow().done,
                 error: (!is_done).then(|| refused.join("; ")),
-                unreachable: passed.unreachable,
+                unreachable: result.unreachable,
             }
         }
-        Err(error) => Seen {
+        Err(error) => RouteStatus {
             error: Some(error.to_string()),
-            ..told.borrow().clone()
+            ..status.borrow().clone()
         },
     };
-    told.send_if_modified(|known| {
-        let changed = *known != seen;
-        if changed && known.error != seen.error {
-            match &seen.error {
+    status.send_if_modified(|known| {
+        let changed = *known != latest;
+        if changed && known.error != latest.error {
+            match &latest.error {
                 Some(error) => {
                     tracing::warn!(error, "cannot apply the routes to other nodes; will retry")
                 }
                 None => tracing::info!("routes to other nodes are in sync again"),
             }
         }
-        for (node, why) in &seen.unreachable {
+        for (node, why) in &latest.unreachable {
             if known.unreachable.get(node) != Some(why) {
                 tracing::warn!(%node, why, "no route to the pods of this node");
             }
         }
-        *known = seen;
+        *known = latest;
         changed
     });
 }

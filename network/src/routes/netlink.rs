@@ -28,7 +28,7 @@ pub enum Step {
     /// Listing the named kind of object.
     List(&'static str),
     /// Applying a change.
-    Do(Change),
+    Apply(Change),
 }
 
 impl std::fmt::Display for Step {
@@ -36,7 +36,7 @@ impl std::fmt::Display for Step {
         match self {
             Self::Open => f.write_str("open a netlink socket"),
             Self::List(what) => write!(f, "list {what}"),
-            Self::Do(change) => change.fmt(f),
+            Self::Apply(change) => change.fmt(f),
         }
     }
 }
@@ -74,7 +74,7 @@ impl Kernel {
     /// # Errors
     /// [`KernelError`] if the netlink socket cannot be opened.
     pub fn open() -> Result<Self, KernelError> {
-        let (connection, handle, _) = new_connection().map_err(|error| unopened(&error))?;
+        let (connection, handle, _) = new_connection().map_err(|error| open_error(&error))?;
         tokio::spawn(connection);
         Ok(Self { handle })
     }
@@ -92,7 +92,7 @@ impl Kernel {
             MulticastGroup::Ipv6Route,
         ];
         let (connection, handle, messages) =
-            new_multicast_connection(&groups).map_err(|error| unopened(&error))?;
+            new_multicast_connection(&groups).map_err(|error| open_error(&error))?;
         tokio::spawn(connection);
         // Move the handle into the stream: the connection closes when its last handle is dropped.
         Ok(messages.map(move |_| {
@@ -189,14 +189,14 @@ impl Kernel {
     pub async fn change(&self, change: &Change, overlay: Overlay) -> Result<(), KernelError> {
         let device = &*overlay.device();
         let done = match change {
-            Change::MakeDevice(device) => self.make_device(device).await,
+            Change::CreateDevice(device) => self.create_device(device).await,
             Change::RemoveDevice => match self.index(device).await? {
-                Some(index) => gone_is_fine(self.handle.link().del(index).execute().await),
+                Some(index) => ignore_not_found(self.handle.link().del(index).execute().await),
                 None => Ok(()),
             },
             Change::RemoveRoute(range, hop) => {
                 let route = self.route(*range, hop, device).await?;
-                gone_is_fine(self.handle.route().del(route).execute().await)
+                ignore_not_found(self.handle.route().del(route).execute().await)
             }
             Change::AddRoute(range, hop) => {
                 let mut route = self.route(*range, hop, device).await?;
@@ -206,30 +206,30 @@ impl Kernel {
             }
             Change::RemoveNeighbour(address, mac) => {
                 let entry = entry(family(*address), *address, *mac);
-                self.forget(entry, device).await?
+                self.remove_entry(entry, device).await?
             }
             Change::RemoveForwarding(mac, address) => {
                 let entry = entry(AddressFamily::Bridge, *address, *mac);
-                self.forget(entry, device).await?
+                self.remove_entry(entry, device).await?
             }
             Change::SetNeighbour(address, Mac(mac)) => {
-                let index = self.known(device).await?;
+                let index = self.required_index(device).await?;
                 let neighbours = self.handle.neighbours();
                 let entry = neighbours.add(index, *address).link_layer_address(mac);
                 entry.replace().execute().await
             }
             Change::AddForwarding(Mac(mac), address) => {
-                let index = self.known(device).await?;
+                let index = self.required_index(device).await?;
                 let neighbours = self.handle.neighbours();
                 let entry = neighbours.add_bridge(index, mac).destination(*address);
                 let entry = entry.flags(NeighbourFlags::Own);
                 entry.replace().execute().await
             }
         };
-        done.map_err(|error| KernelError::new(Step::Do(change.clone()), &error))
+        done.map_err(|error| KernelError::new(Step::Apply(change.clone()), &error))
     }
 
-    async fn make_device(&self, device: &Device) -> Result<(), rtnetlink::Error> {
+    async fn create_device(&self, device: &Device) -> Result<(), rtnetlink::Error> {
         let Mac(mac) = device.mac;
         let link = LinkVxlan::new(&device.name, device.vni)
             .port(VXLAN_PORT)
@@ -259,25 +259,25 @@ impl Kernel {
     ) -> Result<RouteMessage, KernelError> {
         let (link, gateway) = match hop {
             Hop::Direct { link, gateway } => (*link, *gateway),
-            Hop::Tunnel { gateway } => (self.known(device).await?, *gateway),
+            Hop::Tunnel { gateway } => (self.required_index(device).await?, *gateway),
         };
-        let words = RouteMessageBuilder::<IpAddr>::new()
+        let builder = RouteMessageBuilder::<IpAddr>::new()
             .output_interface(link)
             .protocol(RouteProtocol::Other(PROTOCOL));
-        let words = words.destination_prefix(range.address, range.prefix);
-        let words = words.and_then(|words| words.gateway(gateway));
-        let words = words.map_err(|error| KernelError {
-            step: Step::Do(Change::AddRoute(range, *hop)),
+        let builder = builder.destination_prefix(range.address, range.prefix);
+        let builder = builder.and_then(|builder| builder.gateway(gateway));
+        let builder = builder.map_err(|error| KernelError {
+            step: Step::Apply(Change::AddRoute(range, *hop)),
             message: error.to_string(),
         })?;
         Ok(match hop {
-            Hop::Direct { .. } => words.build(),
+            Hop::Direct { .. } => builder.build(),
             // `onlink` is needed because the gateway is not in any subnet of the device.
-            Hop::Tunnel { .. } => words.onlink().build(),
+            Hop::Tunnel { .. } => builder.onlink().build(),
         })
     }
 
-    async fn forget(
+    async fn remove_entry(
         &self,
         mut entry: NeighbourMessage,
         device: &str,
@@ -287,11 +287,11 @@ impl Kernel {
         };
         entry.header.ifindex = index;
         let deleted = self.handle.neighbours().del(entry).execute().await;
-        Ok(gone_is_fine(deleted))
+        Ok(ignore_not_found(deleted))
     }
 
     /// The interface index of a device. Fails if the device does not exist.
-    async fn known(&self, device: &str) -> Result<u32, KernelError> {
+    async fn required_index(&self, device: &str) -> Result<u32, KernelError> {
         self.index(device).await?.ok_or_else(|| KernelError {
             step: Step::List("the VXLAN device"),
             message: format!("{device} does not exist"),
@@ -302,7 +302,7 @@ impl Kernel {
         let links = self.handle.link().get().match_name(device).execute();
         match links.try_collect::<Vec<_>>().await {
             Ok(links) => Ok(links.first().map(|link| link.header.index)),
-            Err(error) if is_gone(&error) => Ok(None),
+            Err(error) if is_not_found(&error) => Ok(None),
             Err(error) => Err(KernelError::new(Step::List("the VXLAN device"), &error)),
         }
     }
@@ -326,7 +326,7 @@ async fn collect<T>(
     all.map_err(|error| KernelError::new(Step::List(what), &error))
 }
 
-fn unopened(error: &std::io::Error) -> KernelError {
+fn open_error(error: &std::io::Error) -> KernelError {
     KernelError {
         step: Step::Open,
         message: error.to_string(),
@@ -359,23 +359,24 @@ fn entry(family: AddressFamily, address: IpAddr, Mac(mac): Mac) -> NeighbourMess
     entry
 }
 
-fn gone_is_fine(done: Result<(), rtnetlink::Error>) -> Result<(), rtnetlink::Error> {
+fn ignore_not_found(done: Result<(), rtnetlink::Error>) -> Result<(), rtnetlink::Error> {
     match done {
-        Err(error) if is_gone(&error) => Ok(()),
+        Err(error) if is_not_found(&error) => Ok(()),
         other => other,
     }
 }
 
 /// Whether the error means "not found": ENODEV, ENOENT, or ESRCH for a route.
-fn is_gone(error: &rtnetlink::Error) -> bool {
+fn is_not_found(error: &rtnetlink::Error) -> bool {
     let rtnetlink::Error::NetlinkError(error) = error else {
         return false;
     };
-    let gone = [
+    let not_found = [
         rustix::io::Errno::NODEV,
         rustix::io::Errno::NOENT,
         rustix::io::Errno::SRCH,
     ];
-    gone.iter()
+    not_found
+        .iter()
         .any(|one| error.raw_code() == -one.raw_os_error())
 }

@@ -16,7 +16,7 @@ pub const VTEP: &str = "vtep";
 
 /// The routing configuration of this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Me {
+pub struct LocalNode {
     /// The node's name.
     pub name: Arc<str>,
     /// The node's address.
@@ -33,7 +33,7 @@ pub struct Me {
 
 /// The desired routing state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Plan {
+pub struct DesiredRoutes {
     /// The next hop for each other node's pod CIDR.
     pub routes: BTreeMap<Cidr, Hop>,
     /// The VXLAN device, if any route needs it.
@@ -98,9 +98,9 @@ pub struct Device {
 /// The servers validate each node's address and pod CIDR. They are checked again here, because one wrong route would
 /// divert the traffic of pods or of this machine.
 #[must_use]
-pub fn plan(catalog: &Catalog, me: &Me, links: &[Link]) -> Plan {
-    let mut plan = Plan::default();
-    let contested = contested(catalog, me);
+pub fn desired(catalog: &Catalog, me: &LocalNode, links: &[Link]) -> DesiredRoutes {
+    let mut desired = DesiredRoutes::default();
+    let contested = overlapping(catalog, me);
     for node in catalog.nodes() {
         let (Some(address), Some(range)) = (node.address, node.pod_cidr) else {
             continue;
@@ -109,40 +109,40 @@ pub fn plan(catalog: &Catalog, me: &Me, links: &[Link]) -> Plan {
         if node.name == me.name || link_of(links, address).is_some() || address == me.address {
             continue;
         }
-        let way = match doubt(address, range, &contested, me) {
+        let way = match rejection_reason(address, range, &contested, me) {
             Some(why) => Err(why),
-            None => way(node, address, me, links),
+            None => peer_path(node, address, me, links),
         };
         match way {
-            Ok(Way::Direct { link }) => {
+            Ok(PeerPath::Direct { link }) => {
                 let gateway = address;
-                plan.routes.insert(range, Hop::Direct { link, gateway });
+                desired.routes.insert(range, Hop::Direct { link, gateway });
             }
             // Two IPv6 addresses can fold to the same MAC address. Only the first node gets a route.
-            Ok(Way::Tunnel { mac }) if is_anothers(&plan, mac, address) => {
+            Ok(PeerPath::Tunnel { mac }) if is_mac_taken(&desired, mac, address) => {
                 let why = format!("another node has the MAC address {mac}");
-                plan.unreachable.insert(Arc::clone(&node.name), why);
+                desired.unreachable.insert(Arc::clone(&node.name), why);
             }
-            Ok(Way::Tunnel { mac }) => {
+            Ok(PeerPath::Tunnel { mac }) => {
                 // Use the range's network address, which no pod ever has.
                 let gateway = range.address;
-                plan.routes.insert(range, Hop::Tunnel { gateway });
-                plan.neighbours.insert((gateway, mac));
-                plan.forwarding.insert((mac, address));
+                desired.routes.insert(range, Hop::Tunnel { gateway });
+                desired.neighbours.insert((gateway, mac));
+                desired.forwarding.insert((mac, address));
             }
             Err(why) => {
-                plan.unreachable.insert(Arc::clone(&node.name), why);
+                desired.unreachable.insert(Arc::clone(&node.name), why);
             }
         }
     }
-    if !plan.neighbours.is_empty() {
-        plan.device = device(catalog, me, links);
+    if !desired.neighbours.is_empty() {
+        desired.device = device(catalog, me, links);
     }
-    plan
+    desired
 }
 
 /// The pod CIDRs that overlap another node's. Their owner is ambiguous, so they get no route.
-fn contested(catalog: &Catalog, me: &Me) -> BTreeSet<Cidr> {
+fn overlapping(catalog: &Catalog, me: &LocalNode) -> BTreeSet<Cidr> {
     let ranges = catalog.nodes().filter_map(|node| node.pod_cidr);
     let mut ranges: Vec<Cidr> = ranges.filter(|range| me.pods.covers(range)).collect();
     // After sorting, a range precedes all ranges that it contains.
@@ -159,8 +159,13 @@ fn contested(catalog: &Catalog, me: &Me) -> BTreeSet<Cidr> {
 }
 
 /// Validates a node's address and pod CIDR. Returns the reason if no route may be created.
-fn doubt(address: IpAddr, range: Cidr, contested: &BTreeSet<Cidr>, me: &Me) -> Option<String> {
-    let Me { pods, services, .. } = me;
+fn rejection_reason(
+    address: IpAddr,
+    range: Cidr,
+    contested: &BTreeSet<Cidr>,
+    me: &LocalNode,
+) -> Option<String> {
+    let LocalNode { pods, services, .. } = me;
     if !pods.covers(&range) {
         return Some(format!(
             "its pod CIDR {range} is outside the cluster's pod CIDR {pods}"
@@ -172,34 +177,39 @@ fn doubt(address: IpAddr, range: Cidr, contested: &BTreeSet<Cidr>, me: &Me) -> O
         ));
     }
     let is_broadcast = matches!(address, IpAddr::V4(v4) if v4.is_broadcast());
-    let is_nobodys = address.is_unspecified()
+    let is_invalid = address.is_unspecified()
         || address.is_loopback()
         || address.is_multicast()
         || is_broadcast
         || pods.contains(address)
         || services.contains(address);
-    is_nobodys.then(|| format!("{address} is not a valid node address"))
+    is_invalid.then(|| format!("{address} is not a valid node address"))
 }
 
 /// Whether `mac` is already forwarded to a different node address.
-fn is_anothers(plan: &Plan, mac: Mac, address: IpAddr) -> bool {
+fn is_mac_taken(desired: &DesiredRoutes, mac: Mac, address: IpAddr) -> bool {
     let first = (mac, IpAddr::V4(Ipv4Addr::UNSPECIFIED));
-    let known = plan.forwarding.range(first..);
+    let known = desired.forwarding.range(first..);
     let mut behind = known.take_while(|(other, _)| *other == mac);
     behind.any(|(_, machine)| *machine != address)
 }
 
-enum Way {
+enum PeerPath {
     Direct { link: u32 },
     Tunnel { mac: Mac },
 }
 
-fn way(node: &Node, address: IpAddr, me: &Me, links: &[Link]) -> Result<Way, String> {
+fn peer_path(
+    node: &Node,
+    address: IpAddr,
+    me: &LocalNode,
+    links: &[Link],
+) -> Result<PeerPath, String> {
     let shared = shared_link(address, me, links);
     let theirs = mode_of(node);
     let wants_tunnel = me.mode == Mode::Vxlan || theirs == Mode::Vxlan;
     if let (Some(link), false) = (shared, wants_tunnel) {
-        return Ok(Way::Direct { link });
+        return Ok(PeerPath::Direct { link });
     }
     let refusing = match (me.mode, theirs) {
         (Mode::Direct, _) => Some(&*me.name),
@@ -224,11 +234,11 @@ fn way(node: &Node, address: IpAddr, me: &Me, links: &[Link]) -> Result<Way, Str
             "{mac} is not the expected MAC address for {address}"
         ));
     }
-    Ok(Way::Tunnel { mac })
+    Ok(PeerPath::Tunnel { mac })
 }
 
 /// The link that both nodes are on.
-fn shared_link(address: IpAddr, me: &Me, links: &[Link]) -> Option<u32> {
+fn shared_link(address: IpAddr, me: &LocalNode, links: &[Link]) -> Option<u32> {
     let link = link_of(links, me.address).filter(|link| !link.is_loopback)?;
     let reaches = link
         .addresses
@@ -237,7 +247,7 @@ fn shared_link(address: IpAddr, me: &Me, links: &[Link]) -> Option<u32> {
     reaches.then_some(link.index)
 }
 
-fn device(catalog: &Catalog, me: &Me, links: &[Link]) -> Option<Device> {
+fn device(catalog: &Catalog, me: &LocalNode, links: &[Link]) -> Option<Device> {
     // Agents that share this machine must agree, so all use the pod CIDR of the first node by name.
     let mut here = catalog.nodes().filter(|node| {
         node.pod_cidr.is_some() && (node.address == Some(me.address) || node.name == me.name)
@@ -256,7 +266,7 @@ fn device(catalog: &Catalog, me: &Me, links: &[Link]) -> Option<Device> {
 
 fn mode_of(node: &Node) -> Mode {
     annotation(node, MODE)
-        .and_then(|word| word.parse().ok())
+        .and_then(|text| text.parse().ok())
         .unwrap_or_default()
 }
 

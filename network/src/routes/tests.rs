@@ -8,7 +8,7 @@ use skiff_api::Kind;
 use skiff_client::Event;
 
 use super::diff::{Change, Observed, diff};
-use super::plan::{Hop, Me, Plan, plan};
+use super::plan::{DesiredRoutes, Hop, LocalNode, desired};
 use super::{Link, Mac, Mode, Overlay, pods_mtu};
 use crate::catalog::{Catalog, Cidr};
 
@@ -50,8 +50,8 @@ fn catalog(nodes: &str) -> Catalog {
     catalog
 }
 
-fn me(mode: Mode) -> Me {
-    Me {
+fn me(mode: Mode) -> LocalNode {
+    LocalNode {
         name: "a".into(),
         address: ip("10.0.0.1"),
         mode,
@@ -76,13 +76,13 @@ fn links() -> Vec<Link> {
 }
 
 /// The plan in short: `RANGE>ADDRESS` straight, `RANGE~ADDRESS` through VXLAN, `!NODE` unreachable.
-fn short(plan: &Plan) -> String {
-    let hosts: BTreeMap<Mac, IpAddr> = plan.forwarding.iter().copied().collect();
+fn short(desired: &DesiredRoutes) -> String {
+    let hosts: BTreeMap<Mac, IpAddr> = desired.forwarding.iter().copied().collect();
     let behind = |gateway: &IpAddr| {
-        let found = plan.neighbours.iter().find(|(at, _)| at == gateway);
+        let found = desired.neighbours.iter().find(|(at, _)| at == gateway);
         found.and_then(|(_, mac)| hosts.get(mac)).copied()
     };
-    let routes = plan.routes.iter().map(|(range, hop)| match hop {
+    let routes = desired.routes.iter().map(|(range, hop)| match hop {
         Hop::Direct { link: 2, gateway } => format!("{range}>{gateway}"),
         Hop::Direct { link, .. } => format!("{range} by link {link}"),
         Hop::Tunnel { gateway } => match behind(gateway) {
@@ -90,8 +90,8 @@ fn short(plan: &Plan) -> String {
             None => format!("{range} to nobody"),
         },
     });
-    let lost = plan.unreachable.keys().map(|node| format!("!{node}"));
-    let device = plan
+    let lost = desired.unreachable.keys().map(|node| format!("!{node}"));
+    let device = desired
         .device
         .as_ref()
         .map(|device| format!("mtu {}", device.mtu));
@@ -189,7 +189,7 @@ const PLANS: [(&str, Mode, &str, &str); 14] = [
 fn every_other_node_is_reached_as_both_ends_want() {
     for (case, mode, others, expected) in PLANS {
         let nodes = format!("a 10.0.0.1 10.42.0.0/24 -, {others}");
-        let plan = plan(&catalog(&nodes), &me(mode), &links());
+        let plan = desired(&catalog(&nodes), &me(mode), &links());
         assert_eq!(short(&plan), expected, "{case}");
     }
 }
@@ -231,7 +231,7 @@ fn nobody_is_sent_packets_that_belong_to_others() {
         ),
     ];
     for (case, other, expected) in cases {
-        let plan = plan(
+        let plan = desired(
             &catalog(&format!("{good}, {other}")),
             &me(Mode::Auto),
             &links(),
@@ -241,7 +241,7 @@ fn nobody_is_sent_packets_that_belong_to_others() {
         assert!(why.contains(expected), "{case}: {why}");
     }
     let within = format!("{good}, c 10.0.0.3 10.42.2.0/24 auto, x 10.0.0.9 10.42.1.128/25 auto");
-    let plan = |nodes: &Catalog| super::plan::plan(nodes, &me(Mode::Auto), &links());
+    let plan = |nodes: &Catalog| super::plan::desired(nodes, &me(Mode::Auto), &links());
     assert_eq!(
         short(&plan(&catalog(&within))),
         "10.42.2.0/24>10.0.0.3 !b !x"
@@ -260,12 +260,12 @@ fn agents_that_share_a_machine_plan_the_same() {
     let nodes = catalog(
         "a 10.0.0.1 10.42.0.0/24 auto, b 10.0.0.1 10.42.1.0/24 auto, c 10.9.0.3 10.42.2.0/24 auto",
     );
-    let other = Me {
+    let other = LocalNode {
         name: "b".into(),
         ..me(Mode::Auto)
     };
-    let mine = plan(&nodes, &me(Mode::Auto), &links());
-    assert_eq!(mine, plan(&nodes, &other, &links()));
+    let mine = desired(&nodes, &me(Mode::Auto), &links());
+    assert_eq!(mine, desired(&nodes, &other, &links()));
     assert_eq!(
         mine.device.map(|device| device.address),
         Some(ip("10.42.0.0"))
@@ -288,7 +288,7 @@ fn apply(kernel: &mut Observed, change: Change) {
                 ..Observed::default()
             };
         }
-        Change::MakeDevice(device) => {
+        Change::CreateDevice(device) => {
             exists(!kernel.has_device);
             (kernel.device, kernel.has_device) = (Some(device), true);
         }
@@ -309,13 +309,13 @@ fn apply(kernel: &mut Observed, change: Change) {
     }
 }
 
-fn as_planned(plan: &Plan) -> Observed {
+fn as_planned(desired: &DesiredRoutes) -> Observed {
     Observed {
-        routes: plan.routes.clone(),
-        device: plan.device.clone(),
-        has_device: plan.device.is_some(),
-        neighbours: plan.neighbours.clone(),
-        forwarding: plan.forwarding.clone(),
+        routes: desired.routes.clone(),
+        device: desired.device.clone(),
+        has_device: desired.device.is_some(),
+        neighbours: desired.neighbours.clone(),
+        forwarding: desired.forwarding.clone(),
     }
 }
 
@@ -335,10 +335,10 @@ fn doing_what_differs_makes_it_so() {
         format!("{own}, b 10.9.0.3 10.42.2.0/24 vxlan, c 10.0.0.2 10.42.1.0/24 vxlan"),
         "a 10.0.0.1 10.42.9.0/24 auto, c 10.9.0.3 10.42.2.0/24 auto".to_owned(),
     ];
-    let plans: Vec<Plan> = worlds
+    let plans: Vec<DesiredRoutes> = worlds
         .iter()
         .flat_map(|nodes| {
-            [Mode::Auto, Mode::Vxlan].map(|mode| plan(&catalog(nodes), &me(mode), &links()))
+            [Mode::Auto, Mode::Vxlan].map(|mode| desired(&catalog(nodes), &me(mode), &links()))
         })
         .collect();
     let mut starts: Vec<Observed> = plans.iter().map(as_planned).collect();
@@ -411,7 +411,7 @@ fn a_clusters_device_has_its_number_and_a_name_that_fits() {
 #[test]
 fn words_are_read_as_they_are_written() {
     for mode in [Mode::Auto, Mode::Direct, Mode::Vxlan] {
-        assert_eq!(mode.word().parse(), Ok(mode));
+        assert_eq!(mode.as_str().parse(), Ok(mode));
     }
     let mac = Mac::of(ip("10.0.0.1"));
     assert_eq!(mac.to_string(), "0a:5b:0a:00:00:01");

@@ -59,7 +59,7 @@ type Chain = (&'static str, Option<&'static str>, Vec<String>);
 
 fn chains(node: &NodeView) -> Vec<Chain> {
     let mut chains = translation(node);
-    chains.extend(refusing(node));
+    chains.extend(rejection(node));
     chains.extend(forwarding(node));
     chains
 }
@@ -122,7 +122,7 @@ fn translation(node: &NodeView) -> Vec<Chain> {
 }
 
 /// The chains that reject or drop service traffic that no table translated. They run after all NAT chains.
-fn refusing(node: &NodeView) -> Vec<Chain> {
+fn rejection(node: &NodeView) -> Vec<Chain> {
     let (bridge, cluster) = (&node.bridge, node.cluster_cidr);
     let services = node.service_cidr;
     vec![

@@ -12,8 +12,8 @@ use rustix::net::netlink::NETFILTER;
 
 use super::NodeView;
 use super::netlink::{
-    ACKNOWLEDGE, ALL, ANSWER, DONE, FILTERING, REQUEST, Socket, acknowledged, attribute, message,
-    messages, put,
+    ACKNOWLEDGE, DONE, DUMP, NFGENMSG, NLMSG_ERROR, REQUEST, Socket, acknowledged, attribute,
+    message, messages, put,
 };
 use crate::catalog::{Catalog, Port, Protocol, Reach, Service, ServiceKey};
 
@@ -40,11 +40,11 @@ const DESTINATION_PORT: u16 = 3;
 const TCP: u8 = 6;
 const UDP: u8 = 17;
 /// `IPS_SEEN_REPLY`: the status bit that is set once the flow has seen a reply.
-const ANSWERED: u32 = 1 << 1;
+const SEEN_REPLY: u32 = 1 << 1;
 
 /// A service port that may have stale conntrack entries: its addresses and ports, and its current backends.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct LeftPort {
+pub(super) struct ChangedPort {
     protocol: u8,
     addresses: Vec<Ipv4Addr>,
     port: u16,
@@ -56,22 +56,22 @@ pub(super) struct LeftPort {
 ///
 /// A TCP port is included only if it lost an endpoint abruptly. Scanning conntrack is slow, and an endpoint that
 /// terminates gracefully keeps responding.
-pub(super) fn left_ports<'a>(
+pub(super) fn changed_ports<'a>(
     before: Option<&Catalog>,
     now: &Catalog,
     services: impl Iterator<Item = &'a ServiceKey>,
-) -> Vec<LeftPort> {
+) -> Vec<ChangedPort> {
     let mut found = Vec::new();
     for key in services {
         let then = before.and_then(|before| before.service(key));
         for service in then.into_iter().chain(now.service(key)) {
             let left = |port: &&Port| match port.protocol {
                 Protocol::Udp => true,
-                Protocol::Tcp => before.is_some_and(|before| loses(before, now, key, port)),
+                Protocol::Tcp => before.is_some_and(|before| lost_backend(before, now, key, port)),
                 Protocol::Sctp => false,
             };
             let ports = service.ports.iter().filter(left);
-            found.extend(ports.filter_map(|port| left_port(now, service, port)));
+            found.extend(ports.filter_map(|port| changed_port(now, service, port)));
         }
     }
     found.dedup();
@@ -79,7 +79,7 @@ pub(super) fn left_ports<'a>(
 }
 
 /// Whether the port lost a backend that is not marked as terminating.
-fn loses(before: &Catalog, now: &Catalog, key: &ServiceKey, port: &Port) -> bool {
+fn lost_backend(before: &Catalog, now: &Catalog, key: &ServiceKey, port: &Port) -> bool {
     let served = before.backends(key, port);
     let serves = now.backends(key, port);
     let leaves = |address: IpAddr| {
@@ -91,7 +91,7 @@ fn loses(before: &Catalog, now: &Catalog, key: &ServiceKey, port: &Port) -> bool
         .any(|backend| !serves.contains(backend) && !leaves(backend.address))
 }
 
-fn left_port(now: &Catalog, service: &Service, port: &Port) -> Option<LeftPort> {
+fn changed_port(now: &Catalog, service: &Service, port: &Port) -> Option<ChangedPort> {
     let Reach::ClusterIp(inside) = &service.reach else {
         return None;
     };
@@ -105,7 +105,7 @@ fn left_port(now: &Catalog, service: &Service, port: &Port) -> Option<LeftPort> 
         None => Vec::new(),
     };
     let backends = backends.iter();
-    Some(LeftPort {
+    Some(ChangedPort {
         protocol: match port.protocol {
             Protocol::Tcp => TCP,
             Protocol::Udp => UDP,
@@ -127,15 +127,15 @@ fn left_port(now: &Catalog, service: &Service, port: &Port) -> Option<LeftPort> 
 /// Ports whose stale entries are not deleted yet. They stay here until the deletion succeeds.
 #[derive(Debug, Default)]
 pub(super) struct Pending {
-    ports: Vec<LeftPort>,
+    ports: Vec<ChangedPort>,
     failing: bool,
 }
 
 impl Pending {
     /// Adds ports, replacing older records of the same ports. An old backend list would make the flows of new backends
     /// look stale.
-    pub(super) fn add(&mut self, ports: Vec<LeftPort>) {
-        let identity = |one: &LeftPort| {
+    pub(super) fn add(&mut self, ports: Vec<ChangedPort>) {
+        let identity = |one: &ChangedPort| {
             let ways = (one.addresses.clone(), one.port, one.node_port);
             (one.protocol, ways)
         };
@@ -149,16 +149,16 @@ impl Pending {
     }
 
     /// Deletes the stale entries of all pending ports. On failure the ports stay pending.
-    pub(super) async fn forget(&mut self, node: &NodeView) {
+    pub(super) async fn delete_stale(&mut self, node: &NodeView) {
         if !self.ports.is_empty() {
-            let forgotten = forget(node, &self.ports).await;
-            self.note(forgotten);
+            let deleted = delete_stale(node, &self.ports).await;
+            self.record_result(deleted);
         }
     }
 
-    fn note(&mut self, forgotten: io::Result<usize>) {
-        let failed_before = std::mem::replace(&mut self.failing, forgotten.is_err());
-        match forgotten {
+    fn record_result(&mut self, deleted: io::Result<usize>) {
+        let failed_before = std::mem::replace(&mut self.failing, deleted.is_err());
+        match deleted {
             Ok(count) => {
                 self.ports.clear();
                 if count > 0 {
@@ -188,7 +188,7 @@ pub(super) struct Direction {
 /// while the port had no backends.
 pub(super) fn is_stale(
     node: &NodeView,
-    ports: &[LeftPort],
+    ports: &[ChangedPort],
     original: Direction,
     reply: Direction,
 ) -> bool {
@@ -207,15 +207,15 @@ pub(super) fn is_stale(
 }
 
 /// Deletes the stale entries and returns their number.
-async fn forget(node: &NodeView, ports: &[LeftPort]) -> io::Result<usize> {
+async fn delete_stale(node: &NodeView, ports: &[ChangedPort]) -> io::Result<usize> {
     let mut socket = Socket::open(Some(NETFILTER), 0)?;
-    socket.send(&message(GET, REQUEST | ALL, &FILTERING))?;
+    socket.send(&message(GET, REQUEST | DUMP, &NFGENMSG))?;
     let mut stale = Vec::new();
     'all: loop {
         for message in messages(socket.receive().await?) {
             match message.kind {
                 DONE => break 'all,
-                ANSWER => acknowledged(message.body)?,
+                NLMSG_ERROR => acknowledged(message.body)?,
                 ENTRY => stale.extend(deletion(node, ports, message.body)),
                 _ => {}
             }
@@ -223,8 +223,8 @@ async fn forget(node: &NodeView, ports: &[LeftPort]) -> io::Result<usize> {
     }
     for request in &stale {
         socket.send(&message(DELETE, REQUEST | ACKNOWLEDGE, request))?;
-        for answer in messages(socket.receive().await?) {
-            match acknowledged(answer.body) {
+        for response in messages(socket.receive().await?) {
+            match acknowledged(response.body) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 other => other?,
             }
@@ -234,16 +234,16 @@ async fn forget(node: &NodeView, ports: &[LeftPort]) -> io::Result<usize> {
 }
 
 /// The request that deletes an entry, if the entry is stale.
-fn deletion(node: &NodeView, ports: &[LeftPort], body: &[u8]) -> Option<Vec<u8>> {
-    let all = body.get(FILTERING.len()..)?;
+fn deletion(node: &NodeView, ports: &[ChangedPort], body: &[u8]) -> Option<Vec<u8>> {
+    let all = body.get(NFGENMSG.len()..)?;
     let original = attribute(all, ORIGINAL)?;
     let there = direction(original)?;
     if !is_stale(node, ports, there, direction(attribute(all, REPLY)?)?)
-        || there.protocol == TCP && is_answered(all)
+        || there.protocol == TCP && has_seen_reply(all)
     {
         return None;
     }
-    let mut request = FILTERING.to_vec();
+    let mut request = NFGENMSG.to_vec();
     put(&mut request, ORIGINAL, true, original);
     for kind in [ID, ZONE] {
         if let Some(value) = attribute(all, kind) {
@@ -254,9 +254,9 @@ fn deletion(node: &NodeView, ports: &[LeftPort], body: &[u8]) -> Option<Vec<u8>>
 }
 
 /// Whether the flow has seen a reply. Assumes so if the status is missing.
-fn is_answered(all: &[u8]) -> bool {
+fn has_seen_reply(all: &[u8]) -> bool {
     let status = attribute(all, STATUS).and_then(|bytes| bytes.try_into().ok());
-    status.is_none_or(|bytes| u32::from_be_bytes(bytes) & ANSWERED != 0)
+    status.is_none_or(|bytes| u32::from_be_bytes(bytes) & SEEN_REPLY != 0)
 }
 
 /// Parses a TCP or UDP tuple. Returns `None` for other protocols.
@@ -285,10 +285,10 @@ fn direction(bytes: &[u8]) -> Option<Direction> {
 mod tests {
     use std::io;
 
-    use super::{LeftPort, Pending};
+    use super::{ChangedPort, Pending};
 
-    fn port(number: u16, backend: u8) -> LeftPort {
-        LeftPort {
+    fn port(number: u16, backend: u8) -> ChangedPort {
+        ChangedPort {
             protocol: super::UDP,
             addresses: vec![[10, 43, 0, 9].into()],
             port: number,
@@ -301,7 +301,7 @@ mod tests {
     fn what_the_kernel_would_not_forget_is_kept_until_it_does() {
         let mut pending = Pending::default();
         pending.add(vec![port(53, 2), port(54, 2)]);
-        pending.note(Err(io::ErrorKind::OutOfMemory.into()));
+        pending.record_result(Err(io::ErrorKind::OutOfMemory.into()));
         assert_eq!(pending.ports, [port(53, 2), port(54, 2)]);
         pending.add(vec![port(53, 3)]);
         assert_eq!(
@@ -309,7 +309,7 @@ mod tests {
             [port(54, 2), port(53, 3)],
             "who serves it now counts"
         );
-        pending.note(Ok(1));
+        pending.record_result(Ok(1));
         assert!(pending.is_empty());
     }
 }

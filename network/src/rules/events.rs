@@ -8,7 +8,7 @@ use rustix::net::netlink::NETFILTER;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use super::netlink::{self, FILTERING, IPV4, Message, Socket, attribute, messages};
+use super::netlink::{self, IPV4, Message, NFGENMSG, Socket, attribute, messages};
 use super::text::STAMP;
 
 /// The netlink multicast group for nftables changes, as a bit mask.
@@ -38,12 +38,12 @@ pub(super) struct Stamp {
     pub(super) number: u32,
 }
 
-/// Counts external changes to `table` in `others` until the future is dropped. Lost notifications count as one change.
-pub(super) async fn watch(table: String, epoch: u32, others: watch::Sender<u64>) {
+/// Counts external changes to `table` in `external_changes` until the future is dropped. Lost notifications count as one change.
+pub(super) async fn watch(table: String, epoch: u32, external_changes: watch::Sender<u64>) {
     let mut reader = Reader::new(table, epoch);
     let mut failing = false;
     loop {
-        let error = match listen(&mut reader, &others, &mut failing).await {
+        let error = match listen(&mut reader, &external_changes, &mut failing).await {
             Ok(()) => return,
             Err(error) => error,
         };
@@ -51,14 +51,14 @@ pub(super) async fn watch(table: String, epoch: u32, others: watch::Sender<u64>)
             tracing::warn!(%error, "cannot subscribe to nftables changes; will retry");
         }
         sleep(RETRY).await;
-        others.send_modify(|count| *count += 1);
+        external_changes.send_modify(|count| *count += 1);
     }
 }
 
-/// Processes notifications. Returns `Ok` once `others` has no receivers.
+/// Processes notifications. Returns `Ok` once `external_changes` has no receivers.
 async fn listen(
     reader: &mut Reader,
-    others: &watch::Sender<u64>,
+    external_changes: &watch::Sender<u64>,
     failing: &mut bool,
 ) -> io::Result<()> {
     let mut socket = Socket::open(Some(NETFILTER), CHANGES)?;
@@ -70,9 +70,9 @@ async fn listen(
             Err(error) => return Err(error),
         };
         if found > 0 {
-            others.send_modify(|count| *count += found);
+            external_changes.send_modify(|count| *count += found);
         }
-        if others.is_closed() {
+        if external_changes.is_closed() {
             return Ok(());
         }
     }
@@ -105,15 +105,15 @@ impl Reader {
 
     /// Processes messages, and returns how many external changes to the table they complete.
     pub(super) fn read(&mut self, bytes: &[u8]) -> u64 {
-        let mut others = 0;
+        let mut external_changes = 0;
         for message in messages(bytes).filter(|message| message.kind >> 8 == NFTABLES) {
             if message.kind & 0xff == END_OF_CHANGE {
-                others += u64::from(self.end());
+                external_changes += u64::from(self.end());
             } else {
                 self.take(message);
             }
         }
-        others
+        external_changes
     }
 
     /// Ends the current transaction. Returns whether it was an external change to the table.
@@ -133,7 +133,7 @@ impl Reader {
     }
 
     fn take(&mut self, message: Message<'_>) {
-        let table = attribute(message.attributes(FILTERING.len()), TABLE);
+        let table = attribute(message.attributes(NFGENMSG.len()), TABLE);
         if message.family() != Some(IPV4) || table.map(text) != Some(self.table.as_bytes()) {
             return;
         }
@@ -146,7 +146,7 @@ impl Reader {
 
 /// Extracts the stamp, if the message adds an element to the stamp set.
 fn stamp(message: Message<'_>) -> Option<Stamp> {
-    let all = message.attributes(FILTERING.len());
+    let all = message.attributes(NFGENMSG.len());
     if text(attribute(all, SET)?) != STAMP.as_bytes() {
         return None;
     }
@@ -169,11 +169,11 @@ mod tests {
         ELEMENT, ELEMENTS, END_OF_CHANGE, KEY, NEW_ELEMENT, NFTABLES, Reader, SET, STAMP, TABLE,
         VALUE,
     };
-    use crate::rules::netlink::{FILTERING, message, put};
+    use crate::rules::netlink::{NFGENMSG, message, put};
 
     /// A message about something in a table.
     fn about(table: &str, of: u16, more: &[u8]) -> Vec<u8> {
-        let mut body = FILTERING.to_vec();
+        let mut body = NFGENMSG.to_vec();
         put(&mut body, TABLE, false, format!("{table}\0").as_bytes());
         body.extend(more);
         message(NFTABLES << 8 | of, 0, &body)
@@ -216,7 +216,7 @@ mod tests {
         ];
         let mut reader = Reader::new("skiff-n1".to_owned(), 7);
         for (case, bytes, expected) in cases {
-            let end = message(NFTABLES << 8 | END_OF_CHANGE, 0, &FILTERING);
+            let end = message(NFTABLES << 8 | END_OF_CHANGE, 0, &NFGENMSG);
             assert_eq!(reader.read(&[bytes, end].concat()), expected, "{case}");
         }
     }

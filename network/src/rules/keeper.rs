@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::conntrack::{self, Pending};
 use super::events::{self, Stamp};
-use super::{Failed, NodeView, Policies, Table, diff, nft, ports, text};
+use super::{NftError, NodeView, Policies, Table, diff, nft, ports, text};
 use crate::catalog::Catalog;
 
 /// Delay before retrying a failed update.
@@ -25,7 +25,7 @@ const RESTORE_EVERY: Duration = Duration::from_secs(1);
 const BYPASSED: &str = "network policies do not apply to traffic between pods on this node: run `modprobe br_netfilter`";
 
 /// Keeps a node's nftables rules in sync.
-pub struct Keeper {
+pub struct RuleSyncer {
     /// The node that the rules are for.
     pub node: NodeView,
     /// The services and endpoints.
@@ -40,22 +40,22 @@ pub struct Keeper {
     pub state: watch::Sender<Result<(), String>>,
 }
 
-impl Keeper {
+impl RuleSyncer {
     /// Syncs the rules until the future is dropped. Changes nothing until services and policies are loaded, so the
     /// rules of an earlier agent stay in effect until then.
     pub async fn run(self) {
         let epoch = epoch();
-        let (tell, others) = watch::channel(0);
+        let (tell, external_changes) = watch::channel(0);
         let table = text::bare_name(&self.node.table);
         let mut listening = JoinSet::new();
         listening.spawn(events::watch(table, epoch, tell));
-        listening.spawn(ports::keep(self.node.bridge.clone()));
-        let mut work = Work {
-            keeper: self,
+        listening.spawn(ports::enable_hairpin(self.node.bridge.clone()));
+        let mut work = SyncLoop {
+            syncer: self,
             held: None,
             stamp: Stamp { epoch, number: 0 },
             pending: Pending::default(),
-            others,
+            external_changes,
         };
         work.run().await;
     }
@@ -64,18 +64,18 @@ impl Keeper {
 /// Removes a node's table ([`NodeView::table`]). Succeeds if it does not exist.
 ///
 /// # Errors
-/// [`Failed`] if `nft` fails.
-pub async fn remove(table: &str) -> Result<(), Failed> {
+/// [`NftError`] if `nft` fails.
+pub async fn remove(table: &str) -> Result<(), NftError> {
     nft::apply(&text::removal(table)).await
 }
 
 /// The names of all tables of the `ip` family. Empty if `nft` is not installed.
 ///
 /// # Errors
-/// [`Failed`] if `nft` fails.
-pub async fn tables() -> Result<Vec<String>, Failed> {
-    let listed = match nft::ask(&["list", "tables", "ip"]).await {
-        Err(Failed::Missing) => return Ok(Vec::new()),
+/// [`NftError`] if `nft` fails.
+pub async fn tables() -> Result<Vec<String>, NftError> {
+    let listed = match nft::query(&["list", "tables", "ip"]).await {
+        Err(NftError::Missing) => return Ok(Vec::new()),
         listed => listed?,
     };
     let names = listed
@@ -85,24 +85,24 @@ pub async fn tables() -> Result<Vec<String>, Failed> {
 }
 
 /// The table that was applied last, and the inputs from which it was built.
-struct Held {
+struct AppliedTable {
     table: Table,
     catalog: Arc<Catalog>,
     policies: Arc<Policies>,
 }
 
-struct Work {
-    keeper: Keeper,
+struct SyncLoop {
+    syncer: RuleSyncer,
     /// `None` if the state of the kernel's table is unknown.
-    held: Option<Held>,
+    held: Option<AppliedTable>,
     stamp: Stamp,
     /// Ports with stale conntrack entries that are not deleted yet.
     pending: Pending,
     /// Counts changes to the table by other programs.
-    others: watch::Receiver<u64>,
+    external_changes: watch::Receiver<u64>,
 }
 
-impl Work {
+impl SyncLoop {
     async fn run(&mut self) {
         let mut restored = None;
         loop {
@@ -113,19 +113,19 @@ impl Work {
                     "waiting for services and policies before applying the nftables rules"
                 );
             } else {
-                self.tell(passed.map(drop));
+                self.report(passed.map(drop));
             }
             tokio::select! {
-                changed = self.keeper.catalog.changed() => if changed.is_err() { return },
-                Ok(()) = self.keeper.policies.changed() => {}
-                Ok(()) = self.others.changed() => self.distrust(&mut restored).await,
+                changed = self.syncer.catalog.changed() => if changed.is_err() { return },
+                Ok(()) = self.syncer.policies.changed() => {}
+                Ok(()) = self.external_changes.changed() => self.invalidate(&mut restored).await,
                 () = sleep(RETRY), if retry => {}
             }
         }
     }
 
     /// Handles an external change: discards the cached table, so that the next pass replaces the whole table.
-    async fn distrust(&mut self, restored: &mut Option<Instant>) {
+    async fn invalidate(&mut self, restored: &mut Option<Instant>) {
         if self.held.take().is_none() {
             return;
         }
@@ -134,13 +134,13 @@ impl Work {
             sleep_until(last + RESTORE_EVERY).await;
         }
         *restored = Some(Instant::now());
-        self.others.mark_unchanged();
+        self.external_changes.mark_unchanged();
     }
 
     /// Applies the current catalog and policies. Returns `false` if they are not loaded yet.
-    async fn pass(&mut self) -> Result<bool, Failed> {
-        let catalog = self.keeper.catalog.borrow_and_update().clone();
-        let policies = self.keeper.policies.borrow_and_update().clone();
+    async fn pass(&mut self) -> Result<bool, NftError> {
+        let catalog = self.syncer.catalog.borrow_and_update().clone();
+        let policies = self.syncer.policies.borrow_and_update().clone();
         if !catalog.synced || !policies.known {
             return Ok(false);
         }
@@ -151,9 +151,9 @@ impl Work {
             }
             None => self.replace(catalog.clone(), policies.clone()).await?,
         }
-        self.keeper.enforced.send_replace(Some(policies));
+        self.syncer.enforced.send_replace(Some(policies));
         let revision = catalog.revision;
-        self.keeper
+        self.syncer
             .applied
             .send_if_modified(|applied| std::mem::replace(applied, revision) != revision);
         Ok(true)
@@ -161,10 +161,10 @@ impl Work {
 
     async fn change(
         &mut self,
-        held: Held,
+        held: AppliedTable,
         catalog: Arc<Catalog>,
         policies: Arc<Policies>,
-    ) -> Result<(), Failed> {
+    ) -> Result<(), NftError> {
         let mut wanted = held.table.clone();
         let changed = catalog.changed_since(&held.catalog);
         for key in &changed {
@@ -175,12 +175,12 @@ impl Work {
         }
         let changes = diff(&held.table, &wanted);
         if !changes.is_empty() {
-            let table = Arc::clone(&self.keeper.node.table);
+            let table = Arc::clone(&self.syncer.node.table);
             self.apply(text::transaction(&table, &changes)).await?;
         }
-        let ports = conntrack::left_ports(Some(&held.catalog), &catalog, changed.iter());
+        let ports = conntrack::changed_ports(Some(&held.catalog), &catalog, changed.iter());
         self.pending.add(ports);
-        self.pending.forget(&self.keeper.node).await;
+        self.pending.delete_stale(&self.syncer.node).await;
         self.hold(wanted, catalog, policies);
         Ok(())
     }
@@ -189,45 +189,45 @@ impl Work {
         &mut self,
         catalog: Arc<Catalog>,
         policies: Arc<Policies>,
-    ) -> Result<(), Failed> {
-        let table = super::table(&catalog, &self.keeper.node, &policies);
-        self.apply(text::whole(&table)).await?;
+    ) -> Result<(), NftError> {
+        let table = super::table(&catalog, &self.syncer.node, &policies);
+        self.apply(text::replace_table(&table)).await?;
         let all = catalog.services().map(|service| &service.key);
-        let ports = conntrack::left_ports(None, &catalog, all);
+        let ports = conntrack::changed_ports(None, &catalog, all);
         self.pending.add(ports);
-        self.pending.forget(&self.keeper.node).await;
+        self.pending.delete_stale(&self.syncer.node).await;
         self.hold(table, catalog, policies);
         Ok(())
     }
 
     fn hold(&mut self, table: Table, catalog: Arc<Catalog>, policies: Arc<Policies>) {
-        self.held = Some(Held {
+        self.held = Some(AppliedTable {
             table,
             catalog,
             policies,
         });
     }
 
-    async fn apply(&mut self, mut text: String) -> Result<(), Failed> {
+    async fn apply(&mut self, mut text: String) -> Result<(), NftError> {
         self.stamp.number += 1;
-        text.push_str(&text::stamp(&self.keeper.node.table, self.stamp));
+        text.push_str(&text::stamp(&self.syncer.node.table, self.stamp));
         nft::apply(&text).await
     }
 
     /// Whether policies exist and traffic within the bridge bypasses them.
     fn is_bypassed(&self) -> bool {
-        let node = &self.keeper.node;
-        node.same_bridge_masquerade && !self.keeper.policies.borrow().is_empty()
+        let node = &self.syncer.node;
+        node.same_bridge_masquerade && !self.syncer.policies.borrow().is_empty()
     }
 
     /// Publishes the result of a pass, and logs it if it changed.
-    fn tell(&self, passed: Result<(), Failed>) {
+    fn report(&self, passed: Result<(), NftError>) {
         let now = match passed {
-            Err(error) => Err(in_words(&error)),
+            Err(error) => Err(with_source(&error)),
             Ok(()) if self.is_bypassed() => Err(BYPASSED.to_owned()),
             Ok(()) => Ok(()),
         };
-        self.keeper.state.send_if_modified(|state| {
+        self.syncer.state.send_if_modified(|state| {
             if *state == now {
                 return false;
             }
@@ -244,7 +244,7 @@ impl Work {
 }
 
 /// Formats an error with its source.
-fn in_words(error: &Failed) -> String {
+fn with_source(error: &NftError) -> String {
     match error.source() {
         Some(source) => format!("{error}: {source}"),
         None => error.to_string(),

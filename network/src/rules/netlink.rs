@@ -9,7 +9,7 @@ use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, 
 use tokio::io::unix::AsyncFd;
 
 /// Size of the socket's kernel buffer. A change of 10,000 endpoints produces several megabytes of notifications.
-const KEPT_BYTES: usize = 16 << 20;
+const SOCKET_BUFFER_BYTES: usize = 16 << 20;
 
 /// Size of the read buffer. Dumps arrive in chunks of at most 32 KB, but a single notification can be larger.
 const RECEIVED_BYTES_MAX: usize = 256 << 10;
@@ -19,11 +19,11 @@ const HEADER: usize = 16;
 /// Alignment of messages and attributes.
 const ALIGN: usize = 4;
 /// Generic message types: `NLMSG_ERROR` (also used as acknowledgement) and `NLMSG_DONE`.
-pub(super) const ANSWER: u16 = 2;
+pub(super) const NLMSG_ERROR: u16 = 2;
 pub(super) const DONE: u16 = 3;
 /// Message flags: `NLM_F_REQUEST`, `NLM_F_DUMP` and `NLM_F_ACK`.
 pub(super) const REQUEST: u16 = 1;
-pub(super) const ALL: u16 = 0x300;
+pub(super) const DUMP: u16 = 0x300;
 pub(super) const ACKNOWLEDGE: u16 = 4;
 /// Mask for an attribute's type. The other bits are flags.
 const ATTRIBUTE_TYPE: u16 = 0x3fff;
@@ -33,7 +33,7 @@ const NESTED: u16 = 0x8000;
 /// `AF_INET`, which equals `NFPROTO_IPV4`.
 pub(super) const IPV4: u8 = 2;
 /// The `nfgenmsg` header that starts every netfilter message body: family, version and resource ID.
-pub(super) const FILTERING: [u8; 4] = [IPV4, 0, 0, 0];
+pub(super) const NFGENMSG: [u8; 4] = [IPV4, 0, 0, 0];
 
 /// A non-blocking netlink socket.
 pub(super) struct Socket {
@@ -50,7 +50,7 @@ impl Socket {
             SocketFlags::CLOEXEC | SocketFlags::NONBLOCK,
             protocol,
         )?;
-        if let Err(error) = sockopt::set_socket_recv_buffer_size_force(&fd, KEPT_BYTES) {
+        if let Err(error) = sockopt::set_socket_recv_buffer_size_force(&fd, SOCKET_BUFFER_BYTES) {
             tracing::debug!(%error, "cannot enlarge the netlink receive buffer");
         }
         rustix::net::bind(&fd, &SocketAddrNetlink::new(0, groups))?;
@@ -103,9 +103,9 @@ impl<'a> Message<'a> {
         self.body.first().copied()
     }
 
-    /// The attributes, which follow a fixed header of `behind` bytes.
-    pub(super) fn attributes(&self, behind: usize) -> &'a [u8] {
-        self.body.get(behind..).unwrap_or_default()
+    /// The attributes, which follow a fixed header of `header_len` bytes.
+    pub(super) fn attributes(&self, header_len: usize) -> &'a [u8] {
+        self.body.get(header_len..).unwrap_or_default()
     }
 }
 

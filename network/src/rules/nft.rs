@@ -15,11 +15,11 @@ const TIME_MAX: Duration = Duration::from_secs(30);
 const PROGRAMS: [&str; 3] = ["nft", "/usr/sbin/nft", "/sbin/nft"];
 
 /// Maximum characters of `nft`'s error output to report. It prints three lines per invalid statement.
-const WORDS_MAX: usize = 600;
+const ERROR_CHARS_MAX: usize = 600;
 
 /// Why running `nft` failed.
 #[derive(Debug, thiserror::Error)]
-pub enum Failed {
+pub enum NftError {
     /// `nft` is not installed.
     #[error("the program nft is not installed (on Debian: apt-get install nftables)")]
     Missing,
@@ -28,10 +28,10 @@ pub enum Failed {
     Start(#[source] io::Error),
     /// Writing to `nft` or reading its output failed.
     #[error("communicate with nft")]
-    Talk(#[source] io::Error),
+    Io(#[source] io::Error),
     /// `nft` timed out.
     #[error("nft did not finish within {} s", TIME_MAX.as_secs())]
-    Slow,
+    TimedOut,
     /// `nft` exited with an error. Holds its message.
     #[error("nft: {0}")]
     Refused(String),
@@ -40,16 +40,16 @@ pub enum Failed {
 /// Runs `nft` with the given arguments and returns its output.
 ///
 /// # Errors
-/// [`Failed`] if it cannot run, times out or exits with an error.
-pub(super) async fn ask(question: &[&str]) -> Result<String, Failed> {
-    let child = start(question)?;
+/// [`NftError`] if it cannot run, times out or exits with an error.
+pub(super) async fn query(args: &[&str]) -> Result<String, NftError> {
+    let child = start(args)?;
     let output = timeout(TIME_MAX, child.wait_with_output());
     let output = output
         .await
-        .map_err(|_| Failed::Slow)?
-        .map_err(Failed::Talk)?;
+        .map_err(|_| NftError::TimedOut)?
+        .map_err(NftError::Io)?;
     if !output.status.success() {
-        return Err(Failed::Refused(words(&output)));
+        return Err(NftError::Refused(error_text(&output)));
     }
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
@@ -57,26 +57,28 @@ pub(super) async fn ask(question: &[&str]) -> Result<String, Failed> {
 /// Applies an nft script.
 ///
 /// # Errors
-/// [`Failed`] if `nft` fails. After [`Failed::Slow`] and [`Failed::Talk`], the script may still have been applied.
-pub(super) async fn apply(text: &str) -> Result<(), Failed> {
+/// [`NftError`] if `nft` fails. After [`NftError::TimedOut`] and [`NftError::Io`], the script may still have been applied.
+pub(super) async fn apply(text: &str) -> Result<(), NftError> {
     let mut child = start(&["-f", "-"])?;
     let stdin = child.stdin.take();
-    let tell = async {
+    let write_script = async {
         if let Some(mut stdin) = stdin {
             stdin.write_all(text.as_bytes()).await?;
         }
         Ok::<(), io::Error>(())
     };
-    let both = async { tokio::join!(tell, child.wait_with_output()) };
-    let (told, output) = timeout(TIME_MAX, both).await.map_err(|_| Failed::Slow)?;
-    let output = output.map_err(Failed::Talk)?;
+    let both = async { tokio::join!(write_script, child.wait_with_output()) };
+    let (written, output) = timeout(TIME_MAX, both)
+        .await
+        .map_err(|_| NftError::TimedOut)?;
+    let output = output.map_err(NftError::Io)?;
     if !output.status.success() {
-        return Err(Failed::Refused(words(&output)));
+        return Err(NftError::Refused(error_text(&output)));
     }
-    told.map_err(Failed::Talk)
+    written.map_err(NftError::Io)
 }
 
-fn start(args: &[&str]) -> Result<Child, Failed> {
+fn start(args: &[&str]) -> Result<Child, NftError> {
     for program in PROGRAMS {
         let child = Command::new(program)
             .args(args)
@@ -87,17 +89,17 @@ fn start(args: &[&str]) -> Result<Child, Failed> {
             .spawn();
         match child {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            other => return other.map_err(Failed::Start),
+            other => return other.map_err(NftError::Start),
         }
     }
-    Err(Failed::Missing)
+    Err(NftError::Missing)
 }
 
 /// The error output of `nft` on one line, or its exit status if it printed nothing.
-fn words(output: &Output) -> String {
+fn error_text(output: &Output) -> String {
     let text = String::from_utf8_lossy(&output.stderr);
     let line: Vec<&str> = text.split_whitespace().collect();
-    let line: String = line.join(" ").chars().take(WORDS_MAX).collect();
+    let line: String = line.join(" ").chars().take(ERROR_CHARS_MAX).collect();
     if line.is_empty() {
         return output.status.to_string();
     }

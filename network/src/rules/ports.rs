@@ -9,15 +9,15 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::netlink::{
-    ACKNOWLEDGE, ALL, ANSWER, Message, REQUEST, Socket, acknowledged, attribute, message, messages,
-    put, u32_at,
+    ACKNOWLEDGE, DUMP, Message, NLMSG_ERROR, REQUEST, Socket, acknowledged, attribute, message,
+    messages, put, u32_at,
 };
 
 /// The netlink multicast group for link changes (`RTMGRP_LINK`).
 const LINKS: u32 = 1;
 /// Link message types: `RTM_NEWLINK`, `RTM_DELLINK`, `RTM_GETLINK` and `RTM_SETLINK`.
 const NEW: u16 = 16;
-const GONE: u16 = 17;
+const DELETED: u16 = 17;
 const GET: u16 = 18;
 const SET: u16 = 19;
 /// Attributes of a link (`IFLA_*`) and of a bridge port (`IFLA_BRPORT_MODE`).
@@ -35,7 +35,7 @@ const LINK: usize = 16;
 const RETRY: Duration = Duration::from_secs(5);
 
 /// Enables hairpin mode on existing and new ports of the bridge until the future is dropped.
-pub(super) async fn keep(bridge: Arc<str>) {
+pub(super) async fn enable_hairpin(bridge: Arc<str>) {
     let mut failing = false;
     loop {
         let error = match listen(&bridge, &mut failing).await {
@@ -51,14 +51,14 @@ pub(super) async fn keep(bridge: Arc<str>) {
 
 async fn listen(bridge: &str, failing: &mut bool) -> io::Result<()> {
     let mut socket = Socket::open(None, LINKS)?;
-    socket.send(&message(GET, REQUEST | ALL, &[0; LINK]))?;
+    socket.send(&message(GET, REQUEST | DUMP, &[0; LINK]))?;
     *failing = false;
     let mut ports = Ports::new(bridge);
     loop {
         let mut new = Vec::new();
         for message in messages(socket.receive().await?) {
             match message.kind {
-                ANSWER => absent_is_fine(acknowledged(message.body))?,
+                NLMSG_ERROR => ignore_removed_port(acknowledged(message.body))?,
                 _ => new.extend(ports.take(message)),
             }
         }
@@ -69,9 +69,9 @@ async fn listen(bridge: &str, failing: &mut bool) -> io::Result<()> {
 }
 
 /// Ignores the errors that occur if a port is removed before the request arrives.
-fn absent_is_fine(answer: io::Result<()>) -> io::Result<()> {
+fn ignore_removed_port(result: io::Result<()>) -> io::Result<()> {
     let gone = [rustix::io::Errno::NODEV, rustix::io::Errno::OPNOTSUPP].map(|no| no.raw_os_error());
-    match answer {
+    match result {
         Err(error) if error.raw_os_error().is_some_and(|no| gone.contains(&no)) => Ok(()),
         other => other,
     }
@@ -95,7 +95,7 @@ struct Ports {
     /// For each link that is a bridge port, the index of its bridge.
     masters: BTreeMap<u32, u32>,
     /// Ports for which hairpin mode has been requested.
-    told: BTreeSet<u32>,
+    configured: BTreeSet<u32>,
 }
 
 impl Ports {
@@ -104,20 +104,20 @@ impl Ports {
             name: bridge.as_bytes().to_vec(),
             bridge: None,
             masters: BTreeMap::new(),
-            told: BTreeSet::new(),
+            configured: BTreeSet::new(),
         }
     }
 
     /// Processes a link message and returns the new ports that need hairpin mode.
     fn take(&mut self, message: Message<'_>) -> Vec<u32> {
-        let known = matches!(message.kind, NEW | GONE) && message.family() == Some(GENERAL);
+        let known = matches!(message.kind, NEW | DELETED) && message.family() == Some(GENERAL);
         let Some(link) = u32_at(message.body, 4).filter(|_| known) else {
             return Vec::new();
         };
         let all = message.attributes(LINK);
         let name = attribute(all, NAME).map(|name| name.strip_suffix(&[0]).unwrap_or(name));
         let master = attribute(all, MASTER).and_then(|master| u32_at(master, 0));
-        let gone = message.kind == GONE;
+        let gone = message.kind == DELETED;
         if name == Some(&self.name) {
             self.bridge = (!gone).then_some(link);
         }
@@ -132,15 +132,15 @@ impl Ports {
             .filter(ours)
             .map(|(link, _)| *link)
             .collect();
-        let new = now.difference(&self.told).copied().collect();
-        self.told = now;
+        let new = now.difference(&self.configured).copied().collect();
+        self.configured = now;
         new
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{GENERAL, GONE, LINK, MASTER, NAME, NEW, Ports, message, put};
+    use super::{DELETED, GENERAL, LINK, MASTER, NAME, NEW, Ports, message, put};
     use crate::rules::netlink::messages;
 
     fn link(kind: u16, number: u32, name: &str, master: Option<u32>) -> Vec<u8> {
@@ -176,13 +176,13 @@ mod tests {
             ("it moves here", link(NEW, 6, "veth6", Some(2)), vec![6]),
             ("a port leaves", link(NEW, 5, "veth5", None), vec![]),
             ("and returns", link(NEW, 5, "veth5", Some(2)), vec![5]),
-            ("a port is gone", link(GONE, 5, "veth5", Some(2)), vec![]),
+            ("a port is gone", link(DELETED, 5, "veth5", Some(2)), vec![]),
             (
                 "its number is used again",
                 link(NEW, 5, "veth9", Some(2)),
                 vec![5],
             ),
-            ("the bridge is gone", link(GONE, 2, "pods", None), vec![]),
+            ("the bridge is gone", link(DELETED, 2, "pods", None), vec![]),
             (
                 "a message that was cut off",
                 link(NEW, 7, "veth7", Some(2))[..18].to_vec(),
@@ -191,10 +191,10 @@ mod tests {
         ];
         let mut ports = Ports::new("pods");
         for (case, bytes, expected) in cases {
-            let told: Vec<u32> = messages(&bytes)
+            let configured: Vec<u32> = messages(&bytes)
                 .flat_map(|message| ports.take(message))
                 .collect();
-            assert_eq!(told, expected, "{case}");
+            assert_eq!(configured, expected, "{case}");
         }
     }
 }

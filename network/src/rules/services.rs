@@ -6,21 +6,21 @@ use std::time::Duration;
 
 use super::NodeView;
 use super::base::mark;
-use super::table::Pieces;
+use super::table::Fragment;
 use super::text::{self, HAIRPIN, NODE_PORTS, REFUSAL, SERVICES, UNSERVED, UNSERVED_NODE_PORTS};
 use crate::catalog::{Backend, Catalog, Port, Reach, Service};
 
 /// Maximum clients in an endpoint's session affinity set. Further clients get no affinity until entries expire.
-const KEPT_MAX: u32 = 65_536;
+const AFFINITY_CLIENTS_MAX: u32 = 65_536;
 
 /// The chains, sets and elements that implement a service on a node.
-pub(super) fn pieces(catalog: &Catalog, node: &NodeView, service: &Service) -> Pieces {
-    let mut pieces = Pieces::default();
+pub(super) fn pieces(catalog: &Catalog, node: &NodeView, service: &Service) -> Fragment {
+    let mut pieces = Fragment::default();
     let Reach::ClusterIp(addresses) = &service.reach else {
         return pieces;
     };
-    let words = [&service.key.namespace, &service.key.name];
-    if !words.iter().all(|word| text::is_name(word)) {
+    let names = [&service.key.namespace, &service.key.name];
+    if !names.iter().all(|part| text::is_name(part)) {
         // The API rejects such names. Check again, so that a name can never inject nft syntax.
         tracing::error!(service = %service.key, "skipping service: its name is not valid in nftables rules");
         return pieces;
@@ -28,11 +28,11 @@ pub(super) fn pieces(catalog: &Catalog, node: &NodeView, service: &Service) -> P
     for port in &service.ports {
         let all = targets(&catalog.backends(&service.key, port));
         let local = targets(&catalog.backends_on(&node.name, &service.key, port));
-        let at = At {
+        let at = PortBuilder {
             node,
             service,
             port,
-            name: format!("{}/{}/{}", service.key, port.protocol.word(), port.port),
+            name: format!("{}/{}/{}", service.key, port.protocol.as_str(), port.port),
             all: &all,
             local: &local,
         };
@@ -60,7 +60,7 @@ fn v4(address: IpAddr) -> Option<Ipv4Addr> {
 }
 
 /// Renders the rules of one service port on one node.
-struct At<'a> {
+struct PortBuilder<'a> {
     node: &'a NodeView,
     service: &'a Service,
     port: &'a Port,
@@ -71,14 +71,14 @@ struct At<'a> {
     local: &'a [Target],
 }
 
-impl At<'_> {
+impl PortBuilder<'_> {
     fn chain(&self, kind: &str) -> String {
         format!("{kind}/{}", self.name)
     }
 
     /// The protocol and port part of a map key, such as `tcp . 80`.
     fn protocol_and(&self, port: u16) -> String {
-        format!("{} . {port}", self.port.protocol.word())
+        format!("{} . {port}", self.port.protocol.as_str())
     }
 
     fn has_outside(&self) -> bool {
@@ -87,7 +87,7 @@ impl At<'_> {
     }
 
     /// Adds the map elements for the cluster IPs.
-    fn inside(&self, addresses: &[IpAddr], pieces: &mut Pieces) {
+    fn inside(&self, addresses: &[IpAddr], pieces: &mut Fragment) {
         let local_only = self.service.internal_local;
         let served = if local_only { self.local } else { self.all };
         for address in addresses.iter().copied().filter_map(v4) {
@@ -102,7 +102,7 @@ impl At<'_> {
     }
 
     /// Adds the map elements and the chain for the node port and the external IPs.
-    fn outside(&self, pieces: &mut Pieces) {
+    fn outside(&self, pieces: &mut Fragment) {
         if !self.has_outside() {
             return;
         }
@@ -166,7 +166,7 @@ impl At<'_> {
     }
 
     /// Adds the chains that choose an endpoint, but only those that are referenced.
-    fn endpoints(&self, pieces: &mut Pieces) {
+    fn endpoints(&self, pieces: &mut Fragment) {
         let all = !self.service.internal_local || self.has_outside();
         let of_outside = self.service.external_local && self.has_outside();
         let local = self.service.internal_local || of_outside;
@@ -175,7 +175,7 @@ impl At<'_> {
                 continue;
             }
             let rules = match self.service.affinity {
-                Some(time) => self.kept(time, targets, pieces),
+                Some(time) => self.affinity_rules(time, targets, pieces),
                 None => vec![self.choose(targets)],
             };
             pieces.chains.insert(self.chain(kind), rules);
@@ -190,7 +190,7 @@ impl At<'_> {
 
     /// The DNAT rule that picks one of `targets` at random.
     fn choose(&self, targets: &[Target]) -> String {
-        let protocol = self.port.protocol.word();
+        let protocol = self.port.protocol.as_str();
         if let [(address, port)] = targets {
             return format!("meta l4proto {protocol} dnat to {address}:{port}");
         }
@@ -203,7 +203,12 @@ impl At<'_> {
 
     /// The session affinity rules: send a known client to its previous endpoint; otherwise pick one at random and
     /// record it.
-    fn kept(&self, time: Duration, targets: &[Target], pieces: &mut Pieces) -> Vec<String> {
+    fn affinity_rules(
+        &self,
+        time: Duration,
+        targets: &[Target],
+        pieces: &mut Fragment,
+    ) -> Vec<String> {
         let seconds = time.as_secs();
         let mut rules = Vec::new();
         let end = |(address, port): &Target| format!("end/{}/{address}/{port}", self.name);
@@ -212,7 +217,7 @@ impl At<'_> {
             // The name includes the timeout, so that changing the timeout creates a new set.
             let set = format!("kept/{seconds}/{}/{address}/{port}", self.name);
             let of = format!(
-                "type ipv4_addr; flags dynamic, timeout; timeout {seconds}s; size {KEPT_MAX};"
+                "type ipv4_addr; flags dynamic, timeout; timeout {seconds}s; size {AFFINITY_CLIENTS_MAX};"
             );
             // Use two rules, so that DNAT still happens if the set is full and the update fails.
             let remember = format!("update @{set} {{ ip saddr }}");

@@ -22,7 +22,7 @@ pub(super) enum Owner {
 
 /// Identifies one element of a set or map.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Slot {
+pub(super) struct ElementKey {
     /// The set's name.
     pub(super) set: String,
     /// The element's key in nft syntax.
@@ -31,20 +31,22 @@ pub(super) struct Slot {
 
 /// The chains, sets and elements that one owner contributes to the table.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Pieces {
+pub(super) struct Fragment {
     /// The owner's chains and their rules.
     pub(super) chains: BTreeMap<String, Vec<String>>,
     /// The owner's sets and their types. A set name always has the same type.
     pub(super) sets: BTreeMap<String, String>,
     /// Elements of sets and maps. The value is empty for a set element.
-    pub(super) elements: BTreeMap<Slot, String>,
+    pub(super) elements: BTreeMap<ElementKey, String>,
 }
 
-impl Pieces {
+impl Fragment {
     /// Adds an element, unless its key is already present.
     pub(super) fn element(&mut self, set: &str, key: String, value: String) {
         let set = set.to_owned();
-        self.elements.entry(Slot { set, key }).or_insert(value);
+        self.elements
+            .entry(ElementKey { set, key })
+            .or_insert(value);
     }
 }
 
@@ -52,10 +54,10 @@ impl Pieces {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Table {
     pub(super) node: NodeView,
-    owners: OrdMap<Owner, Arc<Pieces>>,
+    owners: OrdMap<Owner, Arc<Fragment>>,
     /// Each owner's value for an element. If two services claim the same external address, the first by name wins, so
     /// that all nodes agree.
-    elements: OrdMap<Slot, BTreeMap<Owner, String>>,
+    elements: OrdMap<ElementKey, BTreeMap<Owner, String>>,
 }
 
 impl Table {
@@ -83,7 +85,7 @@ impl Table {
         self.put(Owner::Policies, pieces);
     }
 
-    pub(super) fn put(&mut self, owner: Owner, pieces: Pieces) {
+    pub(super) fn put(&mut self, owner: Owner, pieces: Fragment) {
         let before = self.owners.get(&owner).cloned().unwrap_or_default();
         if *before == pieces {
             return;
@@ -104,7 +106,7 @@ impl Table {
                 claims.insert(owner.clone(), value.clone());
             }
         }
-        if pieces == Pieces::default() {
+        if pieces == Fragment::default() {
             self.owners.remove(&owner);
         } else {
             self.owners.insert(owner, Arc::new(pieces));
@@ -153,24 +155,32 @@ pub fn diff(before: &Table, after: &Table) -> Vec<Change> {
         changes.extend(rules.iter().map(add));
     }
     changes.extend(elements(before, after));
-    let gone: Vec<&String> = old.chains.keys().collect();
-    let gone: Vec<&String> = gone
+    let removed: Vec<&String> = old.chains.keys().collect();
+    let removed: Vec<&String> = removed
         .into_iter()
         .filter(|name| !new.chains.contains_key(*name))
         .collect();
     // Flush all of them before deleting any, because they may refer to each other.
-    changes.extend(gone.iter().map(|name| Change::FlushChain((*name).clone())));
-    changes.extend(gone.iter().map(|name| Change::DeleteChain((*name).clone())));
-    let gone = old.sets.keys().filter(|name| !new.sets.contains_key(*name));
-    changes.extend(gone.map(|name| Change::DeleteSet(name.clone())));
+    changes.extend(
+        removed
+            .iter()
+            .map(|name| Change::FlushChain((*name).clone())),
+    );
+    changes.extend(
+        removed
+            .iter()
+            .map(|name| Change::DeleteChain((*name).clone())),
+    );
+    let removed = old.sets.keys().filter(|name| !new.sets.contains_key(*name));
+    changes.extend(removed.map(|name| Change::DeleteSet(name.clone())));
     changes
 }
 
 /// The chains and sets of the owners that changed, before and after. Their names include the owner, so merging them
 /// causes no collisions.
-fn changed_owners(before: &Table, after: &Table) -> (Pieces, Pieces) {
-    let (mut old, mut new) = (Pieces::default(), Pieces::default());
-    let take = |into: &mut Pieces, from: &Pieces| {
+fn changed_owners(before: &Table, after: &Table) -> (Fragment, Fragment) {
+    let (mut old, mut new) = (Fragment::default(), Fragment::default());
+    let take = |into: &mut Fragment, from: &Fragment| {
         into.chains.extend(from.chains.clone());
         into.sets.extend(from.sets.clone());
     };
@@ -194,8 +204,8 @@ fn changed_owners(before: &Table, after: &Table) -> (Pieces, Pieces) {
 fn elements(before: &Table, after: &Table) -> Vec<Change> {
     let (mut removed, mut added) = (Vec::new(), Vec::new());
     let mut remove =
-        |slot: &Slot| removed.push(Change::RemoveElement(slot.set.clone(), slot.key.clone()));
-    let mut add = |slot: &Slot, value: &str| {
+        |slot: &ElementKey| removed.push(Change::RemoveElement(slot.set.clone(), slot.key.clone()));
+    let mut add = |slot: &ElementKey, value: &str| {
         let (set, key) = (slot.set.clone(), slot.key.clone());
         added.push(Change::AddElement(set, key, value.to_owned()));
     };

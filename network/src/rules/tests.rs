@@ -8,8 +8,8 @@ use skiff_api::Kind;
 use skiff_client::Event;
 
 use self::kernel::Kernel;
-use super::conntrack::{Direction, is_stale, left_ports};
-use super::{NodeView, Policies, Table, diff, table, transaction, whole};
+use super::conntrack::{Direction, changed_ports, is_stale};
+use super::{NodeView, Policies, Table, diff, replace_table, table, transaction};
 use crate::Catalog;
 
 pub(super) fn view() -> NodeView {
@@ -111,14 +111,14 @@ proptest! {
     fn a_change_leads_from_one_table_to_the_other(before in some_services(), after in some_services()) {
         let (before, after) = (wanted(&before), wanted(&after));
         let empty = Table::new(view());
-        let mut kernel = Kernel::new(&whole(&empty));
+        let mut kernel = Kernel::new(&replace_table(&empty));
         for change in diff(&empty, &before) {
             kernel.apply(change);
         }
         for change in diff(&before, &after) {
             kernel.apply(change);
         }
-        let mut fresh = Kernel::new(&whole(&empty));
+        let mut fresh = Kernel::new(&replace_table(&empty));
         for change in diff(&empty, &after) {
             fresh.apply(change);
         }
@@ -265,7 +265,7 @@ fn what_is_remembered_of_udp_is_stale_when_nobody_serves_there() {
     };
     let (before, now) = (catalog(&[said(&[2, 3])]), catalog(&[said(&[3])]));
     let changed = now.changed_since(&before);
-    let ports = left_ports(Some(&before), &now, changed.iter());
+    let ports = changed_ports(Some(&before), &now, changed.iter());
     let cases = [
         "stale: 10.43.0.9:80 10.42.0.2:8080 led to one that left",
         "right: 10.43.0.9:80 10.42.1.3:8080 led to one that stays",
@@ -332,7 +332,7 @@ fn tcp_clients_are_led_away_only_from_those_that_are_lost() {
     for (name, then, other, expected) in cases {
         let (before, now) = (catalog(then), catalog(other));
         let changed = now.changed_since(&before);
-        let ports = left_ports(Some(&before), &now, changed.iter());
+        let ports = changed_ports(Some(&before), &now, changed.iter());
         // Those of the service as it was, and as it is.
         assert!(ports.len().min(1) == expected, "{name}: {ports:?}");
         let direction = |source, destination| Direction {

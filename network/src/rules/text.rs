@@ -34,10 +34,10 @@ pub(super) fn is_name(text: &str) -> bool {
 }
 
 /// Renders a map from indexes to items, such as `{ 0 : a, 1 : b }`.
-pub(super) fn numbered<T>(items: &[T], word: impl Fn(&T) -> String) -> String {
+pub(super) fn numbered<T>(items: &[T], render: impl Fn(&T) -> String) -> String {
     let items = items.iter().enumerate();
     let items: Vec<String> = items
-        .map(|(number, item)| format!("{number} : {}", word(item)))
+        .map(|(number, item)| format!("{number} : {}", render(item)))
         .collect();
     format!("{{ {} }}", items.join(", "))
 }
@@ -54,7 +54,7 @@ fn table_name(node: &str) -> String {
 
 /// The nft script that atomically creates or replaces the whole table.
 #[must_use]
-pub fn whole(table: &Table) -> String {
+pub fn replace_table(table: &Table) -> String {
     let name = table_name(&table.node.table);
     let mut text = format!("add table {name}\ndelete table {name}\nadd table {name}\n");
     base::write(&mut text, &name, &table.node);
@@ -93,11 +93,11 @@ pub fn transaction(node: &str, changes: &[Change]) -> String {
             Change::DeleteChain(name) => (format!("delete chain {table} {name}"), after),
             Change::DeleteSet(name) => (format!("delete set {table} {name}"), after),
             Change::RemoveElement(set, _) => {
-                let (keys, left) = together(rest, |change| removed(change, set));
+                let (keys, left) = batch(rest, |change| removed(change, set));
                 (format!("delete element {table} {set} {{ {keys} }}"), left)
             }
             Change::AddElement(set, ..) => {
-                let (elements, left) = together(rest, |change| added(change, set));
+                let (elements, left) = batch(rest, |change| added(change, set));
                 (format!("add element {table} {set} {{ {elements} }}"), left)
             }
         };
@@ -109,11 +109,11 @@ pub fn transaction(node: &str, changes: &[Change]) -> String {
 }
 
 /// Joins the leading changes that fit into one element statement. Returns the element list and the remaining changes.
-fn together(changes: &[Change], word: impl Fn(&Change) -> Option<String>) -> (String, &[Change]) {
+fn batch(changes: &[Change], render: impl Fn(&Change) -> Option<String>) -> (String, &[Change]) {
     let most = changes.iter().take(ELEMENTS_AT_ONCE);
-    let words: Vec<String> = most.map_while(word).collect();
-    let left = changes.get(words.len()..).unwrap_or_default();
-    (words.join(", "), left)
+    let rendered: Vec<String> = most.map_while(render).collect();
+    let left = changes.get(rendered.len()..).unwrap_or_default();
+    (rendered.join(", "), left)
 }
 
 fn removed(change: &Change, set: &str) -> Option<String> {

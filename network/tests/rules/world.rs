@@ -17,7 +17,7 @@ use std::time::Duration;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use skiff_api::Revision;
 use skiff_network::Catalog;
-use skiff_network::rules::{Keeper, NodeView, Policies};
+use skiff_network::rules::{NodeView, Policies, RuleSyncer};
 use tokio::sync::watch;
 
 use crate::known::Known;
@@ -215,7 +215,7 @@ impl World {
         let (policies, policies_seen) = watch::channel(Arc::new(Policies::default()));
         let (applied, applied_seen) = watch::channel(Revision(0));
         let (state, state_seen) = watch::channel(Err("not yet".to_owned()));
-        let keeper = Keeper {
+        let keeper = RuleSyncer {
             node,
             catalog: catalog_seen,
             policies: policies_seen,

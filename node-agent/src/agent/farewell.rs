@@ -14,7 +14,7 @@ use crate::chain::Chain;
 use crate::servers::MANAGER;
 
 /// Timeout of each step. Short, because the user or the init system is waiting for the agent to exit.
-const STEP_MAX: Duration = Duration::from_secs(3);
+const STEP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Interval between reads of the Node while the leader records which pods respond to pings.
 const POLL: Duration = Duration::from_millis(100);
@@ -31,7 +31,7 @@ pub(super) async fn await_baseline(client: &Client, node: &str) -> bool {
         }
         Ok::<(), ClientError>(())
     };
-    matches!(timeout(STEP_MAX, taken).await, Ok(Ok(())))
+    matches!(timeout(STEP_TIMEOUT, taken).await, Ok(Ok(())))
 }
 
 /// Requests the restart grace period. Returns whether the servers accepted the request.
@@ -48,7 +48,7 @@ pub(super) async fn announce_shutdown(client: &Client, node: &str) {
 }
 
 async fn announce(client: &Client, node: &str, within: &str) -> bool {
-    let error = match timeout(STEP_MAX, annotate(client, node, BACK_WITHIN, within)).await {
+    let error = match timeout(STEP_TIMEOUT, annotate(client, node, BACK_WITHIN, within)).await {
         Ok(Ok(_)) => return true,
         Ok(Err(error)) => Chain(&error).to_string(),
         Err(_) => "timed out".to_owned(),
@@ -91,7 +91,7 @@ fn is_shutdown(systemd: &str, sysv: &str, openrc: &str) -> bool {
 /// Runs a program and returns its stdout; empty if the program is missing or times out.
 async fn output(program: &str, args: &[&str]) -> String {
     let mut command = Command::new(program);
-    match timeout(STEP_MAX, command.args(args).kill_on_drop(true).output()).await {
+    match timeout(STEP_TIMEOUT, command.args(args).kill_on_drop(true).output()).await {
         Ok(Ok(output)) => String::from_utf8_lossy(&output.stdout).into_owned(),
         Ok(Err(_)) | Err(_) => String::new(),
     }

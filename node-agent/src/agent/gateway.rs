@@ -17,7 +17,7 @@ use crate::config::AgentConfig;
 use crate::last_state::{LastState, SERVERS_WAIT};
 
 /// Handle to the running gateway.
-pub(super) struct Running {
+pub(super) struct GatewayHandle {
     /// The revision of the endpoints that the gateway currently uses.
     pub(super) applied: watch::Receiver<Revision>,
     task: JoinHandle<()>,
@@ -50,14 +50,14 @@ pub(super) fn start(
     client: &Client,
     live: &watch::Receiver<Arc<Catalog>>,
     last: &LastState,
-) -> Option<Running> {
+) -> Option<GatewayHandle> {
     let Some(gateway) = gateway else {
-        last.forget_gateway();
+        last.delete_gateway_file();
         return None;
     };
     let (applying, applied) = watch::channel(Revision(0));
     let (objects, catalog) = (watch::Sender::default(), watch::Sender::default());
-    last.keep_gateway(objects.subscribe());
+    last.save_gateway(objects.subscribe());
     let stop = CancellationToken::new();
     let (client, live, last) = (client.clone(), live.clone(), last.clone());
     let served = catalog.subscribe();
@@ -75,7 +75,7 @@ pub(super) fn start(
             tracing::error!(error = %Chain(&error), "the gateway exited with an error");
         }
     });
-    Some(Running {
+    Some(GatewayHandle {
         applied,
         task,
         stop,
@@ -130,37 +130,38 @@ async fn fill<T>(
 
 impl Agent {
     /// Returns a channel with the revision that both the nftables rules and the gateway have applied.
-    pub(super) fn both(
+    pub(super) fn min_applied_revision(
         &mut self,
         rules: watch::Receiver<Revision>,
         gateway: watch::Receiver<Revision>,
     ) -> watch::Receiver<Revision> {
-        let (tell, both) = watch::channel(Revision(0));
-        self.tasks.spawn(tell_least(rules, gateway, tell));
+        let (sender, both) = watch::channel(Revision(0));
+        self.tasks
+            .spawn(publish_min_revision(rules, gateway, sender));
         both
     }
 }
 
 /// Continuously publishes the lower of the two applied revisions. If the gateway exits, only the nftables revision
 /// counts from then on. Otherwise every terminating pod in the cluster would wait for this node.
-async fn tell_least(
+async fn publish_min_revision(
     mut rules: watch::Receiver<Revision>,
     gateway: watch::Receiver<Revision>,
-    tell: watch::Sender<Revision>,
+    sender: watch::Sender<Revision>,
 ) {
     let mut gateway = Some(gateway);
     loop {
         let of_rules = *rules.borrow_and_update();
         let of_gateway = gateway.as_mut().map(|gateway| *gateway.borrow_and_update());
         let least = of_gateway.map_or(of_rules, |revision| of_rules.min(revision));
-        tell.send_if_modified(|told| std::mem::replace(told, least) != least);
+        sender.send_if_modified(|told| std::mem::replace(told, least) != least);
         let gateway_changed = async {
             match &mut gateway {
                 Some(gateway) => gateway.changed().await.is_ok(),
                 None => std::future::pending().await,
             }
         };
-        let is_there = tokio::select! {
+        let gateway_alive = tokio::select! {
             changed = rules.changed() => {
                 if changed.is_err() {
                     // The agent is shutting down.
@@ -168,15 +169,15 @@ async fn tell_least(
                 }
                 true
             }
-            is_there = gateway_changed => is_there,
+            gateway_alive = gateway_changed => gateway_alive,
         };
-        if !is_there {
+        if !gateway_alive {
             gateway = None;
         }
     }
 }
 
-impl Running {
+impl GatewayHandle {
     /// Stops the gateway, giving in-flight requests time to finish.
     pub(super) async fn stop(self) {
         self.stop.cancel();
@@ -198,8 +199,8 @@ mod tests {
     async fn what_is_in_effect_is_the_lesser_of_both_until_the_gateway_is_gone() {
         let (rules, of_rules) = watch::channel(Revision(0));
         let (gateway, of_gateway) = watch::channel(Revision(0));
-        let (tell, mut told) = watch::channel(Revision(0));
-        let task = tokio::spawn(tell_least(of_rules, of_gateway, tell));
+        let (sender, mut told) = watch::channel(Revision(0));
+        let task = tokio::spawn(publish_min_revision(of_rules, of_gateway, sender));
         let mut gateway = Some(gateway);
         let cases = [
             ("both have the same", 3, Some(3), 3),

@@ -7,13 +7,13 @@ use tokio::sync::{Notify, watch};
 use super::tasks::Agent;
 use crate::desired::Desired;
 use crate::identity::wall_clock;
-use crate::images::{ImageKeeper, Loader, Means, Room};
+use crate::images::{ImageManager, ImageManagerDeps, Loader, SpaceReclaimer};
 use crate::memory::Failures;
 
 /// Handles to the node's image management.
-pub(super) struct Images {
+pub(super) struct ImageHandles {
     /// Frees disk space before a pull.
-    pub(super) room: Room,
+    pub(super) reclaimer: SpaceReclaimer,
     /// Imports image archives that users upload.
     pub(super) loader: Loader,
     /// Whether the node is under disk pressure.
@@ -23,12 +23,12 @@ pub(super) struct Images {
 impl Agent {
     /// Starts image garbage collection, which keeps the images of the `desired` pods. The loader notifies `wake` after
     /// an import.
-    pub(super) fn start_image_keeper(
+    pub(super) fn start_image_manager(
         &mut self,
         desired: watch::Receiver<Desired>,
         wake: &Arc<Notify>,
-    ) -> Images {
-        let (keeper, room, pressure) = ImageKeeper::new(Means {
+    ) -> ImageHandles {
+        let (manager, reclaimer, pressure) = ImageManager::new(ImageManagerDeps {
             runtime: Arc::clone(&self.runtime),
             servers: Arc::new(self.client.clone()),
             desired,
@@ -36,14 +36,14 @@ impl Agent {
             data_dir: self.config.data_dir.clone(),
             clock: Arc::new(wall_clock),
         });
-        self.tasks.spawn(keeper.run());
+        self.tasks.spawn(manager.run());
         let loader = Loader {
             runtime: Arc::clone(&self.runtime),
             failures: Arc::new(Mutex::new(Failures::default())),
             wake: Arc::clone(wake),
         };
-        Images {
-            room,
+        ImageHandles {
+            reclaimer,
             loader,
             pressure,
         }

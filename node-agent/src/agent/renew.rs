@@ -12,21 +12,21 @@ use tokio::sync::watch;
 use super::AgentError;
 use crate::chain::Chain;
 use crate::config::AgentConfig;
-use crate::identity::{Home, Identity, IdentityError, validity, wall_clock};
+use crate::identity::{Identity, IdentityError, IdentityStore, validity, wall_clock};
 use crate::join::{self, JoinError};
-use crate::refusal::{Means, Refused, Remedy, remedy};
+use crate::refusal::{Refused, RejectionContext, Remedy, remedy};
 use crate::token::JoinToken;
 
 /// Delay before a failed renewal is retried. A third of the certificate's lifetime remains for retries.
 const RETRY: Duration = Duration::from_secs(60);
 
 /// Minimum time before a new certificate is renewed, even if it is invalid according to the local clock.
-const PAUSE: Duration = Duration::from_secs(60);
+const RENEW_INTERVAL_MIN: Duration = Duration::from_secs(60);
 
 /// The task that renews the certificate.
 pub(super) struct Renewal {
     pub(super) client: Client,
-    pub(super) home: Home,
+    pub(super) home: IdentityStore,
     pub(super) known: watch::Sender<Arc<Identity>>,
     /// The agent's configuration, needed to rejoin.
     pub(super) config: AgentConfig,
@@ -35,7 +35,7 @@ pub(super) struct Renewal {
     /// The CAs that the servers trust, from server discovery; empty until a server has reported them.
     pub(super) authorities: watch::Receiver<Vec<String>>,
     /// Whether the warning about the current rejection has been logged.
-    pub(super) waits: bool,
+    pub(super) warned: bool,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -55,10 +55,10 @@ impl Renewal {
     pub(super) async fn run(mut self, node: &str) -> AgentError {
         // During a CA rotation, renew immediately: the previous process may have exited before reporting which CA
         // signed its certificate.
-        let mut due_in = (self.known.borrow().authorities().len() > 1).then_some(Duration::ZERO);
+        let mut due_in = (self.known.borrow().ca_hashes().len() > 1).then_some(Duration::ZERO);
         loop {
             let wait = match validity(&self.known.borrow().pair) {
-                Ok(held) => held.renew_in(wall_clock()).max(PAUSE),
+                Ok(held) => held.renew_in(wall_clock()).max(RENEW_INTERVAL_MIN),
                 Err(error) => {
                     tracing::error!(error = %Chain(&error), "cannot read the certificate's validity period");
                     RETRY
@@ -66,14 +66,14 @@ impl Renewal {
             };
             let refused = tokio::select! {
                 () = tokio::time::sleep(due_in.unwrap_or(wait)) => None,
-                () = replaced(&mut self.authorities, &self.known) => None,
+                () = ca_changed(&mut self.authorities, &self.known) => None,
                 refused = refusal(&mut self.refused) => Some(refused),
             };
             let Some(refused) = refused else {
                 due_in = self.renew(node).await;
                 continue;
             };
-            if let Err(error) = self.join_again(node, refused).await {
+            if let Err(error) = self.rejoin(node, refused).await {
                 return error;
             }
         }
@@ -87,7 +87,7 @@ impl Renewal {
         let renewed = async {
             let key = self.home.key()?;
             let renewed = join::renew(&self.client, node, key, &held).await;
-            self.take(renewed.map_err(Box::new)?).await
+            self.install(renewed.map_err(Box::new)?).await
         };
         match renewed.await {
             Ok(()) => {
@@ -102,22 +102,22 @@ impl Renewal {
     }
 
     /// Handles a rejection: rejoins with the token if that can fix it, and otherwise waits or fails.
-    async fn join_again(&mut self, node: &str, refused: Refused) -> Result<(), AgentError> {
+    async fn rejoin(&mut self, node: &str, refused: Refused) -> Result<(), AgentError> {
         let Refused { why, .. } = refused;
         let refusal = || AgentError::Refused {
             node: node.to_owned(),
             why,
         };
         let token = super::token(&self.config).ok();
-        let token = token.filter(|token| why != Refusal::OtherCa || self.is_news(token));
+        let token = token.filter(|token| why != Refusal::OtherCa || self.has_different_ca(token));
         let held = validity(&self.known.borrow().pair);
-        let means = Means {
+        let means = RejectionContext {
             has_token: token.is_some(),
             has_expired: held.is_ok_and(|held| held.until <= wall_clock()),
         };
         let token = match (remedy(refused, means), token) {
             (Remedy::Join, Some(token)) => token,
-            (Remedy::Join, None) | (Remedy::End, _) => return Err(refusal()),
+            (Remedy::Join, None) | (Remedy::Exit, _) => return Err(refusal()),
             (Remedy::Wait, _) if why == Refusal::Expired => {
                 self.wait("a server reports that the node's certificate has expired, but it is valid according to \
                      this machine's clock: synchronize the clocks");
@@ -140,12 +140,12 @@ impl Renewal {
             }
             joined => joined?,
         };
-        let taken = self.take(joined).await;
+        let taken = self.install(joined).await;
         taken.map_err(|error| AgentError::Ended(Chain(&error).to_string()))?;
         self.home.forget_next_key()?;
         // Any other pending rejections refer to the old certificate.
         self.refused.mark_unchanged();
-        self.waits = false;
+        self.warned = false;
         tracing::info!(node, reason = why.word(), "rejoined the cluster");
         Ok(())
     }
@@ -171,23 +171,23 @@ impl Renewal {
 
     /// Logs, only once, a problem that an administrator must fix.
     fn wait(&mut self, why: impl std::fmt::Display) {
-        if !std::mem::replace(&mut self.waits, true) {
+        if !std::mem::replace(&mut self.warned, true) {
             tracing::warn!("{why}; containers keep running");
         }
     }
 
     /// Whether the token names a different CA than the one that signed the node's certificate.
-    fn is_news(&self, token: &JoinToken) -> bool {
+    fn has_different_ca(&self, token: &JoinToken) -> bool {
         let signer = self.known.borrow().signer();
         signer.as_deref() != Some(token.ca_hash())
     }
 
     /// Stores the identity and switches the client to it.
-    async fn take(&self, identity: Identity) -> Result<(), RenewError> {
+    async fn install(&self, identity: Identity) -> Result<(), RenewError> {
         let pair = identity.pair.as_bytes();
         let own = skiff_client::Identity::from_pem(pair, pair).map_err(RenewError::Use)?;
         let trust = Trust::from_pem(identity.ca.as_bytes()).map_err(RenewError::Use)?;
-        self.home.keep(&identity)?;
+        self.home.store(&identity)?;
         let switched = self.client.set_identity(&own, &trust).await;
         switched.map_err(RenewError::Switch)?;
         self.known.send_replace(Arc::new(identity));
@@ -197,26 +197,29 @@ impl Renewal {
 
 /// Waits until the servers report a different set of trusted CAs than this node has. The node then needs a certificate
 /// from the newest CA and must drop any retired CA.
-async fn replaced(told: &mut watch::Receiver<Vec<String>>, known: &watch::Sender<Arc<Identity>>) {
+async fn ca_changed(
+    receiver: &mut watch::Receiver<Vec<String>>,
+    known: &watch::Sender<Arc<Identity>>,
+) {
     loop {
-        if told.changed().await.is_err() {
+        if receiver.changed().await.is_err() {
             return std::future::pending().await;
         }
-        let now = told.borrow_and_update();
-        if !now.is_empty() && *now != known.borrow().authorities() {
+        let now = receiver.borrow_and_update();
+        if !now.is_empty() && *now != known.borrow().ca_hashes() {
             return;
         }
     }
 }
 
 /// Waits for the next rejection.
-async fn refusal(told: &mut watch::Receiver<Option<Refused>>) -> Refused {
+async fn refusal(receiver: &mut watch::Receiver<Option<Refused>>) -> Refused {
     loop {
-        if told.changed().await.is_err() {
+        if receiver.changed().await.is_err() {
             // The tunnels have stopped, so the agent is shutting down.
             return std::future::pending().await;
         }
-        if let Some(refused) = *told.borrow_and_update() {
+        if let Some(refused) = *receiver.borrow_and_update() {
             return refused;
         }
     }

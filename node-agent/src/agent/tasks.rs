@@ -11,20 +11,20 @@ use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use super::{farewell, images::Images, removed::Hold};
+use super::{farewell, images::ImageHandles, removed::ReconcilerHandle};
 use crate::config::AgentConfig;
 use crate::desired::{self, Desired};
-use crate::directory::{Directory, Known};
-use crate::fields::Place;
-use crate::identity::{Home, Identity, wall_clock};
+use crate::directory::{KnownServers, ServerDiscovery};
+use crate::fields::NodeContext;
+use crate::identity::{Identity, IdentityStore, wall_clock};
 use crate::images::Pulls;
 use crate::network::{Isolation, Network, NetworkState};
-use crate::node::{Facts, NodeKeeper};
+use crate::node::{NodeFacts, NodeSyncer};
 use crate::probe::Probes;
-use crate::reconcile::{EngineState, Reconciler, View, listen};
+use crate::reconcile::{DockerState, Reconciler, View, listen};
 use crate::refusal::Refused;
-use crate::work::{LastRead, Names, Tokens, Tools};
-use crate::{allowance::Allowance, events, fence::Fence, memory::Renewed, resolver};
+use crate::work::{ConfigCache, NameResolution, PodServices, Tokens};
+use crate::{allowance::NodePolicy, events, fence::Fence, memory::PendingRestarts, resolver};
 use crate::{
     runtime::Runtime, servers::Servers, statuses::Statuses, tunnel::Tunnel, volumes::Volumes,
 };
@@ -36,17 +36,17 @@ pub(super) struct Agent {
     pub(super) config: AgentConfig,
     pub(super) runtime: Arc<dyn Runtime>,
     pub(super) client: Client,
-    pub(super) home: Home,
-    pub(super) facts: Facts,
+    pub(super) home: IdentityStore,
+    pub(super) facts: NodeFacts,
     pub(super) overlay: Overlay,
     pub(super) fence: Arc<Fence>,
     pub(super) identity: watch::Receiver<Arc<Identity>>,
     /// The tunnels report here when a server rejects this agent.
     pub(super) refused: watch::Sender<Option<Refused>>,
     /// Whether a server has accepted this process as the node's agent.
-    pub(super) welcome: watch::Sender<bool>,
+    pub(super) accepted: watch::Sender<bool>,
     /// All known servers, both configured and discovered.
-    pub(super) servers: watch::Sender<Arc<Known>>,
+    pub(super) servers: watch::Sender<Arc<KnownServers>>,
     /// Server discovery reports here which CAs the servers trust.
     pub(super) authorities: watch::Sender<Vec<String>>,
     /// The current nodes, services and endpoints.
@@ -56,18 +56,18 @@ pub(super) struct Agent {
     /// The endpoint revision that the gateway has applied; `None` without a gateway.
     pub(super) gateway: Option<watch::Receiver<Revision>>,
     /// Handle to the reconciler; `None` until the tasks have started.
-    pub(super) pods: Option<Hold>,
+    pub(super) pods: Option<ReconcilerHandle>,
     /// The tasks that are restarted when the machine's IP address changes.
     pub(super) tasks: JoinSet<()>,
 }
 
 /// The reconciler's inputs from other tasks.
-struct Hears {
+struct ReconcilerInputs {
     wake: Arc<Notify>,
     network: watch::Receiver<NetworkState>,
     isolation: Isolation,
     desired: watch::Receiver<Desired>,
-    images: Images,
+    images: ImageHandles,
 }
 
 impl Agent {
@@ -75,31 +75,33 @@ impl Agent {
     pub(super) fn start(&mut self, stop: &CancellationToken) {
         let wake = Arc::new(Notify::new());
         let (view, shown) = watch::channel(View::default());
-        let (told, desired) = watch::channel(Desired::default());
-        self.pods = Some(Hold {
-            desired: told.clone(),
+        let (desired_sender, desired) = watch::channel(Desired::default());
+        self.pods = Some(ReconcilerHandle {
+            desired: desired_sender.clone(),
             view: shown.clone(),
         });
-        let (engine, engine_state) = watch::channel(EngineState::None);
+        let (docker, docker_state) = watch::channel(DockerState::None);
         let (connected, links) = watch::channel(BTreeSet::new());
         let (network, rules, isolation) = self.start_network(&wake, links.clone());
         let applied = match self.gateway.clone() {
-            Some(gateway) => self.both(rules, gateway),
+            Some(gateway) => self.min_applied_revision(rules, gateway),
             None => rules,
         };
-        let images = self.start_image_keeper(desired.clone(), &wake);
+        let images = self.start_image_manager(desired.clone(), &wake);
         let (loader, disk) = (images.loader.clone(), images.pressure.clone());
-        let hears = Hears {
+        let inputs = ReconcilerInputs {
             wake: Arc::clone(&wake),
             network: network.clone(),
             isolation,
             desired,
             images,
         };
-        self.start_reconciler(hears, view, engine, stop);
+        self.start_reconciler(inputs, view, docker, stop);
         let (client, node) = (self.client.clone(), self.facts.name.clone());
-        self.once_welcome(async move { desired::follow(client, &node, &told).await });
-        let news = Arc::new(Notify::new());
+        self.spawn_once_accepted(
+            async move { desired::follow(client, &node, &desired_sender).await },
+        );
+        let servers_changed = Arc::new(Notify::new());
         let tunnel = Arc::new(Tunnel {
             fence: Arc::clone(&self.fence),
             meter: Default::default(),
@@ -112,31 +114,33 @@ impl Agent {
             view: shown,
             applied,
             connected,
-            news: Arc::clone(&news),
+            servers_changed: Arc::clone(&servers_changed),
             refused: self.refused.clone(),
-            welcome: self.welcome.clone(),
+            accepted: self.accepted.clone(),
         });
-        self.tasks.spawn(tunnel.keep_all(self.servers.subscribe()));
-        self.tasks.spawn(self.directory(news).run(links.clone()));
-        let keeper = NodeKeeper {
+        self.tasks
+            .spawn(tunnel.maintain_all(self.servers.subscribe()));
+        self.tasks
+            .spawn(self.directory(servers_changed).run(links.clone()));
+        let manager = NodeSyncer {
             client: self.client.clone(),
             facts: self.facts.clone(),
-            engine: engine_state,
+            docker: docker_state,
             network,
             disk,
             told: false,
         };
         let until = stop.clone();
-        self.once_welcome(async move { keeper.run(links, until).await });
+        self.spawn_once_accepted(async move { manager.run(links, until).await });
     }
 
-    fn directory(&self, news: Arc<Notify>) -> Directory {
-        Directory {
+    fn directory(&self, servers_changed: Arc<Notify>) -> ServerDiscovery {
+        ServerDiscovery {
             client: self.client.clone(),
             home: self.home.clone(),
             known: self.servers.clone(),
             authorities: self.authorities.clone(),
-            news,
+            servers_changed,
         }
     }
 
@@ -168,13 +172,13 @@ impl Agent {
             note: self.config.note.clone(),
             wake: Arc::clone(wake),
         };
-        self.once_welcome(task.run());
+        self.spawn_once_accepted(task.run());
         (network, in_effect, isolation)
     }
 
     /// The node properties that the downward API exposes to pods.
-    fn place(&self) -> Place {
-        Place {
+    fn node_context(&self) -> NodeContext {
+        NodeContext {
             node: self.facts.name.clone(),
             host_ip: self.facts.ip,
             pod_ip: None,
@@ -186,61 +190,65 @@ impl Agent {
 
     fn start_reconciler(
         &mut self,
-        hears: Hears,
+        inputs: ReconcilerInputs,
         view: watch::Sender<View>,
-        engine: watch::Sender<EngineState>,
+        docker: watch::Sender<DockerState>,
         stop: &CancellationToken,
     ) {
         let servers: Arc<dyn Servers> = Arc::new(self.client.clone());
         let (events, outbox) = events::channel();
         let statuses = Statuses::default();
-        let cpus = usize::try_from(self.facts.engine.cpus).unwrap_or(1).max(1);
+        let cpus = usize::try_from(self.facts.docker.cpus).unwrap_or(1).max(1);
         let starts = self.config.starts_max.unwrap_or(cpus * 2).max(1);
-        let (runtime, wake) = (&self.runtime, &hears.wake);
+        let (runtime, wake) = (&self.runtime, &inputs.wake);
         let probes = Probes::new(Arc::clone(runtime), events.clone(), Arc::clone(wake));
-        let listen = listen(Arc::clone(runtime), probes.endings(), Arc::clone(wake));
+        let listen = listen(
+            Arc::clone(runtime),
+            probes.exit_recorder(),
+            Arc::clone(wake),
+        );
         self.tasks.spawn(listen);
-        let tools = Tools {
+        let tools = PodServices {
             fence: Arc::clone(&self.fence),
             runtime: Arc::clone(&self.runtime),
             servers: Arc::clone(&servers),
-            last_read: LastRead::default(),
+            config_cache: ConfigCache::default(),
             tokens: Tokens::default(),
             volumes: Volumes::new(&self.config.data_dir),
             events,
             starts: Semaphore::new(starts),
             pulls: Pulls::default(),
-            room: hears.images.room,
-            place: self.place(),
-            allowance: Allowance::of(&self.config, &self.facts.engine),
-            failures: hears.images.loader.failures,
+            reclaimer: inputs.images.reclaimer,
+            node: self.node_context(),
+            policy: NodePolicy::of(&self.config, &self.facts.docker),
+            failures: inputs.images.loader.failures,
             evicted: crate::storage::Evicted::default(),
             hooks: probes.hooks(),
-            renewed: Renewed::default(),
-            names: self.start_resolver(),
+            pending_restarts: PendingRestarts::default(),
+            names: self.start_dns_server(),
             catalog: self.catalog.clone(),
             clock: Arc::new(wall_clock),
-            network: hears.network,
-            isolation: hears.isolation,
+            network: inputs.network,
+            isolation: inputs.isolation,
         };
         let tools = Arc::new(tools);
-        let storage = crate::storage::Watch {
+        let storage = crate::storage::StorageMonitor {
             tools: Arc::clone(&tools),
             view: view.subscribe(),
-            wake: Arc::clone(&hears.wake),
+            wake: Arc::clone(&inputs.wake),
         };
         self.tasks.spawn(storage.run());
         self.tasks
-            .spawn(Fence::keep(Arc::clone(&tools), view.subscribe()));
+            .spawn(Fence::run(Arc::clone(&tools), view.subscribe()));
         let reconciler = Reconciler {
             tools,
-            desired: hears.desired,
-            wake: hears.wake,
+            desired: inputs.desired,
+            wake: inputs.wake,
             probes,
             statuses: statuses.clone(),
-            scheme: self.facts.engine.runtime_name.clone(),
+            scheme: self.facts.docker.runtime_name.clone(),
             view,
-            engine,
+            docker,
         };
         self.tasks.spawn(reconciler.run(stop.clone()));
         let sender = Arc::clone(&servers);
@@ -254,18 +262,18 @@ impl Agent {
 impl Agent {
     /// Spawns `task` once a server has accepted this process as the node's agent. Every task that modifies the machine
     /// or the cluster must wait for this, because an agent with a copied data directory has the same key.
-    fn once_welcome(&mut self, task: impl Future<Output = ()> + Send + 'static) {
-        let mut welcome = self.welcome.subscribe();
+    fn spawn_once_accepted(&mut self, task: impl Future<Output = ()> + Send + 'static) {
+        let mut accepted = self.accepted.subscribe();
         self.tasks.spawn(async move {
-            if welcome.wait_for(|welcome| *welcome).await.is_ok() {
+            if accepted.wait_for(|accepted| *accepted).await.is_ok() {
                 task.await;
             }
         });
     }
 
     /// Sends the shutdown notice to the servers.
-    pub(super) async fn leave(&mut self) {
-        if !*self.welcome.borrow() {
+    pub(super) async fn send_shutdown_notice(&mut self) {
+        if !*self.accepted.borrow() {
             return;
         }
         let (client, node, within) = (&self.client, &self.facts.name, self.config.restart_grace);
@@ -290,24 +298,24 @@ impl Agent {
     }
 
     /// Starts the task that manages the node's DNS server. Pods can use the server as soon as it has an address.
-    fn start_resolver(&mut self) -> Names {
+    fn start_dns_server(&mut self) -> NameResolution {
         let (shown, cluster) = watch::channel(None);
         let data_dir = &self.config.data_dir;
-        let keeper = resolver::Keeper {
+        let manager = resolver::DnsServerManager {
             client: self.client.clone(),
             node: self.facts.name.clone(),
             program: self.config.program.clone(),
             dir: std::path::absolute(data_dir)
                 .unwrap_or_else(|_| data_dir.clone())
-                .join(resolver::FOLDER),
+                .join(resolver::DIRECTORY),
             resolv_conf: self.config.resolv_conf.clone(),
             catalog: self.catalog.clone(),
             shown,
-            welcome: self.welcome.subscribe(),
+            accepted: self.accepted.subscribe(),
             last_state: self.last_state.clone(),
         };
-        self.tasks.spawn(keeper.run());
-        Names {
+        self.tasks.spawn(manager.run());
+        NameResolution {
             cluster,
             host_file: self.config.resolv_conf.clone(),
             hosts: crate::hosts::MACHINE.into(),

@@ -43,7 +43,7 @@ fn connections_are_wanted_to_every_server() {
         ),
     ];
     for (name, given, learned, connected, wanted) in cases {
-        let known = Known::new(servers(given), servers(learned));
+        let known = KnownServers::new(servers(given), servers(learned));
         let connected = servers(connected).into_iter().collect();
         assert_eq!(words(&known.wanted(&connected)), wanted, "{name}");
     }
@@ -51,7 +51,7 @@ fn connections_are_wanted_to_every_server() {
 
 #[test]
 fn both_kinds_are_asked() {
-    let known = Known::new(servers("lb b"), servers("a b"));
+    let known = KnownServers::new(servers("lb b"), servers("a b"));
     assert_eq!(words(&known.all()), "a b lb", "for requests");
     assert_eq!(words(&known.given_first()), "lb b a", "as the user said");
 }
@@ -90,16 +90,16 @@ async fn a_list_is_learned_and_kept() {
     let said = Arc::clone(&answer);
     let (address, _task) = fake::server(move |_| said.lock().unwrap().clone()).await;
     let dir = tempfile::tempdir().unwrap();
-    let home = Home::open(dir.path()).unwrap();
+    let home = IdentityStore::open(dir.path()).unwrap();
     let given = vec![address.clone()];
-    let (known, told) = watch::channel(Arc::new(Known::new(given.clone(), Vec::new())));
+    let (known, told) = watch::channel(Arc::new(KnownServers::new(given.clone(), Vec::new())));
     let client = Client::new(ClientConfig::new(given, Trust::Anything)).unwrap();
-    let directory = Directory {
+    let directory = ServerDiscovery {
         client: client.clone(),
         home: home.clone(),
         known,
         authorities: watch::Sender::new(Vec::new()),
-        news: Arc::default(),
+        servers_changed: Arc::default(),
     };
     let list = |names: &str| {
         let named = names

@@ -48,9 +48,9 @@ fn add(env: &mut Vec<(String, String)>, service: &Service) {
         format!("{protocol}://{at}")
     };
     // Variables in the format of legacy Docker links.
-    set("PORT", url(first.protocol.word(), first.port));
+    set("PORT", url(first.protocol.as_str(), first.port));
     for port in &service.ports {
-        let (protocol, number) = (port.protocol.word(), port.port);
+        let (protocol, number) = (port.protocol.as_str(), port.port);
         let prefix = format!("PORT_{number}_{}", protocol.to_uppercase());
         set(&prefix, url(protocol, number));
         set(&format!("{prefix}_PROTO"), protocol.to_owned());

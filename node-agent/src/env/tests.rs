@@ -32,7 +32,7 @@ fn environment_with(mut container: Value, given: &[(String, String)]) -> Result<
         "spec": {"serviceAccountName": "robot", "containers": [container]},
     });
     let pod = DesiredPod::read(serde_json::from_value(pod).expect("a pod")).expect("complete");
-    let place = Place {
+    let place = NodeContext {
         node: "n1".into(),
         host_ip: Some([192, 168, 0, 1].into()),
         pod_ip: Some([10, 0, 0, 7].into()),

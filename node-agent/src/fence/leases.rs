@@ -6,7 +6,7 @@ use std::time::Duration;
 use skiff_api::fence::{Grant, LEASE};
 
 /// A container may start only if more than this much of its lease remains.
-const START_WITHIN: Duration = Duration::from_secs(3);
+const REMAINING_MIN: Duration = Duration::from_secs(3);
 
 /// The expiry times of the leases granted to this agent, by pod uid.
 #[derive(Clone, Debug, Default)]
@@ -39,7 +39,7 @@ impl Leases {
     /// Whether enough of the pod's lease remains to start a container.
     #[must_use]
     pub fn admits(&self, uid: &str, now: Duration) -> bool {
-        self.end(uid) > Some(now + START_WITHIN)
+        self.end(uid) > Some(now + REMAINING_MIN)
     }
 
     /// Removes expired leases, except those for which `keep` returns true.

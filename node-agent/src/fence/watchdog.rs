@@ -16,9 +16,9 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 /// Interval between expiry checks; far shorter than the leader's safety margin.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Timeout of one command, including the watchdog's startup.
-const ANSWER_MAX: Duration = Duration::from_secs(2);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long to keep scanning for a container after its lease expires, since a slow Docker may start it late.
 const LINGER: Duration = Duration::from_secs(30);
 
@@ -30,13 +30,13 @@ pub(crate) fn now() -> Duration {
 }
 
 /// The kill deadline of each container, by container id.
-type Ends = BTreeMap<String, Duration>;
+type Deadlines = BTreeMap<String, Duration>;
 
 /// A command from the agent to the watchdog.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) enum Order {
+pub(super) enum WatchdogCommand {
     /// Sets the deadlines of these containers.
-    Hold(Ends),
+    Hold(Deadlines),
     /// Caps all deadlines at this time.
     Shorten(Duration),
 }
@@ -49,24 +49,24 @@ pub(crate) struct Watchdog {
 }
 
 impl Watchdog {
-    pub(super) async fn tell(&self, order: &Order) -> io::Result<()> {
-        let told = async {
+    pub(super) async fn send(&self, command: &WatchdogCommand) -> io::Result<()> {
+        let sent = async {
             let mut stream = UnixStream::connect(&self.socket).await?;
-            stream.write_all(&serde_json::to_vec(order)?).await?;
+            stream.write_all(&serde_json::to_vec(command)?).await?;
             stream.shutdown().await?;
             stream.read_u8().await.map(drop)
         };
-        timeout(ANSWER_MAX, told).await?
+        timeout(COMMAND_TIMEOUT, sent).await?
     }
 
-    pub(super) async fn tell_or_start(&self, order: &Order) -> io::Result<()> {
-        match self.tell(order).await {
+    pub(super) async fn send_or_start(&self, command: &WatchdogCommand) -> io::Result<()> {
+        match self.send(command).await {
             Err(error)
                 if matches!(
                     error.kind(),
                     io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused
                 ) => {}
-            told => return told,
+            sent => return sent,
         }
         std::fs::remove_file(&self.socket).ok();
         // The watchdog inherits the bound socket, so the first command is queued until it is ready.
@@ -80,7 +80,7 @@ impl Watchdog {
             .stderr(Stdio::null())
             .spawn()?;
         tokio::spawn(async move { child.wait().await });
-        self.tell(order).await
+        self.send(command).await
     }
 }
 
@@ -99,58 +99,67 @@ pub async fn run(stop: impl Future) -> io::Result<()> {
         .as_pathname()
         .map(Path::to_owned)
         .unwrap_or_default();
-    let (listener, ends) = (
+    let (listener, deadlines) = (
         UnixListener::from_std(listener)?,
-        watch::Sender::new(Ends::new()),
+        watch::Sender::new(Deadlines::new()),
     );
     tokio::select! {
-        () = listen(&listener, &ends) => {}
-        () = guard(&ends, &socket) => {}
+        () = listen(&listener, &deadlines) => {}
+        () = guard(&deadlines, &socket) => {}
         _ = stop => {}
     }
-    kill(&ends.borrow(), Duration::MAX);
+    kill(&deadlines.borrow(), Duration::MAX);
     Ok(())
 }
 
-async fn listen(listener: &UnixListener, ends: &watch::Sender<Ends>) {
+async fn listen(listener: &UnixListener, deadlines: &watch::Sender<Deadlines>) {
     loop {
         match listener.accept().await {
             // Errors are ignored: the agent resends an unacknowledged command.
-            Ok((stream, _)) => drop(timeout(ANSWER_MAX, obey(stream, ends)).await),
-            Err(_) => sleep(LOOK).await,
+            Ok((stream, _)) => {
+                drop(timeout(COMMAND_TIMEOUT, handle_command(stream, deadlines)).await)
+            }
+            Err(_) => sleep(POLL_INTERVAL).await,
         }
     }
 }
 
-async fn obey(mut stream: UnixStream, ends: &watch::Sender<Ends>) -> io::Result<()> {
+async fn handle_command(
+    mut stream: UnixStream,
+    deadlines: &watch::Sender<Deadlines>,
+) -> io::Result<()> {
     let mut text = Vec::new();
     stream.read_to_end(&mut text).await?;
-    let order = serde_json::from_slice(&text)?;
-    ends.send_modify(|ends| match order {
-        Order::Hold(held) => ends.extend(held),
-        Order::Shorten(last) => ends.values_mut().for_each(|end| *end = last.min(*end)),
+    let command = serde_json::from_slice(&text)?;
+    deadlines.send_modify(|deadlines| match command {
+        WatchdogCommand::Hold(held) => deadlines.extend(held),
+        WatchdogCommand::Shorten(last) => {
+            deadlines.values_mut().for_each(|end| *end = last.min(*end))
+        }
     });
     stream.write_u8(0).await
 }
 
 /// Kills containers as their deadlines pass. Returns when none are left or the agent's data directory is gone.
-async fn guard(ends: &watch::Sender<Ends>, socket: &Path) {
+async fn guard(deadlines: &watch::Sender<Deadlines>, socket: &Path) {
     let begun = now();
-    while (!ends.borrow().is_empty() || now() < begun + LINGER)
+    while (!deadlines.borrow().is_empty() || now() < begun + LINGER)
         && !matches!(socket.try_exists(), Ok(false))
     {
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
         let now = now();
-        if !kill(&ends.borrow(), now) {
-            ends.send_modify(|ends| ends.retain(|_, end| now.saturating_sub(*end) < LINGER));
+        if !kill(&deadlines.borrow(), now) {
+            deadlines.send_modify(|deadlines| {
+                deadlines.retain(|_, end| now.saturating_sub(*end) < LINGER)
+            });
         }
     }
 }
 
 /// Kills the processes of all containers past their deadline. Returns whether it killed any.
-fn kill(ends: &Ends, now: Duration) -> bool {
+fn kill(deadlines: &Deadlines, now: Duration) -> bool {
     // An id shorter than a full Docker id could match unrelated cgroups.
-    let due: Vec<&String> = ends
+    let due: Vec<&String> = deadlines
         .iter()
         .filter(|(id, end)| **end <= now && id.len() >= 64)
         .map(|(id, _)| id)

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{ANSWER_MAX, Answer, HandlerError, Target};
+use super::{HandlerError, HandlerSuccess, RESPONSE_BYTES_MAX, Target};
 use crate::chain::Chain;
 use crate::runtime::{ExecOutcome, ExecSpec, RuntimeError};
 
@@ -14,7 +14,7 @@ pub(super) async fn run(
     target: &Target,
     command: &[String],
     limit: Duration,
-) -> Result<Answer, HandlerError> {
+) -> Result<HandlerSuccess, HandlerError> {
     let exec = ExecSpec {
         command: command.to_vec(),
         timeout: limit,
@@ -22,15 +22,18 @@ pub(super) async fn run(
     let run = target.runtime.exec(&target.id, &exec);
     let outcome = tokio::time::timeout(limit.saturating_add(SLACK), run).await;
     let late = |_| HandlerError::Unknown(format!("no response within {}s", limit.as_secs()));
-    match outcome.map_err(late)?.map_err(|error| blame(&error))? {
-        ExecOutcome::Exited { code: 0, .. } => Ok(Answer::Good),
+    match outcome
+        .map_err(late)?
+        .map_err(|error| classify_error(&error))?
+    {
+        ExecOutcome::Exited { code: 0, .. } => Ok(HandlerSuccess::Good),
         ExecOutcome::Exited { code, output } => {
-            let shown = output.get(..ANSWER_MAX).unwrap_or(&output);
-            let words = String::from_utf8_lossy(shown).trim().to_owned();
-            Err(HandlerError::Failed(if words.is_empty() {
+            let shown = output.get(..RESPONSE_BYTES_MAX).unwrap_or(&output);
+            let message = String::from_utf8_lossy(shown).trim().to_owned();
+            Err(HandlerError::Failed(if message.is_empty() {
                 format!("command exited with {code}")
             } else {
-                words
+                message
             }))
         }
         ExecOutcome::TimedOut => Err(HandlerError::Failed(format!(
@@ -43,19 +46,19 @@ pub(super) async fn run(
 
 /// Attributes a runtime error. A Docker outage must not get a container restarted, so it yields `Unknown`. A rejection
 /// by Docker, such as "no such command", counts as a failure of the container.
-fn blame(error: &RuntimeError) -> HandlerError {
-    let words = Chain(error).to_string();
+fn classify_error(error: &RuntimeError) -> HandlerError {
+    let message = Chain(error).to_string();
     match error {
         RuntimeError::Unreachable { .. }
         | RuntimeError::TimedOut { .. }
         | RuntimeError::Unreadable { .. }
         // Either Docker restarted and forgot the exec, or the container exited, which the next pass will see.
-        | RuntimeError::Gone { .. } => HandlerError::Unknown(words),
+        | RuntimeError::Gone { .. } => HandlerError::Unknown(message),
         RuntimeError::Refused { .. }
         | RuntimeError::ImageMissing { .. }
         | RuntimeError::ImageName { .. }
         | RuntimeError::Pull { .. }
         | RuntimeError::NameTaken { .. }
-        | RuntimeError::NoNetwork => HandlerError::Failed(words),
+        | RuntimeError::NoNetwork => HandlerError::Failed(message),
     }
 }

@@ -15,7 +15,7 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{ANSWER_MAX, Answer, USER_AGENT};
+use super::{HandlerSuccess, RESPONSE_BYTES_MAX, USER_AGENT};
 use crate::chain::Chain;
 use crate::percent::decode;
 
@@ -51,13 +51,13 @@ const SERVING: u64 = 1;
 
 /// A gRPC error: a status from the server, or a transport failure.
 #[derive(Debug, PartialEq, Eq)]
-struct Refusal {
+struct GrpcError {
     /// An index into [`CODES`].
     code: usize,
     message: String,
 }
 
-impl Refusal {
+impl GrpcError {
     fn new(code: usize, message: impl fmt::Display) -> Self {
         let message = message.to_string();
         Self { code, message }
@@ -65,7 +65,7 @@ impl Refusal {
 }
 
 /// Same format as in the official gRPC libraries.
-impl fmt::Display for Refusal {
+impl fmt::Display for GrpcError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let code = CODES.get(self.code).unwrap_or(&"Unknown");
         write!(f, "rpc error: code = {code} desc = {}", self.message)
@@ -80,7 +80,7 @@ pub(super) async fn check(
     address: SocketAddr,
     service: &str,
     limit: Duration,
-) -> Result<Answer, String> {
+) -> Result<HandlerSuccess, String> {
     let end = Instant::now() + limit;
     let connected = timeout_at(end, connect(address)).await.map_err(|_| {
         format!(
@@ -102,7 +102,7 @@ pub(super) async fn check(
             _ => format!("error: health rpc probe failed: {refusal}"),
         })?;
     if state == SERVING {
-        return Ok(Answer::Good);
+        return Ok(HandlerSuccess::Good);
     }
     let known = usize::try_from(state).ok().and_then(|at| STATES.get(at));
     let shown = known.map_or_else(|| state.to_string(), |name| (*name).to_owned());
@@ -128,47 +128,49 @@ async fn call(
     sender: &mut SendRequest<Full<Bytes>>,
     address: SocketAddr,
     service: &str,
-) -> Result<u64, Refusal> {
-    let broken = |error: hyper::Error| Refusal::new(UNAVAILABLE, Chain(&error));
+) -> Result<u64, GrpcError> {
+    let broken = |error: hyper::Error| GrpcError::new(UNAVAILABLE, Chain(&error));
     let request = Request::post(format!("http://{address}/grpc.health.v1.Health/Check"))
         .header("content-type", "application/grpc")
         .header("te", "trailers")
         .header("user-agent", USER_AGENT)
-        .body(Full::new(question(service)))
-        .map_err(|error| Refusal::new(INTERNAL, error))?;
+        .body(Full::new(encode_request(service)))
+        .map_err(|error| GrpcError::new(INTERNAL, error))?;
     let (head, mut body) = sender
         .send_request(request)
         .await
         .map_err(broken)?
         .into_parts();
     if head.status != StatusCode::OK {
-        return Err(no_grpc(head.status));
+        return Err(from_http_status(head.status));
     }
     // An error response has no body and carries its status in the headers.
-    if let Some(verdict) = verdict(&head.headers) {
+    if let Some(verdict) = grpc_status(&head.headers) {
         verdict?;
     }
     let (message, trailers) = receive(&mut body).await.map_err(broken)?;
-    match verdict(&trailers) {
+    match grpc_status(&trailers) {
         Some(verdict) => verdict?,
         None => {
-            return Err(Refusal::new(
+            return Err(GrpcError::new(
                 INTERNAL,
                 "the response has no grpc-status trailer",
             ));
         }
     }
-    answer(&message).ok_or_else(|| Refusal::new(INTERNAL, "cannot decode the response"))
+    decode_response(&message).ok_or_else(|| GrpcError::new(INTERNAL, "cannot decode the response"))
 }
 
-/// Reads the whole body. Returns its first `ANSWER_MAX` bytes and the trailers.
+/// Reads the whole body. Returns its first `RESPONSE_BYTES_MAX` bytes and the trailers.
 async fn receive(body: &mut Incoming) -> Result<(Bytes, HeaderMap), hyper::Error> {
     let (mut message, mut trailers) = (BytesMut::new(), HeaderMap::new());
     while let Some(frame) = body.frame().await {
         match frame?.into_data() {
             Ok(data) => {
-                let room = ANSWER_MAX.saturating_sub(message.len()).min(data.len());
-                message.extend_from_slice(&data.slice(..room));
+                let remaining = RESPONSE_BYTES_MAX
+                    .saturating_sub(message.len())
+                    .min(data.len());
+                message.extend_from_slice(&data.slice(..remaining));
             }
             Err(other) => trailers = other.into_trailers().unwrap_or_default(),
         }
@@ -177,18 +179,18 @@ async fn receive(body: &mut Incoming) -> Result<(Bytes, HeaderMap), hyper::Error
 }
 
 /// The call's result according to the `grpc-status` header, if that is present.
-fn verdict(headers: &HeaderMap) -> Option<Result<(), Refusal>> {
+fn grpc_status(headers: &HeaderMap) -> Option<Result<(), GrpcError>> {
     let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
     let code = text("grpc-status")?.parse().unwrap_or(UNKNOWN);
     let message = decode(text("grpc-message").unwrap_or_default());
     Some(match code {
         OK => Ok(()),
-        code => Err(Refusal { code, message }),
+        code => Err(GrpcError { code, message }),
     })
 }
 
 /// Maps the HTTP status of a non-gRPC response to a gRPC code, following the gRPC specification.
-fn no_grpc(status: StatusCode) -> Refusal {
+fn from_http_status(status: StatusCode) -> GrpcError {
     let code = match status.as_u16() {
         400 => INTERNAL,
         404 => UNIMPLEMENTED,
@@ -196,11 +198,11 @@ fn no_grpc(status: StatusCode) -> Refusal {
         _ => UNKNOWN,
     };
     let words = "unexpected HTTP status code received from server";
-    Refusal::new(code, format_args!("{words}: {status}"))
+    GrpcError::new(code, format_args!("{words}: {status}"))
 }
 
 /// Encodes a length-prefixed `HealthCheckRequest`. Field 1 is the service name.
-fn question(service: &str) -> Bytes {
+fn encode_request(service: &str) -> Bytes {
     let mut message = BytesMut::new();
     if !service.is_empty() {
         message.put_u8(1 << 3 | 2);
@@ -223,7 +225,7 @@ fn question(service: &str) -> Bytes {
 
 /// Decodes the status from a length-prefixed `HealthCheckResponse`. It is field 1, which is omitted when 0. Unknown
 /// fields are skipped.
-fn answer(framed: &[u8]) -> Option<u64> {
+fn decode_response(framed: &[u8]) -> Option<u64> {
     let mut message = framed;
     let is_plain = message.try_get_u8().ok()? == 0;
     let length = usize::try_from(message.try_get_u32().ok()?).ok()?;

@@ -12,7 +12,7 @@ use skiff_client::{Trust, tls};
 use tokio_rustls::TlsConnector;
 use url::{Position, Url};
 
-use super::{ANSWER_MAX, Answer, Target, USER_AGENT, dial};
+use super::{HandlerSuccess, RESPONSE_BYTES_MAX, Target, USER_AGENT, dial};
 use crate::chain::Chain;
 use crate::https;
 
@@ -33,12 +33,12 @@ pub struct Get {
     /// Additional request headers.
     pub headers: Vec<(String, String)>,
     /// Which responses count as success.
-    pub wanted: Wanted,
+    pub success: SuccessCriterion,
 }
 
 /// Which HTTP responses count as success.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Wanted {
+pub enum SuccessCriterion {
     /// Status 200 to 399. Used for probes.
     Healthy,
     /// Any status. Used for hooks, which only need to be delivered.
@@ -47,18 +47,18 @@ pub enum Wanted {
 
 impl Get {
     /// Sends the request and follows redirects.
-    pub(super) async fn run(&self, target: &Target) -> Result<Answer, String> {
+    pub(super) async fn run(&self, target: &Target) -> Result<HandlerSuccess, String> {
         let first = self.url(target)?;
         let mut headers = self.headers.clone();
         let mut url = first.clone();
         for _ in 0..REQUESTS_MAX {
             let broken = |why: String| format!("Get {:?}: {why}", url.as_str());
-            let answer = exchange(&url, &headers).await.map_err(broken)?;
-            let Some(next) = redirect(&url, &answer).map_err(broken)? else {
-                return self.judge(&answer);
+            let response = exchange(&url, &headers).await.map_err(broken)?;
+            let Some(next) = redirect(&url, &response).map_err(broken)? else {
+                return self.evaluate(&response);
             };
             if next.url.host() != first.host() {
-                return self.judge(&answer);
+                return self.evaluate(&response);
             }
             if next.is_absolute {
                 // An absolute redirect specifies its own host, so drop the custom `Host` header.
@@ -79,15 +79,15 @@ impl Get {
         Url::parse(&url).map_err(|error| format!("{url:?}: {error}"))
     }
 
-    fn judge(&self, answer: &Response<Bytes>) -> Result<Answer, String> {
-        let status = answer.status();
-        if self.wanted == Wanted::Any || status.is_success() {
-            return Ok(Answer::Good);
+    fn evaluate(&self, response: &Response<Bytes>) -> Result<HandlerSuccess, String> {
+        let status = response.status();
+        if self.success == SuccessCriterion::Any || status.is_success() {
+            return Ok(HandlerSuccess::Good);
         }
         if status.is_redirection() {
-            let body = String::from_utf8_lossy(answer.body());
-            let words = format!("Probe terminated redirects, Response body: {body}");
-            return Ok(Answer::Doubtful(words));
+            let body = String::from_utf8_lossy(response.body());
+            let message = format!("Probe terminated redirects, Response body: {body}");
+            return Ok(HandlerSuccess::Warning(message));
         }
         let code = status.as_u16();
         Err(format!("HTTP probe failed with statuscode: {code}"))
@@ -102,9 +102,9 @@ struct Redirect {
 }
 
 /// The redirect in a response, if it has one that can be followed.
-fn redirect(from: &Url, answer: &Response<Bytes>) -> Result<Option<Redirect>, String> {
-    let is_followed = matches!(answer.status().as_u16(), 301..=303 | 307 | 308);
-    let Some(location) = answer.headers().get(LOCATION).filter(|_| is_followed) else {
+fn redirect(from: &Url, response: &Response<Bytes>) -> Result<Option<Redirect>, String> {
+    let is_followed = matches!(response.status().as_u16(), 301..=303 | 307 | 308);
+    let Some(location) = response.headers().get(LOCATION).filter(|_| is_followed) else {
         return Ok(None);
     };
     let shown = String::from_utf8_lossy(location.as_bytes());
@@ -123,8 +123,8 @@ async fn exchange(url: &Url, headers: &[(String, String)]) -> Result<Response<By
     let stream = dial(&format!("{host}:{port}")).await?;
     let request = request(url, headers)?;
     if url.scheme() != "https" {
-        let answer = https::exchange(stream, request, ANSWER_MAX).await;
-        return answer.map_err(|error| Chain(&error).to_string());
+        let response = https::exchange(stream, request, RESPONSE_BYTES_MAX).await;
+        return response.map_err(|error| Chain(&error).to_string());
     }
     let config = tls::client_config(&Trust::Anything, None, &[]);
     let config = config.map_err(|error| Chain(&error).to_string())?;
@@ -132,8 +132,8 @@ async fn exchange(url: &Url, headers: &[(String, String)]) -> Result<Response<By
     let name = ServerName::try_from(name).map_err(|error| error.to_string())?;
     let connected = TlsConnector::from(Arc::new(config)).connect(name, stream);
     let stream = connected.await.map_err(|error| error.to_string())?;
-    let answer = https::exchange(stream, request, ANSWER_MAX).await;
-    answer.map_err(|error| Chain(&error).to_string())
+    let response = https::exchange(stream, request, RESPONSE_BYTES_MAX).await;
+    response.map_err(|error| Chain(&error).to_string())
 }
 
 fn request(url: &Url, headers: &[(String, String)]) -> Result<Request<Full<Bytes>>, String> {

@@ -18,10 +18,10 @@ fn self_signed(node: &str) -> Identity {
 #[test]
 fn an_identity_is_kept_for_its_node_only() {
     let dir = tempfile::tempdir().expect("a directory");
-    let home = Home::open(&dir.path().join("agent")).expect("a home");
+    let home = IdentityStore::open(&dir.path().join("agent")).expect("a home");
     assert!(home.identity("n1").expect("readable").is_none());
     let identity = self_signed("n1");
-    home.keep(&identity).expect("kept");
+    home.store(&identity).expect("kept");
     let found = home.identity("n1").expect("readable").expect("there");
     assert_eq!(found.pair, identity.pair);
     assert!(matches!(
@@ -33,7 +33,7 @@ fn an_identity_is_kept_for_its_node_only() {
         ..identity
     };
     assert!(matches!(
-        home.keep(&elsewhere),
+        home.store(&elsewhere),
         Err(IdentityError::OtherCluster { .. })
     ));
     let mode = fs::metadata(dir.path().join("agent").join(PAIR))
@@ -45,20 +45,20 @@ fn an_identity_is_kept_for_its_node_only() {
 #[test]
 fn the_name_of_the_cluster_outlives_its_ca() {
     let dir = tempfile::tempdir().expect("a directory");
-    let home = Home::open(dir.path()).expect("a home");
+    let home = IdentityStore::open(dir.path()).expect("a home");
     let before = self_signed("n1");
     for (name, text) in [(PAIR, &before.pair), (CA, &before.ca)] {
         home.write(name, text).expect("as an older agent left it");
     }
     let found = || home.identity("n1").expect("readable").expect("there");
     let named = found().instance;
-    assert_eq!(named, named_after(&before.ca).expect("a CA"));
-    home.keep_instance(&named).expect("kept");
+    assert_eq!(named, instance_from_ca(&before.ca).expect("a CA"));
+    home.store_instance(&named).expect("kept");
     let renewed = Identity {
         instance: named.clone(),
         ..self_signed("n1")
     };
-    home.keep(&renewed).expect("kept");
+    home.store(&renewed).expect("kept");
     assert_eq!(found().instance, named);
     assert_ne!(found().ca, before.ca);
 }
@@ -66,7 +66,7 @@ fn the_name_of_the_cluster_outlives_its_ca() {
 #[test]
 fn an_agent_keeps_its_key() {
     let dir = tempfile::tempdir().expect("a directory");
-    let home = Home::open(dir.path()).expect("a home");
+    let home = IdentityStore::open(dir.path()).expect("a home");
     let key = home.key().expect("a key");
     assert_eq!(
         home.key().expect("a key"),
@@ -75,7 +75,7 @@ fn an_agent_keeps_its_key() {
     );
     assert!(home.identity("n1").expect("readable").is_none());
     let joined = self_signed("n1");
-    home.keep(&joined).expect("kept");
+    home.store(&joined).expect("kept");
     let key = home.key().expect("a key");
     assert!(joined.pair.ends_with(&key) && key.starts_with(KEY_BEGIN));
 }
@@ -112,7 +112,7 @@ fn requests_name_the_node() {
 #[test]
 fn the_next_key_outlives_a_crash_and_is_never_the_nodes() {
     let dir = tempfile::tempdir().unwrap();
-    let home = || Home::open(dir.path()).unwrap();
+    let home = || IdentityStore::open(dir.path()).unwrap();
     let (old, next) = (home().key().unwrap(), home().next_key().unwrap());
     assert_ne!(old, next);
     assert_eq!(

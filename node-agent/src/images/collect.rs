@@ -44,7 +44,7 @@ impl Default for Thresholds {
 
 /// What triggered a garbage collection check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Occasion {
+pub enum GcTrigger {
     /// The periodic timer.
     Routine,
     /// An image is about to be pulled and needs space.
@@ -80,11 +80,11 @@ impl Thresholds {
 
     /// Whether disk usage is high enough to remove images.
     #[must_use]
-    pub fn is_due(&self, disk: &Disk, occasion: Occasion) -> bool {
-        let most = match occasion {
-            Occasion::Routine => self.high,
+    pub fn is_due(&self, disk: &Disk, trigger: GcTrigger) -> bool {
+        let most = match trigger {
+            GcTrigger::Routine => self.high,
             // Before a pull, start at the low threshold, so that the new image does not exceed the high one.
-            Occasion::Pull => self.low + 1,
+            GcTrigger::Pull => self.low + 1,
         };
         self.high < 100 && disk.used_percent() >= most
     }
@@ -92,7 +92,7 @@ impl Thresholds {
 
 /// A local image with its usage history.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Stored {
+pub(super) struct LocalImage {
     /// The image's id, names and size.
     pub image: ImageSummary,
     /// When the agent first saw the image; zero if it predates the agent.
@@ -100,23 +100,23 @@ pub(super) struct Stored {
     /// When the image was last seen in use by a container; zero if never.
     pub used: Millis,
     /// How important it is to keep the image.
-    pub need: Need,
+    pub retention: Retention,
 }
 
 /// How important it is to keep an image, in ascending order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Need {
+pub(super) enum Retention {
     /// Unneeded: the image can be pulled again or has been superseded.
-    Nobody,
+    Unneeded,
     /// Kept if possible: a rollback may need the image, or a user loaded it manually.
-    Somebody,
+    Preferred,
     /// Never removed: a container or pod on this machine uses the image, or it could not be restored.
-    Everybody,
+    Required,
 }
 
 /// The images that are currently referenced.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Uses {
+pub(super) struct ImageReferences {
     /// Ids of the images used by any container, including containers that Skiff does not manage.
     pub by_containers: BTreeSet<Arc<str>>,
     /// Canonical names of the images in the specs of the node's pods.
@@ -125,30 +125,30 @@ pub(super) struct Uses {
     pub by_workloads: BTreeSet<String>,
 }
 
-impl Uses {
+impl ImageReferences {
     /// Classifies how important it is to keep `image`.
     #[must_use]
-    pub(super) fn need(&self, image: &ImageSummary) -> Need {
+    pub(super) fn retention(&self, image: &ImageSummary) -> Retention {
         let names = || image.names.iter().map(|name| ImageName::parse(name));
         let is_loaded = names().any(|name| name.name == LOADED);
         // Only an image with a registry digest is known to exist in a registry.
-        let is_elsewhere = names().any(|name| name.digest.is_some());
+        let is_in_registry = names().any(|name| name.digest.is_some());
         // A loaded image whose original name has moved to a newer image.
         let is_replaced = is_loaded && names().all(|name| name.name == LOADED);
         if self.by_containers.contains(&image.id)
             || names().any(|name| self.by_pods.contains(&name.canonical()))
-            || !(is_loaded || is_elsewhere)
+            || !(is_loaded || is_in_registry)
         {
-            Need::Everybody
-        } else if !(is_elsewhere || is_replaced)
+            Retention::Required
+        } else if !(is_in_registry || is_replaced)
             || image
                 .names
                 .iter()
                 .any(|name| self.by_workloads.contains(name))
         {
-            Need::Somebody
+            Retention::Preferred
         } else {
-            Need::Nobody
+            Retention::Unneeded
         }
     }
 }
@@ -157,22 +157,30 @@ impl Uses {
 /// or above the high threshold.
 #[must_use]
 pub(super) fn next<'a>(
-    images: &'a [Stored],
+    images: &'a [LocalImage],
     disk: &Disk,
     limits: &Thresholds,
     now: Millis,
-) -> Option<&'a Stored> {
+) -> Option<&'a LocalImage> {
     let used = disk.used_percent();
     let most = if used >= limits.high {
-        Need::Somebody
+        Retention::Preferred
     } else if used > limits.low {
-        Need::Nobody
+        Retention::Unneeded
     } else {
         return None;
     };
-    let may_go = |image: &&Stored| image.need <= most && now.since(image.seen) >= AGE_MIN;
-    let order = |image: &&Stored| (image.need, image.used, image.seen, image.image.id.clone());
-    images.iter().filter(may_go).min_by_key(order)
+    let is_removable =
+        |image: &&LocalImage| image.retention <= most && now.since(image.seen) >= AGE_MIN;
+    let order = |image: &&LocalImage| {
+        (
+            image.retention,
+            image.used,
+            image.seen,
+            image.image.id.clone(),
+        )
+    };
+    images.iter().filter(is_removable).min_by_key(order)
 }
 
 #[cfg(test)]
@@ -182,8 +190,8 @@ mod tests {
     const NOW: Millis = Millis(1_000_000_000);
 
     /// An image by its letter, used so many minutes ago.
-    fn stored(id: &str, minutes: i64, need: Need) -> Stored {
-        Stored {
+    fn stored(id: &str, minutes: i64, need: Retention) -> LocalImage {
+        LocalImage {
             image: ImageSummary {
                 id: id.into(),
                 names: Vec::new(),
@@ -191,55 +199,55 @@ mod tests {
             },
             seen: Millis(0),
             used: Millis(NOW.0 - minutes * 60_000),
-            need,
+            retention: need,
         }
     }
 
     #[test]
     fn the_longest_unused_goes_first_and_what_is_missed_last() {
-        use Need::{Everybody, Nobody, Somebody};
-        let young = Stored {
+        use Retention::{Preferred, Required, Unneeded};
+        let young = LocalImage {
             seen: Millis(NOW.0 - 60_000),
-            ..stored("y", 9, Nobody)
+            ..stored("y", 9, Unneeded)
         };
         let cases = [
             // name, percent of the disk, images, the next to go
-            ("there is room", 80, vec![stored("a", 9, Nobody)], None),
+            ("there is room", 80, vec![stored("a", 9, Unneeded)], None),
             (
                 "below the lower threshold it ends",
                 79,
-                vec![stored("a", 9, Nobody)],
+                vec![stored("a", 9, Unneeded)],
                 None,
             ),
             (
                 "the oldest",
                 81,
-                vec![stored("a", 1, Nobody), stored("b", 9, Nobody)],
+                vec![stored("a", 1, Unneeded), stored("b", 9, Unneeded)],
                 Some("b"),
             ),
             (
                 "what is in use stays",
                 99,
-                vec![stored("a", 9, Everybody)],
+                vec![stored("a", 9, Required)],
                 None,
             ),
             ("what was just brought stays", 99, vec![young], None),
             (
                 "a way back is kept",
                 84,
-                vec![stored("a", 9, Somebody)],
+                vec![stored("a", 9, Preferred)],
                 None,
             ),
             (
                 "unless there is real need",
                 85,
-                vec![stored("a", 9, Somebody)],
+                vec![stored("a", 9, Preferred)],
                 Some("a"),
             ),
             (
                 "and then last",
                 85,
-                vec![stored("a", 9, Somebody), stored("b", 1, Nobody)],
+                vec![stored("a", 9, Preferred), stored("b", 1, Unneeded)],
                 Some("b"),
             ),
         ];
@@ -255,25 +263,25 @@ mod tests {
 
     #[test]
     fn images_go_when_the_disk_is_full_or_something_comes() {
-        use Occasion::{Pull, Routine};
+        use GcTrigger::{Pull, Routine};
         let cases = [
             ("room for everything", 80, Pull, false),
             ("nothing comes", 84, Routine, false),
             ("something comes", 81, Pull, true),
             ("full", 85, Routine, true),
         ];
-        for (name, percent, occasion, expected) in cases {
+        for (name, percent, trigger, expected) in cases {
             let disk = Disk {
                 total_bytes: 100,
                 free_bytes: 100 - percent,
             };
             assert_eq!(
-                Thresholds::default().is_due(&disk, occasion),
+                Thresholds::default().is_due(&disk, trigger),
                 expected,
                 "{name}"
             );
             assert!(
-                !Thresholds::OFF.is_due(&disk, occasion),
+                !Thresholds::OFF.is_due(&disk, trigger),
                 "{name}, switched off"
             );
         }
@@ -295,7 +303,7 @@ mod tests {
             };
             let image = ImageSummary {
                 size_bytes,
-                ..stored("a", 0, Need::Nobody).image
+                ..stored("a", 0, Retention::Unneeded).image
             };
             let limits = Thresholds::default().for_one_more(&disk, &[image]);
             assert_eq!((limits.low, limits.high), (low, high), "{size_bytes} %");
@@ -306,56 +314,61 @@ mod tests {
 
     #[test]
     fn it_is_known_who_would_miss_an_image() {
-        let uses = Uses {
+        let uses = ImageReferences {
             by_containers: [("run").into()].into(),
             by_pods: ["docker.io/shop/web:2".to_owned()].into(),
             by_workloads: ["shop/web:1".to_owned()].into(),
         };
         let digest = "shop/web@sha256:12";
-        let cases: [(&str, &str, &[&str], Need); 8] = [
+        let cases: [(&str, &str, &[&str], Retention); 8] = [
             (
                 "a container has it",
                 "run",
                 &["a:1", digest],
-                Need::Everybody,
+                Retention::Required,
             ),
             (
                 "a pod asks for it",
                 "x",
                 &["shop/web:2", digest],
-                Need::Everybody,
+                Retention::Required,
             ),
             (
                 "a workload can go back to it",
                 "x",
                 &["shop/web:1", digest],
-                Need::Somebody,
+                Retention::Preferred,
             ),
             (
                 "nobody has it but this machine",
                 "x",
                 &["built:1"],
-                Need::Everybody,
+                Retention::Required,
             ),
             (
                 "somebody has loaded it",
                 "x",
                 &["built:1", "skiff.io/loaded:12ab"],
-                Need::Somebody,
+                Retention::Preferred,
             ),
             (
                 "a newer one has its name",
                 "x",
                 &["skiff.io/loaded:12ab"],
-                Need::Nobody,
+                Retention::Unneeded,
             ),
             (
                 "a registry has it",
                 "x",
                 &["shop/web:0", digest],
-                Need::Nobody,
+                Retention::Unneeded,
             ),
-            ("only its digest is left", "x", &[digest], Need::Nobody),
+            (
+                "only its digest is left",
+                "x",
+                &[digest],
+                Retention::Unneeded,
+            ),
         ];
         for (name, id, names, expected) in cases {
             let names = names.iter().map(|name| (*name).to_owned()).collect();
@@ -364,7 +377,7 @@ mod tests {
                 names,
                 size_bytes: 1,
             };
-            assert_eq!(uses.need(&image), expected, "{name}");
+            assert_eq!(uses.retention(&image), expected, "{name}");
         }
     }
 }

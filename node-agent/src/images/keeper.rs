@@ -10,58 +10,58 @@ use skiff_api::image::ImageName;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
-use super::collect::{Occasion, Stored, Thresholds, Uses, next};
+use super::collect::{GcTrigger, ImageReferences, LocalImage, Thresholds, next};
 use crate::chain::Chain;
 use crate::desired::Desired;
-use crate::runtime::{Disk, Runtime, RuntimeError, Stock};
+use crate::runtime::{Disk, ImageInventory, Runtime, RuntimeError};
 use crate::servers::Servers;
 use crate::work::Clock;
 
 /// Interval between checks of disk usage and image use.
-const LOOK: Duration = Duration::from_secs(30);
+const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Capacity of the queue of requests for disk space. Further pulls wait to enqueue.
-const ASKS: usize = 64;
+const REQUESTS_MAX: usize = 64;
 
 /// Maximum number of in-progress pulls to remember; more than a node has pods.
 const FETCHED_MAX: usize = 1024;
 
 /// How long a pull waits for space to be freed. It then proceeds, since it may fit anyway.
-const ROOM_MAX: Duration = Duration::from_secs(60);
+const RECLAIM_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long disk pressure persists after space is available again, as in Kubernetes. Prevents flapping with each image.
-const RELIEF: Duration = Duration::from_secs(300);
+const PRESSURE_HOLD: Duration = Duration::from_secs(300);
 
 /// Lets a pull request disk space. Cheap to clone.
 #[derive(Clone, Debug)]
-pub struct Room(mpsc::Sender<Ask>);
+pub struct SpaceReclaimer(mpsc::Sender<ReclaimRequest>);
 
 /// A request to free disk space before a pull.
 #[derive(Debug)]
-struct Ask {
+struct ReclaimRequest {
     /// The canonical name of the image to be pulled.
     image: String,
     /// Signalled when garbage collection has finished.
     reply: oneshot::Sender<()>,
 }
 
-impl Room {
+impl SpaceReclaimer {
     /// Waits until enough unused images have been removed to fit `image`, or no more can be removed.
-    pub async fn make(&self, image: &str) {
-        let (reply, made) = oneshot::channel();
+    pub async fn reclaim_for(&self, image: &str) {
+        let (reply, done) = oneshot::channel();
         let image = ImageName::parse(image).canonical();
-        let ask = async {
-            if self.0.send(Ask { image, reply }).await.is_ok() {
+        let request = async {
+            if self.0.send(ReclaimRequest { image, reply }).await.is_ok() {
                 // Proceed even without a reply: the pull reports a full disk itself.
-                made.await.ok();
+                done.await.ok();
             }
         };
-        tokio::time::timeout(ROOM_MAX, ask).await.ok();
+        tokio::time::timeout(RECLAIM_TIMEOUT, request).await.ok();
     }
 }
 
-/// The dependencies of [`ImageKeeper`].
-pub struct Means {
+/// The dependencies of [`ImageManager`].
+pub struct ImageManagerDeps {
     /// The runtime that stores the images.
     pub runtime: Arc<dyn Runtime>,
     /// Reports which images workloads may roll back to.
@@ -78,60 +78,60 @@ pub struct Means {
 
 /// When an image was first seen, and when it was last seen in use by a container.
 #[derive(Clone, Copy, Debug)]
-struct Memory {
+struct ImageTimes {
     seen: Millis,
     used: Millis,
 }
 
 /// The task that garbage-collects images and detects disk pressure.
-pub struct ImageKeeper {
-    means: Means,
-    asks: mpsc::Receiver<Ask>,
+pub struct ImageManager {
+    deps: ImageManagerDeps,
+    requests: mpsc::Receiver<ReclaimRequest>,
     pressure: watch::Sender<bool>,
-    known: BTreeMap<Arc<str>, Memory>,
+    known: BTreeMap<Arc<str>, ImageTimes>,
     /// Canonical names of the images being pulled for pods, until they appear locally.
     fetched: BTreeSet<String>,
     /// Whether images have been listed before. Those in the first listing are assumed to be old.
     began: bool,
     /// When free space was last below the minimum.
-    short: Option<Instant>,
+    last_low_space: Option<Instant>,
 }
 
-impl ImageKeeper {
+impl ImageManager {
     /// Returns the task, a handle for requesting disk space, and the disk pressure state.
     #[must_use]
-    pub fn new(means: Means) -> (Self, Room, watch::Receiver<bool>) {
-        let (room, asks) = mpsc::channel(ASKS);
+    pub fn new(deps: ImageManagerDeps) -> (Self, SpaceReclaimer, watch::Receiver<bool>) {
+        let (sender, requests) = mpsc::channel(REQUESTS_MAX);
         let (pressure, shown) = watch::channel(false);
-        let keeper = Self {
-            means,
-            asks,
+        let manager = Self {
+            deps,
+            requests,
             pressure,
             known: BTreeMap::new(),
             fetched: BTreeSet::new(),
             began: false,
-            short: None,
+            last_low_space: None,
         };
-        (keeper, Room(room), shown)
+        (manager, SpaceReclaimer(sender), shown)
     }
 
-    /// Runs until all [`Room`] handles are dropped.
+    /// Runs until all [`SpaceReclaimer`] handles are dropped.
     pub async fn run(mut self) {
-        let mut look = tokio::time::interval(LOOK);
+        let mut look = tokio::time::interval(CHECK_INTERVAL);
         look.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
-            let (occasion, reply) = tokio::select! {
-                _ = look.tick() => (Occasion::Routine, None),
-                asked = self.asks.recv() => match asked {
-                    Some(Ask { image, reply }) => {
-                        self.note(image);
-                        (Occasion::Pull, Some(reply))
+            let (trigger, reply) = tokio::select! {
+                _ = look.tick() => (GcTrigger::Routine, None),
+                asked = self.requests.recv() => match asked {
+                    Some(ReclaimRequest { image, reply }) => {
+                        self.track_pull(image);
+                        (GcTrigger::Pull, Some(reply))
                     }
                     None => return,
                 },
             };
-            if self.means.limits != Thresholds::OFF
-                && let Err(error) = self.look(occasion).await
+            if self.deps.limits != Thresholds::OFF
+                && let Err(error) = self.check(trigger).await
             {
                 tracing::debug!(error = %Chain(&error), "image garbage collection failed; will retry");
             }
@@ -140,7 +140,7 @@ impl ImageKeeper {
         }
     }
 
-    fn note(&mut self, image: String) {
+    fn track_pull(&mut self, image: String) {
         // Failed pulls leave their names behind, so cap the set.
         if self.fetched.len() >= FETCHED_MAX {
             self.fetched.clear();
@@ -148,24 +148,24 @@ impl ImageKeeper {
         self.fetched.insert(image);
     }
 
-    async fn look(&mut self, occasion: Occasion) -> Result<(), RuntimeError> {
-        let mut disk = self.means.runtime.disk().await?;
-        let stock = self.means.runtime.images().await?;
+    async fn check(&mut self, trigger: GcTrigger) -> Result<(), RuntimeError> {
+        let mut disk = self.deps.runtime.disk().await?;
+        let stock = self.deps.runtime.images().await?;
         self.remember(&stock);
-        let limits = match occasion {
-            Occasion::Routine => self.means.limits,
-            Occasion::Pull => self.means.limits.for_one_more(&disk, &stock.images),
+        let limits = match trigger {
+            GcTrigger::Routine => self.deps.limits,
+            GcTrigger::Pull => self.deps.limits.for_one_more(&disk, &stock.images),
         };
-        if limits.is_due(&disk, occasion) {
+        if limits.is_due(&disk, trigger) {
             disk = self.collect(stock, disk, &limits).await?;
         }
-        self.judge(&disk);
+        self.update_pressure(&disk);
         Ok(())
     }
 
     /// Updates the first-seen and last-used times of the local images.
-    fn remember(&mut self, stock: &Stock) {
-        let now = (self.means.clock)();
+    fn remember(&mut self, stock: &ImageInventory) {
+        let now = (self.deps.clock)();
         let seen = if self.began { now } else { Millis(0) };
         self.began = true;
         let ids: BTreeSet<&Arc<str>> = stock.images.iter().map(|image| &image.id).collect();
@@ -175,7 +175,7 @@ impl ImageKeeper {
             let mut names = image.names.iter();
             let is_fetched =
                 names.any(|name| self.fetched.remove(&ImageName::parse(name).canonical()));
-            let known = self.known.entry(Arc::clone(id)).or_insert(Memory {
+            let known = self.known.entry(Arc::clone(id)).or_insert(ImageTimes {
                 seen,
                 used: Millis(0),
             });
@@ -192,28 +192,28 @@ impl ImageKeeper {
     /// Removes images one at a time until usage is low enough or no more can be removed.
     async fn collect(
         &self,
-        stock: Stock,
+        stock: ImageInventory,
         mut disk: Disk,
         limits: &Thresholds,
     ) -> Result<Disk, RuntimeError> {
-        let Means { runtime, clock, .. } = &self.means;
-        let desired = self.means.desired.borrow().clone();
+        let ImageManagerDeps { runtime, clock, .. } = &self.deps;
+        let desired = self.deps.desired.borrow().clone();
         if !desired.synced {
             // The pod list has not arrived yet, so it is unknown which images are needed.
             return Ok(disk);
         }
         let uses = self.uses(&stock, &desired).await;
         let stored = stock.images.into_iter().filter_map(|image| {
-            let Memory { seen, used } = *self.known.get(&image.id)?;
-            let need = uses.need(&image);
-            Some(Stored {
+            let ImageTimes { seen, used } = *self.known.get(&image.id)?;
+            let need = uses.retention(&image);
+            Some(LocalImage {
                 image,
                 seen,
                 used,
-                need,
+                retention: need,
             })
         });
-        let mut stored: Vec<Stored> = stored.collect();
+        let mut stored: Vec<LocalImage> = stored.collect();
         while let Some(chosen) = next(&stored, &disk, limits, clock()) {
             let image = chosen.image.clone();
             match runtime.remove_image(&image).await {
@@ -233,7 +233,7 @@ impl ImageKeeper {
         Ok(disk)
     }
 
-    async fn uses(&self, stock: &Stock, desired: &Desired) -> Uses {
+    async fn uses(&self, stock: &ImageInventory, desired: &Desired) -> ImageReferences {
         let pods = desired.pods.values();
         let images = pods.filter(|pod| !pod.terminal).flat_map(|pod| {
             let (spec, all) = (pod.spec(), pod.containers());
@@ -248,7 +248,7 @@ impl ImageKeeper {
         let unused = stock.images.iter();
         let unused = unused.filter(|image| !stock.used.contains(&image.id));
         let names: Vec<String> = unused.flat_map(|image| image.names.clone()).collect();
-        let by_workloads = match self.means.servers.needed_images(&names).await {
+        let by_workloads = match self.deps.servers.needed_images(&names).await {
             Ok(needed) => needed,
             // Without a response, assume that all of them are needed.
             Err(error) => {
@@ -256,22 +256,24 @@ impl ImageKeeper {
                 names.into_iter().collect()
             }
         };
-        Uses {
+        ImageReferences {
             by_containers: stock.used.clone(),
             by_pods,
             by_workloads,
         }
     }
 
-    /// Updates the disk pressure state: on if either disk is nearly full, or was within `RELIEF`.
-    fn judge(&mut self, images: &Disk) {
-        let volumes = Disk::of(&self.means.data_dir).unwrap_or_default();
+    /// Updates the disk pressure state: on if either disk is nearly full, or was within `PRESSURE_HOLD`.
+    fn update_pressure(&mut self, images: &Disk) {
+        let volumes = Disk::of(&self.deps.data_dir).unwrap_or_default();
         let free = images.free_percent().min(volumes.free_percent());
         let now = Instant::now();
-        if free < self.means.limits.free_min {
-            self.short = Some(now);
+        if free < self.deps.limits.free_min {
+            self.last_low_space = Some(now);
         }
-        let is_short = self.short.is_some_and(|at| now - at < RELIEF);
+        let is_short = self
+            .last_low_space
+            .is_some_and(|at| now - at < PRESSURE_HOLD);
         self.pressure.send_if_modified(|known| {
             if is_short && !*known {
                 tracing::warn!(

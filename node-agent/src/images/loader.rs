@@ -29,7 +29,7 @@ impl Loader {
         let failures = self.failures.lock();
         failures
             .unwrap_or_else(PoisonError::into_inner)
-            .forgive_images();
+            .clear_image_failures();
         self.wake.notify_one();
         Ok(names)
     }

@@ -45,13 +45,13 @@ impl fmt::Display for Login {
 #[must_use]
 pub fn logins<'a>(image: &str, secrets: impl Iterator<Item = (&'a str, &'a Data)>) -> Vec<Login> {
     let image = ImageName::parse(image);
-    let mut found: Vec<(Exactness, Login)> = Vec::new();
+    let mut found: Vec<(Specificity, Login)> = Vec::new();
     for (secret, data) in secrets {
         let Some(Value::Object(registries)) = registries(data) else {
             continue;
         };
         for (server, entry) in registries {
-            let Some(exactness) = Place::parse(&server).exactness(&image) else {
+            let Some(exactness) = RegistryScope::parse(&server).specificity(&image) else {
                 continue;
             };
             let Some((username, password)) = login(&entry) else {
@@ -81,8 +81,12 @@ pub fn logins<'a>(image: &str, secrets: impl Iterator<Item = (&'a str, &'a Data)
 /// Formats the message for a failed pull, with the registry's error for each login tried. Also mentions if the pod has
 /// pull secrets but none matches the image.
 #[must_use]
-pub fn refusal(image: &str, tries: &[(Option<&Login>, String)], has_secrets: bool) -> String {
-    let words = tries.iter().map(|(login, message)| match login {
+pub fn pull_error_message(
+    image: &str,
+    tries: &[(Option<&Login>, String)],
+    has_secrets: bool,
+) -> String {
+    let messages = tries.iter().map(|(login, message)| match login {
         Some(login) => format!("{message} (with {login})"),
         None if has_secrets => {
             let registry = ImageName::parse(image).registry();
@@ -90,7 +94,7 @@ pub fn refusal(image: &str, tries: &[(Option<&Login>, String)], has_secrets: boo
         }
         None => message.clone(),
     });
-    words.collect::<Vec<_>>().join("; ")
+    messages.collect::<Vec<_>>().join("; ")
 }
 
 fn registries(secret: &Data) -> Option<Value> {
@@ -112,15 +116,15 @@ fn login(entry: &Value) -> Option<(String, String)> {
 }
 
 /// How specifically a login matches an image: whether its host has no wildcards, then its path length.
-type Exactness = (bool, usize);
+type Specificity = (bool, usize);
 
 /// The scope of a login: a host, whose labels may contain `*` wildcards, and a path prefix.
-struct Place<'a> {
+struct RegistryScope<'a> {
     host: &'a str,
     path: &'a str,
 }
 
-impl<'a> Place<'a> {
+impl<'a> RegistryScope<'a> {
     /// Parses a key of `auths`. Docker Hub's key is `https://index.docker.io/v1/`.
     fn parse(server: &'a str) -> Self {
         let bare = server
@@ -137,15 +141,15 @@ impl<'a> Place<'a> {
     }
 
     /// How specifically this scope matches the image; `None` if it does not match.
-    fn exactness(&self, image: &ImageName<'_>) -> Option<Exactness> {
+    fn specificity(&self, image: &ImageName<'_>) -> Option<Specificity> {
         let fits =
-            is_host(self.host, image.registry()) && image.repository().starts_with(self.path);
+            host_matches(self.host, image.registry()) && image.repository().starts_with(self.path);
         fits.then_some((!self.host.contains('*'), self.path.len()))
     }
 }
 
 /// Whether a host matches a pattern, label by label and with the same port.
-fn is_host(pattern: &str, host: &str) -> bool {
+fn host_matches(pattern: &str, host: &str) -> bool {
     let split = |text| str::split_once(text, ':').unwrap_or((text, ""));
     let ((pattern, wanted), (host, port)) = (split(pattern), split(host));
     let (patterns, parts) = (pattern.split('.'), host.split('.'));
@@ -153,11 +157,11 @@ fn is_host(pattern: &str, host: &str) -> bool {
         && patterns.clone().count() == parts.clone().count()
         && patterns
             .zip(parts)
-            .all(|(pattern, part)| is_part(pattern, part))
+            .all(|(pattern, part)| label_matches(pattern, part))
 }
 
 /// Whether one label of a host name matches a pattern with any number of `*` wildcards.
-fn is_part(pattern: &str, part: &str) -> bool {
+fn label_matches(pattern: &str, part: &str) -> bool {
     let Some((first, rest)) = pattern.split_once('*') else {
         return pattern == part;
     };
@@ -300,9 +304,9 @@ mod tests {
         let old = json!({"reg.local": {"username": "u", "password": "p"}}).to_string();
         let old = Data::from([(".dockercfg".into(), old.into_bytes())]);
         let found = logins("reg.local/web", std::iter::once(("old", &old)));
-        let words = found.first().map(ToString::to_string);
+        let messages = found.first().map(ToString::to_string);
         assert_eq!(
-            words.as_deref(),
+            messages.as_deref(),
             Some("the login for reg.local of secret \"old\"")
         );
     }

@@ -8,7 +8,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Maximum concurrent pulls per registry. Docker downloads three layers at a time; a few more pulls keep it busy while
 /// layers are unpacked. Each pod pulls one image at a time, so the pod count limits the total.
-const EACH_MAX: usize = 5;
+const PER_REGISTRY_MAX: usize = 5;
 
 /// A semaphore of pull slots for each registry.
 #[derive(Debug, Default)]
@@ -16,19 +16,19 @@ pub struct Pulls(Mutex<BTreeMap<String, Arc<Semaphore>>>);
 
 impl Pulls {
     /// Waits for a pull slot at the image's registry. Dropping the permit releases the slot.
-    pub async fn place(&self, image: &str) -> Option<OwnedSemaphorePermit> {
-        let places = self.of(ImageName::parse(image).registry());
+    pub async fn acquire(&self, image: &str) -> Option<OwnedSemaphorePermit> {
+        let slots = self.of(ImageName::parse(image).registry());
         // The semaphores are never closed, so this is always `Some`.
-        places.acquire_owned().await.ok()
+        slots.acquire_owned().await.ok()
     }
 
     fn of(&self, registry: &str) -> Arc<Semaphore> {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         // Drop unused semaphores. Every task that holds or awaits a slot has a reference to its semaphore.
-        all.retain(|_, places| Arc::strong_count(places) > 1);
-        let places = all.entry(registry.to_owned());
-        let places = places.or_insert_with(|| Arc::new(Semaphore::new(EACH_MAX)));
-        Arc::clone(places)
+        all.retain(|_, slots| Arc::strong_count(slots) > 1);
+        let slots = all.entry(registry.to_owned());
+        let slots = slots.or_insert_with(|| Arc::new(Semaphore::new(PER_REGISTRY_MAX)));
+        Arc::clone(slots)
     }
 }
 
@@ -41,8 +41,10 @@ mod tests {
     #[test]
     fn a_registry_that_hangs_holds_up_only_its_own() {
         let pulls = Pulls::default();
-        let place = |image: &str| pulls.place(image).now_or_never().flatten();
-        let mut hanging: Vec<_> = (0..EACH_MAX).map(|_| place("slow.local/web")).collect();
+        let place = |image: &str| pulls.acquire(image).now_or_never().flatten();
+        let mut hanging: Vec<_> = (0..PER_REGISTRY_MAX)
+            .map(|_| place("slow.local/web"))
+            .collect();
         assert!(hanging.iter().all(Option::is_some));
         assert!(place("slow.local/other").is_none(), "its places are taken");
         assert!(place("web").is_some(), "another registry's are not");

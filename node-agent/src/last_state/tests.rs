@@ -38,7 +38,7 @@ async fn secrets_are_saved_at_the_end_and_only_the_owner_can_read_them() {
     let dir = tempfile::tempdir().unwrap();
     let state = LastState::new(dir.path(), "c");
     let (shown, seen) = watch::channel(Arc::default());
-    state.keep_gateway(seen);
+    state.save_gateway(seen);
     let name = ("d".into(), "s".into());
     let objects = Objects {
         ingresses: vec![skiff_api::typed(&json!({"metadata": {"name": "i"}})).unwrap()],
@@ -52,7 +52,7 @@ async fn secrets_are_saved_at_the_end_and_only_the_owner_can_read_them() {
     assert_eq!(state.gateway().await, Some(objects));
     let mode = fs::metadata(&state.gateway.path).unwrap().permissions();
     assert_eq!(mode.mode() & 0o777, 0o600);
-    state.forget_gateway();
+    state.delete_gateway_file();
     assert_eq!(state.gateway().await, None);
 }
 
@@ -95,7 +95,7 @@ async fn constant_change_costs_one_write_a_second_and_no_change_costs_none() {
         }
         stop.cancel();
     };
-    tokio::join!(keep(&file, seen, saved, &stop), churn);
+    tokio::join!(save_changes(&file, seen, saved, &stop), churn);
     assert!((10..=12).contains(&writes.into_inner()));
     assert_eq!(file.read::<u32>().unwrap(), 1000);
     assert_eq!(pause(1_000_000), Duration::from_secs(10));

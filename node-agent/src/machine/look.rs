@@ -3,15 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use super::traces::{Home, Seen, Traces, What, sort};
+use super::traces::{AgentResources, DataDirOwner, DockerObjectKind, MachineScan, group_by_agent};
 use super::{note, process};
 use crate::agent;
-use crate::runtime::docker::Left;
+use crate::runtime::docker::DockerLeftovers;
 use crate::runtime::{RuntimeError, Step};
 
 /// Why the scan cannot determine which resources exist or which agent owns them.
 #[derive(Debug, thiserror::Error)]
-pub enum LookError {
+pub enum ScanError {
     /// A Docker daemon cannot be queried.
     #[error("cannot query Docker at {host}")]
     Engine {
@@ -23,33 +23,33 @@ pub enum LookError {
     },
     /// The nftables tables cannot be listed.
     #[error("cannot list the nftables rules")]
-    Rules(#[source] skiff_network::rules::Failed),
+    Rules(#[source] skiff_network::rules::NftError),
     /// A running agent has no record, so its resources would look abandoned.
     #[error(
         "a running agent (process {0}) has not recorded which resources it uses: it is an older version, \
              is still starting, or does not run as root; stop it, or restart it with this version"
     )]
-    Silent(u32),
+    UnrecordedAgent(u32),
 }
 
 /// Checks that every agent running on this machine has a record.
 ///
 /// # Errors
-/// [`LookError::Silent`].
-pub fn all_are_known() -> Result<(), LookError> {
+/// [`ScanError::UnrecordedAgent`].
+pub fn check_all_agents_recorded() -> Result<(), ScanError> {
     let known: BTreeSet<u32> = note::all().iter().map(|note| note.process.pid).collect();
-    let silent = process::agents()
+    let unrecorded = process::agents()
         .into_iter()
         .find(|pid| !known.contains(pid));
-    silent.map_or(Ok(()), |pid| Err(LookError::Silent(pid)))
+    unrecorded.map_or(Ok(()), |pid| Err(ScanError::UnrecordedAgent(pid)))
 }
 
 /// Lists the resources of all agents on this machine. Queries the Docker daemon at `docker_host` and every daemon named
 /// in an agent's record.
 ///
 /// # Errors
-/// [`LookError`] if the result could be incomplete.
-pub async fn look(docker_host: &str) -> Result<Vec<Traces>, LookError> {
+/// [`ScanError`] if the result could be incomplete.
+pub async fn scan(docker_host: &str) -> Result<Vec<AgentResources>, ScanError> {
     let notes: Vec<_> = note::all()
         .into_iter()
         .map(|note| (note.process.runs(), note))
@@ -57,14 +57,14 @@ pub async fn look(docker_host: &str) -> Result<Vec<Traces>, LookError> {
         .collect();
     let hosts = notes.iter().map(|(note, _)| note.docker_host.as_str());
     let hosts: BTreeSet<&str> = hosts.chain([docker_host]).collect();
-    let mut made = Vec::new();
+    let mut objects = Vec::new();
     for host in hosts {
-        let failed = |source| LookError::Engine {
+        let failed = |source| ScanError::Engine {
             host: host.to_owned(),
             source,
         };
-        match Left::connect(host) {
-            Ok(engine) => made.extend(engine.made().await.map_err(failed)?),
+        match DockerLeftovers::connect(host) {
+            Ok(engine) => objects.extend(engine.list_all().await.map_err(failed)?),
             // No socket means that Docker is not running. A later scan finds its resources by their labels.
             Err(RuntimeError::Unreachable {
                 step: Step::Connect,
@@ -75,30 +75,30 @@ pub async fn look(docker_host: &str) -> Result<Vec<Traces>, LookError> {
             Err(error) => return Err(failed(error)),
         }
     }
-    let networks = made.iter().filter_map(|made| match &made.what {
-        What::Network(home) => home.clone(),
-        What::Container(_) => None,
+    let networks = objects.iter().filter_map(|objects| match &objects.what {
+        DockerObjectKind::Network(home) => home.clone(),
+        DockerObjectKind::Container(_) => None,
     });
     let dirs = notes.iter().map(|(note, _)| note.data_dir.clone());
-    let homes: BTreeMap<PathBuf, Home> = networks
+    let data_dirs: BTreeMap<PathBuf, DataDirOwner> = networks
         .chain(dirs)
-        .map(|dir| (dir.clone(), home(&dir)))
+        .map(|dir| (dir.clone(), data_dir_owner(&dir)))
         .collect();
     let tables = skiff_network::rules::tables()
         .await
-        .map_err(LookError::Rules)?;
-    Ok(sort(&Seen {
+        .map_err(ScanError::Rules)?;
+    Ok(group_by_agent(&MachineScan {
         notes,
-        made,
+        objects,
         tables,
-        homes,
+        data_dirs,
     }))
 }
 
-fn home(dir: &Path) -> Home {
+fn data_dir_owner(dir: &Path) -> DataDirOwner {
     match agent::owner(dir) {
-        Ok(Some(whose)) => Home::Of(whose),
-        Ok(None) => Home::Nobody,
-        Err(_) => Home::Closed,
+        Ok(Some(whose)) => DataDirOwner::Of(whose),
+        Ok(None) => DataDirOwner::Nobody,
+        Err(_) => DataDirOwner::Unreadable,
     }
 }

@@ -8,12 +8,12 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use super::Whose;
+use super::AgentId;
 use super::process::Process;
 use crate::network::Settings;
 
 /// The directory of the records.
-pub const FOLDER: &str = "/run/skiff";
+pub const DIRECTORY: &str = "/run/skiff";
 
 /// Maximum length of a record's file name without the extension. File systems allow 255 bytes.
 const NAME_MAX: usize = 240;
@@ -21,10 +21,10 @@ const NAME_MAX: usize = 240;
 /// An agent's record on its machine.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Note {
+pub struct AgentRecord {
     /// The agent that the record describes.
     #[serde(flatten)]
-    pub whose: Whose,
+    pub whose: AgentId,
     /// The agent's current or most recent process.
     #[serde(flatten)]
     pub process: Process,
@@ -50,11 +50,11 @@ pub struct Ranges {
     pub services: String,
 }
 
-impl Note {
+impl AgentRecord {
     /// Creates the record of the agent in this process. Keeps the address ranges of an earlier record: they never
     /// change, and the rules and routes for them still exist.
     #[must_use]
-    pub fn own(whose: Whose, data_dir: &Path, docker_host: &str) -> Self {
+    pub fn own(whose: AgentId, data_dir: &Path, docker_host: &str) -> Self {
         let earlier = all().into_iter().find(|note| note.whose == whose);
         Self {
             whose,
@@ -72,21 +72,21 @@ impl Note {
     /// # Errors
     /// The directory cannot be created or written, which requires root.
     pub fn write(&self) -> io::Result<()> {
-        self.write_to(Path::new(FOLDER))
+        self.write_to(Path::new(DIRECTORY))
     }
 
-    fn write_to(&self, folder: &Path) -> io::Result<()> {
-        fs::create_dir_all(folder)?;
+    fn write_to(&self, dir: &Path) -> io::Result<()> {
+        fs::create_dir_all(dir)?;
         // Non-root users with access to Docker must be able to see what is in use.
-        fs::set_permissions(folder, Permissions::from_mode(0o755))?;
-        let path = folder.join(self.file());
+        fs::set_permissions(dir, Permissions::from_mode(0o755))?;
+        let path = dir.join(self.file());
         let draft = path.with_extension("new");
         fs::write(&draft, serde_json::to_vec(self)?)?;
         fs::rename(&draft, &path)
     }
 
     /// Adds the cluster's address ranges to the record. Call this before creating rules or routes for them.
-    pub(crate) fn learn(&self, settings: &Settings) {
+    pub(crate) fn record_ranges(&self, settings: &Settings) {
         let ranges = Ranges {
             pods: settings.pod_cidr.to_string(),
             services: settings.service_cidr.to_string(),
@@ -102,7 +102,7 @@ impl Note {
 
     /// Deletes the record. Call this after all of the agent's resources are removed.
     pub(super) fn remove(&self) -> io::Result<()> {
-        match fs::remove_file(Path::new(FOLDER).join(self.file())) {
+        match fs::remove_file(Path::new(DIRECTORY).join(self.file())) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             Ok(()) | Err(_) => Ok(()),
         }
@@ -121,21 +121,21 @@ impl Note {
 
     /// Whether the agent's rules and routes are in this process's network namespace.
     #[must_use]
-    pub fn is_here(&self) -> bool {
+    pub fn is_in_own_namespace(&self) -> bool {
         self.namespace == namespace()
     }
 }
 
 /// Reads all agent records on this machine.
 #[must_use]
-pub fn all() -> Vec<Note> {
-    read(Path::new(FOLDER))
+pub fn all() -> Vec<AgentRecord> {
+    read(Path::new(DIRECTORY))
 }
 
-fn read(folder: &Path) -> Vec<Note> {
-    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+fn read(dir: &Path) -> Vec<AgentRecord> {
+    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
     let paths = entries.map(|entry| entry.path());
-    let mut notes: Vec<Note> = paths
+    let mut notes: Vec<AgentRecord> = paths
         .filter(|path| path.extension().is_some_and(|ending| ending == "json"))
         .filter_map(|path| {
             let text = fs::read(&path).ok()?;
@@ -161,23 +161,23 @@ mod tests {
 
     #[test]
     fn a_note_is_read_as_it_was_written() {
-        let folder = tempfile::tempdir().unwrap();
-        let whose = |node: &str| Whose {
+        let dir = tempfile::tempdir().unwrap();
+        let whose = |node: &str| AgentId {
             instance: "skiff-a1b2c3".into(),
             node: node.into(),
         };
-        let mut first = Note::own(whose("n1"), Path::new("/data"), "unix:///engine");
-        let long = Note::own(whose(&"n".repeat(253)), Path::new("/data"), "");
+        let mut first = AgentRecord::own(whose("n1"), Path::new("/data"), "unix:///engine");
+        let long = AgentRecord::own(whose(&"n".repeat(253)), Path::new("/data"), "");
         for note in [&first, &long] {
-            note.write_to(folder.path()).unwrap();
+            note.write_to(dir.path()).unwrap();
         }
         first.ranges = Some(Ranges {
             pods: "10.42.0.0/16".into(),
             services: "10.43.0.0/16".into(),
         });
-        first.write_to(folder.path()).unwrap();
-        fs::write(folder.path().join("odd.json"), "{").unwrap();
-        assert_eq!(read(folder.path()), [first, long]);
-        assert_eq!(read(&folder.path().join("none")), []);
+        first.write_to(dir.path()).unwrap();
+        fs::write(dir.path().join("odd.json"), "{").unwrap();
+        assert_eq!(read(dir.path()), [first, long]);
+        assert_eq!(read(&dir.path().join("none")), []);
     }
 }

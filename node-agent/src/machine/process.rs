@@ -81,11 +81,11 @@ pub(super) fn agents() -> Vec<u32> {
 }
 
 fn is_agent(line: &[u8]) -> bool {
-    let mut words = line.split(|byte| *byte == 0);
-    let program = words.next().unwrap_or_default();
+    let mut args = line.split(|byte| *byte == 0);
+    let program = args.next().unwrap_or_default();
     let program = program.rsplit(|byte| *byte == b'/').next();
-    let verb = words.next().unwrap_or_default();
-    program == Some(b"skiff") && [b"agent".as_slice(), b"dev"].contains(&verb)
+    let subcommand = args.next().unwrap_or_default();
+    program == Some(b"skiff") && [b"agent".as_slice(), b"dev"].contains(&subcommand)
 }
 
 #[cfg(test)]

@@ -13,16 +13,16 @@ use skiff_network::routes::{self, Overlay};
 use skiff_network::rules;
 use tokio::time::{Instant, sleep};
 
-use super::{Traces, Whose};
+use super::{AgentId, AgentResources};
 use crate::chain::Chain;
 use crate::network::forward;
-use crate::runtime::docker::Left;
+use crate::runtime::docker::DockerLeftovers;
 use crate::volumes;
 
 /// How long the DNS server gets to exit after SIGTERM, before SIGKILL.
-const RESOLVER_MAX: Duration = Duration::from_secs(2);
+const DNS_STOP_TIMEOUT: Duration = Duration::from_secs(2);
 /// Interval between checks whether the DNS server has exited.
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Removes all resources of the agents in `gone`, none of which may be running. `others` are the agents that remain.
 /// The rules, routes and device that a cluster's agents share are removed with its last agent. Data directories are
@@ -30,14 +30,14 @@ const LOOK: Duration = Duration::from_millis(20);
 ///
 /// # Errors
 /// One message for each resource that could not be removed. Everything else is removed.
-pub async fn remove(gone: &[Traces], others: &[Traces]) -> Result<(), Vec<String>> {
+pub async fn remove(gone: &[AgentResources], others: &[AgentResources]) -> Result<(), Vec<String>> {
     let mut left: Vec<String> = Vec::new();
     for dir in gone.iter().filter_map(|traces| traces.data_dir.as_deref()) {
-        end_resolver(dir).await;
+        stop_dns_server(dir).await;
     }
     left.extend(containers(gone).await);
     for traces in gone.iter().filter(|traces| traces.has_rules) {
-        let name = traces.whose.to_string();
+        let name = traces.agent.to_string();
         let table = name.strip_prefix("skiff-").unwrap_or(&name);
         if let Err(error) = rules::remove(table).await {
             left.push(format!("the nftables rules {name}: {}", Chain(&error)));
@@ -46,7 +46,7 @@ pub async fn remove(gone: &[Traces], others: &[Traces]) -> Result<(), Vec<String
     left.extend(shared(gone, others).await);
     for traces in gone {
         for pod in &traces.pods {
-            if let Err(error) = volumes::forget(traces.data_dir.as_deref(), pod) {
+            if let Err(error) = volumes::remove_pod_mounts(traces.data_dir.as_deref(), pod) {
                 left.push(format!("the mounts of pod {pod}: {error}"));
             }
         }
@@ -64,12 +64,15 @@ pub async fn remove(gone: &[Traces], others: &[Traces]) -> Result<(), Vec<String
 }
 
 /// Stops and removes the agents' containers and networks on each Docker daemon.
-async fn containers(gone: &[Traces]) -> Vec<String> {
-    let hosts: BTreeSet<&String> = gone.iter().flat_map(|traces| &traces.engines).collect();
-    let whose: Vec<Whose> = gone.iter().map(|traces| traces.whose.clone()).collect();
+async fn containers(gone: &[AgentResources]) -> Vec<String> {
+    let hosts: BTreeSet<&String> = gone
+        .iter()
+        .flat_map(|traces| &traces.docker_hosts)
+        .collect();
+    let agents: Vec<AgentId> = gone.iter().map(|traces| traces.agent.clone()).collect();
     let mut left = Vec::new();
     for host in hosts {
-        let removed = async { Left::connect(host)?.remove(&whose).await };
+        let removed = async { DockerLeftovers::connect(host)?.remove(&agents).await };
         if let Err(error) = removed.await {
             left.push(format!("containers or networks: {}", Chain(&error)));
         }
@@ -78,13 +81,13 @@ async fn containers(gone: &[Traces]) -> Vec<String> {
 }
 
 /// Removes the per-cluster rules and routes of clusters that have no remaining agent on this machine.
-async fn shared(gone: &[Traces], others: &[Traces]) -> Vec<String> {
+async fn shared(gone: &[AgentResources], others: &[AgentResources]) -> Vec<String> {
     let mut left = Vec::new();
     let mut done = BTreeSet::new();
     let notes = gone.iter().filter_map(|traces| traces.note.as_ref());
-    for note in notes.filter(|note| note.is_here()) {
+    for note in notes.filter(|note| note.is_in_own_namespace()) {
         let instance = &note.whose.instance;
-        let is_needed = others.iter().any(|other| other.whose.instance == *instance);
+        let is_needed = others.iter().any(|other| other.agent.instance == *instance);
         let pods = note
             .ranges
             .as_ref()
@@ -104,17 +107,17 @@ async fn shared(gone: &[Traces], others: &[Traces]) -> Vec<String> {
 }
 
 /// Stops an agent's DNS server. If its directory was deleted, the server exits by itself.
-async fn end_resolver(data_dir: &Path) {
-    let dir = data_dir.join(crate::resolver::FOLDER);
+async fn stop_dns_server(data_dir: &Path) {
+    let dir = data_dir.join(crate::resolver::DIRECTORY);
     let Some(pid) = resolver(&dir) else { return };
-    let until = Instant::now() + RESOLVER_MAX;
+    let until = Instant::now() + DNS_STOP_TIMEOUT;
     let mut signal = Signal::TERM;
     // `kill_process` fails once the process has exited.
     while kill_process(pid, signal).is_ok() && resolver(&dir).is_some() {
         if Instant::now() > until {
             signal = Signal::KILL;
         }
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 

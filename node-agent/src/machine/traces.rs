@@ -4,35 +4,35 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::PathBuf;
 
-use super::{Note, Whose};
+use super::{AgentId, AgentRecord};
 
 /// The raw result of scanning a machine.
 #[derive(Clone, Debug, Default)]
-pub struct Seen {
+pub struct MachineScan {
     /// Each agent record, and whether its process is running.
-    pub notes: Vec<(Note, bool)>,
+    pub notes: Vec<(AgentRecord, bool)>,
     /// The containers and networks of all Docker daemons.
-    pub made: Vec<Made>,
+    pub objects: Vec<DockerObject>,
     /// The names of the nftables tables.
     pub tables: Vec<String>,
     /// The owner of each data directory named by a record or a network label.
-    pub homes: BTreeMap<PathBuf, Home>,
+    pub data_dirs: BTreeMap<PathBuf, DataDirOwner>,
 }
 
 /// A Docker container or network that an agent created.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Made {
+pub struct DockerObject {
     /// The owning agent, according to the object's labels.
-    pub whose: Whose,
+    pub agent: AgentId,
     /// The address of the object's Docker daemon.
-    pub engine: String,
+    pub docker_host: String,
     /// Whether the object is a container or a network.
-    pub what: What,
+    pub what: DockerObjectKind,
 }
 
 /// The kind of a Docker object.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum What {
+pub enum DockerObjectKind {
     /// A container or sandbox, with its pod's uid.
     Container(String),
     /// A node's pod network, with the data directory named in its label.
@@ -41,30 +41,30 @@ pub enum What {
 
 /// The agent that a data directory belongs to.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Home {
+pub enum DataDirOwner {
     /// The directory holds this agent's identity.
-    Of(Whose),
+    Of(AgentId),
     /// The directory does not exist or holds no identity.
     Nobody,
     /// This process cannot read the directory.
-    Closed,
+    Unreadable,
 }
 
 /// All resources of one agent, in use or left over.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Traces {
+pub struct AgentResources {
     /// The owning agent.
-    pub whose: Whose,
+    pub agent: AgentId,
     /// Whether the agent is running, stopped or permanently gone.
-    pub standing: Standing,
+    pub status: AgentStatus,
     /// The agent's data directory, if known.
     pub data_dir: Option<PathBuf>,
     /// Whether the agent could restart from its data directory.
-    pub can_return: bool,
+    pub can_restart: bool,
     /// The agent's record, if there is one.
-    pub note: Option<Note>,
+    pub note: Option<AgentRecord>,
     /// The Docker daemons on which the agent has containers or networks.
-    pub engines: BTreeSet<String>,
+    pub docker_hosts: BTreeSet<String>,
     /// The number of containers.
     pub containers: usize,
     /// The uids of the pods that the containers belong to.
@@ -77,9 +77,9 @@ pub struct Traces {
 
 /// The status of an agent on this machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Standing {
+pub enum AgentStatus {
     /// Running, with this PID.
-    Runs(u32),
+    Running(u32),
     /// Not running, but it can restart from its data directory.
     Stopped,
     /// Not running, and its data directory is unknown.
@@ -89,15 +89,15 @@ pub enum Standing {
     Gone,
 }
 
-impl Traces {
-    fn new(whose: Whose) -> Self {
+impl AgentResources {
+    fn new(agent: AgentId) -> Self {
         Self {
-            whose,
-            standing: Standing::Unknown,
+            agent,
+            status: AgentStatus::Unknown,
             data_dir: None,
-            can_return: false,
+            can_restart: false,
             note: None,
-            engines: BTreeSet::new(),
+            docker_hosts: BTreeSet::new(),
             containers: 0,
             pods: BTreeSet::new(),
             networks: 0,
@@ -112,12 +112,12 @@ impl Traces {
             .note
             .as_ref()
             .is_some_and(|note| note.ends_with_process);
-        passing && !matches!(self.standing, Standing::Runs(_))
+        passing && !matches!(self.status, AgentStatus::Running(_))
     }
 }
 
 /// A summary such as `4 containers, 1 network, nftables rules`.
-impl fmt::Display for Traces {
+impl fmt::Display for AgentResources {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let count = |count: usize, what: &str| match count {
             0 => None,
@@ -139,63 +139,66 @@ impl fmt::Display for Traces {
 
 /// Groups the scanned resources by agent, sorted by agent name.
 #[must_use]
-pub fn sort(seen: &Seen) -> Vec<Traces> {
-    let mut all: BTreeMap<Whose, Traces> = BTreeMap::new();
-    let mut of = |whose: &Whose, add: &mut dyn FnMut(&mut Traces)| {
-        let traces = all.entry(whose.clone());
-        add(traces.or_insert_with(|| Traces::new(whose.clone())));
+pub fn group_by_agent(seen: &MachineScan) -> Vec<AgentResources> {
+    let mut all: BTreeMap<AgentId, AgentResources> = BTreeMap::new();
+    let mut of = |agent: &AgentId, add: &mut dyn FnMut(&mut AgentResources)| {
+        let resources = all.entry(agent.clone());
+        add(resources.or_insert_with(|| AgentResources::new(agent.clone())));
     };
-    for made in &seen.made {
-        of(&made.whose, &mut |traces| {
-            traces.engines.insert(made.engine.clone());
-            match &made.what {
-                What::Container(pod) => {
-                    traces.containers += 1;
-                    traces.pods.insert(pod.clone());
+    for objects in &seen.objects {
+        of(&objects.agent, &mut |resources| {
+            resources.docker_hosts.insert(objects.docker_host.clone());
+            match &objects.what {
+                DockerObjectKind::Container(pod) => {
+                    resources.containers += 1;
+                    resources.pods.insert(pod.clone());
                 }
-                What::Network(home) => {
-                    traces.networks += 1;
-                    traces.data_dir = traces.data_dir.take().or_else(|| home.clone());
+                DockerObjectKind::Network(home) => {
+                    resources.networks += 1;
+                    resources.data_dir = resources.data_dir.take().or_else(|| home.clone());
                 }
             }
         });
     }
-    for whose in seen.tables.iter().filter_map(|name| Whose::parse(name)) {
-        of(&whose, &mut |traces| traces.has_rules = true);
+    for agent in seen.tables.iter().filter_map(|name| AgentId::parse(name)) {
+        of(&agent, &mut |resources| resources.has_rules = true);
     }
     for (note, _) in &seen.notes {
-        of(&note.whose, &mut |traces| {
-            traces.data_dir = Some(note.data_dir.clone());
-            traces.note = Some(note.clone());
+        of(&note.whose, &mut |resources| {
+            resources.data_dir = Some(note.data_dir.clone());
+            resources.note = Some(note.clone());
         });
     }
-    let mut all: Vec<Traces> = all.into_values().collect();
-    for traces in &mut all {
-        let home = traces.data_dir.as_ref().and_then(|dir| seen.homes.get(dir));
-        traces.can_return = match home {
-            Some(Home::Of(whose)) => *whose == traces.whose,
-            Some(Home::Closed) => true,
-            Some(Home::Nobody) | None => false,
+    let mut all: Vec<AgentResources> = all.into_values().collect();
+    for resources in &mut all {
+        let home = resources
+            .data_dir
+            .as_ref()
+            .and_then(|dir| seen.data_dirs.get(dir));
+        resources.can_restart = match home {
+            Some(DataDirOwner::Of(agent)) => *agent == resources.agent,
+            Some(DataDirOwner::Unreadable) => true,
+            Some(DataDirOwner::Nobody) | None => false,
         };
-        traces.standing = standing(seen, traces);
+        resources.status = status(seen, resources);
     }
     all
 }
 
-fn standing(seen: &Seen, traces: &Traces) -> Standing {
+fn status(seen: &MachineScan, resources: &AgentResources) -> AgentStatus {
     let note = seen
         .notes
         .iter()
-        .find(|(note, _)| note.whose == traces.whose);
+        .find(|(note, _)| note.whose == resources.agent);
     match note {
-        Some((note, true)) => return Standing::Runs(note.process.pid),
-        Some((note, false)) if note.ends_with_process => return Standing::Gone,
+        Some((note, true)) => return AgentStatus::Running(note.process.pid),
+        Some((note, false)) if note.ends_with_process => return AgentStatus::Gone,
         Some(_) | None => {}
     }
-    match &traces.data_dir {
-        None => Standing::Unknown,
-        Some(_) if traces.can_return => Standing::Stopped,
-        Some(_) => Standing::Gone,
+    match &resources.data_dir {
+        None => AgentStatus::Unknown,
+        Some(_) if resources.can_restart => AgentStatus::Stopped,
+        Some(_) => AgentStatus::Gone,
     }
 }
 

@@ -97,8 +97,8 @@ pub(super) fn steps(chain: Chain, listed: &str, pods: Cidr) -> Vec<Step> {
     let mut steps = Vec::new();
     for rule in chain.rules(pods) {
         let end = chain.end(&rules);
-        let insert = words(&format!("-I {} {} {rule}", chain.name(), end + 1));
-        let delete = words(&format!("-D {} {rule}", chain.name()));
+        let insert = split_args(&format!("-I {} {} {rule}", chain.name(), end + 1));
+        let delete = split_args(&format!("-D {} {rule}", chain.name()));
         // Rules of other Skiff clusters may follow this one.
         let is_last = |at: usize| {
             let rest = rules.get(at..end).unwrap_or_default();
@@ -131,11 +131,11 @@ pub(super) fn removal(chain: Chain, listed: &str, pods: Cidr) -> Vec<Step> {
     let rules = chain.parse(listed).into_iter();
     rules
         .filter(|rule| ours.iter().any(|one| one == rule))
-        .map(|rule| words(&format!("-D {} {rule}", chain.name())))
+        .map(|rule| split_args(&format!("-D {} {rule}", chain.name())))
         .collect()
 }
 
-fn words(line: &str) -> Step {
+fn split_args(line: &str) -> Step {
     line.split(' ').map(str::to_owned).collect()
 }
 

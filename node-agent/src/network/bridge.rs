@@ -6,14 +6,14 @@ use skiff_network::catalog::Cidr;
 use skiff_network::routes::{self, Kernel};
 
 use super::Network;
-use super::state::{self, Part};
+use super::state::{self, NetworkComponent};
 use crate::chain::Chain;
 use crate::runtime::NetworkSpec;
 
 /// Retry delay after Docker failed to create the network.
 const RETRY: Duration = Duration::from_secs(1);
 
-pub(super) async fn keep(network: &Network) {
+pub(super) async fn maintain(network: &Network) {
     let mut catalog = network.catalog.clone();
     let mut range: Option<Cidr> = None;
     loop {
@@ -54,31 +54,31 @@ pub(super) async fn keep(network: &Network) {
             }
         };
         tokio::select! {
-            () = make(network, range) => {}
+            () = create(network, range) => {}
             () = changed => {}
         }
     }
 }
 
 /// Creates the pod network for `range`, retrying until it succeeds.
-async fn make(network: &Network, range: Cidr) {
+async fn create(network: &Network, range: Cidr) {
     let mtu = mtu(network).await;
     let spec = NetworkSpec { subnet: range, mtu };
     loop {
         match network.runtime.prepare(&spec).await {
-            Ok(made) => {
-                tracing::info!(%range, mtu = made.mtu, bridge = made.bridge, "pod network is ready");
+            Ok(created) => {
+                tracing::info!(%range, mtu = created.mtu, bridge = created.bridge, "pod network is ready");
                 network
                     .state
-                    .send_modify(|state| state.network = Some(made));
-                state::trouble(&network.state, Part::Bridge, None);
+                    .send_modify(|state| state.network = Some(created));
+                state::set_error(&network.state, NetworkComponent::Bridge, None);
                 network.wake.notify_one();
                 return;
             }
             Err(error) => {
                 let why = format!("cannot create the pod network {range}: {}", Chain(&error));
                 tracing::debug!(why, "pod network setup failed; will retry");
-                state::trouble(&network.state, Part::Bridge, Some(why));
+                state::set_error(&network.state, NetworkComponent::Bridge, Some(why));
             }
         }
         tokio::time::sleep(RETRY).await;

@@ -11,7 +11,7 @@ use skiff_network::check::{
     diagnose_peer, probe_address,
 };
 use skiff_network::routes::Kernel;
-use skiff_network::routes::plan::{Hop, plan};
+use skiff_network::routes::plan::{Hop, desired};
 use skiff_network::rules::OwnPods;
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -30,35 +30,36 @@ const RETRY: Duration = Duration::from_secs(10);
 const MARGIN: u32 = 8;
 
 /// Runs the network checks until dropped.
-pub(super) async fn keep(network: &Network, settings: &Settings) {
+pub(super) async fn run_checks(network: &Network, settings: &Settings) {
     let mut state = network.state.subscribe();
     let mut own = network.enforcement.own.clone();
     loop {
         let ready = state.wait_for(|state| state.network.is_some()).await;
-        let Some(made) = ready.ok().and_then(|state| state.network.clone()) else {
+        let Some(pod_network) = ready.ok().and_then(|state| state.network.clone()) else {
             return;
         };
-        let probe = probe_address(made.subnet);
+        let probe = probe_address(pod_network.subnet);
         let is_full = |pods: &OwnPods| {
             let near = probe.map(|probe| probe.to_bits().saturating_sub(MARGIN));
             let mut addresses = pods.values().map(|pod| pod.address);
-            addresses.any(|pod| made.subnet.contains(pod.into()) && Some(pod.to_bits()) >= near)
+            addresses
+                .any(|pod| pod_network.subnet.contains(pod.into()) && Some(pod.to_bits()) >= near)
         };
         let was_full = is_full(&own.borrow());
         let checks = async {
             if was_full {
                 let why = format!(
                     "the range {} is nearly full, so the probe has no free address",
-                    made.subnet
+                    pod_network.subnet
                 );
                 publish(network, None, Verdict::Unavailable(why));
                 std::future::pending::<()>().await;
             }
-            run(network, settings, &made).await;
+            run(network, settings, &pod_network).await;
         };
         tokio::select! {
             () = checks => {}
-            _ = state.wait_for(|state| state.network.as_ref() != Some(&made)) => {}
+            _ = state.wait_for(|state| state.network.as_ref() != Some(&pod_network)) => {}
             Ok(_) = own.wait_for(|pods| is_full(pods) != was_full) => {}
         }
         publish(network, None, Verdict::Pending);
@@ -66,16 +67,16 @@ pub(super) async fn keep(network: &Network, settings: &Settings) {
 }
 
 /// Creates a probe on the pod network and runs check rounds with it. Recreates the probe if it gets detached.
-async fn run(network: &Network, settings: &Settings, made: &NodeNetwork) {
+async fn run(network: &Network, settings: &Settings, pod_network: &NodeNetwork) {
     let context = Context {
         pods: settings.pod_cidr,
-        bridge: made.bridge.clone(),
-        mtu: made.mtu,
-        dns: made.subnet.gateway(),
+        bridge: pod_network.bridge.clone(),
+        mtu: pod_network.mtu,
+        dns: pod_network.subnet.gateway(),
     };
     let mut monitor = Monitor::new(Arc::clone(&network.node));
     loop {
-        let probe = match Probe::create(made.subnet, context.clone()).await {
+        let probe = match Probe::create(pod_network.subnet, context.clone()).await {
             Ok(probe) => probe,
             Err(error) => {
                 let why = Chain(&error).to_string();
@@ -136,12 +137,12 @@ async fn faults(
     };
     let links = async { Kernel::open()?.links().await };
     let links = links.await.unwrap_or_default();
-    let plan = plan(catalog, &network.me(address, settings), &links);
+    let routing = desired(catalog, &network.me(address, settings), &links);
     let fault = |(target, replies): (&Target, PeerReplies)| {
-        let route = match plan.routes.get(&catalog.node(&target.node)?.pod_cidr?) {
+        let route = match routing.routes.get(&catalog.node(&target.node)?.pod_cidr?) {
             Some(Hop::Direct { .. }) => Route::Direct,
             Some(Hop::Tunnel { .. }) => Route::Vxlan,
-            None if plan.unreachable.contains_key(&target.node) => return None,
+            None if routing.unreachable.contains_key(&target.node) => return None,
             None => Route::SameHost,
         };
         Some((Arc::clone(&target.node), diagnose_peer(replies, route)?))

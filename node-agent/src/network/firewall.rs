@@ -6,7 +6,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use super::state::{self, Part};
+use super::state::{self, NetworkComponent};
 use super::{Network, program};
 
 /// Interval between checks. Long, because firewall setups rarely change and each check runs `nft` twice.
@@ -37,29 +37,33 @@ pub(super) async fn watch(network: &Network) {
             return;
         }
         let ready = shown.wait_for(|state| state.network.is_some()).await;
-        let Some(made) = ready.ok().and_then(|state| state.network.clone()) else {
+        let Some(pod_network) = ready.ok().and_then(|state| state.network.clone()) else {
             return;
         };
-        let why = look(&nft, &made.bridge).await;
+        let why = detect(&nft, &pod_network.bridge).await;
         if let Some(why) = why.filter(|_| why != known) {
             tracing::warn!("{why}");
         }
         known = why;
-        state::trouble(&network.state, Part::Firewall, why.map(str::to_owned));
+        state::set_error(
+            &network.state,
+            NetworkComponent::Firewall,
+            why.map(str::to_owned),
+        );
         tokio::time::sleep(RECHECK).await;
     }
 }
 
-async fn look(nft: &Path, bridge: &str) -> Option<&'static str> {
+async fn detect(nft: &Path, bridge: &str) -> Option<&'static str> {
     let chain = format!("filter-forward-in__{bridge}");
     let docker = program::run(nft, &["list", "chain", "ip", "docker-bridges", &chain]).await;
     let chains = program::run(nft, &["list", "chains", "inet"]).await;
-    verdict(&docker.unwrap_or_default(), &chains.unwrap_or_default())
+    diagnose(&docker.unwrap_or_default(), &chains.unwrap_or_default())
 }
 
 /// Detects a known problem from two `nft` listings: Docker's chain for traffic into the bridge, and the chains of the
 /// `inet` family.
-fn verdict(docker: &str, chains: &str) -> Option<&'static str> {
+fn diagnose(docker: &str, chains: &str) -> Option<&'static str> {
     if docker.contains("UNPUBLISHED PORT DROP") {
         return Some(OLD_NETWORK);
     }
@@ -124,7 +128,7 @@ mod tests {
             ),
         ];
         for (case, docker, chains, expected) in cases {
-            assert_eq!(verdict(docker, &chains), expected, "{case}");
+            assert_eq!(diagnose(docker, &chains), expected, "{case}");
         }
     }
 }

@@ -11,9 +11,9 @@ use skiff_network::catalog::Cidr;
 use tokio::sync::watch;
 
 use super::accept::{self, Chain, Step};
-use super::program::{self, Failed, find};
+use super::program::{self, ProgramError, find};
 use super::settings::Settings;
-use super::state::{self, NetworkState, Part};
+use super::state::{self, NetworkComponent, NetworkState};
 use super::sysctl;
 
 /// Interval between checks of the sysctls and rules. There is no notification when Docker or an administrator changes
@@ -21,16 +21,16 @@ use super::sysctl;
 pub(super) const RECHECK: Duration = Duration::from_secs(5);
 
 /// Lock file held while rules are listed and added, so that agents on the same machine do not add duplicates.
-const TURN: &str = "/run/skiff-forward.lock";
+const LOCK_FILE: &str = "/run/skiff-forward.lock";
 /// Number of attempts to take the lock, and the delay between them.
-const TURN_TRIES: u32 = 50;
-const TURN_PAUSE: Duration = Duration::from_millis(100);
+const LOCK_ATTEMPTS: u32 = 50;
+const LOCK_RETRY: Duration = Duration::from_millis(100);
 
 /// How long `iptables` waits for its own lock (`-w`), in seconds.
 const LOCK_SECONDS: &str = "5";
 
 /// Maintains the sysctls and rules until dropped.
-pub(super) async fn keep(settings: &Settings, state: &watch::Sender<NetworkState>) {
+pub(super) async fn maintain(settings: &Settings, state: &watch::Sender<NetworkState>) {
     let mut known = None;
     sysctl::load_br_netfilter(Path::new(sysctl::BRIDGED), find("modprobe")).await;
     loop {
@@ -50,7 +50,7 @@ pub(super) async fn keep(settings: &Settings, state: &watch::Sender<NetworkState
                 None => tracing::info!("forwarding of pod traffic works again"),
             }
         }
-        state::trouble(state, Part::Forwarding, why.clone());
+        state::set_error(state, NetworkComponent::Forwarding, why.clone());
         known = why;
         tokio::time::sleep(RECHECK).await;
     }
@@ -69,7 +69,7 @@ async fn is_filtered() -> bool {
 }
 
 /// Warns about each required program that is missing, and the features that depend on it.
-pub(crate) fn tell_missing() {
+pub(crate) fn warn_missing_programs() {
     let needed = [
         ("nft", "nftables", "services and network policies"),
         (
@@ -92,11 +92,11 @@ pub(crate) fn tell_missing() {
 async fn ensure(iptables: &Path, pods: Cidr) -> Option<String> {
     let mut first = None;
     for chain in Chain::ALL {
-        let plan = |listed: &str| match accept::jumps_to_docker_user(listed) {
+        let compute_steps = |listed: &str| match accept::jumps_to_docker_user(listed) {
             true => Vec::new(),
             false => accept::steps(chain, listed, pods),
         };
-        first = first.or(change(iptables, chain, plan).await.err());
+        first = first.or(change(iptables, chain, compute_steps).await.err());
     }
     first.map(|error| error.to_string())
 }
@@ -107,25 +107,25 @@ pub(crate) async fn remove(pods: Cidr) -> Result<(), String> {
         return Ok(());
     };
     for chain in Chain::ALL {
-        let plan = |listed: &str| accept::removal(chain, listed, pods);
-        let removed = change(&iptables, chain, plan).await;
+        let compute_steps = |listed: &str| accept::removal(chain, listed, pods);
+        let removed = change(&iptables, chain, compute_steps).await;
         removed.map_err(|error| error.to_string())?;
     }
     Ok(())
 }
 
-/// Runs the `iptables` commands that `plan` computes from the chain's listing.
+/// Runs the `iptables` commands that `compute_steps` computes from the chain's listing.
 async fn change(
     iptables: &Path,
     chain: Chain,
-    plan: impl Fn(&str) -> Vec<Step>,
-) -> Result<(), Failed> {
+    compute_steps: impl Fn(&str) -> Vec<Step>,
+) -> Result<(), ProgramError> {
     // Usually there is nothing to change, so check before taking the lock.
-    if pending(iptables, chain, &plan).await?.is_empty() {
+    if pending(iptables, chain, &compute_steps).await?.is_empty() {
         return Ok(());
     }
-    let _turn = turn().await;
-    for step in pending(iptables, chain, &plan).await? {
+    let _lock = take_lock().await;
+    for step in pending(iptables, chain, &compute_steps).await? {
         let args: Vec<&str> = step.iter().map(String::as_str).collect();
         run(iptables, chain, &args).await?;
         let (table, step) = (chain.table(), step.join(" "));
@@ -137,31 +137,35 @@ async fn change(
 async fn pending(
     iptables: &Path,
     chain: Chain,
-    plan: &impl Fn(&str) -> Vec<Step>,
-) -> Result<Vec<Step>, Failed> {
+    compute_steps: &impl Fn(&str) -> Vec<Step>,
+) -> Result<Vec<Step>, ProgramError> {
     match run(iptables, chain, &["-S", chain.name()]).await {
-        Ok(listed) => Ok(plan(&listed)),
+        Ok(listed) => Ok(compute_steps(&listed)),
         // The chain or table does not exist, so it cannot drop anything.
-        Err(Failed::Exit(_)) => Ok(Vec::new()),
-        Err(error @ Failed::NotRun(_)) => Err(error),
+        Err(ProgramError::Exit(_)) => Ok(Vec::new()),
+        Err(error @ ProgramError::NotRun(_)) => Err(error),
     }
 }
 
-async fn run(iptables: &Path, chain: Chain, args: &[&str]) -> Result<String, Failed> {
+async fn run(iptables: &Path, chain: Chain, args: &[&str]) -> Result<String, ProgramError> {
     let common = ["-w", LOCK_SECONDS, "-t", chain.table()];
     program::run(iptables, &[&common, args].concat()).await
 }
 
 /// Takes the lock file, with a timeout because its holder may be frozen. Returns `None` if the lock is unavailable.
 /// Proceeding without it may duplicate a rule, which is harmless.
-async fn turn() -> Option<File> {
+async fn take_lock() -> Option<File> {
     let mut options = File::options();
-    let file = options.create(true).truncate(false).write(true).open(TURN);
+    let file = options
+        .create(true)
+        .truncate(false)
+        .write(true)
+        .open(LOCK_FILE);
     let file = file.ok()?;
-    for _ in 0..TURN_TRIES {
+    for _ in 0..LOCK_ATTEMPTS {
         match file.try_lock() {
             Ok(()) => return Some(file),
-            Err(TryLockError::WouldBlock) => tokio::time::sleep(TURN_PAUSE).await,
+            Err(TryLockError::WouldBlock) => tokio::time::sleep(LOCK_RETRY).await,
             Err(TryLockError::Error(_)) => return None,
         }
     }

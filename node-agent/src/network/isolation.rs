@@ -13,11 +13,11 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use crate::pod::{DesiredPod, Pods, Role};
-use crate::sight::Sights;
+use crate::sight::ObservedPods;
 
 /// How long a start waits for the rules. A failure to install rules must not block pods: the node's condition reports
 /// it, and the pod gets an Event.
-const WAIT_MAX: Duration = Duration::from_secs(5);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Registers this node's pods with the nftables syncer and tracks which policies are enforced.
 #[derive(Clone, Debug)]
@@ -43,12 +43,12 @@ impl Isolation {
     #[must_use]
     pub fn new() -> (Self, Enforcement) {
         let own = watch::Sender::new(OwnPods::new());
-        let (policies_told, policies) = watch::channel(Arc::new(Policies::unknown()));
-        let (enforced_told, enforced) = watch::channel(None);
+        let (policies_sender, policies) = watch::channel(Arc::new(Policies::unknown()));
+        let (enforced_sender, enforced) = watch::channel(None);
         let enforcement = Enforcement {
             own: own.subscribe(),
-            policies: policies_told,
-            enforced: enforced_told,
+            policies: policies_sender,
+            enforced: enforced_sender,
         };
         let isolation = Self {
             own,
@@ -60,10 +60,17 @@ impl Isolation {
 
     /// Publishes the pods that have a sandbox. A `busy` pod without a listed sandbox keeps its registered address,
     /// because its running task may have created a sandbox since the last list.
-    pub(crate) fn show(&self, desired: &Pods, sights: &Sights, busy: impl Fn(&str) -> bool) {
+    pub(crate) fn publish_pods(
+        &self,
+        desired: &Pods,
+        observed_pods: &ObservedPods,
+        busy: impl Fn(&str) -> bool,
+    ) {
         self.own.send_if_modified(|own| {
             let address = |uid: &Arc<str>| {
-                let seen = sights.get(uid).and_then(|sight| sight.sandbox());
+                let seen = observed_pods
+                    .get(uid)
+                    .and_then(|observed| observed.sandbox());
                 let seen = seen.and_then(|sandbox| v4(sandbox.ip));
                 let told = || own.get(uid).filter(|_| busy(uid)).map(|pod| pod.address);
                 seen.or_else(told)
@@ -85,7 +92,7 @@ impl Isolation {
     }
 
     /// Registers the address of a pod's new sandbox.
-    pub(crate) fn tell(&self, pod: &DesiredPod, address: Ipv4Addr) {
+    pub(crate) fn register(&self, pod: &DesiredPod, address: Ipv4Addr) {
         let own_pod = Arc::new(own_pod(pod, address));
         let uid = Arc::clone(&pod.pod.uid);
         self.own.send_if_modified(|own| {
@@ -105,7 +112,7 @@ impl Isolation {
     pub(crate) async fn known(&self, pod: &DesiredPod) -> Result<bool, String> {
         let mut policies = self.policies.clone();
         let known = policies.wait_for(|policies| policies.is_known());
-        match timeout(WAIT_MAX, known).await {
+        match timeout(WAIT_TIMEOUT, known).await {
             Ok(Ok(policies)) => Ok(selects(&policies, pod)),
             Ok(Err(_)) | Err(_) => {
                 Err("the network policies have not been received from the servers".to_owned())
@@ -129,7 +136,7 @@ impl Isolation {
                 free = policies.wait_for(|policies| !selects(policies, pod)) => free.is_ok(),
             }
         };
-        match timeout(WAIT_MAX, settled).await {
+        match timeout(WAIT_TIMEOUT, settled).await {
             Ok(true) => Ok(()),
             Ok(false) | Err(_) => Err("the nftables rules are not installed".to_owned()),
         }

@@ -14,7 +14,7 @@ const RUN_MAX: Duration = Duration::from_secs(30);
 
 /// Why running a program failed.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Failed {
+pub(super) enum ProgramError {
     /// The program exited with an error.
     #[error("{0}")]
     Exit(String),
@@ -24,20 +24,22 @@ pub(super) enum Failed {
 }
 
 /// Runs a program and returns its output.
-pub(super) async fn run(program: &Path, args: &[&str]) -> Result<String, Failed> {
+pub(super) async fn run(program: &Path, args: &[&str]) -> Result<String, ProgramError> {
     let name = program.file_name().unwrap_or_default().to_string_lossy();
     let mut command = Command::new(program);
     command.args(args).stdin(Stdio::null()).kill_on_drop(true);
     let output = tokio::time::timeout(RUN_MAX, command.output())
         .await
-        .map_err(|_| Failed::NotRun(format!("{name} did not finish within {RUN_MAX:?}")))?
-        .map_err(|error| Failed::NotRun(format!("cannot run {}: {error}", program.display())))?;
+        .map_err(|_| ProgramError::NotRun(format!("{name} did not finish within {RUN_MAX:?}")))?
+        .map_err(|error| {
+            ProgramError::NotRun(format!("cannot run {}: {error}", program.display()))
+        })?;
     if output.status.success() {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }
     let error = String::from_utf8_lossy(&output.stderr);
     let error = error.lines().next().unwrap_or_default();
-    Err(Failed::Exit(format!("{name}: {error}")))
+    Err(ProgramError::Exit(format!("{name}: {error}")))
 }
 
 pub(super) fn find(program: &str) -> Option<PathBuf> {

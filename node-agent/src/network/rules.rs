@@ -6,30 +6,30 @@ use std::path::Path;
 use std::sync::Arc;
 
 use skiff_network::routes::Kernel;
-use skiff_network::rules::{Keeper, NodeView};
+use skiff_network::rules::{NodeView, RuleSyncer};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::forward::RECHECK;
 use super::settings::Settings;
-use super::state::{self, Part};
+use super::state::{self, NetworkComponent};
 use super::{Network, sysctl};
 use crate::runtime::NodeNetwork;
 
 /// Maintains the rules until dropped.
-pub(super) async fn keep(network: &Network, settings: &Settings) {
+pub(super) async fn maintain(network: &Network, settings: &Settings) {
     let mut shown = network.state.subscribe();
     loop {
         let ready = shown.wait_for(|state| state.network.is_some()).await;
-        let Some(made) = ready.ok().and_then(|state| state.network.clone()) else {
+        let Some(pod_network) = ready.ok().and_then(|state| state.network.clone()) else {
             return;
         };
         let mut until = network.state.subscribe();
         let bridged = is_bridged();
         tokio::select! {
-            () = on(network, settings, &made) => return,
-            _ = until.wait_for(|state| state.network.as_ref() != Some(&made)) => {}
-            () = other_than(bridged) => {
+            () = sync_rules(network, settings, &pod_network) => return,
+            _ = until.wait_for(|state| state.network.as_ref() != Some(&pod_network)) => {}
+            () = bridged_changed(bridged) => {
                 tracing::info!(bridged = !bridged, "the kernel module br_netfilter was loaded or unloaded");
             }
         }
@@ -37,38 +37,41 @@ pub(super) async fn keep(network: &Network, settings: &Settings) {
 }
 
 /// Maintains the rules for one pod network.
-async fn on(network: &Network, settings: &Settings, made: &NodeNetwork) {
-    let (told, mut seen) = watch::channel(Ok(()));
-    let keeper = Keeper {
-        node: view(network, settings, made, addresses().await),
+async fn sync_rules(network: &Network, settings: &Settings, pod_network: &NodeNetwork) {
+    let (sender, mut seen) = watch::channel(Ok(()));
+    let syncer = RuleSyncer {
+        node: view(network, settings, pod_network, addresses().await),
         catalog: network.catalog.clone(),
         policies: network.enforcement.policies.subscribe(),
         applied: network.applied.clone(),
         enforced: network.enforcement.enforced.clone(),
-        state: told,
+        state: sender,
     };
-    let tell = async {
+    let report = async {
         while seen.changed().await.is_ok() {
             let why = seen.borrow_and_update().clone().err();
-            state::trouble(&network.state, Part::Rules, why);
+            state::set_error(&network.state, NetworkComponent::Rules, why);
         }
     };
-    tokio::join!(keeper.run(), tell);
+    tokio::join!(syncer.run(), report);
 }
 
 fn view(
     network: &Network,
     settings: &Settings,
-    made: &NodeNetwork,
+    pod_network: &NodeNetwork,
     addresses: Vec<IpAddr>,
 ) -> NodeView {
     // The Docker network's name is unique to this node across all clusters, so it also names the table.
-    let table = made.name.strip_prefix("skiff-").unwrap_or(&made.name);
+    let table = pod_network
+        .name
+        .strip_prefix("skiff-")
+        .unwrap_or(&pod_network.name);
     NodeView {
         name: Arc::clone(&network.node),
         table: table.into(),
-        bridge: made.bridge.as_str().into(),
-        pod_cidr: made.subnet,
+        bridge: pod_network.bridge.as_str().into(),
+        pod_cidr: pod_network.subnet,
         cluster_cidr: settings.pod_cidr,
         service_cidr: settings.service_cidr,
         addresses,
@@ -82,7 +85,7 @@ fn is_bridged() -> bool {
 }
 
 /// Waits until `is_bridged` no longer returns `bridged`.
-async fn other_than(bridged: bool) {
+async fn bridged_changed(bridged: bool) {
     while is_bridged() == bridged {
         sleep(RECHECK).await;
     }

@@ -9,11 +9,11 @@ use skiff_network::check::Verdict;
 use tokio::sync::watch;
 
 use crate::runtime::NodeNetwork;
-use crate::sight::Sights;
+use crate::sight::ObservedPods;
 
 /// A network component that can fail independently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Part {
+pub enum NetworkComponent {
     /// The pod bridge.
     Bridge,
     /// Routes to other nodes' pods.
@@ -34,7 +34,7 @@ pub struct NetworkState {
     /// The pod network, once it is ready.
     pub network: Option<NodeNetwork>,
     /// The current error of each failing component.
-    pub troubles: BTreeMap<Part, Arc<str>>,
+    pub errors: BTreeMap<NetworkComponent, Arc<str>>,
     /// The IP address of this node's probe, which other nodes' checks target.
     pub probe: Option<Ipv4Addr>,
     /// The result of this node's network checks.
@@ -48,7 +48,10 @@ impl NetworkState {
         if self.network.is_some() {
             return None;
         }
-        let trouble = self.troubles.get(&Part::Bridge).map(ToString::to_string);
+        let trouble = self
+            .errors
+            .get(&NetworkComponent::Bridge)
+            .map(ToString::to_string);
         Some(trouble.unwrap_or_else(|| match self.range {
             None => "the servers have not yet assigned this node a pod address range".to_owned(),
             Some(range) => format!("the pod network {range} is being created"),
@@ -61,36 +64,38 @@ impl NetworkState {
         if let Some(why) = self.blocked() {
             return (true, "PodNetworkMissing", why);
         }
-        let all: Vec<&str> = self.troubles.values().map(|why| &**why).collect();
-        let reason = match self.troubles.keys().next() {
+        let all: Vec<&str> = self.errors.values().map(|why| &**why).collect();
+        let reason = match self.errors.keys().next() {
             None => {
                 let range = self.range.map(|range| range.to_string());
                 let message = format!("pods get addresses from {}", range.unwrap_or_default());
                 return (false, "PodNetworkReady", message);
             }
-            Some(Part::Bridge) => "PodNetworkMissing",
-            Some(Part::Routes) => "RoutesMissing",
-            Some(Part::Rules) => "RulesMissing",
-            Some(Part::Forwarding) => "ForwardingOff",
-            Some(Part::Firewall) => "FirewallBlocksPods",
+            Some(NetworkComponent::Bridge) => "PodNetworkMissing",
+            Some(NetworkComponent::Routes) => "RoutesMissing",
+            Some(NetworkComponent::Rules) => "RulesMissing",
+            Some(NetworkComponent::Forwarding) => "ForwardingOff",
+            Some(NetworkComponent::Firewall) => "FirewallBlocksPods",
         };
         (true, reason, all.join("; "))
     }
 
     /// Marks sandboxes outside the node's pod CIDR as not running. They are unreachable, so their pods need new ones.
-    pub fn condemn(&self, sights: &mut Sights) {
+    pub fn invalidate_sandboxes(&self, observed_pods: &mut ObservedPods) {
         let Some(range) = self.range else {
             return;
         };
-        let made = self.network.is_some();
-        let all = sights.values_mut().flat_map(|sight| &mut sight.sandboxes);
+        let has_network = self.network.is_some();
+        let all = observed_pods
+            .values_mut()
+            .flat_map(|observed| &mut observed.sandboxes);
         for sandbox in all.filter(|sandbox| !sandbox.host_network) {
-            let astray = match sandbox.ip {
+            let unreachable = match sandbox.ip {
                 Some(ip) => !range.contains(ip),
                 // A sandbox without an address was disconnected when the network was recreated.
-                None => made,
+                None => has_network,
             };
-            if sandbox.running && astray {
+            if sandbox.running && unreachable {
                 sandbox.running = false;
             }
         }
@@ -98,15 +103,19 @@ impl NetworkState {
 }
 
 /// Sets or clears the error of a component.
-pub(super) fn trouble(state: &watch::Sender<NetworkState>, part: Part, why: Option<String>) {
+pub(super) fn set_error(
+    state: &watch::Sender<NetworkState>,
+    part: NetworkComponent,
+    why: Option<String>,
+) {
     state.send_if_modified(|state| {
-        let before = state.troubles.get(&part).cloned();
+        let before = state.errors.get(&part).cloned();
         if before.as_deref() == why.as_deref() {
             return false;
         }
         match why {
-            Some(why) => _ = state.troubles.insert(part, why.into()),
-            None => _ = state.troubles.remove(&part),
+            Some(why) => _ = state.errors.insert(part, why.into()),
+            None => _ = state.errors.remove(&part),
         }
         true
     });

@@ -40,10 +40,10 @@ pub(super) async fn load_br_netfilter(setting: &Path, modprobe: Option<PathBuf>)
 /// A message that lists the settings which could not be enabled.
 pub(super) fn ensure(settings: &[&str]) -> Result<(), String> {
     let there = settings.iter().filter(|path| Path::new(path).exists());
-    let troubles: Vec<String> = there.filter_map(|path| turn_on(path).err()).collect();
-    match troubles.is_empty() {
+    let errors: Vec<String> = there.filter_map(|path| turn_on(path).err()).collect();
+    match errors.is_empty() {
         true => Ok(()),
-        false => Err(troubles.join("; ")),
+        false => Err(errors.join("; ")),
     }
 }
 

@@ -6,9 +6,9 @@ use skiff_api::Millis;
 use skiff_network::catalog::Cidr;
 use tokio::sync::watch;
 
-use super::state::{NetworkState, Part, trouble};
+use super::state::{NetworkComponent, NetworkState, set_error};
 use crate::runtime::{NodeNetwork, Observed, ObservedSandbox, PodRef, SandboxId};
-use crate::sight::sort;
+use crate::sight::group_by_pod;
 
 fn range(text: &str) -> Cidr {
     text.parse().unwrap()
@@ -53,7 +53,7 @@ fn the_condition_says_what_is_missing() {
         (
             "refused",
             making,
-            Some(Part::Bridge),
+            Some(NetworkComponent::Bridge),
             "True PodNetworkMissing",
             true,
         ),
@@ -61,14 +61,14 @@ fn the_condition_says_what_is_missing() {
         (
             "no rules",
             ready(),
-            Some(Part::Rules),
+            Some(NetworkComponent::Rules),
             "True RulesMissing",
             false,
         ),
         (
             "no routes",
             ready(),
-            Some(Part::Routes),
+            Some(NetworkComponent::Routes),
             "True RoutesMissing",
             false,
         ),
@@ -76,7 +76,7 @@ fn the_condition_says_what_is_missing() {
     for (case, state, part, expected, blocks) in cases {
         let state = watch::Sender::new(state);
         if let Some(part) = part {
-            trouble(&state, part, Some("because".to_owned()));
+            set_error(&state, part, Some("because".to_owned()));
         }
         let state = state.borrow();
         let (holds, reason, message) = state.unavailable();
@@ -139,11 +139,11 @@ fn only_sandboxes_that_nobody_can_reach_are_given_up() {
             host_network,
             created_at: Millis(0),
         };
-        let mut sights = sort(Observed {
+        let mut sights = group_by_pod(Observed {
             sandboxes: vec![sandbox],
             containers: Vec::new(),
         });
-        state.condemn(&mut sights);
+        state.invalidate_sandboxes(&mut sights);
         assert_eq!(sights["u"].sandbox().is_some(), lives, "{case}");
     }
 }

@@ -11,10 +11,10 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use crate::config::AgentConfig;
-use crate::directory::Known;
+use crate::directory::KnownServers;
 
 /// Interval between checks for an address change.
-const LOOK: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The configured address, or else the local address that this machine uses to reach a server.
 #[must_use]
@@ -25,22 +25,25 @@ pub fn address(config: &AgentConfig) -> Option<IpAddr> {
 
 /// Waits until the machine's address differs from `held`, and returns the new one. Never completes if the address is
 /// configured.
-pub async fn other_address(
+pub async fn address_changed(
     config: &AgentConfig,
-    known: &watch::Receiver<Arc<Known>>,
-    held: Option<IpAddr>,
+    known: &watch::Receiver<Arc<KnownServers>>,
+    current: Option<IpAddr>,
 ) -> IpAddr {
     if config.node_ip.is_some() {
         return pending().await;
     }
-    let mut lookout = Lookout { held, seen: None };
+    let mut monitor = AddressMonitor {
+        current,
+        seen: None,
+    };
     loop {
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
         let servers = known.borrow().given_first();
         // Use a blocking thread: server names may need a DNS lookup.
         let look = move || servers.iter().filter_map(own_address).collect::<Vec<_>>();
-        let ways = tokio::task::spawn_blocking(look).await.unwrap_or_default();
-        if let Some(new) = lookout.look(&ways) {
+        let addresses = tokio::task::spawn_blocking(look).await.unwrap_or_default();
+        if let Some(new) = monitor.check(&addresses) {
             return new;
         }
     }
@@ -48,18 +51,18 @@ pub async fn other_address(
 
 /// Debounces address changes.
 #[derive(Debug)]
-struct Lookout {
+struct AddressMonitor {
     /// The address that the node currently uses.
-    held: Option<IpAddr>,
+    current: Option<IpAddr>,
     /// The different address found by the previous check, if any.
     seen: Option<IpAddr>,
 }
 
-impl Lookout {
+impl AddressMonitor {
     /// Takes the local addresses that currently reach the servers, and returns the new node address if it has changed.
     /// A new address must appear twice in a row, because routes can briefly use any interface while links come up.
-    fn look(&mut self, ways: &[IpAddr]) -> Option<IpAddr> {
-        let seen = other_than(self.held, ways);
+    fn check(&mut self, addresses: &[IpAddr]) -> Option<IpAddr> {
+        let seen = other_than(self.current, addresses);
         let before = replace(&mut self.seen, seen);
         seen.filter(|_| seen == before)
     }
@@ -67,11 +70,14 @@ impl Lookout {
 
 /// The first non-loopback address, or `None` if `held` is still in the list. A machine with no link up has only its
 /// loopback address, which other nodes cannot use.
-fn other_than(held: Option<IpAddr>, ways: &[IpAddr]) -> Option<IpAddr> {
-    if held.is_some_and(|held| ways.contains(&held)) {
+fn other_than(current: Option<IpAddr>, addresses: &[IpAddr]) -> Option<IpAddr> {
+    if current.is_some_and(|current| addresses.contains(&current)) {
         return None;
     }
-    ways.iter().copied().find(|way| !way.is_loopback())
+    addresses
+        .iter()
+        .copied()
+        .find(|candidate| !candidate.is_loopback())
 }
 
 /// The local address that this machine uses to reach a server. Sends no packets. For a server on this machine, returns
@@ -143,12 +149,14 @@ mod tests {
                 "192.168.0.1",
             ),
         ];
-        for (name, held, looks, expected) in cases {
-            let mut lookout = Lookout {
-                held: ips(held).first().copied(),
+        for (name, current, looks, expected) in cases {
+            let mut monitor = AddressMonitor {
+                current: ips(current).first().copied(),
                 seen: None,
             };
-            let found = looks.split('|').find_map(|ways| lookout.look(&ips(ways)));
+            let found = looks
+                .split('|')
+                .find_map(|addresses| monitor.check(&ips(addresses)));
             assert_eq!(found, ips(expected).first().copied(), "{name}");
         }
     }
@@ -156,14 +164,14 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn an_address_that_was_given_stays() {
         let servers: Vec<Server> = vec!["https://127.0.0.1:6443".parse().unwrap()];
-        let known = watch::Sender::new(Arc::new(Known::new(servers.clone(), Vec::new())));
+        let known = watch::Sender::new(Arc::new(KnownServers::new(servers.clone(), Vec::new())));
         let mut config = AgentConfig::new(servers, "/x".into(), "n".into());
         let given = Some([10, 0, 0, 1].into());
         config.node_ip = given;
         assert_eq!(address(&config), given);
         let known = known.subscribe();
-        let waiting = other_address(&config, &known, given);
-        let waited = tokio::time::timeout(LOOK * 10, waiting).await;
+        let waiting = address_changed(&config, &known, given);
+        let waited = tokio::time::timeout(POLL_INTERVAL * 10, waiting).await;
         assert!(waited.is_err());
     }
 }

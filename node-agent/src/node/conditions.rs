@@ -5,13 +5,13 @@ use skiff_api::Millis;
 
 use super::{Pressure, network_check};
 use crate::network::NetworkState;
-use crate::reconcile::EngineState;
+use crate::reconcile::DockerState;
 
 /// The inputs of the node's conditions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Health {
+pub struct NodeHealth {
     /// Whether Docker is reachable.
-    pub engine: EngineState,
+    pub docker: DockerState,
     /// The status of the pod network.
     pub network: NetworkState,
     /// Memory and disk pressure.
@@ -19,7 +19,7 @@ pub struct Health {
 }
 
 /// The desired value of a condition.
-struct Wanted {
+struct DesiredCondition {
     type_: &'static str,
     status: &'static str,
     reason: &'static str,
@@ -28,7 +28,7 @@ struct Wanted {
 
 /// The full updated list of conditions, or `None` if the agent's own are already correct. Conditions of other
 /// components are preserved.
-pub(super) fn conditions(health: &Health, found: &Value, now: Millis) -> Option<Value> {
+pub(super) fn conditions(health: &NodeHealth, found: &Value, now: Millis) -> Option<Value> {
     let mut all: Vec<Value> = found.as_array().cloned().unwrap_or_default();
     let mut changed = false;
     for wanted in wanted(health).into_iter().chain(checked(health)) {
@@ -40,12 +40,12 @@ pub(super) fn conditions(health: &Health, found: &Value, now: Millis) -> Option<
             Some(old) if old["status"] == status => old["lastTransitionTime"].clone(),
             Some(_) | None => json!(now.rfc3339()),
         };
-        let is_so = old.as_ref().is_some_and(|old| {
+        let is_unchanged = old.as_ref().is_some_and(|old| {
             old["status"] == status
                 && old["reason"] == wanted.reason
                 && old["message"] == *wanted.message
         });
-        if is_so {
+        if is_unchanged {
             continue;
         }
         changed = true;
@@ -65,9 +65,9 @@ pub(super) fn conditions(health: &Health, found: &Value, now: Millis) -> Option<
     changed.then_some(Value::Array(all))
 }
 
-fn checked(health: &Health) -> Option<Wanted> {
+fn checked(health: &NodeHealth) -> Option<DesiredCondition> {
     let (status, reason, message) = network_check::wanted(&health.network.verdict)?;
-    Some(Wanted {
+    Some(DesiredCondition {
         type_: network_check::CONDITION,
         status,
         reason,
@@ -75,7 +75,7 @@ fn checked(health: &Health) -> Option<Wanted> {
     })
 }
 
-fn wanted(health: &Health) -> [Wanted; 5] {
+fn wanted(health: &NodeHealth) -> [DesiredCondition; 5] {
     let pressure = health.pressure;
     let (memory_reason, memory) = match pressure.memory {
         true => (
@@ -91,7 +91,7 @@ fn wanted(health: &Health) -> [Wanted; 5] {
         true => ("KubeletHasDiskPressure", "kubelet has disk pressure"),
         false => ("KubeletHasNoDiskPressure", "kubelet has no disk pressure"),
     };
-    let (ready, ready_reason, ready_message) = match &health.engine {
+    let (ready, ready_reason, ready_message) = match &health.docker {
         Some(Ok(())) => (
             true,
             "KubeletReady",
@@ -109,7 +109,7 @@ fn wanted(health: &Health) -> [Wanted; 5] {
         ),
     };
     let (no_network, network_reason, network) = health.network.unavailable();
-    let wanted = |type_, holds, reason, message| Wanted {
+    let wanted = |type_, holds, reason, message| DesiredCondition {
         type_,
         status: if holds { "True" } else { "False" },
         reason,

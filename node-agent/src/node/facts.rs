@@ -7,7 +7,7 @@ use std::net::IpAddr;
 
 use crate::config::{AgentConfig, PODS_MAX};
 use crate::devices;
-use crate::runtime::{Disk, EngineInfo};
+use crate::runtime::{Disk, RuntimeInfo};
 
 /// Available memory, in bytes, below which the node reports pressure. Kubernetes' eviction threshold.
 const MEMORY_LOW: u64 = 100 << 20;
@@ -17,7 +17,7 @@ pub(super) const GATEWAY: &str = "network.skiff.io/gateway";
 
 /// The machine's properties, as reported in the Node object.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Facts {
+pub struct NodeFacts {
     /// The node's name.
     pub name: String,
     /// The node's IP address.
@@ -30,7 +30,7 @@ pub struct Facts {
     /// removed.
     pub network: BTreeMap<String, Option<String>>,
     /// System information from Docker.
-    pub engine: EngineInfo,
+    pub docker: RuntimeInfo,
     /// CPU capacity, in millicores.
     pub cpu_millicores: i64,
     /// Memory capacity, in bytes.
@@ -56,17 +56,17 @@ pub struct Pressure {
     pub disk: bool,
 }
 
-impl Facts {
+impl NodeFacts {
     /// Reads the machine's properties. `ip` is the node's address.
     #[must_use]
-    pub fn read(config: &AgentConfig, engine: EngineInfo, ip: Option<IpAddr>) -> Self {
+    pub fn read(config: &AgentConfig, docker: RuntimeInfo, ip: Option<IpAddr>) -> Self {
         let line = |path: &str| {
             fs::read_to_string(path)
                 .map(|text| text.trim().to_owned())
                 .unwrap_or_default()
         };
-        let cpus = i64::from(engine.cpus).saturating_mul(1000);
-        let memory = i64::try_from(engine.memory_bytes).unwrap_or(i64::MAX);
+        let cpus = i64::from(docker.cpus).saturating_mul(1000);
+        let memory = i64::try_from(docker.memory_bytes).unwrap_or(i64::MAX);
         let uname = rustix::system::uname();
         let mut network = crate::network::annotations(config.network, ip);
         let gateway = config.gateway.as_ref();
@@ -90,7 +90,7 @@ impl Facts {
             disk_bytes: Disk::of(&config.data_dir).unwrap_or_default().total_bytes,
             machine_id: line("/etc/machine-id"),
             boot_id: line("/proc/sys/kernel/random/boot_id"),
-            engine,
+            docker,
         }
     }
 }

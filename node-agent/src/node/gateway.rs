@@ -4,11 +4,11 @@ use serde_json::Value;
 use skiff_api::Millis;
 use skiff_api::gateway::APPROVED;
 
-use super::Facts;
+use super::NodeFacts;
 use super::facts::GATEWAY;
 
 /// The warning message, if the node runs a gateway and the Node object `found` lacks the approval label.
-pub(super) fn unapproved(facts: &Facts, found: &Value) -> Option<String> {
+pub(super) fn unapproved(facts: &NodeFacts, found: &Value) -> Option<String> {
     let labels = found.pointer("/metadata/labels");
     let approved = labels.and_then(|labels| labels.get(APPROVED));
     let is_approved = approved.is_some_and(|approved| approved == "true");
@@ -23,7 +23,7 @@ pub(super) fn unapproved(facts: &Facts, found: &Value) -> Option<String> {
 }
 
 /// The warning as an Event about the node. Its name is fixed, so it is never duplicated.
-pub(super) fn event(facts: &Facts, found: &Value, message: &str, now: Millis) -> Value {
+pub(super) fn event(facts: &NodeFacts, found: &Value, message: &str, now: Millis) -> Value {
     let note = ("Warning", "GatewayNotApproved", message);
     super::event::object(&facts.name, found, "gateway-not-approved", note, now)
 }

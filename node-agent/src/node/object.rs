@@ -6,22 +6,22 @@ use serde_json::{Map, Value, json};
 use skiff_api::{BACK_WITHIN, Millis, quantity};
 use skiff_network::check;
 
-use super::Facts;
-use super::conditions::{Health, conditions};
+use super::NodeFacts;
+use super::conditions::{NodeHealth, conditions};
 
 /// The reported kubelet version: the Kubernetes version that the agent emulates, plus Skiff's version.
 const KUBELET_VERSION: &str = concat!("v1.33.0-skiff", env!("CARGO_PKG_VERSION"));
 
-fn labels(facts: &Facts) -> BTreeMap<String, String> {
+fn labels(facts: &NodeFacts) -> BTreeMap<String, String> {
     let mut labels = facts.labels.clone();
     labels.insert("kubernetes.io/hostname".into(), facts.name.clone());
-    labels.insert("kubernetes.io/os".into(), facts.engine.os.clone());
-    labels.insert("kubernetes.io/arch".into(), facts.engine.arch.clone());
+    labels.insert("kubernetes.io/os".into(), facts.docker.os.clone());
+    labels.insert("kubernetes.io/arch".into(), facts.docker.arch.clone());
     labels
 }
 
 /// The annotations that the agent manages. `None` means that the annotation must be removed.
-fn annotations(facts: &Facts) -> BTreeMap<String, Option<String>> {
+fn annotations(facts: &NodeFacts) -> BTreeMap<String, Option<String>> {
     let mut annotations = facts.network.clone();
     // Older agents published their id here, which allowed others to impersonate them.
     annotations.insert("skiff.io/agent-id".into(), None);
@@ -34,7 +34,7 @@ fn annotations(facts: &Facts) -> BTreeMap<String, Option<String>> {
 /// The merge patch for the agent's labels and annotations; `None` if they are up to date. Those set by others are
 /// preserved.
 #[must_use]
-pub fn changes(facts: &Facts, found: &Value) -> Option<Value> {
+pub fn changes(facts: &NodeFacts, found: &Value) -> Option<Value> {
     let differing = |field: &str, wanted: BTreeMap<String, Option<String>>| {
         let path = format!("/metadata/{field}");
         let found = found.pointer(&path).unwrap_or(&Value::Null);
@@ -58,10 +58,10 @@ pub fn changes(facts: &Facts, found: &Value) -> Option<Value> {
 
 /// The merge patch for the Node's status; `None` if it is up to date.
 #[must_use]
-pub fn status(facts: &Facts, health: &Health, found: &Value, now: Millis) -> Option<Value> {
+pub fn status(facts: &NodeFacts, health: &NodeHealth, found: &Value, now: Millis) -> Option<Value> {
     let resources = resources(facts);
     // A merge patch removes a resource only if it is set to null explicitly.
-    let with_gone = |field: &str| {
+    let with_removals = |field: &str| {
         let found = found.pointer(&format!("/status/{field}"));
         let found = found.and_then(Value::as_object).into_iter().flatten();
         let mut all: Map<_, _> = found.map(|(name, _)| (name.clone(), Value::Null)).collect();
@@ -69,8 +69,8 @@ pub fn status(facts: &Facts, health: &Health, found: &Value, now: Millis) -> Opt
         Value::Object(all)
     };
     let mut wanted = Map::new();
-    wanted.insert("capacity".into(), with_gone("capacity"));
-    wanted.insert("allocatable".into(), with_gone("allocatable"));
+    wanted.insert("capacity".into(), with_removals("capacity"));
+    wanted.insert("allocatable".into(), with_removals("allocatable"));
     wanted.insert("addresses".into(), addresses(facts, health));
     wanted.insert("nodeInfo".into(), node_info(facts));
     wanted.insert(
@@ -85,7 +85,7 @@ pub fn status(facts: &Facts, health: &Health, found: &Value, now: Millis) -> Opt
     (!wanted.is_empty()).then(|| json!({ "status": wanted }))
 }
 
-fn resources(facts: &Facts) -> Map<String, Value> {
+fn resources(facts: &NodeFacts) -> Map<String, Value> {
     let disk = i64::try_from(facts.disk_bytes).unwrap_or(i64::MAX);
     let usual = [
         ("cpu", quantity::format_millicores(facts.cpu_millicores)),
@@ -104,7 +104,7 @@ fn kibibytes(bytes: i64) -> String {
     format!("{}Ki", bytes / 1024)
 }
 
-fn addresses(facts: &Facts, health: &Health) -> Value {
+fn addresses(facts: &NodeFacts, health: &NodeHealth) -> Value {
     let ip = facts
         .ip
         .map(|ip| json!({"type": "InternalIP", "address": ip.to_string()}));
@@ -114,18 +114,18 @@ fn addresses(facts: &Facts, health: &Health) -> Value {
     Value::Array(ip.into_iter().chain([hostname]).chain(probe).collect())
 }
 
-fn node_info(facts: &Facts) -> Value {
-    let engine = &facts.engine;
+fn node_info(facts: &NodeFacts) -> Value {
+    let docker = &facts.docker;
     json!({
         "machineID": facts.machine_id,
         "systemUUID": facts.machine_id,
         "bootID": facts.boot_id,
-        "kernelVersion": engine.kernel,
-        "osImage": engine.os_image,
-        "containerRuntimeVersion": format!("{}://{}", engine.runtime_name, engine.version),
+        "kernelVersion": docker.kernel,
+        "osImage": docker.os_image,
+        "containerRuntimeVersion": format!("{}://{}", docker.runtime_name, docker.version),
         "kubeletVersion": KUBELET_VERSION,
         "kubeProxyVersion": "",
-        "operatingSystem": engine.os,
-        "architecture": engine.arch,
+        "operatingSystem": docker.os,
+        "architecture": docker.arch,
     })
 }

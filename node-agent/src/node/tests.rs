@@ -9,14 +9,14 @@ use skiff_network::routes::Mode;
 use super::*;
 use crate::runtime::simulated::SimRuntime;
 
-fn facts() -> Facts {
-    Facts {
+fn facts() -> NodeFacts {
+    NodeFacts {
         name: "n1".into(),
         ip: Some([10, 0, 0, 1].into()),
         hostname: "host".into(),
         labels: BTreeMap::from([("zone".into(), "a".into())]),
         network: crate::network::annotations(Mode::Auto, Some([10, 0, 0, 1].into())),
-        engine: SimRuntime::machine(2, 1 << 30),
+        docker: SimRuntime::machine(2, 1 << 30),
         cpu_millicores: 2000,
         memory_bytes: 1 << 30,
         pods: 110,
@@ -28,7 +28,7 @@ fn facts() -> Facts {
 }
 
 /// The object as the servers make it for an agent that joins, with what the agent then adds.
-fn object(facts: &Facts) -> Value {
+fn object(facts: &NodeFacts) -> Value {
     let mut node = json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1",
         "annotations": {"skiff.io/public-key": "k"}}});
     let patch = changes(facts, &node).expect("nothing is there yet");
@@ -36,10 +36,10 @@ fn object(facts: &Facts) -> Value {
     node
 }
 
-fn health(engine: Result<(), String>) -> Health {
-    Health {
-        engine: Some(engine),
-        ..Health::default()
+fn health(engine: Result<(), String>) -> NodeHealth {
+    NodeHealth {
+        docker: Some(engine),
+        ..NodeHealth::default()
     }
 }
 
@@ -110,7 +110,7 @@ fn devices_are_offered_until_they_are_gone() {
     merge(&mut node, &first);
     let camera = "example.com/camera";
     assert_eq!(node["status"]["allocatable"][camera], "2");
-    let without = Facts {
+    let without = NodeFacts {
         devices: BTreeMap::new(),
         ..facts()
     };
@@ -126,7 +126,7 @@ fn annotations_without_a_value_are_taken_away() {
     let mut node = object(&facts());
     let vtep = "network.skiff.io/vtep";
     assert_eq!(node["metadata"]["annotations"][vtep], "0a:5b:0a:00:00:01");
-    let direct = Facts {
+    let direct = NodeFacts {
         network: crate::network::annotations(Mode::Direct, Some([10, 0, 0, 1].into())),
         ..facts()
     };

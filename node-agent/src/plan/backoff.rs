@@ -8,15 +8,15 @@ use std::time::Duration;
 use skiff_api::Millis;
 
 use crate::memory::{BACKOFF_FIRST, BACKOFF_MAX, doubled, due};
-use crate::pod::{DesiredPod, Part, RestartPolicy, Role};
+use crate::pod::{ContainerSummary, DesiredPod, RestartPolicy, Role};
 use crate::runtime::ContainerState;
-use crate::sight::Sight;
+use crate::sight::ObservedPod;
 
 /// A container that ran this long has its back-off reset, as in Kubernetes.
 const RECOVERED: Duration = Duration::from_secs(600);
 
 /// Whether the restart policy restarts a container that exited with `code`.
-pub(super) fn will_restart(pod: &DesiredPod, part: &Part, code: i64) -> bool {
+pub(super) fn will_restart(pod: &DesiredPod, part: &ContainerSummary, code: i64) -> bool {
     let policy = match part.role {
         Role::Sidecar => RestartPolicy::Always,
         Role::Ephemeral => RestartPolicy::Never,
@@ -35,8 +35,8 @@ pub(super) fn will_restart(pod: &DesiredPod, part: &Part, code: i64) -> bool {
 /// The current back-off of a container's newest attempt, and when it ends. `None` if the container has not exited or
 /// can restart immediately.
 #[must_use]
-pub fn restart_due(sight: &Sight, name: &str, now: Millis) -> Option<(Duration, Millis)> {
-    let latest = sight.latest(name)?;
+pub fn restart_due(observed: &ObservedPod, name: &str, now: Millis) -> Option<(Duration, Millis)> {
+    let latest = observed.latest(name)?;
     let ContainerState::Exited {
         started_at,
         finished_at,
@@ -46,10 +46,10 @@ pub fn restart_due(sight: &Sight, name: &str, now: Millis) -> Option<(Duration, 
         return None;
     };
     // A container that exited with its sandbox, as in a reboot, did not crash and gets no back-off.
-    sight
+    observed
         .sandbox()
         .filter(|sandbox| sandbox.id == latest.sandbox)?;
-    let [_, before] = sight.started(name);
+    let [_, before] = observed.started(name);
     let waited = before.and_then(|before| match before.state {
         ContainerState::Exited { finished_at, .. } => Some(started_at.since(finished_at)),
         ContainerState::Created | ContainerState::Running { .. } => None,
@@ -65,12 +65,12 @@ fn pause(attempt: u32, ran: Duration, waited: Duration) -> Duration {
     if attempt == 0 || ran >= RECOVERED {
         return Duration::ZERO;
     }
-    let explained = doubled(BACKOFF_FIRST, attempt - 1);
+    let cap = doubled(BACKOFF_FIRST, attempt - 1);
     let mut next = BACKOFF_FIRST;
     while next <= waited && next < BACKOFF_MAX {
         next = (next * 2).min(BACKOFF_MAX);
     }
-    next.min(explained)
+    next.min(cap)
 }
 
 #[cfg(test)]

@@ -4,23 +4,24 @@
 use serde_json::json;
 use skiff_api::exclusive::{Data, EXCLUSIVE_VOLUMES, is_listed, written};
 
-use super::World;
+use super::ActionInputs;
 use crate::pod::DesiredPod;
-use crate::sight::{Sight, is_running};
+use crate::sight::{ObservedPod, is_running};
 
 /// Why the pod must not start yet; `None` if it may start.
-pub(super) fn wait(world: &World<'_>, pod: &DesiredPod) -> Option<String> {
+pub(super) fn wait(inputs: &ActionInputs<'_>, pod: &DesiredPod) -> Option<String> {
     let annotations = pod.wire.metadata.annotations.as_ref()?;
     let list = annotations.get(EXCLUSIVE_VOLUMES)?;
     let spec = json!(pod.wire.spec);
     let listed = written(&spec).filter(|(volume, _)| is_listed(list, volume));
     let own: Vec<Data> = listed.map(|(_, data)| data).collect();
     // A running sandbox counts too, because a container may be about to start in it.
-    let is_alive = |sight: &&Sight| sight.sandbox().is_some() || sight.all().any(is_running);
-    let alive = world.sights.values().filter(is_alive);
-    let mut neighbours = alive.filter(|sight| sight.pod.namespace == pod.pod.namespace);
-    neighbours.find_map(|sight| {
-        let data = match world.desired.get(&sight.pod.uid) {
+    let is_alive =
+        |observed: &&ObservedPod| observed.sandbox().is_some() || observed.all().any(is_running);
+    let alive = inputs.observed_pods.values().filter(is_alive);
+    let mut neighbours = alive.filter(|observed| observed.pod.namespace == pod.pod.namespace);
+    neighbours.find_map(|observed| {
+        let data = match inputs.desired.get(&observed.pod.uid) {
             Some(other) if other.deletion.is_none() => return None,
             Some(other) => {
                 let spec = json!(other.wire.spec);
@@ -32,7 +33,7 @@ pub(super) fn wait(world: &World<'_>, pod: &DesiredPod) -> Option<String> {
         };
         Some(format!(
             "waiting for the deleted pod {} to stop: it may still be writing to {data}",
-            sight.pod.name
+            observed.pod.name
         ))
     })
 }

@@ -9,7 +9,7 @@ use serde_json::json;
 use skiff_api::Millis;
 
 use super::*;
-use crate::memory::{Failure, FailureKind, Verdict};
+use crate::memory::{Failure, FailureKind, ProbeResults};
 use crate::runtime::{Container, ObservedSandbox, PodRef, SandboxId};
 
 /// The time at which the tables are read.
@@ -47,8 +47,8 @@ fn pod(policy: &str, parts: &str) -> DesiredPod {
 /// What exists, in words: `sb0` a sandbox that runs, `sb0!` a dead one; `web0+` runs in the sandbox
 /// before it, `web0.` was created, `web0=1` ended with 1 a second ago, after one second. `web0=1@30`
 /// ended thirty seconds ago.
-fn sight(words: &str) -> Sight {
-    let mut sight = Sight::empty(pod_ref());
+fn sight(words: &str) -> ObservedPod {
+    let mut sight = ObservedPod::empty(pod_ref());
     let mut sandbox = SandboxId("none".into());
     for word in words.split_whitespace() {
         if let Some(attempt) = word.strip_prefix("sb") {
@@ -131,18 +131,18 @@ fn show(actions: &[Action]) -> String {
 }
 
 /// Plans for one pod, with nothing remembered.
-fn planned(pod: &DesiredPod, sight: &Sight) -> PodPlan {
-    let (desired, sights) = (Pods::new(), Sights::new());
+fn planned(pod: &DesiredPod, sight: &ObservedPod) -> PodActions {
+    let (desired, sights) = (Pods::new(), ObservedPods::new());
     let (failures, health) = (Failures::default(), Health::default());
-    let world = World {
+    let world = ActionInputs {
         desired: &desired,
         killed: &BTreeSet::new(),
-        sights: &sights,
+        observed_pods: &sights,
         failures: &failures,
         health: &health,
         now: NOW,
     };
-    plan_pod(&world, pod, sight)
+    next_pod_actions(&world, pod, sight)
 }
 
 #[test]
@@ -513,22 +513,22 @@ fn deleted_pods_are_ended_then_removed() {
 
 #[test]
 fn what_belongs_to_nobody_is_removed() {
-    let sights = Sights::from([(Arc::from("u"), sight("sb0 a0+ b0=1"))]);
+    let sights = ObservedPods::from([(Arc::from("u"), sight("sb0 a0+ b0=1"))]);
     let (desired, failures, health) = (Pods::new(), Failures::default(), Health::default());
     let cases = [
         ("gently, if nobody knows why", "another", ORPHAN_GRACE),
         ("at once, if its pod was deleted so", "u", Duration::ZERO),
     ];
     for (name, killed, expected) in cases {
-        let world = World {
+        let world = ActionInputs {
             desired: &desired,
             killed: &BTreeSet::from([killed.into()]),
-            sights: &sights,
+            observed_pods: &sights,
             failures: &failures,
             health: &health,
             now: NOW,
         };
-        let actions = &plan(&world)["u"].actions;
+        let actions = &next_actions(&world)["u"].actions;
         assert_eq!(show(actions), "-a0 ~a0 ~b0 ~sb0 volumes", "{name}");
         let Action::Stop(stops) = &actions[0] else {
             panic!("{name}: {actions:?}");
@@ -547,25 +547,25 @@ fn what_somebody_has_started_again_goes() {
         show(&planned(&pod("OnFailure", "a"), &ended).actions),
         "~sb0"
     );
-    ended.renewed = [ContainerId("a0".into())].into();
+    ended.pending_restarts = [ContainerId("a0".into())].into();
     let renewed = planned(&pod("OnFailure", "a"), &ended);
     assert_eq!(show(&renewed.actions), "+a1", "the agent has ended it");
 }
 
 #[test]
 fn probes_and_new_images_end_containers() {
-    let condemned = Verdict {
+    let condemned = ProbeResults {
         started: true,
         ready: false,
-        condemned: Some(Condemned {
-            words: "liveness".into(),
+        failure: Some(ProbeFailure {
+            message: "liveness".into(),
             grace: Some(Duration::from_secs(3)),
         }),
     };
-    let unstarted = Verdict {
+    let unstarted = ProbeResults {
         started: false,
         ready: false,
-        condemned: None,
+        failure: None,
     };
     let cases = [
         (
@@ -591,20 +591,20 @@ fn probes_and_new_images_end_containers() {
         ),
     ];
     for (name, parts, exists, verdict, expected) in cases {
-        let (desired, sights, failures) = (Pods::new(), Sights::new(), Failures::default());
+        let (desired, sights, failures) = (Pods::new(), ObservedPods::new(), Failures::default());
         let health = Health {
             verdicts: [(ContainerId("a0".into()), verdict)].into(),
             ..Health::default()
         };
-        let world = World {
+        let world = ActionInputs {
             desired: &desired,
             killed: &BTreeSet::new(),
-            sights: &sights,
+            observed_pods: &sights,
             failures: &failures,
             health: &health,
             now: NOW,
         };
-        let plan = plan_pod(&world, &pod("Always", parts), &sight(exists));
+        let plan = next_pod_actions(&world, &pod("Always", parts), &sight(exists));
         assert_eq!(show(&plan.actions), expected, "{name}");
     }
     let mut changed = sight("sb0 a0+");
@@ -623,7 +623,7 @@ fn failed_starts_wait_their_turn() {
             at: at(seconds_ago),
             count: 1,
         };
-        failures.note(&"u".into(), &container.into(), failure);
+        failures.record(&"u".into(), &container.into(), failure);
         failures
     };
     let cases = [
@@ -666,16 +666,16 @@ fn failed_starts_wait_their_turn() {
         ),
     ];
     for (name, failures, exists, expected) in cases {
-        let (desired, sights, health) = (Pods::new(), Sights::new(), Health::default());
-        let world = World {
+        let (desired, sights, health) = (Pods::new(), ObservedPods::new(), Health::default());
+        let world = ActionInputs {
             desired: &desired,
             killed: &BTreeSet::new(),
-            sights: &sights,
+            observed_pods: &sights,
             failures: &failures,
             health: &health,
             now: NOW,
         };
-        let plan = plan_pod(&world, &pod("Always", "a b"), &sight(exists));
+        let plan = next_pod_actions(&world, &pod("Always", "a b"), &sight(exists));
         assert_eq!(show(&plan.actions), expected, "{name}");
     }
 }

@@ -15,18 +15,18 @@ use tokio_util::task::AbortOnDropHandle;
 use super::{Prober, age};
 use crate::events::Events;
 use crate::handler::Target;
-use crate::memory::{Health, Verdict};
-use crate::pod::{DesiredPod, Part, Pods};
+use crate::memory::{Health, ProbeResults};
+use crate::pod::{ContainerSummary, DesiredPod, Pods};
 use crate::runtime::{ContainerId, ContainerState, ObservedContainer, Runtime};
-use crate::sight::{Sight, Sights};
+use crate::sight::{ObservedPod, ObservedPods};
 
 /// The longest that Docker's list shows an exited container as running. A container still listed as running after this
 /// was restarted outside the agent.
-const LISTED_MAX: Duration = Duration::from_secs(30);
+const LIST_LAG_MAX: Duration = Duration::from_secs(30);
 
 /// Probe results, written by the probe tasks and read by the reconciler.
 #[derive(Debug)]
-pub(super) struct Board {
+pub(super) struct ProbeResultStore {
     health: Mutex<Health>,
     wake: Arc<Notify>,
     /// A container exit was recorded that the reconciler has not handled yet.
@@ -35,13 +35,13 @@ pub(super) struct Board {
     broken: AtomicBool,
 }
 
-impl Board {
-    pub(super) fn set(&self, id: &ContainerId, verdict: Verdict) {
+impl ProbeResultStore {
+    pub(super) fn set(&self, id: &ContainerId, verdict: ProbeResults) {
         self.lock().verdicts.insert(id.clone(), verdict);
     }
 
     /// Updates a container's results, and wakes the reconciler if they changed.
-    pub(super) fn change(&self, id: &ContainerId, change: impl FnOnce(&mut Verdict)) {
+    pub(super) fn change(&self, id: &ContainerId, change: impl FnOnce(&mut ProbeResults)) {
         let mut health = self.lock();
         let Some(verdict) = health.verdicts.get_mut(id) else {
             return;
@@ -72,31 +72,31 @@ impl Board {
 
 /// Records container exits reported by the runtime. Cheap to clone.
 #[derive(Clone, Debug)]
-pub struct Endings(Arc<Board>);
+pub struct ExitRecorder(Arc<ProbeResultStore>);
 
-impl Endings {
+impl ExitRecorder {
     /// Records that a container has exited.
-    pub fn note(&self, id: ContainerId) {
+    pub fn record_exit(&self, id: ContainerId) {
         self.0.end(id);
     }
 
     /// Records that Docker's event stream has broken.
-    pub fn note_break(&self) {
+    pub fn record_stream_broken(&self) {
         self.0.broken.store(true, Ordering::Release);
     }
 }
 
 /// Tracks which containers are running their `postStart` hook. Cheap to clone.
 #[derive(Clone, Debug)]
-pub struct Hooks(Arc<Board>);
+pub struct Hooks(Arc<ProbeResultStore>);
 
 impl Hooks {
     /// Marks a container's hook as running. Until the guard is dropped, the container is neither ready nor probed.
     #[must_use]
-    pub fn begin(&self, id: &ContainerId) -> Hooked {
+    pub fn begin(&self, id: &ContainerId) -> HookGuard {
         self.0.lock().hooked.insert(id.clone());
-        Hooked {
-            board: Arc::clone(&self.0),
+        HookGuard {
+            results: Arc::clone(&self.0),
             id: id.clone(),
         }
     }
@@ -104,15 +104,15 @@ impl Hooks {
 
 /// Guard for a running `postStart` hook. Dropping it marks the hook as finished.
 #[derive(Debug)]
-pub struct Hooked {
-    board: Arc<Board>,
+pub struct HookGuard {
+    results: Arc<ProbeResultStore>,
     id: ContainerId,
 }
 
-impl Drop for Hooked {
+impl Drop for HookGuard {
     fn drop(&mut self) {
-        self.board.lock().hooked.remove(&self.id);
-        self.board.wake.notify_one();
+        self.results.lock().hooked.remove(&self.id);
+        self.results.wake.notify_one();
     }
 }
 
@@ -128,7 +128,7 @@ struct Task {
 pub struct Probes {
     runtime: Arc<dyn Runtime>,
     events: Events,
-    board: Arc<Board>,
+    results: Arc<ProbeResultStore>,
     tasks: BTreeMap<ContainerId, Task>,
 }
 
@@ -136,7 +136,7 @@ impl Probes {
     /// Creates an empty set. `wake` is notified when a probe result changes.
     #[must_use]
     pub fn new(runtime: Arc<dyn Runtime>, events: Events, wake: Arc<Notify>) -> Self {
-        let board = Arc::new(Board {
+        let results = Arc::new(ProbeResultStore {
             health: Mutex::default(),
             wake,
             ends: AtomicBool::new(false),
@@ -145,50 +145,56 @@ impl Probes {
         Self {
             runtime,
             events,
-            board,
+            results,
             tasks: BTreeMap::new(),
         }
     }
 
     /// The handle for reporting container exits. A reported container immediately stops being ready.
     #[must_use]
-    pub fn endings(&self) -> Endings {
-        Endings(Arc::clone(&self.board))
+    pub fn exit_recorder(&self) -> ExitRecorder {
+        ExitRecorder(Arc::clone(&self.results))
     }
 
     /// The handle for tracking `postStart` hooks.
     #[must_use]
     pub fn hooks(&self) -> Hooks {
-        Hooks(Arc::clone(&self.board))
+        Hooks(Arc::clone(&self.results))
     }
 
     /// Whether any container has exited since the last call.
-    pub fn take_ends(&self) -> bool {
-        self.board.ends.swap(false, Ordering::Acquire)
+    pub fn take_exits(&self) -> bool {
+        self.results.ends.swap(false, Ordering::Acquire)
     }
 
     /// Whether Docker's event stream has broken since the last call.
-    pub fn take_break(&self) -> bool {
-        self.board.broken.swap(false, Ordering::Acquire)
+    pub fn take_stream_broken(&self) -> bool {
+        self.results.broken.swap(false, Ordering::Acquire)
     }
 
     /// A snapshot of the current probe results.
     #[must_use]
     pub fn health(&self) -> Health {
-        self.board.lock().clone()
+        self.results.lock().clone()
     }
 
     /// Starts probing newly running containers, and stops probing those that no longer run.
-    pub fn sync(&mut self, desired: &Pods, sights: &Sights, node_ip: Option<IpAddr>, now: Millis) {
+    pub fn sync(
+        &mut self,
+        desired: &Pods,
+        observed_pods: &ObservedPods,
+        node_ip: Option<IpAddr>,
+        now: Millis,
+    ) {
         let mut running = BTreeMap::new();
         let mut kept = BTreeSet::new();
-        let hooked = self.board.lock().hooked.clone();
+        let hooked = self.results.lock().hooked.clone();
         for (uid, pod) in desired {
-            let Some(sight) = sights.get(uid) else {
+            let Some(observed_pod) = observed_pods.get(uid) else {
                 continue;
             };
             for part in &pod.parts {
-                let Some(container) = sight.latest(&part.name) else {
+                let Some(container) = observed_pod.latest(&part.name) else {
                     continue;
                 };
                 let ContainerState::Running { started_at } = container.state else {
@@ -197,17 +203,22 @@ impl Probes {
                 kept.insert(container.id.clone());
                 // A terminating pod is not probed. It keeps its readiness, but cannot regain it.
                 if pod.deletion.is_some() || hooked.contains(&container.id) {
-                    if part.has_readiness && is_doubted(pod) {
-                        self.board.withdraw_readiness(&container.id);
+                    if part.has_readiness && is_marked_node_not_ready(pod) {
+                        self.results.withdraw_readiness(&container.id);
                     }
                     continue;
                 }
                 let task = match self.tasks.remove(&container.id) {
                     Some(task) => Some(task),
-                    None => self.begin(pod, part, (sight, container), (node_ip, started_at, now)),
+                    None => self.begin(
+                        pod,
+                        part,
+                        (observed_pod, container),
+                        (node_ip, started_at, now),
+                    ),
                 };
                 if let Some(mut task) = task {
-                    if part.has_readiness && is_doubted(pod) {
+                    if part.has_readiness && is_marked_node_not_ready(pod) {
                         self.recheck(&mut task, pod, &container.id);
                     }
                     running.insert(container.id.clone(), task);
@@ -215,11 +226,11 @@ impl Probes {
             }
         }
         self.tasks = running;
-        let mut health = self.board.lock();
+        let mut health = self.results.lock();
         health.verdicts.retain(|id, _| kept.contains(id));
         health
             .ended
-            .retain(|id, at| kept.contains(id) && at.elapsed() < LISTED_MAX);
+            .retain(|id, at| kept.contains(id) && at.elapsed() < LIST_LAG_MAX);
     }
 
     /// Marks a container unready until it passes its readiness probe again. Happens at most once per `resourceVersion`
@@ -229,7 +240,7 @@ impl Probes {
         let version = Some(version.unwrap_or_default());
         if task.rechecked != version {
             task.rechecked = version;
-            if self.board.withdraw_readiness(id) {
+            if self.results.withdraw_readiness(id) {
                 task.recheck.notify_one();
             }
         }
@@ -238,8 +249,8 @@ impl Probes {
     fn begin(
         &self,
         pod: &Arc<DesiredPod>,
-        part: &Part,
-        (sight, observed): (&Sight, &ObservedContainer),
+        part: &ContainerSummary,
+        (observed_pod, observed): (&ObservedPod, &ObservedContainer),
         (node_ip, started_at, now): (Option<IpAddr>, Millis, Millis),
     ) -> Option<Task> {
         let container = pod.container(&part.name)?;
@@ -249,7 +260,7 @@ impl Probes {
         {
             return None;
         }
-        let sandbox_ip = sight.sandbox().and_then(|sandbox| sandbox.ip);
+        let sandbox_ip = observed_pod.sandbox().and_then(|sandbox| sandbox.ip);
         let prober = Prober {
             pod: Arc::clone(pod),
             container: container.clone(),
@@ -263,13 +274,13 @@ impl Probes {
                 },
             },
             age: age(started_at, now),
-            made: Instant::now(),
+            created_at: Instant::now(),
             events: self.events.clone(),
-            board: Arc::clone(&self.board),
+            results: Arc::clone(&self.results),
             recheck: Arc::default(),
         };
         let known = known(pod, part, &observed.id);
-        self.board.set(&observed.id, known.clone());
+        self.results.set(&observed.id, known.clone());
         let mut task = Task {
             recheck: Arc::clone(&prober.recheck),
             rechecked: None,
@@ -289,13 +300,13 @@ fn ready_condition(pod: &DesiredPod) -> Option<&PodCondition> {
 }
 
 /// Whether the servers marked the pod unready because this node was unreachable.
-fn is_doubted(pod: &DesiredPod) -> bool {
+fn is_marked_node_not_ready(pod: &DesiredPod) -> bool {
     ready_condition(pod).is_some_and(|ready| ready.reason.as_deref() == Some("NodeNotReady"))
 }
 
 /// A container's initial results, taken from the pod's status, so that an agent restart does not make ready pods
 /// unready.
-fn known(pod: &DesiredPod, part: &Part, id: &ContainerId) -> Verdict {
+fn known(pod: &DesiredPod, part: &ContainerSummary, id: &ContainerId) -> ProbeResults {
     let status = pod.known_status(&part.name).filter(|status| {
         status
             .container_id
@@ -304,9 +315,9 @@ fn known(pod: &DesiredPod, part: &Part, id: &ContainerId) -> Verdict {
     });
     let started = status.and_then(|status| status.started).unwrap_or(false);
     let ready = status.is_some_and(|status| status.ready);
-    Verdict {
+    ProbeResults {
         started: started || !part.has_startup,
         ready: ready || (!part.has_readiness && (started || !part.has_startup)),
-        condemned: None,
+        failure: None,
     }
 }

@@ -2,7 +2,7 @@
 
 /// How many consecutive results decide a probe's outcome.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Thresholds {
+pub struct ProbeThresholds {
     /// The probe's `successThreshold`.
     pub success: u32,
     /// The probe's `failureThreshold`.
@@ -28,7 +28,7 @@ impl Tally {
 
     /// Counts one result. Returns the outcome whenever the consecutive results have reached their threshold.
     #[must_use]
-    pub fn count(&mut self, success: bool, thresholds: Thresholds) -> Option<bool> {
+    pub fn count(&mut self, success: bool, thresholds: ProbeThresholds) -> Option<bool> {
         self.in_a_row = if self.last == Some(success) {
             self.in_a_row.saturating_add(1)
         } else {
@@ -62,13 +62,13 @@ mod tests {
             let mut tally = Tally::default();
             let verdicts: String = results
                 .chars()
-                .map(
-                    |result| match tally.count(result == '+', Thresholds { success, failure }) {
+                .map(|result| {
+                    match tally.count(result == '+', ProbeThresholds { success, failure }) {
                         Some(true) => '+',
                         Some(false) => '-',
                         None => '.',
-                    },
-                )
+                    }
+                })
                 .collect();
             assert_eq!(verdicts, expected, "{name}");
         }

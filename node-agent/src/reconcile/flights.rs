@@ -12,37 +12,41 @@ use crate::work::Outcome;
 
 /// The running tasks, by pod uid.
 #[derive(Default)]
-pub(super) struct Flights {
+pub(super) struct PodTasks {
     tasks: JoinSet<Outcome>,
-    pods: BTreeMap<Arc<str>, Flight>,
+    pods: BTreeMap<Arc<str>, PodTask>,
     /// Background tasks that run alongside the main one, by pod uid.
-    aside: BTreeMap<Arc<str>, AbortOnDropHandle<()>>,
+    background: BTreeMap<Arc<str>, AbortOnDropHandle<()>>,
 }
 
-struct Flight {
+struct PodTask {
     task: AbortHandle,
     /// The longest grace period of the containers that the task stops; `None` if it starts anything.
-    patience: Option<Duration>,
+    longest_grace: Option<Duration>,
 }
 
 /// A task that has finished.
-pub(super) struct Landed {
+pub(super) struct FinishedTask {
     pub(super) uid: Arc<str>,
     /// The task's outcome; `None` if it was aborted or panicked.
     pub(super) outcome: Option<Outcome>,
 }
 
-impl Flights {
+impl PodTasks {
     /// Whether a new task may start for the pod, which requires that none is running. If the pod must stop within
     /// `end`, aborts a running task that starts containers or has a longer grace period: an image pull, for example,
     /// can take minutes.
     pub(super) fn may_begin(&self, uid: &str, end: Option<Duration>) -> bool {
-        let Some(flight) = self.pods.get(uid) else {
+        let Some(running) = self.pods.get(uid) else {
             return true;
         };
-        let in_the_way = |end| flight.patience.is_none_or(|patience| end < patience);
-        if end.is_some_and(in_the_way) {
-            flight.task.abort();
+        let must_abort = |end| {
+            running
+                .longest_grace
+                .is_none_or(|longest_grace| end < longest_grace)
+        };
+        if end.is_some_and(must_abort) {
+            running.task.abort();
         }
         false
     }
@@ -51,43 +55,49 @@ impl Flights {
     pub(super) fn begin(
         &mut self,
         uid: Arc<str>,
-        patience: Option<Duration>,
+        longest_grace: Option<Duration>,
         work: impl Future<Output = Outcome> + Send + 'static,
     ) {
         let task = self.tasks.spawn(work);
-        self.pods.insert(uid, Flight { task, patience });
+        self.pods.insert(
+            uid,
+            PodTask {
+                task,
+                longest_grace,
+            },
+        );
     }
 
     /// Whether the pod has a running task.
-    pub(super) fn is_under_way(&self, uid: &str) -> bool {
+    pub(super) fn is_running(&self, uid: &str) -> bool {
         self.pods.contains_key(uid)
     }
 
     /// Spawns a background task for a pod, unless the previous one is still running. A hung disk blocks a thread
     /// forever, so such tasks must not pile up.
-    pub(super) fn aside(
+    pub(super) fn background(
         &mut self,
         uid: &Arc<str>,
         work: impl Future<Output = ()> + Send + 'static,
     ) {
-        self.aside.retain(|_, task| !task.is_finished());
-        let task = self.aside.entry(Arc::clone(uid));
+        self.background.retain(|_, task| !task.is_finished());
+        let task = self.background.entry(Arc::clone(uid));
         task.or_insert_with(|| AbortOnDropHandle::new(tokio::spawn(work)));
     }
 
     /// Waits for a task to finish, and returns all finished tasks. Cancel-safe.
-    pub(super) async fn landed(&mut self) -> Vec<Landed> {
+    pub(super) async fn finished(&mut self) -> Vec<FinishedTask> {
         let Some(first) = self.tasks.join_next_with_id().await else {
             return std::future::pending().await;
         };
-        let mut landed: Vec<Landed> = self.land(first).into_iter().collect();
+        let mut landed: Vec<FinishedTask> = self.reap(first).into_iter().collect();
         while let Some(next) = self.tasks.try_join_next_with_id() {
-            landed.extend(self.land(next));
+            landed.extend(self.reap(next));
         }
         landed
     }
 
-    fn land(&mut self, ended: Result<(Id, Outcome), JoinError>) -> Option<Landed> {
+    fn reap(&mut self, ended: Result<(Id, Outcome), JoinError>) -> Option<FinishedTask> {
         let (id, outcome) = match ended {
             Ok((id, outcome)) => (id, Some(outcome)),
             Err(error) => {
@@ -100,10 +110,10 @@ impl Flights {
         let uid = self
             .pods
             .iter()
-            .find(|(_, flight)| flight.task.id() == id)?
+            .find(|(_, running)| running.task.id() == id)?
             .0
             .clone();
         self.pods.remove(&uid);
-        Some(Landed { uid, outcome })
+        Some(FinishedTask { uid, outcome })
     }
 }

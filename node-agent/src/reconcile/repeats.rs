@@ -16,16 +16,16 @@ const WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// The most recently executed actions, by pod uid.
 #[derive(Default)]
-pub(super) struct Repeats(BTreeMap<Arc<str>, Last>);
+pub(super) struct RepeatBackoff(BTreeMap<Arc<str>, LastRun>);
 
-struct Last {
+struct LastRun {
     actions: Vec<Action>,
     ended: Instant,
     /// The delay before the same actions may run again.
     wait: Duration,
 }
 
-impl Repeats {
+impl RepeatBackoff {
     /// When these actions may run again; `None` if they may run now.
     pub(super) fn due(&self, uid: &str, actions: &[Action], now: Instant) -> Option<Instant> {
         let last = self.0.get(uid).filter(|last| last.actions == actions)?;
@@ -36,7 +36,7 @@ impl Repeats {
     pub(super) fn begun(&mut self, uid: &Arc<str>, actions: &[Action], now: Instant) {
         let last = self.0.get(uid).filter(|last| last.actions == actions);
         let wait = last.map_or(WAIT_MIN, |last| (last.wait * 2).min(WAIT_MAX));
-        let last = Last {
+        let last = LastRun {
             actions: actions.to_vec(),
             ended: now,
             wait,
@@ -63,7 +63,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_same_steps_wait_longer_each_time_and_others_do_not() {
-        let (uid, mut repeats): (Arc<str>, _) = ("u".into(), Repeats::default());
+        let (uid, mut repeats): (Arc<str>, _) = ("u".into(), RepeatBackoff::default());
         let (remove, confirm) = ([Action::RemoveVolumes], [Action::ConfirmDeletion]);
         let mut now = Instant::now();
         for wait in [250, 500, 1000, 2000, 4000, 5000, 5000] {

@@ -245,14 +245,14 @@ async fn an_engine_that_stops_and_starts_forgets_nothing() {
     let rig = Rig::new(Images::All);
     rig.apply(pod("web", json!([{"name": "a", "image": "shop:1"}])));
     rig.until_status("web", "Running", |_| true).await;
-    rig.sim.stop_engine();
+    rig.sim.stop_daemon();
     rig.until("the engine is known to be away", || {
         rig.engine_is_up() == Some(false)
     })
     .await;
     rig.apply(pod("new", json!([{"name": "a", "image": "shop:1"}])));
     rig.after(Duration::from_secs(20)).await;
-    rig.sim.start_engine();
+    rig.sim.start_daemon();
     rig.until("the engine is back", || rig.engine_is_up() == Some(true))
         .await;
     rig.until_status("new", "Running", |_| true).await;
@@ -344,7 +344,7 @@ async fn a_failing_liveness_probe_restarts_its_container() {
         code: 1,
         output: "sick".into(),
     };
-    rig.sim.answer_exec("a", failed);
+    rig.sim.set_exec_outcome("a", failed);
     let probe = json!({"exec": {"command": ["check"]}, "periodSeconds": 1, "failureThreshold": 2});
     rig.apply(pod(
         "web",
@@ -391,7 +391,7 @@ async fn an_engine_that_cannot_be_asked_fails_no_probe() {
 #[tokio::test(start_paused = true)]
 async fn readiness_follows_its_probe() {
     let rig = Rig::new(Images::All);
-    rig.sim.answer_exec("a", ExecOutcome::TimedOut);
+    rig.sim.set_exec_outcome("a", ExecOutcome::TimedOut);
     let probe = json!({"exec": {"command": ["check"]}, "periodSeconds": 1});
     rig.apply(pod(
         "web",
@@ -401,7 +401,7 @@ async fn readiness_follows_its_probe() {
         status["containerStatuses"][0]["ready"] == false
     })
     .await;
-    rig.sim.answer_exec(
+    rig.sim.set_exec_outcome(
         "a",
         ExecOutcome::Exited {
             code: 0,
@@ -436,7 +436,7 @@ async fn a_container_is_neither_ready_nor_probed_before_its_post_start_hook_has_
         code: 1,
         output: "too early".into(),
     };
-    rig.sim.answer_exec("a", failed);
+    rig.sim.set_exec_outcome("a", failed);
     let probe = json!({"exec": {"command": ["check"]}, "periodSeconds": 1, "failureThreshold": 1});
     rig.apply(pod(
         "web",
@@ -461,7 +461,7 @@ async fn a_container_is_neither_ready_nor_probed_before_its_post_start_hook_has_
         code: 0,
         output: "".into(),
     };
-    rig.sim.answer_exec("a", well);
+    rig.sim.set_exec_outcome("a", well);
     rig.until_status("web", "Running", |status| {
         status["containerStatuses"][0]["ready"] == true
     })

@@ -12,12 +12,12 @@ use tokio::fs::File;
 use tokio::io::AsyncReadExt as _;
 
 use crate::desired::Desired;
-use crate::events::Tone;
-use crate::memory::{LastWord, LastWords};
-use crate::plan::{exit_code, restart_due, returns};
+use crate::events::EventType;
+use crate::memory::{TerminationMessage, TerminationMessages};
+use crate::plan::{awaits_restart, exit_code, restart_due};
 use crate::runtime::{ContainerId, LogOptions, ObservedContainer, Runtime};
-use crate::sight::Sights;
-use crate::work::Tools;
+use crate::sight::ObservedPods;
+use crate::work::PodServices;
 
 /// Maximum size of a termination message in bytes, as in Kubernetes.
 const MESSAGE_MAX: usize = 4096;
@@ -27,61 +27,65 @@ const LINES: u64 = 80;
 const LOG_MAX: usize = 2048;
 
 /// Timeout for reading a file or log. Short, because the pass waits for the read.
-const TIME_MAX: Duration = Duration::from_secs(2);
+const READ_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Maximum number of exits handled in one pass. The rest wait for the next pass.
-const DEATHS_MAX: usize = 32;
+const EXITS_MAX: usize = 32;
 
 /// Caches the termination messages of exited containers.
 #[derive(Default)]
-pub(super) struct Words(LastWords);
+pub(super) struct TerminationCache(TerminationMessages);
 
-impl Words {
+impl TerminationCache {
     /// All cached messages.
-    pub(super) fn all(&self) -> &LastWords {
+    pub(super) fn all(&self) -> &TerminationMessages {
         &self.0
     }
 
     /// Reads the messages of containers that exited since the last pass, and records Events for crashes.
     pub(super) async fn gather(
         &mut self,
-        tools: &Tools,
+        tools: &PodServices,
         desired: &Desired,
-        sights: &Sights,
+        observed_pods: &ObservedPods,
         now: Millis,
     ) {
-        let exists = |id: &ContainerId| sights.values().any(|sight| sight.by_id(id).is_some());
+        let exists = |id: &ContainerId| {
+            observed_pods
+                .values()
+                .any(|observed| observed.by_id(id).is_some())
+        };
         self.0.retain(|id, _| exists(id));
-        let new: Vec<&ObservedContainer> = sights
+        let new: Vec<&ObservedContainer> = observed_pods
             .values()
-            .flat_map(|sight| sight.all())
+            .flat_map(|observed| observed.all())
             .filter(|container| exit_code(container).is_some())
             .filter(|container| !self.0.contains_key(&container.id))
-            .take(DEATHS_MAX)
+            .take(EXITS_MAX)
             .collect();
         let read = join_all(new.iter().map(|container| read(tools, container))).await;
-        for (container, word) in new.iter().zip(read) {
-            tell(tools, desired, sights, (container, &word), now);
-            self.0.insert(container.id.clone(), word);
+        for (container, output) in new.iter().zip(read) {
+            record_back_off(tools, desired, observed_pods, (container, &output), now);
+            self.0.insert(container.id.clone(), output);
         }
     }
 }
 
-async fn read(tools: &Tools, container: &ObservedContainer) -> LastWord {
+async fn read(tools: &PodServices, container: &ObservedContainer) -> TerminationMessage {
     let id = &container.container;
     let file = tools
         .volumes
         .message_file(&id.pod.uid, &id.name, id.attempt);
-    let left = tokio::time::timeout(TIME_MAX, message(file)).await;
+    let left = tokio::time::timeout(READ_TIMEOUT, message(file)).await;
     let message = left.ok().and_then(Result::ok).unwrap_or_default();
     let mut log = String::new();
     if message.is_empty() && exit_code(container) != Some(0) {
         let tail = tail(&*tools.runtime, &container.id);
-        log = tokio::time::timeout(TIME_MAX, tail)
+        log = tokio::time::timeout(READ_TIMEOUT, tail)
             .await
             .unwrap_or_default();
     }
-    LastWord {
+    TerminationMessage {
         message: message.into(),
         log: log.into(),
     }
@@ -112,11 +116,11 @@ async fn tail(runtime: &dyn Runtime, id: &ContainerId) -> String {
 }
 
 /// Records a `BackOff` Event, with the container's last output line, if the crash leads to a back-off.
-fn tell(
-    tools: &Tools,
+fn record_back_off(
+    tools: &PodServices,
     desired: &Desired,
-    sights: &Sights,
-    (container, word): (&ObservedContainer, &LastWord),
+    observed_pods: &ObservedPods,
+    (container, output): (&ObservedContainer, &TerminationMessage),
     now: Millis,
 ) {
     let id = &container.container;
@@ -127,20 +131,20 @@ fn tell(
     else {
         return;
     };
-    let (Some(part), Some(sight)) = (pod.part(&id.name), sights.get(&id.pod.uid)) else {
+    let (Some(part), Some(observed)) = (pod.part(&id.name), observed_pods.get(&id.pod.uid)) else {
         return;
     };
-    let is_latest = sight
+    let is_latest = observed
         .latest(&id.name)
         .is_some_and(|latest| latest.id == container.id);
-    let Some((_, due)) = restart_due(sight, &id.name, now) else {
+    let Some((_, due)) = restart_due(observed, &id.name, now) else {
         return;
     };
     let code = exit_code(container).unwrap_or_default();
-    if !is_latest || due <= now || !returns(pod, sight, part, container) {
+    if !is_latest || due <= now || !awaits_restart(pod, observed, part, container) {
         return;
     }
-    let mut lines = word.message.lines().chain(word.log.lines());
+    let mut lines = output.message.lines().chain(output.log.lines());
     let last = lines
         .next_back()
         .map(|line| format!(": {line}"))
@@ -151,7 +155,7 @@ fn tell(
     );
     tools
         .events
-        .container((pod, &id.name), Tone::Warning, "BackOff", message);
+        .container((pod, &id.name), EventType::Warning, "BackOff", message);
 }
 
 #[cfg(test)]

@@ -3,18 +3,19 @@
 use skiff_api::Millis;
 use skiff_api::k8s_openapi::api::core::v1::{PodCondition, PodSpec};
 
-use super::{Facts, time};
+use super::{StatusInputs, time};
 use crate::resize::RESIZE;
 
 /// The condition types that the agent sets on every pod.
-pub(super) const LASTING: [&str; 4] = ["Initialized", "Ready", "ContainersReady", "PodScheduled"];
+pub(super) const PERMANENT_TYPES: [&str; 4] =
+    ["Initialized", "Ready", "ContainersReady", "PodScheduled"];
 
 /// The condition types that exist only while a resize is pending or in progress.
-pub(super) const PASSING: [&str; 2] = ["PodResizePending", "PodResizeInProgress"];
+pub(super) const RESIZE_TYPES: [&str; 2] = ["PodResizePending", "PodResizeInProgress"];
 
 /// A summary of a pod's containers, from which its conditions are derived.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Progress<'a> {
+pub(super) struct PodProgress<'a> {
     /// The pod's phase.
     pub(super) phase: &'a str,
     /// All init containers have completed.
@@ -26,7 +27,7 @@ pub(super) struct Progress<'a> {
 }
 
 /// The desired value of a condition. An empty reason or message is omitted.
-struct Wanted {
+struct DesiredPodCondition {
     kind: &'static str,
     holds: bool,
     reason: &'static str,
@@ -34,30 +35,37 @@ struct Wanted {
 }
 
 /// Computes a pod's updated conditions.
-pub(super) fn conditions(facts: &Facts<'_>, progress: Progress<'_>) -> Vec<PodCondition> {
-    let status = facts.pod.wire.status.as_ref();
+pub(super) fn conditions(
+    inputs: &StatusInputs<'_>,
+    progress: PodProgress<'_>,
+) -> Vec<PodCondition> {
+    let status = inputs.pod.wire.status.as_ref();
     let mut conditions = status
         .and_then(|status| status.conditions.clone())
         .unwrap_or_default();
-    let passing: Vec<Wanted> = passing(facts, progress.resizing).collect();
+    let passing: Vec<DesiredPodCondition> = resize_conditions(inputs, progress.resizing).collect();
     conditions.retain(|one| {
         let is_wanted = passing.iter().any(|wanted| wanted.kind == one.type_);
-        is_wanted || !PASSING.contains(&one.type_.as_str())
+        is_wanted || !RESIZE_TYPES.contains(&one.type_.as_str())
     });
-    let lasting = lasting(&facts.pod.spec(), progress, &conditions);
+    let lasting = permanent(&inputs.pod.spec(), progress, &conditions);
     for wanted in lasting.into_iter().chain(passing) {
-        set(&mut conditions, wanted, facts.now);
+        set(&mut conditions, wanted, inputs.now);
     }
     conditions
 }
 
-fn lasting(spec: &PodSpec, progress: Progress<'_>, known: &[PodCondition]) -> [Wanted; 4] {
+fn permanent(
+    spec: &PodSpec,
+    progress: PodProgress<'_>,
+    known: &[PodCondition],
+) -> [DesiredPodCondition; 4] {
     let over = match progress.phase {
         "Succeeded" => Some("PodCompleted"),
         "Failed" => Some("PodFailed"),
         _ => None,
     };
-    let of = |kind, holds, unless| Wanted {
+    let of = |kind, holds, unless| DesiredPodCondition {
         kind,
         holds,
         reason: if holds { "" } else { unless },
@@ -67,7 +75,7 @@ fn lasting(spec: &PodSpec, progress: Progress<'_>, known: &[PodCondition]) -> [W
     let unready = over.unwrap_or("ContainersNotReady");
     let closed = closed_gates(spec, known);
     let ready = if containers_ready && !closed.is_empty() {
-        Wanted {
+        DesiredPodCondition {
             message: closed.join(", "),
             ..of("Ready", false, "ReadinessGatesNotReady")
         }
@@ -83,15 +91,22 @@ fn lasting(spec: &PodSpec, progress: Progress<'_>, known: &[PodCondition]) -> [W
     ]
 }
 
-fn passing(facts: &Facts<'_>, resizing: bool) -> impl Iterator<Item = Wanted> {
-    let pending = facts.pod.pending.as_ref().map(|pending| Wanted {
-        kind: "PodResizePending",
-        holds: true,
-        reason: pending.reason,
-        message: pending.message.clone(),
-    });
-    let failure = facts.failures.get(&facts.pod.pod.uid, RESIZE);
-    let under_way = resizing.then(|| Wanted {
+fn resize_conditions(
+    inputs: &StatusInputs<'_>,
+    resizing: bool,
+) -> impl Iterator<Item = DesiredPodCondition> {
+    let pending = inputs
+        .pod
+        .pending
+        .as_ref()
+        .map(|pending| DesiredPodCondition {
+            kind: "PodResizePending",
+            holds: true,
+            reason: pending.reason,
+            message: pending.message.clone(),
+        });
+    let failure = inputs.failures.get(&inputs.pod.pod.uid, RESIZE);
+    let under_way = resizing.then(|| DesiredPodCondition {
         kind: "PodResizeInProgress",
         holds: true,
         reason: failure.map_or("", |_| "Error"),
@@ -120,7 +135,7 @@ fn closed_gates(spec: &PodSpec, known: &[PodCondition]) -> Vec<String> {
 }
 
 /// Sets a condition. `lastTransitionTime` changes only when the status does.
-fn set(conditions: &mut Vec<PodCondition>, wanted: Wanted, now: Millis) {
+fn set(conditions: &mut Vec<PodCondition>, wanted: DesiredPodCondition, now: Millis) {
     let reason = Some(wanted.reason.to_owned()).filter(|reason| !reason.is_empty());
     let message = Some(wanted.message).filter(|message| !message.is_empty());
     let status = if wanted.holds { "True" } else { "False" };

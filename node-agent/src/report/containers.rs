@@ -7,23 +7,23 @@ use skiff_api::k8s_openapi::api::core::v1::{
     ContainerStateWaiting, ContainerStatus,
 };
 
-use super::{Facts, time};
+use super::{StatusInputs, time};
 use crate::memory::WHOLE_POD;
-use crate::plan::{self, init_is_done, is_finished, is_over, restart_due};
-use crate::pod::{Part, Role};
+use crate::plan::{self, init_is_done, is_finished, is_terminated, restart_due};
+use crate::pod::{ContainerSummary, Role};
 use crate::resize;
 use crate::runtime::{ContainerState, ObservedContainer};
 
 /// A container's status together with its role.
 #[derive(Clone, Debug)]
-pub(super) struct Reported {
+pub(super) struct ContainerReport {
     pub(super) role: Role,
     pub(super) status: ContainerStatus,
     /// The container has exited and will be restarted.
-    pub(super) returns: bool,
+    pub(super) awaits_restart: bool,
 }
 
-impl Reported {
+impl ContainerReport {
     /// The exit code, if the state is `terminated`.
     pub(super) fn exit_code(&self) -> Option<i32> {
         self.status
@@ -49,61 +49,65 @@ impl Reported {
 }
 
 /// The statuses of all containers, in start order.
-pub(super) fn report(facts: &Facts<'_>) -> Vec<Reported> {
-    let parts = facts.pod.parts.iter();
+pub(super) fn report(inputs: &StatusInputs<'_>) -> Vec<ContainerReport> {
+    let parts = inputs.pod.parts.iter();
     parts
         .map(|part| {
-            let mut reported = one(facts, part);
-            show_resources(facts, part, &mut reported.status);
+            let mut reported = one(inputs, part);
+            set_resources(inputs, part, &mut reported.status);
             reported
         })
         .collect()
 }
 
 /// Sets `allocatedResources` (granted by the node) and `resources` (in effect). They differ only during a resize.
-fn show_resources(facts: &Facts<'_>, part: &Part, status: &mut ContainerStatus) {
-    let wire = facts.pod.container(&part.name);
+fn set_resources(inputs: &StatusInputs<'_>, part: &ContainerSummary, status: &mut ContainerStatus) {
+    let wire = inputs.pod.container(&part.name);
     let granted = wire.and_then(|wire| wire.resources.clone());
     let granted = granted.unwrap_or_default();
     status.allocated_resources.clone_from(&granted.requests);
-    let known = || facts.pod.known_status(&part.name)?.resources.clone();
-    let under_way = is_being_resized(facts, part).then(known).flatten();
+    let known = || inputs.pod.known_status(&part.name)?.resources.clone();
+    let under_way = is_being_resized(inputs, part).then(known).flatten();
     status.resources = Some(under_way.unwrap_or(granted));
 }
 
 /// Whether a container has not yet received its new resources.
-pub(super) fn is_being_resized(facts: &Facts<'_>, part: &Part) -> bool {
-    let latest = facts.sight.latest(&part.name);
-    latest.is_some_and(|latest| resize::due(facts.pod, part, latest).is_some())
+pub(super) fn is_being_resized(inputs: &StatusInputs<'_>, part: &ContainerSummary) -> bool {
+    let latest = inputs.observed.latest(&part.name);
+    latest.is_some_and(|latest| resize::due(inputs.pod, part, latest).is_some())
 }
 
-fn one(facts: &Facts<'_>, part: &Part) -> Reported {
-    let image = facts
+fn one(inputs: &StatusInputs<'_>, part: &ContainerSummary) -> ContainerReport {
+    let image = inputs
         .pod
         .container(&part.name)
         .and_then(|container| container.image.clone());
     // Ignore an attempt that was created but never started; the status shows its failure or the previous attempt
     // instead.
-    let [latest, previous] = facts.sight.started(&part.name);
+    let [latest, previous] = inputs.observed.started(&part.name);
     let Some(latest) = latest else {
-        return Reported {
+        return ContainerReport {
             role: part.role,
-            status: unseen(facts, part, image.unwrap_or_default()),
-            returns: false,
+            status: status_without_container(inputs, part, image.unwrap_or_default()),
+            awaits_restart: false,
         };
     };
-    let verdict = facts.health.of(part, &latest.id);
+    let verdict = inputs.health.of(part, &latest.id);
     let running = matches!(latest.state, ContainerState::Running { .. });
-    let returns = plan::returns(facts.pod, facts.sight, part, latest)
-        && facts.pod.deletion.is_none()
-        && !is_over(facts.pod, facts.sight, facts.now);
-    let waiting = if returns { waiting(facts, part) } else { None };
+    let awaits_restart = plan::awaits_restart(inputs.pod, inputs.observed, part, latest)
+        && inputs.pod.deletion.is_none()
+        && !is_terminated(inputs.pod, inputs.observed, inputs.now);
+    let waiting = if awaits_restart {
+        waiting(inputs, part)
+    } else {
+        None
+    };
     let dead = if waiting.is_some() {
         Some(latest)
     } else {
         previous
     };
-    let last_state = last_state(facts, part, dead);
+    let last_state = last_state(inputs, part, dead);
     let ready = match part.role {
         Role::Init => matches!(latest.state, ContainerState::Exited { code: 0, .. }),
         Role::Sidecar | Role::Main => running && verdict.ready,
@@ -116,7 +120,7 @@ fn one(facts: &Facts<'_>, part: &Part) -> Reported {
                 waiting: Some(waiting),
                 ..WireState::default()
             },
-            None => state(facts, latest),
+            None => state(inputs, latest),
         }),
         last_state,
         ready,
@@ -124,24 +128,24 @@ fn one(facts: &Facts<'_>, part: &Part) -> Reported {
         restart_count: i32::try_from(latest.container.attempt).unwrap_or(i32::MAX),
         image: latest.image.to_string(),
         image_id: latest.image_id.to_string(),
-        container_id: Some(wire_id(facts, latest)),
+        container_id: Some(wire_id(inputs, latest)),
         ..ContainerStatus::default()
     };
-    Reported {
+    ContainerReport {
         role: part.role,
         status,
-        returns,
+        awaits_restart,
     }
 }
 
 /// The previous attempt's final state: observed, or else taken from the pod's stored status.
 fn last_state(
-    facts: &Facts<'_>,
-    part: &Part,
+    inputs: &StatusInputs<'_>,
+    part: &ContainerSummary,
     dead: Option<&ObservedContainer>,
 ) -> Option<WireState> {
-    let known = || facts.pod.known_status(&part.name)?.last_state.clone();
-    let seen = dead.and_then(|dead| terminated(facts, dead));
+    let known = || inputs.pod.known_status(&part.name)?.last_state.clone();
+    let seen = dead.and_then(|dead| terminated(inputs, dead));
     let seen = seen.map(|ended| WireState {
         terminated: Some(ended),
         ..WireState::default()
@@ -150,19 +154,23 @@ fn last_state(
 }
 
 /// The status of a container with no started attempt: it is waiting, or it has exited and was removed.
-fn unseen(facts: &Facts<'_>, part: &Part, image: String) -> ContainerStatus {
-    let known = facts.pod.known_status(&part.name);
-    let is_done = part.role == Role::Init && is_done(facts, part);
-    let is_over = is_over(facts.pod, facts.sight, facts.now);
-    let is_lost = is_over && !awaits_init(facts, part);
+fn status_without_container(
+    inputs: &StatusInputs<'_>,
+    part: &ContainerSummary,
+    image: String,
+) -> ContainerStatus {
+    let known = inputs.pod.known_status(&part.name);
+    let is_done = part.role == Role::Init && is_done(inputs, part);
+    let is_over = is_terminated(inputs.pod, inputs.observed, inputs.now);
+    let is_lost = is_over && !awaits_init(inputs, part);
     let ended = known
-        .filter(|_| is_done || is_over || is_finished(facts.pod, facts.sight, part))
+        .filter(|_| is_done || is_over || is_finished(inputs.pod, inputs.observed, part))
         .and_then(|known| known.state.clone())
         .filter(|state| state.terminated.is_some())
         .or_else(|| is_done.then(removed))
         .or_else(|| is_lost.then(lost));
     let waiting = || WireState {
-        waiting: Some(not_yet(facts, part)),
+        waiting: Some(waiting_to_start(inputs, part)),
         ..WireState::default()
     };
     ContainerStatus {
@@ -181,8 +189,13 @@ fn unseen(facts: &Facts<'_>, part: &Part, image: String) -> ContainerStatus {
     }
 }
 
-fn is_done(facts: &Facts<'_>, init: &Part) -> bool {
-    init_is_done(facts.pod, facts.sight, facts.sight.home(), init)
+fn is_done(inputs: &StatusInputs<'_>, init: &ContainerSummary) -> bool {
+    init_is_done(
+        inputs.pod,
+        inputs.observed,
+        inputs.observed.current_sandbox(),
+        init,
+    )
 }
 
 /// The state of an init container that was removed before its exit was reported.
@@ -211,27 +224,27 @@ fn lost() -> WireState {
 }
 
 /// Whether an earlier init container has not completed yet.
-fn awaits_init(facts: &Facts<'_>, part: &Part) -> bool {
-    let parts = facts.pod.parts.iter();
+fn awaits_init(inputs: &StatusInputs<'_>, part: &ContainerSummary) -> bool {
+    let parts = inputs.pod.parts.iter();
     let mut before = parts.take_while(|other| other.name != part.name);
-    before.any(|other| other.role == Role::Init && !is_done(facts, other))
+    before.any(|other| other.role == Role::Init && !is_done(inputs, other))
 }
 
 /// The waiting state of a container that has never been started.
-fn not_yet(facts: &Facts<'_>, part: &Part) -> ContainerStateWaiting {
-    let uid = &facts.pod.pod.uid;
-    if let Some(failure) = facts
+fn waiting_to_start(inputs: &StatusInputs<'_>, part: &ContainerSummary) -> ContainerStateWaiting {
+    let uid = &inputs.pod.pod.uid;
+    if let Some(failure) = inputs
         .failures
         .get(uid, &part.name)
-        .or_else(|| facts.failures.get(uid, WHOLE_POD))
+        .or_else(|| inputs.failures.get(uid, WHOLE_POD))
     {
         return reason(
-            failure.reason(facts.now),
+            failure.reason(inputs.now),
             Some(Arc::clone(&failure.message)),
         );
     }
     reason(
-        if awaits_init(facts, part) {
+        if awaits_init(inputs, part) {
             "PodInitializing"
         } else {
             "ContainerCreating"
@@ -241,16 +254,16 @@ fn not_yet(facts: &Facts<'_>, part: &Part) -> ContainerStateWaiting {
 }
 
 /// The waiting state of an exited container; `None` if it restarts immediately.
-fn waiting(facts: &Facts<'_>, part: &Part) -> Option<ContainerStateWaiting> {
-    if let Some(failure) = facts.failures.get(&facts.pod.pod.uid, &part.name) {
+fn waiting(inputs: &StatusInputs<'_>, part: &ContainerSummary) -> Option<ContainerStateWaiting> {
+    if let Some(failure) = inputs.failures.get(&inputs.pod.pod.uid, &part.name) {
         return Some(reason(
-            failure.reason(facts.now),
+            failure.reason(inputs.now),
             Some(Arc::clone(&failure.message)),
         ));
     }
-    let (pause, due) = restart_due(facts.sight, &part.name, facts.now)?;
-    (due > facts.now).then(|| {
-        let pod = &facts.pod.pod;
+    let (pause, due) = restart_due(inputs.observed, &part.name, inputs.now)?;
+    (due > inputs.now).then(|| {
+        let pod = &inputs.pod.pod;
         let message = format!(
             "back-off {}s restarting failed container={} pod={}_{}({})",
             pause.as_secs(),
@@ -270,7 +283,7 @@ fn reason(reason: &str, message: Option<Arc<str>>) -> ContainerStateWaiting {
     }
 }
 
-fn state(facts: &Facts<'_>, container: &ObservedContainer) -> WireState {
+fn state(inputs: &StatusInputs<'_>, container: &ObservedContainer) -> WireState {
     let running = match container.state {
         ContainerState::Running { started_at } => Some(ContainerStateRunning {
             started_at: Some(time(started_at)),
@@ -279,13 +292,13 @@ fn state(facts: &Facts<'_>, container: &ObservedContainer) -> WireState {
     };
     WireState {
         running,
-        terminated: terminated(facts, container),
+        terminated: terminated(inputs, container),
         waiting: None,
     }
 }
 
 fn terminated(
-    facts: &Facts<'_>,
+    inputs: &StatusInputs<'_>,
     container: &ObservedContainer,
 ) -> Option<ContainerStateTerminated> {
     let ContainerState::Exited {
@@ -305,18 +318,18 @@ fn terminated(
         (false, _) => "Error",
     };
     let message = if error.is_empty() {
-        last_message(facts, container)
+        termination_message(inputs, container)
     } else {
         Some(Arc::clone(error))
     };
     Some(ContainerStateTerminated {
-        container_id: Some(wire_id(facts, container)),
+        container_id: Some(wire_id(inputs, container)),
         exit_code: i32::try_from(*code).unwrap_or(i32::MAX),
         finished_at: Some(time(*finished_at)),
         started_at: Some(time(*started_at)),
         message: message
             .map(|message| message.to_string())
-            .filter(|words| !words.is_empty()),
+            .filter(|text| !text.is_empty()),
         reason: Some(reason.to_owned()),
         signal: None,
     })
@@ -324,14 +337,18 @@ fn terminated(
 
 /// A container's termination message. With `FallbackToLogsOnError`, a failed container without one gets the end of its
 /// log.
-fn last_message(facts: &Facts<'_>, ended: &ObservedContainer) -> Option<Arc<str>> {
-    let word = facts.last_words.get(&ended.id)?;
-    let wire = facts.pod.container(&ended.container.name)?;
+fn termination_message(inputs: &StatusInputs<'_>, ended: &ObservedContainer) -> Option<Arc<str>> {
+    let output = inputs.termination_messages.get(&ended.id)?;
+    let wire = inputs.pod.container(&ended.container.name)?;
     let policy = wire.termination_message_policy.as_deref();
-    let is_log = word.message.is_empty() && policy == Some("FallbackToLogsOnError");
-    Some(Arc::clone(if is_log { &word.log } else { &word.message }))
+    let is_log = output.message.is_empty() && policy == Some("FallbackToLogsOnError");
+    Some(Arc::clone(if is_log {
+        &output.log
+    } else {
+        &output.message
+    }))
 }
 
-fn wire_id(facts: &Facts<'_>, container: &ObservedContainer) -> String {
-    format!("{}://{}", facts.scheme, container.id)
+fn wire_id(inputs: &StatusInputs<'_>, container: &ObservedContainer) -> String {
+    format!("{}://{}", inputs.scheme, container.id)
 }

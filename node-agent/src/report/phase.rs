@@ -1,7 +1,7 @@
 //! Computes a pod's phase by Kubernetes' rules.
 
-use super::containers::Reported;
-use super::{DEADLINE_EXCEEDED, Facts, OVERDUE};
+use super::containers::ContainerReport;
+use super::{DEADLINE_EXCEEDED, OVERDUE, StatusInputs};
 use crate::plan::{EVICTED, has_failed_init};
 use crate::pod::Role;
 
@@ -13,28 +13,28 @@ pub(super) struct Cause {
 }
 
 /// The pod's phase, with its pod-level reason and message, if any.
-pub(super) fn of(facts: &Facts<'_>, reported: &[Reported]) -> (&'static str, Cause) {
-    if let Some(known) = known_end(facts) {
+pub(super) fn of(inputs: &StatusInputs<'_>, reported: &[ContainerReport]) -> (&'static str, Cause) {
+    if let Some(known) = stored_terminal_phase(inputs) {
         return known;
     }
     // Stay `Running` until the containers have stopped: a terminal pod frees its resources and quota, and its
     // replacement may start at once.
     let is_ending =
-        facts.pod.evicted.is_some() || facts.pod.deadline.is_some_and(|at| at <= facts.now);
-    if is_ending && reported.iter().any(Reported::is_running) {
+        inputs.pod.evicted.is_some() || inputs.pod.deadline.is_some_and(|at| at <= inputs.now);
+    if is_ending && reported.iter().any(ContainerReport::is_running) {
         return ("Running", Cause::default());
     }
-    if let Some(why) = &facts.pod.evicted {
+    if let Some(why) = &inputs.pod.evicted {
         let cause = Cause {
             reason: Some(EVICTED.into()),
             message: Some(why.to_string()),
         };
         return ("Failed", cause);
     }
-    if facts
+    if inputs
         .pod
         .deadline
-        .is_some_and(|deadline| deadline <= facts.now)
+        .is_some_and(|deadline| deadline <= inputs.now)
     {
         let cause = Cause {
             reason: Some(DEADLINE_EXCEEDED.into()),
@@ -42,7 +42,7 @@ pub(super) fn of(facts: &Facts<'_>, reported: &[Reported]) -> (&'static str, Cau
         };
         return ("Failed", cause);
     }
-    if has_failed_init(facts.pod, facts.sight) {
+    if has_failed_init(inputs.pod, inputs.observed) {
         return ("Failed", Cause::default());
     }
     let mains = || {
@@ -50,21 +50,21 @@ pub(super) fn of(facts: &Facts<'_>, reported: &[Reported]) -> (&'static str, Cau
             .iter()
             .filter(|container| container.role == Role::Main)
     };
-    let was_started = |container: &Reported| container.status.container_id.is_some();
+    let was_started = |container: &ContainerReport| container.status.container_id.is_some();
     if !mains().all(was_started) {
         return ("Pending", Cause::default());
     }
-    let ended = |container: &Reported| {
-        container.exit_code().is_some() && !container.is_running() && !container.returns
+    let ended = |container: &ContainerReport| {
+        container.exit_code().is_some() && !container.is_running() && !container.awaits_restart
     };
     // The pod stays `Running` until its sidecars have stopped too, since they share its grace period.
-    let serves = |one: &Reported| one.role == Role::Sidecar && one.is_running();
+    let serves = |one: &ContainerReport| one.role == Role::Sidecar && one.is_running();
     if !mains().all(ended) || reported.iter().any(serves) {
         return ("Running", Cause::default());
     }
     // A pod that is being deleted terminates when its containers exit, regardless of its restart policy.
     (
-        if mains().all(Reported::has_succeeded) {
+        if mains().all(ContainerReport::has_succeeded) {
             "Succeeded"
         } else {
             "Failed"
@@ -74,8 +74,8 @@ pub(super) fn of(facts: &Facts<'_>, reported: &[Reported]) -> (&'static str, Cau
 }
 
 /// The phase stored on the servers, if it is terminal. A terminal phase never changes.
-fn known_end(facts: &Facts<'_>) -> Option<(&'static str, Cause)> {
-    let status = facts.pod.wire.status.as_ref()?;
+fn stored_terminal_phase(inputs: &StatusInputs<'_>) -> Option<(&'static str, Cause)> {
+    let status = inputs.pod.wire.status.as_ref()?;
     let phase = match status.phase.as_deref()? {
         "Succeeded" => "Succeeded",
         "Failed" => "Failed",

@@ -21,16 +21,16 @@ pub fn class(spec: &PodSpec) -> &'static str {
             .map(|container| container.resources.as_ref())
             .collect(),
     };
-    if all.iter().all(|resources| is_bounded(*resources)) {
+    if all.iter().all(|resources| is_guaranteed(*resources)) {
         "Guaranteed"
-    } else if all.iter().any(|resources| asks(*resources)) {
+    } else if all.iter().any(|resources| has_cpu_or_memory(*resources)) {
         "Burstable"
     } else {
         "BestEffort"
     }
 }
 
-fn asks(resources: Option<&ResourceRequirements>) -> bool {
+fn has_cpu_or_memory(resources: Option<&ResourceRequirements>) -> bool {
     let any = |amounts: &Option<Amounts>| {
         let amounts = amounts.as_ref();
         amounts.is_some_and(|a| a.contains_key("cpu") || a.contains_key("memory"))
@@ -39,7 +39,7 @@ fn asks(resources: Option<&ResourceRequirements>) -> bool {
 }
 
 /// Whether CPU and memory both have limits, with requests that are equal or unset.
-fn is_bounded(resources: Option<&ResourceRequirements>) -> bool {
+fn is_guaranteed(resources: Option<&ResourceRequirements>) -> bool {
     let amount = |amounts: &Option<Amounts>, name: &str| amounts.as_ref()?.get(name).cloned();
     ["cpu", "memory"].iter().all(|name| {
         let limit = resources.and_then(|resources| amount(&resources.limits, name));

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::*;
-use crate::memory::{Failure, FailureKind, LastWord, LastWords};
+use crate::memory::{Failure, FailureKind, TerminationMessage, TerminationMessages};
 use crate::runtime::{
     Container, ContainerId, ContainerState, ObservedContainer, ObservedSandbox, PodRef, SandboxId,
 };
@@ -29,8 +29,8 @@ fn pod(spec: Value, status: Value) -> DesiredPod {
 }
 
 /// Containers as `web0+` (running for 50 s) and `web0=1` (ended a second ago, after one second).
-fn sight(words: &str) -> Sight {
-    let mut sight = Sight::empty(pod_ref());
+fn sight(words: &str) -> ObservedPod {
+    let mut sight = ObservedPod::empty(pod_ref());
     if words.is_empty() {
         return sight;
     }
@@ -84,25 +84,30 @@ fn sight(words: &str) -> Sight {
     sight
 }
 
-fn reported(pod: &DesiredPod, sight: &Sight, failures: &Failures) -> PodStatus {
+fn reported(pod: &DesiredPod, sight: &ObservedPod, failures: &Failures) -> PodStatus {
     judged(pod, sight, failures, &Health::default())
 }
 
-fn judged(pod: &DesiredPod, sight: &Sight, failures: &Failures, health: &Health) -> PodStatus {
-    let word = |message: &str, log: &str| LastWord {
+fn judged(
+    pod: &DesiredPod,
+    sight: &ObservedPod,
+    failures: &Failures,
+    health: &Health,
+) -> PodStatus {
+    let word = |message: &str, log: &str| TerminationMessage {
         message: message.into(),
         log: log.into(),
     };
-    let words = LastWords::from([
+    let words = TerminationMessages::from([
         (ContainerId("a0".into()), word("done", "")),
         (ContainerId("a1".into()), word("", "no database")),
     ]);
-    status(&Facts {
+    status(&StatusInputs {
         pod,
-        sight,
+        observed: sight,
         failures,
         health,
-        last_words: &words,
+        termination_messages: &words,
         node_ip: Some([192, 168, 0, 1].into()),
         scheme: "docker",
         now: NOW,
@@ -280,9 +285,9 @@ fn what_exists_becomes_a_status() {
 fn a_container_that_the_agent_ends_to_start_it_anew_ends_no_pod() {
     let spec = json!({"restartPolicy": "OnFailure", "containers": [{"name": "a"}]});
     let (pod, mut sight) = (pod(spec, json!({})), sight("sb0 a0=0"));
-    let phase = |sight: &Sight| reported(&pod, sight, &Failures::default()).phase;
+    let phase = |sight: &ObservedPod| reported(&pod, sight, &Failures::default()).phase;
     assert_eq!(phase(&sight).as_deref(), Some("Succeeded"));
-    sight.renewed = [ContainerId("a0".into())].into();
+    sight.pending_restarts = [ContainerId("a0".into())].into();
     assert_eq!(phase(&sight).as_deref(), Some("Running"));
 }
 
@@ -354,7 +359,7 @@ fn failures_are_shown_in_kubernetes_words() {
             at,
             count: 1,
         };
-        failures.note(&"u".into(), &whose.into(), failure);
+        failures.record(&"u".into(), &whose.into(), failure);
         let pod = pod(json!({"containers": [{"name": "a"}]}), json!({}));
         let status = reported(&pod, &sight("sb0"), &failures);
         assert_eq!(
@@ -601,7 +606,7 @@ fn a_resize_is_shown_until_the_container_has_what_it_asks_for() {
     let known = json!({"containerStatuses": [{"name": "a", "resources": amounts("500m")}]});
     let mut pod = pod(spec, known);
     let mut sight = sight("sb0 a0+");
-    let shown = |pod: &DesiredPod, sight: &Sight, failures: &Failures| {
+    let shown = |pod: &DesiredPod, sight: &ObservedPod, failures: &Failures| {
         let status = json!(reported(pod, sight, failures));
         let conditions = status["conditions"].as_array().expect("a list").iter();
         let resizes =
@@ -629,7 +634,7 @@ fn a_resize_is_shown_until_the_container_has_what_it_asks_for() {
         at: NOW,
         count: 1,
     };
-    failures.note(&"u".into(), &crate::resize::RESIZE.into(), failure);
+    failures.record(&"u".into(), &crate::resize::RESIZE.into(), failure);
     assert_eq!(
         shown(&pod, &sight, &failures),
         r#""500m" of "1" "PodResizeInProgress" "Error" "too little""#
@@ -641,7 +646,7 @@ fn a_resize_is_shown_until_the_container_has_what_it_asks_for() {
         ..crate::runtime::Resources::default()
     });
     assert_eq!(shown(&pod, &sight, &failures), r#""1" of "1" "#);
-    pod.pending = Some(crate::resize::Pending {
+    pod.pending = Some(crate::resize::PendingResize {
         reason: "Deferred",
         message: "no room".into(),
     });

@@ -5,10 +5,10 @@ use serde_json::{Value, json};
 use super::*;
 use crate::runtime::{Container, ContainerId, ContainerState, PodRef, SandboxId};
 
-const NODE: fn() -> Place = || Place {
+const NODE: fn() -> NodeContext = || NodeContext {
     cpu_millicores: 2000,
     memory_bytes: 1 << 30,
-    ..Place::default()
+    ..NodeContext::default()
 };
 
 fn amounts(cpu: &str, memory: &str) -> Value {
@@ -53,7 +53,7 @@ fn a_resize_waits_for_room_and_the_pod_keeps_what_it_has() {
     for (name, wanted, expected) in cases {
         let other = amounts("1", "512Mi");
         let mut pods = pods([pod("a", &had, &wanted), pod("b", &other, &other)]);
-        settle(&mut pods, &NODE());
+        admit(&mut pods, &NODE());
         let pod = &pods["a"];
         let said = pod.pending.as_ref();
         let said = said.map(|one| format!("{}: {}", one.reason, one.message));
@@ -75,7 +75,7 @@ fn a_resize_waits_for_room_and_the_pod_keeps_what_it_has() {
 fn what_one_pod_gives_back_another_gets_in_the_same_pass() {
     let (small, large) = (amounts("500m", "64Mi"), amounts("1500m", "64Mi"));
     let mut pods = pods([pod("a", &small, &large), pod("b", &large, &small)]);
-    settle(&mut pods, &NODE());
+    admit(&mut pods, &NODE());
     assert!(pods.values().all(|pod| pod.pending.is_none()));
 }
 

@@ -15,22 +15,22 @@ use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::net::UnixStream;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::ResolverError;
+use super::DnsServerError;
 
 /// How long a running DNS server may take to send its hello message.
-const HELLO_MAX: Duration = Duration::from_secs(2);
+const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long a new DNS server may take to send its hello message. It may first have to kill a hung predecessor.
-const START_MAX: Duration = Duration::from_secs(10);
+const START_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Interval between polls.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The DNS server's log is truncated at startup if it exceeds this many bytes.
 const LOG_MAX: u64 = 1 << 20;
 
 /// The DNS server process that this agent started, if any.
-pub(super) struct Child {
+pub(super) struct DnsProcess {
     program: PathBuf,
     dir: PathBuf,
     running: Option<std::process::Child>,
@@ -45,10 +45,10 @@ pub(super) async fn connect(dir: &Path) -> io::Result<(BufReader<UnixStream>, He
         stream.read_line(&mut text).await?;
         Ok((stream, serde_json::from_str(&text)?))
     };
-    timeout(HELLO_MAX, greeted).await?
+    timeout(HELLO_TIMEOUT, greeted).await?
 }
 
-impl Child {
+impl DnsProcess {
     pub(super) fn new(program: &Path, dir: &Path) -> Self {
         Self {
             program: program.to_owned(),
@@ -60,14 +60,14 @@ impl Child {
     /// Waits until `address` is assigned to this machine.
     pub(super) async fn wait_for_address(&self, address: IpAddr) {
         while UdpSocket::bind((address, 0)).is_err() {
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
     /// Spawns a DNS server. It gets its configuration only through its arguments.
-    pub(super) fn start(&mut self, config: &ProcessConfig) -> Result<(), ResolverError> {
+    pub(super) fn start(&mut self, config: &ProcessConfig) -> Result<(), DnsServerError> {
         self.reap();
-        let log = self.log().map_err(|source| ResolverError::Folder {
+        let log = self.log().map_err(|source| DnsServerError::Directory {
             path: self.dir.clone(),
             source,
         })?;
@@ -91,7 +91,7 @@ impl Child {
         if !ranges.is_empty() {
             command.args(["--range", &ranges.join(",")]);
         }
-        let running = command.spawn().map_err(|source| ResolverError::Start {
+        let running = command.spawn().map_err(|source| DnsServerError::Start {
             program: self.program.clone(),
             source,
         })?;
@@ -114,11 +114,11 @@ impl Child {
     }
 
     /// Waits until the newly started DNS server sends the expected hello message.
-    pub(super) async fn answer(
+    pub(super) async fn await_hello(
         &mut self,
         wanted: &Hello,
-    ) -> Result<BufReader<UnixStream>, ResolverError> {
-        let until = Instant::now() + START_MAX;
+    ) -> Result<BufReader<UnixStream>, DnsServerError> {
+        let until = Instant::now() + START_TIMEOUT;
         while Instant::now() < until {
             // The previous DNS server may still own the socket, so compare the hello.
             if let Ok((stream, hello)) = connect(&self.dir).await
@@ -127,11 +127,13 @@ impl Child {
                 return Ok(stream);
             }
             if self.reap() {
-                return Err(ResolverError::Ended { last: self.last() });
+                return Err(DnsServerError::Exited {
+                    last: self.last_log_line(),
+                });
             }
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
-        Err(ResolverError::Silent)
+        Err(DnsServerError::Timeout)
     }
 
     /// Reaps the child process if it has exited. Returns whether no child is running.
@@ -146,7 +148,7 @@ impl Child {
         ended
     }
 
-    fn last(&self) -> String {
+    fn last_log_line(&self) -> String {
         let text = fs::read_to_string(self.dir.join("log")).unwrap_or_default();
         text.lines().last().unwrap_or("its log is empty").to_owned()
     }

@@ -42,16 +42,16 @@ use skiff_streams::Stdio;
 use tokio::net::TcpStream;
 
 use super::{
-    Answer, Answers, Archive, Container, ContainerId, ContainerSpec, Credentials, Disk, EngineInfo,
-    ExecOutcome, ExecSpec, ImageInfo, ImageSummary, LogChunk, LogOptions, MountSpace, NetworkSpec,
-    NodeNetwork, Observed, Process, Progress, Resources, Runtime, RuntimeError, SandboxId,
-    SandboxSpec, Step, Stock, Wake,
+    Archive, Container, ContainerId, ContainerSpec, Credentials, Disk, ExecOutcome, ExecSpec,
+    ImageInfo, ImageInventory, ImageSummary, LogChunk, LogOptions, MountNamespace, NetworkSpec,
+    NodeNetwork, Observed, Process, Progress, Resources, Runtime, RuntimeError, RuntimeFuture,
+    RuntimeInfo, RuntimeStream, SandboxId, SandboxSpec, Step, Wake,
 };
 pub use archive::save;
 use error::{Subject, classify, within};
-pub(crate) use left::Left;
+pub(crate) use left::DockerLeftovers;
 use names::Owner;
-use stock::Store;
+use stock::ImageStore;
 
 /// Timeout for `/_ping`, which normally takes 0.1 ms. A slower daemon counts as unreachable.
 const PING_TIMEOUT: Duration = Duration::from_secs(5);
@@ -100,8 +100,8 @@ pub struct DockerRuntime {
     /// The path of the Docker socket.
     socket: PathBuf,
     owner: Owner,
-    ground: ground::Ground,
-    details: list::Details,
+    prerequisites: ground::Prerequisites,
+    details: list::InspectionCache,
 }
 
 impl DockerRuntime {
@@ -125,19 +125,21 @@ impl DockerRuntime {
                 node,
                 home: data_dir,
             },
-            ground: ground::Ground::default(),
-            details: list::Details::default(),
+            prerequisites: ground::Prerequisites::default(),
+            details: list::InspectionCache::default(),
         })
     }
 
-    async fn about(&self) -> Result<SystemInfo, RuntimeError> {
+    async fn system_info(&self) -> Result<SystemInfo, RuntimeError> {
         let asked = self.docker.info();
-        within(Step::Info, Subject::Engine, INFO_TIMEOUT, asked).await
+        within(Step::Info, Subject::Daemon, INFO_TIMEOUT, asked).await
     }
 
     /// Queries which image store Docker uses. Not cached, because an upgrade can change it.
-    async fn store(&self) -> Result<Store, RuntimeError> {
-        self.about().await.map(|engine| Store::of(&engine))
+    async fn store(&self) -> Result<ImageStore, RuntimeError> {
+        self.system_info()
+            .await
+            .map(|engine| ImageStore::of(&engine))
     }
 
     async fn create_and_start_sandbox(
@@ -145,10 +147,13 @@ impl DockerRuntime {
         spec: &SandboxSpec,
     ) -> Result<SandboxId, RuntimeError> {
         let network = if spec.host_network {
-            self.ground.image(&self.docker).await?;
+            self.prerequisites.image(&self.docker).await?;
             None
         } else {
-            let ready = self.ground.network(&self.docker, &self.owner).await?;
+            let ready = self
+                .prerequisites
+                .network(&self.docker, &self.owner)
+                .await?;
             Some(ready.network_id)
         };
         let name = self.owner.sandbox_name(&spec.pod, spec.attempt);
@@ -174,7 +179,7 @@ impl DockerRuntime {
             .v(true)
             .build();
         let remove = self.docker.remove_container(id, Some(options));
-        gone_is_fine(within(step, Subject::Existing(id), END_TIMEOUT, remove).await)
+        ignore_gone(within(step, Subject::Existing(id), END_TIMEOUT, remove).await)
     }
 }
 
@@ -189,11 +194,11 @@ fn open(host: &str) -> Result<Docker, RuntimeError> {
         });
     }
     Docker::connect_with_unix(path, CLIENT_TIMEOUT_SECONDS, API_DEFAULT_VERSION)
-        .map_err(|err| classify(Step::Connect, Subject::Engine, err))
+        .map_err(|err| classify(Step::Connect, Subject::Daemon, err))
 }
 
 /// Treats [`RuntimeError::Gone`] as success, for stop and remove calls.
-fn gone_is_fine(result: Result<(), RuntimeError>) -> Result<(), RuntimeError> {
+fn ignore_gone(result: Result<(), RuntimeError>) -> Result<(), RuntimeError> {
     match result {
         Err(RuntimeError::Gone { .. }) => Ok(()),
         other => other,
@@ -201,15 +206,15 @@ fn gone_is_fine(result: Result<(), RuntimeError>) -> Result<(), RuntimeError> {
 }
 
 impl Runtime for DockerRuntime {
-    fn info(&self) -> Answer<'_, EngineInfo> {
-        Box::pin(async { self.about().await.map(engine_info) })
+    fn info(&self) -> RuntimeFuture<'_, RuntimeInfo> {
+        Box::pin(async { self.system_info().await.map(runtime_info) })
     }
 
-    fn ping(&self) -> Answer<'_, ()> {
+    fn ping(&self) -> RuntimeFuture<'_, ()> {
         Box::pin(async {
             within(
                 Step::Ping,
-                Subject::Engine,
+                Subject::Daemon,
                 PING_TIMEOUT,
                 self.docker.ping(),
             )
@@ -218,46 +223,48 @@ impl Runtime for DockerRuntime {
         })
     }
 
-    fn remove_volume<'a>(&'a self, name: &'a str) -> Answer<'a, ()> {
+    fn remove_volume<'a>(&'a self, name: &'a str) -> RuntimeFuture<'a, ()> {
         Box::pin(volume::remove(&self.docker, name))
     }
 
-    fn mount_space(&self) -> Answer<'_, MountSpace> {
-        Box::pin(space::of_engine(&self.socket))
+    fn mount_space(&self) -> RuntimeFuture<'_, MountNamespace> {
+        Box::pin(space::of_docker(&self.socket))
     }
 
-    fn prepare<'a>(&'a self, network: &'a NetworkSpec) -> Answer<'a, NodeNetwork> {
+    fn prepare<'a>(&'a self, network: &'a NetworkSpec) -> RuntimeFuture<'a, NodeNetwork> {
         Box::pin(async {
-            let made = self.ground.prepare(&self.docker, &self.owner, *network);
-            made.await.map(|ready| ready.network)
+            let prepared = self
+                .prerequisites
+                .prepare(&self.docker, &self.owner, *network);
+            prepared.await.map(|ready| ready.network)
         })
     }
 
-    fn list(&self) -> Answer<'_, Observed> {
+    fn list(&self) -> RuntimeFuture<'_, Observed> {
         Box::pin(list::list(&self.docker, &self.owner, &self.details))
     }
 
-    fn run_sandbox<'a>(&'a self, spec: &'a SandboxSpec) -> Answer<'a, SandboxId> {
+    fn run_sandbox<'a>(&'a self, spec: &'a SandboxSpec) -> RuntimeFuture<'a, SandboxId> {
         Box::pin(async move {
             let result = self.create_and_start_sandbox(spec).await;
             if result.is_err() {
                 // The network or the pause image may have been removed. Check them again for the next sandbox.
-                self.ground.forget();
+                self.prerequisites.invalidate();
             }
             result
         })
     }
 
-    fn sandbox_ip<'a>(&'a self, id: &'a SandboxId) -> Answer<'a, Option<IpAddr>> {
+    fn sandbox_ip<'a>(&'a self, id: &'a SandboxId) -> RuntimeFuture<'a, Option<IpAddr>> {
         Box::pin(list::sandbox_ip(&self.docker, id))
     }
 
-    fn create_container<'a>(&'a self, spec: &'a ContainerSpec) -> Answer<'a, ContainerId> {
+    fn create_container<'a>(&'a self, spec: &'a ContainerSpec) -> RuntimeFuture<'a, ContainerId> {
         Box::pin(async move {
             let name = self.owner.container_name(&spec.container);
             let options = CreateContainerOptionsBuilder::default().name(&name).build();
             let mut body = create::container(&self.owner, spec)?;
-            if !list::lends_memory(&self.docker, &spec.sandbox).await?
+            if !list::is_ipc_shareable(&self.docker, &spec.sandbox).await?
                 && let Some(host) = &mut body.host_config
             {
                 host.ipc_mode = None;
@@ -282,9 +289,9 @@ impl Runtime for DockerRuntime {
         })
     }
 
-    fn start_container<'a>(&'a self, id: &'a ContainerId) -> Answer<'a, ()> {
+    fn start_container<'a>(&'a self, id: &'a ContainerId) -> RuntimeFuture<'a, ()> {
         Box::pin(async move {
-            let _under_way = self.details.starting.begin(&id.0);
+            let _starting = self.details.starting.begin(&id.0);
             let start = self
                 .docker
                 .start_container(&id.0, None::<StartContainerOptions>);
@@ -302,15 +309,15 @@ impl Runtime for DockerRuntime {
         &'a self,
         id: &'a ContainerId,
         resources: &'a Resources,
-    ) -> Answer<'a, ()> {
+    ) -> RuntimeFuture<'a, ()> {
         Box::pin(async move {
             let updated = update::update(&self.docker, id, resources).await;
-            self.details.forget(&id.0);
+            self.details.invalidate(&id.0);
             updated
         })
     }
 
-    fn stop_container<'a>(&'a self, id: &'a ContainerId, grace: Duration) -> Answer<'a, ()> {
+    fn stop_container<'a>(&'a self, id: &'a ContainerId, grace: Duration) -> RuntimeFuture<'a, ()> {
         Box::pin(async move {
             // Round up: Docker takes whole seconds, and zero means an immediate kill.
             let seconds = grace.as_secs() + u64::from(grace.subsec_nanos() > 0);
@@ -318,42 +325,46 @@ impl Runtime for DockerRuntime {
             let options = StopContainerOptionsBuilder::default().t(seconds).build();
             let stop = self.docker.stop_container(&id.0, Some(options));
             let limit = grace.saturating_add(END_TIMEOUT);
-            gone_is_fine(within(Step::StopContainer, Subject::Existing(&id.0), limit, stop).await)
+            ignore_gone(within(Step::StopContainer, Subject::Existing(&id.0), limit, stop).await)
         })
     }
 
-    fn signal_container<'a>(&'a self, id: &'a ContainerId, signal: &'a str) -> Answer<'a, ()> {
+    fn signal_container<'a>(
+        &'a self,
+        id: &'a ContainerId,
+        signal: &'a str,
+    ) -> RuntimeFuture<'a, ()> {
         Box::pin(async move {
             let options = KillContainerOptionsBuilder::default()
                 .signal(signal)
                 .build();
             let kill = self.docker.kill_container(&id.0, Some(options));
             let step = Step::StopContainer;
-            gone_is_fine(within(step, Subject::Existing(&id.0), END_TIMEOUT, kill).await)
+            ignore_gone(within(step, Subject::Existing(&id.0), END_TIMEOUT, kill).await)
         })
     }
 
-    fn remove_container<'a>(&'a self, id: &'a ContainerId) -> Answer<'a, ()> {
+    fn remove_container<'a>(&'a self, id: &'a ContainerId) -> RuntimeFuture<'a, ()> {
         Box::pin(self.remove(Step::RemoveContainer, &id.0))
     }
 
-    fn remove_sandbox<'a>(&'a self, id: &'a SandboxId) -> Answer<'a, ()> {
+    fn remove_sandbox<'a>(&'a self, id: &'a SandboxId) -> RuntimeFuture<'a, ()> {
         Box::pin(self.remove(Step::RemoveSandbox, &id.0))
     }
 
-    fn image<'a>(&'a self, image: &'a str) -> Answer<'a, Option<ImageInfo>> {
+    fn image<'a>(&'a self, image: &'a str) -> RuntimeFuture<'a, Option<ImageInfo>> {
         Box::pin(image::inspect(&self.docker, image))
     }
 
-    fn images(&self) -> Answer<'_, Stock> {
+    fn images(&self) -> RuntimeFuture<'_, ImageInventory> {
         Box::pin(async { stock::list(&self.docker, &self.store().await?).await })
     }
 
-    fn remove_image<'a>(&'a self, image: &'a ImageSummary) -> Answer<'a, ()> {
+    fn remove_image<'a>(&'a self, image: &'a ImageSummary) -> RuntimeFuture<'a, ()> {
         Box::pin(stock::remove(&self.docker, image))
     }
 
-    fn disk(&self) -> Answer<'_, Disk> {
+    fn disk(&self) -> RuntimeFuture<'_, Disk> {
         Box::pin(async { self.store().await?.disk(self.mount_space().await?).await })
     }
 
@@ -362,17 +373,17 @@ impl Runtime for DockerRuntime {
         image: &'a str,
         credentials: Option<&'a Credentials>,
         progress: &'a Progress,
-    ) -> Answer<'a, ImageInfo> {
+    ) -> RuntimeFuture<'a, ImageInfo> {
         Box::pin(async move {
             let pulled = image::pull(&self.docker, image, credentials, progress).await?;
-            if self.store().await?.is_containerds {
+            if self.store().await?.is_containerd {
                 archive::mark(&self.docker, &pulled, stock::FETCHED).await?;
             }
             Ok(pulled)
         })
     }
 
-    fn load_images(&self, archive: Archive) -> Answer<'_, Vec<String>> {
+    fn load_images(&self, archive: Archive) -> RuntimeFuture<'_, Vec<String>> {
         Box::pin(archive::load(&self.docker, archive))
     }
 
@@ -380,7 +391,7 @@ impl Runtime for DockerRuntime {
         &'a self,
         container: &'a Container,
         image: &'a str,
-    ) -> Answer<'a, (ContainerId, Archive)> {
+    ) -> RuntimeFuture<'a, (ContainerId, Archive)> {
         Box::pin(async move {
             let old = self.owner.container_name(container);
             self.remove(Step::RemoveContainer, &old).await?;
@@ -388,7 +399,7 @@ impl Runtime for DockerRuntime {
         })
     }
 
-    fn disk_use<'a>(&'a self, id: &'a ContainerId) -> Answer<'a, i64> {
+    fn disk_use<'a>(&'a self, id: &'a ContainerId) -> RuntimeFuture<'a, i64> {
         Box::pin(disk::used(&self.docker, id))
     }
 
@@ -396,11 +407,15 @@ impl Runtime for DockerRuntime {
         crate::usage::kernel::container(&id.0, self.details.pid(&id.0)?)
     }
 
-    fn logs(&self, id: &ContainerId, options: LogOptions) -> Answers<LogChunk> {
+    fn logs(&self, id: &ContainerId, options: LogOptions) -> RuntimeStream<LogChunk> {
         logs::logs(&self.docker, id, options)
     }
 
-    fn exec<'a>(&'a self, id: &'a ContainerId, exec: &'a ExecSpec) -> Answer<'a, ExecOutcome> {
+    fn exec<'a>(
+        &'a self,
+        id: &'a ContainerId,
+        exec: &'a ExecSpec,
+    ) -> RuntimeFuture<'a, ExecOutcome> {
         Box::pin(exec::exec(&self.docker, id, exec))
     }
 
@@ -409,7 +424,7 @@ impl Runtime for DockerRuntime {
         id: &'a ContainerId,
         command: Option<&'a [String]>,
         stdio: Stdio,
-    ) -> Answer<'a, Process> {
+    ) -> RuntimeFuture<'a, Process> {
         Box::pin(process::open(
             &self.docker,
             &self.socket,
@@ -419,30 +434,30 @@ impl Runtime for DockerRuntime {
         ))
     }
 
-    fn dial_loopback<'a>(&'a self, id: &'a SandboxId, port: u16) -> Answer<'a, TcpStream> {
+    fn dial_loopback<'a>(&'a self, id: &'a SandboxId, port: u16) -> RuntimeFuture<'a, TcpStream> {
         Box::pin(loopback::dial(&self.docker, id, port))
     }
 
-    fn events(&self) -> Answers<Wake> {
+    fn events(&self) -> RuntimeStream<Wake> {
         // The agent resubscribes after a Docker restart. A new Docker version may need different network options, so
         // make the next sandbox check the network. It is recreated if no pod survived.
-        self.ground.forget();
+        self.prerequisites.invalidate();
         events::events(&self.docker, &self.owner)
     }
 
     fn exits(&self) -> futures_util::stream::BoxStream<'static, ContainerId> {
-        Box::pin(self.details.ends())
+        Box::pin(self.details.exit_stream())
     }
 }
 
-fn engine_info(info: SystemInfo) -> EngineInfo {
+fn runtime_info(info: SystemInfo) -> RuntimeInfo {
     // Each option looks like `name=seccomp,profile=default`.
     let security = info.security_options.unwrap_or_default().into_iter();
     let security = security.filter_map(|option| {
         let name = option.strip_prefix("name=")?;
         Some(name.split(',').next()?.to_owned())
     });
-    EngineInfo {
+    RuntimeInfo {
         security: security.collect(),
         version: info.server_version.unwrap_or_default(),
         runtime_name: "docker".to_owned(),

@@ -90,7 +90,7 @@ pub enum ContainerState {
 
 /// Information about the container runtime and its host.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct EngineInfo {
+pub struct RuntimeInfo {
     /// The runtime's version, such as `20.10.24`.
     pub version: String,
     /// `docker` or `simulated`: the scheme of container ids and of `containerRuntimeVersion`.
@@ -143,7 +143,7 @@ pub struct ImageSummary {
 
 /// The images on this machine, including those that Skiff did not pull.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Stock {
+pub struct ImageInventory {
     /// The images that have a name.
     pub images: Vec<ImageSummary>,
     /// The IDs of the images used by any container, including stopped and non-Skiff ones.

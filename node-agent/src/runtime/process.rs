@@ -7,10 +7,10 @@ use futures_util::stream::BoxStream;
 use skiff_streams::{Output, Size};
 use tokio::io::AsyncWrite;
 
-use super::Answer;
+use super::RuntimeFuture;
 
 /// Sets the size of a terminal.
-pub type Resize = Box<dyn Fn(Size) -> Answer<'static, ()> + Send + Sync>;
+pub type Resize = Box<dyn Fn(Size) -> RuntimeFuture<'static, ()> + Send + Sync>;
 
 /// A connection to a process. Dropping it closes stdin and, for an exec with a terminal, sends SIGHUP.
 pub struct Process {

@@ -21,10 +21,10 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 
 use super::{
-    Answer, Answers, Archive, Container, ContainerId, ContainerSpec, Credentials, Disk, EngineInfo,
-    ExecOutcome, ExecSpec, ImageInfo, ImageSummary, LogChunk, LogOptions, LogStream, MountSpace,
+    Archive, Container, ContainerId, ContainerSpec, Credentials, Disk, ExecOutcome, ExecSpec,
+    ImageInfo, ImageInventory, ImageSummary, LogChunk, LogOptions, LogStream, MountNamespace,
     NetworkSpec, NodeNetwork, Observed, Process, Progress, Resources, Runtime, RuntimeError,
-    SandboxId, SandboxSpec, Step, Stock, Wake,
+    RuntimeFuture, RuntimeInfo, RuntimeStream, SandboxId, SandboxSpec, Step, Wake,
 };
 pub use images::Images;
 pub use program::{Fault, Program};
@@ -37,7 +37,7 @@ pub struct SimRuntime {
     // A std mutex: held only for one in-memory operation, never across an await.
     world: Mutex<World>,
     clock: Box<dyn Fn() -> Millis + Send + Sync>,
-    info: Arc<EngineInfo>,
+    info: Arc<RuntimeInfo>,
     /// The steps whose calls are blocked by [`SimRuntime::hold`].
     held: watch::Sender<BTreeSet<Step>>,
 }
@@ -46,7 +46,7 @@ impl SimRuntime {
     /// Creates an empty node. `node` prefixes the container IDs, and `clock` supplies the time of every change.
     pub fn new(
         node: &str,
-        info: Arc<EngineInfo>,
+        info: Arc<RuntimeInfo>,
         images: Images,
         clock: impl Fn() -> Millis + Send + Sync + 'static,
     ) -> Self {
@@ -60,8 +60,8 @@ impl SimRuntime {
 
     /// The runtime information of a simulated machine with this capacity.
     #[must_use]
-    pub fn machine(cpus: u32, memory_bytes: u64) -> EngineInfo {
-        EngineInfo {
+    pub fn machine(cpus: u32, memory_bytes: u64) -> RuntimeInfo {
+        RuntimeInfo {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             runtime_name: "simulated".to_owned(),
             os: "linux".to_owned(),
@@ -93,7 +93,7 @@ impl SimRuntime {
     }
 
     /// Sets the result of commands run in containers with this name. By default they exit with 0.
-    pub fn answer_exec(&self, container: &str, outcome: ExecOutcome) {
+    pub fn set_exec_outcome(&self, container: &str, outcome: ExecOutcome) {
         self.lock().execs.insert(container.to_owned(), outcome);
     }
 
@@ -136,14 +136,14 @@ impl SimRuntime {
         self.held.send_modify(|held| _ = held.remove(&step));
     }
 
-    /// Simulates a stopped Docker daemon: calls fail and streams end until [`SimRuntime::start_engine`]. Containers
+    /// Simulates a stopped Docker daemon: calls fail and streams end until [`SimRuntime::start_daemon`]. Containers
     /// keep running.
-    pub fn stop_engine(&self) {
+    pub fn stop_daemon(&self) {
         self.lock().stop();
     }
 
-    /// Ends the outage that [`SimRuntime::stop_engine`] started.
-    pub fn start_engine(&self) {
+    /// Ends the outage that [`SimRuntime::stop_daemon`] started.
+    pub fn start_daemon(&self) {
         self.lock().down = false;
     }
 
@@ -162,7 +162,7 @@ impl SimRuntime {
         &'a self,
         step: Step,
         act: impl FnOnce(&mut World, Millis) -> Result<T, RuntimeError> + Send + 'a,
-    ) -> Answer<'a, T> {
+    ) -> RuntimeFuture<'a, T> {
         Box::pin(async move {
             self.lock().count(step);
             let mut held = self.held.subscribe();
@@ -183,45 +183,45 @@ fn no_process(step: Step) -> RuntimeError {
 }
 
 impl Runtime for SimRuntime {
-    fn info(&self) -> Answer<'_, EngineInfo> {
-        self.call(Step::Info, |_, _| Ok(EngineInfo::clone(&self.info)))
+    fn info(&self) -> RuntimeFuture<'_, RuntimeInfo> {
+        self.call(Step::Info, |_, _| Ok(RuntimeInfo::clone(&self.info)))
     }
 
-    fn ping(&self) -> Answer<'_, ()> {
+    fn ping(&self) -> RuntimeFuture<'_, ()> {
         self.call(Step::Ping, |_, _| Ok(()))
     }
 
-    fn remove_volume<'a>(&'a self, _: &'a str) -> Answer<'a, ()> {
+    fn remove_volume<'a>(&'a self, _: &'a str) -> RuntimeFuture<'a, ()> {
         self.call(Step::RemoveVolume, |_, _| Ok(()))
     }
 
-    fn mount_space(&self) -> Answer<'_, MountSpace> {
-        Box::pin(std::future::ready(Ok(MountSpace::own())))
+    fn mount_space(&self) -> RuntimeFuture<'_, MountNamespace> {
+        Box::pin(std::future::ready(Ok(MountNamespace::own())))
     }
 
-    fn prepare<'a>(&'a self, network: &'a NetworkSpec) -> Answer<'a, NodeNetwork> {
+    fn prepare<'a>(&'a self, network: &'a NetworkSpec) -> RuntimeFuture<'a, NodeNetwork> {
         self.call(Step::CreateNetwork, |world, _| Ok(world.prepare(network)))
     }
 
-    fn list(&self) -> Answer<'_, Observed> {
+    fn list(&self) -> RuntimeFuture<'_, Observed> {
         self.call(Step::List, |world, _| Ok(world.list()))
     }
 
-    fn run_sandbox<'a>(&'a self, spec: &'a SandboxSpec) -> Answer<'a, SandboxId> {
+    fn run_sandbox<'a>(&'a self, spec: &'a SandboxSpec) -> RuntimeFuture<'a, SandboxId> {
         self.call(Step::CreateSandbox, |world, now| {
             world.run_sandbox(spec, now)
         })
     }
 
-    fn sandbox_ip<'a>(&'a self, id: &'a SandboxId) -> Answer<'a, Option<IpAddr>> {
+    fn sandbox_ip<'a>(&'a self, id: &'a SandboxId) -> RuntimeFuture<'a, Option<IpAddr>> {
         self.call(Step::List, |world, _| Ok(world.sandbox_ip(id)))
     }
 
-    fn create_container<'a>(&'a self, spec: &'a ContainerSpec) -> Answer<'a, ContainerId> {
+    fn create_container<'a>(&'a self, spec: &'a ContainerSpec) -> RuntimeFuture<'a, ContainerId> {
         self.call(Step::CreateContainer, |world, now| world.create(spec, now))
     }
 
-    fn start_container<'a>(&'a self, id: &'a ContainerId) -> Answer<'a, ()> {
+    fn start_container<'a>(&'a self, id: &'a ContainerId) -> RuntimeFuture<'a, ()> {
         self.call(Step::StartContainer, |world, now| world.start(id, now))
     }
 
@@ -229,7 +229,7 @@ impl Runtime for SimRuntime {
         &'a self,
         id: &'a ContainerId,
         resources: &'a Resources,
-    ) -> Answer<'a, ()> {
+    ) -> RuntimeFuture<'a, ()> {
         self.call(Step::ResizeContainer, |world, _| {
             world.resize(id, resources)
         })
@@ -237,46 +237,50 @@ impl Runtime for SimRuntime {
 
     /// Does not wait for the grace period. A container that ignores SIGTERM is killed immediately, with its exit time
     /// set to the end of the grace period.
-    fn stop_container<'a>(&'a self, id: &'a ContainerId, grace: Duration) -> Answer<'a, ()> {
+    fn stop_container<'a>(&'a self, id: &'a ContainerId, grace: Duration) -> RuntimeFuture<'a, ()> {
         self.call(Step::StopContainer, move |world, now| {
             world.signal(id, "SIGTERM", now)?;
             world.signal(id, "SIGKILL", now.after(grace))
         })
     }
 
-    fn signal_container<'a>(&'a self, id: &'a ContainerId, signal: &'a str) -> Answer<'a, ()> {
+    fn signal_container<'a>(
+        &'a self,
+        id: &'a ContainerId,
+        signal: &'a str,
+    ) -> RuntimeFuture<'a, ()> {
         self.call(Step::StopContainer, |world, now| {
             world.signal(id, signal, now)
         })
     }
 
-    fn remove_container<'a>(&'a self, id: &'a ContainerId) -> Answer<'a, ()> {
+    fn remove_container<'a>(&'a self, id: &'a ContainerId) -> RuntimeFuture<'a, ()> {
         self.call(Step::RemoveContainer, |world, _| {
             world.remove_container(id);
             Ok(())
         })
     }
 
-    fn remove_sandbox<'a>(&'a self, id: &'a SandboxId) -> Answer<'a, ()> {
+    fn remove_sandbox<'a>(&'a self, id: &'a SandboxId) -> RuntimeFuture<'a, ()> {
         self.call(Step::RemoveSandbox, |world, _| {
             world.remove_sandbox(id);
             Ok(())
         })
     }
 
-    fn image<'a>(&'a self, image: &'a str) -> Answer<'a, Option<ImageInfo>> {
+    fn image<'a>(&'a self, image: &'a str) -> RuntimeFuture<'a, Option<ImageInfo>> {
         self.call(Step::InspectImage, |world, _| Ok(world.images.find(image)))
     }
 
-    fn images(&self) -> Answer<'_, Stock> {
-        self.call(Step::InspectImage, |world, _| Ok(world.stock()))
+    fn images(&self) -> RuntimeFuture<'_, ImageInventory> {
+        self.call(Step::InspectImage, |world, _| Ok(world.image_inventory()))
     }
 
-    fn remove_image<'a>(&'a self, image: &'a ImageSummary) -> Answer<'a, ()> {
+    fn remove_image<'a>(&'a self, image: &'a ImageSummary) -> RuntimeFuture<'a, ()> {
         self.call(Step::RemoveImage, |world, _| world.remove_image(image))
     }
 
-    fn disk(&self) -> Answer<'_, Disk> {
+    fn disk(&self) -> RuntimeFuture<'_, Disk> {
         self.call(Step::Disk, |world, _| Ok(world.disk()))
     }
 
@@ -285,14 +289,14 @@ impl Runtime for SimRuntime {
         image: &'a str,
         credentials: Option<&'a Credentials>,
         _progress: &'a Progress,
-    ) -> Answer<'a, ImageInfo> {
+    ) -> RuntimeFuture<'a, ImageInfo> {
         self.call(Step::PullImage, move |world, _| {
             world.images.pull(image, credentials)
         })
     }
 
     /// A simulated archive is text with one image name per line.
-    fn load_images(&self, mut archive: Archive) -> Answer<'_, Vec<String>> {
+    fn load_images(&self, mut archive: Archive) -> RuntimeFuture<'_, Vec<String>> {
         Box::pin(async move {
             let mut text = Vec::new();
             while let Some(piece) = archive.next().await {
@@ -315,7 +319,7 @@ impl Runtime for SimRuntime {
         &'a self,
         container: &'a Container,
         image: &'a str,
-    ) -> Answer<'a, (ContainerId, Archive)> {
+    ) -> RuntimeFuture<'a, (ContainerId, Archive)> {
         self.call(Step::CreateContainer, move |world, _| {
             let image = image.to_owned();
             if world.images.find(&image).is_none() {
@@ -327,7 +331,7 @@ impl Runtime for SimRuntime {
         })
     }
 
-    fn disk_use<'a>(&'a self, id: &'a ContainerId) -> Answer<'a, i64> {
+    fn disk_use<'a>(&'a self, id: &'a ContainerId) -> RuntimeFuture<'a, i64> {
         self.call(Step::List, |world, _| Ok(world.disk_use(id)))
     }
 
@@ -335,7 +339,7 @@ impl Runtime for SimRuntime {
         None
     }
 
-    fn logs(&self, id: &ContainerId, options: LogOptions) -> Answers<LogChunk> {
+    fn logs(&self, id: &ContainerId, options: LogOptions) -> RuntimeStream<LogChunk> {
         let mut world = self.lock();
         match world.admit(Step::Logs).and_then(|()| world.log(id)) {
             Ok(log) => log::read(log, &options),
@@ -343,7 +347,11 @@ impl Runtime for SimRuntime {
         }
     }
 
-    fn exec<'a>(&'a self, id: &'a ContainerId, _exec: &'a ExecSpec) -> Answer<'a, ExecOutcome> {
+    fn exec<'a>(
+        &'a self,
+        id: &'a ContainerId,
+        _exec: &'a ExecSpec,
+    ) -> RuntimeFuture<'a, ExecOutcome> {
         self.call(Step::Exec, |world, _| world.exec(id))
     }
 
@@ -352,15 +360,15 @@ impl Runtime for SimRuntime {
         _: &'a ContainerId,
         _: Option<&'a [String]>,
         _: Stdio,
-    ) -> Answer<'a, Process> {
+    ) -> RuntimeFuture<'a, Process> {
         Box::pin(async { Err(no_process(Step::Exec)) })
     }
 
-    fn dial_loopback<'a>(&'a self, _: &'a SandboxId, _: u16) -> Answer<'a, TcpStream> {
+    fn dial_loopback<'a>(&'a self, _: &'a SandboxId, _: u16) -> RuntimeFuture<'a, TcpStream> {
         Box::pin(async { Err(no_process(Step::Dial)) })
     }
 
-    fn events(&self) -> Answers<Wake> {
+    fn events(&self) -> RuntimeStream<Wake> {
         let mut world = self.lock();
         match world.admit(Step::Events) {
             Ok(()) => world.events(),

@@ -12,9 +12,9 @@ use rustix::thread::{LinkNameSpaceType, UnshareFlags, move_into_link_name_space}
 
 /// A handle to a mount namespace. `None` stands for the agent's own.
 #[derive(Clone, Debug, Default)]
-pub struct MountSpace(Option<Arc<File>>);
+pub struct MountNamespace(Option<Arc<File>>);
 
-impl MountSpace {
+impl MountNamespace {
     /// The agent's own mount namespace.
     #[must_use]
     pub const fn own() -> Self {
@@ -49,8 +49,8 @@ impl MountSpace {
             move_into_link_name_space(space.as_fd(), Some(LinkNameSpaceType::Mount))?;
             work()
         };
-        let ended = thread::scope(|scope| scope.spawn(there).join());
-        ended.unwrap_or_else(|_| {
+        let joined = thread::scope(|scope| scope.spawn(there).join());
+        joined.unwrap_or_else(|_| {
             Err(io::Error::other(
                 "the task in Docker's mount namespace panicked",
             ))

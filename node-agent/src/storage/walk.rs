@@ -10,22 +10,22 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, ResolveFlags, openat2, statat};
 
 /// Maximum number of directories queued for scanning. The contents of further ones are not counted.
-const FOLDERS_MAX: usize = 100_000;
+const DIRECTORIES_MAX: usize = 100_000;
 
 /// The unit of `st_blocks`, in bytes.
 const BLOCK: i64 = 512;
 
 /// A disk usage scan in progress.
-pub struct Walk {
+pub struct DiskUsageScan {
     root: OwnedFd,
     /// Directories still to scan, relative to the root.
-    folders: Vec<PathBuf>,
+    directories: Vec<PathBuf>,
     /// The directory currently being read.
     open: Option<(PathBuf, Dir)>,
     bytes: i64,
 }
 
-impl Walk {
+impl DiskUsageScan {
     /// Starts a scan at `root`.
     ///
     /// # Errors
@@ -34,7 +34,7 @@ impl Walk {
         let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
         Ok(Self {
             root: rustix::fs::open(root, flags, Mode::empty())?,
-            folders: vec![PathBuf::from(".")],
+            directories: vec![PathBuf::from(".")],
             open: None,
             bytes: 0,
         })
@@ -50,11 +50,11 @@ impl Walk {
     pub fn step(&mut self, files: usize) -> bool {
         for _ in 0..files {
             if self.open.is_none() {
-                let Some(folder) = self.folders.pop() else {
+                let Some(directory) = self.directories.pop() else {
                     return false;
                 };
                 // Ignore errors: the directory may have been deleted meanwhile.
-                self.open = self.read(&folder).ok().map(|dir| (folder, dir));
+                self.open = self.read(&directory).ok().map(|dir| (directory, dir));
             }
             self.next();
         }
@@ -62,7 +62,7 @@ impl Walk {
     }
 
     fn next(&mut self) {
-        let Some((folder, dir)) = &mut self.open else {
+        let Some((directory, dir)) = &mut self.open else {
             return;
         };
         let Some(Ok(entry)) = dir.read() else {
@@ -77,25 +77,25 @@ impl Walk {
             .fd()
             .and_then(|dir| statat(dir, name, AtFlags::SYMLINK_NOFOLLOW));
         let Ok(found) = found else { return };
-        let is_folder = FileType::from_raw_mode(found.st_mode) == FileType::Directory;
+        let is_dir = FileType::from_raw_mode(found.st_mode) == FileType::Directory;
         // Divide by the link count, so that a hard-linked file counts once in total.
-        let names = if is_folder {
+        let names = if is_dir {
             1
         } else {
             i64::try_from(found.st_nlink).unwrap_or(1).max(1)
         };
         let bytes = found.st_blocks.saturating_mul(BLOCK);
         self.bytes = self.bytes.saturating_add(bytes / names);
-        if is_folder && self.folders.len() < FOLDERS_MAX {
-            self.folders
-                .push(folder.join(OsStr::from_bytes(name.to_bytes())));
+        if is_dir && self.directories.len() < DIRECTORIES_MAX {
+            self.directories
+                .push(directory.join(OsStr::from_bytes(name.to_bytes())));
         }
     }
 
-    fn read(&self, folder: &Path) -> rustix::io::Result<Dir> {
+    fn read(&self, directory: &Path) -> rustix::io::Result<Dir> {
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
         let stay = ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS | ResolveFlags::NO_XDEV;
-        Dir::new(openat2(&self.root, folder, flags, Mode::empty(), stay)?)
+        Dir::new(openat2(&self.root, directory, flags, Mode::empty(), stay)?)
     }
 }
 
@@ -117,7 +117,7 @@ mod tests {
         fs::write(inside.join("a/b/file"), &big[..1 << 16]).expect("written");
         fs::hard_link(inside.join("a/b/file"), inside.join("again")).expect("linked");
         symlink(&outside, inside.join("link")).expect("linked");
-        let mut walk = Walk::new(&inside).expect("opened");
+        let mut walk = DiskUsageScan::new(&inside).expect("opened");
         let mut steps = 0;
         while walk.step(1) {
             steps += 1;

@@ -16,69 +16,72 @@ use skiff_api::identity::Refusal;
 use skiff_api::{Reason, Status};
 use tokio::time::Instant;
 
-use super::word::Word;
+use super::word::Admission;
 use super::{Tunnel, beats, logs};
 use crate::chain::Chain;
 use crate::runtime::RuntimeError;
 
 /// Older servers send no explicit acceptance. The agent counts as accepted once heartbeats have run this long, since a
 /// rejection arrives sooner.
-const UNSAID: Duration = Duration::from_secs(2);
+const IMPLICIT_ACCEPT_AFTER: Duration = Duration::from_secs(2);
 
 /// An HTTP response on the reverse connection.
-pub(super) type Answer = Response<UnsyncBoxBody<Bytes, RuntimeError>>;
+pub(super) type TunnelResponse = Response<UnsyncBoxBody<Bytes, RuntimeError>>;
 
 impl Tunnel {
     /// Handles one request. A streaming response continues for as long as the server reads it.
-    pub(super) async fn answer(
+    pub(super) async fn respond(
         self: &Arc<Self>,
         request: Request<Incoming>,
-        word: &Word,
-    ) -> Answer {
+        admission: &Admission,
+    ) -> TunnelResponse {
         let (method, uri) = (request.method().clone(), request.uri().clone());
         let path: Vec<&str> = uri.path().split('/').skip(1).collect();
         let ok = || {
-            Ok(whole(
+            Ok(full_response(
                 StatusCode::OK,
                 "text/plain",
                 Bytes::from_static(b"ok"),
             ))
         };
-        let answered = match (method.as_str(), path.as_slice()) {
+        let result = match (method.as_str(), path.as_slice()) {
             ("GET", ["heartbeats"]) => {
-                word.accept();
+                admission.accept();
                 Ok(self.heartbeats())
             }
             ("GET", ["refused", why]) => {
                 // Ignore an unknown reason from a newer server, and keep reconnecting.
                 Refusal::parse(why)
                     .into_iter()
-                    .for_each(|why| word.refuse(why));
+                    .for_each(|why| admission.refuse(why));
                 ok()
             }
             ("GET", ["welcome"]) => {
-                self.take_welcome();
+                self.mark_accepted();
                 ok()
             }
             ("GET", ["lease", sent, pods @ ..]) => {
-                self.take_lease(sent, pods);
+                self.renew_leases(sent, pods);
                 ok()
             }
             ("GET", ["news"]) => {
-                self.news.notify_one();
+                self.servers_changed.notify_one();
                 ok()
             }
             ("GET", ["healthz"]) => ok(),
             ("GET", ["ping", addresses @ ..]) => ping(addresses).await,
             ("GET", ["usage"]) => Ok(self.usage().await),
             ("GET", ["pods", _, name, uid, "log"]) => {
-                let asked = logs::Asked::parse(name, uid, uri.query().unwrap_or(""));
-                asked.and_then(|asked| self.open_log(&asked))
+                let log_request = logs::LogRequest::parse(name, uid, uri.query().unwrap_or(""));
+                log_request.and_then(|log_request| self.open_log(&log_request))
             }
             ("POST", ["pods", uid, "session"]) => self.session(uid, request.into_body()).await,
             ("POST", ["images"]) => Ok(self.load_images(request.into_body()).await),
             (_, ["volumes" | "docker-volumes", ..]) => self.volume(&path, request).await,
-            ("CONNECT", _) => self.connect(request).await.map(|()| Answer::default()),
+            ("CONNECT", _) => self
+                .connect(request)
+                .await
+                .map(|()| TunnelResponse::default()),
             ("GET", _) => Err(Status::failure(
                 Reason::NotFound,
                 format!("the agent has no endpoint {}", uri.path()),
@@ -88,50 +91,50 @@ impl Tunnel {
                 format!("the agent does not support the method {method}"),
             )),
         };
-        answered.unwrap_or_else(|status| refusal(&status))
+        result.unwrap_or_else(|status| error_response(&status))
     }
 
-    fn take_lease(&self, sent_millis: &str, pods: &[&str]) {
+    fn renew_leases(&self, sent_millis: &str, pods: &[&str]) {
         if let Ok(sent) = sent_millis.parse().map(Duration::from_millis) {
             let pods = pods.iter().map(|uid| (*uid).into()).collect();
             self.fence.renew(&skiff_api::fence::Grant { sent, pods });
         }
     }
 
-    fn take_welcome(&self) {
-        self.welcome
+    fn mark_accepted(&self) {
+        self.accepted
             .send_if_modified(|welcome| !std::mem::replace(welcome, true));
     }
 
-    async fn usage(&self) -> Answer {
-        let sights = Arc::clone(&self.view.borrow().sights);
-        let usage = self.meter.measure(&self.runtime, &sights).await;
+    async fn usage(&self) -> TunnelResponse {
+        let observed_pods = Arc::clone(&self.view.borrow().observed_pods);
+        let usage = self.meter.measure(&self.runtime, &observed_pods).await;
         let body = serde_json::to_vec(&usage.unwrap_or_default()).unwrap_or_default();
-        whole(StatusCode::OK, "application/json", body.into())
+        full_response(StatusCode::OK, "application/json", body.into())
     }
 
     /// Imports an image archive and responds with the image names.
-    async fn load_images(&self, archive: Incoming) -> Answer {
+    async fn load_images(&self, archive: Incoming) -> TunnelResponse {
         let pieces = archive.into_data_stream();
         let loaded = self.images.load(pieces.map_err(io::Error::other).boxed());
         match loaded.await {
             Ok(names) => {
                 let body = json!({ "images": names }).to_string();
-                whole(StatusCode::OK, "application/json", body.into())
+                full_response(StatusCode::OK, "application/json", body.into())
             }
             Err(error) => {
-                let words = Chain(&error).to_string();
-                refusal(&Status::failure(Reason::InternalError, words))
+                let message = Chain(&error).to_string();
+                error_response(&Status::failure(Reason::InternalError, message))
             }
         }
     }
 
-    fn heartbeats(self: &Arc<Self>) -> Answer {
+    fn heartbeats(self: &Arc<Self>) -> TunnelResponse {
         let beats = beats::stream(self.agent_id.clone(), self.heartbeat, self.applied.clone());
         let (this, begun) = (Arc::clone(self), Instant::now());
         let beats = beats.inspect(move |_| {
-            if begun.elapsed() > UNSAID {
-                this.take_welcome();
+            if begun.elapsed() > IMPLICIT_ACCEPT_AFTER {
+                this.mark_accepted();
             }
         });
         let mut answer = Response::new(BodyExt::boxed_unsync(StreamBody::new(beats.boxed())));
@@ -141,7 +144,7 @@ impl Tunnel {
 }
 
 /// Pings addresses on behalf of the leader, and responds with those that replied.
-async fn ping(addresses: &[&str]) -> Result<Answer, Status> {
+async fn ping(addresses: &[&str]) -> Result<TunnelResponse, Status> {
     let parsed: Option<_> = addresses.iter().map(|one| one.parse().ok()).collect();
     let addresses = parsed
         .filter(|_| addresses.len() <= PING_MAX)
@@ -153,17 +156,25 @@ async fn ping(addresses: &[&str]) -> Result<Answer, Status> {
     let replied = replied
         .map_err(|error| Status::failure(Reason::InternalError, format!("cannot ping: {error}")))?;
     let body = json!(replied).to_string();
-    Ok(whole(StatusCode::OK, "application/json", body.into()))
+    Ok(full_response(
+        StatusCode::OK,
+        "application/json",
+        body.into(),
+    ))
 }
 
 /// Builds an error response from a `Status`.
-fn refusal(status: &Status) -> Answer {
+fn error_response(status: &Status) -> TunnelResponse {
     let code = StatusCode::from_u16(status.code).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let body = serde_json::to_vec(status).unwrap_or_default();
-    whole(code, "application/json", body.into())
+    full_response(code, "application/json", body.into())
 }
 
-pub(super) fn whole(code: StatusCode, content_type: &'static str, body: Bytes) -> Answer {
+pub(super) fn full_response(
+    code: StatusCode,
+    content_type: &'static str,
+    body: Bytes,
+) -> TunnelResponse {
     let body = Full::new(body).map_err(|never| match never {});
     let mut answer = Response::new(BodyExt::boxed_unsync(body));
     *answer.status_mut() = code;
@@ -171,7 +182,7 @@ pub(super) fn whole(code: StatusCode, content_type: &'static str, body: Bytes) -
     answer
 }
 
-pub(super) fn set_type(answer: &mut Answer, content_type: &'static str) {
+pub(super) fn set_type(answer: &mut TunnelResponse, content_type: &'static str) {
     let value = header::HeaderValue::from_static(content_type);
     answer.headers_mut().insert(header::CONTENT_TYPE, value);
 }

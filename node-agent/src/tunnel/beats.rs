@@ -15,12 +15,12 @@ use crate::runtime::RuntimeError;
 
 /// Minimum delay before an extra heartbeat. Rollouts change endpoints in bursts, and a later heartbeat covers all
 /// earlier changes.
-const APART: Duration = Duration::from_millis(50);
+const EXTRA_BEAT_GAP: Duration = Duration::from_millis(50);
 
-struct Beats {
+struct Heartbeats {
     agent_id: String,
     seq: u64,
-    pacer: Interval,
+    ticker: Interval,
     applied: watch::Receiver<Revision>,
     last: Instant,
 }
@@ -28,16 +28,16 @@ struct Beats {
 /// The heartbeat lines of one connection. The first is sent when the stream is first polled.
 pub(super) fn stream(
     agent_id: String,
-    pace: Duration,
+    period: Duration,
     applied: watch::Receiver<Revision>,
 ) -> impl Stream<Item = Result<Frame<Bytes>, RuntimeError>> + Send + use<> {
     stream::unfold(None, move |beats| {
         let (agent_id, applied) = (agent_id.clone(), applied.clone());
         async move {
-            let mut beats = beats.unwrap_or_else(|| Beats {
+            let mut beats = beats.unwrap_or_else(|| Heartbeats {
                 agent_id,
                 seq: 0,
-                pacer: interval(pace),
+                ticker: interval(period),
                 applied,
                 last: Instant::now(),
             });
@@ -47,19 +47,19 @@ pub(super) fn stream(
     })
 }
 
-fn interval(pace: Duration) -> Interval {
-    let mut pacer = tokio::time::interval(pace);
+fn interval(period: Duration) -> Interval {
+    let mut ticker = tokio::time::interval(period);
     // After the machine was paused, send one heartbeat instead of all the missed ones.
-    pacer.set_missed_tick_behavior(MissedTickBehavior::Skip);
-    pacer
+    ticker.set_missed_tick_behavior(MissedTickBehavior::Skip);
+    ticker
 }
 
-impl Beats {
+impl Heartbeats {
     async fn next(&mut self) -> String {
         tokio::select! {
             biased;
-            _ = self.pacer.tick() => {}
-            () = news(&mut self.applied, self.last + APART) => {}
+            _ = self.ticker.tick() => {}
+            () = revision_changed(&mut self.applied, self.last + EXTRA_BEAT_GAP) => {}
         }
         let Revision(applied) = *self.applied.borrow_and_update();
         let sent = crate::fence::watchdog::now().as_millis();
@@ -74,7 +74,7 @@ impl Beats {
 }
 
 /// Waits until a newer revision is applied and `soonest` has passed.
-async fn news(applied: &mut watch::Receiver<Revision>, soonest: Instant) {
+async fn revision_changed(applied: &mut watch::Receiver<Revision>, soonest: Instant) {
     if applied.changed().await.is_err() {
         // The sender is gone, so the revision will never change again.
         std::future::pending().await

@@ -16,7 +16,7 @@ use super::Tunnel;
 use crate::runtime::ObservedSandbox;
 
 /// Timeout for connecting to a local pod.
-const CONNECT_MAX: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Tunnel {
     /// Connects to the pod's port, and relays bytes in both directions after the response is sent.
@@ -45,7 +45,10 @@ impl Tunnel {
     /// 404 if the pod is not running on this node.
     pub(super) fn sandbox(&self, uid: &str) -> Result<ObservedSandbox, Status> {
         let view = self.view.borrow();
-        let sandbox = view.sights.get(uid).and_then(|sight| sight.sandbox());
+        let sandbox = view
+            .observed_pods
+            .get(uid)
+            .and_then(|observed| observed.sandbox());
         sandbox
             .cloned()
             .ok_or_else(|| Status::failure(Reason::NotFound, "the pod is not running on this node"))
@@ -58,6 +61,6 @@ pub(super) async fn dial(sandbox: &ObservedSandbox, port: u16) -> io::Result<Tcp
         true => Ipv4Addr::LOCALHOST.into(),
         false => sandbox.ip.ok_or(io::ErrorKind::AddrNotAvailable)?,
     };
-    let stream = tokio::time::timeout(CONNECT_MAX, TcpStream::connect((ip, port))).await??;
+    let stream = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect((ip, port))).await??;
     stream.set_nodelay(true).map(|()| stream)
 }

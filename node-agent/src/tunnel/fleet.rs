@@ -12,11 +12,11 @@ use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
 
 use super::Tunnel;
-use crate::directory::Known;
+use crate::directory::KnownServers;
 
 impl Tunnel {
     /// Maintains the connections until dropped. Returns if a connection's task exits unexpectedly.
-    pub async fn keep_all(self: Arc<Self>, mut known: watch::Receiver<Arc<Known>>) {
+    pub async fn maintain_all(self: Arc<Self>, mut known: watch::Receiver<Arc<KnownServers>>) {
         let mut connected = self.connected.subscribe();
         let mut tasks = JoinSet::new();
         let mut kept: BTreeMap<Server, AbortHandle> = BTreeMap::new();
@@ -35,7 +35,7 @@ impl Tunnel {
             });
             for server in wanted {
                 kept.entry(server.clone())
-                    .or_insert_with(|| tasks.spawn(Arc::clone(&self).keep(server)));
+                    .or_insert_with(|| tasks.spawn(Arc::clone(&self).maintain(server)));
             }
             tokio::select! {
                 changed = known.changed() => if changed.is_err() { return },

@@ -8,17 +8,17 @@ use hyper::body::Frame;
 use skiff_api::{Kind, Millis, Reason, Status};
 
 use super::Tunnel;
-use super::answer::{Answer, set_type};
+use super::answer::{TunnelResponse, set_type};
 use crate::identity::wall_clock;
 use crate::percent::decode;
-use crate::plan::returns;
+use crate::plan::awaits_restart;
 use crate::pod::DesiredPod;
 use crate::runtime::{ContainerId, LogOptions, RuntimeError};
-use crate::sight::Sight;
+use crate::sight::ObservedPod;
 
 /// The parameters of a log request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Asked {
+pub(super) struct LogRequest {
     name: String,
     uid: String,
     container: Option<String>,
@@ -31,13 +31,13 @@ pub(super) struct Asked {
     timestamps: bool,
 }
 
-impl Asked {
+impl LogRequest {
     /// Parses the path segments and the query string.
     ///
     /// # Errors
     /// A 400 `Status` for an invalid parameter.
     pub(super) fn parse(name: &str, uid: &str, query: &str) -> Result<Self, Status> {
-        let mut asked = Self {
+        let mut request = Self {
             name: decode(name),
             uid: decode(uid),
             ..Self::default()
@@ -48,14 +48,14 @@ impl Asked {
             if value.is_empty() {
                 continue;
             }
-            asked.set(key, &value).ok_or_else(|| {
+            request.set(key, &value).ok_or_else(|| {
                 Status::failure(
                     Reason::BadRequest,
                     format!("{key}: Invalid value: {value:?}"),
                 )
             })?;
         }
-        Ok(asked)
+        Ok(request)
     }
 
     fn set(&mut self, key: &str, value: &str) -> Option<()> {
@@ -91,7 +91,7 @@ impl Asked {
     ///
     /// # Errors
     /// A `Status` in Kubernetes' wording if there is none.
-    fn choose(&self, pod: &DesiredPod, sight: &Sight) -> Result<ContainerId, Status> {
+    fn choose(&self, pod: &DesiredPod, observed: &ObservedPod) -> Result<ContainerId, Status> {
         let name = self.container_name(pod)?;
         let bad = |message: String| Status::failure(Reason::BadRequest, message);
         let Some(part) = pod.part(&name) else {
@@ -100,7 +100,7 @@ impl Asked {
                 self.name
             )));
         };
-        let [latest, before] = sight.started(&name);
+        let [latest, before] = observed.started(&name);
         let Some(latest) = latest else {
             let waits = pod
                 .known_status(&name)
@@ -118,7 +118,7 @@ impl Asked {
             return Ok(latest.id.clone());
         }
         // While a container waits for its restart, `--previous` means its newest attempt.
-        let previous = if returns(pod, sight, part, latest) {
+        let previous = if awaits_restart(pod, observed, part, latest) {
             Some(latest)
         } else {
             before
@@ -157,15 +157,15 @@ impl Tunnel {
     ///
     /// # Errors
     /// A `Status` if the pod or container does not exist on this node.
-    pub(super) fn open_log(&self, asked: &Asked) -> Result<Answer, Status> {
+    pub(super) fn open_log(&self, request: &LogRequest) -> Result<TunnelResponse, Status> {
         let view = self.view.borrow().clone();
-        let pod = view.desired.pods.get(&*asked.uid);
-        let pod = pod.ok_or_else(|| Status::not_found(Kind::Pod, &asked.name))?;
-        let missing = Sight::empty(pod.pod.clone());
-        let sight = view.sights.get(&*asked.uid).unwrap_or(&missing);
-        let id = asked.choose(pod, sight)?;
-        let chunks = self.runtime.logs(&id, asked.options(wall_clock()));
-        let left = asked.limit_bytes.unwrap_or(u64::MAX);
+        let pod = view.desired.pods.get(&*request.uid);
+        let pod = pod.ok_or_else(|| Status::not_found(Kind::Pod, &request.name))?;
+        let missing = ObservedPod::empty(pod.pod.clone());
+        let observed = view.observed_pods.get(&*request.uid).unwrap_or(&missing);
+        let id = request.choose(pod, observed)?;
+        let chunks = self.runtime.logs(&id, request.options(wall_clock()));
+        let left = request.limit_bytes.unwrap_or(u64::MAX);
         let frames = stream::unfold((chunks, left), |(mut chunks, left)| async move {
             if left == 0 {
                 return None;
@@ -183,9 +183,9 @@ impl Tunnel {
                 Err(error) => Some((Err(error), (chunks, 0))),
             }
         });
-        let mut answer = Response::new(BodyExt::boxed_unsync(StreamBody::new(frames.boxed())));
-        set_type(&mut answer, "text/plain");
-        Ok(answer)
+        let mut response = Response::new(BodyExt::boxed_unsync(StreamBody::new(frames.boxed())));
+        set_type(&mut response, "text/plain");
+        Ok(response)
     }
 }
 

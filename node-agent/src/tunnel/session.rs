@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use tokio_util::io::StreamReader;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::answer::Answer;
+use super::answer::TunnelResponse;
 use super::{Tunnel, connect};
 use crate::chain::Chain;
 use crate::runtime::{ContainerId, Process, RuntimeError};
@@ -35,10 +35,14 @@ impl Tunnel {
     ///
     /// # Errors
     /// 400 if the container is not running, 503 if Docker or the port refuses the connection.
-    pub(super) async fn session(&self, uid: &str, body: Incoming) -> Result<Answer, Status> {
+    pub(super) async fn session(
+        &self,
+        uid: &str,
+        body: Incoming,
+    ) -> Result<TunnelResponse, Status> {
         let mut from = StreamReader::new(body.into_data_stream().map_err(std::io::Error::other));
         let target = record::read_target(&mut from).await;
-        let mut patience = Duration::MAX;
+        let mut stall_timeout = Duration::MAX;
         let process =
             match target.map_err(|err| Status::failure(Reason::BadRequest, err.to_string()))? {
                 Target::Port(port) => self.port(uid, port).await?,
@@ -49,7 +53,7 @@ impl Tunnel {
                 } => {
                     let id = self.running(uid, &container)?;
                     if command.is_none() {
-                        patience = ATTACH_STALL;
+                        stall_timeout = ATTACH_STALL;
                     }
                     self.runtime
                         .open(&id, command.as_deref(), stdio)
@@ -58,16 +62,21 @@ impl Tunnel {
                 }
             };
         let (to, records) = mpsc::channel(QUEUE + TAIL);
-        let task = AbortOnDropHandle::new(tokio::spawn(carry(process, from, to, patience)));
+        let task = AbortOnDropHandle::new(tokio::spawn(relay(process, from, to, stall_timeout)));
         let frames = stream::unfold((records, task), |(mut records, task)| async {
             Some((Ok(Frame::data(records.recv().await?)), (records, task)))
         });
-        Ok(Answer::new(BodyExt::boxed_unsync(StreamBody::new(frames))))
+        Ok(TunnelResponse::new(BodyExt::boxed_unsync(StreamBody::new(
+            frames,
+        ))))
     }
 
     fn running(&self, uid: &str, name: &str) -> Result<ContainerId, Status> {
         let view = self.view.borrow();
-        let latest = view.sights.get(uid).and_then(|sight| sight.latest(name));
+        let latest = view
+            .observed_pods
+            .get(uid)
+            .and_then(|observed| observed.latest(name));
         let id = latest
             .filter(|one| is_running(one))
             .map(|one| one.id.clone());
@@ -108,12 +117,12 @@ impl Tunnel {
     }
 }
 
-/// Relays input and output independently, until the server's request ends or it accepts no output for `patience`.
-async fn carry(
+/// Relays input and output independently, until the server's request ends or it accepts no output for `stall_timeout`.
+async fn relay(
     process: Process,
     mut from: impl AsyncRead + Unpin,
     to: mpsc::Sender<Bytes>,
-    patience: Duration,
+    stall_timeout: Duration,
 ) {
     let Process {
         mut input,
@@ -142,7 +151,7 @@ async fn carry(
     let down = async {
         while let Some(message) = output.next().await {
             let is_last = matches!(message, Output::End(_));
-            match timeout(patience, to.send(record::encode(message.encode()))).await {
+            match timeout(stall_timeout, to.send(record::encode(message.encode()))).await {
                 Err(_) => return,
                 Ok(sent) if sent.is_err() || is_last => break,
                 Ok(_) => {}
@@ -167,7 +176,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_reader_that_stalls_is_cut_off_unless_it_has_its_own_process() {
-        for (patience, ends) in [(ATTACH_STALL, true), (Duration::MAX, false)] {
+        for (stall_timeout, ends) in [(ATTACH_STALL, true), (Duration::MAX, false)] {
             let process = Process {
                 input: None,
                 output: stream::repeat_with(|| Output::Stdout("x".into())).boxed(),
@@ -176,7 +185,7 @@ mod tests {
             };
             let ((from, _open), (to, _unread)) =
                 (tokio::io::duplex(1), mpsc::channel(QUEUE + TAIL));
-            let carried = timeout(ATTACH_STALL * 2, carry(process, from, to, patience)).await;
+            let carried = timeout(ATTACH_STALL * 2, relay(process, from, to, stall_timeout)).await;
             assert_eq!(carried.is_ok(), ends);
         }
     }

@@ -54,14 +54,14 @@ async fn agent_of(
     sim.start_container(&id).await.unwrap();
     sim.write(&id, LogStream::Stdout, "one\ntwo\n");
     let pods = [(Arc::clone(&pod.pod.uid), Arc::new(pod))].into();
-    let sights = Arc::new(crate::sight::sort(sim.list().await.unwrap()));
+    let sights = Arc::new(crate::sight::group_by_pod(sim.list().await.unwrap()));
     let view = View {
         desired: Desired {
             synced: true,
             pods,
             ..Desired::default()
         },
-        sights,
+        observed_pods: sights,
     };
     let identity = Identity {
         pair: String::new(),
@@ -84,9 +84,9 @@ async fn agent_of(
         view: watch::channel(view).1,
         applied,
         connected: watch::channel(BTreeSet::new()).0,
-        news: Arc::default(),
+        servers_changed: Arc::default(),
         refused: watch::channel(None).0,
-        welcome,
+        accepted: welcome,
     });
     let (ours, theirs) = tokio::io::duplex(1 << 16);
     tokio::spawn(async move { tunnel.serve(theirs, Arc::default()).await });

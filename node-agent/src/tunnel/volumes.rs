@@ -14,51 +14,58 @@ use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 
 use super::Tunnel;
-use super::answer::{Answer, whole};
+use super::answer::{TunnelResponse, full_response};
 use crate::chain::Chain;
 use crate::identity::wall_clock;
 use crate::runtime::{RuntimeError, Step};
-use crate::work::Pieces;
+use crate::work::BlockingArchiveReader;
 
 /// Size of an archive chunk, in bytes.
-const PIECE: usize = 64 << 10;
+const CHUNK_BYTES: usize = 64 << 10;
 /// Number of chunks buffered for sending.
-const PIECES: usize = 4;
+const CHUNKS_MAX: usize = 4;
 
 impl Tunnel {
     pub(super) async fn volume(
         &self,
         path: &[&str],
         request: Request<Incoming>,
-    ) -> Result<Answer, Status> {
-        let answer = match (request.method().as_str(), path) {
+    ) -> Result<TunnelResponse, Status> {
+        let response = match (request.method().as_str(), path) {
             ("GET", ["volumes", name]) if is_directory_name(name) => self.export((*name).into()),
-            ("POST", ["volumes", name, verb]) if is_directory_name(name) => {
-                self.act((*name).into(), verb, request.into_body()).await
+            ("POST", ["volumes", name, operation]) if is_directory_name(name) => {
+                self.act((*name).into(), operation, request.into_body())
+                    .await
             }
             ("POST", ["docker-volumes", name, "remove"]) => {
                 let removed = self.runtime.remove_volume(name).await;
                 removed
-                    .map(|()| Answer::default())
+                    .map(|()| TunnelResponse::default())
                     .map_err(io::Error::other)
             }
             _ => Err(io::ErrorKind::Unsupported.into()),
         };
-        answer.map_err(|error| Status::failure(Reason::InternalError, Chain(&error).to_string()))
+        response.map_err(|error| Status::failure(Reason::InternalError, Chain(&error).to_string()))
     }
 
-    async fn act(&self, name: String, verb: &str, body: Incoming) -> io::Result<Answer> {
+    async fn act(
+        &self,
+        name: String,
+        operation: &str,
+        body: Incoming,
+    ) -> io::Result<TunnelResponse> {
         let volumes = self.volumes.clone();
-        let said = match verb {
+        let result = match operation {
             "measure" => {
-                json!({"bytes": crate::storage::folder(volumes.managed().existing(&name)?).await?})
+                json!({"bytes": crate::storage::directory_size(volumes.managed().existing(&name)?).await?})
             }
             "estimate" => {
                 json!({"bytes": spawn_blocking(move || volumes.managed().estimate(&name)).await??})
             }
             "import" => {
-                let archive =
-                    Pieces::new(body.into_data_stream().map_err(io::Error::other).boxed());
+                let archive = BlockingArchiveReader::new(
+                    body.into_data_stream().map_err(io::Error::other).boxed(),
+                );
                 let taken =
                     spawn_blocking(move || volumes.managed().import(&name, archive)).await??;
                 json!({"taken": taken.map(Millis::rfc3339)})
@@ -80,23 +87,23 @@ impl Tunnel {
             }
             _ => return Err(io::ErrorKind::Unsupported.into()),
         };
-        Ok(whole(
+        Ok(full_response(
             StatusCode::OK,
             "application/json",
-            said.to_string().into(),
+            result.to_string().into(),
         ))
     }
 
     /// Streams a volume's archive. The stream ends with an error unless the whole volume was read.
-    fn export(&self, name: String) -> io::Result<Answer> {
+    fn export(&self, name: String) -> io::Result<TunnelResponse> {
         let managed = self.volumes.managed().clone();
         managed.existing(&name)?;
-        let (sender, mut pieces) = mpsc::channel(PIECES);
+        let (sender, mut pieces) = mpsc::channel(CHUNKS_MAX);
         let packing = spawn_blocking(move || {
             let packed = managed.export(
                 &name,
                 wall_clock(),
-                BufWriter::with_capacity(PIECE, Pipe(sender)),
+                BufWriter::with_capacity(CHUNK_BYTES, ChunkWriter(sender)),
             );
             packed
                 .inspect_err(|error| tracing::warn!(volume = name, %error, "cannot send a volume"))
@@ -111,14 +118,14 @@ impl Tunnel {
                 step: Step::Disk,
                 message: error.to_string(),
             });
-        Ok(Answer::new(StreamBody::new(frames).boxed_unsync()))
+        Ok(TunnelResponse::new(StreamBody::new(frames).boxed_unsync()))
     }
 }
 
 /// Passes chunks from the archiving thread to the connection.
-struct Pipe(mpsc::Sender<Bytes>);
+struct ChunkWriter(mpsc::Sender<Bytes>);
 
-impl Write for Pipe {
+impl Write for ChunkWriter {
     fn write(&mut self, piece: &[u8]) -> io::Result<usize> {
         let sent = self.0.blocking_send(Bytes::copy_from_slice(piece));
         sent.map(|()| piece.len())
@@ -140,7 +147,7 @@ fn may_run(view: &crate::reconcile::View, uid: &str) -> bool {
         .and_then(|pod| pod.wire.status.as_ref()?.phase.as_deref());
     !matches!(phase, Some("Succeeded" | "Failed"))
         || view
-            .sights
+            .observed_pods
             .get(uid)
-            .is_some_and(|sight| sight.all().any(crate::sight::is_running))
+            .is_some_and(|observed| observed.all().any(crate::sight::is_running))
 }

@@ -12,17 +12,17 @@ use crate::refusal::Refused;
 
 /// How long to tolerate the rejection "another process is this node's agent". That process may be the previous agent,
 /// whose exit the server has not noticed yet.
-const PREDECESSOR_MAX: Duration = Duration::from_secs(15);
+const PREDECESSOR_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The server's decision about this agent on one connection.
 #[derive(Debug, Default)]
-pub(super) struct Word {
+pub(super) struct Admission {
     server: String,
     accepted: OnceLock<()>,
     refusal: OnceLock<Refusal>,
 }
 
-impl Word {
+impl Admission {
     /// The initial state, before the server has decided.
     pub(super) fn of(server: &Server) -> Self {
         Self {
@@ -52,22 +52,26 @@ impl Word {
 impl Redial {
     /// Updates the reconnect state after a connection closes. Returns the rejection, unless there is none or it may be
     /// temporary.
-    pub(super) fn learn(&mut self, word: &Word, now: Instant) -> Option<Refused> {
-        self.worked |= word.was_accepted();
-        let Some(why) = word.refusal.get() else {
-            if word.was_accepted() {
+    pub(super) fn record_outcome(
+        &mut self,
+        admission: &Admission,
+        now: Instant,
+    ) -> Option<Refused> {
+        self.was_accepted |= admission.was_accepted();
+        let Some(why) = admission.refusal.get() else {
+            if admission.was_accepted() {
                 *self = Self {
-                    worked: true,
+                    was_accepted: true,
                     ..Self::new()
                 };
             }
             return None;
         };
-        let may_end =
-            *why == Refusal::Taken && now - *self.taken.get_or_insert(now) < PREDECESSOR_MAX;
-        (!may_end).then_some(Refused {
+        let may_be_temporary =
+            *why == Refusal::Taken && now - *self.taken.get_or_insert(now) < PREDECESSOR_TIMEOUT;
+        (!may_be_temporary).then_some(Refused {
             why: *why,
-            worked: self.worked,
+            was_accepted: self.was_accepted,
         })
     }
 }
@@ -80,29 +84,29 @@ mod tests {
     async fn a_predecessor_has_time_to_end_and_nobody_else() {
         let mut redial = Redial::new();
         let taken = || {
-            let word = Word::default();
-            word.accept();
-            word.refuse(Refusal::Taken);
-            word
+            let admission = Admission::default();
+            admission.accept();
+            admission.refuse(Refusal::Taken);
+            admission
         };
-        assert_eq!(redial.learn(&taken(), Instant::now()), None);
-        tokio::time::advance(PREDECESSOR_MAX).await;
-        let refused = redial.learn(&taken(), Instant::now()).unwrap();
+        assert_eq!(redial.record_outcome(&taken(), Instant::now()), None);
+        tokio::time::advance(PREDECESSOR_TIMEOUT).await;
+        let refused = redial.record_outcome(&taken(), Instant::now()).unwrap();
         assert_eq!(refused.why, Refusal::Taken);
     }
 
     #[test]
     fn a_server_that_knew_the_agent_is_told_from_one_that_never_did() {
         let mut redial = Redial::new();
-        let word = Word::default();
-        word.refuse(Refusal::Removed);
-        let never = redial.learn(&word, Instant::now());
-        assert!(never.is_some_and(|refused| !refused.worked));
-        let word = Word::default();
-        word.accept();
-        word.refuse(Refusal::Removed);
-        let before = redial.learn(&word, Instant::now());
-        assert!(before.is_some_and(|refused| refused.worked));
+        let admission = Admission::default();
+        admission.refuse(Refusal::Removed);
+        let never = redial.record_outcome(&admission, Instant::now());
+        assert!(never.is_some_and(|refused| !refused.was_accepted));
+        let admission = Admission::default();
+        admission.accept();
+        admission.refuse(Refusal::Removed);
+        let before = redial.record_outcome(&admission, Instant::now());
+        assert!(before.is_some_and(|refused| refused.was_accepted));
     }
 
     #[test]
@@ -111,11 +115,14 @@ mod tests {
         let first = redial.wait(1.0);
         let second = redial.wait(1.0);
         assert!(second > first);
-        assert_eq!(redial.learn(&Word::default(), Instant::now()), None);
+        assert_eq!(
+            redial.record_outcome(&Admission::default(), Instant::now()),
+            None
+        );
         assert!(redial.wait(1.0) > second, "it closed without a word");
-        let word = Word::default();
-        word.accept();
-        assert_eq!(redial.learn(&word, Instant::now()), None);
+        let admission = Admission::default();
+        admission.accept();
+        assert_eq!(redial.record_outcome(&admission, Instant::now()), None);
         assert_eq!(redial.wait(1.0), first);
     }
 }

@@ -51,13 +51,13 @@ pub(super) fn estimate(dir: &Path) -> io::Result<u64> {
 
 /// The files that shrank while they were being archived.
 #[derive(Default)]
-struct Shrunk {
+struct ShrunkFiles {
     count: u64,
     /// Their paths, as many as fit in a warning.
     paths: String,
 }
 
-impl Shrunk {
+impl ShrunkFiles {
     fn add(&mut self, path: &Path) {
         if self.paths.len() < trailer::WARNING_MAX {
             let separator = if self.count == 0 { "" } else { ", " };
@@ -93,13 +93,13 @@ pub(super) fn pack(dir: &Path, now: Millis, to: impl Write) -> io::Result<()> {
         header
     };
     let sum = Context::new(&SHA256);
-    let (root, mut archive) = (Entry::root(dir)?, Builder::new(Summing { to, sum }));
+    let (root, mut archive) = (Entry::root(dir)?, Builder::new(HashingWriter { to, sum }));
     let mut header = header_of(&root);
     header.set_username(MARK)?;
     header.set_groupname(SUMMED)?;
     header.set_mtime(now.0.unsigned_abs() / 1000);
     archive.append_data(&mut header, ".", io::empty())?;
-    let (mut links, mut link_bytes, mut shrunk) = (BTreeMap::new(), 0, Shrunk::default());
+    let (mut links, mut link_bytes, mut shrunk) = (BTreeMap::new(), 0, ShrunkFiles::default());
     root.walk(&mut |entry| {
         let (mut header, Entry { path, file, meta }) = (header_of(entry), entry);
         // Include the ctime, because the inode number of a deleted file can be reused.
@@ -142,7 +142,7 @@ pub(super) fn pack(dir: &Path, now: Millis, to: impl Write) -> io::Result<()> {
 
 /// Writes the optional warning and the final entry with the checksum.
 fn finish(
-    mut archive: Builder<Summing<impl Write>>,
+    mut archive: Builder<HashingWriter<impl Write>>,
     mut root: Header,
     warning: Option<String>,
 ) -> io::Result<()> {
@@ -162,7 +162,7 @@ pub(super) fn unpack(from: impl Read, dir: &Path) -> io::Result<Option<Millis>> 
         &Cell::new(HEADERS_MAX),
         &RefCell::new(Context::new(&SHA256)),
     );
-    let mut archive = Archive::new(Metered { from, left, sum });
+    let mut archive = Archive::new(LimitedHashingReader { from, left, sum });
     archive.set_preserve_ownerships(true);
     archive.set_preserve_permissions(true);
     let (mut taken, mut is_empty) = (None, true);
@@ -247,25 +247,25 @@ fn unpack_root(header: &Header, dir: &Path) -> io::Result<Option<Millis>> {
 
 /// The destination of an entry. Fails if the path is absolute, or contains `..` or a symlink.
 fn inside(dir: &Path, path: &Path) -> io::Result<PathBuf> {
-    let mut place = dir.to_owned();
+    let mut destination = dir.to_owned();
     for part in path.components().filter(|part| *part != Component::CurDir) {
-        place.push(part);
-        if !matches!(part, Component::Normal(_)) || place.is_symlink() {
+        destination.push(part);
+        if !matches!(part, Component::Normal(_)) || destination.is_symlink() {
             return Err(io::Error::other(format!(
                 "{path:?} leads out of the volume"
             )));
         }
     }
-    Ok(place)
+    Ok(destination)
 }
 
 /// A writer that computes a checksum of the bytes written.
-struct Summing<W> {
+struct HashingWriter<W> {
     to: W,
     sum: Context,
 }
 
-impl<W: Write> Write for Summing<W> {
+impl<W: Write> Write for HashingWriter<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let length = self.to.write(bytes)?;
         self.sum.update(bytes.get(..length).unwrap_or_default());
@@ -278,13 +278,13 @@ impl<W: Write> Write for Summing<W> {
 }
 
 /// A reader that computes a checksum of the bytes read, and fails after `left` bytes.
-struct Metered<'a, R> {
+struct LimitedHashingReader<'a, R> {
     from: R,
     left: &'a Cell<u64>,
     sum: &'a RefCell<Context>,
 }
 
-impl<R: Read> Read for Metered<'_, R> {
+impl<R: Read> Read for LimitedHashingReader<'_, R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let length = self.from.read(buffer)?;
         self.sum

@@ -11,7 +11,7 @@ use ring::digest;
 use rustix::fs::{FlockOperation, flock};
 
 use super::Content;
-use super::entries::{self, Point, Shape};
+use super::entries::{self, MountPoint, MountPointType};
 
 /// The symlink to the current version's directory.
 pub(super) const DATA: &str = "..data";
@@ -44,19 +44,23 @@ pub(super) fn write(dir: &Path, content: &Content, group: Option<u32>) -> io::Re
 
 /// Creates a mount point inside a volume. For a container that mounts the whole volume, it goes at the top level. For
 /// one that mounts only the subdirectory `below`, it goes into the current version.
-pub(super) fn make_point(dir: &Path, below: &Path, point: Point<'_>) -> io::Result<()> {
+pub(super) fn create_mount_point(
+    dir: &Path,
+    below: &Path,
+    point: MountPoint<'_>,
+) -> io::Result<()> {
     let _lock = lock(dir)?;
     if below.as_os_str().is_empty() {
         return entries::arrange(dir, Some(point));
     }
-    let place = dir.join(DATA).join(below).join(point.path);
+    let target = dir.join(DATA).join(below).join(point.path);
     match point.shape {
-        Shape::File if place.exists() => Ok(()),
-        Shape::File => {
-            fs::create_dir_all(place.parent().unwrap_or(dir))?;
-            File::create_new(place).map(drop)
+        MountPointType::File if target.exists() => Ok(()),
+        MountPointType::File => {
+            fs::create_dir_all(target.parent().unwrap_or(dir))?;
+            File::create_new(target).map(drop)
         }
-        Shape::Folder => fs::create_dir_all(place),
+        MountPointType::Directory => fs::create_dir_all(target),
     }
 }
 

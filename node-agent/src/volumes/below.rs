@@ -13,21 +13,21 @@ const TRIES_MAX: u32 = 64;
 
 /// What to do if the path does not exist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Missing {
+pub(super) enum IfMissing {
     /// Create its directories, with the same mode as the volume.
-    Make,
+    Create,
     /// Fail.
-    Refuse,
+    Fail,
 }
 
 /// Opens a path beneath `root` with `O_PATH`, for mounting. Symlinks are followed as long as they stay beneath `root`.
 ///
 /// # Errors
 /// `EXDEV` if the path escapes `root`, `ENOENT` if it does not exist.
-pub(super) fn open(root: impl AsFd, path: &Path, missing: Missing) -> Result<OwnedFd> {
+pub(super) fn open(root: impl AsFd, path: &Path, missing: IfMissing) -> Result<OwnedFd> {
     let root = root.as_fd();
     match existing(root, path) {
-        Err(Errno::NOENT) if missing == Missing::Make => {}
+        Err(Errno::NOENT) if missing == IfMissing::Create => {}
         found => return found,
     }
     let mode = Mode::from_raw_mode(fstat(root)?.st_mode);
@@ -37,7 +37,7 @@ pub(super) fn open(root: impl AsFd, path: &Path, missing: Missing) -> Result<Own
         reached.push(part);
         found = match existing(root, &reached) {
             Err(Errno::NOENT) => {
-                make(&found, Path::new(part), mode)?;
+                create_dir(&found, Path::new(part), mode)?;
                 existing(root, &reached)?
             }
             other => other?,
@@ -47,7 +47,7 @@ pub(super) fn open(root: impl AsFd, path: &Path, missing: Missing) -> Result<Own
 }
 
 /// Whether the error means that the path escapes the volume.
-pub(super) fn leads_out(error: &io::Error) -> bool {
+pub(super) fn is_escape(error: &io::Error) -> bool {
     matches!(Errno::from_io_error(error), Some(Errno::XDEV | Errno::LOOP))
 }
 
@@ -59,13 +59,13 @@ fn existing(root: impl AsFd, path: &Path) -> Result<OwnedFd> {
         tries += 1;
         match openat2(&root, path, flags, Mode::empty(), stay) {
             Err(Errno::AGAIN) if tries < TRIES_MAX => {}
-            answer => return answer,
+            result => return result,
         }
     }
 }
 
 /// Creates one directory inside `parent`.
-fn make(parent: &OwnedFd, name: &Path, mode: Mode) -> Result<()> {
+fn create_dir(parent: &OwnedFd, name: &Path, mode: Mode) -> Result<()> {
     match mkdirat(parent, name, Mode::RWXU) {
         // Another container created it first.
         Err(Errno::EXIST) => return Ok(()),
@@ -110,10 +110,10 @@ mod tests {
         ];
         let root = File::open(&volume).expect("opened");
         for (name, path, expected) in cases {
-            let found = open(&root, Path::new(path), Missing::Make).map(drop);
+            let found = open(&root, Path::new(path), IfMissing::Create).map(drop);
             assert_eq!(found, expected, "{name}");
         }
-        let refused = open(&root, Path::new("other"), Missing::Refuse).map(drop);
+        let refused = open(&root, Path::new("other"), IfMissing::Fail).map(drop);
         assert_eq!(refused, Err(Errno::NOENT), "nothing is made unasked");
         assert!(!Path::new("/etc/new").exists());
         let mode = |path: &str| {
@@ -149,7 +149,7 @@ mod tests {
             let (mut found, mut refused) = (0, 0);
             for look in 0..LOOKS {
                 let path = ["sub", "sub/deep", "sub/new"][look % 3];
-                match open(&root, Path::new(path), Missing::Make) {
+                match open(&root, Path::new(path), IfMissing::Create) {
                     Ok(file) => {
                         found += 1;
                         let seen = fstat(&file).expect("looked at").st_ino;

@@ -13,14 +13,14 @@ use skiff_api::k8s_openapi::api::core::v1::{HostPathVolumeSource, Volume};
 use super::nfs::Export;
 use super::{VolumeError, Volumes, host_path, memory_dir, tree};
 use crate::pod::DesiredPod;
-use crate::runtime::{Driver, MountSpace};
+use crate::runtime::{Driver, MountNamespace};
 
 /// The subdirectory of a pod that holds its claim records.
 const RECORDS: &str = "claims";
 
 /// The storage behind one of a pod's volumes.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Claimed {
+pub(crate) struct ResolvedVolume {
     source: Source,
     pub(super) read_only: bool,
     /// Whether the managed directory may be created. Always false when read from a record, because the directory has
@@ -55,7 +55,7 @@ pub(crate) fn claim_name(pod: &DesiredPod, volume: &Volume) -> Option<String> {
     })
 }
 
-impl Claimed {
+impl ResolvedVolume {
     /// Whether this is a Docker volume, whose location only Docker knows.
     pub(crate) const fn is_docker(&self) -> bool {
         matches!(self.source, Source::Docker(..))
@@ -121,14 +121,14 @@ impl Volumes {
         &self,
         pod: &DesiredPod,
         volume: &Volume,
-    ) -> Result<Option<Claimed>, VolumeError> {
+    ) -> Result<Option<ResolvedVolume>, VolumeError> {
         if let Some(nfs) = volume.nfs.clone() {
             let source = Source::Nfs(Export {
                 server: nfs.server,
                 path: nfs.path,
                 options: Vec::new(),
             });
-            return Ok(Some(Claimed {
+            return Ok(Some(ResolvedVolume {
                 source,
                 read_only: nfs.read_only == Some(true),
                 is_new: false,
@@ -144,7 +144,7 @@ impl Volumes {
         &self,
         pod: &DesiredPod,
         volume: &Volume,
-        claimed: Claimed,
+        claimed: ResolvedVolume,
     ) -> (PathBuf, Option<Driver>) {
         match claimed.source {
             Source::Managed(name) => (self.managed.dir(&name), None),
@@ -161,8 +161,8 @@ impl Volumes {
         &self,
         pod: &DesiredPod,
         volume: &Volume,
-        claimed: &Claimed,
-        space: &MountSpace,
+        claimed: &ResolvedVolume,
+        space: &MountNamespace,
     ) -> Result<(), VolumeError> {
         let (dir, _) = self.locate(pod, volume, claimed.clone());
         let ready = match &claimed.source {
@@ -195,18 +195,18 @@ impl Volumes {
     }
 
     /// The node's managed volumes.
-    pub(crate) fn managed(&self) -> &super::Managed {
+    pub(crate) fn managed(&self) -> &super::ManagedVolumes {
         &self.managed
     }
 
     /// Whether the managed volume `directory` is attached to any pod for whose uid `counts` returns true.
     pub(crate) fn is_attached(&self, directory: &str, counts: impl Fn(&str) -> bool) -> bool {
-        let folders = self
+        let directories = self
             .stored()
             .into_iter()
             .filter(|uid| counts(uid))
             .map(|uid| self.root.join(uid).join(RECORDS));
-        let records = folders.flat_map(fs::read_dir).flatten().flatten();
+        let records = directories.flat_map(fs::read_dir).flatten().flatten();
         let mut claims = records.flat_map(|record| read(&record.path()));
         claims.any(|claimed| matches!(claimed.source, Source::Managed(name) if name == directory))
     }
@@ -230,12 +230,12 @@ fn apply_fs_group(pod: &DesiredPod, dir: &Path, is_used: bool) -> io::Result<()>
     tree::share(dir, group)
 }
 
-fn read(record: &Path) -> io::Result<Claimed> {
+fn read(record: &Path) -> io::Result<ResolvedVolume> {
     Ok(serde_json::from_slice(&fs::read(record)?)?)
 }
 
 /// The write is not atomic: a torn record fails to parse and is then rewritten.
-fn write(record: &Path, claimed: &Claimed) -> io::Result<()> {
+fn write(record: &Path, claimed: &ResolvedVolume) -> io::Result<()> {
     fs::create_dir_all(record.parent().unwrap_or(record))?;
     File::create(record)?.write_all(&serde_json::to_vec(claimed)?)
 }

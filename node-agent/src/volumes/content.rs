@@ -9,10 +9,10 @@ use skiff_api::k8s_openapi::api::core::v1::{
     DownwardAPIVolumeFile, KeyToPath, ProjectedVolumeSource, Volume,
 };
 
-use crate::account::Terms;
-use crate::fields::{self, FieldError, Place};
+use crate::account::TokenSpec;
+use crate::fields::{self, FieldError, NodeContext};
 use crate::pod::DesiredPod;
-use crate::refs::{Ref, RefKind, Refs, Wanted};
+use crate::refs::{Ref, RefKind, RefSet, Refs};
 
 /// Kubernetes' default file mode.
 const MODE_DEFAULT: i32 = 0o644;
@@ -43,7 +43,7 @@ pub struct File {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ContentError {
     /// A referenced object does not exist.
-    #[error("{} \"{name}\" not found", kind.word())]
+    #[error("{} \"{name}\" not found", kind.label())]
     Missing {
         /// ConfigMap or Secret.
         kind: RefKind,
@@ -51,7 +51,7 @@ pub enum ContentError {
         name: String,
     },
     /// The object has no such key.
-    #[error("{} \"{name}\" references non-existent config key: {key}", kind.word())]
+    #[error("{} \"{name}\" references non-existent config key: {key}", kind.label())]
     NoKey {
         /// ConfigMap or Secret.
         kind: RefKind,
@@ -100,9 +100,9 @@ struct Source<'a> {
 
 /// The ConfigMaps and Secrets that a pod's volumes need.
 #[must_use]
-pub fn wanted(pod: &DesiredPod) -> Wanted {
+pub fn wanted(pod: &DesiredPod) -> RefSet {
     let spec = pod.spec();
-    let mut wanted = Wanted::new();
+    let mut wanted = RefSet::new();
     // Fetch the root CA too, because tokens are renewed when the cluster's CAs change.
     if !crate::account::wanted(pod).is_empty() {
         wanted.insert(Ref {
@@ -141,7 +141,7 @@ pub(super) fn of(
     volume: &Volume,
     pod: &DesiredPod,
     refs: &Refs,
-    place: &Place,
+    node: &NodeContext,
 ) -> Result<Option<Content>, ContentError> {
     if !holds_files(volume) {
         return Ok(None);
@@ -156,7 +156,7 @@ pub(super) fn of(
             &mut content,
             downward.items.iter().flatten(),
             mode,
-            (pod, place),
+            (pod, node),
         )?;
     }
     if let Some(projected) = &volume.projected {
@@ -165,7 +165,7 @@ pub(super) fn of(
             if let Some(source) = &source.service_account_token {
                 let token = refs
                     .tokens
-                    .get(&Terms::of(source))
+                    .get(&TokenSpec::of(source))
                     .ok_or(ContentError::NoToken)?;
                 add(&mut content, &source.path, mode, token.clone().into_bytes())?;
             }
@@ -179,7 +179,7 @@ pub(super) fn of(
                     &mut content,
                     downward.items.iter().flatten(),
                     mode,
-                    (pod, place),
+                    (pod, node),
                 )?;
             }
         }
@@ -284,7 +284,7 @@ fn add_fields<'a>(
     content: &mut Gathered,
     files: impl Iterator<Item = &'a DownwardAPIVolumeFile>,
     mode: i32,
-    (pod, place): (&DesiredPod, &Place),
+    (pod, node): (&DesiredPod, &NodeContext),
 ) -> Result<(), ContentError> {
     for file in files {
         let wrong = |source| ContentError::Field {
@@ -292,10 +292,8 @@ fn add_fields<'a>(
             source,
         };
         let value = match (&file.field_ref, &file.resource_field_ref) {
-            (Some(field), _) => fields::field(&field.field_path, pod, place).map_err(wrong)?,
-            (None, Some(resource)) => {
-                fields::resource(resource, None, pod, place).map_err(wrong)?
-            }
+            (Some(field), _) => fields::field(&field.field_path, pod, node).map_err(wrong)?,
+            (None, Some(resource)) => fields::resource(resource, None, pod, node).map_err(wrong)?,
             (None, None) => String::new(),
         };
         add(

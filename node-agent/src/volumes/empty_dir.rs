@@ -10,7 +10,7 @@ use rustix::mount::{MountFlags, mount};
 use skiff_api::k8s_openapi::api::core::v1::EmptyDirVolumeSource;
 use skiff_api::quantity;
 
-use super::Given;
+use super::VolumeInputs;
 use crate::pod::DesiredPod;
 use crate::pod_limit::PodLimit;
 
@@ -38,12 +38,12 @@ fn size(pod: &DesiredPod, source: &EmptyDirVolumeSource, node: i64) -> i64 {
 }
 
 /// Creates the volume unless it exists.
-pub(super) fn make(
+pub(super) fn create(
     pod: &DesiredPod,
     source: &EmptyDirVolumeSource,
     dir: &Path,
     group: Option<u32>,
-    given: &Given<'_>,
+    inputs: &VolumeInputs<'_>,
 ) -> io::Result<()> {
     if !is_memory(source) {
         return on_disk(dir, group);
@@ -52,8 +52,8 @@ pub(super) fn make(
         let why = format!("medium Memory needs {MEMORY}, which this machine does not have");
         return Err(io::Error::other(why));
     }
-    let size = size(pod, source, given.place.memory_bytes);
-    given.space.enter(|| in_memory(dir, size, group))
+    let size = size(pod, source, inputs.node.memory_bytes);
+    inputs.space.enter(|| in_memory(dir, size, group))
 }
 
 fn on_disk(dir: &Path, group: Option<u32>) -> io::Result<()> {
@@ -70,7 +70,7 @@ fn on_disk(dir: &Path, group: Option<u32>) -> io::Result<()> {
 /// Mounts a tmpfs. A non-empty directory is left as it is, because older agents used plain directories.
 fn in_memory(dir: &Path, size: i64, group: Option<u32>) -> io::Result<()> {
     let parent = dir.parent().unwrap_or(dir);
-    make_own(parent)?;
+    create_private_dir(parent)?;
     match fs::create_dir(dir) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
             let is_mounted = fs::metadata(dir)?.dev() != fs::metadata(parent)?.dev();
@@ -104,7 +104,7 @@ const fn mode(group: Option<u32>) -> u32 {
 
 /// Creates a private directory inside a world-writable one. Fails if another user has already created that name, or if
 /// it is a symlink.
-pub(super) fn make_own(dir: &Path) -> io::Result<()> {
+pub(super) fn create_private_dir(dir: &Path) -> io::Result<()> {
     match fs::DirBuilder::new().mode(0o700).create(dir) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
         made => return made,

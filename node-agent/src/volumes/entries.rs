@@ -12,24 +12,24 @@ use rustix::fs::{CWD, RenameFlags, renameat_with};
 use super::atomic::{DATA, remove};
 
 /// The temporary name under which an entry is built before it is renamed into place.
-const DRAFT: &str = "..draft";
+const TEMP_NAME: &str = "..draft";
 
 /// The file type that a mount point must have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Shape {
+pub(super) enum MountPointType {
     /// For mounting a directory.
-    Folder,
+    Directory,
     /// For mounting a file, socket or device.
     File,
 }
 
 /// A mount point inside a volume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Point<'a> {
+pub(super) struct MountPoint<'a> {
     /// The path, relative to the volume.
     pub(super) path: &'a Path,
     /// The required file type.
-    pub(super) shape: Shape,
+    pub(super) shape: MountPointType,
 }
 
 /// One entry of a volume.
@@ -38,7 +38,7 @@ enum Entry {
     /// A symlink into the current version.
     Link(PathBuf),
     /// A mount point, or a directory that contains one.
-    Own(Shape),
+    Own(MountPointType),
 }
 
 /// Entries by path. Paths sort by component, so a directory comes directly before its contents.
@@ -48,17 +48,20 @@ type Entries = BTreeMap<PathBuf, Entry>;
 /// symlink, so its files are linked individually.
 fn layout<'a>(
     files: impl IntoIterator<Item = &'a Path>,
-    points: impl IntoIterator<Item = Point<'a>>,
+    points: impl IntoIterator<Item = MountPoint<'a>>,
 ) -> Entries {
     let mut entries = Entries::new();
-    for Point { path, shape } in points {
+    for MountPoint { path, shape } in points {
         let around = parts(path).skip(1);
-        entries.extend(around.map(|folder| (folder.to_owned(), Entry::Own(Shape::Folder))));
+        entries.extend(
+            around.map(|directory| (directory.to_owned(), Entry::Own(MountPointType::Directory))),
+        );
         entries.entry(path.to_owned()).or_insert(Entry::Own(shape));
     }
     for file in files {
-        let is_folder = |path: &&Path| entries.get(*path) == Some(&Entry::Own(Shape::Folder));
-        let Some(shown) = parts(file).take_while(|path| !is_folder(path)).last() else {
+        let is_directory =
+            |path: &&Path| entries.get(*path) == Some(&Entry::Own(MountPointType::Directory));
+        let Some(shown) = parts(file).take_while(|path| !is_directory(path)).last() else {
             continue;
         };
         let up = shown.components().skip(1).map(|_| "..");
@@ -77,10 +80,10 @@ fn parts(path: &Path) -> impl Iterator<Item = &Path> {
 
 /// Updates a volume's entries to match its current version and its mount points. Also adds the mount point `new`, if
 /// given.
-pub(super) fn arrange(dir: &Path, new: Option<Point<'_>>) -> io::Result<()> {
-    let (found, version) = (look(dir)?, look(&dir.join(DATA))?);
+pub(super) fn arrange(dir: &Path, new: Option<MountPoint<'_>>) -> io::Result<()> {
+    let (found, version) = (list(dir)?, list(&dir.join(DATA))?);
     let files: Vec<&Path> = own(&version)
-        .filter(|point| point.shape == Shape::File)
+        .filter(|point| point.shape == MountPointType::File)
         .map(|point| point.path)
         .collect();
     let wanted = layout(files.iter().copied(), own(&found).chain(new));
@@ -96,7 +99,7 @@ pub(super) fn arrange(dir: &Path, new: Option<Point<'_>>) -> io::Result<()> {
             }
             Some(Entry::Link(_)) | None => put(dir, path, &wanted)?,
         }
-        if *entry == Entry::Own(Shape::File) && files.contains(&path.as_path()) {
+        if *entry == Entry::Own(MountPointType::File) && files.contains(&path.as_path()) {
             copy(&dir.join(DATA).join(path), &dir.join(path))?;
         }
     }
@@ -110,7 +113,7 @@ pub(super) fn arrange(dir: &Path, new: Option<Point<'_>>) -> io::Result<()> {
 
 /// Atomically creates or replaces an entry, including its contents.
 fn put(dir: &Path, path: &Path, wanted: &Entries) -> io::Result<()> {
-    let (place, draft) = (dir.join(path), dir.join(DRAFT));
+    let (destination, draft) = (dir.join(path), dir.join(TEMP_NAME));
     remove(&draft)?;
     let all = wanted.range(path.to_owned()..);
     for (each, entry) in all.take_while(|(each, _)| each.starts_with(path)) {
@@ -118,14 +121,14 @@ fn put(dir: &Path, path: &Path, wanted: &Entries) -> io::Result<()> {
         let at: PathBuf = draft.iter().chain(inside).collect();
         match entry {
             Entry::Link(target) => symlink(target, at)?,
-            Entry::Own(Shape::Folder) => fs::create_dir(at)?,
-            Entry::Own(Shape::File) => File::create_new(at).map(drop)?,
+            Entry::Own(MountPointType::Directory) => fs::create_dir(at)?,
+            Entry::Own(MountPointType::File) => File::create_new(at).map(drop)?,
         }
     }
-    if at(&place)?.is_none() {
-        return fs::rename(draft, place);
+    if at(&destination)?.is_none() {
+        return fs::rename(draft, destination);
     }
-    renameat_with(CWD, &draft, CWD, &place, RenameFlags::EXCHANGE)?;
+    renameat_with(CWD, &draft, CWD, &destination, RenameFlags::EXCHANGE)?;
     remove(&draft)
 }
 
@@ -142,9 +145,9 @@ fn copy(from: &Path, to: &Path) -> io::Result<()> {
 }
 
 /// The entries that are not symlinks.
-fn own(entries: &Entries) -> impl Iterator<Item = Point<'_>> {
+fn own(entries: &Entries) -> impl Iterator<Item = MountPoint<'_>> {
     entries.iter().filter_map(|(path, entry)| match entry {
-        Entry::Own(shape) => Some(Point {
+        Entry::Own(shape) => Some(MountPoint {
             path,
             shape: *shape,
         }),
@@ -153,21 +156,21 @@ fn own(entries: &Entries) -> impl Iterator<Item = Point<'_>> {
 }
 
 /// Lists all entries under a directory recursively, except the version directories.
-fn look(dir: &Path) -> io::Result<Entries> {
+fn list(dir: &Path) -> io::Result<Entries> {
     let mut found = Entries::new();
-    let mut folders = vec![PathBuf::new()];
-    while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(dir.join(&folder))? {
+    let mut directories = vec![PathBuf::new()];
+    while let Some(directory) = directories.pop() {
+        for entry in fs::read_dir(dir.join(&directory))? {
             let name = entry?.file_name();
-            if folder.as_os_str().is_empty() && name.to_string_lossy().starts_with("..") {
+            if directory.as_os_str().is_empty() && name.to_string_lossy().starts_with("..") {
                 continue;
             }
-            let path = folder.join(name);
+            let path = directory.join(name);
             let Some(entry) = at(&dir.join(&path))? else {
                 continue;
             };
-            if entry == Entry::Own(Shape::Folder) {
-                folders.push(path.clone());
+            if entry == Entry::Own(MountPointType::Directory) {
+                directories.push(path.clone());
             }
             found.insert(path, entry);
         }
@@ -178,8 +181,8 @@ fn look(dir: &Path) -> io::Result<Entries> {
 fn at(path: &Path) -> io::Result<Option<Entry>> {
     match path.symlink_metadata() {
         Ok(meta) if meta.is_symlink() => Ok(Some(Entry::Link(fs::read_link(path)?))),
-        Ok(meta) if meta.is_dir() => Ok(Some(Entry::Own(Shape::Folder))),
-        Ok(_) => Ok(Some(Entry::Own(Shape::File))),
+        Ok(meta) if meta.is_dir() => Ok(Some(Entry::Own(MountPointType::Directory))),
+        Ok(_) => Ok(Some(Entry::Own(MountPointType::File))),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error),
     }
@@ -218,19 +221,19 @@ mod tests {
         ];
         for (name, files, points, expected) in cases {
             let files = files.split_whitespace().map(Path::new);
-            let points = points.split_whitespace().map(|path| Point {
+            let points = points.split_whitespace().map(|path| MountPoint {
                 path: Path::new(path.trim_end_matches('/')),
                 shape: match path.ends_with('/') {
-                    true => Shape::Folder,
-                    false => Shape::File,
+                    true => MountPointType::Directory,
+                    false => MountPointType::File,
                 },
             });
             let shown = layout(files, points).into_iter().map(|(path, entry)| {
                 let path = path.display();
                 match entry {
                     Entry::Link(target) => format!("{path}>{}", target.display()),
-                    Entry::Own(Shape::Folder) => format!("{path}/"),
-                    Entry::Own(Shape::File) => path.to_string(),
+                    Entry::Own(MountPointType::Directory) => format!("{path}/"),
+                    Entry::Own(MountPointType::File) => path.to_string(),
                 }
             });
             assert_eq!(shown.collect::<Vec<_>>().join(" "), expected, "{name}");

@@ -15,7 +15,7 @@ use super::{VolumeError, Volumes};
 use crate::pod::DesiredPod;
 
 /// The directories and files that Docker adds to every container if the image lacks them.
-const ADDED_FOLDERS: [&str; 6] = ["dev", "dev/pts", "dev/shm", "etc", "proc", "sys"];
+const ADDED_DIRECTORIES: [&str; 6] = ["dev", "dev/pts", "dev/shm", "etc", "proc", "sys"];
 const ADDED_FILES: [&str; 6] = [
     ".dockerenv",
     "dev/console",
@@ -78,7 +78,7 @@ fn is_of_image(entry: &Entry<'_, impl Read>) -> io::Result<bool> {
     let is_device = kind.is_character_special() || kind.is_block_special() || kind.is_fifo();
     let is_added = if kind.is_dir() {
         // If one of these has content from the image, unpacking that content creates it anyway.
-        is_one_of(&ADDED_FOLDERS)
+        is_one_of(&ADDED_DIRECTORIES)
     } else {
         entry.size() == 0 && is_one_of(&ADDED_FILES)
     };

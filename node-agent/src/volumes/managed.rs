@@ -10,15 +10,15 @@ use skiff_api::Millis;
 use skiff_api::volume::FOLDER;
 
 use super::{archive, remove_all};
-use crate::runtime::MountSpace;
+use crate::runtime::MountNamespace;
 
 /// The managed volumes of a node. Callers must validate volume names.
 #[derive(Clone, Debug)]
-pub struct Managed {
+pub struct ManagedVolumes {
     root: PathBuf,
 }
 
-impl Managed {
+impl ManagedVolumes {
     pub(super) fn new(data_dir: &Path) -> Self {
         Self {
             root: data_dir.join(FOLDER),
@@ -45,7 +45,7 @@ impl Managed {
 
     /// Creates an empty volume unless it exists.
     pub(super) fn create(&self, name: &str) -> io::Result<()> {
-        match self.make(&self.dir(name)) {
+        match self.create_dir(&self.dir(name)) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
             made => made,
         }
@@ -53,7 +53,7 @@ impl Managed {
 
     /// Creates a world-writable volume directory, so that containers can run as any user. Its private parent keeps the
     /// host's users out.
-    fn make(&self, dir: &Path) -> io::Result<()> {
+    fn create_dir(&self, dir: &Path) -> io::Result<()> {
         DirBuilder::new()
             .recursive(true)
             .mode(0o700)
@@ -85,7 +85,7 @@ impl Managed {
         if dir.try_exists()? {
             return Err(io::ErrorKind::AlreadyExists.into());
         }
-        self.make(&draft)?;
+        self.create_dir(&draft)?;
         let root = File::open(&self.root)?;
         let taken = archive::unpack(from, &draft)
             .or_else(|error| fs::remove_dir_all(&draft).and(Err(error)))?;
@@ -96,7 +96,7 @@ impl Managed {
     }
 
     /// Removes a volume, without deleting the data of anything mounted inside it.
-    pub(crate) fn remove(&self, name: &str, space: &MountSpace) -> io::Result<()> {
+    pub(crate) fn remove(&self, name: &str, space: &MountNamespace) -> io::Result<()> {
         let draft = self.draft(name);
         remove_all(&draft, space)?;
         match fs::rename(self.dir(name), &draft) {

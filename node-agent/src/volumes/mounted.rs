@@ -26,8 +26,8 @@ pub(super) const OPTIONS: [(&str, MountFlags); 6] = [
 
 /// An entry of the mount table.
 #[derive(Debug, PartialEq, Eq)]
-struct Mounted {
-    place: PathBuf,
+struct MountEntry {
+    mount_point: PathBuf,
     options: MountFlags,
 }
 
@@ -38,7 +38,7 @@ pub(super) fn clear(dir: &Path) -> io::Result<()> {
         found => found?,
     };
     for mounted in below(&fs::read(TABLE)?, &dir).iter().rev() {
-        detach(&mounted.place)?;
+        detach(&mounted.mount_point)?;
     }
     Ok(())
 }
@@ -52,8 +52,12 @@ pub(super) fn detach(path: &Path) -> io::Result<()> {
 }
 
 /// Makes a mount and all mounts under it read-only.
-pub(super) fn make_read_only(place: &Path) -> io::Result<()> {
-    for Mounted { place, options } in below(&fs::read(TABLE)?, place) {
+pub(super) fn make_read_only(mount_point: &Path) -> io::Result<()> {
+    for MountEntry {
+        mount_point: place,
+        options,
+    } in below(&fs::read(TABLE)?, mount_point)
+    {
         let flags = options | MountFlags::BIND | MountFlags::RDONLY;
         mount_remount(&place, flags, "")?;
     }
@@ -61,23 +65,23 @@ pub(super) fn make_read_only(place: &Path) -> io::Result<()> {
 }
 
 /// The mounts at or under a directory, outermost first.
-fn below(table: &[u8], dir: &Path) -> Vec<Mounted> {
+fn below(table: &[u8], dir: &Path) -> Vec<MountEntry> {
     let lines = table.split(|byte| *byte == b'\n');
     let all = lines.filter_map(|line| {
         let mut fields = line.split(|byte| *byte == b' ').skip(4);
-        let (place, options) = (fields.next()?, fields.next()?);
+        let (mount_point, options) = (fields.next()?, fields.next()?);
         let has = |name: &str| {
             options
                 .split(|byte| *byte == b',')
                 .any(|one| one == name.as_bytes())
         };
         let found = OPTIONS.iter().filter(|(name, _)| has(name));
-        Some(Mounted {
-            place: unescape(place).into(),
+        Some(MountEntry {
+            mount_point: unescape(mount_point).into(),
             options: found.map(|(_, flag)| *flag).collect(),
         })
     });
-    all.filter(|mounted| mounted.place.starts_with(dir))
+    all.filter(|mounted| mounted.mount_point.starts_with(dir))
         .collect()
 }
 
@@ -112,8 +116,8 @@ mod tests {
             40 22 0:5 / /d/u/a\\040b rw,nosuid,relatime shared:1 - tmpfs tmpfs rw\n\
             41 40 8:1 /x /d/u/a\\040b/in rw - ext4 /dev/sda1 rw\n\
             42 22 8:1 / /d/uu rw - ext4 /dev/sda1 rw\n";
-        let mounted = |place: &str, options| Mounted {
-            place: place.into(),
+        let mounted = |mount_point: &str, options| MountEntry {
+            mount_point: mount_point.into(),
             options,
         };
         let expected = [

@@ -8,22 +8,22 @@ use std::path::{Path, PathBuf};
 use skiff_api::k8s_openapi::api::core::v1::{Container, Volume, VolumeMount};
 
 use super::atomic::{self, DATA};
-use super::below::{self, Missing};
-use super::entries::{Point, Shape};
-use super::{Stage, VolumeError, Volumes, content, make_file};
+use super::below::{self, IfMissing};
+use super::entries::{MountPoint, MountPointType};
+use super::{StagingDir, VolumeError, Volumes, content, create_message_file};
 use crate::env;
 use crate::pod::DesiredPod;
-use crate::runtime::{Mount, MountSpace, Propagation};
+use crate::runtime::{Mount, MountNamespace, Propagation};
 
 /// The default `terminationMessagePath`.
 const MESSAGE: &str = "/dev/termination-log";
 
 /// The files that the agent or Docker mounts into every container.
-const GIVEN: [&str; 3] = ["/etc/hostname", "/etc/hosts", "/etc/resolv.conf"];
+const STANDARD_FILES: [&str; 3] = ["/etc/hostname", "/etc/hosts", "/etc/resolv.conf"];
 
 /// A container that is about to start, with the inputs for its mounts.
 #[derive(Clone, Copy, Debug)]
-pub struct Start<'a> {
+pub struct ContainerStart<'a> {
     /// The container's pod.
     pub pod: &'a DesiredPod,
     /// The container's spec.
@@ -35,7 +35,7 @@ pub struct Start<'a> {
     /// Files to mount unless the container has its own mount at the same path.
     pub files: &'a [Mount],
     /// The mount namespace in which Docker resolves paths.
-    pub space: &'a MountSpace,
+    pub space: &'a MountNamespace,
 }
 
 /// The mounts of a container.
@@ -45,19 +45,19 @@ pub struct Mounts {
     pub list: Vec<Mount>,
     /// The temporary mounts behind any `subPath` or recursively read-only entries. Drop this once the container has
     /// started.
-    pub stage: Option<Stage>,
+    pub stage: Option<StagingDir>,
 }
 
 /// A mount, with the information needed to handle nested mounts.
-struct Found {
+struct ResolvedMount {
     mount: Mount,
-    shape: Shape,
+    shape: MountPointType,
     /// Set for volumes of generated files. They are read-only, so only the agent can create mount points in them.
-    room: Option<Room>,
+    parent: Option<MountPointParent>,
 }
 
 /// Where to create the mount points for mounts nested inside another mount.
-struct Room {
+struct MountPointParent {
     /// The volume's directory.
     volume: PathBuf,
     /// The mounted `subPath`; empty for the whole volume.
@@ -69,7 +69,7 @@ impl Volumes {
     ///
     /// # Errors
     /// [`VolumeError`] for the first mount that cannot be resolved.
-    pub fn mounts(&self, start: &Start<'_>) -> Result<Mounts, VolumeError> {
+    pub fn mounts(&self, start: &ContainerStart<'_>) -> Result<Mounts, VolumeError> {
         let mut stage = None;
         let mut found = Vec::new();
         for mount in start.container.volume_mounts.iter().flatten() {
@@ -78,14 +78,18 @@ impl Volumes {
         let files = start.files.iter().cloned().chain([self.message(start)?]);
         for mount in files {
             if found.iter().all(|other| other.mount.target != mount.target) {
-                let (shape, room) = (Shape::File, None);
-                found.push(Found { mount, shape, room });
+                let (shape, parent) = (MountPointType::File, None);
+                found.push(ResolvedMount {
+                    mount,
+                    shape,
+                    parent,
+                });
             }
         }
-        for (room, point) in points(&found) {
-            let made = atomic::make_point(&room.volume, &room.below, point);
+        for (parent, point) in points(&found) {
+            let made = atomic::create_mount_point(&parent.volume, &parent.below, point);
             made.map_err(|source| VolumeError::Disk {
-                volume: room
+                volume: parent
                     .volume
                     .file_name()
                     .unwrap_or_default()
@@ -100,9 +104,9 @@ impl Volumes {
         Ok(Mounts { list, stage })
     }
 
-    fn message(&self, start: &Start<'_>) -> Result<Mount, VolumeError> {
+    fn message(&self, start: &ContainerStart<'_>) -> Result<Mount, VolumeError> {
         let source = self.message_file(&start.pod.pod.uid, &start.container.name, start.attempt);
-        make_file(&source).map_err(|error| VolumeError::Disk {
+        create_message_file(&source).map_err(|error| VolumeError::Disk {
             volume: "termination message".into(),
             step: "create",
             path: source.clone(),
@@ -115,10 +119,10 @@ impl Volumes {
 
     fn find(
         &self,
-        start: &Start<'_>,
+        start: &ContainerStart<'_>,
         mount: &VolumeMount,
-        stage: &mut Option<Stage>,
-    ) -> Result<Found, VolumeError> {
+        stage: &mut Option<StagingDir>,
+    ) -> Result<ResolvedMount, VolumeError> {
         let spec = start.pod.spec();
         let mut volumes = spec.volumes.iter().flatten();
         let volume = volumes.find(|volume| volume.name == mount.name);
@@ -145,22 +149,26 @@ impl Volumes {
                 );
             }
         };
-        make_token_dir(volume, &dir)?;
+        create_token_dir(volume, &dir)?;
         let below = sub_path(mount, start.env)?;
         let propagation = propagation(mount, &below)?;
         let (source, shape) = if below.is_empty() {
             // If the agent cannot stat the path, assume that it is a directory.
             let is_file = fs::metadata(&dir).is_ok_and(|meta| !meta.is_dir());
-            let shape = if is_file { Shape::File } else { Shape::Folder };
+            let shape = if is_file {
+                MountPointType::File
+            } else {
+                MountPointType::Directory
+            };
             let source = match mount.recursive_read_only.as_deref() {
                 None | Some("Disabled") => dir.clone(),
-                Some(_) => show_read_only(start, (volume, &dir), stage)?,
+                Some(_) => stage_read_only(start, (volume, &dir), stage)?,
             };
             (source, shape)
         } else {
-            show(start, (volume, &dir), &below, stage)?
+            stage_sub_path(start, (volume, &dir), &below, stage)?
         };
-        let room = holds_files.then(|| Room {
+        let parent = holds_files.then(|| MountPointParent {
             volume: dir,
             below: below.into(),
         });
@@ -169,13 +177,17 @@ impl Volumes {
             propagation,
             ..Mount::new(source, absolute(&mount.mount_path))
         };
-        Ok(Found { mount, shape, room })
+        Ok(ResolvedMount {
+            mount,
+            shape,
+            parent,
+        })
     }
 }
 
 /// Creates the token volume's directory. A pod started by an older agent lacks it, and gets its token at the next
 /// refresh.
-fn make_token_dir(volume: &Volume, dir: &Path) -> Result<(), VolumeError> {
+fn create_token_dir(volume: &Volume, dir: &Path) -> Result<(), VolumeError> {
     if volume.name != crate::account::VOLUME {
         return Ok(());
     }
@@ -183,26 +195,34 @@ fn make_token_dir(volume: &Volume, dir: &Path) -> Result<(), VolumeError> {
 }
 
 /// The mount of a Docker driver volume. Docker can only mount it whole, so other options are rejected.
-fn of_driver(start: &Start<'_>, asked: &VolumeMount, mount: Mount) -> Result<Found, VolumeError> {
+fn of_driver(
+    start: &ContainerStart<'_>,
+    asked: &VolumeMount,
+    mount: Mount,
+) -> Result<ResolvedMount, VolumeError> {
     let is_plain = sub_path(asked, start.env)?.is_empty()
         && propagation(asked, "")? == Propagation::None
         && asked.recursive_read_only.as_deref() != Some("Enabled");
-    let (shape, room, volume) = (Shape::Folder, None, asked.name.clone());
+    let (shape, parent, volume) = (MountPointType::Directory, None, asked.name.clone());
     is_plain
-        .then_some(Found { mount, shape, room })
+        .then_some(ResolvedMount {
+            mount,
+            shape,
+            parent,
+        })
         .ok_or(VolumeError::Driver { volume })
 }
 
 /// Resolves a `subPath` now and bind-mounts it in the staging directory. Returns the path to give to Docker.
-fn show(
-    start: &Start<'_>,
+fn stage_sub_path(
+    start: &ContainerStart<'_>,
     (volume, dir): (&Volume, &Path),
     path: &str,
-    stage: &mut Option<Stage>,
-) -> Result<(PathBuf, Shape), VolumeError> {
+    stage: &mut Option<StagingDir>,
+) -> Result<(PathBuf, MountPointType), VolumeError> {
     let failed = |source| {
         let volume = volume.name.clone();
-        if below::leads_out(&source) {
+        if below::is_escape(&source) {
             let path = path.to_owned();
             return VolumeError::Outside { volume, path };
         }
@@ -221,21 +241,23 @@ fn show(
     };
     let is_whole = holds_files && !content::is_optional(volume);
     let missing = if is_whole || volume.image.is_some() {
-        Missing::Refuse
+        IfMissing::Fail
     } else {
-        Missing::Make
+        IfMissing::Create
     };
     let stage = opened(stage, start).map_err(failed)?;
-    stage.show(&root, Path::new(path), missing).map_err(failed)
+    stage
+        .add_sub_path(&root, Path::new(path), missing)
+        .map_err(failed)
 }
 
 /// Bind-mounts a volume in the staging directory, recursively read-only. Returns the path to give to Docker.
-fn show_read_only(
-    start: &Start<'_>,
+fn stage_read_only(
+    start: &ContainerStart<'_>,
     (volume, dir): (&Volume, &Path),
-    stage: &mut Option<Stage>,
+    stage: &mut Option<StagingDir>,
 ) -> Result<PathBuf, VolumeError> {
-    let shown = opened(stage, start).and_then(|stage| stage.show_read_only(dir));
+    let shown = opened(stage, start).and_then(|stage| stage.add_read_only(dir));
     shown.map_err(|source| VolumeError::Disk {
         volume: volume.name.clone(),
         step: "mount read-only",
@@ -245,10 +267,13 @@ fn show_read_only(
 }
 
 /// The staging directory for this start. Created on first use, since few containers need one.
-fn opened<'s>(stage: &'s mut Option<Stage>, start: &Start<'_>) -> io::Result<&'s mut Stage> {
+fn opened<'s>(
+    stage: &'s mut Option<StagingDir>,
+    start: &ContainerStart<'_>,
+) -> io::Result<&'s mut StagingDir> {
     match stage {
         Some(stage) => Ok(stage),
-        none => Ok(none.insert(Stage::new(start)?)),
+        none => Ok(none.insert(StagingDir::new(start)?)),
     }
 }
 
@@ -299,11 +324,11 @@ pub(crate) fn absolute(path: &str) -> String {
 }
 
 /// The mount points to create: one for each mount whose closest enclosing mount is a volume of generated files.
-fn points(found: &[Found]) -> Vec<(&Room, Point<'_>)> {
+fn points(found: &[ResolvedMount]) -> Vec<(&MountPointParent, MountPoint<'_>)> {
     let all = found
         .iter()
         .map(|one| (Path::new(&one.mount.target), one.shape));
-    let all = all.chain(GIVEN.map(|path| (Path::new(path), Shape::File)));
+    let all = all.chain(STANDARD_FILES.map(|path| (Path::new(path), MountPointType::File)));
     all.filter_map(|(target, shape)| {
         let around = found.iter().filter_map(|outer| {
             let path = target.strip_prefix(&outer.mount.target).ok()?;
@@ -312,8 +337,8 @@ fn points(found: &[Found]) -> Vec<(&Room, Point<'_>)> {
         let (path, outer) = around.min_by_key(|(path, _)| path.as_os_str().len())?;
         // Names starting with `..` are reserved for the volume's version directories.
         let is_free = !path.to_string_lossy().starts_with("..");
-        let room = outer.room.as_ref().filter(|_| is_free)?;
-        Some((room, Point { path, shape }))
+        let parent = outer.parent.as_ref().filter(|_| is_free)?;
+        Some((parent, MountPoint { path, shape }))
     })
     .collect()
 }
@@ -344,27 +369,31 @@ mod tests {
             ("in the place of a version", ":/a /a/..data", ""),
         ];
         for (name, mounts, expected) in cases {
-            let found: Vec<Found> = mounts.split(' ').map(found).collect();
-            let shown = points(&found).into_iter().map(|(room, point)| {
-                let slash = if point.shape == Shape::Folder {
+            let found: Vec<ResolvedMount> = mounts.split(' ').map(found).collect();
+            let shown = points(&found).into_iter().map(|(parent, point)| {
+                let slash = if point.shape == MountPointType::Directory {
                     "/"
                 } else {
                     ""
                 };
-                let (path, volume) = (point.path.display(), room.volume.display());
+                let (path, volume) = (point.path.display(), parent.volume.display());
                 format!("{path}{slash} in {volume}")
             });
             assert_eq!(shown.collect::<Vec<_>>().join(", "), expected, "{name}");
         }
     }
 
-    fn found(mount: &str) -> Found {
+    fn found(mount: &str) -> ResolvedMount {
         let target = mount.trim_start_matches(':');
         let is_file = target.ends_with('x');
-        Found {
+        ResolvedMount {
             mount: Mount::new(PathBuf::new(), target),
-            shape: if is_file { Shape::File } else { Shape::Folder },
-            room: mount.starts_with(':').then(|| Room {
+            shape: if is_file {
+                MountPointType::File
+            } else {
+                MountPointType::Directory
+            },
+            parent: mount.starts_with(':').then(|| MountPointParent {
                 volume: target.into(),
                 below: PathBuf::new(),
             }),

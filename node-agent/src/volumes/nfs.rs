@@ -10,9 +10,9 @@ use rustix::io::Errno;
 use rustix::mount::{MountFlags, mount};
 use serde::{Deserialize, Serialize};
 
-use super::empty_dir::make_own;
+use super::empty_dir::create_private_dir;
 use super::mounted::OPTIONS;
-use crate::runtime::MountSpace;
+use crate::runtime::MountNamespace;
 
 /// A directory exported by an NFS server.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -24,7 +24,12 @@ pub(super) struct Export {
 
 impl Export {
     /// Mounts the export at `dir`, unless it is already mounted.
-    pub(super) fn mount(&self, dir: &Path, read_only: bool, space: &MountSpace) -> io::Result<()> {
+    pub(super) fn mount(
+        &self,
+        dir: &Path,
+        read_only: bool,
+        space: &MountNamespace,
+    ) -> io::Result<()> {
         let address = (self.server.trim_matches(['[', ']']), 0)
             .to_socket_addrs()?
             .next();
@@ -35,7 +40,7 @@ impl Export {
         }
         let (parent, data) = (dir.parent().unwrap_or(dir), CString::new(data)?);
         space.enter(|| {
-            make_own(parent)?;
+            create_private_dir(parent)?;
             fs::create_dir_all(dir)?;
             if fs::metadata(dir)?.dev() != fs::metadata(parent)?.dev() {
                 return Ok(());

@@ -17,33 +17,33 @@ use rustix::mount::{
     move_mount, open_tree,
 };
 
-use super::Start;
-use super::below::{self, Missing};
-use super::entries::Shape;
+use super::ContainerStart;
+use super::below::{self, IfMissing};
+use super::entries::MountPointType;
 use super::mounted::{detach, make_read_only};
-use crate::runtime::MountSpace;
+use crate::runtime::MountNamespace;
 
 /// The parent of the staging directories. Outside the data directory, because deleting that recursively would also
 /// delete the mounted data.
-pub(super) const PLACE: &str = "/run";
+pub(super) const STAGING_ROOT: &str = "/run";
 
 /// A staging directory with bind mounts for Docker. Dropping it unmounts them; the containers' own mounts are
 /// unaffected.
 #[derive(Debug)]
-pub struct Stage {
+pub struct StagingDir {
     dir: PathBuf,
-    space: MountSpace,
-    shown: usize,
+    space: MountNamespace,
+    count: usize,
 }
 
-impl Stage {
+impl StagingDir {
     /// Creates the staging directory for one container start.
     ///
     /// # Errors
     /// A system call failed. The agent needs permission to mount.
-    pub(super) fn new(start: &Start<'_>) -> io::Result<Self> {
+    pub(super) fn new(start: &ContainerStart<'_>) -> io::Result<Self> {
         let (prefix, name) = (prefix(&start.pod.pod.uid), &start.container.name);
-        let dir = Path::new(PLACE).join(format!("{prefix}{name}-{}", start.attempt));
+        let dir = Path::new(STAGING_ROOT).join(format!("{prefix}{name}-{}", start.attempt));
         let space = start.space.clone();
         space.enter(|| {
             // Remove any leftover from an agent that was killed.
@@ -53,48 +53,52 @@ impl Stage {
             let options = Some(c"size=64k,mode=0700");
             Ok(mount("tmpfs", &dir, "tmpfs", flags, options)?)
         })?;
-        let shown = 0;
-        Ok(Self { dir, space, shown })
+        let count = 0;
+        Ok(Self { dir, space, count })
     }
 
     /// Stages a path inside a volume. Returns the staged path and its file type.
     ///
     /// # Errors
     /// [`below::open`] or the mount failed.
-    pub(super) fn show(
+    pub(super) fn add_sub_path(
         &mut self,
         volume: &Path,
         path: &Path,
-        missing: Missing,
-    ) -> io::Result<(PathBuf, Shape)> {
-        let place = self.dir.join(self.shown.to_string());
-        self.shown += 1;
+        missing: IfMissing,
+    ) -> io::Result<(PathBuf, MountPointType)> {
+        let mount_point = self.dir.join(self.count.to_string());
+        self.count += 1;
         let shape = self.space.enter(|| {
             let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
             let volume = rustix::fs::open(volume, flags, Mode::empty())?;
-            attach(&below::open(volume, path, missing)?, &place, Inner::Hidden)
+            attach(
+                &below::open(volume, path, missing)?,
+                &mount_point,
+                NestedMounts::Hidden,
+            )
         })?;
-        Ok((place, shape))
+        Ok((mount_point, shape))
     }
 
     /// Stages a whole volume, including its nested mounts, as read-only.
     ///
     /// # Errors
     /// The volume does not exist, or the mount failed.
-    pub(super) fn show_read_only(&mut self, volume: &Path) -> io::Result<PathBuf> {
-        let place = self.dir.join(self.shown.to_string());
-        self.shown += 1;
+    pub(super) fn add_read_only(&mut self, volume: &Path) -> io::Result<PathBuf> {
+        let mount_point = self.dir.join(self.count.to_string());
+        self.count += 1;
         self.space.enter(|| {
             let flags = OFlags::PATH | OFlags::CLOEXEC;
             let volume = rustix::fs::open(volume, flags, Mode::empty())?;
-            attach(&volume, &place, Inner::Shown)?;
-            make_read_only(&place)
+            attach(&volume, &mount_point, NestedMounts::Shown)?;
+            make_read_only(&mount_point)
         })?;
-        Ok(place)
+        Ok(mount_point)
     }
 }
 
-impl Drop for Stage {
+impl Drop for StagingDir {
     fn drop(&mut self) {
         if let Err(error) = self.space.enter(|| clear(&self.dir)) {
             tracing::warn!(dir = %self.dir.display(), %error, "cannot remove a mount staging directory");
@@ -103,10 +107,10 @@ impl Drop for Stage {
 }
 
 /// Removes a pod's staging directories that a killed agent left behind.
-pub(super) fn clear_all(uid: &str, space: &MountSpace) -> io::Result<()> {
+pub(super) fn clear_all(uid: &str, space: &MountNamespace) -> io::Result<()> {
     let prefix = prefix(uid);
     space.enter(|| {
-        for entry in fs::read_dir(PLACE)? {
+        for entry in fs::read_dir(STAGING_ROOT)? {
             let entry = entry?;
             if entry.file_name().to_string_lossy().starts_with(&prefix) {
                 clear(&entry.path())?;
@@ -122,37 +126,37 @@ fn prefix(uid: &str) -> String {
 
 /// Whether a bind mount includes the mounts nested inside its source.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Inner {
+enum NestedMounts {
     Hidden,
     Shown,
 }
 
-fn attach(opened: &OwnedFd, place: &Path, inner: Inner) -> io::Result<Shape> {
+fn attach(opened: &OwnedFd, mount_point: &Path, inner: NestedMounts) -> io::Result<MountPointType> {
     let mut flags = OpenTreeFlags::OPEN_TREE_CLONE
         | OpenTreeFlags::OPEN_TREE_CLOEXEC
         | OpenTreeFlags::AT_EMPTY_PATH;
-    flags.set(OpenTreeFlags::AT_RECURSIVE, inner == Inner::Shown);
+    flags.set(OpenTreeFlags::AT_RECURSIVE, inner == NestedMounts::Shown);
     let tree = open_tree(opened, "", flags)?;
-    let is_folder = FileType::from_raw_mode(fstat(opened)?.st_mode) == FileType::Directory;
-    let shape = if is_folder {
-        Shape::Folder
+    let is_dir = FileType::from_raw_mode(fstat(opened)?.st_mode) == FileType::Directory;
+    let shape = if is_dir {
+        MountPointType::Directory
     } else {
-        Shape::File
+        MountPointType::File
     };
     match shape {
-        Shape::Folder => fs::create_dir(place)?,
-        Shape::File => File::create_new(place).map(drop)?,
+        MountPointType::Directory => fs::create_dir(mount_point)?,
+        MountPointType::File => File::create_new(mount_point).map(drop)?,
     }
     move_mount(
         tree,
         "",
         CWD,
-        place,
+        mount_point,
         MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH,
     )?;
     // Make the mount private, so that mounts and unmounts here do not propagate to the volume.
     mount_change(
-        place,
+        mount_point,
         MountPropagationFlags::PRIVATE | MountPropagationFlags::REC,
     )?;
     Ok(shape)
@@ -165,12 +169,12 @@ fn clear(dir: &Path) -> io::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         entries => {
             for entry in entries? {
-                let place = entry?.path();
-                match mount_change(&place, MountPropagationFlags::PRIVATE) {
+                let mount_point = entry?.path();
+                match mount_change(&mount_point, MountPropagationFlags::PRIVATE) {
                     Err(Errno::INVAL) => {}
                     done => done?,
                 }
-                detach(&place)?;
+                detach(&mount_point)?;
             }
         }
     }

@@ -34,8 +34,15 @@ fn refs(map: Value) -> Refs {
 }
 
 fn prepare(volumes: &Volumes, pod: &DesiredPod, refs: &Refs) -> Result<(), VolumeError> {
-    let (place, space) = (&Place::default(), &MountSpace::own());
-    volumes.prepare(pod, &Given { refs, place, space })
+    let (place, space) = (&NodeContext::default(), &MountNamespace::own());
+    volumes.prepare(
+        pod,
+        &VolumeInputs {
+            refs,
+            node: place,
+            space,
+        },
+    )
 }
 
 /// The files of a volume, as `name=content`.
@@ -207,13 +214,13 @@ fn what_cannot_be_made_says_why() {
 
 fn start(volumes: &Volumes, pod: &DesiredPod, container: Value) -> Result<Mounts, VolumeError> {
     let container = serde_json::from_value(container).expect("a container");
-    volumes.mounts(&Start {
+    volumes.mounts(&ContainerStart {
         pod,
         container: &container,
         attempt: 0,
         env: &[("UP".into(), "../x".into())],
         files: &[],
-        space: &MountSpace::own(),
+        space: &MountNamespace::own(),
     })
 }
 
@@ -298,7 +305,7 @@ fn mounts_lead_to_their_volumes() {
         list: mounts,
         stage,
     } = start(&volumes, &pod, container).expect("mounts");
-    let space = MountSpace::own();
+    let space = MountNamespace::own();
     assert!(stage.is_none(), "whole volumes are found where they are");
     let shown: Vec<String> = mounts
         .iter()

@@ -13,7 +13,7 @@ use rustix::io::Errno;
 /// Maximum directory depth. Each level holds two file descriptors.
 const DEPTH_MAX: usize = 200;
 /// The mode bits that `fsGroup` adds to a directory.
-const SHARED_FOLDER: u32 = 0o2770;
+const SHARED_DIRECTORY: u32 = 0o2770;
 /// The mode bits that `fsGroup` adds to a file.
 const SHARED_FILE: u32 = 0o660;
 
@@ -75,7 +75,7 @@ impl Entry {
 /// Whether [`share`] has completed on a volume, judging by its root directory.
 pub(super) fn is_shared(dir: &Path, group: u32) -> io::Result<bool> {
     let meta = fs::metadata(dir)?;
-    Ok(meta.gid() == group && meta.mode() & SHARED_FOLDER == SHARED_FOLDER)
+    Ok(meta.gid() == group && meta.mode() & SHARED_DIRECTORY == SHARED_DIRECTORY)
 }
 
 /// Gives a group read and write access to a volume (`fsGroup`). The root is changed last, so that it marks the work as
@@ -83,7 +83,7 @@ pub(super) fn is_shared(dir: &Path, group: u32) -> io::Result<bool> {
 pub(super) fn share(dir: &Path, group: u32) -> io::Result<()> {
     let mut change = |entry: &Entry| {
         let mode = match &entry.meta {
-            meta if meta.is_dir() => meta.mode() | SHARED_FOLDER,
+            meta if meta.is_dir() => meta.mode() | SHARED_DIRECTORY,
             // Clear setgid, so that an executable does not gain the new group's privileges.
             meta if meta.is_file() => (meta.mode() | SHARED_FILE) & !0o2000,
             _ => return Ok(()),

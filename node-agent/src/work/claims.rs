@@ -9,17 +9,17 @@ use skiff_api::k8s_openapi::api::core::v1::Volume;
 use skiff_api::{Key, Kind, Labels, volume};
 use tokio::time::{Instant, sleep};
 
-use super::{Stopped, Tools, on_disk};
+use super::{ActionError, PodServices, on_disk};
 use crate::chain::Chain;
-use crate::events::Tone;
+use crate::events::EventType;
 use crate::memory::FailureKind;
 use crate::pod::DesiredPod;
-use crate::volumes::{Claimed, claim_name};
+use crate::volumes::{ResolvedVolume, claim_name};
 
 /// How long to wait for a claim before reporting an error. A new claim is bound shortly after its pod is scheduled.
 const BINDING_WAIT: Duration = Duration::from_secs(3);
 /// Interval between checks during that wait.
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 fn has_fs_group(pod: &DesiredPod) -> bool {
     let spec = pod.spec();
@@ -28,8 +28,8 @@ fn has_fs_group(pod: &DesiredPod) -> bool {
         .is_some_and(|context| context.fs_group.is_some())
 }
 
-impl Tools {
-    pub(super) async fn attach_claims(&self, pod: &Arc<DesiredPod>) -> Result<(), Stopped> {
+impl PodServices {
+    pub(super) async fn attach_claims(&self, pod: &Arc<DesiredPod>) -> Result<(), ActionError> {
         for volume in pod.spec().volumes.iter().flatten() {
             if volume.nfs.is_none() && claim_name(pod, volume).is_none() {
                 continue;
@@ -46,23 +46,31 @@ impl Tools {
                     volume.name
                 );
                 self.events
-                    .pod(&pod.pod, Tone::Warning, "FSGroupNotApplied", message);
+                    .pod(&pod.pod, EventType::Warning, "FSGroupNotApplied", message);
             }
-            let space = self.runtime.mount_space().await.map_err(Stopped::Runtime)?;
+            let space = self
+                .runtime
+                .mount_space()
+                .await
+                .map_err(ActionError::Runtime)?;
             let (volumes, of, one) = owned();
             on_disk(move || volumes.attach(&of, &one, &claimed, &space)).await?;
         }
         Ok(())
     }
 
-    async fn await_claim(&self, pod: &DesiredPod, volume: &Volume) -> Result<Claimed, Stopped> {
+    async fn await_claim(
+        &self,
+        pod: &DesiredPod,
+        volume: &Volume,
+    ) -> Result<ResolvedVolume, ActionError> {
         let until = Instant::now() + BINDING_WAIT;
         loop {
-            match self.follow_claim(pod, volume).await {
+            match self.resolve_claim(pod, volume).await {
                 Ok(claimed) => return Ok(claimed),
-                Err(_) if Instant::now() < until => sleep(LOOK).await,
+                Err(_) if Instant::now() < until => sleep(POLL_INTERVAL).await,
                 Err(why) => {
-                    return Err(Stopped::Failed(
+                    return Err(ActionError::Failed(
                         FailureKind::Volume,
                         format!("volume {:?}: {why}", volume.name),
                     ));
@@ -71,7 +79,11 @@ impl Tools {
         }
     }
 
-    async fn follow_claim(&self, pod: &DesiredPod, wire: &Volume) -> Result<Claimed, String> {
+    async fn resolve_claim(
+        &self,
+        pod: &DesiredPod,
+        wire: &Volume,
+    ) -> Result<ResolvedVolume, String> {
         let name = claim_name(pod, wire).unwrap_or_default();
         let claim = self
             .object(Key::new(
@@ -96,16 +108,16 @@ impl Tools {
             return Err(unbound());
         }
         let node = self
-            .object(Key::cluster(Kind::Node, &self.place.node))
+            .object(Key::cluster(Kind::Node, &self.node.node))
             .await?;
         let labels = Labels::from_json(node.pointer("/metadata/labels"));
-        if !volume::is_reachable(&found, &self.place.node, &labels) {
+        if !volume::is_reachable(&found, &self.node.node, &labels) {
             return Err(format!(
                 "the data of claim {name:?} is on {}",
                 volume::node(&found).unwrap_or("other nodes")
             ));
         }
-        Claimed::read(wire, &found)
+        ResolvedVolume::read(wire, &found)
             .ok_or_else(|| format!("this node cannot mount volume {}", json::name(&found)))
     }
 

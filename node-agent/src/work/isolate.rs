@@ -2,26 +2,26 @@
 
 use std::net::IpAddr;
 
-use super::{Stopped, Work};
-use crate::events::Tone;
+use super::{ActionError, PodWorker};
+use crate::events::EventType;
 use crate::pod::DesiredPod;
 use crate::runtime::ContainerState;
 
-impl Work {
+impl PodWorker {
     /// Looks up a new sandbox's IP address and registers it, so that its rules are installed while images are pulled.
     /// If this fails, it is repeated before a container starts.
-    pub(super) async fn show_address(&mut self, pod: &DesiredPod) -> Result<(), Stopped> {
+    pub(super) async fn register_address(&mut self, pod: &DesiredPod) -> Result<(), ActionError> {
         if pod.host_network() {
             return Ok(());
         }
         let found = self.pod_ip(pod).await?;
         match found {
             Some(IpAddr::V4(address)) if self.tools.isolation.selects(pod) => {
-                self.tools.isolation.tell(pod, address);
+                self.tools.isolation.register(pod, address);
             }
             Some(_) | None => {}
         }
-        let newest = self.sight.sandboxes.last_mut();
+        let newest = self.observed.sandboxes.last_mut();
         if let Some(sandbox) = newest.filter(|sandbox| sandbox.running) {
             sandbox.ip = found;
         }
@@ -30,7 +30,7 @@ impl Work {
 
     /// Waits, with a timeout, until the pod's network policies are enforced. Skipped once a container has started in
     /// the sandbox.
-    pub(super) async fn isolate(&mut self, pod: &DesiredPod) -> Result<(), Stopped> {
+    pub(super) async fn isolate(&mut self, pod: &DesiredPod) -> Result<(), ActionError> {
         if pod.host_network() || self.isolated || self.has_begun() {
             return Ok(());
         }
@@ -43,26 +43,29 @@ impl Work {
         let Some(why) = late else { return Ok(()) };
         tracing::warn!(pod = %self.pod, why, "starting a pod before its network policies are in effect");
         let message = format!("started before its network policies are in effect: {why}");
-        self.tools
-            .events
-            .pod(&self.pod, Tone::Warning, "NetworkPolicyNotReady", message);
+        self.tools.events.pod(
+            &self.pod,
+            EventType::Warning,
+            "NetworkPolicyNotReady",
+            message,
+        );
         Ok(())
     }
 
     /// Waits for the pod's rules. Returns the reason if the wait timed out.
-    async fn enforced(&self, pod: &DesiredPod) -> Result<Option<String>, Stopped> {
+    async fn enforced(&self, pod: &DesiredPod) -> Result<Option<String>, ActionError> {
         let Some(IpAddr::V4(address)) = self.pod_ip(pod).await? else {
-            return Err(Stopped::Retry("the pod has no IP address yet".into()));
+            return Err(ActionError::Retry("the pod has no IP address yet".into()));
         };
         let isolation = &self.tools.isolation;
-        isolation.tell(pod, address);
+        isolation.register(pod, address);
         Ok(isolation.enforced(pod, address).await.err())
     }
 
     /// Whether a container was started in the pod's sandbox.
     fn has_begun(&self) -> bool {
-        let sandbox = self.sight.sandbox().map(|sandbox| &sandbox.id);
-        let mut all = self.sight.all();
+        let sandbox = self.observed.sandbox().map(|sandbox| &sandbox.id);
+        let mut all = self.observed.all();
         all.any(|one| Some(&one.sandbox) == sandbox && one.state != ContainerState::Created)
     }
 }

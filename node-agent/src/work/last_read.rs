@@ -16,15 +16,15 @@ pub(super) type Object = Option<Arc<Value>>;
 
 /// The last fetched version of each object that the node's pods reference.
 #[derive(Debug, Default)]
-pub struct LastRead(Mutex<BTreeMap<Key, Object>>);
+pub struct ConfigCache(Mutex<BTreeMap<Key, Object>>);
 
-impl LastRead {
+impl ConfigCache {
     /// Caches and returns the result of a read. Falls back to the cached value if the servers are unreachable or return
     /// a 5xx error.
     ///
     /// # Errors
     /// The read's error, if it is a 4xx or nothing is cached.
-    pub(super) fn learn(
+    pub(super) fn update(
         &self,
         key: Key,
         read: Result<Option<Value>, ClientError>,
@@ -74,17 +74,17 @@ mod tests {
 
     #[test]
     fn what_was_read_last_counts_while_nobody_answers() {
-        let last = LastRead::default();
+        let last = ConfigCache::default();
         let key = || Key::new(Kind::Secret, "shop", "login");
         let refused = |reason| Err(ClientError::Status(Box::new(Status::failure(reason, ""))));
         let away = || refused(Reason::ServiceUnavailable);
-        assert!(last.learn(key(), away()).is_err(), "nothing is known");
+        assert!(last.update(key(), away()).is_err(), "nothing is known");
         let object = json!({"data": {}});
-        last.learn(key(), Ok(Some(object.clone()))).expect("read");
-        let found = last.learn(key(), away()).expect("known");
+        last.update(key(), Ok(Some(object.clone()))).expect("read");
+        let found = last.update(key(), away()).expect("known");
         assert_eq!(found.as_deref(), Some(&object));
-        assert!(last.learn(key(), refused(Reason::Forbidden)).is_err());
+        assert!(last.update(key(), refused(Reason::Forbidden)).is_err());
         last.retain(&Pods::new());
-        assert!(last.learn(key(), away()).is_err(), "forgotten");
+        assert!(last.update(key(), away()).is_err(), "forgotten");
     }
 }

@@ -8,33 +8,33 @@ use std::time::Duration;
 
 use skiff_api::Revision;
 use skiff_network::Catalog;
-use skiff_network::catalog::Leaving;
+use skiff_network::catalog::DrainState;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::Work;
+use super::PodWorker;
 use crate::chain::Chain;
-use crate::plan::{Stop, Why};
+use crate::plan::{Stop, StopReason};
 use crate::runtime::PodRef;
 use crate::servers::Servers;
 
 /// Timeout for the pod's removal from its Services to reach this node. That takes one controller pass and one watch
 /// event.
-const SEEN_MAX: Duration = Duration::from_secs(2);
+const SEEN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Timeout for all nodes and gateways to apply the removal. A slower node is unhealthy and must not delay a rollout.
-const APPLIED_MAX: Duration = Duration::from_secs(3);
+const APPLIED_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long each request waits on the server for the revision to be applied.
-const ASK: Duration = Duration::from_secs(1);
+const LONG_POLL: Duration = Duration::from_secs(1);
 
 /// Retry delay after a failed request.
 const RETRY: Duration = Duration::from_millis(200);
 
-impl Work {
+impl PodWorker {
     /// If the pod is being deleted and backs a Service, waits until it receives no new connections.
-    pub(super) async fn leave(&self, stops: &[Stop]) {
-        let deleted = stops.iter().find(|stop| stop.why == Why::Deleted);
+    pub(super) async fn drain(&self, stops: &[Stop]) {
+        let deleted = stops.iter().find(|stop| stop.why == StopReason::Deleted);
         let (Some(pod), Some(stop)) = (&self.desired, deleted) else {
             return;
         };
@@ -43,11 +43,11 @@ impl Work {
             return;
         }
         let catalog = self.tools.catalog.clone();
-        until_left(catalog, &*self.tools.servers, &self.pod, stop.grace).await;
+        until_drained(catalog, &*self.tools.servers, &self.pod, stop.grace).await;
     }
 }
 
-async fn until_left(
+async fn until_drained(
     catalog: watch::Receiver<Arc<Catalog>>,
     servers: &dyn Servers,
     pod: &PodRef,
@@ -56,11 +56,11 @@ async fn until_left(
     let began = Instant::now();
     // Use at most half of the grace period, and leave the rest to the containers.
     let end = began + grace / 2;
-    let seen = timeout_at(end.min(began + SEEN_MAX), out_of_services(catalog, pod)).await;
+    let seen = timeout_at(end.min(began + SEEN_TIMEOUT), out_of_services(catalog, pod)).await;
     let Ok(Some(revision)) = seen else {
         return;
     };
-    let end = end.min(Instant::now() + APPLIED_MAX);
+    let end = end.min(Instant::now() + APPLIED_TIMEOUT);
     match timeout_at(end, in_effect(servers, revision)).await {
         Ok(()) => {
             tracing::debug!(%pod, waited = ?began.elapsed(), "pod drained; it receives no new connections")
@@ -79,10 +79,10 @@ async fn out_of_services(
     loop {
         let known = Arc::clone(&catalog.borrow_and_update());
         if known.synced {
-            match known.leaving(&pod.namespace, &pod.uid) {
-                Leaving::NoEndpoint => return None,
-                Leaving::SeenAt(revision) => return Some(revision),
-                Leaving::StillWanted => {}
+            match known.drain_state(&pod.namespace, &pod.uid) {
+                DrainState::NoEndpoint => return None,
+                DrainState::DrainingSince(revision) => return Some(revision),
+                DrainState::StillReceiving => {}
             }
         }
         catalog.changed().await.ok()?;
@@ -91,7 +91,7 @@ async fn out_of_services(
 
 async fn in_effect(servers: &dyn Servers, revision: Revision) {
     loop {
-        match servers.applied(revision, ASK).await {
+        match servers.applied(revision, LONG_POLL).await {
             Ok(true) => return,
             Ok(false) => {}
             Err(error) => {
@@ -111,7 +111,7 @@ mod tests {
     use skiff_client::{ClientError, Event};
 
     use super::*;
-    use crate::servers::{Answer, Presence};
+    use crate::servers::{ApiFuture, Presence};
 
     /// Servers that say one thing, each time after so long.
     struct Fixed(Option<bool>, Duration);
@@ -120,12 +120,12 @@ mod tests {
         fn token<'a>(
             &'a self,
             _: &'a crate::pod::DesiredPod,
-            _: &'a crate::account::Terms,
-        ) -> Answer<'a, String> {
+            _: &'a crate::account::TokenSpec,
+        ) -> ApiFuture<'a, String> {
             Box::pin(std::future::pending())
         }
 
-        fn applied<'a>(&'a self, _: Revision, _: Duration) -> Answer<'a, bool> {
+        fn applied<'a>(&'a self, _: Revision, _: Duration) -> ApiFuture<'a, bool> {
             Box::pin(async move {
                 sleep(self.1).await;
                 let status = || Status::failure(Reason::ServiceUnavailable, "away");
@@ -134,27 +134,27 @@ mod tests {
             })
         }
 
-        fn read<'a>(&'a self, _: &'a Key) -> Answer<'a, Option<Value>> {
+        fn read<'a>(&'a self, _: &'a Key) -> ApiFuture<'a, Option<Value>> {
             Box::pin(async { Ok(None) })
         }
 
-        fn report<'a>(&'a self, _: &'a PodRef, _: Value) -> Answer<'a, Presence> {
+        fn report<'a>(&'a self, _: &'a PodRef, _: Value) -> ApiFuture<'a, Presence> {
             Box::pin(async { Ok(Presence::Gone) })
         }
 
-        fn confirm<'a>(&'a self, _: &'a PodRef) -> Answer<'a, ()> {
+        fn confirm<'a>(&'a self, _: &'a PodRef) -> ApiFuture<'a, ()> {
             Box::pin(async { Ok(()) })
         }
 
-        fn needed_images<'a>(&'a self, _: &'a [String]) -> Answer<'a, BTreeSet<String>> {
+        fn needed_images<'a>(&'a self, _: &'a [String]) -> ApiFuture<'a, BTreeSet<String>> {
             Box::pin(async { Ok(BTreeSet::new()) })
         }
 
-        fn create_event<'a>(&'a self, _: &'a str, _: Value) -> Answer<'a, ()> {
+        fn create_event<'a>(&'a self, _: &'a str, _: Value) -> ApiFuture<'a, ()> {
             Box::pin(async { Ok(()) })
         }
 
-        fn patch_event<'a>(&'a self, _: &'a Key, _: Value) -> Answer<'a, Presence> {
+        fn patch_event<'a>(&'a self, _: &'a Key, _: Value) -> ApiFuture<'a, Presence> {
             Box::pin(async { Ok(Presence::Gone) })
         }
     }
@@ -262,7 +262,7 @@ mod tests {
             };
             let began = Instant::now();
             tokio::select! {
-                () = until_left(told, &servers, &pod, Duration::from_secs(grace)) => {}
+                () = until_drained(told, &servers, &pod, Duration::from_secs(grace)) => {}
                 () = news => {}
             }
             assert_eq!(began.elapsed().as_millis(), expected, "{name}");

@@ -12,7 +12,7 @@ use skiff_network::dns::resolv_conf::ResolvConf;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::{Stopped, Tools, on_disk};
+use super::{ActionError, PodServices, on_disk};
 use crate::env;
 use crate::hosts::{self, Hostname};
 use crate::memory::FailureKind;
@@ -28,11 +28,11 @@ const RESOLV_CONF: &str = "resolv.conf";
 const HOSTS: &str = "hosts";
 
 /// How long a start waits for the initial list of Services. After that it fails and is retried.
-const SERVICES_MAX: Duration = Duration::from_secs(5);
+const SERVICES_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The inputs for pods' `resolv.conf` and `hosts` files.
 #[derive(Clone, Debug)]
-pub struct Names {
+pub struct NameResolution {
     /// The node's DNS server, once it has an address.
     pub cluster: watch::Receiver<Option<ClusterDns>>,
     /// The path of the host's `resolv.conf`.
@@ -43,26 +43,26 @@ pub struct Names {
 
 /// What to do if the file already exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Existing {
+pub(super) enum IfExists {
     /// Rewrite it. Used for a new sandbox.
-    Renew,
+    Overwrite,
     /// Keep it: the containers of a sandbox share the file and may have edited it.
     Keep,
 }
 
-impl Tools {
+impl PodServices {
     /// Writes the file that a pod's containers get as `/etc/resolv.conf`.
     pub(super) async fn write_resolv_conf(
         &self,
         pod: &Arc<DesiredPod>,
-        existing: Existing,
-    ) -> Result<(), Stopped> {
+        existing: IfExists,
+    ) -> Result<(), ActionError> {
         let (volumes, pod) = (self.volumes.clone(), Arc::clone(pod));
         let host_file = self.names.host_file.clone();
         let cluster = self.names.cluster.borrow().clone();
         let made = on_disk(move || {
             let known = volumes.shared_file(&pod.pod.uid, RESOLV_CONF);
-            if existing == Existing::Keep && known.is_file() {
+            if existing == IfExists::Keep && known.is_file() {
                 return Ok(Ok(()));
             }
             let host = read(&host_file);
@@ -73,16 +73,17 @@ impl Tools {
                 Err(none) => Ok(Err(none)),
             }
         });
-        made.await?.map_err(|none| Stopped::Retry(none.to_string()))
+        made.await?
+            .map_err(|none| ActionError::Retry(none.to_string()))
     }
 
     /// The host name of a pod's sandbox.
-    pub(super) fn hostname(&self, pod: &DesiredPod) -> Result<String, Stopped> {
+    pub(super) fn hostname(&self, pod: &DesiredPod) -> Result<String, ActionError> {
         let cluster = self.names.cluster.borrow().clone();
         let name = Hostname::of(pod, cluster.as_ref());
-        let name = name.map_err(|none| Stopped::Retry(none.to_string()))?;
+        let name = name.map_err(|none| ActionError::Retry(none.to_string()))?;
         let name = name.of_kernel(&pod.spec());
-        name.map_err(|why| Stopped::Failed(FailureKind::Sandbox, why))
+        name.map_err(|why| ActionError::Failed(FailureKind::Sandbox, why))
     }
 
     /// Writes the file that a pod's containers get as `/etc/hosts`, using the pod's current IP address.
@@ -90,15 +91,15 @@ impl Tools {
         &self,
         pod: &Arc<DesiredPod>,
         address: Option<IpAddr>,
-    ) -> Result<(), Stopped> {
+    ) -> Result<(), ActionError> {
         let own = if pod.host_network() {
             None
         } else {
             let cluster = self.names.cluster.borrow().clone();
             let name = Hostname::of(pod, cluster.as_ref());
-            let name = name.map_err(|none| Stopped::Retry(none.to_string()))?;
+            let name = name.map_err(|none| ActionError::Retry(none.to_string()))?;
             let address = address
-                .ok_or_else(|| Stopped::Retry("the pod has no IP address yet".to_owned()))?;
+                .ok_or_else(|| ActionError::Retry("the pod has no IP address yet".to_owned()))?;
             Some(hosts::of_pod(&pod.spec(), address, &name))
         };
         let (volumes, pod) = (self.volumes.clone(), Arc::clone(pod));
@@ -133,11 +134,11 @@ impl Tools {
     pub(super) async fn service_env(
         &self,
         pod: &DesiredPod,
-    ) -> Result<Vec<(String, String)>, Stopped> {
+    ) -> Result<Vec<(String, String)>, ActionError> {
         let mut catalog = self.catalog.clone();
-        let known = timeout(SERVICES_MAX, catalog.wait_for(|catalog| catalog.synced)).await;
+        let known = timeout(SERVICES_TIMEOUT, catalog.wait_for(|catalog| catalog.synced)).await;
         let Ok(Ok(catalog)) = known else {
-            return Err(Stopped::Retry(
+            return Err(ActionError::Retry(
                 "the list of Services has not been received yet".into(),
             ));
         };

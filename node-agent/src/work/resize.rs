@@ -1,13 +1,13 @@
 //! The action that changes a running container's resources.
 
-use super::Work;
+use super::PodWorker;
 use crate::chain::Chain;
-use crate::events::Tone;
+use crate::events::EventType;
 use crate::memory::FailureKind;
 use crate::resize::RESIZE;
 use crate::runtime::{ContainerId, Resources};
 
-impl Work {
+impl PodWorker {
     /// Resizes a container. A failure is recorded for the pod's status and the back-off, but does not block other
     /// actions.
     pub(super) async fn resize(&self, id: &ContainerId, resources: &Resources) {
@@ -17,9 +17,9 @@ impl Work {
             return;
         };
         let message = Chain(&error).to_string();
-        self.keep(&RESIZE.into(), FailureKind::Run, &message);
+        self.record_failure(&RESIZE.into(), FailureKind::Run, &message);
         self.tools
             .events
-            .pod(&self.pod, Tone::Warning, "ResizeError", message);
+            .pod(&self.pod, EventType::Warning, "ResizeError", message);
     }
 }

@@ -6,72 +6,76 @@ use std::time::Duration;
 
 use skiff_api::k8s_openapi::api::core::v1::{Container, LifecycleHandler};
 
-use super::names::Existing;
-use super::{Stopped, Work, ephemeral, on_disk};
-use crate::blueprint::{self, Found};
+use super::names::IfExists;
+use super::{ActionError, PodWorker, ephemeral, on_disk};
+use crate::blueprint::{self, ContainerInputs};
 use crate::chain::Chain;
 use crate::env;
-use crate::events::Tone;
+use crate::events::EventType;
 use crate::handler::{Handler, Target};
 use crate::memory::{FailureKind, WHOLE_POD};
 use crate::pod::DesiredPod;
-use crate::probe::Hooked;
+use crate::probe::HookGuard;
 use crate::runtime::{ContainerId, RuntimeError};
-use crate::volumes::{Mounts, Start};
+use crate::volumes::{ContainerStart, Mounts};
 
 /// Timeout of a `postStart` hook. Kubernetes has none, but a hung hook would block its pod forever.
-const HOOK_MAX: Duration = Duration::from_secs(3600);
+const HOOK_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// How long to wait for the pod network before reporting an error. On a new node it takes a moment to come up.
 const NETWORK_WAIT: Duration = Duration::from_secs(3);
 
-impl Work {
-    fn wanted(&self) -> Result<Arc<DesiredPod>, Stopped> {
+impl PodWorker {
+    fn wanted(&self) -> Result<Arc<DesiredPod>, ActionError> {
         self.desired
             .clone()
-            .ok_or_else(|| Stopped::Retry("the pod was deleted".into()))
+            .ok_or_else(|| ActionError::Retry("the pod was deleted".into()))
     }
 
-    pub(super) async fn start_sandbox(&mut self, attempt: u32) -> Result<(), Stopped> {
+    pub(super) async fn start_sandbox(&mut self, attempt: u32) -> Result<(), ActionError> {
         let pod = self.wanted()?;
         let unmet = pod.unmet.iter().map(ToString::to_string);
         let unmet = unmet.filter(|why| !why.starts_with(ephemeral::FIELD));
         let unmet: Vec<String> = unmet
-            .chain(self.tools.allowance.refusal(&pod.spec()))
+            .chain(self.tools.policy.refusal(&pod.spec()))
             .collect();
         if !unmet.is_empty() {
             let message = unmet.join("; ");
-            return Err(Stopped::Failed(FailureKind::Unsupported, message));
+            return Err(ActionError::Failed(FailureKind::Unsupported, message));
         }
         self.tools.attach_claims(&pod).await?;
         self.image_volumes(&pod).await?;
-        self.tools.make_volumes(&pod).await?;
+        self.tools.prepare_volumes(&pod).await?;
         let mut spec = blueprint::sandbox(&pod, attempt);
         if !spec.host_network {
             self.network().await?;
             spec.hostname = self.tools.hostname(&pod)?;
         }
         // Must follow the wait for the network, because the file needs the DNS server's address on that network.
-        self.tools.write_resolv_conf(&pod, Existing::Renew).await?;
+        self.tools
+            .write_resolv_conf(&pod, IfExists::Overwrite)
+            .await?;
         let permit = self.tools.starts.acquire().await;
         let made = self.tools.runtime.run_sandbox(&spec).await;
         drop(permit);
-        let id = made.map_err(|error| sort_out(error, FailureKind::Sandbox))?;
-        self.sight.sandboxes.push(crate::runtime::ObservedSandbox {
-            id,
-            pod: self.pod.clone(),
-            attempt,
-            ip: None,
-            running: true,
-            host_network: spec.host_network,
-            created_at: (self.tools.clock)(),
-        });
+        let id = made.map_err(|error| classify_error(error, FailureKind::Sandbox))?;
+        self.observed
+            .sandboxes
+            .push(crate::runtime::ObservedSandbox {
+                id,
+                pod: self.pod.clone(),
+                attempt,
+                ip: None,
+                running: true,
+                host_network: spec.host_network,
+                created_at: (self.tools.clock)(),
+            });
         self.tools.failures().clear(&self.pod.uid, WHOLE_POD);
-        self.show_address(&pod).await
+        self.register_address(&pod).await
     }
 
     /// Waits for the pod network. After a timeout, fails with the reason why it is not ready.
-    async fn network(&self) -> Result<(), Stopped> {
+    async fn network(&self) -> Result<(), ActionError> {
         let mut network = self.tools.network.clone();
         let ready = network.wait_for(|state| state.blocked().is_none());
         if let Ok(Ok(_)) = tokio::time::timeout(NETWORK_WAIT, ready).await {
@@ -79,42 +83,42 @@ impl Work {
         }
         let why = self.tools.network.borrow().blocked().unwrap_or_default();
         let message = format!("network is not ready: {why}");
-        Err(Stopped::Failed(FailureKind::Network, message))
+        Err(ActionError::Failed(FailureKind::Network, message))
     }
 
     pub(super) async fn start_container(
         &mut self,
         name: &Arc<str>,
         attempt: u32,
-    ) -> Result<(), Stopped> {
+    ) -> Result<(), ActionError> {
         let pod = self.wanted()?;
         let wire = pod
             .container(name)
-            .ok_or_else(|| Stopped::Retry("no such container".into()))?;
-        let sandbox = self.sight.sandbox().map(|sandbox| sandbox.id.clone());
-        let sandbox = sandbox.ok_or_else(|| Stopped::Retry("the pod has no sandbox".into()))?;
+            .ok_or_else(|| ActionError::Retry("no such container".into()))?;
+        let sandbox = self.observed.sandbox().map(|sandbox| sandbox.id.clone());
+        let sandbox = sandbox.ok_or_else(|| ActionError::Retry("the pod has no sandbox".into()))?;
         let image = self.ensure_image(&pod, wire).await?;
-        let mut place = self.tools.place.clone();
-        place.pod_ip = self.pod_ip(&pod).await?;
+        let mut node = self.tools.node.clone();
+        node.pod_ip = self.pod_ip(&pod).await?;
         let refs = self
             .tools
             .fetch(&pod.pod.namespace, env::wanted(wire))
             .await?;
         let services = self.tools.service_env(&pod).await?;
-        let env = env::build(wire, &pod, &refs, &place, services)
-            .map_err(|error| Stopped::Failed(FailureKind::Config, Chain(&error).to_string()))?;
-        self.tools.write_resolv_conf(&pod, Existing::Keep).await?;
-        self.tools.write_hosts(&pod, place.pod_ip).await?;
+        let env = env::build(wire, &pod, &refs, &node, services)
+            .map_err(|error| ActionError::Failed(FailureKind::Config, Chain(&error).to_string()))?;
+        self.tools.write_resolv_conf(&pod, IfExists::Keep).await?;
+        self.tools.write_hosts(&pod, node.pod_ip).await?;
         let Mounts { list, stage } = self.mounts(&pod, wire, attempt, &env).await?;
         self.isolate(&pod).await?;
         let mut chosen = self.devices(wire).await?;
-        let found = Found {
+        let found = ContainerInputs {
             sandbox: &sandbox,
             env,
             mounts: list,
             image: &image,
-            place: &place,
-            allowance: &self.tools.allowance,
+            node: &node,
+            policy: &self.tools.policy,
             seccomp: self.seccomp(&pod, wire).await?,
             devices: std::mem::take(&mut chosen.devices),
         };
@@ -141,14 +145,14 @@ impl Work {
         wire: &Container,
         attempt: u32,
         env: &[(String, String)],
-    ) -> Result<Mounts, Stopped> {
+    ) -> Result<Mounts, ActionError> {
         let space = self.tools.runtime.mount_space().await;
-        let space = space.map_err(Stopped::Runtime)?;
+        let space = space.map_err(ActionError::Runtime)?;
         let (volumes, pod) = (self.tools.volumes.clone(), Arc::clone(pod));
         let files = self.tools.name_files(&pod, wire);
         let (wire, env) = (wire.clone(), env.to_vec());
         let mounts = move || {
-            volumes.mounts(&Start {
+            volumes.mounts(&ContainerStart {
                 pod: &pod,
                 container: &wire,
                 attempt,
@@ -158,8 +162,8 @@ impl Work {
             })
         };
         on_disk(mounts).await.map_err(|stopped| match stopped {
-            Stopped::Failed(_, why) => Stopped::Failed(FailureKind::Config, why),
-            other @ (Stopped::Runtime(_) | Stopped::Retry(_)) => other,
+            ActionError::Failed(_, why) => ActionError::Failed(FailureKind::Config, why),
+            other @ (ActionError::Runtime(_) | ActionError::Retry(_)) => other,
         })
     }
 
@@ -168,34 +172,34 @@ impl Work {
         pod: &Arc<DesiredPod>,
         wire: &Container,
         attempt: u32,
-        found: Found<'_>,
-    ) -> Result<(ContainerId, Option<Hooked>), Stopped> {
+        found: ContainerInputs<'_>,
+    ) -> Result<(ContainerId, Option<HookGuard>), ActionError> {
         let mut spec = blueprint::container(pod, wire, attempt, found)
-            .map_err(|error| Stopped::Failed(FailureKind::Config, error.to_string()))?;
+            .map_err(|error| ActionError::Failed(FailureKind::Config, error.to_string()))?;
         self.complete_ephemeral(pod, wire, &mut spec)?;
         let name = wire.name.as_str();
         let events = &self.tools.events;
         let permit = self.tools.starts.acquire().await;
         let created = self.tools.runtime.create_container(&spec).await;
-        let id = created.map_err(|error| sort_out(error, FailureKind::Create))?;
+        let id = created.map_err(|error| classify_error(error, FailureKind::Create))?;
         events.container(
             (pod, name),
-            Tone::Normal,
+            EventType::Normal,
             "Created",
             format!("Created container: {name}"),
         );
         if crate::fence::is_fenced(pod) {
             let admitted = self.tools.fence.admit(&pod.pod.uid, &id).await;
-            admitted.map_err(|why| Stopped::Failed(FailureKind::Run, why))?;
+            admitted.map_err(|why| ActionError::Failed(FailureKind::Run, why))?;
         }
         // Mark the hook before the start, so that the container is never seen as running and ready without it.
         let hooked = post_start_hook(wire).map(|_| self.tools.hooks.begin(&id));
         let started = self.tools.runtime.start_container(&id).await;
         drop(permit);
-        started.map_err(|error| sort_out(error, FailureKind::Run))?;
+        started.map_err(|error| classify_error(error, FailureKind::Run))?;
         events.container(
             (pod, name),
-            Tone::Normal,
+            EventType::Normal,
             "Started",
             format!("Started container {name}"),
         );
@@ -208,7 +212,7 @@ impl Work {
         pod: &DesiredPod,
         wire: &Container,
         id: ContainerId,
-    ) -> Result<(), Stopped> {
+    ) -> Result<(), ActionError> {
         let Some(hook) = post_start_hook(wire) else {
             return Ok(());
         };
@@ -218,32 +222,35 @@ impl Work {
             id: id.clone(),
             ip,
         };
-        let Err(why) = Handler::of_hook(hook, wire).run(&target, HOOK_MAX).await else {
+        let Err(why) = Handler::of_hook(hook, wire)
+            .run(&target, HOOK_TIMEOUT)
+            .await
+        else {
             return Ok(());
         };
         self.tools
             .runtime
             .stop_container(&id, pod.grace)
             .await
-            .map_err(Stopped::Runtime)?;
-        Err(Stopped::Failed(
+            .map_err(ActionError::Runtime)?;
+        Err(ActionError::Failed(
             FailureKind::PostStart,
             format!("PostStartHook failed: {why}"),
         ))
     }
 
-    pub(super) async fn pod_ip(&self, pod: &DesiredPod) -> Result<Option<IpAddr>, Stopped> {
+    pub(super) async fn pod_ip(&self, pod: &DesiredPod) -> Result<Option<IpAddr>, ActionError> {
         if pod.host_network() {
-            return Ok(self.tools.place.host_ip);
+            return Ok(self.tools.node.host_ip);
         }
         let known = self
-            .sight
+            .observed
             .sandbox()
             .map(|sandbox| (sandbox.id.clone(), sandbox.ip));
         match known {
             Some((id, None)) => {
-                let asked = self.tools.runtime.sandbox_ip(&id).await;
-                asked.map_err(Stopped::Runtime)
+                let result = self.tools.runtime.sandbox_ip(&id).await;
+                result.map_err(ActionError::Runtime)
             }
             Some((_, ip)) => Ok(ip),
             None => Ok(None),
@@ -256,7 +263,7 @@ fn post_start_hook(wire: &Container) -> Option<&LifecycleHandler> {
 }
 
 /// Classifies a runtime error as either a failure of the pod, or a transient error that the next pass resolves.
-pub(super) fn sort_out(error: RuntimeError, kind: FailureKind) -> Stopped {
+pub(super) fn classify_error(error: RuntimeError, kind: FailureKind) -> ActionError {
     match error {
         // A Docker outage is not the pod's fault.
         RuntimeError::Unreachable { .. }
@@ -265,17 +272,17 @@ pub(super) fn sort_out(error: RuntimeError, kind: FailureKind) -> Stopped {
         // The pod network disappeared meanwhile. The next attempt waits for it.
         | RuntimeError::NoNetwork
         // The sandbox died meanwhile. The next pass notices that.
-        | RuntimeError::Gone { .. } => Stopped::Runtime(error),
+        | RuntimeError::Gone { .. } => ActionError::Runtime(error),
         RuntimeError::ImageName { .. } => {
             let message = format!("Failed to apply default image tag: {error}");
-            Stopped::Failed(FailureKind::ImageName, message)
+            ActionError::Failed(FailureKind::ImageName, message)
         }
         RuntimeError::ImageMissing { .. } => {
-            Stopped::Failed(FailureKind::Image, error.to_string())
+            ActionError::Failed(FailureKind::Image, error.to_string())
         }
         RuntimeError::TimedOut { .. }
         | RuntimeError::Pull { .. }
         | RuntimeError::Refused { .. }
-        | RuntimeError::Unreadable { .. } => Stopped::Failed(kind, Chain(&error).to_string()),
+        | RuntimeError::Unreadable { .. } => ActionError::Failed(kind, Chain(&error).to_string()),
     }
 }

@@ -8,10 +8,10 @@ use std::time::{Duration, Instant};
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 
-use super::{Stopped, Work};
-use crate::events::Tone;
+use super::{ActionError, PodWorker};
+use crate::events::EventType;
 use crate::handler::{Handler, Target};
-use crate::plan::{Stop, Why};
+use crate::plan::{Stop, StopReason};
 use crate::pod::RestartPolicy;
 use crate::runtime::ContainerId;
 
@@ -19,18 +19,19 @@ use crate::runtime::ContainerId;
 /// grace period of zero. Same as in Kubernetes.
 const GRACE_MIN: Duration = Duration::from_secs(2);
 
-impl Work {
+impl PodWorker {
     /// Stops containers concurrently. When the whole pod is stopping, containers that stop later (sidecars) get only
     /// the rest of the same grace period.
-    pub(super) async fn stop(&mut self, stops: &[Stop]) -> Result<(), Stopped> {
-        let first = *self.ending.get_or_insert_with(Instant::now);
-        let left = self.leave(stops).boxed().shared();
+    pub(super) async fn stop(&mut self, stops: &[Stop]) -> Result<(), ActionError> {
+        let first = *self.stop_started.get_or_insert_with(Instant::now);
+        let left = self.drain(stops).boxed().shared();
         let all = stops.iter().map(|stop| {
             let begun = match stop.why {
-                Why::Deleted | Why::Orphaned | Why::Finished => first,
-                Why::Unhealthy(_) | Why::Changed | Why::SandboxLost | Why::Doubled => {
-                    Instant::now()
-                }
+                StopReason::Deleted | StopReason::Orphaned | StopReason::Finished => first,
+                StopReason::Unhealthy(_)
+                | StopReason::Changed
+                | StopReason::SandboxLost
+                | StopReason::Duplicate => Instant::now(),
             };
             self.stop_one(stop, begun, left.clone())
         });
@@ -39,10 +40,10 @@ impl Work {
 
     /// Removes a container and its termination message file. The file may be large, and would otherwise remain until
     /// the pod is deleted.
-    pub(super) async fn remove_container(&self, id: &ContainerId) -> Result<(), Stopped> {
+    pub(super) async fn remove_container(&self, id: &ContainerId) -> Result<(), ActionError> {
         let removed = self.tools.runtime.remove_container(id).await;
-        removed.map_err(Stopped::Runtime)?;
-        let Some(found) = self.sight.by_id(id) else {
+        removed.map_err(ActionError::Runtime)?;
+        let Some(found) = self.observed.by_id(id) else {
             return Ok(());
         };
         let (name, attempt) = (&found.container.name, found.container.attempt);
@@ -66,13 +67,14 @@ impl Work {
         stop: &Stop,
         begun: Instant,
         left: impl Future<Output = ()>,
-    ) -> Result<(), Stopped> {
+    ) -> Result<(), ActionError> {
         self.announce(stop);
         let hooks = match stop.why {
-            Why::Deleted | Why::Unhealthy(_) | Why::Changed | Why::Finished => {
-                !stop.grace.is_zero()
-            }
-            Why::Orphaned | Why::SandboxLost | Why::Doubled => false,
+            StopReason::Deleted
+            | StopReason::Unhealthy(_)
+            | StopReason::Changed
+            | StopReason::Finished => !stop.grace.is_zero(),
+            StopReason::Orphaned | StopReason::SandboxLost | StopReason::Duplicate => false,
         };
         let rest = || stop.grace.saturating_sub(begun.elapsed());
         let hook = async {
@@ -85,23 +87,27 @@ impl Work {
             Duration::ZERO => Duration::ZERO,
             _ => rest().max(GRACE_MIN),
         };
-        if self.starts_anew(stop) {
-            self.tools.renewed.note(stop.id.clone());
+        if self.forces_restart(stop) {
+            self.tools.pending_restarts.record(stop.id.clone());
         }
         self.tools
             .runtime
             .stop_container(&stop.id, grace)
             .await
-            .map_err(Stopped::Runtime)
+            .map_err(ActionError::Runtime)
     }
 
     /// Whether the container is restarted regardless of its exit code, by Kubernetes' rules.
-    fn starts_anew(&self, stop: &Stop) -> bool {
+    fn forces_restart(&self, stop: &Stop) -> bool {
         let policy = self.desired.as_ref().map(|pod| pod.restart);
         match stop.why {
-            Why::Changed => true,
-            Why::Unhealthy(_) => policy != Some(RestartPolicy::Never),
-            Why::Deleted | Why::Orphaned | Why::Finished | Why::SandboxLost | Why::Doubled => false,
+            StopReason::Changed => true,
+            StopReason::Unhealthy(_) => policy != Some(RestartPolicy::Never),
+            StopReason::Deleted
+            | StopReason::Orphaned
+            | StopReason::Finished
+            | StopReason::SandboxLost
+            | StopReason::Duplicate => false,
         }
     }
 
@@ -111,20 +117,24 @@ impl Work {
             return;
         };
         let message = match &stop.why {
-            Why::Unhealthy(condemned) => condemned.words.to_string(),
-            Why::Changed => {
+            StopReason::Unhealthy(failure) => failure.message.to_string(),
+            StopReason::Changed => {
                 format!(
                     "Container {} definition changed, will be restarted",
                     stop.name
                 )
             }
-            Why::Deleted | Why::Orphaned | Why::Finished | Why::SandboxLost | Why::Doubled => {
+            StopReason::Deleted
+            | StopReason::Orphaned
+            | StopReason::Finished
+            | StopReason::SandboxLost
+            | StopReason::Duplicate => {
                 format!("Stopping container {}", stop.name)
             }
         };
         self.tools
             .events
-            .container((pod, &stop.name), Tone::Normal, "Killing", message);
+            .container((pod, &stop.name), EventType::Normal, "Killing", message);
     }
 
     /// Runs the `preStop` hook, if there is one.
@@ -138,8 +148,8 @@ impl Work {
             return;
         };
         let ip = match pod.host_network() {
-            true => self.tools.place.host_ip,
-            false => self.sight.sandbox().and_then(|sandbox| sandbox.ip),
+            true => self.tools.node.host_ip,
+            false => self.observed.sandbox().and_then(|sandbox| sandbox.ip),
         };
         let target = Target {
             runtime: Arc::clone(&self.tools.runtime),
@@ -151,7 +161,7 @@ impl Work {
             let whose = (&**pod, &*stop.name);
             self.tools
                 .events
-                .container(whose, Tone::Warning, "FailedPreStopHook", message);
+                .container(whose, EventType::Warning, "FailedPreStopHook", message);
         }
     }
 }

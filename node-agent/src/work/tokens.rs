@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use skiff_api::Millis;
 use skiff_api::identity::ROOT_CA;
 
-use super::{Stopped, Tools};
-use crate::account::{self, Terms};
+use super::{ActionError, PodServices};
+use crate::account::{self, TokenSpec};
 use crate::chain::Chain;
 use crate::memory::FailureKind;
 use crate::pod::{DesiredPod, Pods};
@@ -15,7 +15,7 @@ use crate::refs::{Data, RefKind, Refs};
 
 /// The cached tokens of the node's pods, by pod uid and token parameters.
 #[derive(Default)]
-pub struct Tokens(Mutex<BTreeMap<(Arc<str>, Terms), Issued>>);
+pub struct Tokens(Mutex<BTreeMap<(Arc<str>, TokenSpec), Issued>>);
 
 #[derive(Clone)]
 struct Issued {
@@ -31,35 +31,38 @@ impl Tokens {
         self.lock().retain(|(uid, _), _| pods.contains_key(uid));
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<(Arc<str>, Terms), Issued>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<(Arc<str>, TokenSpec), Issued>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Tools {
+impl PodServices {
     /// Adds a pod's tokens to `refs`, renewing those that are due. Keeps the old token if renewal fails.
     pub(super) async fn add_tokens(
         &self,
         pod: &DesiredPod,
         refs: &mut Refs,
-    ) -> Result<(), Stopped> {
-        for terms in account::wanted(pod) {
+    ) -> Result<(), ActionError> {
+        for token_spec in account::wanted(pod) {
             let trust = refs.get(RefKind::ConfigMap, ROOT_CA).cloned();
-            let (key, at) = ((Arc::clone(&pod.pod.uid), terms.clone()), (self.clock)());
+            let (key, at) = (
+                (Arc::clone(&pod.pod.uid), token_spec.clone()),
+                (self.clock)(),
+            );
             let known = self.tokens.lock().get(&key).cloned();
             let issued = match known {
-                Some(known) if known.trust == trust && !terms.is_due(known.at, at) => known,
-                known => match self.servers.token(pod, &terms).await {
+                Some(known) if known.trust == trust && !token_spec.is_due(known.at, at) => known,
+                known => match self.servers.token(pod, &token_spec).await {
                     Ok(text) => Issued { text, at, trust },
                     Err(error) => known.ok_or_else(|| {
-                        Stopped::Failed(
+                        ActionError::Failed(
                             FailureKind::Volume,
                             format!("failed to fetch token: {}", Chain(&error)),
                         )
                     })?,
                 },
             };
-            refs.tokens.insert(terms, issued.text.clone());
+            refs.tokens.insert(token_spec, issued.text.clone());
             self.tokens.lock().insert(key, issued);
         }
         Ok(())

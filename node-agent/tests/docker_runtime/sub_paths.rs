@@ -15,11 +15,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use serde_json::json;
-use skiff_node_agent::fields::Place;
+use skiff_node_agent::fields::NodeContext;
 use skiff_node_agent::pod::DesiredPod;
 use skiff_node_agent::refs::Refs;
-use skiff_node_agent::runtime::{LogOptions, MountSpace, Runtime};
-use skiff_node_agent::volumes::{Given, Mounts, Start, VolumeError, Volumes};
+use skiff_node_agent::runtime::{LogOptions, MountNamespace, Runtime};
+use skiff_node_agent::volumes::{ContainerStart, Mounts, VolumeError, VolumeInputs, Volumes};
 
 use crate::rig::Rig;
 
@@ -45,10 +45,10 @@ impl Volume {
         let pod = DesiredPod::read(serde_json::from_value(wire).unwrap()).unwrap();
         let dir = tempfile::tempdir().unwrap();
         let volumes = Volumes::new(dir.path());
-        let given = Given {
+        let given = VolumeInputs {
             refs: &Refs::default(),
-            place: &Place::default(),
-            space: &MountSpace::own(),
+            node: &NodeContext::default(),
+            space: &MountNamespace::own(),
         };
         volumes.prepare(&pod, &given).unwrap();
         Self {
@@ -65,8 +65,8 @@ impl Volume {
         pod.join("volumes/v")
     }
 
-    fn mounts(&self, attempt: u32, space: &MountSpace) -> Result<Mounts, VolumeError> {
-        self.volumes.mounts(&Start {
+    fn mounts(&self, attempt: u32, space: &MountNamespace) -> Result<Mounts, VolumeError> {
+        self.volumes.mounts(&ContainerStart {
             pod: &self.pod,
             container: &self.pod.spec().containers[0],
             attempt,
@@ -138,7 +138,7 @@ async fn what_is_shown_is_shown_to_the_engine() {
         return;
     };
     let engine = Elsewhere::new();
-    let space = MountSpace::of(engine.0.id()).unwrap();
+    let space = MountNamespace::of(engine.0.id()).unwrap();
     let volume = Volume::new("a/file");
     fs::create_dir(volume.path().join("a")).unwrap();
     fs::write(volume.path().join("a/file"), "text").unwrap();

@@ -11,11 +11,11 @@ use std::path::Path;
 use futures_util::TryStreamExt as _;
 use rustix::mount::mount_bind;
 use serde_json::{Value, json};
-use skiff_node_agent::fields::Place;
+use skiff_node_agent::fields::NodeContext;
 use skiff_node_agent::pod::DesiredPod;
 use skiff_node_agent::refs::{Ref, RefKind, Refs};
-use skiff_node_agent::runtime::{Container, ContainerId, MountSpace, Runtime};
-use skiff_node_agent::volumes::{Given, Mounts, Start, Volumes};
+use skiff_node_agent::runtime::{Container, ContainerId, MountNamespace, Runtime};
+use skiff_node_agent::volumes::{ContainerStart, Mounts, VolumeInputs, Volumes};
 
 use crate::rig::Rig;
 
@@ -23,7 +23,7 @@ use crate::rig::Rig;
 struct Fixture {
     rig: Rig,
     dir: tempfile::TempDir,
-    space: MountSpace,
+    space: MountNamespace,
     pod: DesiredPod,
 }
 
@@ -56,16 +56,16 @@ impl Fixture {
         let (kind, name) = (RefKind::ConfigMap, "settings".to_owned());
         let object = json!({"data": {"main": text, "over": text, "sub": text}});
         refs.insert(Ref { kind, name }, Some(&object));
-        let given = Given {
+        let given = VolumeInputs {
             refs: &refs,
-            place: &Place::default(),
+            node: &NodeContext::default(),
             space: &self.space,
         };
         self.volumes().prepare(&self.pod, &given).unwrap();
     }
 
     async fn start(&self) -> ContainerId {
-        let mounts = self.volumes().mounts(&Start {
+        let mounts = self.volumes().mounts(&ContainerStart {
             pod: &self.pod,
             container: self.pod.container("web").unwrap(),
             attempt: 0,

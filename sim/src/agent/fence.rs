@@ -10,14 +10,14 @@ use skiff_node_agent::fence::is_fenced;
 use skiff_node_agent::sight::is_running;
 
 use super::start::KILLED;
-use super::{Agent, PASS_GAP, Turn};
+use super::{Agent, AgentStep, PASS_GAP};
 use crate::context::Context;
 use crate::event::Event;
 use crate::mutation::Mutation;
 use crate::time::Time;
 
 /// Maximum delay, in milliseconds, between the expiry of a lease and the watchdog's kill.
-const LATE: u64 = 300;
+const KILL_DELAY_MAX: u64 = 300;
 
 /// A machine's watchdog. Its state is reset when the machine boots.
 #[derive(Debug, Default)]
@@ -50,21 +50,22 @@ impl Watchdog {
 
     fn hold(&mut self, context: &mut Context, node: usize, uid: Arc<str>, end: Duration) {
         if self.ends.insert(uid, end) != Some(end) {
-            let delay = end.saturating_sub(self.clock(context)) + context.some_millis(0, LATE);
+            let delay =
+                end.saturating_sub(self.clock(context)) + context.some_millis(0, KILL_DELAY_MAX);
             context.after(delay, Event::Watchdog(node));
         }
     }
 }
 
-impl Turn<'_> {
+impl AgentStep<'_> {
     /// Changes the leases and updates the watchdog's deadlines.
     pub(super) fn change_leases(
         &mut self,
         context: &mut Context,
         change: impl FnOnce(&mut Leases, Duration),
     ) {
-        change(&mut self.brain.leases, self.watchdog.clock(context));
-        let fenced = self.brain.pods.iter().filter(|(_, pod)| is_fenced(pod));
+        change(&mut self.process.leases, self.watchdog.clock(context));
+        let fenced = self.process.pods.iter().filter(|(_, pod)| is_fenced(pod));
         for uid in fenced.map(|(uid, _)| Arc::clone(uid)).collect::<Vec<_>>() {
             self.guard(context, &uid);
         }
@@ -73,11 +74,13 @@ impl Turn<'_> {
     /// Arms the watchdog for a pod whose container is about to start. Returns whether the pod has a valid lease.
     pub(super) fn admit(&mut self, context: &mut Context, uid: &Arc<str>) -> bool {
         self.guard(context, uid);
-        self.brain.leases.admits(uid, self.watchdog.clock(context))
+        self.process
+            .leases
+            .admits(uid, self.watchdog.clock(context))
     }
 
     fn guard(&mut self, context: &mut Context, uid: &Arc<str>) {
-        if let Some(end) = self.brain.leases.end(uid) {
+        if let Some(end) = self.process.leases.end(uid) {
             self.watchdog
                 .hold(context, self.index, Arc::clone(uid), end);
         }
@@ -92,24 +95,24 @@ impl Agent {
             .into_iter()
             .partition(|(_, end)| *end <= now);
         self.watchdog.ends = held;
-        if due.is_empty() || context.makes(Mutation::IgnoreLease) {
+        if due.is_empty() || context.has_mutation(Mutation::IgnoreLease) {
             return;
         }
         self.set_clock(context);
         for (_, sight) in self
-            .sights()
+            .observed_pods()
             .iter()
             .filter(|(uid, _)| due.contains_key(*uid))
         {
             for container in sight.all().filter(|one| is_running(one)) {
-                context.say(format_args!(
+                context.log(format_args!(
                     "the watchdog of {} kills {}",
                     self.name, sight.pod
                 ));
                 self.runtime.exit(&container.id, KILLED, false);
             }
         }
-        if let Some(mut turn) = self.turn() {
+        if let Some(mut turn) = self.running() {
             turn.pass_in(context, PASS_GAP);
         }
     }

@@ -6,71 +6,71 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use skiff_api::{Key, Kind};
 use skiff_node_agent::network::NetworkState;
-use skiff_node_agent::node::{Health, Pressure, changes, status};
+use skiff_node_agent::node::{NodeHealth, Pressure, changes, status};
 
-use super::{Asked, Turn, own_object};
+use super::{AgentStep, PendingCall, own_object};
 use crate::context::Context;
 use crate::event::Task;
-use crate::follow::{Follow, News};
+use crate::follow::{WatchUpdate, Watcher};
 use crate::message::{Call, Peer};
 
 /// Delay between a change of the Node and the next sync.
-const SOON: Duration = Duration::from_millis(20);
+const SYNC_DELAY: Duration = Duration::from_millis(20);
 
 /// The agent's view of its Node object.
 #[derive(Debug)]
-pub(super) struct Keeper {
-    pub(super) follow: Follow,
+pub(super) struct NodeSyncer {
+    pub(super) follow: Watcher,
     synced: bool,
     found: Option<Value>,
     under_way: bool,
 }
 
-impl Keeper {
+impl NodeSyncer {
     pub(super) fn new(index: usize, name: &str, server: usize) -> Self {
         Self {
-            follow: Follow::new(Peer::Agent(index), own_object(name), server),
+            follow: Watcher::new(Peer::Agent(index), own_object(name), server),
             synced: false,
             found: None,
             under_way: false,
         }
     }
 
-    pub(super) const fn answered(&mut self) {
+    pub(super) const fn request_finished(&mut self) {
         self.under_way = false;
     }
 }
 
-impl Turn<'_> {
+impl AgentStep<'_> {
     /// Applies an event from the watch on the node's own Node.
-    pub(super) fn learn_of_node(&mut self, context: &mut Context, news: Option<News>) {
-        let keeper = &mut self.brain.keeper;
+    pub(super) fn on_node_event(&mut self, context: &mut Context, news: Option<WatchUpdate>) {
+        let syncer = &mut self.process.node_syncer;
         let delay = match news {
             None => return,
-            Some(News::Restarted(all)) => {
-                keeper.found = all.first().map(skiff_api::Object::to_value);
-                keeper.synced = true;
-                SOON
+            Some(WatchUpdate::Restarted(all)) => {
+                syncer.found = all.first().map(skiff_api::Object::to_value);
+                syncer.synced = true;
+                SYNC_DELAY
             }
-            Some(News::Changed(change)) => {
-                keeper.found = change.now.as_ref().map(skiff_api::Object::to_value);
-                SOON
+            Some(WatchUpdate::Changed(change)) => {
+                syncer.found = change.now.as_ref().map(skiff_api::Object::to_value);
+                SYNC_DELAY
             }
-            Some(News::Lost) => {
+            Some(WatchUpdate::Lost) => {
                 let delay = context.some_millis(100, 2000);
                 let event = self.event(Task::Follow);
                 context.after(delay, event);
                 return;
             }
         };
-        let event = self.event(Task::KeepNode);
+        let event = self.event(Task::SyncNode);
         context.after(delay, event);
     }
 
     /// Creates the Node, or patches the fields that are out of date.
-    pub(super) fn keep_node(&mut self, context: &mut Context) {
-        let keeper = &self.brain.keeper;
-        if keeper.under_way || !keeper.synced {
+    pub(super) fn sync_node(&mut self, context: &mut Context) {
+        let syncer = &self.process.node_syncer;
+        if syncer.under_way || !syncer.synced {
             return;
         }
         let key = Key::cluster(Kind::Node, self.name);
@@ -79,15 +79,15 @@ impl Turn<'_> {
             patch,
             status,
         };
-        let call = match &keeper.found {
+        let call = match &syncer.found {
             None => {
                 let joined = json!({"apiVersion": "v1", "kind": "Node",
                     "metadata": {"name": self.name}, "spec": {}});
                 Some(Call::Create(Kind::Node, joined))
             }
             Some(found) => {
-                let health = Health {
-                    engine: Some(Ok(())),
+                let health = NodeHealth {
+                    docker: Some(Ok(())),
                     network: NetworkState::default(),
                     pressure: Pressure::default(),
                 };
@@ -100,8 +100,8 @@ impl Turn<'_> {
             }
         };
         if let Some(call) = call {
-            self.brain.keeper.under_way = true;
-            self.ask(context, call, Asked::Node);
+            self.process.node_syncer.under_way = true;
+            self.send_request(context, call, PendingCall::Node);
         }
     }
 }

@@ -9,16 +9,19 @@ use std::time::Duration;
 use serde_json::json;
 use skiff_api::{BACK_WITHIN, Key, Kind, Millis};
 use skiff_node_agent::memory::Failures;
-use skiff_node_agent::node::Facts;
+use skiff_node_agent::node::NodeFacts;
 use skiff_node_agent::pod::Pods;
 use skiff_node_agent::runtime::simulated::{Images, Program, SimRuntime};
 use skiff_node_agent::sight::is_running;
 use skiff_store::watch::Interest;
 
-use super::{Agent, Asked, Brain, Keeper, Leases, Statuses, Turn, Watchdog, name, stagger};
+use super::{
+    Agent, AgentProcess, AgentStep, Leases, NodeSyncer, PendingCall, Statuses, Watchdog, name,
+    stagger,
+};
 use crate::context::Context;
 use crate::event::Task;
-use crate::follow::Follow;
+use crate::follow::Watcher;
 use crate::message::{Call, Peer};
 use crate::time::Time;
 use crate::workload::stack::{BATCH, BATCH_RUNS};
@@ -31,7 +34,7 @@ const PODS: u32 = 110;
 /// The restart grace that an agent announces when it shuts down gracefully. Some restarts exceed it.
 const GRACE: Duration = Duration::from_secs(8);
 /// How long a stopping agent waits for the response to its shutdown notice.
-const FAREWELL_MAX: Duration = Duration::from_secs(3);
+const SHUTDOWN_NOTICE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Exit code of a container that was killed, for example by a power failure.
 pub(super) const KILLED: i64 = 137;
 
@@ -59,13 +62,13 @@ impl Agent {
             index,
             runtime: Arc::new(runtime),
             clock,
-            facts: Facts {
+            facts: NodeFacts {
                 name: name.clone(),
                 ip: Some(IpAddr::from(Ipv4Addr::new(10, 0, 0, last))),
                 hostname: name.clone(),
                 labels: BTreeMap::new(),
                 network: BTreeMap::new(),
-                engine,
+                docker: engine,
                 cpu_millicores: i64::from(CPUS) * 1000,
                 memory_bytes: i64::try_from(MEMORY_BYTES).unwrap_or(i64::MAX),
                 pods: PODS,
@@ -76,28 +79,28 @@ impl Agent {
             },
             watchdog: Watchdog::default(),
             name,
-            life: 0,
+            incarnation: 0,
             is_on: true,
-            brain: None,
+            process: None,
         }
     }
 
     /// Starts the agent, and boots the machine if it is off.
     pub(crate) fn start(&mut self, context: &mut Context) {
-        if self.is_ending() {
+        if self.is_stopping() {
             self.crash(context);
-        } else if self.brain.is_some() {
+        } else if self.process.is_some() {
             return;
         }
         if !std::mem::replace(&mut self.is_on, true) {
             self.watchdog = Watchdog::boot(context.now);
         }
         self.watchdog.take_over(context, self.index);
-        self.life += 1;
+        self.incarnation += 1;
         let server = context.rng.index(context.options.servers);
         let me = Peer::Agent(self.index);
         let pods_here = Interest::Node(self.name.as_str().into());
-        self.brain = Some(Box::new(Brain {
+        self.process = Some(Box::new(AgentProcess {
             pods: Pods::new(),
             synced: false,
             failures: Failures::default(),
@@ -107,48 +110,48 @@ impl Agent {
             pass_at: None,
             last_pass: context.now,
             server,
-            asked: BTreeMap::new(),
+            pending: BTreeMap::new(),
             leases: Leases::default(),
-            is_ending: false,
-            keeper: Keeper::new(self.index, &self.name, server),
-            follow: Follow::new(me, pods_here, server),
+            is_stopping: false,
+            node_syncer: NodeSyncer::new(self.index, &self.name, server),
+            follow: Watcher::new(me, pods_here, server),
         }));
-        context.say(format_args!("{} starts", self.name));
-        let Some(mut turn) = self.turn() else {
+        context.log(format_args!("{} starts", self.name));
+        let Some(mut running) = self.running() else {
             return;
         };
-        turn.pass_in(context, Duration::from_millis(5));
-        for task in [Task::Follow, Task::Beat] {
+        running.pass_in(context, Duration::from_millis(5));
+        for task in [Task::Follow, Task::Heartbeat] {
             let delay = stagger(context);
-            let event = turn.event(task);
+            let event = running.event(task);
             context.after(delay, event);
         }
     }
 
     /// Shuts the agent down gracefully, after sending a shutdown notice with its restart grace.
     pub(crate) fn end(&mut self, context: &mut Context) {
-        if let Some(mut turn) = self.turn() {
+        if let Some(mut running) = self.running() {
             let patch = json!({"metadata": {"annotations": {BACK_WITHIN: format!("{GRACE:?}")}}});
             let call = Call::Patch {
-                key: Key::cluster(Kind::Node, turn.name),
+                key: Key::cluster(Kind::Node, running.name),
                 patch,
                 status: false,
             };
-            turn.brain.is_ending = true;
-            turn.ask(context, call, Asked::Farewell);
-            context.after(FAREWELL_MAX, turn.event(Task::End));
+            running.process.is_stopping = true;
+            running.send_request(context, call, PendingCall::ShutdownNotice);
+            context.after(SHUTDOWN_NOTICE_TIMEOUT, running.event(Task::End));
         }
     }
 
-    pub(super) fn is_ending(&self) -> bool {
-        self.brain.as_ref().is_some_and(|brain| brain.is_ending)
+    pub(super) fn is_stopping(&self) -> bool {
+        self.process.as_ref().is_some_and(|brain| brain.is_stopping)
     }
 
     /// Kills the agent. Its containers keep running.
     pub(crate) fn crash(&mut self, context: &mut Context) {
-        if self.brain.take().is_some() {
-            self.life += 1;
-            context.say(format_args!("the agent of {} died", self.name));
+        if self.process.take().is_some() {
+            self.incarnation += 1;
+            context.log(format_args!("the agent of {} died", self.name));
         }
     }
 
@@ -157,7 +160,7 @@ impl Agent {
         self.crash(context);
         self.is_on = false;
         self.set_clock(context);
-        for sight in self.sights().values() {
+        for sight in self.observed_pods().values() {
             for container in sight.all().filter(|container| is_running(container)) {
                 self.runtime.exit(&container.id, KILLED, false);
             }
@@ -165,14 +168,14 @@ impl Agent {
                 self.runtime.kill_sandbox(&sandbox.id);
             }
         }
-        context.say(format_args!("{} lost power", self.name));
+        context.log(format_args!("{} lost power", self.name));
     }
 }
 
-impl Turn<'_> {
+impl AgentStep<'_> {
     /// Handles the response to the shutdown notice, then exits.
-    pub(super) fn leave(&mut self, context: &mut Context, is_taken: bool) {
-        if is_taken {
+    pub(super) fn leave(&mut self, context: &mut Context, is_accepted: bool) {
+        if is_accepted {
             self.change_leases(context, |leases, now| leases.extend(GRACE, now));
         }
         context.after(Duration::ZERO, self.event(Task::End));

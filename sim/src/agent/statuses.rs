@@ -15,7 +15,7 @@ use crate::time::Time;
 /// Maximum number of patches in flight.
 const PARALLEL: usize = 16;
 /// A status that was sent but has not appeared in the watch is resent after this time.
-const ECHO: Duration = Duration::from_secs(5);
+const RESEND_AFTER: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
 pub(super) struct Statuses(BTreeMap<Arc<str>, Entry>);
@@ -31,7 +31,7 @@ struct Entry {
 
 impl Statuses {
     /// Queues a pod's status, unless the servers already have it or it was sent recently.
-    pub(super) fn tell(&mut self, now: Time, pod: &DesiredPod, status: PodStatus) {
+    pub(super) fn enqueue(&mut self, now: Time, pod: &DesiredPod, status: PodStatus) {
         let known = pod.wire.status.as_ref() == Some(&status);
         let entry = self
             .0
@@ -43,14 +43,14 @@ impl Statuses {
                 under_way: false,
                 not_before: now,
             });
-        let told = entry
+        let is_sent = entry
             .sent
             .as_ref()
-            .is_some_and(|(sent, at)| *sent == status && now.since(*at) < ECHO);
+            .is_some_and(|(sent, at)| *sent == status && now.since(*at) < RESEND_AFTER);
         if known {
             entry.sent = None;
         }
-        entry.waiting = if known || told { None } else { Some(status) };
+        entry.waiting = if known || is_sent { None } else { Some(status) };
     }
 
     /// Drops the entries of pods for which `keep` returns `false`.

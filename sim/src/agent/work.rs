@@ -6,38 +6,42 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use skiff_api::{Key, Kind};
-use skiff_node_agent::allowance::Allowance;
-use skiff_node_agent::blueprint::{self, Found};
+use skiff_node_agent::allowance::NodePolicy;
+use skiff_node_agent::blueprint::{self, ContainerInputs};
 use skiff_node_agent::env;
 use skiff_node_agent::fence::is_fenced;
-use skiff_node_agent::fields::Place;
+use skiff_node_agent::fields::NodeContext;
 use skiff_node_agent::memory::{Failure, FailureKind, WHOLE_POD};
 use skiff_node_agent::plan::Action;
 use skiff_node_agent::pod::DesiredPod;
 use skiff_node_agent::refs::Refs;
 use skiff_node_agent::runtime::{Runtime as _, RuntimeError, SandboxId};
-use skiff_node_agent::sight::Sight;
+use skiff_node_agent::sight::ObservedPod;
 
-use super::{Asked, PASS_GAP, Turn, now};
+use super::{AgentStep, PASS_GAP, PendingCall, now};
 use crate::context::Context;
 use crate::event::Task;
 use crate::message::Call;
 use crate::workload::stack::{BATCH, BATCH_RUNS};
 
 /// The remaining actions for one pod.
-pub(super) struct Flight {
-    sight: Sight,
+pub(super) struct PodWork {
+    observed: ObservedPod,
     pod: Option<Arc<DesiredPod>>,
     /// The sandbox in which containers are created.
     sandbox: Option<SandboxId>,
     actions: VecDeque<Action>,
 }
 
-impl Flight {
-    pub(super) fn new(sight: Sight, pod: Option<Arc<DesiredPod>>, actions: Vec<Action>) -> Self {
-        let sandbox = sight.sandbox().map(|sandbox| sandbox.id.clone());
+impl PodWork {
+    pub(super) fn new(
+        observed: ObservedPod,
+        pod: Option<Arc<DesiredPod>>,
+        actions: Vec<Action>,
+    ) -> Self {
+        let sandbox = observed.sandbox().map(|sandbox| sandbox.id.clone());
         Self {
-            sight,
+            observed,
             pod,
             sandbox,
             actions: actions.into(),
@@ -46,59 +50,59 @@ impl Flight {
 }
 
 /// Why an action failed.
-enum Stopped {
+enum ActionError {
     /// A failure that must be recorded for the next reconcile.
     Failed(FailureKind, String),
     /// A failure whose effect the next pass observes in the runtime.
     Runtime,
 }
 
-impl From<RuntimeError> for Stopped {
+impl From<RuntimeError> for ActionError {
     fn from(_: RuntimeError) -> Self {
         Self::Runtime
     }
 }
 
-impl Turn<'_> {
+impl AgentStep<'_> {
     /// Schedules the next action for a pod.
-    pub(super) fn set_off(&mut self, context: &mut Context, uid: &Arc<str>, flight: Flight) {
-        let delay = flight.actions.front().map(|next| duration(context, next));
-        self.brain.flights.insert(Arc::clone(uid), flight);
+    pub(super) fn schedule_work(&mut self, context: &mut Context, uid: &Arc<str>, work: PodWork) {
+        let delay = work.actions.front().map(|next| duration(context, next));
+        self.process.flights.insert(Arc::clone(uid), work);
         let event = self.event(Task::Step(Arc::clone(uid)));
         context.after(delay.unwrap_or_default(), event);
     }
 
     /// Completes a pod's current action and schedules the next one.
     pub(super) fn step(&mut self, context: &mut Context, uid: &Arc<str>) {
-        let Some(mut flight) = self.brain.flights.remove(uid) else {
+        let Some(mut work) = self.process.flights.remove(uid) else {
             return;
         };
-        let Some(action) = flight.actions.pop_front() else {
+        let Some(action) = work.actions.pop_front() else {
             self.pass_in(context, PASS_GAP);
             return;
         };
         if action == Action::ConfirmDeletion {
-            let pod = flight.sight.pod.clone();
+            let pod = work.observed.pod.clone();
             let call = Call::Delete {
                 key: Key::new(Kind::Pod, &pod.namespace, &pod.name),
                 at_once: Some(pod.uid.to_string()),
             };
-            self.brain.flights.insert(Arc::clone(uid), flight);
-            self.ask(context, call, Asked::Deletion(Arc::clone(uid)));
+            self.process.flights.insert(Arc::clone(uid), work);
+            self.send_request(context, call, PendingCall::Deletion(Arc::clone(uid)));
             return;
         }
-        let done = self.carry_out(context, &mut flight, &action);
-        let (name, pod) = (self.name, &flight.sight.pod);
-        context.say(format_args!(
+        let done = self.execute(context, &mut work, &action);
+        let (name, pod) = (self.name, &work.observed.pod);
+        context.log(format_args!(
             "{name} {pod} {} {}",
-            word(&action),
+            action_name(&action),
             if done.is_ok() { "done" } else { "failed" }
         ));
         match done {
-            Ok(()) if flight.actions.is_empty() => self.pass_in(context, PASS_GAP),
-            Ok(()) => self.set_off(context, uid, flight),
+            Ok(()) if work.actions.is_empty() => self.pass_in(context, PASS_GAP),
+            Ok(()) => self.schedule_work(context, uid, work),
             Err(stopped) => {
-                if let Stopped::Failed(kind, message) = stopped {
+                if let ActionError::Failed(kind, message) = stopped {
                     let name = if let Action::StartContainer { name, .. } = &action {
                         Arc::clone(name)
                     } else {
@@ -110,47 +114,48 @@ impl Turn<'_> {
                         at: Self::wall(context),
                         count: 1,
                     };
-                    self.brain.failures.note(uid, &name, failure);
+                    self.process.failures.record(uid, &name, failure);
                 }
                 self.pass_in(context, PASS_GAP);
             }
         }
     }
 
-    fn carry_out(
+    fn execute(
         &mut self,
         context: &mut Context,
-        flight: &mut Flight,
+        work: &mut PodWork,
         action: &Action,
-    ) -> Result<(), Stopped> {
+    ) -> Result<(), ActionError> {
         let runtime = self.runtime;
         match action {
             Action::AwaitPredecessor(why) => {
-                Err(Stopped::Failed(FailureKind::Predecessor, why.clone()))
+                Err(ActionError::Failed(FailureKind::Predecessor, why.clone()))
             }
             Action::StartSandbox { attempt } => {
-                let pod = flight.pod.as_ref().ok_or(Stopped::Runtime)?;
+                let pod = work.pod.as_ref().ok_or(ActionError::Runtime)?;
                 let spec = blueprint::sandbox(pod, *attempt);
-                let id = now(runtime.run_sandbox(&spec)).ok_or(Stopped::Runtime)??;
-                flight.sandbox = Some(id);
-                self.brain.failures.clear(&pod.pod.uid, WHOLE_POD);
+                let id = now(runtime.run_sandbox(&spec)).ok_or(ActionError::Runtime)??;
+                work.sandbox = Some(id);
+                self.process.failures.clear(&pod.pod.uid, WHOLE_POD);
                 Ok(())
             }
-            Action::StartContainer { name, attempt } => self.start(context, flight, name, *attempt),
+            Action::StartContainer { name, attempt } => self.start(context, work, name, *attempt),
             Action::Resize { id, resources } => {
-                Ok(now(runtime.resize_container(id, resources)).ok_or(Stopped::Runtime)??)
+                Ok(now(runtime.resize_container(id, resources)).ok_or(ActionError::Runtime)??)
             }
             Action::Stop(stops) => {
                 for stop in stops {
-                    now(runtime.stop_container(&stop.id, stop.grace)).ok_or(Stopped::Runtime)??;
+                    now(runtime.stop_container(&stop.id, stop.grace))
+                        .ok_or(ActionError::Runtime)??;
                 }
                 Ok(())
             }
             Action::RemoveContainer(id) => {
-                Ok(now(runtime.remove_container(id)).ok_or(Stopped::Runtime)??)
+                Ok(now(runtime.remove_container(id)).ok_or(ActionError::Runtime)??)
             }
             Action::RemoveSandbox(id) => {
-                Ok(now(runtime.remove_sandbox(id)).ok_or(Stopped::Runtime)??)
+                Ok(now(runtime.remove_sandbox(id)).ok_or(ActionError::Runtime)??)
             }
             Action::RemoveVolumes | Action::ConfirmDeletion => Ok(()),
         }
@@ -159,47 +164,48 @@ impl Turn<'_> {
     fn start(
         &mut self,
         context: &mut Context,
-        flight: &Flight,
+        work: &PodWork,
         name: &str,
         attempt: u32,
-    ) -> Result<(), Stopped> {
-        let pod = flight.pod.as_ref().ok_or(Stopped::Runtime)?;
-        let wire = pod.container(name).ok_or(Stopped::Runtime)?;
-        let sandbox = flight.sandbox.as_ref().ok_or(Stopped::Runtime)?;
+    ) -> Result<(), ActionError> {
+        let pod = work.pod.as_ref().ok_or(ActionError::Runtime)?;
+        let wire = pod.container(name).ok_or(ActionError::Runtime)?;
+        let sandbox = work.sandbox.as_ref().ok_or(ActionError::Runtime)?;
         let image = wire.image.as_deref().unwrap_or("");
-        let image = now(self.runtime.image(image)).ok_or(Stopped::Runtime)??;
+        let image = now(self.runtime.image(image)).ok_or(ActionError::Runtime)??;
         let image =
-            image.ok_or_else(|| Stopped::Failed(FailureKind::Image, "no such image".into()))?;
+            image.ok_or_else(|| ActionError::Failed(FailureKind::Image, "no such image".into()))?;
         let place = self.place();
-        let config =
-            |error: &dyn std::fmt::Display| Stopped::Failed(FailureKind::Config, error.to_string());
+        let config = |error: &dyn std::fmt::Display| {
+            ActionError::Failed(FailureKind::Config, error.to_string())
+        };
         let env = env::build(wire, pod, &Refs::default(), &place, Vec::new())
             .map_err(|err| config(&err))?;
-        let found = Found {
+        let found = ContainerInputs {
             sandbox,
             env,
             mounts: Vec::new(),
             image: &image,
-            place: &place,
-            allowance: &Allowance::default(),
+            node: &place,
+            policy: &NodePolicy::default(),
             seccomp: None,
             devices: Vec::new(),
         };
         let spec = blueprint::container(pod, wire, attempt, found).map_err(|err| config(&err))?;
-        let id = now(self.runtime.create_container(&spec)).ok_or(Stopped::Runtime)??;
+        let id = now(self.runtime.create_container(&spec)).ok_or(ActionError::Runtime)??;
         if is_fenced(pod) && !self.admit(context, &pod.pod.uid) {
-            return Err(Stopped::Runtime);
+            return Err(ActionError::Runtime);
         }
         if wire.image.as_deref() == Some(BATCH) {
             context.after(BATCH_RUNS, self.event(Task::Wake));
         }
-        now(self.runtime.start_container(&id)).ok_or(Stopped::Runtime)??;
-        self.brain.failures.clear(&pod.pod.uid, name);
+        now(self.runtime.start_container(&id)).ok_or(ActionError::Runtime)??;
+        self.process.failures.clear(&pod.pod.uid, name);
         Ok(())
     }
 
-    fn place(&self) -> Place {
-        Place {
+    fn place(&self) -> NodeContext {
+        NodeContext {
             node: self.name.to_owned(),
             host_ip: self.facts.ip,
             pod_ip: None::<IpAddr>,
@@ -224,7 +230,7 @@ fn duration(context: &mut Context, action: &Action) -> Duration {
     }
 }
 
-const fn word(action: &Action) -> &'static str {
+const fn action_name(action: &Action) -> &'static str {
     match action {
         Action::AwaitPredecessor(_) => "await predecessor",
         Action::StartSandbox { .. } => "start sandbox",

@@ -1,7 +1,7 @@
 //! Checks the writes that were acknowledged to clients against the changes that servers applied.
 
-use super::{Judgement, Log};
-use crate::history::{Act, Operation, Outcome};
+use super::{CheckResult, Log};
+use crate::history::{KeyOperation, Operation, Outcome};
 use crate::workload::value_of;
 use skiff_api::Revision;
 
@@ -9,21 +9,21 @@ use skiff_api::Revision;
 pub const SENTENCE: &str = "no acknowledged write is lost or reordered";
 
 /// Checks that each acknowledged write is in the log, and that their revisions respect real-time order.
-pub(super) fn check(log: &Log, history: &[Operation]) -> Judgement {
+pub(super) fn check(log: &Log, history: &[Operation]) -> CheckResult {
     let mut writes = Vec::new();
-    for operation in history.iter().filter(|one| one.act != Act::Read) {
+    for operation in history.iter().filter(|one| one.act != KeyOperation::Read) {
         let (Outcome::Ok { revision, .. }, Some(returned)) =
             (operation.outcome, operation.returned)
         else {
             continue;
         };
-        stands(log, operation, revision)?;
+        is_in_log(log, operation, revision)?;
         writes.push((returned, operation.invoked, revision));
     }
     in_order(writes)
 }
 
-fn stands(log: &Log, operation: &Operation, revision: u64) -> Judgement {
+fn is_in_log(log: &Log, operation: &Operation, revision: u64) -> CheckResult {
     let Operation {
         key, act, client, ..
     } = operation;
@@ -43,7 +43,7 @@ fn stands(log: &Log, operation: &Operation, revision: u64) -> Judgement {
 }
 
 /// A write that was sent after another was acknowledged must have a higher revision.
-fn in_order(mut writes: Vec<(crate::time::Time, crate::time::Time, u64)>) -> Judgement {
+fn in_order(mut writes: Vec<(crate::time::Time, crate::time::Time, u64)>) -> CheckResult {
     writes.sort_unstable();
     let mut begun: Vec<_> = writes.clone();
     begun.sort_unstable_by_key(|(_, invoked, _)| *invoked);

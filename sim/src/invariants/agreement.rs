@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use skiff_api::{Object, Revision};
 use skiff_engine::{Change, State};
 
-use super::Judgement;
+use super::CheckResult;
 use crate::trace;
 
 /// The invariant's name, as printed on a violation.
@@ -31,7 +31,7 @@ impl Agreement {
         }
     }
 
-    pub(super) fn applied(&mut self, server: usize, change: &Change) -> Judgement {
+    pub(super) fn applied(&mut self, server: usize, change: &Change) -> CheckResult {
         let Some(now) = self.now.get_mut(server) else {
             return Ok(());
         };
@@ -44,7 +44,7 @@ impl Agreement {
     }
 
     /// Checks a state loaded from a checkpoint or snapshot, and continues from its hash.
-    pub(super) fn recovered(&mut self, server: usize, state: &State) -> Judgement {
+    pub(super) fn recovered(&mut self, server: usize, state: &State) -> CheckResult {
         let whole = state
             .objects()
             .fold(0_u64, |sum, object| sum.wrapping_add(hash(object)));
@@ -54,7 +54,7 @@ impl Agreement {
         self.agrees(server, state.revision(), whole)
     }
 
-    pub(super) fn reached(&mut self, server: usize, index: u64, revision: Revision) -> Judgement {
+    pub(super) fn reached(&mut self, server: usize, index: u64, revision: Revision) -> CheckResult {
         let (known, first) = *self.indexes.entry(index).or_insert((revision, server));
         if known == revision {
             return Ok(());
@@ -66,7 +66,7 @@ impl Agreement {
         ))
     }
 
-    fn agrees(&mut self, server: usize, revision: Revision, hash: u64) -> Judgement {
+    fn agrees(&mut self, server: usize, revision: Revision, hash: u64) -> CheckResult {
         if revision == Revision(0) && hash == 0 {
             return Ok(());
         }

@@ -1,11 +1,11 @@
 //! Checks that no server stops on its own.
 
-use super::Judgement;
+use super::CheckResult;
 
 /// The invariant's name, as printed on a violation.
 pub const SENTENCE: &str = "a server does not stop by itself";
 
 /// Reports a server that stopped with a fatal error although its disk was not corrupted.
-pub(super) fn died(server: usize, why: &str) -> Judgement {
+pub(super) fn died(server: usize, why: &str) -> CheckResult {
     Err(format!("s{} stopped: {why}", server + 1))
 }

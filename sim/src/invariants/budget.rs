@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use skiff_api::{Key, Kind};
 use skiff_engine::Change;
 
-use super::Judgement;
+use super::CheckResult;
 use super::objects::{Deletion, Objects, is_healthy, is_of};
 use crate::workload::stack::{BULK, BULK_MIN};
 
@@ -18,7 +18,7 @@ pub const SENTENCE: &str = "a budget is never broken by a wish";
 pub(super) struct Budget(BTreeSet<Key>);
 
 impl Budget {
-    pub(super) fn changed(&mut self, objects: &Objects, change: &Change) -> Judgement {
+    pub(super) fn changed(&mut self, objects: &Objects, change: &Change) -> CheckResult {
         let key = change.key();
         if key.kind == Kind::PodDisruptionBudget {
             self.0.clear();

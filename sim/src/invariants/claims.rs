@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use skiff_api::{Key, Kind, json};
 use skiff_engine::Change;
 
-use super::Judgement;
+use super::CheckResult;
 use super::objects::Objects;
 
 /// The invariant's name, as printed on a violation.
@@ -16,7 +16,7 @@ pub const SENTENCE: &str = "a claim is never bound twice, and neither is a volum
 pub(super) struct Claims(BTreeMap<String, String>);
 
 impl Claims {
-    pub(super) fn changed(&mut self, objects: &Objects, change: &Change) -> Judgement {
+    pub(super) fn changed(&mut self, objects: &Objects, change: &Change) -> CheckResult {
         let object = change.object();
         if ![Kind::PersistentVolume, Kind::PersistentVolumeClaim].contains(&object.kind()) {
             return Ok(());

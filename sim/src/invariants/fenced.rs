@@ -4,24 +4,24 @@ use std::collections::BTreeMap;
 
 use skiff_node_agent::sight::is_running;
 
-use super::Judgement;
-use super::healed::NodeSeen;
+use super::CheckResult;
+use super::healed::ObservedNode;
 use crate::workload::stack::DATABASE;
 
 /// The invariant's name, as printed on a violation.
 pub const SENTENCE: &str = "a fenced pod never runs in two places";
 
-pub(super) fn check(nodes: &[NodeSeen]) -> Judgement {
-    let mut places = BTreeMap::new();
+pub(super) fn check(nodes: &[ObservedNode]) -> CheckResult {
+    let mut running_on = BTreeMap::new();
     for node in nodes {
-        for sight in node
-            .sights
+        for observed in node
+            .pods
             .values()
-            .filter(|sight| sight.all().any(is_running))
+            .filter(|observed| observed.all().any(is_running))
         {
-            let name = &sight.pod.name;
+            let name = &observed.pod.name;
             if name.starts_with(DATABASE)
-                && let Some(other) = places.insert(name, &node.name)
+                && let Some(other) = running_on.insert(name, &node.name)
             {
                 return Err(format!("{name} runs on {other} and on {}", node.name));
             }

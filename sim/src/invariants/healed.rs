@@ -7,9 +7,9 @@ use std::time::Duration;
 use serde_json::Value;
 use skiff_api::{Kind, Object, Uid, json};
 use skiff_engine::State;
-use skiff_node_agent::sight::{Sights, is_running};
+use skiff_node_agent::sight::{ObservedPods, is_running};
 
-use super::Judgement;
+use super::CheckResult;
 
 /// The invariant's name, as printed on a violation.
 pub const SENTENCE: &str =
@@ -20,7 +20,7 @@ pub const WITHIN: Duration = Duration::from_secs(45);
 
 /// A snapshot of a server, taken by the simulator.
 #[derive(Debug)]
-pub struct ServerSeen {
+pub struct ObservedServer {
     /// Whether the server considers itself the leader.
     pub leads: bool,
     /// Index of the last applied log entry.
@@ -33,17 +33,17 @@ pub struct ServerSeen {
 
 /// A snapshot of a node, taken by the simulator.
 #[derive(Debug)]
-pub struct NodeSeen {
+pub struct ObservedNode {
     /// The node's name.
     pub name: String,
     /// Whether the node's machine is powered on.
     pub is_on: bool,
     /// The sandboxes and containers on the node, by pod.
-    pub sights: Sights,
+    pub pods: ObservedPods,
 }
 
 /// Checks that the cluster has converged, and describes the first difference if not.
-pub(crate) fn check(servers: &[Option<ServerSeen>], nodes: &[NodeSeen]) -> Judgement {
+pub(crate) fn check(servers: &[Option<ObservedServer>], nodes: &[ObservedNode]) -> CheckResult {
     let state = servers_agree(servers)?;
     let live: BTreeSet<&str> = nodes
         .iter()
@@ -74,7 +74,7 @@ pub(crate) fn check(servers: &[Option<ServerSeen>], nodes: &[NodeSeen]) -> Judge
     Ok(())
 }
 
-fn servers_agree(servers: &[Option<ServerSeen>]) -> Result<&State, String> {
+fn servers_agree(servers: &[Option<ObservedServer>]) -> Result<&State, String> {
     let mut all = Vec::new();
     for (index, server) in servers.iter().enumerate() {
         match server {
@@ -97,7 +97,7 @@ fn servers_agree(servers: &[Option<ServerSeen>]) -> Result<&State, String> {
 }
 
 /// Checks that all Jobs have finished.
-fn jobs(state: &State) -> Judgement {
+fn jobs(state: &State) -> CheckResult {
     let has_ended = |job: &Value| {
         ["Complete", "Failed"]
             .iter()
@@ -207,13 +207,13 @@ fn workload_of(state: &State, pod: &Object) -> Result<Uid, String> {
 }
 
 /// Checks that a node runs exactly the pods that are bound to it.
-fn runs_exactly(node: &NodeSeen, bound: Option<&BTreeSet<&str>>) -> Judgement {
+fn runs_exactly(node: &ObservedNode, bound: Option<&BTreeSet<&str>>) -> CheckResult {
     let none = BTreeSet::new();
     let bound = bound.unwrap_or(&none);
     let running: BTreeSet<&str> = node
-        .sights
+        .pods
         .iter()
-        .filter(|(_, sight)| sight.all().any(is_running))
+        .filter(|(_, observed)| observed.all().any(is_running))
         .map(|(uid, _)| &**uid)
         .collect();
     let name = &node.name;
@@ -223,8 +223,8 @@ fn runs_exactly(node: &NodeSeen, bound: Option<&BTreeSet<&str>>) -> Judgement {
     if let Some(missing) = bound.difference(&running).next() {
         return Err(format!("{name} does not run pod {missing}"));
     }
-    let twice = node.sights.iter().find(|(_, sight)| {
-        let each = sight.containers.values();
+    let twice = node.pods.iter().find(|(_, observed)| {
+        let each = observed.containers.values();
         each.into_iter()
             .any(|attempts| attempts.iter().filter(|one| is_running(one)).count() > 1)
     });

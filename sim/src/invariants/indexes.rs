@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use skiff_api::{Kind, Object, Phase, Uid, json};
 use skiff_engine::Change;
 
-use super::Judgement;
+use super::CheckResult;
 
 /// The invariant's name, as printed on a violation.
 pub const SENTENCE: &str = "a Job's index completes once";
@@ -23,7 +23,7 @@ struct Job {
 }
 
 impl Indexes {
-    pub(super) fn changed(&mut self, change: &Change) -> Judgement {
+    pub(super) fn changed(&mut self, change: &Change) -> CheckResult {
         let Some(object) = &change.now else {
             return Ok(());
         };
@@ -60,7 +60,7 @@ impl Indexes {
 }
 
 impl Job {
-    fn counts(&mut self, job: &Object) -> Judgement {
+    fn counts(&mut self, job: &Object) -> CheckResult {
         let value = job.to_value();
         let (listed, succeeded) = (
             json::text(&value, "/status/completedIndexes"),

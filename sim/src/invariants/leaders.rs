@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::Judgement;
+use super::CheckResult;
 
 /// The invariant's name, as printed on a violation.
 pub const SENTENCE: &str = "there is one leader per term";
@@ -12,7 +12,7 @@ pub const SENTENCE: &str = "there is one leader per term";
 pub(super) struct Leaders(BTreeMap<u64, usize>);
 
 impl Leaders {
-    pub(super) fn leads(&mut self, server: usize, term: u64) -> Judgement {
+    pub(super) fn leads(&mut self, server: usize, term: u64) -> CheckResult {
         let known = *self.0.entry(term).or_insert(server);
         if known == server {
             return Ok(());

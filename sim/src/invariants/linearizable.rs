@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::Judgement;
+use super::CheckResult;
 use crate::history::Operation;
 use crate::linear::{self, Verdict};
 
@@ -10,7 +10,7 @@ use crate::linear::{self, Verdict};
 pub const SENTENCE: &str = "what clients read and write is linearizable";
 
 /// Checks each key separately, which is sufficient because linearizability is a local property.
-pub(super) fn check(history: &[Operation]) -> Judgement {
+pub(super) fn check(history: &[Operation]) -> CheckResult {
     let mut keys: BTreeMap<&str, Vec<Operation>> = BTreeMap::new();
     for operation in history {
         let of_key = keys.entry(&operation.key).or_default();
@@ -22,14 +22,14 @@ pub(super) fn check(history: &[Operation]) -> Judgement {
             Verdict::Undecided => {
                 return Err(format!("the history of {key} is too complex to check"));
             }
-            Verdict::Broken { stuck } => return Err(story(key, &operations, stuck)),
+            Verdict::Broken { stuck } => return Err(describe_violation(key, &operations, stuck)),
         }
     }
     Ok(())
 }
 
 /// Formats the operations around the one that cannot be linearized.
-fn story(key: &str, operations: &[Operation], stuck: usize) -> String {
+fn describe_violation(key: &str, operations: &[Operation], stuck: usize) -> String {
     const AROUND: usize = 8;
     let mut text = format!(
         "the history of {key} is not linearizable; the operation marked > fits no valid order:"

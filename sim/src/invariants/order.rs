@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use skiff_api::{Kind, Object};
 use skiff_engine::Change;
 
-use super::Judgement;
+use super::CheckResult;
 use super::objects::{Deletion, Objects, is_healthy, is_of};
 use crate::workload::stack::DATABASE;
 
@@ -19,7 +19,7 @@ pub const SENTENCE: &str = "a StatefulSet's pods come upwards, and change and go
 pub(super) struct Order(BTreeSet<u32>);
 
 impl Order {
-    pub(super) fn changed(&mut self, objects: &Objects, change: &Change) -> Judgement {
+    pub(super) fn changed(&mut self, objects: &Objects, change: &Change) -> CheckResult {
         let (object, pods) = (change.object(), || objects.pods_of(DATABASE));
         let generation = |set: &Object| set.meta().generation;
         if object.kind() == Kind::StatefulSet

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use skiff_engine::Change;
 
-use super::Judgement;
+use super::CheckResult;
 
 /// The invariant's name, as printed on a violation.
 pub const SENTENCE: &str = "a pod is bound to one node only, ever, and runs on no other";
@@ -18,7 +18,7 @@ pub(super) struct Placement {
 }
 
 impl Placement {
-    pub(super) fn bound(&mut self, change: &Change) -> Judgement {
+    pub(super) fn bound(&mut self, change: &Change) -> CheckResult {
         let Some(pod) = &change.now else {
             return Ok(());
         };
@@ -43,7 +43,7 @@ impl Placement {
         Ok(())
     }
 
-    pub(super) fn runs(&mut self, node: &str, uid: &str) -> Judgement {
+    pub(super) fn runs(&mut self, node: &str, uid: &str) -> CheckResult {
         let was = self
             .ran
             .entry(uid.to_owned())

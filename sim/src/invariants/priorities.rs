@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 use skiff_api::{Object, json};
 use skiff_engine::Change;
 
-use super::Judgement;
+use super::CheckResult;
 use super::objects::{Deletion, Objects};
 
 /// The invariant's name, as printed on a violation.
 pub const SENTENCE: &str = "preemption never takes an equal or higher priority";
 
-pub(super) fn check(objects: &Objects, change: &Change) -> Judgement {
+pub(super) fn check(objects: &Objects, change: &Change) -> CheckResult {
     let Some(deletion) = Deletion::of(change).filter(Deletion::is_preemption) else {
         return Ok(());
     };

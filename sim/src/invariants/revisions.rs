@@ -3,7 +3,7 @@
 use skiff_api::Revision;
 use skiff_engine::Change;
 
-use super::Judgement;
+use super::CheckResult;
 
 /// The invariant's name, as printed on a violation.
 pub const SENTENCE: &str = "the resourceVersion grows by one with each change, and never shrinks";
@@ -17,7 +17,7 @@ impl Revisions {
         Self(vec![Revision(0); servers])
     }
 
-    pub(super) fn applied(&mut self, server: usize, change: &Change) -> Judgement {
+    pub(super) fn applied(&mut self, server: usize, change: &Change) -> CheckResult {
         let Some(last) = self.0.get_mut(server) else {
             return Ok(());
         };
@@ -40,7 +40,7 @@ impl Revisions {
         Ok(())
     }
 
-    pub(super) fn stands(&self, server: usize, at: Revision) -> Judgement {
+    pub(super) fn check_state(&self, server: usize, at: Revision) -> CheckResult {
         match self.0.get(server) {
             Some(last) if *last != at => Err(format!(
                 "s{} applied revision {last}, but its state is at {at}",

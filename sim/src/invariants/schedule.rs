@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use skiff_api::{Kind, json};
 use skiff_engine::Change;
 
-use super::Judgement;
+use super::CheckResult;
 
 /// The invariant's name, as printed on a violation.
 pub const SENTENCE: &str = "a CronJob never runs twice for one time";
@@ -15,7 +15,7 @@ pub const SENTENCE: &str = "a CronJob never runs twice for one time";
 pub(super) struct Schedule(BTreeSet<String>);
 
 impl Schedule {
-    pub(super) fn changed(&mut self, change: &Change) -> Judgement {
+    pub(super) fn changed(&mut self, change: &Change) -> CheckResult {
         if change.was.is_some() || change.key().kind != Kind::Job {
             return Ok(());
         }

@@ -7,7 +7,7 @@ use serde_json::Value;
 use skiff_api::{Key, Kind, Object};
 use skiff_engine::{Change, State};
 
-use super::Judgement;
+use super::CheckResult;
 use super::objects::Deletion;
 use crate::time::Time;
 
@@ -15,53 +15,55 @@ use crate::time::Time;
 pub const SENTENCE: &str = "no container is stopped because of a silence that ended in time";
 
 /// Maximum delay between a leader's decision and its commit, allowing for a slow disk.
-const ON_ITS_WAY: Duration = Duration::from_secs(5);
+const COMMIT_DELAY_MAX: Duration = Duration::from_secs(5);
 
 /// The heartbeats that any server received from each node.
 #[derive(Debug, Default)]
-pub(super) struct Silence {
-    nodes: BTreeMap<String, Heard>,
+pub(super) struct HeartbeatGaps {
+    nodes: BTreeMap<String, NodeHeartbeats>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Heard {
+struct NodeHeartbeats {
     last: Time,
     /// The end and length of the latest long gap between heartbeats.
     before: Option<(Time, Duration)>,
 }
 
-impl Heard {
+impl NodeHeartbeats {
     /// The longest heartbeat gap that a decision committed now may be based on.
     fn silence(&self, now: Time) -> Duration {
-        let ended = self.before.filter(|(end, _)| now.since(*end) < ON_ITS_WAY);
+        let ended = self
+            .before
+            .filter(|(end, _)| now.since(*end) < COMMIT_DELAY_MAX);
         let ended = ended.map_or(Duration::ZERO, |(_, length)| length);
         now.since(self.last).max(ended)
     }
 }
 
-impl Silence {
+impl HeartbeatGaps {
     /// Records a heartbeat that a server received.
     pub(super) fn heard(&mut self, node: &str, now: Time) {
         let heard = self.nodes.entry(node.to_owned()).or_default();
         let length = now.since(heard.last);
-        if length > ON_ITS_WAY {
+        if length > COMMIT_DELAY_MAX {
             heard.before = Some((now, length));
         }
         heard.last = now;
     }
 
     /// Checks a change. `state` is the state after the whole command.
-    pub(super) fn changed(&self, state: &State, change: &Change, now: Time) -> Judgement {
+    pub(super) fn changed(&self, state: &State, change: &Change, now: Time) -> CheckResult {
         match Deletion::of(change) {
             Some(one) if one.reason == "DeletionByTaintManager" => {
-                self.judge_eviction(one.pod, now)
+                self.check_eviction(one.pod, now)
             }
-            Some(one) if !one.is_voluntary() => judge_choice(state, one.pod),
+            Some(one) if !one.is_voluntary() => check_replacement(state, one.pod),
             _ => Ok(()),
         }
     }
 
-    fn judge_eviction(&self, pod: &Object, now: Time) -> Judgement {
+    fn check_eviction(&self, pod: &Object, now: Time) -> CheckResult {
         let view = pod.pod().cloned().unwrap_or_default();
         let node = view.node.as_deref().unwrap_or("");
         let heard = self.nodes.get(node).copied().unwrap_or_default();
@@ -77,7 +79,7 @@ impl Silence {
 }
 
 /// A ready pod whose node has returned must not be deleted while its replacement pod is kept.
-fn judge_choice(state: &State, pod: &Object) -> Judgement {
+fn check_replacement(state: &State, pod: &Object) -> CheckResult {
     let key = pod.key();
     if !pod.pod().is_some_and(|view| view.ready) {
         return Ok(());
@@ -104,12 +106,12 @@ fn judge_choice(state: &State, pod: &Object) -> Judgement {
         // There is still a surplus: other pods were to be deleted too but changed meanwhile, and are deleted next.
         return Ok(());
     }
-    let stands_in = |other: &&Object| {
+    let is_replacement = |other: &&Object| {
         let value = other.to_value();
         let original = value.pointer("/metadata/annotations/skiff.io~1stands-in-for");
         counts(other) && original.is_some_and(|name| *name == *key.name)
     };
-    match state.owned_by(&owner.uid).find(stands_in) {
+    match state.owned_by(&owner.uid).find(is_replacement) {
         Some(other) => Err(format!(
             "{key} was stopped in favour of its replacement {}",
             other.key()

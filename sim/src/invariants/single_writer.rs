@@ -2,20 +2,20 @@
 
 use skiff_node_agent::sight::is_running;
 
-use super::Judgement;
-use super::healed::NodeSeen;
+use super::CheckResult;
+use super::healed::ObservedNode;
 use crate::workload::stack::LEDGER;
 
 /// The invariant's name, as printed on a violation.
 pub const SENTENCE: &str = "a one-replica Deployment never has two writers on its claim";
 
-pub(super) fn check(nodes: &[NodeSeen]) -> Judgement {
+pub(super) fn check(nodes: &[ObservedNode]) -> CheckResult {
     let mut writers = Vec::new();
     for node in nodes {
-        let sights = node.sights.values();
-        for sight in sights.filter(|sight| sight.pod.name.starts_with(LEDGER)) {
-            let running = sight.all().filter(|container| is_running(container));
-            writers.extend(running.map(|_| format!("{} on {}", sight.pod.name, node.name)));
+        let sights = node.pods.values();
+        for observed in sights.filter(|observed| observed.pod.name.starts_with(LEDGER)) {
+            let running = observed.all().filter(|container| is_running(container));
+            writers.extend(running.map(|_| format!("{} on {}", observed.pod.name, node.name)));
         }
     }
     if writers.len() > 1 {

@@ -4,14 +4,14 @@ use skiff_api::{Object, Revision};
 use skiff_engine::Change;
 use skiff_store::watch::Interest;
 
-use super::{Judgement, Log};
+use super::{CheckResult, Log};
 
 /// The invariant's name, as printed on a violation.
 pub const SENTENCE: &str = "a watch shows every change once, in order";
 
 /// One delivery to the reader of a watch.
 #[derive(Clone, Copy, Debug)]
-pub struct Seen<'a> {
+pub struct Delivery<'a> {
     /// The reader's name, for error messages.
     pub reader: &'a str,
     /// The watch's filter.
@@ -19,12 +19,12 @@ pub struct Seen<'a> {
     /// The revision up to which the reader had seen everything.
     pub last: Revision,
     /// The item that is delivered now.
-    pub shown: Shown<'a>,
+    pub shown: DeliveredItem<'a>,
 }
 
 /// An item delivered to a reader.
 #[derive(Clone, Copy, Debug)]
-pub enum Shown<'a> {
+pub enum DeliveredItem<'a> {
     /// The next change.
     Change(&'a Change),
     /// A bookmark: there were no matching changes up to this revision.
@@ -34,30 +34,30 @@ pub enum Shown<'a> {
 }
 
 /// Checks that a delivery is in order, matches the log, and skips no matching change.
-pub(super) fn check(log: &Log, seen: &Seen<'_>) -> Judgement {
-    let Seen {
+pub(super) fn check(log: &Log, seen: &Delivery<'_>) -> CheckResult {
+    let Delivery {
         reader,
         interest,
         last,
         shown,
     } = *seen;
     let up_to = match shown {
-        Shown::Change(change) if change.revision <= last => {
+        DeliveredItem::Change(change) if change.revision <= last => {
             let revision = change.revision;
             return Err(format!(
                 "{reader} received revision {revision} after {last}"
             ));
         }
-        Shown::List(revision) if revision < last => {
+        DeliveredItem::List(revision) if revision < last => {
             return Err(format!(
                 "{reader} received a list at revision {revision} after {last}"
             ));
         }
-        Shown::List(_) => return Ok(()),
-        Shown::Change(change) => Revision(change.revision.0 - 1),
-        Shown::Bookmark(revision) => revision,
+        DeliveredItem::List(_) => return Ok(()),
+        DeliveredItem::Change(change) => Revision(change.revision.0 - 1),
+        DeliveredItem::Bookmark(revision) => revision,
     };
-    if let Shown::Change(change) = shown {
+    if let DeliveredItem::Change(change) = shown {
         same(log, reader, change)?;
     }
     let mut missed = log
@@ -73,7 +73,7 @@ pub(super) fn check(log: &Log, seen: &Seen<'_>) -> Judgement {
     }
 }
 
-fn same(log: &Log, reader: &str, change: &Change) -> Judgement {
+fn same(log: &Log, reader: &str, change: &Change) -> CheckResult {
     match log.at(change.revision) {
         Some(known) if known.key() == change.key() && known.now == change.now => Ok(()),
         Some(_) | None => Err(format!(

@@ -2,7 +2,7 @@ use proptest::prelude::*;
 
 use super::*;
 
-const fn at(invoked: u64, returned: u64, act: Act, outcome: Outcome) -> Operation {
+const fn at(invoked: u64, returned: u64, act: KeyOperation, outcome: Outcome) -> Operation {
     Operation {
         client: 0,
         key: String::new(),
@@ -17,15 +17,15 @@ const fn ok(found: Option<u64>) -> Outcome {
     Outcome::Ok { found, revision: 0 }
 }
 
-fn wrote(invoked: u64, returned: u64, act: Act) -> Operation {
+fn wrote(invoked: u64, returned: u64, act: KeyOperation) -> Operation {
     at(invoked, returned, act, ok(None))
 }
 
 fn read(invoked: u64, returned: u64, found: Option<u64>) -> Operation {
-    at(invoked, returned, Act::Read, ok(found))
+    at(invoked, returned, KeyOperation::Read, ok(found))
 }
 
-fn unknown(invoked: u64, act: Act) -> Operation {
+fn unknown(invoked: u64, act: KeyOperation) -> Operation {
     Operation {
         returned: None,
         ..at(invoked, 0, act, Outcome::Unknown)
@@ -35,7 +35,7 @@ fn unknown(invoked: u64, act: Act) -> Operation {
 #[test]
 #[expect(clippy::too_many_lines, reason = "one table")]
 fn histories_are_told_apart() {
-    use Act::{Create, Delete, Put, Swap};
+    use KeyOperation::{Create, Delete, Put, Swap};
     let cases: Vec<(&str, Vec<Operation>, bool)> = vec![
         ("nothing happened", vec![], true),
         (
@@ -170,8 +170,8 @@ fn histories_are_told_apart() {
 #[test]
 fn the_operation_that_fits_nowhere_is_named() {
     let history = [
-        wrote(1, 2, Act::Create(1)),
-        wrote(3, 4, Act::Put(2)),
+        wrote(1, 2, KeyOperation::Create(1)),
+        wrote(3, 4, KeyOperation::Put(2)),
         read(5, 6, Some(1)),
     ];
     assert_eq!(check(&history), Verdict::Broken { stuck: 2 });
@@ -190,21 +190,21 @@ proptest! {
             let point = 100 + 10 * number as u64;
             let fresh = number as u64 + 1;
             let (act, found) = match (kind, value) {
-                (0, None) => (Act::Create(fresh), None),
-                (0 | 1, Some(from)) if kind == 0 => (Act::Swap { from, to: fresh }, None),
-                (1, Some(_)) => (Act::Put(fresh), None),
-                (2, Some(_)) => (Act::Delete, None),
-                _ => (Act::Read, value),
+                (0, None) => (KeyOperation::Create(fresh), None),
+                (0 | 1, Some(from)) if kind == 0 => (KeyOperation::Swap { from, to: fresh }, None),
+                (1, Some(_)) => (KeyOperation::Put(fresh), None),
+                (2, Some(_)) => (KeyOperation::Delete, None),
+                _ => (KeyOperation::Read, value),
             };
-            value = if act == Act::Read { value } else { act.writes() };
+            value = if act == KeyOperation::Read { value } else { act.writes() };
             let mut operation = at(point - early, point + late, act, ok(found));
-            if !answered && act != Act::Read {
+            if !answered && act != KeyOperation::Read {
                 (operation.outcome, operation.returned) = (Outcome::Unknown, None);
             }
             history.push(operation);
         }
         prop_assert_eq!(check(&history), Verdict::Linearizable);
-        let reads: Vec<usize> = (0..history.len()).filter(|at| history[*at].act == Act::Read).collect();
+        let reads: Vec<usize> = (0..history.len()).filter(|at| history[*at].act == KeyOperation::Read).collect();
         if !reads.is_empty() {
             history[reads[spoilt.index(reads.len())]].outcome = ok(Some(9999));
             let verdict = check(&history);

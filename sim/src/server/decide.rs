@@ -107,7 +107,7 @@ fn delete(old: &Object, options: &Value, request: &admit::Request<'_>) -> Result
 fn change(old: &Object, new: Object) -> Decision {
     if new.same_content(old) {
         Decision::Nothing(old.clone())
-    } else if admit::is_gone(&new) {
+    } else if admit::is_removable(&new) {
         Decision::Write(Write::remove(old))
     } else {
         Decision::Write(Write::replace(old, new))

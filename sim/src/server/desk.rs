@@ -10,29 +10,29 @@ use skiff_store::raft::member::{Member, Ticket, WriteTicket};
 use skiff_store::watch::Interest;
 
 use super::decide::{Decision, decide};
-use super::place_of;
+use super::index_of;
 use crate::context::Context;
-use crate::message::{Answer, Call, Message, Peer, Refusal, Request};
+use crate::message::{Call, CallError, CallOutput, Message, Peer, Request};
 use crate::mutation::Mutation;
 use crate::time::Time;
 
 /// Maximum attempts at a write that conflicts with another, as in the real API.
 const TRIES: u32 = 16;
 /// A forwarded request is forgotten after this time, because its client has timed out by then.
-const FORGOTTEN_SECONDS: u64 = 60;
+const FORWARD_TIMEOUT_SECONDS: u64 = 60;
 
 /// The pending requests of one server.
 #[derive(Debug, Default)]
-pub(super) struct Desk {
-    writes: BTreeMap<u64, Writing>,
-    refusals: BTreeMap<u64, Refusing>,
-    reads: BTreeMap<u64, Reading>,
+pub(super) struct PendingRequests {
+    writes: BTreeMap<u64, PendingWrite>,
+    refusals: BTreeMap<u64, PendingRejection>,
+    reads: BTreeMap<u64, PendingRead>,
     /// The client and start time of each forwarded request, for relaying the leader's response.
-    passed_on: BTreeMap<u64, (Peer, Time)>,
+    forwarded: BTreeMap<u64, (Peer, Time)>,
 }
 
 #[derive(Debug)]
-struct Writing {
+struct PendingWrite {
     from: Peer,
     request: Request,
     ticket: WriteTicket,
@@ -41,15 +41,15 @@ struct Writing {
 
 /// A write that was rejected based on the local state. The rejection is sent only after leadership is confirmed.
 #[derive(Debug)]
-struct Refusing {
+struct PendingRejection {
     from: Peer,
-    answer: Result<Answer, Refusal>,
+    answer: Result<CallOutput, CallError>,
     term: u64,
     ticket: Ticket<u64>,
 }
 
 #[derive(Debug)]
-struct Reading {
+struct PendingRead {
     from: Peer,
     call: Call,
     ticket: Ticket<u64>,
@@ -58,62 +58,67 @@ struct Reading {
 }
 
 /// The parts of a server that request handling needs.
-pub(super) struct Place<'a> {
+pub(super) struct RequestEnv<'a> {
     pub(super) index: usize,
     pub(super) member: &'a Member,
     /// The server's wall clock.
     pub(super) wall: skiff_api::Millis,
 }
 
-impl Desk {
+impl PendingRequests {
     /// Handles any request other than a watch.
-    pub(super) fn take(
+    pub(super) fn handle(
         &mut self,
         context: &mut Context,
-        place: &Place<'_>,
+        env: &RequestEnv<'_>,
         from: Peer,
         request: Request,
     ) {
         let id = request.id;
         if request.call.is_write() {
-            if place.member.is_leader() {
-                self.write(context, place, (from, request), 1);
+            if env.member.is_leader() {
+                self.write(context, env, (from, request), 1);
             } else {
-                self.pass_on(context, place, from, request);
+                self.forward(context, env, from, request);
             }
             return;
         }
-        if context.makes(Mutation::StaleRead) {
-            let answer = read(&request.call, &place.member.state());
-            context.answer(place.index, from, id, answer);
+        if context.has_mutation(Mutation::StaleRead) {
+            let answer = read(&request.call, &env.member.state());
+            context.reply(env.index, from, id, answer);
             return;
         }
-        let reading = Reading {
+        let reading = PendingRead {
             from,
             call: request.call,
-            ticket: place.member.read_index(),
+            ticket: env.member.read_index(),
             index: None,
         };
         self.reads.insert(id, reading);
     }
 
-    fn pass_on(
+    fn forward(
         &mut self,
         context: &mut Context,
-        place: &Place<'_>,
+        env: &RequestEnv<'_>,
         from: Peer,
         mut request: Request,
     ) {
-        let status = place.member.status();
+        let status = env.member.status();
         let leader = status.leader.filter(|leader| *leader != status.member);
         let Some(leader) = leader.filter(|_| !request.forwarded) else {
-            context.answer(place.index, from, request.id, Err(Refusal::Later(503)));
+            context.reply(
+                env.index,
+                from,
+                request.id,
+                Err(CallError::Unavailable(503)),
+            );
             return;
         };
-        let leader = place_of(leader, context.options.servers);
+        let leader = index_of(leader, context.options.servers);
         request.forwarded = true;
-        self.passed_on.insert(request.id, (from, context.now));
-        let me = Peer::Server(place.index);
+        self.forwarded.insert(request.id, (from, context.now));
+        let me = Peer::Server(env.index);
         context.send(
             me,
             Peer::Server(leader),
@@ -122,15 +127,15 @@ impl Desk {
     }
 
     /// Relays the leader's response to the client.
-    pub(super) fn hand_on(
+    pub(super) fn relay_response(
         &mut self,
         context: &mut Context,
         index: usize,
         id: u64,
-        answer: Result<Answer, Refusal>,
+        answer: Result<CallOutput, CallError>,
     ) {
-        if let Some((from, _)) = self.passed_on.remove(&id) {
-            context.answer(index, from, id, answer);
+        if let Some((from, _)) = self.forwarded.remove(&id) {
+            context.reply(index, from, id, answer);
         }
     }
 
@@ -139,55 +144,55 @@ impl Desk {
         let writes = self.writes.iter().map(|(id, one)| (one.from, *id));
         let refusals = self.refusals.iter().map(|(id, one)| (one.from, *id));
         let reads = self.reads.iter().map(|(id, one)| (one.from, *id));
-        let passed_on = self.passed_on.iter().map(|(id, (from, _))| (*from, *id));
+        let forwarded = self.forwarded.iter().map(|(id, (from, _))| (*from, *id));
         let own = writes.chain(refusals).chain(reads);
-        own.chain(passed_on).collect()
+        own.chain(forwarded).collect()
     }
 
     fn write(
         &mut self,
         context: &mut Context,
-        place: &Place<'_>,
+        env: &RequestEnv<'_>,
         (from, request): (Peer, Request),
         tries: u32,
     ) {
         let id = request.id;
-        let mut stamper = Stamper::new(place.wall, context.rng.draw());
-        let state = place.member.state();
+        let mut stamper = Stamper::new(env.wall, context.rng.draw());
+        let state = env.member.state();
         let decided = decide(&request.call, &state, Stamp::draw(&mut stamper));
         let write = match decided {
-            Ok(Decision::Write(write)) if context.makes(Mutation::EvictUnguarded) => {
+            Ok(Decision::Write(write)) if context.has_mutation(Mutation::EvictUnguarded) => {
                 write.parts().next().unwrap_or(&write).clone()
             }
             Ok(Decision::Write(write)) => write,
             Ok(Decision::Nothing(object)) => {
-                context.answer(place.index, from, id, Ok(answer(object)));
+                context.reply(env.index, from, id, Ok(answer(object)));
                 return;
             }
-            Err(status) if context.makes(Mutation::RefuseUnsure) => {
-                context.answer(place.index, from, id, Err(Refusal::No(status.code)));
+            Err(status) if context.has_mutation(Mutation::RefuseUnsure) => {
+                context.reply(env.index, from, id, Err(CallError::Rejected(status.code)));
                 return;
             }
             Err(status) => {
-                let refusing = Refusing {
+                let refusing = PendingRejection {
                     from,
-                    answer: Err(Refusal::No(status.code)),
-                    term: place.member.status().term,
-                    ticket: place.member.read_index(),
+                    answer: Err(CallError::Rejected(status.code)),
+                    term: env.member.status().term,
+                    ticket: env.member.read_index(),
                 };
                 self.refusals.insert(id, refusing);
                 return;
             }
         };
-        let hasty = context.makes(Mutation::AcknowledgeBeforeCommit);
+        let hasty = context.has_mutation(Mutation::AcknowledgeBeforeCommit);
         let early = hasty.then(|| guess(&write, &state)).flatten();
-        match place.member.propose(vec![write], place.wall) {
+        match env.member.propose(vec![write], env.wall) {
             Ok(ticket) => {
                 if let Some(early) = early {
-                    context.answer(place.index, from, id, Ok(early));
+                    context.reply(env.index, from, id, Ok(early));
                     return;
                 }
-                let writing = Writing {
+                let writing = PendingWrite {
                     from,
                     request,
                     ticket,
@@ -197,23 +202,23 @@ impl Desk {
             }
             Err(error) => {
                 let refusal = refusal(context, &error);
-                context.answer(place.index, from, id, Err(refusal));
+                context.reply(env.index, from, id, Err(refusal));
             }
         }
     }
 
     /// Responds to all requests that are ready. Returns whether any write or read was.
-    pub(super) fn poll(&mut self, context: &mut Context, place: &Place<'_>) -> bool {
-        let written = self.poll_writes(context, place);
-        let read = self.poll_reads(context, place);
-        self.poll_refusals(context, place);
+    pub(super) fn poll(&mut self, context: &mut Context, env: &RequestEnv<'_>) -> bool {
+        let written = self.poll_writes(context, env);
+        let read = self.poll_reads(context, env);
+        self.poll_refusals(context, env);
         let now = context.now;
-        self.passed_on
-            .retain(|_, (_, since)| now.since(*since).as_secs() < FORGOTTEN_SECONDS);
+        self.forwarded
+            .retain(|_, (_, since)| now.since(*since).as_secs() < FORWARD_TIMEOUT_SECONDS);
         written || read
     }
 
-    fn poll_writes(&mut self, context: &mut Context, place: &Place<'_>) -> bool {
+    fn poll_writes(&mut self, context: &mut Context, env: &RequestEnv<'_>) -> bool {
         let mut decided = Vec::new();
         for (id, writing) in &mut self.writes {
             if let Some(outcome) = writing.ticket.poll() {
@@ -229,20 +234,20 @@ impl Desk {
                 Ok(Some(Outcome::Done(object))) => Ok(answer(object)),
                 Ok(_) if writing.tries < TRIES && !writing.is_creation() => {
                     let again = (writing.from, writing.request);
-                    self.write(context, place, again, writing.tries + 1);
+                    self.write(context, env, again, writing.tries + 1);
                     continue;
                 }
-                Ok(_) => Err(Refusal::No(409)),
+                Ok(_) => Err(CallError::Rejected(409)),
                 Err(error) => Err(refusal(context, &error)),
             };
-            context.answer(place.index, writing.from, id, answer);
+            context.reply(env.index, writing.from, id, answer);
         }
         any
     }
 
-    fn poll_refusals(&mut self, context: &mut Context, place: &Place<'_>) {
-        let leads = place.member.is_leader();
-        let term = place.member.status().term;
+    fn poll_refusals(&mut self, context: &mut Context, env: &RequestEnv<'_>) {
+        let leads = env.member.is_leader();
+        let term = env.member.status().term;
         self.refusals.retain(|id, refusing| {
             let Some(confirmed) = refusing.ticket.poll() else {
                 return true;
@@ -251,22 +256,22 @@ impl Desk {
             let answer = if sure {
                 refusing.answer.clone()
             } else {
-                Err(Refusal::Later(503))
+                Err(CallError::Unavailable(503))
             };
-            context.answer(place.index, refusing.from, *id, answer);
+            context.reply(env.index, refusing.from, *id, answer);
             false
         });
     }
 
-    fn poll_reads(&mut self, context: &mut Context, place: &Place<'_>) -> bool {
-        let applied = place.member.status().applied;
+    fn poll_reads(&mut self, context: &mut Context, env: &RequestEnv<'_>) -> bool {
+        let applied = env.member.status().applied;
         let mut done = Vec::new();
         for (id, reading) in &mut self.reads {
             if reading.index.is_none() {
                 match reading.ticket.poll() {
                     None => continue,
                     Some(None) => {
-                        done.push((*id, Some(Refusal::Later(503))));
+                        done.push((*id, Some(CallError::Unavailable(503))));
                         continue;
                     }
                     Some(Some(index)) => reading.index = Some(index),
@@ -283,29 +288,29 @@ impl Desk {
             };
             let answer = match refused {
                 Some(refusal) => Err(refusal),
-                None => read(&reading.call, &place.member.state()),
+                None => read(&reading.call, &env.member.state()),
             };
-            context.answer(place.index, reading.from, id, answer);
+            context.reply(env.index, reading.from, id, answer);
         }
         any
     }
 }
 
-impl Writing {
+impl PendingWrite {
     const fn is_creation(&self) -> bool {
         matches!(self.request.call, Call::Create(..))
     }
 }
 
-fn answer(object: Object) -> Answer {
-    Answer {
+fn answer(object: Object) -> CallOutput {
+    CallOutput {
         revision: object.revision(),
         objects: vec![object],
     }
 }
 
 /// Predicts the response to a write, assuming that no other write comes first.
-fn guess(write: &skiff_engine::Write, state: &State) -> Option<Answer> {
+fn guess(write: &skiff_engine::Write, state: &State) -> Option<CallOutput> {
     let mut after = state.clone();
     let command = skiff_engine::Command {
         term: 0,
@@ -318,24 +323,24 @@ fn guess(write: &skiff_engine::Write, state: &State) -> Option<Answer> {
     }
 }
 
-fn refusal(context: &Context, error: &ProposeError) -> Refusal {
+fn refusal(context: &Context, error: &ProposeError) -> CallError {
     match error {
-        ProposeError::NotLeader { .. } | ProposeError::TooNew { .. } => Refusal::Later(503),
-        ProposeError::Overloaded => Refusal::Later(429),
-        ProposeError::DiskFull => Refusal::Later(507),
-        ProposeError::TooLarge { .. } => Refusal::No(413),
+        ProposeError::NotLeader { .. } | ProposeError::TooNew { .. } => CallError::Unavailable(503),
+        ProposeError::Overloaded => CallError::Unavailable(429),
+        ProposeError::DiskFull => CallError::Unavailable(507),
+        ProposeError::TooLarge { .. } => CallError::Rejected(413),
         ProposeError::LeadershipLost | ProposeError::Stopped => {
-            if context.makes(Mutation::CallUnknownFailed) {
-                Refusal::Later(503)
+            if context.has_mutation(Mutation::CallUnknownFailed) {
+                CallError::Unavailable(503)
             } else {
-                Refusal::Unknown
+                CallError::Unknown
             }
         }
     }
 }
 
 /// Serves a get or list from a state.
-fn read(call: &Call, state: &State) -> Result<Answer, Refusal> {
+fn read(call: &Call, state: &State) -> Result<CallOutput, CallError> {
     let objects = match call {
         Call::Get(key) => state.get(key).cloned().into_iter().collect(),
         Call::List(interest) => list(interest, state),
@@ -344,9 +349,9 @@ fn read(call: &Call, state: &State) -> Result<Answer, Refusal> {
         | Call::Patch { .. }
         | Call::Delete { .. }
         | Call::Evict(_)
-        | Call::Watch(..) => return Err(Refusal::No(400)),
+        | Call::Watch(..) => return Err(CallError::Rejected(400)),
     };
-    Ok(Answer {
+    Ok(CallOutput {
         objects,
         revision: state.revision(),
     })

@@ -16,7 +16,7 @@ const HARD_STATE: u32 = 16 + 25 + 16;
 
 /// A disk that skips some syncs.
 #[derive(Clone, Debug)]
-pub(super) struct HastyDisk {
+pub(super) struct SyncSkippingDisk {
     inner: MemoryDisk,
     only_votes: bool,
 }
@@ -28,15 +28,15 @@ pub(super) fn of(disk: &MemoryDisk, mutation: Option<Mutation>) -> Arc<dyn Disk>
         Some(Mutation::ForgetVote) => true,
         Some(_) | None => return Arc::new(disk.clone()),
     };
-    Arc::new(HastyDisk {
+    Arc::new(SyncSkippingDisk {
         inner: disk.clone(),
         only_votes,
     })
 }
 
-impl HastyDisk {
+impl SyncSkippingDisk {
     fn wrap(&self, file: Arc<dyn DiskFile>) -> Arc<dyn DiskFile> {
-        Arc::new(HastyFile {
+        Arc::new(SyncSkippingFile {
             inner: file,
             only_votes: self.only_votes,
             skips: AtomicBool::new(false),
@@ -44,7 +44,7 @@ impl HastyDisk {
     }
 }
 
-impl Disk for HastyDisk {
+impl Disk for SyncSkippingDisk {
     fn create(&self, path: &Path, len: u64) -> io::Result<Arc<dyn DiskFile>> {
         self.inner.create(path, len).map(|file| self.wrap(file))
     }
@@ -83,14 +83,14 @@ impl Disk for HastyDisk {
 }
 
 #[derive(Debug)]
-struct HastyFile {
+struct SyncSkippingFile {
     inner: Arc<dyn DiskFile>,
     only_votes: bool,
     /// Whether the next sync is skipped.
     skips: AtomicBool,
 }
 
-impl DiskFile for HastyFile {
+impl DiskFile for SyncSkippingFile {
     fn len_bytes(&self) -> io::Result<u64> {
         self.inner.len_bytes()
     }

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use skiff_engine::Stamper;
-use skiff_engine::plan::Grantor;
+use skiff_engine::plan::LeaseGrantor;
 use skiff_store::raft::member::{Ticket, WriteTicket};
 
-use super::loops::Place;
+use super::loops::LoopEnv;
 use crate::agent;
 use crate::context::Context;
 use crate::message::{Message, Peer};
@@ -17,7 +17,7 @@ use crate::time::Time;
 /// The lease loop of one leader.
 #[derive(Debug, Default)]
 pub(super) struct Fencing {
-    grantor: Grantor,
+    grantor: LeaseGrantor,
     term: u64,
     /// The heartbeats that had arrived when the read started.
     sent: BTreeMap<String, Duration>,
@@ -28,7 +28,7 @@ pub(super) struct Fencing {
 #[derive(Debug, Default)]
 enum Stage {
     #[default]
-    Pace,
+    Idle,
     ReadIndex(Ticket<u64>),
     Applied(u64),
     Removals(WriteTicket),
@@ -38,54 +38,54 @@ impl Fencing {
     /// Starts a round unless one is in progress. Returns whether a read was requested.
     pub(super) fn begin(
         &mut self,
-        place: &Place<'_>,
+        env: &LoopEnv<'_>,
         sent: impl Iterator<Item = (String, Duration)>,
     ) -> bool {
-        let is_due = matches!(self.stage, Stage::Pace)
-            && place.member.state().fenced_pods().next().is_some();
+        let is_due =
+            matches!(self.stage, Stage::Idle) && env.member.state().fenced_pods().next().is_some();
         if is_due {
-            let term = place.member.status().term;
+            let term = env.member.status().term;
             if std::mem::replace(&mut self.term, term) != term {
-                self.grantor = Grantor::default();
+                self.grantor = LeaseGrantor::default();
             }
-            (self.sent, self.stage) = (sent.collect(), Stage::ReadIndex(place.member.read_index()));
+            (self.sent, self.stage) = (sent.collect(), Stage::ReadIndex(env.member.read_index()));
         }
         is_due
     }
 
     /// Advances the current round. Returns whether writes were proposed.
-    pub(super) fn step(&mut self, context: &mut Context, place: &Place<'_>) -> bool {
+    pub(super) fn step(&mut self, context: &mut Context, env: &LoopEnv<'_>) -> bool {
         match &mut self.stage {
             Stage::ReadIndex(ticket) => {
                 if let Some(index) = ticket.poll() {
-                    self.stage = index.map_or(Stage::Pace, Stage::Applied);
+                    self.stage = index.map_or(Stage::Idle, Stage::Applied);
                 }
             }
             Stage::Removals(ticket) => {
                 if ticket.poll().is_some() {
-                    self.stage = Stage::Pace;
+                    self.stage = Stage::Idle;
                 }
             }
-            Stage::Pace | Stage::Applied(_) => {}
+            Stage::Idle | Stage::Applied(_) => {}
         }
-        let status = place.member.status();
+        let status = env.member.status();
         if !matches!(self.stage, Stage::Applied(index) if index <= status.applied) {
             return false;
         }
-        self.stage = Stage::Pace;
-        status.term == self.term && self.decide(context, place)
+        self.stage = Stage::Idle;
+        status.term == self.term && self.decide(context, env)
     }
 
-    fn decide(&mut self, context: &mut Context, place: &Place<'_>) -> bool {
-        let mut stamper = Stamper::new(place.wall, context.rng.draw());
+    fn decide(&mut self, context: &mut Context, env: &LoopEnv<'_>) -> bool {
+        let mut stamper = Stamper::new(env.wall, context.rng.draw());
         let now = context.now.since(Time::default());
         let decided = self
             .grantor
-            .plan(&place.member.state(), &self.sent, now, &mut stamper);
+            .reconcile(&env.member.state(), &self.sent, now, &mut stamper);
         for node in 0..context.options.nodes {
             if let Some(grant) = decided.grants.get(&*agent::name(node)) {
                 context.send(
-                    Peer::Server(place.index),
+                    Peer::Server(env.index),
                     Peer::Agent(node),
                     Message::Grant(grant.clone()),
                 );
@@ -94,9 +94,9 @@ impl Fencing {
         if decided.writes.is_empty() {
             return false;
         }
-        context.say(format_args!("fencing: {} writes", decided.writes.len()));
-        let ticket = place.member.propose(decided.writes, place.wall);
-        self.stage = ticket.map_or(Stage::Pace, Stage::Removals);
+        context.log(format_args!("fencing: {} writes", decided.writes.len()));
+        let ticket = env.member.propose(decided.writes, env.wall);
+        self.stage = ticket.map_or(Stage::Idle, Stage::Removals);
         true
     }
 }

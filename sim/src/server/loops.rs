@@ -21,7 +21,7 @@ use crate::workload::stack::RIVAL;
 const STALE_MICROS: u64 = 400_000;
 
 /// The mutation that distorts each controller's view of the state, by controller name.
-const MISREADINGS: [(&str, Mutation); 5] = [
+const CONTROLLER_MUTATIONS: [(&str, Mutation); 5] = [
     ("replica_set", Mutation::ShareClaims),
     ("job", Mutation::ForgetIndexes),
     ("cron_job", Mutation::ForgetSchedule),
@@ -59,7 +59,7 @@ struct Scheduling {
 }
 
 /// The parts of a server that the loops need.
-pub(super) struct Place<'a> {
+pub(super) struct LoopEnv<'a> {
     pub(super) index: usize,
     pub(super) member: &'a Member,
     pub(super) hub: &'a WatchHub,
@@ -81,22 +81,22 @@ impl Loops {
             scheduling: None,
             fencing: Fencing::default(),
             health: None,
-            since: since + loops::RECONNECT,
+            since: since + loops::RECONNECT_GRACE,
             earlier: BTreeMap::new(),
         }
     }
 
     /// Runs all loops that have work. Returns whether writes were proposed.
-    pub(super) fn step(&mut self, context: &mut Context, place: &Place<'_>) -> bool {
-        self.wake(context, place);
-        let mut proposed = self.fencing.step(context, place);
+    pub(super) fn step(&mut self, context: &mut Context, env: &LoopEnv<'_>) -> bool {
+        self.wake(context, env);
+        let mut proposed = self.fencing.step(context, env);
         for runner in &mut self.runners {
-            proposed |= runner.step(context, place);
+            proposed |= runner.step(context, env);
         }
-        if context.makes(Mutation::BindUnguarded) {
-            self.earlier.insert(context.now, place.member.state());
+        if context.has_mutation(Mutation::BindUnguarded) {
+            self.earlier.insert(context.now, env.member.state());
         }
-        proposed | self.schedule(context, place)
+        proposed | self.schedule(context, env)
     }
 
     /// The time of the next requeue, retry or resync.
@@ -111,11 +111,12 @@ impl Loops {
     }
 
     /// Queues the keys affected by new changes, and all keys on a resync.
-    fn wake(&mut self, context: &Context, place: &Place<'_>) {
-        let state = place.member.state();
+    fn wake(&mut self, context: &Context, env: &LoopEnv<'_>) {
+        let state = env.member.state();
         while let Some(change) = self.wake.as_mut().and_then(Watch::try_next) {
             for runner in &mut self.runners {
-                let forgets = context.makes(Mutation::ForgetWakeUp) && runner.under_way.is_some();
+                let forgets =
+                    context.has_mutation(Mutation::ForgetWakeUp) && runner.under_way.is_some();
                 if !forgets {
                     runner.keys.add((runner.controller.wakes)(&state, &change));
                 }
@@ -126,23 +127,23 @@ impl Loops {
             for runner in &mut self.runners {
                 runner.keys.add((runner.controller.resync)(&state));
             }
-            self.wake = place.hub.watch(Interest::All, state.revision()).ok();
+            self.wake = env.hub.watch(Interest::All, state.revision()).ok();
             self.resync_at = context.now + loops::RESYNC;
         }
     }
 
-    fn schedule(&mut self, context: &mut Context, place: &Place<'_>) -> bool {
-        let state = place.member.state();
+    fn schedule(&mut self, context: &mut Context, env: &LoopEnv<'_>) -> bool {
+        let state = env.member.state();
         let lost = |one: &Scheduling| !one.scheduler.is_live();
         if self.scheduling.as_ref().is_none_or(lost) {
-            self.scheduling = Scheduling::begin(place.hub, &state);
+            self.scheduling = Scheduling::begin(env.hub, &state);
         }
-        let careless = context.makes(Mutation::BindUnguarded);
+        let careless = context.has_mutation(Mutation::BindUnguarded);
         let stale = careless.then(|| self.stale(context.now)).flatten();
         let Some(scheduling) = &mut self.scheduling else {
             return false;
         };
-        scheduling.step(context, place, stale)
+        scheduling.step(context, env, stale)
     }
 
     /// The newest saved state that is at least `STALE_MICROS` old.
@@ -154,10 +155,10 @@ impl Loops {
     }
 
     /// Runs the node health check. Returns whether writes were proposed.
-    pub(super) fn look_at_health(
+    pub(super) fn check_health(
         &mut self,
         context: &mut Context,
-        place: &Place<'_>,
+        env: &LoopEnv<'_>,
         heartbeats: Heartbeats,
     ) -> bool {
         if let Some(ticket) = &mut self.health
@@ -165,24 +166,24 @@ impl Loops {
         {
             return false;
         }
-        let heartbeats = loops::heard_since(heartbeats, self.since);
-        let mut stamper = Stamper::new(place.wall, context.rng.draw());
-        let state = place.member.state();
+        let heartbeats = loops::heartbeats_since(heartbeats, self.since);
+        let mut stamper = Stamper::new(env.wall, context.rng.draw());
+        let state = env.member.state();
         let state = context
-            .misreads(Mutation::ForgetTolerations, &state)
+            .distorted_state(Mutation::ForgetTolerations, &state)
             .unwrap_or(state);
         let plan = node_health(&state, &heartbeats, &mut stamper);
         if plan.writes.is_empty() {
             return false;
         }
-        context.say(format_args!("health: {} writes", plan.writes.len()));
-        self.health = place.member.propose(plan.writes, place.wall).ok();
+        context.log(format_args!("health: {} writes", plan.writes.len()));
+        self.health = env.member.propose(plan.writes, env.wall).ok();
         true
     }
 }
 
 impl Runner {
-    fn step(&mut self, context: &mut Context, place: &Place<'_>) -> bool {
+    fn step(&mut self, context: &mut Context, env: &LoopEnv<'_>) -> bool {
         if let Some((_, ticket)) = &mut self.under_way {
             let Some(outcomes) = ticket.poll() else {
                 return false;
@@ -197,15 +198,15 @@ impl Runner {
         if keys.is_empty() {
             return false;
         }
-        let mut stamper = Stamper::new(place.wall, context.rng.draw());
-        let state = place.member.state();
-        let own = MISREADINGS
+        let mut stamper = Stamper::new(env.wall, context.rng.draw());
+        let state = env.member.state();
+        let own = CONTROLLER_MUTATIONS
             .iter()
             .find(|(name, _)| *name == self.controller.name);
         let state = own
-            .and_then(|(_, mistake)| context.misreads(*mistake, &state))
+            .and_then(|(_, mistake)| context.distorted_state(*mistake, &state))
             .unwrap_or(state);
-        let mut pass = Pass::plan(&self.controller, &state, keys, &mut stamper);
+        let mut pass = Pass::reconcile(&self.controller, &state, keys, &mut stamper);
         for (key, delay) in pass.again.drain(..) {
             self.keys.add_at(key, context.now + delay);
         }
@@ -213,12 +214,12 @@ impl Runner {
         if writes.is_empty() {
             return false;
         }
-        context.say(format_args!(
+        context.log(format_args!(
             "{}: {} writes",
             self.controller.name,
             writes.len()
         ));
-        match place.member.propose(writes, place.wall) {
+        match env.member.propose(writes, env.wall) {
             Ok(ticket) => self.under_way = Some((pass, ticket)),
             Err(_) => {
                 for key in pass.refused(&[]) {
@@ -239,7 +240,7 @@ impl Scheduling {
         })
     }
 
-    fn step(&mut self, context: &mut Context, place: &Place<'_>, stale: Option<State>) -> bool {
+    fn step(&mut self, context: &mut Context, env: &LoopEnv<'_>, stale: Option<State>) -> bool {
         if let Some(ticket) = &mut self.under_way {
             match ticket.poll() {
                 None => return false,
@@ -247,7 +248,7 @@ impl Scheduling {
                     self.under_way = None;
                     if outcomes.is_err() {
                         self.not_before = context.now + loops::RETRY;
-                        self.scheduler.cluster = Cluster::read(&place.member.state());
+                        self.scheduler.cluster = Cluster::read(&env.member.state());
                     }
                 }
             }
@@ -257,20 +258,20 @@ impl Scheduling {
         }
         self.not_before = Time::default();
         self.scheduler.catch_up();
-        let state = place.member.state();
+        let state = env.member.state();
         let careless = stale.is_some();
         let is_waiting = |pod: &Object| {
             pod.key().name.starts_with(RIVAL) && pod.pod().is_some_and(|view| view.node.is_none())
         };
-        let is_tempted =
-            context.makes(Mutation::PreemptEquals) && state.list(Kind::Pod, None).any(is_waiting);
+        let is_tempted = context.has_mutation(Mutation::PreemptEquals)
+            && state.list(Kind::Pod, None).any(is_waiting);
         let wrong = stale.or_else(|| is_tempted.then(|| Mutation::PreemptEquals.distort(&state)));
         if let Some(wrong) = &wrong {
             self.scheduler.cluster = Cluster::read(wrong);
         }
         let seen = wrong.unwrap_or_else(|| state.clone());
-        let mut stamper = Stamper::new(place.wall, context.rng.draw());
-        let Some(mut writes) = self.scheduler.place(&seen, &mut stamper) else {
+        let mut stamper = Stamper::new(env.wall, context.rng.draw());
+        let Some(mut writes) = self.scheduler.schedule_batch(&seen, &mut stamper) else {
             return false;
         };
         if careless {
@@ -279,8 +280,8 @@ impl Scheduling {
         if writes.is_empty() {
             return false;
         }
-        context.say(format_args!("scheduler: {} writes", writes.len()));
-        match place.member.propose(writes, place.wall) {
+        context.log(format_args!("scheduler: {} writes", writes.len()));
+        match env.member.propose(writes, env.wall) {
             Ok(ticket) => self.under_way = Some(ticket),
             Err(_) => {
                 self.not_before = context.now + loops::RETRY;

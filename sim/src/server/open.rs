@@ -6,21 +6,21 @@ use std::time::{Duration, Instant};
 
 use raft::eraftpb;
 use skiff_api::Revision;
-use skiff_control_plane::nodes::Attention;
+use skiff_control_plane::nodes::PauseDetector;
 use skiff_engine::{Change, State};
 use skiff_store::checkpoint::MemoryCheckpoints;
 use skiff_store::disk::MemoryDisk;
 use skiff_store::raft::{ElectionSeed, Outbound, member::Member};
 use skiff_store::seal::StorageKey;
 use skiff_store::watch::WatchHub;
-use skiff_store::{MemberChange, News, StoreConfig};
+use skiff_store::{MemberChange, StateUpdate, StoreConfig};
 
-use super::desk::Desk;
+use super::desk::PendingRequests;
 use super::peers::Installs;
-use super::watching::Watching;
-use super::{Running, Server, Turn, disk};
+use super::watching::OpenWatches;
+use super::{Server, ServerProcess, ServerStep, disk};
 use crate::context::Context;
-use crate::event::{Event, Part};
+use crate::event::{Event, ServerThread};
 use crate::message::{Message, Peer};
 use crate::mutation::Mutation;
 use crate::operator::Changing;
@@ -92,19 +92,19 @@ impl Feed {
             match changes {
                 Some(changes) => {
                     for change in &changes {
-                        let words = describe(change);
-                        context.say(format_args!("s{} {words}", server + 1));
+                        let text = describe(change);
+                        context.log(format_args!("s{} {text}", server + 1));
                     }
                     let now = context.now;
-                    context.witness.applied(now, server, &state, &changes);
+                    context.checker.applied(now, server, &state, &changes);
                 }
                 None => {
                     let revision = state.revision();
-                    context.say(format_args!(
+                    context.log(format_args!(
                         "s{} installed a snapshot at revision {revision}",
                         server + 1
                     ));
-                    context.witness.recovered(server, &state);
+                    context.checker.recovered(server, &state);
                 }
             }
         }
@@ -114,13 +114,13 @@ impl Feed {
 impl Server {
     /// Starts the server process. If the disk is full, the start is retried later.
     pub(crate) fn start(&mut self, context: &mut Context) {
-        if self.doomed {
+        if self.disk_failing {
             self.crash(context);
         }
         if self.running.is_some() {
             return;
         }
-        self.life += 1;
+        self.incarnation += 1;
         let (hub, feed, outbox) = (
             WatchHub::new(Revision(0), HISTORY_BYTES),
             Feed::default(),
@@ -140,30 +140,30 @@ impl Server {
         let member = match Member::open(config, on_applied, instant(context.now)) {
             Ok(member) => member,
             Err(error) => {
-                self.not_opened(context, &error);
+                self.on_start_failed(context, &error);
                 return;
             }
         };
         let state = member.state();
         hub.begin_at(state.revision());
-        context.say(format_args!(
+        context.log(format_args!(
             "s{} starts, at index {} and revision {}",
             self.index + 1,
             member.status().applied,
             state.revision()
         ));
-        context.witness.recovered(self.index, &state);
-        self.running = Some(Box::new(Running {
+        context.checker.recovered(self.index, &state);
+        self.running = Some(Box::new(ServerProcess {
             member,
             outbox,
             feed,
             hub,
-            planned: std::collections::BTreeSet::new(),
+            scheduled: std::collections::BTreeSet::new(),
             started: context.now,
-            heard: std::collections::BTreeMap::new(),
-            attention: Attention::default(),
-            desk: Desk::default(),
-            watching: Watching::default(),
+            last_heartbeats: std::collections::BTreeMap::new(),
+            attention: PauseDetector::default(),
+            requests: PendingRequests::default(),
+            watching: OpenWatches::default(),
             installs: Installs::default(),
             loops: None,
             loops_timer: None,
@@ -175,42 +175,42 @@ impl Server {
         let Some(running) = &mut self.running else {
             return;
         };
-        let mut turn = Turn {
+        let mut process = ServerStep {
             index: self.index,
             id: self.id,
-            life: self.life,
-            wall: context.now.wall(self.clock_wrong),
+            incarnation: self.incarnation,
+            wall: context.now.wall(self.clock_offset),
             slow: self.slow_disk,
             running,
         };
         for part in [
-            Part::Tick,
-            Part::Preparer,
-            Part::Applier,
-            Part::Attention,
-            Part::Bookmarks,
+            ServerThread::Tick,
+            ServerThread::Preparer,
+            ServerThread::Applier,
+            ServerThread::Attention,
+            ServerThread::Bookmarks,
         ] {
-            turn.plan(context, part);
+            process.schedule(context, part);
         }
     }
 
     /// Handles a failed start. A full disk is temporary, so retry; any other failure is a violation.
-    fn not_opened(&self, context: &mut Context, error: &dyn std::error::Error) {
-        let mut words = error.to_string();
+    fn on_start_failed(&self, context: &mut Context, error: &dyn std::error::Error) {
+        let mut text = error.to_string();
         let mut full = false;
         let mut cause = error.source();
         while let Some(err) = cause {
-            words = format!("{words}: {err}");
+            text = format!("{text}: {err}");
             full |= err
                 .downcast_ref::<std::io::Error>()
                 .is_some_and(|err| err.kind() == std::io::ErrorKind::StorageFull);
             cause = err.source();
         }
-        context.say(format_args!("s{} cannot start: {words}", self.index + 1));
+        context.log(format_args!("s{} cannot start: {text}", self.index + 1));
         if full {
             context.after(millis(OPEN_AGAIN_MILLIS), Event::StartServer(self.index));
         } else {
-            context.witness.died(self.index, &words);
+            context.checker.died(self.index, &text);
         }
     }
 
@@ -218,7 +218,7 @@ impl Server {
     pub(crate) fn kill(&mut self, context: &mut Context) {
         let torn = context.options.has(Fault::TornWrite) && context.rng.per_mille(TORN_PER_MILLE);
         if torn && self.running.is_some() {
-            self.doomed = true;
+            self.disk_failing = true;
             self.disk.fail_after(context.rng.below(TORN_AFTER));
         } else {
             self.crash(context);
@@ -229,7 +229,7 @@ impl Server {
     pub(crate) fn crash(&mut self, context: &mut Context) {
         // Release the events held for a paused process; they will now find it dead.
         self.resume(context);
-        let torn = std::mem::take(&mut self.doomed);
+        let torn = std::mem::take(&mut self.disk_failing);
         let Some(running) = self.running.take() else {
             return;
         };
@@ -237,17 +237,17 @@ impl Server {
         self.break_connections(context, &running);
         // Drop the process only after the disk has crashed, so that its destructors cannot write anything.
         drop(running);
-        if context.makes(Mutation::ForgetDisk) {
+        if context.has_mutation(Mutation::ForgetDisk) {
             self.disk = MemoryDisk::new(context.rng.draw());
             self.checkpoints = MemoryCheckpoints::default();
         }
-        self.life += 1;
+        self.incarnation += 1;
         let how = if torn {
             " in the middle of a write"
         } else {
             ""
         };
-        context.say(format_args!("s{} died{how}", self.index + 1));
+        context.log(format_args!("s{} died{how}", self.index + 1));
     }
 
     /// Replaces the machine with one that has an empty disk and a new member id. Returns the old and the new id.
@@ -268,7 +268,7 @@ impl Server {
     ) -> Option<(u64, Changing)> {
         let ticket = self.running.as_ref()?.member.change_members(change);
         self.wake_driver(context);
-        Some((self.life, ticket))
+        Some((self.incarnation, ticket))
     }
 
     /// Requests a leadership transfer without waiting for the result.
@@ -282,20 +282,20 @@ impl Server {
     fn wake_driver(&self, context: &mut Context) {
         let event = Event::Server {
             server: self.index,
-            life: self.life,
-            part: Part::Driver,
+            incarnation: self.incarnation,
+            part: ServerThread::Driver,
         };
         context.after(Duration::ZERO, event);
     }
 
-    fn break_connections(&self, context: &mut Context, running: &Running) {
+    fn break_connections(&self, context: &mut Context, running: &ServerProcess) {
         let me = Peer::Server(self.index);
         let readers: Vec<_> = running.watching.readers().collect();
         for (id, reader) in readers {
             let noticed = context.now + context.some_millis(5, 2000);
             context.break_watch(noticed, (me, reader), id);
         }
-        for (peer, id) in running.desk.waiting() {
+        for (peer, id) in running.requests.waiting() {
             let delay = context.some_millis(5, 2000);
             context.after(delay, Event::Broken { peer, id });
         }
@@ -336,21 +336,21 @@ fn describe(change: &Change) -> String {
 
 /// The callback that the store calls after applying changes.
 fn listener(context: &mut Context, hub: WatchHub, feed: Feed) -> skiff_store::OnApplied {
-    let drops = context.makes(Mutation::DropWatchEvent);
+    let drops = context.has_mutation(Mutation::DropWatchEvent);
     let mut rng = Rng::new(if drops { context.rng.draw() } else { 0 });
     Box::new(move |state, news| {
         let changes = match news {
-            News::Changes(changes) if drops => {
+            StateUpdate::Changes(changes) if drops => {
                 let kept = changes.iter().filter(|_| !rng.per_mille(DROPPED_PER_MILLE));
                 let kept: Vec<Change> = kept.cloned().collect();
-                hub.take(state, News::Changes(&kept));
+                hub.take(state, StateUpdate::Changes(&kept));
                 Some(changes.to_vec())
             }
-            News::Changes(changes) => {
+            StateUpdate::Changes(changes) => {
                 hub.take(state, news);
                 Some(changes.to_vec())
             }
-            News::Restored => {
+            StateUpdate::Restored => {
                 hub.take(state, news);
                 None
             }

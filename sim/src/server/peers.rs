@@ -3,9 +3,9 @@
 use raft::eraftpb::{EntryType, MessageType};
 use skiff_store::raft::member::Ticket;
 
-use super::{Turn, place_of};
+use super::{ServerStep, index_of};
 use crate::context::Context;
-use crate::event::Part;
+use crate::event::ServerThread;
 use crate::message::{Message, Peer};
 use crate::mutation::Mutation;
 
@@ -37,7 +37,7 @@ impl Installs {
     }
 }
 
-impl Turn<'_> {
+impl ServerStep<'_> {
     /// Sends the member's outgoing Raft messages.
     pub(super) fn flush(&mut self, context: &mut Context) {
         let me = Peer::Server(self.index);
@@ -45,7 +45,7 @@ impl Turn<'_> {
         // Sort for determinism: Raft keeps its peers in a hash map, whose order may differ between machines.
         messages.sort_by_key(|message| message.to);
         for message in messages {
-            let to = Peer::Server(place_of(message.to, context.options.servers));
+            let to = Peer::Server(index_of(message.to, context.options.servers));
             if message.get_msg_type() != MessageType::MsgSnapshot {
                 context.send(me, to, Message::Raft(Box::new(message)));
                 continue;
@@ -54,7 +54,7 @@ impl Turn<'_> {
             let member = message.to;
             match self.running.member.snapshot_at(index) {
                 Some(state) => {
-                    context.say(format_args!("{me} sends {to} a snapshot of index {index}"));
+                    context.log(format_args!("{me} sends {to} a snapshot of index {index}"));
                     context.send(me, to, Message::Snapshot(Box::new((message, state))));
                 }
                 None => self.running.member.report_snapshot(member, false),
@@ -75,14 +75,14 @@ impl Turn<'_> {
                 context.send(Peer::Server(self.index), from, refused);
             }
             Message::Raft(mut message) => {
-                if context.makes(Mutation::SkipEntry)
+                if context.has_mutation(Mutation::SkipEntry)
                     && self.index == 0
                     && context.rng.per_mille(SKIPPED_PER_MILLE)
                 {
                     skip_one(&mut message);
                 }
                 self.running.member.receive(*message);
-                self.plan(context, Part::Driver);
+                self.schedule(context, ServerThread::Driver);
             }
             Message::Snapshot(parts) => {
                 let (message, state) = *parts;
@@ -96,22 +96,24 @@ impl Turn<'_> {
                         context.send(Peer::Server(self.index), from, refused);
                     }
                 }
-                self.plan(context, Part::Keeper);
+                self.schedule(context, ServerThread::Checkpointer);
             }
             Message::SnapshotDone { member, arrived } => {
                 self.running.member.report_snapshot(member, arrived);
-                self.plan(context, Part::Driver);
+                self.schedule(context, ServerThread::Driver);
             }
             Message::Request(request) => self.request(context, from, *request),
             Message::Response(response) => {
-                let desk = &mut self.running.desk;
-                desk.hand_on(context, self.index, response.id, response.answer);
+                let desk = &mut self.running.requests;
+                desk.relay_response(context, self.index, response.id, response.result);
             }
-            Message::Beat(sent) => {
+            Message::Heartbeat(sent) => {
                 if let Peer::Agent(node) = from {
                     let name = crate::agent::name(node);
-                    context.witness.heard(context.now, &name);
-                    self.running.heard.insert(name, (context.now, sent));
+                    context.checker.heartbeat(context.now, &name);
+                    self.running
+                        .last_heartbeats
+                        .insert(name, (context.now, sent));
                 }
             }
             // Only agents and clients receive these.

@@ -11,9 +11,9 @@ use crate::mutation::Mutation;
 
 /// A server's open watches, by request id.
 #[derive(Debug, Default)]
-pub(super) struct Watching(BTreeMap<u64, (Peer, Watch)>);
+pub(super) struct OpenWatches(BTreeMap<u64, (Peer, Watch)>);
 
-impl Watching {
+impl OpenWatches {
     /// Starts a watch.
     pub(super) fn begin(
         &mut self,
@@ -22,7 +22,7 @@ impl Watching {
         (from, id): (Peer, u64),
         (interest, mut since): (Interest, Revision),
     ) {
-        if context.makes(Mutation::ResumeFromNow) && since < hub.latest() {
+        if context.has_mutation(Mutation::ResumeFromNow) && since < hub.latest() {
             since = hub.latest();
         }
         match hub.watch(interest, since) {

@@ -124,7 +124,7 @@ fn job(completions: u32) -> Value {
 }
 
 /// The calls that create the initial objects, in reverse order.
-pub(crate) fn beginning() -> Vec<Call> {
+pub(crate) fn setup_calls() -> Vec<Call> {
     let budget = json!({"minAvailable": BULK_MIN, "selector": {"matchLabels": {"app": BULK}}});
     // Keep no Job history, so that an existing Job's name cannot mask a duplicate run.
     let minutely = json!({"schedule": "* * * * *", "jobTemplate": job(1),
@@ -151,7 +151,7 @@ pub(crate) fn beginning() -> Vec<Call> {
 
 /// The calls that let the cluster settle: suspend the CronJob and scale down so that every pod fits. The ledger is
 /// scaled down too, because it would wait forever for a dead node.
-pub(crate) fn ending() -> Vec<Call> {
+pub(crate) fn teardown_calls() -> Vec<Call> {
     let emptied = [BULK, URGENT, RIVAL, LEDGER]
         .map(|name| patch(Kind::Deployment, name, &json!({"replicas": 0})));
     let suspended = patch(Kind::CronJob, "minutely", &json!({"suspend": true}));

@@ -25,8 +25,8 @@ pub(super) fn cut(
         let header = header(&record, summary.add(&record));
         for mut bytes in [header.as_slice(), &record.body] {
             while !bytes.is_empty() {
-                let room = CHUNK_BYTES - chunk.len();
-                let (now, later) = bytes.split_at(room.min(bytes.len()));
+                let free = CHUNK_BYTES - chunk.len();
+                let (now, later) = bytes.split_at(free.min(bytes.len()));
                 chunk.extend_from_slice(now);
                 bytes = later;
                 if chunk.len() == CHUNK_BYTES {

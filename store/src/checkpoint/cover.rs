@@ -14,23 +14,23 @@ use crate::seal::{Purpose, Salt, Sealer, StorageKey};
 
 const FILE: &str = "COVER";
 /// Start of the file; the salt and the key id follow.
-const WORDS: &str = "skiff-checkpoint 2 ";
+const HEADER_PREFIX: &str = "skiff-checkpoint 2 ";
 /// The nonce for the closing record. A chunk's nonce is its index.
 const MARK: u64 = u64::MAX;
 
 /// Encrypts the values of one checkpoint, binding each to its index. `None` for a legacy unencrypted checkpoint.
 #[derive(Debug)]
-pub(super) struct Cover(Option<Sealer>);
+pub(super) struct CheckpointCipher(Option<Sealer>);
 
-impl Cover {
+impl CheckpointCipher {
     /// Creates the `COVER` file of a new checkpoint in `dir`.
-    pub(super) fn make(dir: &Path, key: &StorageKey) -> Result<Self, CheckpointError> {
+    pub(super) fn create(dir: &Path, key: &StorageKey) -> Result<Self, CheckpointError> {
         let path = dir.join(FILE);
         let make = || {
             let (salt, sealer) = key.begin(Purpose::Checkpoint)?;
             let mut options = private::open_options();
             let mut file = options.write(true).create_new(true).open(&path)?;
-            writeln!(file, "{WORDS}{} {}", hex::encode(salt), key.id())?;
+            writeln!(file, "{HEADER_PREFIX}{} {}", hex::encode(salt), key.id())?;
             Ok(sealer)
         };
         step("create", &path, make()).map(|sealer| Self(Some(sealer)))
@@ -50,8 +50,8 @@ impl Cover {
             Err(err) if err.kind() == io::ErrorKind::NotFound => return Ok(Self(None)),
             Err(err) => return step("read", &path, Err(err)),
         };
-        let words = text.trim_end().strip_prefix(WORDS);
-        let parts = words.and_then(|words| words.split_once(' '));
+        let fields = text.trim_end().strip_prefix(HEADER_PREFIX);
+        let parts = fields.and_then(|fields| fields.split_once(' '));
         let parts = parts.and_then(|(salt, id)| Some((Salt::from_hex(salt).ok()?, id)));
         let damaged = CheckpointError::Damaged("its COVER file is malformed");
         let (salt, id) = parts.ok_or(damaged)?;
@@ -60,8 +60,8 @@ impl Cover {
     }
 
     /// Encrypts a chunk for storage.
-    pub(super) fn chunk(&self, place: u64, chunk: Vec<u8>) -> Vec<u8> {
-        self.seal(place, chunk)
+    pub(super) fn chunk(&self, index: u64, chunk: Vec<u8>) -> Vec<u8> {
+        self.seal(index, chunk)
     }
 
     /// Encrypts the closing record for storage.
@@ -70,9 +70,9 @@ impl Cover {
     }
 
     /// Decrypts a chunk; `None` if it fails authentication.
-    pub(super) fn open_chunk(&self, place: &[u8], value: &[u8]) -> Option<Vec<u8>> {
-        let place = u64::from_be_bytes(place.try_into().ok()?);
-        self.open(place, value)
+    pub(super) fn open_chunk(&self, index: &[u8], value: &[u8]) -> Option<Vec<u8>> {
+        let index = u64::from_be_bytes(index.try_into().ok()?);
+        self.open(index, value)
     }
 
     /// Decrypts the closing record; `None` if it fails authentication.

@@ -8,7 +8,7 @@ use std::thread;
 use std::time::Duration;
 
 use super::chunk::{self, Joiner};
-use super::cover::Cover;
+use super::cover::CheckpointCipher;
 use super::generation::{Generations, sync_tree};
 use super::mark::{self, Summary};
 use super::{Checkpoint, CheckpointError, Checkpoints, Mark, Record};
@@ -126,7 +126,7 @@ fn write_to(
     mark: &Mark,
     records: &mut dyn Iterator<Item = Record>,
 ) -> Result<(), CheckpointError> {
-    let summary = fill(path, Cover::make(path, key)?, mark, records)?;
+    let summary = fill(path, CheckpointCipher::create(path, key)?, mark, records)?;
     sync_tree(path)?;
     let (reading, key) = (path.to_owned(), key.clone());
     let found = on_own_thread(move || read(&reading, &key, &mut |_| ()))?;
@@ -158,7 +158,7 @@ fn join<T>(thread: thread::JoinHandle<Result<T, CheckpointError>>) -> Result<T, 
 /// Fills a new database. This thread produces the chunks while sled runs on another.
 fn fill(
     path: &Path,
-    cover: Cover,
+    cover: CheckpointCipher,
     mark: &Mark,
     records: &mut dyn Iterator<Item = Record>,
 ) -> Result<Summary, CheckpointError> {
@@ -170,8 +170,8 @@ fn fill(
         .spawn(move || {
             let database = open(&path)?;
             let fail = |step| move |source| CheckpointError::Database { step, source };
-            for (place, chunk) in (0_u64..).zip(receiver) {
-                let inserted = database.insert(place.to_be_bytes(), cover.chunk(place, chunk));
+            for (index, chunk) in (0_u64..).zip(receiver) {
+                let inserted = database.insert(index.to_be_bytes(), cover.chunk(index, chunk));
                 inserted.map_err(fail("fill"))?;
             }
             // If no closing record arrives, the producer aborted and the database stays incomplete.
@@ -232,7 +232,7 @@ fn read(
     key: &StorageKey,
     visit: &mut dyn FnMut(Record),
 ) -> Result<(Mark, Summary), CheckpointError> {
-    let cover = Cover::read(path, key)?;
+    let cover = CheckpointCipher::read(path, key)?;
     let database = open(path)?;
     let fail = |source| CheckpointError::Database {
         step: "read",
@@ -273,7 +273,13 @@ pub(crate) fn unseal(dir: &Path, key: &StorageKey) {
         let mut records = Vec::new();
         let (mark, _) = read(&sealed, key, &mut |record| records.push(record)).unwrap();
         std::fs::remove_dir_all(sealed).unwrap();
-        fill(&plain, Cover::none(), &mark, &mut records.into_iter()).unwrap();
+        fill(
+            &plain,
+            CheckpointCipher::none(),
+            &mark,
+            &mut records.into_iter(),
+        )
+        .unwrap();
     }
 }
 

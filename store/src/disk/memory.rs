@@ -43,7 +43,7 @@ struct Inner {
     /// Number of upcoming directory syncs that fail without effect.
     dir_syncs_failing: u64,
     /// Number of crashes so far. Handles opened before the last crash are invalid.
-    life: u64,
+    epoch: u64,
 }
 
 #[derive(Clone, Debug)]
@@ -75,7 +75,7 @@ impl MemoryDisk {
             capacity_bytes: u64::MAX,
             holding_syncs: false,
             dir_syncs_failing: 0,
-            life: 0,
+            epoch: 0,
         };
         Self {
             shared: Arc::new(Shared {
@@ -134,7 +134,7 @@ impl MemoryDisk {
         }
         inner.operations_left = None;
         inner.holding_syncs = false;
-        inner.life += 1;
+        inner.epoch += 1;
         drop(inner);
         self.shared.released.notify_all();
     }
@@ -174,7 +174,7 @@ impl MemoryDisk {
         Arc::new(MemoryFile {
             disk: self.clone(),
             file,
-            life: self.lock().life,
+            epoch: self.lock().epoch,
         })
     }
 }
@@ -369,13 +369,13 @@ impl Disk for MemoryDisk {
 struct MemoryFile {
     disk: MemoryDisk,
     file: usize,
-    life: u64,
+    epoch: u64,
 }
 
 impl MemoryFile {
     fn lock(&self) -> io::Result<MutexGuard<'_, Inner>> {
         let inner = self.disk.lock();
-        if inner.life == self.life {
+        if inner.epoch == self.epoch {
             Ok(inner)
         } else {
             Err(io::Error::other(
@@ -426,7 +426,7 @@ impl DiskFile for MemoryFile {
             let released = &self.disk.shared.released;
             inner = released.wait(inner).unwrap_or_else(PoisonError::into_inner);
         }
-        if inner.life != self.life {
+        if inner.epoch != self.epoch {
             return Err(io::Error::other(
                 "the file handle was opened before the crash",
             ));

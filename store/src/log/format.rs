@@ -10,9 +10,9 @@ use crate::seal::StorageKey;
 const FILE: &str = "FORMAT";
 const FILE_NEW: &str = "FORMAT.new";
 /// Start of the file of an encrypted log; the salt and the key id follow.
-const SEALED_WORDS: &str = "skiff-log 2 ";
+const SEALED_PREFIX: &str = "skiff-log 2 ";
 /// Start of the file of a legacy unencrypted log that no newer version has opened yet; the salt follows.
-const PLAIN_WORDS: &str = "skiff-log 1 ";
+const PLAIN_PREFIX: &str = "skiff-log 1 ";
 /// The file is one sector long, so it is written atomically.
 const BYTES: usize = SECTOR;
 
@@ -79,16 +79,16 @@ fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<Format>, LogError> {
 fn parse(bytes: &[u8]) -> Option<Format> {
     let line = std::str::from_utf8(bytes.split(|byte| *byte == b'\n').next()?).ok()?;
     let salt = |text| u32::from_str_radix(text, 16).ok();
-    if let Some(plain) = line.strip_prefix(PLAIN_WORDS) {
+    if let Some(plain) = line.strip_prefix(PLAIN_PREFIX) {
         let (salt, key) = (salt(plain)?, None);
         return Some(Format { salt, key });
     }
-    let (sum, key) = line.strip_prefix(SEALED_WORDS)?.split_once(' ')?;
+    let (sum, key) = line.strip_prefix(SEALED_PREFIX)?.split_once(' ')?;
     let (salt, key) = (salt(sum)?, Some(key.to_owned()));
     Some(Format { salt, key })
 }
 
-fn write(disk: &dyn Disk, dir: &Path, names: &[String], words: &str) -> Result<(), LogError> {
+fn write(disk: &dyn Disk, dir: &Path, names: &[String], fields: &str) -> Result<(), LogError> {
     let path = dir.join(FILE);
     let write = || {
         let new = dir.join(FILE_NEW);
@@ -96,7 +96,7 @@ fn write(disk: &dyn Disk, dir: &Path, names: &[String], words: &str) -> Result<(
             disk.remove(&new)?;
         }
         let file = disk.create(&new, BYTES as u64)?;
-        file.write_at(0, format!("{SEALED_WORDS}{words}\n").as_bytes())?;
+        file.write_at(0, format!("{SEALED_PREFIX}{fields}\n").as_bytes())?;
         file.sync_data()?;
         disk.rename(&new, &path)?;
         disk.sync_dir(dir)

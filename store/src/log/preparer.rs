@@ -11,7 +11,7 @@ use super::is_no_space;
 const RETRY: Duration = Duration::from_millis(500);
 
 /// Delay before the thread starts working, so that the syncs during startup do not queue behind preallocation.
-const HEAD_START: Duration = Duration::from_millis(30);
+const STARTUP_DELAY: Duration = Duration::from_millis(30);
 
 /// Creates, recycles and removes segments in the background.
 #[derive(Debug)]
@@ -68,7 +68,7 @@ pub(crate) fn prepare(view: &LogView, changed: &impl Fn()) -> bool {
 
 fn run(view: &LogView, changed: &impl Fn()) {
     let pool = view.pool();
-    pool.pause(HEAD_START);
+    pool.pause(STARTUP_DELAY);
     while pool.wait_for_work() {
         if !prepare(view, changed) && !pool.pause(RETRY) {
             return;

@@ -11,7 +11,7 @@ use super::LogError;
 use super::format;
 use super::frame::{self, Codec, HEADER, Item, SECTOR};
 use super::segment::{Segment, sequence_of};
-use super::tail::{Place, Tail};
+use super::tail::{FrameLocation, Tail};
 use crate::disk::Disk;
 use crate::seal::StorageKey;
 
@@ -190,13 +190,13 @@ impl Scan {
         if let (Some((first, _)), Some((last, term))) = (entries.first(), entries.last()) {
             let narrow = |number: u64| u32::try_from(number).unwrap_or(u32::MAX);
             let (offset, len) = (narrow(offset), narrow(len as u64));
-            let place = Place {
+            let location = FrameLocation {
                 first: *first,
                 segment: segment.clone(),
                 offset,
                 len,
             };
-            self.tail.placed(place, *last, *term);
+            self.tail.record_location(location, *last, *term);
             self.active_last = self.active_last.max(*last);
         }
         self.next_number = Some(found.number + 1);

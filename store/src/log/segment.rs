@@ -86,7 +86,7 @@ struct PoolState {
     /// Whether the directory has changes that are not yet synced.
     unsynced: bool,
     /// A segment that becomes a spare once the directory is synced.
-    made: Option<Arc<Segment>>,
+    pending_spare: Option<Arc<Segment>>,
     no_space: bool,
     closed: bool,
 }
@@ -104,7 +104,7 @@ impl Pool {
             freed,
             next_sequence,
             unsynced: false,
-            made: None,
+            pending_spare: None,
             no_space: false,
             closed: false,
         };
@@ -154,8 +154,8 @@ impl Pool {
         }
         self.disk.sync_dir(&self.dir)?;
         let mut state = self.lock();
-        let made = state.made.take();
-        state.spares.extend(made);
+        let pending_spare = state.pending_spare.take();
+        state.spares.extend(pending_spare);
         state.unsynced = false;
         state.no_space = false;
         drop(state);
@@ -170,7 +170,7 @@ impl Pool {
             let state = self.lock();
             (state.freed.front().cloned(), state.spares.len())
         };
-        let made = match freed {
+        let pending_spare = match freed {
             Some(freed) if spares < SPARES_MAX && freed.is_spare() => {
                 let sequence = self.next_sequence();
                 let path = path(&self.dir, sequence);
@@ -193,7 +193,7 @@ impl Pool {
             None => return Ok(false),
         };
         let mut state = self.lock();
-        state.made = made.map(Arc::new);
+        state.pending_spare = pending_spare.map(Arc::new);
         state.unsynced = true;
         Ok(true)
     }

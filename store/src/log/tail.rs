@@ -18,7 +18,7 @@ const CACHE_BYTES_MAX: usize = 2 << 20;
 
 /// The disk location of a frame. It is valid for the entries from `first` up to the next location's `first`.
 #[derive(Clone, Debug)]
-pub(super) struct Place {
+pub(super) struct FrameLocation {
     pub(super) first: u64,
     pub(super) segment: Arc<Segment>,
     pub(super) offset: u32,
@@ -28,9 +28,9 @@ pub(super) struct Place {
 /// The result of looking up a range of entries.
 #[derive(Debug)]
 pub(super) enum Found {
-    Here(Vec<Entry>),
+    Cached(Vec<Entry>),
     /// Frames to read from disk, each with the exclusive end index of the entries wanted from it.
-    OnDisk(Vec<(Place, u64)>),
+    OnDisk(Vec<(FrameLocation, u64)>),
 }
 
 /// Why the requested entries are not available.
@@ -47,7 +47,7 @@ pub(super) struct Tail {
     last: u64,
     /// (first index, term) for each run of entries with the same term.
     terms: VecDeque<(u64, u64)>,
-    places: VecDeque<Place>,
+    locations: VecDeque<FrameLocation>,
     /// The newest entries, consecutive up to `last`.
     cache: VecDeque<Entry>,
     cache_bytes: usize,
@@ -104,8 +104,12 @@ impl Tail {
         if first > self.last {
             self.terms.clear();
         }
-        while self.places.get(1).is_some_and(|next| next.first <= first) {
-            self.places.pop_front();
+        while self
+            .locations
+            .get(1)
+            .is_some_and(|next| next.first <= first)
+        {
+            self.locations.pop_front();
         }
         while self.cache.front().is_some_and(|entry| entry.index < first) {
             self.evict_front();
@@ -117,8 +121,12 @@ impl Tail {
         while self.terms.back().is_some_and(|(first, _)| *first >= index) {
             self.terms.pop_back();
         }
-        while self.places.back().is_some_and(|place| place.first >= index) {
-            self.places.pop_back();
+        while self
+            .locations
+            .back()
+            .is_some_and(|location| location.first >= index)
+        {
+            self.locations.pop_back();
         }
         while self.cache.back().is_some_and(|entry| entry.index >= index) {
             if let Some(entry) = self.cache.pop_back() {
@@ -150,15 +158,15 @@ impl Tail {
     }
 
     /// Records the disk location of entries that have become durable.
-    pub(super) fn placed(&mut self, place: Place, last: u64, last_term: u64) {
+    pub(super) fn record_location(&mut self, location: FrameLocation, last: u64, last_term: u64) {
         while self
-            .places
+            .locations
             .back()
-            .is_some_and(|old| old.first >= place.first)
+            .is_some_and(|old| old.first >= location.first)
         {
-            self.places.pop_back();
+            self.locations.pop_back();
         }
-        self.places.push_back(place);
+        self.locations.push_back(location);
         // Do not advance `durable` if the entries were overwritten in the meantime.
         if self.term(last) == Ok(last_term) {
             self.durable = self.durable.max(last);
@@ -216,25 +224,25 @@ impl Tail {
                     bytes += frame::entry_len(entry) as u64;
                     first || bytes <= bytes_max
                 });
-            return Ok(Found::Here(run.cloned().collect()));
+            return Ok(Found::Cached(run.cloned().collect()));
         }
         let high = high.min(cached_from);
         let start = self
-            .places
-            .partition_point(|place| place.first <= low)
+            .locations
+            .partition_point(|location| location.first <= low)
             .saturating_sub(1);
         let mut bytes = 0;
         let mut found = Vec::new();
-        for (at, place) in self.places.iter().enumerate().skip(start) {
-            if place.first >= high || bytes > bytes_max {
+        for (at, location) in self.locations.iter().enumerate().skip(start) {
+            if location.first >= high || bytes > bytes_max {
                 break;
             }
             let end = self
-                .places
+                .locations
                 .get(at + 1)
                 .map_or(self.last + 1, |next| next.first);
-            found.push((place.clone(), end.min(high)));
-            bytes += u64::from(place.len);
+            found.push((location.clone(), end.min(high)));
+            bytes += u64::from(location.len);
         }
         Ok(Found::OnDisk(found))
     }

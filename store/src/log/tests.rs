@@ -255,17 +255,17 @@ fn a_new_segment_begins_with_the_base_that_is_durable() {
 fn a_directory_that_could_not_be_synced_is_synced_the_next_time() {
     let disk = MemoryDisk::new(1);
     let log = open(&disk).unwrap();
-    let before = log.view().room().bytes;
+    let before = log.view().space().bytes;
     disk.fail_dir_syncs(1);
     let prepare = || log.view().pool().prepare();
     assert!(prepare().is_err());
-    assert_eq!(log.view().room().bytes, before, "its name may be lost");
+    assert_eq!(log.view().space().bytes, before, "its name may be lost");
     assert!(prepare().unwrap());
-    assert!(log.view().room().bytes > before);
+    assert!(log.view().space().bytes > before);
     prepare_all(&log);
-    let room = log.view().room().bytes;
+    let room = log.view().space().bytes;
     drop(log);
-    assert_eq!(open(&disk).unwrap().view().room().bytes, room);
+    assert_eq!(open(&disk).unwrap().view().space().bytes, room);
 }
 
 #[test]

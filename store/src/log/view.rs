@@ -9,7 +9,7 @@ use raft::{GetEntriesContext, RaftState, Storage, StorageError};
 
 use super::frame::{self, Codec, Item};
 use super::segment::Pool;
-use super::tail::{Absent, Found, Place, Tail};
+use super::tail::{Absent, Found, FrameLocation, Tail};
 use super::{Base, LogError};
 use crate::checkpoint::Mark;
 
@@ -24,7 +24,7 @@ struct Shared {
     tail: Mutex<Tail>,
     pool: Arc<Pool>,
     codec: Codec,
-    active_room: AtomicU64,
+    active_space: AtomicU64,
     start: Mutex<Option<(u64, ConfState)>>,
     snapshots: OnceLock<Arc<dyn Snapshots>>,
 }
@@ -32,12 +32,12 @@ struct Shared {
 /// Provides snapshots for members that need entries which the log no longer has.
 pub trait Snapshots: Send + Sync + fmt::Debug {
     /// Retains a state at `index` or later for sending, and returns its position. `None` if there is no such state yet.
-    fn promise(&self, index: u64) -> Option<Mark>;
+    fn retain_snapshot(&self, index: u64) -> Option<Mark>;
 }
 
 /// How much can be appended without allocating more disk space.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Room {
+pub struct LogSpace {
     /// Free bytes in the active and spare segments.
     pub bytes: u64,
     /// Whether the disk is full, so that no more segments can be allocated.
@@ -46,14 +46,14 @@ pub struct Room {
 
 impl LogView {
     pub(super) fn new(tail: Tail, pool: Arc<Pool>, codec: Codec) -> Self {
-        let (tail, active_room, start) = (Mutex::new(tail), AtomicU64::new(0), Mutex::new(None));
+        let (tail, active_space, start) = (Mutex::new(tail), AtomicU64::new(0), Mutex::new(None));
         let snapshots = OnceLock::new();
         Self {
             shared: Arc::new(Shared {
                 tail,
                 pool,
                 codec,
-                active_room,
+                active_space,
                 start,
                 snapshots,
             }),
@@ -71,23 +71,23 @@ impl LogView {
         &self.shared.pool
     }
 
-    pub(super) fn set_active_room(&self, bytes: u64) {
-        self.shared.active_room.store(bytes, Ordering::Release);
+    pub(super) fn set_active_space(&self, bytes: u64) {
+        self.shared.active_space.store(bytes, Ordering::Release);
     }
 
     pub(crate) fn rebase(&self, base: Base) {
         self.tail().rebase(base);
     }
 
-    pub(super) fn placed(&self, place: Place, last: u64, last_term: u64) {
-        self.tail().placed(place, last, last_term);
+    pub(super) fn record_location(&self, location: FrameLocation, last: u64, last_term: u64) {
+        self.tail().record_location(location, last, last_term);
     }
 
     /// The preallocated space that is available now.
     #[must_use]
-    pub fn room(&self) -> Room {
-        let bytes = self.shared.active_room.load(Ordering::Acquire) + self.pool().spare_bytes();
-        Room {
+    pub fn space(&self) -> LogSpace {
+        let bytes = self.shared.active_space.load(Ordering::Acquire) + self.pool().spare_bytes();
+        LogSpace {
             bytes,
             no_space: self.pool().no_space(),
         }
@@ -96,7 +96,7 @@ impl LogView {
     /// Whether the disk is full and the next append may have to wait.
     #[must_use]
     pub fn is_exhausted(&self) -> bool {
-        let room = self.room();
+        let room = self.space();
         room.no_space && room.bytes < super::segment::FIRST_SEGMENT_BYTES
     }
 
@@ -152,13 +152,13 @@ impl LogView {
             .tail()
             .find(low, high, bytes_max)
             .map_err(storage_error)?;
-        let places = match found {
-            Found::Here(entries) => return Ok(entries),
-            Found::OnDisk(places) => places,
+        let locations = match found {
+            Found::Cached(entries) => return Ok(entries),
+            Found::OnDisk(locations) => locations,
         };
         let mut entries = Vec::new();
-        for (place, end) in places {
-            match read_place(&place, &self.shared.codec) {
+        for (location, end) in locations {
+            match read_frame(&location, &self.shared.codec) {
                 Ok(found) => {
                     entries.extend(
                         found
@@ -176,11 +176,11 @@ impl LogView {
     }
 }
 
-fn read_place(place: &Place, codec: &Codec) -> Result<Vec<Entry>, LogError> {
-    let path = &place.segment.path;
-    let mut bytes = vec![0; usize::try_from(place.len).unwrap_or(usize::MAX)];
-    let offset = u64::from(place.offset);
-    let read = place.segment.file.read_at(offset, &mut bytes);
+fn read_frame(location: &FrameLocation, codec: &Codec) -> Result<Vec<Entry>, LogError> {
+    let path = &location.segment.path;
+    let mut bytes = vec![0; usize::try_from(location.len).unwrap_or(usize::MAX)];
+    let offset = u64::from(location.offset);
+    let read = location.segment.file.read_at(offset, &mut bytes);
     read.map_err(|source| LogError::read(path, source))?;
     let payload = frame::parse(&bytes, codec.salt).and_then(|frame| codec.open(&frame));
     let items = payload.and_then(|payload| frame::items(&payload));
@@ -243,12 +243,12 @@ impl Storage for LogView {
     }
 
     fn snapshot(&self, index: u64, _to: u64) -> raft::Result<Snapshot> {
-        let promised = self
+        let retained = self
             .shared
             .snapshots
             .get()
-            .and_then(|all| all.promise(index));
-        let mark = promised.ok_or(StorageError::SnapshotTemporarilyUnavailable)?;
+            .and_then(|all| all.retain_snapshot(index));
+        let mark = retained.ok_or(StorageError::SnapshotTemporarilyUnavailable)?;
         // The state is transferred separately; Raft only needs its position.
         let mut snapshot = Snapshot::default();
         let meta = snapshot.mut_metadata();

@@ -11,11 +11,11 @@ use skiff_engine::{Change, Command, Outcome};
 use tokio::sync::oneshot;
 
 use super::inbox::Proposal;
-use super::keeper::{Kept, Task};
-use super::node::{Committed, Decided};
+use super::keeper::{CheckpointStatus, CheckpointTask};
+use super::node::{ApplyItem, Committed};
 use super::{Inbox, OnFatal, Permit, Shared, spawn_vital, unpack};
 use crate::snapshot::StateAt;
-use crate::store::{News, OnApplied, ProposeError};
+use crate::store::{OnApplied, ProposeError, StateUpdate};
 
 /// After a postponed or failed checkpoint, this many more bytes of entries are applied before the next attempt.
 const RETRY_BYTES: u64 = 8 << 20;
@@ -29,14 +29,14 @@ const WORTH_A_CHECKPOINT_BYTES: u64 = 32 << 20;
 /// The applier's state and its channels to the other threads.
 pub(crate) struct Applier {
     pub(crate) at: StateAt,
-    pub(crate) decided: Receiver<Vec<Decided>>,
+    pub(crate) decided: Receiver<Vec<ApplyItem>>,
     pub(crate) shared: Arc<Shared>,
     pub(crate) inbox: Arc<Inbox>,
-    pub(crate) keeper: SyncSender<Task>,
+    pub(crate) checkpointer: SyncSender<CheckpointTask>,
     /// Minimum bytes of entries between checkpoints.
     pub(crate) checkpoint_bytes: u64,
     /// Result of the last checkpoint. The next one is due after [`BYTES_PER_BYTE`] times its size.
-    pub(crate) kept: Arc<Kept>,
+    pub(crate) checkpoint_status: Arc<CheckpointStatus>,
     /// Bytes of entries applied since the last checkpoint.
     pub(crate) bytes: u64,
     /// If legacy unencrypted data is on disk: the applied index from which a checkpoint can replace it all.
@@ -45,7 +45,7 @@ pub(crate) struct Applier {
     pub(crate) fatal: OnFatal,
 }
 
-type Answer = (
+type PendingReply = (
     oneshot::Sender<Result<Vec<Outcome>, ProposeError>>,
     Vec<Outcome>,
     Permit,
@@ -68,7 +68,10 @@ impl Applier {
             }
             if self.bytes >= WORTH_A_CHECKPOINT_BYTES {
                 // The checkpoint thread finishes its queued tasks before it exits, and shutdown joins it.
-                drop(self.keeper.send(Task::Keep(self.at.clone())));
+                drop(
+                    self.checkpointer
+                        .send(CheckpointTask::Keep(self.at.clone())),
+                );
             }
         })
     }
@@ -84,15 +87,15 @@ impl Applier {
         }
     }
 
-    fn work(&mut self, mut decided: Vec<Decided>) -> Result<(), String> {
+    fn work(&mut self, mut decided: Vec<ApplyItem>) -> Result<(), String> {
         while let Ok(more) = self.decided.try_recv() {
             decided.extend(more);
         }
         let mut entries = Vec::with_capacity(decided.len());
         for one in decided {
             match one {
-                Decided::Entry(entry) => entries.push(entry),
-                Decided::Snapshot(snapshot) => {
+                ApplyItem::Entry(entry) => entries.push(entry),
+                ApplyItem::Snapshot(snapshot) => {
                     self.apply(std::mem::take(&mut entries))?;
                     self.restore(*snapshot);
                 }
@@ -102,28 +105,28 @@ impl Applier {
     }
 
     fn apply(&mut self, entries: Vec<Committed>) -> Result<(), String> {
-        let mut answers: Vec<Answer> = Vec::new();
+        let mut replies: Vec<PendingReply> = Vec::new();
         let mut changes = Vec::new();
         for entry in entries {
-            self.apply_entry(entry, &mut changes, &mut answers)?;
+            self.apply_entry(entry, &mut changes, &mut replies)?;
         }
         self.at.mark.revision = self.at.state.revision().0;
         self.shared.publish(self.at.clone());
         if !changes.is_empty() {
-            (self.on_applied)(&self.at.state, News::Changes(&changes));
+            (self.on_applied)(&self.at.state, StateUpdate::Changes(&changes));
         }
         self.shared
             .set_applied(self.at.mark.index, self.at.mark.term);
-        for (reply, outcomes, permit) in answers {
+        for (reply, outcomes, permit) in replies {
             drop(permit);
             // The proposer may no longer be waiting.
             drop(reply.send(Ok(outcomes)));
         }
-        if self.kept.take_failure() {
+        if self.checkpoint_status.take_failure() {
             self.try_again_soon();
         }
         self.renew_if_due();
-        if self.bytes >= self.distance() {
+        if self.bytes >= self.checkpoint_interval() {
             self.take_checkpoint();
         }
         Ok(())
@@ -134,7 +137,12 @@ impl Applier {
         let index = self.at.mark.index;
         let due = self.plain_until.is_some_and(|until| until <= index) && index > 0;
         // If the checkpoint thread is busy, try again after the next entries.
-        if due && self.keeper.try_send(Task::Renew(self.at.clone())).is_ok() {
+        if due
+            && self
+                .checkpointer
+                .try_send(CheckpointTask::Renew(self.at.clone()))
+                .is_ok()
+        {
             self.plain_until = None;
             self.bytes = 0;
         }
@@ -149,7 +157,7 @@ impl Applier {
         self.at = snapshot;
         self.bytes = 0;
         self.shared.publish(self.at.clone());
-        (self.on_applied)(&self.at.state, News::Restored);
+        (self.on_applied)(&self.at.state, StateUpdate::Restored);
         self.shared
             .set_applied(self.at.mark.index, self.at.mark.term);
         self.inbox.nudge();
@@ -159,7 +167,7 @@ impl Applier {
         &mut self,
         entry: Committed,
         changes: &mut Vec<Change>,
-        answers: &mut Vec<Answer>,
+        replies: &mut Vec<PendingReply>,
     ) -> Result<(), String> {
         if entry.index != self.at.mark.index + 1 {
             return Err(format!(
@@ -183,7 +191,7 @@ impl Applier {
             {
                 let applied = self.at.state.apply(&command);
                 changes.extend(applied.changes);
-                answers.push((reply, applied.outcomes, permit));
+                replies.push((reply, applied.outcomes, permit));
             }
             return Ok(());
         }
@@ -198,17 +206,23 @@ impl Applier {
     }
 
     /// Bytes of entries to apply between two checkpoints.
-    fn distance(&self) -> u64 {
-        self.checkpoint_bytes
-            .max(self.kept.bytes().saturating_mul(BYTES_PER_BYTE))
+    fn checkpoint_interval(&self) -> u64 {
+        self.checkpoint_bytes.max(
+            self.checkpoint_status
+                .bytes()
+                .saturating_mul(BYTES_PER_BYTE),
+        )
     }
 
     fn try_again_soon(&mut self) {
-        self.bytes = self.distance().saturating_sub(RETRY_BYTES);
+        self.bytes = self.checkpoint_interval().saturating_sub(RETRY_BYTES);
     }
 
     fn take_checkpoint(&mut self) {
-        match self.keeper.try_send(Task::Keep(self.at.clone())) {
+        match self
+            .checkpointer
+            .try_send(CheckpointTask::Keep(self.at.clone()))
+        {
             Ok(()) => self.bytes = 0,
             // The previous checkpoint is still being written.
             Err(_) => self.try_again_soon(),

@@ -12,9 +12,9 @@ use std::time::{Duration, Instant};
 
 use raft::eraftpb::MessageType;
 
-use self::disk_watch::{DiskWatch, Trouble};
-use super::inbox::{ChangeRequest, Inbox, Mail, Proposal, TransferRequest};
-use super::node::{Decided, Node, Turn};
+use self::disk_watch::{DiskProblem, DiskWatch};
+use super::inbox::{ChangeRequest, DriverInput, Inbox, Proposal, TransferRequest};
+use super::node::{ApplyItem, Node, ReadyWork};
 use super::reads::Reads;
 use super::{Job, OnFatal, Outbound, Shared, spawn_vital};
 use crate::log::LogView;
@@ -28,7 +28,7 @@ const UNWRITTEN_BYTES_MAX: u64 = 64 << 20;
 /// Append messages are also dropped while more than this many bytes wait to be applied.
 const UNAPPLIED_BYTES_MAX: u64 = 64 << 20;
 /// Maximum number of ticks caught up after a pause of the process. A longer burst would look like a leader timeout.
-const TICKS_IN_A_ROW: u32 = 4;
+const CATCH_UP_TICKS_MAX: u32 = 4;
 /// A member that has had no leader for this long counts as cut off. A normal election takes a second or two.
 const CUT_OFF: Duration = Duration::from_secs(4);
 /// How long a stopping server keeps processing earlier proposals.
@@ -42,10 +42,10 @@ pub(crate) struct Driver {
     pub(crate) shared: Arc<Shared>,
     pub(crate) outbound: Arc<dyn Outbound>,
     pub(crate) writer: Sender<Job>,
-    pub(crate) applier: Sender<Vec<Decided>>,
+    pub(crate) applier: Sender<Vec<ApplyItem>>,
     pub(crate) fatal: OnFatal,
     /// A number that is unique to this run of this member.
-    pub(crate) life: u64,
+    pub(crate) incarnation: u64,
     pub(crate) tick: Duration,
 }
 
@@ -78,7 +78,7 @@ impl Driver {
 
     /// Starts the driver without a thread; the caller steps it.
     pub(super) fn begin(self, now: Instant) -> Running {
-        let reads = Reads::new(self.node.member(), self.life);
+        let reads = Reads::new(self.node.member(), self.incarnation);
         let next_tick = now + self.tick;
         Running {
             driver: self,
@@ -96,7 +96,7 @@ impl Driver {
 
 impl Running {
     fn run(mut self) {
-        self.take_turns();
+        self.drain_ready();
         while !self.is_done() {
             let mail = self
                 .driver
@@ -121,30 +121,30 @@ impl Running {
         self.next_tick
     }
 
-    fn pass(&mut self, mail: Mail, now: Instant) {
+    fn pass(&mut self, mail: DriverInput, now: Instant) {
         self.take(mail, now);
         if self.wants_proposals() {
             // Newly durable or committed entries may have freed capacity for more proposals.
             self.waiting.extend(self.driver.inbox.take_proposals());
         }
         self.tick(now);
-        self.leave_a_bad_disk(now);
+        self.transfer_if_disk_unhealthy(now);
         self.propose();
         self.driver.node.applied(self.driver.shared.applied());
-        if let Some(context) = self.reads.ask(now) {
+        if let Some(context) = self.reads.next_request(now) {
             self.driver.node.read_index(context);
         }
-        self.take_turns();
+        self.drain_ready();
         self.note_leader(now);
-        self.answer_change();
+        self.reply_to_change();
     }
 
     fn note_leader(&mut self, now: Instant) {
         if self.driver.node.knows_leader() {
             self.led_at = now;
         }
-        let silence = now.saturating_duration_since(self.led_at);
-        self.driver.shared.set_cut_off(silence >= CUT_OFF);
+        let leaderless_for = now.saturating_duration_since(self.led_at);
+        self.driver.shared.set_cut_off(leaderless_for >= CUT_OFF);
     }
 
     fn wants_proposals(&self) -> bool {
@@ -161,7 +161,7 @@ impl Running {
         self.broken || !busy || Instant::now() >= limit
     }
 
-    fn take(&mut self, mail: Mail, now: Instant) {
+    fn take(&mut self, mail: DriverInput, now: Instant) {
         self.broken |= mail.broken;
         if mail.stopping && self.stop_at.is_none() {
             self.stop_at = Some(now + STOP_LIMIT);
@@ -182,7 +182,7 @@ impl Running {
         for (message, snapshot) in mail.snapshots {
             self.driver.node.step_snapshot(message, snapshot);
             // Process Raft's decision on this snapshot before passing it the next.
-            self.take_turns();
+            self.drain_ready();
         }
         let node = &mut self.driver.node;
         mail.reports.into_iter().for_each(|one| node.report(one));
@@ -209,7 +209,7 @@ impl Running {
     }
 
     /// Replies to the pending membership change once it has taken effect, or once its outcome can no longer be known.
-    fn answer_change(&mut self) {
+    fn reply_to_change(&mut self) {
         let node = &self.driver.node;
         let Some((request, term)) = &self.changing else {
             return;
@@ -230,7 +230,7 @@ impl Running {
 
     fn tick(&mut self, now: Instant) {
         let mut ticks = 0;
-        while self.next_tick <= now && ticks < TICKS_IN_A_ROW {
+        while self.next_tick <= now && ticks < CATCH_UP_TICKS_MAX {
             self.driver.node.tick();
             self.next_tick += self.driver.tick;
             ticks += 1;
@@ -241,17 +241,17 @@ impl Running {
     }
 
     /// Transfers leadership if the disk is stalled or full.
-    fn leave_a_bad_disk(&mut self, now: Instant) {
+    fn transfer_if_disk_unhealthy(&mut self, now: Instant) {
         let node = &mut self.driver.node;
-        let is_full = self.driver.view.room().no_space;
-        let trouble = self.disk.look(node.oldest_write(), is_full, now);
+        let is_full = self.driver.view.space().no_space;
+        let trouble = self.disk.check(node.oldest_write(), is_full, now);
         let Some(trouble) = trouble.filter(|_| node.leads().is_some()) else {
             return;
         };
         let to = match trouble {
-            Trouble::Stuck => None,
+            DiskProblem::Stuck => None,
             // The most up-to-date voter may be full too, so rotate through the voters in order.
-            Trouble::Full => node.next_voter(),
+            DiskProblem::Full => node.next_voter(),
         };
         if let Ok(to) = node.transfer(to) {
             tracing::warn!(
@@ -260,7 +260,7 @@ impl Running {
                 "the disk is stalled or full; transferring leadership to another server"
             );
         }
-        self.disk.left(trouble, now);
+        self.disk.transfer_requested(trouble, now);
     }
 
     /// Proposes as many waiting commands as are certain to fit in the preallocated log space.
@@ -279,64 +279,64 @@ impl Running {
         if !node.takes_proposals() {
             return;
         }
-        let room = self.driver.view.room();
+        let space = self.driver.view.space();
         let mut unwritten = node.unwritten_bytes();
         let fitting = self.waiting.iter().take_while(|one| {
             unwritten += one.bytes.len() as u64;
             // Count each byte twice: a frame that does not fit wastes up to its own size at the end of a segment.
-            2 * unwritten + LOG_RESERVE_BYTES <= room.bytes
+            2 * unwritten + LOG_RESERVE_BYTES <= space.bytes
         });
         let fitting = fitting.count();
         let proposals: Vec<_> = self.waiting.drain(..fitting).collect();
         if !proposals.is_empty() {
             node.propose(proposals);
         }
-        if room.no_space {
+        if space.no_space {
             self.waiting
                 .drain(..)
                 .for_each(|one| one.fail(ProposeError::DiskFull));
         }
     }
 
-    fn take_turns(&mut self) {
+    fn drain_ready(&mut self) {
         loop {
-            while let Some(turn) = self.driver.node.turn() {
+            while let Some(work) = self.driver.node.work() {
                 self.driver.shared.set_elected(self.driver.node.leads());
-                self.dispatch(turn);
+                self.dispatch(work);
             }
-            if !self.driver.node.tell_commit() {
+            if !self.driver.node.broadcast_commit() {
                 break;
             }
         }
         let shared = &self.driver.shared;
         let mut status = shared.status_mut();
         self.driver.node.fill_status(&mut status);
-        status.disk_full = self.driver.view.room().no_space;
+        status.disk_full = self.driver.view.space().no_space;
         let sending = status.followers.iter().any(|one| one.in_snapshot);
         drop(status);
         if !sending {
-            shared.forget_promises();
+            shared.release_retained();
         }
     }
 
-    fn dispatch(&mut self, turn: Turn) {
+    fn dispatch(&mut self, work: ReadyWork) {
         let driver = &self.driver;
-        if !turn.messages.is_empty() {
+        if !work.messages.is_empty() {
             driver
                 .shared
                 .committed
                 .store(driver.node.committed(), Ordering::SeqCst);
-            driver.outbound.send(turn.messages);
+            driver.outbound.send(work.messages);
         }
-        self.reads.answer(turn.reads);
-        if let Some(write) = turn.write {
+        self.reads.complete(work.reads);
+        if let Some(write) = work.write {
             self.broken |= driver.writer.send(Job::Write(write)).is_err();
         }
-        if turn.members_changed {
+        if work.members_changed {
             driver.node.fill_members(&mut driver.shared.status_mut());
         }
-        if !turn.decided.is_empty() {
-            self.broken |= driver.applier.send(turn.decided).is_err();
+        if !work.decided.is_empty() {
+            self.broken |= driver.applier.send(work.decided).is_err();
         }
     }
 }

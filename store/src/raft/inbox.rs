@@ -66,7 +66,7 @@ pub(crate) struct TransferRequest {
 
 /// The input that has accumulated for the driver.
 #[derive(Debug, Default)]
-pub(super) struct Mail {
+pub(super) struct DriverInput {
     pub(super) proposals: Vec<Proposal>,
     pub(super) messages: Vec<Message>,
     message_bytes: usize,
@@ -85,7 +85,7 @@ pub(super) struct Mail {
 
 #[derive(Debug, Default)]
 struct Slot {
-    mail: Mail,
+    input: DriverInput,
     /// Set to wake the driver, for example because entries were applied or disk space was freed.
     nudged: bool,
     taking_proposals: bool,
@@ -107,14 +107,14 @@ impl Inbox {
     /// Queues a group of proposals atomically.
     pub(crate) fn propose(&self, proposals: Vec<Proposal>) {
         let mut inner = self.lock();
-        if inner.closed || inner.mail.stopping {
+        if inner.closed || inner.input.stopping {
             drop(inner);
             proposals
                 .into_iter()
                 .for_each(|one| one.fail(ProposeError::Stopped));
             return;
         }
-        inner.mail.proposals.extend(proposals);
+        inner.input.proposals.extend(proposals);
         // One wake-up is enough. Notify after unlocking, or the driver would wake only to wait for the lock.
         let wakes = std::mem::take(&mut inner.taking_proposals);
         drop(inner);
@@ -126,44 +126,44 @@ impl Inbox {
     /// Queues a message from a peer, or drops it if the queue is full.
     pub(crate) fn message(&self, message: Message) {
         let bytes: usize = message.entries.iter().map(|entry| entry.data.len()).sum();
-        self.put(|mail| {
-            let room = mail.message_bytes == 0 || mail.message_bytes + bytes <= MESSAGE_BYTES_MAX;
-            if room && mail.messages.len() < MESSAGES_MAX {
-                mail.message_bytes += bytes;
-                mail.messages.push(message);
+        self.put(|input| {
+            let fits = input.message_bytes == 0 || input.message_bytes + bytes <= MESSAGE_BYTES_MAX;
+            if fits && input.messages.len() < MESSAGES_MAX {
+                input.message_bytes += bytes;
+                input.messages.push(message);
             }
         });
     }
 
     /// Queues a snapshot that is already durable here, with the message that announced it.
     pub(crate) fn snapshot(&self, message: Message, snapshot: StateAt) {
-        self.put(|mail| mail.snapshots.push((message, snapshot)));
+        self.put(|input| input.snapshots.push((message, snapshot)));
     }
 
     /// Queues a report from the transport about another member.
     pub(crate) fn report(&self, report: Report) {
-        self.put(|mail| {
-            if mail.reports.len() < MESSAGES_MAX {
-                mail.reports.push(report);
+        self.put(|input| {
+            if input.reports.len() < MESSAGES_MAX {
+                input.reports.push(report);
             }
         });
     }
 
     /// Queues a membership change.
     pub(crate) fn change(&self, request: ChangeRequest) {
-        self.put(|mail| mail.changes.push(request));
+        self.put(|input| input.changes.push(request));
     }
 
     /// Queues a leadership transfer.
     pub(crate) fn transfer(&self, request: TransferRequest) {
-        self.put(|mail| mail.transfers.push(request));
+        self.put(|input| input.transfers.push(request));
     }
 
     /// Adds input with `put` and wakes the driver. Adds nothing if the inbox is closed.
-    fn put(&self, put: impl FnOnce(&mut Mail)) {
+    fn put(&self, put: impl FnOnce(&mut DriverInput)) {
         let mut inner = self.lock();
         if !inner.closed {
-            put(&mut inner.mail);
+            put(&mut inner.input);
             inner.nudged = true;
         }
         drop(inner);
@@ -172,12 +172,12 @@ impl Inbox {
 
     /// Requests the index that a linearizable read must wait for (ReadIndex).
     pub(crate) fn read(&self, request: ReadRequest) {
-        self.put(|mail| mail.reads.push(request));
+        self.put(|input| input.reads.push(request));
     }
 
     /// Reports that `Ready` `number` and all earlier ones are durable.
     pub(super) fn durable(&self, number: u64) {
-        self.lock().mail.durable = Some(number);
+        self.lock().input.durable = Some(number);
         self.arrived.notify_one();
     }
 
@@ -189,7 +189,7 @@ impl Inbox {
 
     /// Whether [`Inbox::stop`] was called.
     pub(super) fn is_stopping(&self) -> bool {
-        self.lock().mail.stopping
+        self.lock().input.stopping
     }
 
     /// Whether the driver has exited.
@@ -199,36 +199,36 @@ impl Inbox {
 
     /// Asks the driver to finish the work in flight and exit.
     pub(crate) fn stop(&self) {
-        self.lock().mail.stopping = true;
+        self.lock().input.stopping = true;
         self.arrived.notify_one();
     }
 
     /// Tells the driver that another thread has failed.
     pub(super) fn fail(&self) {
         let mut inner = self.lock();
-        inner.mail.broken = true;
+        inner.input.broken = true;
         inner.nudged = true;
         self.arrived.notify_one();
     }
 
     /// Refuses all further input and returns what was still queued.
-    pub(super) fn close(&self) -> Mail {
+    pub(super) fn close(&self) -> DriverInput {
         let mut inner = self.lock();
         inner.closed = true;
-        std::mem::take(&mut inner.mail)
+        std::mem::take(&mut inner.input)
     }
 
     /// Waits for input until `deadline`. Proposals stay queued unless `with_proposals` is set.
-    pub(super) fn wait(&self, deadline: Instant, with_proposals: bool) -> Mail {
+    pub(super) fn wait(&self, deadline: Instant, with_proposals: bool) -> DriverInput {
         let mut inner = self.lock();
         inner.taking_proposals = with_proposals;
-        let stopping = inner.mail.stopping;
+        let stopping = inner.input.stopping;
         let idle = |inner: &mut Slot| {
-            let mail = &inner.mail;
-            mail.durable.is_none()
-                && mail.stopping == stopping
+            let input = &inner.input;
+            input.durable.is_none()
+                && input.stopping == stopping
                 && !inner.nudged
-                && (mail.proposals.is_empty() || !with_proposals)
+                && (input.proposals.is_empty() || !with_proposals)
         };
         let limit = deadline.saturating_duration_since(Instant::now());
         let waited = self.arrived.wait_timeout_while(inner, limit, idle);
@@ -238,30 +238,30 @@ impl Inbox {
 
     /// Takes the queued proposals.
     pub(super) fn take_proposals(&self) -> Vec<Proposal> {
-        std::mem::take(&mut self.lock().mail.proposals)
+        std::mem::take(&mut self.lock().input.proposals)
     }
 
     /// Whether any proposals are queued.
     pub(super) fn has_proposals(&self) -> bool {
-        !self.lock().mail.proposals.is_empty()
+        !self.lock().input.proposals.is_empty()
     }
 
     /// Takes the queued input without blocking.
-    pub(super) fn take(&self, with_proposals: bool) -> Mail {
+    pub(super) fn take(&self, with_proposals: bool) -> DriverInput {
         self.lock().take(with_proposals)
     }
 }
 
 impl Slot {
-    fn take(&mut self, with_proposals: bool) -> Mail {
+    fn take(&mut self, with_proposals: bool) -> DriverInput {
         self.taking_proposals = false;
         self.nudged = false;
-        let stopping = self.mail.stopping;
-        let mut mail = std::mem::take(&mut self.mail);
-        self.mail.stopping = stopping;
+        let stopping = self.input.stopping;
+        let mut input = std::mem::take(&mut self.input);
+        self.input.stopping = stopping;
         if !with_proposals {
-            self.mail.proposals = std::mem::take(&mut mail.proposals);
+            self.input.proposals = std::mem::take(&mut input.proposals);
         }
-        mail
+        input
     }
 }

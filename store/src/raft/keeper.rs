@@ -20,7 +20,7 @@ const NICE: i32 = 10;
 
 /// A task for the checkpoint thread.
 #[derive(Debug)]
-pub(crate) enum Task {
+pub(crate) enum CheckpointTask {
     /// Checkpoint a locally applied state.
     Keep(StateAt),
     /// Checkpoint a locally applied state so that all older data, including legacy unencrypted data, can be removed.
@@ -40,26 +40,26 @@ pub(crate) struct Install {
 }
 
 /// The checkpoint writer and its channels to the other threads.
-pub(crate) struct Keeper {
+pub(crate) struct Checkpointer {
     pub(crate) checkpoints: Box<dyn Checkpoints>,
-    pub(crate) tasks: Receiver<Task>,
+    pub(crate) tasks: Receiver<CheckpointTask>,
     pub(crate) writer: Sender<Job>,
     pub(crate) inbox: Arc<Inbox>,
     /// The position of the newest checkpoint.
     pub(crate) newest: Option<Mark>,
     /// Result of the last checkpoint; read before the next one is requested.
-    pub(crate) kept: Arc<Kept>,
+    pub(crate) status: Arc<CheckpointStatus>,
 }
 
 /// The result of the latest checkpoint attempt.
 #[derive(Debug, Default)]
-pub(crate) struct Kept {
+pub(crate) struct CheckpointStatus {
     /// Total size of the objects in the newest checkpoint.
     bytes: AtomicU64,
     failed: AtomicBool,
 }
 
-impl Kept {
+impl CheckpointStatus {
     /// The initial status, assuming a checkpoint of about the size of `state`.
     pub(crate) fn of(state: &State) -> Self {
         let bytes = state.objects().map(|object| object.body().len() as u64);
@@ -82,13 +82,13 @@ impl Kept {
 
 /// Lowers the priority of this thread, and of the sled threads that it starts, so that client writes go first. They
 /// still get a tenth of a busy core.
-fn give_way() {
+fn lower_priority() {
     if let Err(err) = rustix::process::nice(NICE) {
         tracing::debug!(%err, "cannot lower the priority of the checkpoint thread");
     }
 }
 
-impl Keeper {
+impl Checkpointer {
     /// Starts the thread. It exits when all task senders are dropped.
     ///
     /// # Errors
@@ -97,7 +97,7 @@ impl Keeper {
         std::thread::Builder::new()
             .name("checkpoint".into())
             .spawn(move || {
-                give_way();
+                lower_priority();
                 while let Ok(task) = self.tasks.recv() {
                     self.work(task);
                 }
@@ -114,23 +114,23 @@ impl Keeper {
         worked
     }
 
-    fn work(&mut self, task: Task) {
+    fn work(&mut self, task: CheckpointTask) {
         match task {
-            Task::Keep(state) => self.keep(&state),
-            Task::Renew(state) => self.renew(&state),
-            Task::Install(install) => self.install(install),
+            CheckpointTask::Keep(state) => self.keep(&state),
+            CheckpointTask::Renew(state) => self.renew(&state),
+            CheckpointTask::Install(install) => self.install(install),
         }
     }
 
     fn keep(&mut self, state: &StateAt) {
         let mark = &state.mark;
-        if !self.is_news(mark) {
+        if !self.is_newer(mark) {
             // A newer snapshot was installed while this task was queued.
             return;
         }
         if let Err(err) = self.write(state) {
             // No data is lost: the log stays untruncated until a later attempt succeeds.
-            self.kept.failed.store(true, Ordering::Relaxed);
+            self.status.failed.store(true, Ordering::Relaxed);
             tracing::warn!(%err, index = mark.index, "checkpoint failed; will retry");
             return;
         }
@@ -139,7 +139,7 @@ impl Keeper {
         // restore the same state.
         if let Some(previous) = self.newest.replace(mark.clone()) {
             // The writer may have exited during shutdown. The next startup then just finds a longer log.
-            drop(self.writer.send(Job::Cut(Base::at(&previous))));
+            drop(self.writer.send(Job::Truncate(Base::at(&previous))));
         }
     }
 
@@ -152,7 +152,7 @@ impl Keeper {
             return;
         }
         if let Err(err) = self.write(state).and_then(|()| self.write(state)) {
-            self.kept.failed.store(true, Ordering::Relaxed);
+            self.status.failed.store(true, Ordering::Relaxed);
             tracing::warn!(%err, "cannot encrypt the data that an older version wrote");
             return;
         }
@@ -162,7 +162,7 @@ impl Keeper {
         );
         self.newest = Some(mark.clone());
         // The writer may have exited during shutdown.
-        drop(self.writer.send(Job::Cut(Base::at(mark))));
+        drop(self.writer.send(Job::Truncate(Base::at(mark))));
     }
 
     /// Persists a received snapshot, then passes it to Raft. Raft may discard its log only once the snapshot is
@@ -174,7 +174,7 @@ impl Keeper {
             reply,
         } = install;
         let mark = &snapshot.mark;
-        if self.is_news(mark) {
+        if self.is_newer(mark) {
             if let Err(err) = self.write(&snapshot) {
                 tracing::warn!(%err, index = mark.index, "cannot store a snapshot");
                 // The sender of the snapshot may no longer be waiting.
@@ -191,11 +191,11 @@ impl Keeper {
         let bytes = state.bytes();
         self.checkpoints
             .write(&state.mark, bytes, &mut state.records())?;
-        self.kept.bytes.store(bytes, Ordering::Relaxed);
+        self.status.bytes.store(bytes, Ordering::Relaxed);
         Ok(())
     }
 
-    fn is_news(&self, mark: &Mark) -> bool {
+    fn is_newer(&self, mark: &Mark) -> bool {
         self.newest
             .as_ref()
             .is_none_or(|newest| newest.index < mark.index)

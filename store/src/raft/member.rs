@@ -12,8 +12,8 @@ use tokio::sync::oneshot::error::TryRecvError;
 
 use super::driver::Running;
 use super::{
-    Applier, ChangeRequest, Inbox, Install, Keeper, RaftStatus, Report, Shared, Step, Task,
-    TransferRequest, Writer,
+    Applier, ChangeRequest, CheckpointTask, Checkpointer, Inbox, Install, RaftStatus, Report,
+    Shared, Step, TransferRequest, Writer,
 };
 use crate::log::{self, LogView};
 use crate::snapshot::StateAt;
@@ -27,12 +27,12 @@ use crate::store::{
 pub struct Member {
     shared: std::sync::Arc<Shared>,
     inbox: std::sync::Arc<Inbox>,
-    tasks: std::sync::mpsc::SyncSender<Task>,
+    tasks: std::sync::mpsc::SyncSender<CheckpointTask>,
     view: LogView,
     driver: Running,
     writer: Writer,
     applier: Applier,
-    keeper: Keeper,
+    checkpointer: Checkpointer,
 }
 
 /// The result of one writer step.
@@ -54,7 +54,7 @@ impl<T> Ticket<T> {
     /// The result, if it is ready; `Some(None)` if it will never arrive.
     pub fn poll(&mut self) -> Option<Option<T>> {
         match self.0.try_recv() {
-            Ok(answer) => Some(Some(answer)),
+            Ok(result) => Some(Some(result)),
             Err(TryRecvError::Empty) => None,
             Err(TryRecvError::Closed) => Some(None),
         }
@@ -104,7 +104,7 @@ impl Member {
             driver: parts.driver.begin(now),
             writer: parts.writer,
             applier: parts.applier,
-            keeper: parts.keeper,
+            checkpointer: parts.checkpointer,
         })
     }
 
@@ -141,8 +141,8 @@ impl Member {
     }
 
     /// Takes a checkpoint or stores a snapshot. Returns whether a task was queued.
-    pub fn step_keeper(&mut self) -> bool {
-        self.keeper.step()
+    pub fn step_checkpointer(&mut self) -> bool {
+        self.checkpointer.step()
     }
 
     /// Prepares a log segment. Returns whether there was work and it succeeded.
@@ -183,7 +183,7 @@ impl Member {
     /// The state that belongs to this member's snapshot message for `index`.
     #[must_use]
     pub fn snapshot_at(&self, index: u64) -> Option<StateAt> {
-        self.shared.promised(index)
+        self.shared.retained(index)
     }
 
     /// Queues a received snapshot for installation. `None` if the checkpoint writer is busy; the sender must then
@@ -200,7 +200,7 @@ impl Member {
             snapshot,
             reply,
         };
-        let sent = self.tasks.try_send(Task::Install(install));
+        let sent = self.tasks.try_send(CheckpointTask::Install(install));
         sent.is_ok().then_some(Ticket(stored))
     }
 
@@ -223,9 +223,9 @@ impl Member {
 
     /// Requests a leadership transfer. The ticket resolves to the id of the chosen successor.
     pub fn transfer(&self, to: Option<u64>) -> Ticket<Result<u64, TransferError>> {
-        let (reply, asked) = oneshot::channel();
+        let (reply, successor) = oneshot::channel();
         self.inbox.transfer(TransferRequest { to, reply });
-        Ticket(asked)
+        Ticket(successor)
     }
 
     /// Whether this member is the leader and has applied all previously acknowledged writes.

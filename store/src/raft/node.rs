@@ -1,4 +1,4 @@
-//! Wraps raft-rs without threads, clocks or disk I/O: the caller passes input in and gets a [`Turn`] of work back. The
+//! Wraps raft-rs without threads, clocks or disk I/O: the caller passes input in and gets a [`ReadyWork`] of work back. The
 //! driver runs one node in real time; the simulator runs many in virtual time.
 
 use std::collections::VecDeque;
@@ -22,7 +22,7 @@ mod pinned;
 mod turn;
 
 pub use pinned::ElectionSeed;
-pub(crate) use turn::{Committed, Decided, Turn, Write};
+pub(crate) use turn::{ApplyItem, Committed, ReadyWork, Write};
 
 /// Commands are merged into entries of about this size: large enough to amortize the per-entry cost, small enough to
 /// keep messages to peers short.
@@ -48,7 +48,7 @@ pub(crate) struct Node {
     /// The last index of each appended group of commands that may still be uncommitted.
     groups: VecDeque<u64>,
     /// The commit index last sent to the followers.
-    told_commit: u64,
+    sent_commit: u64,
     /// Bytes proposed since the last `Ready`.
     proposed_bytes: u64,
     /// A hard state change that can wait for the next write.
@@ -62,7 +62,7 @@ pub(crate) struct Node {
     /// The number of the write that persists `voted`, until it is durable.
     voting: Option<u64>,
     /// The followers that had responded before the last quorum check. Cleared shortly after that check.
-    heard_before: Vec<u64>,
+    active_before_check: Vec<u64>,
     pinned: Option<pinned::Pinned>,
 }
 
@@ -104,14 +104,14 @@ impl Node {
             writes: VecDeque::new(),
             unapplied: VecDeque::new(),
             groups: VecDeque::new(),
-            told_commit: 0,
+            sent_commit: 0,
             proposed_bytes: 0,
             hard_state: None,
             led: None,
             incoming: Vec::new(),
             voted,
             voting: None,
-            heard_before: Vec::new(),
+            active_before_check: Vec::new(),
             pinned: seed.map(pinned::Pinned::new),
         };
         node.pin();

@@ -15,7 +15,7 @@ pub(crate) type ReadRequest = oneshot::Sender<u64>;
 /// A ReadIndex request takes one round trip among peers. After this long it is assumed lost and repeated.
 const RETRY: Duration = Duration::from_millis(200);
 /// Timeout for a read; much longer than an election takes.
-const GIVE_UP: Duration = Duration::from_secs(5);
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Batches reads: all requests that arrive during one ReadIndex round share the next round.
 #[derive(Debug)]
@@ -23,7 +23,7 @@ pub(super) struct Reads {
     /// The member id and a per-run number, which make contexts unique.
     origin: [u64; 2],
     last_context: u64,
-    asked: Option<Round>,
+    in_flight: Option<Round>,
     next: Vec<(ReadRequest, Instant)>,
 }
 
@@ -31,17 +31,17 @@ pub(super) struct Reads {
 struct Round {
     /// All contexts used for this round. A response to any of them completes it.
     contexts: Vec<Vec<u8>>,
-    asked_at: Instant,
+    sent_at: Instant,
     requests: Vec<(ReadRequest, Instant)>,
 }
 
 impl Reads {
-    /// Creates the read queue of `member`. `life` must differ after each restart.
-    pub(super) const fn new(member: u64, life: u64) -> Self {
+    /// Creates the read queue of `member`. `incarnation` must differ after each restart.
+    pub(super) const fn new(member: u64, incarnation: u64) -> Self {
         Self {
-            origin: [member, life],
+            origin: [member, incarnation],
             last_context: 0,
-            asked: None,
+            in_flight: None,
             next: Vec::new(),
         }
     }
@@ -53,11 +53,11 @@ impl Reads {
     }
 
     /// The context for a ReadIndex request, if one is due now.
-    pub(super) fn ask(&mut self, now: Instant) -> Option<Vec<u8>> {
-        let fresh = |since: &Instant| now.saturating_duration_since(*since) < GIVE_UP;
-        let round = match &mut self.asked {
+    pub(super) fn next_request(&mut self, now: Instant) -> Option<Vec<u8>> {
+        let fresh = |since: &Instant| now.saturating_duration_since(*since) < READ_TIMEOUT;
+        let round = match &mut self.in_flight {
             Some(round) => {
-                if now.saturating_duration_since(round.asked_at) < RETRY {
+                if now.saturating_duration_since(round.sent_at) < RETRY {
                     return None;
                 }
                 round.requests.retain(|(_, since)| fresh(since));
@@ -66,33 +66,33 @@ impl Reads {
             None if self.next.is_empty() => return None,
             None => {
                 let requests = std::mem::take(&mut self.next);
-                self.asked.insert(Round {
+                self.in_flight.insert(Round {
                     contexts: Vec::new(),
-                    asked_at: now,
+                    sent_at: now,
                     requests,
                 })
             }
         };
         if round.requests.is_empty() {
-            self.asked = None;
+            self.in_flight = None;
             return None;
         }
         self.last_context += 1;
-        round.asked_at = now;
-        let [member, life] = self.origin;
-        let context = [member, life, self.last_context].map(u64::to_be_bytes);
+        round.sent_at = now;
+        let [member, incarnation] = self.origin;
+        let context = [member, incarnation, self.last_context].map(u64::to_be_bytes);
         let context = context.concat();
         round.contexts.push(context.clone());
         Some(context)
     }
 
     /// Completes the current round if one of Raft's read `states` matches it.
-    pub(super) fn answer(&mut self, states: Vec<ReadState>) {
+    pub(super) fn complete(&mut self, states: Vec<ReadState>) {
         for state in states {
-            let answered = self
-                .asked
+            let completed = self
+                .in_flight
                 .take_if(|round| round.contexts.contains(&state.request_ctx));
-            for (request, _) in answered.into_iter().flat_map(|round| round.requests) {
+            for (request, _) in completed.into_iter().flat_map(|round| round.requests) {
                 // The reader may no longer be waiting.
                 let _gone = request.send(state.index);
             }
@@ -104,7 +104,7 @@ impl Reads {
 mod tests {
     use super::*;
 
-    fn answer(context: Vec<u8>, index: u64) -> Vec<ReadState> {
+    fn complete(context: Vec<u8>, index: u64) -> Vec<ReadState> {
         vec![ReadState {
             index,
             request_ctx: context,
@@ -116,22 +116,22 @@ mod tests {
         let (mut reads, start) = (Reads::new(1, 7), Instant::now());
         let (request, mut reply) = oneshot::channel();
         reads.add(vec![request], start);
-        let first = reads.ask(start).unwrap();
-        assert_eq!(reads.ask(start), None, "it is under way");
-        let second = reads.ask(start + RETRY).unwrap();
+        let first = reads.next_request(start).unwrap();
+        assert_eq!(reads.next_request(start), None, "it is under way");
+        let second = reads.next_request(start + RETRY).unwrap();
         assert_ne!(first, second, "contexts are unique");
         assert!(reply.try_recv().is_err());
-        assert_eq!(reads.ask(start + GIVE_UP), None);
+        assert_eq!(reads.next_request(start + READ_TIMEOUT), None);
         assert_eq!(reply.try_recv(), Err(oneshot::error::TryRecvError::Closed));
     }
 
     #[test]
     fn contexts_of_other_members_and_of_other_lives_are_others() {
         let start = Instant::now();
-        let context = |member, life| {
-            let mut reads = Reads::new(member, life);
+        let context = |member, incarnation| {
+            let mut reads = Reads::new(member, incarnation);
             reads.add(vec![oneshot::channel().0], start);
-            reads.ask(start).unwrap()
+            reads.next_request(start).unwrap()
         };
         assert_ne!(context(1, 7), context(2, 7));
         assert_ne!(context(1, 7), context(1, 8));
@@ -143,15 +143,15 @@ mod tests {
         let (early, mut early_reply) = oneshot::channel();
         let (late, mut late_reply) = oneshot::channel();
         reads.add(vec![early], start);
-        let context = reads.ask(start).unwrap();
-        reads.ask(start + RETRY).unwrap();
+        let context = reads.next_request(start).unwrap();
+        reads.next_request(start + RETRY).unwrap();
         reads.add(vec![late], start);
-        reads.answer(answer(context.clone(), 7));
+        reads.complete(complete(context.clone(), 7));
         assert_eq!(early_reply.try_recv(), Ok(7));
-        reads.answer(answer(context, 7));
+        reads.complete(complete(context, 7));
         assert!(late_reply.try_recv().is_err(), "it came after the asking");
-        let context = reads.ask(start + RETRY).unwrap();
-        reads.answer(answer(context, 9));
+        let context = reads.next_request(start + RETRY).unwrap();
+        reads.complete(complete(context, 9));
         assert_eq!(late_reply.try_recv(), Ok(9));
     }
 }

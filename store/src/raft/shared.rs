@@ -14,7 +14,7 @@ use crate::log::Snapshots;
 use crate::snapshot::StateAt;
 
 /// Maximum number of states retained for snapshot transfers. The oldest are evicted first.
-const PROMISED_MAX: usize = 4;
+const RETAINED_MAX: usize = 4;
 
 #[derive(Debug, Default)]
 struct Elected {
@@ -30,7 +30,7 @@ struct Elected {
 pub(crate) struct Shared {
     latest: RwLock<StateAt>,
     /// The states retained for outgoing snapshot messages, by index.
-    promised: Mutex<BTreeMap<u64, StateAt>>,
+    retained: Mutex<BTreeMap<u64, StateAt>>,
     status: Mutex<RaftStatus>,
     elected: Mutex<Elected>,
     /// Notified when `elected` changes.
@@ -48,7 +48,7 @@ impl Shared {
         let applied = latest.mark.index;
         Self {
             latest: RwLock::new(latest),
-            promised: Mutex::default(),
+            retained: Mutex::default(),
             status: Mutex::default(),
             elected: Mutex::default(),
             decided: Condvar::new(),
@@ -78,17 +78,17 @@ impl Shared {
     }
 
     /// The state retained for the snapshot at `index`.
-    pub(crate) fn promised(&self, index: u64) -> Option<StateAt> {
-        self.promises().get(&index).cloned()
+    pub(crate) fn retained(&self, index: u64) -> Option<StateAt> {
+        self.lock_retained().get(&index).cloned()
     }
 
     /// Drops the retained states. Call this once no snapshot transfer is in progress.
-    pub(super) fn forget_promises(&self) {
-        self.promises().clear();
+    pub(super) fn release_retained(&self) {
+        self.lock_retained().clear();
     }
 
-    fn promises(&self) -> MutexGuard<'_, BTreeMap<u64, StateAt>> {
-        self.promised.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock_retained(&self) -> MutexGuard<'_, BTreeMap<u64, StateAt>> {
+        self.retained.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn publish(&self, latest: StateAt) {
@@ -200,15 +200,15 @@ impl Shared {
 }
 
 impl Snapshots for Shared {
-    fn promise(&self, index: u64) -> Option<Mark> {
+    fn retain_snapshot(&self, index: u64) -> Option<Mark> {
         let latest = self.state_at();
         if latest.mark.index < index.max(1) {
             return None;
         }
         let mark = latest.mark.clone();
-        let mut promised = self.promises();
+        let mut promised = self.lock_retained();
         promised.insert(mark.index, latest);
-        while promised.len() > PROMISED_MAX {
+        while promised.len() > RETAINED_MAX {
             promised.pop_first();
         }
         Some(mark)

@@ -25,7 +25,7 @@ pub(crate) enum Job {
     /// Make a batch durable.
     Write(Write),
     /// Truncate the log up to a checkpoint.
-    Cut(Base),
+    Truncate(Base),
 }
 
 /// The log and the writer's channels to the other threads.
@@ -56,7 +56,7 @@ struct Group {
     batch: Batch,
     messages: Vec<Message>,
     /// A truncation after a checkpoint. Done last.
-    cut: Option<Base>,
+    truncate: Option<Base>,
 }
 
 /// The result of one writer step.
@@ -119,9 +119,9 @@ impl Writer {
         match self.write(&mut group) {
             Ok(()) => {}
             Err(LogError::NoSpace) => {
-                let cut = group.cut.take();
+                let cut = group.truncate.take();
                 self.unfinished.group = Some(group);
-                self.make_room(cut)?;
+                self.free_space(cut)?;
                 return Ok(Step::NoSpace);
             }
             Err(err) => return Err(err),
@@ -134,8 +134,8 @@ impl Writer {
         if !group.messages.is_empty() {
             self.outbound.send(group.messages);
         }
-        if let Some(base) = group.cut {
-            self.cut(base)?;
+        if let Some(base) = group.truncate {
+            self.truncate(base)?;
         }
         Ok(Step::Worked)
     }
@@ -143,7 +143,7 @@ impl Writer {
     fn gather(&mut self) -> Option<Group> {
         let mut group = Group::default();
         group.add(self.next_job()?);
-        while group.cut.is_none()
+        while group.truncate.is_none()
             && let Some(job) = self.next_job()
         {
             if matches!(&job, Job::Write(write) if write.base.is_some()) {
@@ -162,17 +162,19 @@ impl Writer {
 
     /// Runs the truncations queued behind a group that has no space. They free segments and affect only data that is
     /// already durable.
-    fn make_room(&mut self, cut: Option<Base>) -> Result<(), LogError> {
-        let mut cuts: Vec<Base> = cut.into_iter().collect();
+    fn free_space(&mut self, cut: Option<Base>) -> Result<(), LogError> {
+        let mut truncations: Vec<Base> = cut.into_iter().collect();
         self.unfinished.waiting.extend(self.jobs.try_iter());
         self.unfinished.waiting.retain(|job| match job {
             Job::Write(_) => true,
-            Job::Cut(base) => {
-                cuts.push(base.clone());
+            Job::Truncate(base) => {
+                truncations.push(base.clone());
                 false
             }
         });
-        cuts.into_iter().try_for_each(|base| self.cut(base))
+        truncations
+            .into_iter()
+            .try_for_each(|base| self.truncate(base))
     }
 
     /// Writes a group and removes the durable parts from it, so that a retry writes only the rest. A group may be
@@ -186,7 +188,7 @@ impl Writer {
         self.log.append(&mut group.batch)
     }
 
-    fn cut(&mut self, base: Base) -> Result<(), LogError> {
+    fn truncate(&mut self, base: Base) -> Result<(), LogError> {
         match self.log.rebase(base) {
             Err(LogError::NoSpace) => {
                 tracing::warn!(
@@ -208,7 +210,7 @@ impl Group {
                 self.batch.merge(write.batch);
                 self.messages.extend(write.messages);
             }
-            Job::Cut(base) => self.cut = Some(base),
+            Job::Truncate(base) => self.truncate = Some(base),
         }
     }
 }

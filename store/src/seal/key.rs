@@ -67,7 +67,7 @@ pub enum KeyError {
         "there is no storage key in {file}; create one with `openssl rand -hex 32 > {file}` and keep a copy of it",
         file = file.display()
     )]
-    NotMade {
+    NotCreated {
         /// The key file's path.
         file: PathBuf,
     },
@@ -131,8 +131,8 @@ impl StorageKey {
                         let store = store.to_owned();
                         Err(KeyError::Missing { file, store })
                     }
-                    (None, Some(_)) => Err(KeyError::NotMade { file }),
-                    (None, None) => Self::make(&file),
+                    (None, Some(_)) => Err(KeyError::NotCreated { file }),
+                    (None, None) => Self::generate(&file),
                 };
             }
             Err(source) => return Err(KeyError::Read { file, source }),
@@ -144,7 +144,7 @@ impl StorageKey {
     }
 
     /// Generates a new key and makes its file durable before anything is encrypted with it.
-    fn make(file: &Path) -> Result<Self, KeyError> {
+    fn generate(file: &Path) -> Result<Self, KeyError> {
         let mut secret = [0; SECRET_BYTES];
         random(&mut secret).map_err(KeyError::Random)?;
         if let Some(dir) = file.parent() {

@@ -6,7 +6,7 @@ use raft::eraftpb::Message;
 use tokio::sync::oneshot;
 
 use super::Store;
-use crate::raft::{ChangeRequest, Install, Report, Task, TransferRequest};
+use crate::raft::{ChangeRequest, CheckpointTask, Install, Report, TransferRequest};
 use crate::snapshot::StateAt;
 
 /// A membership change. Only one may be in progress, and each goes through joint consensus.
@@ -58,14 +58,14 @@ pub enum TransferError {
 }
 
 /// Timeout after which a membership change is reported as unconfirmed.
-const CHANGE_MAX: Duration = Duration::from_secs(10);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for a leadership transfer.
-const TRANSFER_MAX: Duration = Duration::from_secs(2);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Interval between transfer attempts. A member that has not yet applied a membership change silently ignores the
 /// transfer. Raft aborts it after an election timeout, and it can then be repeated.
 const TRANSFER_RETRY: Duration = Duration::from_millis(600);
 /// Interval for polling the current leader during a transfer.
-const TRANSFER_LOOK: Duration = Duration::from_millis(10);
+const TRANSFER_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 impl Store {
     /// Queues a message from another member. Snapshot messages must go through [`Store::install`] instead.
@@ -83,7 +83,7 @@ impl Store {
     /// message itself carries no data.
     #[must_use]
     pub fn snapshot_at(&self, index: u64) -> Option<StateAt> {
-        self.inner.shared.promised(index)
+        self.inner.shared.retained(index)
     }
 
     /// Persists a snapshot from the leader, then passes it to Raft with the message that announced it. Returns once it
@@ -95,7 +95,7 @@ impl Store {
         let stopped = || "the server is stopping".to_owned();
         let tasks = self.inner.threads().tasks.clone().ok_or_else(stopped)?;
         let (reply, stored) = oneshot::channel();
-        let install = Task::Install(Install {
+        let install = CheckpointTask::Install(Install {
             message,
             snapshot,
             reply,
@@ -128,9 +128,9 @@ impl Store {
     pub async fn change_members(&self, change: MemberChange) -> Result<(), ChangeError> {
         let (reply, changed) = oneshot::channel();
         self.inner.inbox.change(ChangeRequest { change, reply });
-        let changed = tokio::time::timeout(CHANGE_MAX, changed).await;
-        changed.map_or(Err(ChangeError::Unconfirmed), |answer| {
-            answer.unwrap_or(Err(ChangeError::Unconfirmed))
+        let changed = tokio::time::timeout(CHANGE_TIMEOUT, changed).await;
+        changed.map_or(Err(ChangeError::Unconfirmed), |result| {
+            result.unwrap_or(Err(ChangeError::Unconfirmed))
         })
     }
 
@@ -140,16 +140,16 @@ impl Store {
     /// [`TransferError`].
     pub async fn transfer_leadership(&self, to: Option<u64>) -> Result<u64, TransferError> {
         let member = self.status().member;
-        let limit = tokio::time::Instant::now() + TRANSFER_MAX;
+        let limit = tokio::time::Instant::now() + TRANSFER_TIMEOUT;
         loop {
-            let (reply, asked) = oneshot::channel();
+            let (reply, started) = oneshot::channel();
             self.inner.inbox.transfer(TransferRequest { to, reply });
-            asked.await.unwrap_or(Err(TransferError::TimedOut))?;
+            started.await.unwrap_or(Err(TransferError::TimedOut))?;
             let again = tokio::time::Instant::now() + TRANSFER_RETRY;
             while tokio::time::Instant::now() < again {
                 match self.status().leader {
                     Some(leader) if leader != member => return Ok(leader),
-                    _ => tokio::time::sleep(TRANSFER_LOOK).await,
+                    _ => tokio::time::sleep(TRANSFER_POLL_INTERVAL).await,
                 }
             }
             if tokio::time::Instant::now() >= limit {

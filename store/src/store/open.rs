@@ -13,7 +13,10 @@ use tokio::sync::Semaphore;
 use super::{Inner, OnApplied, OpenError, READERS_MAX, StoreConfig, Threads};
 use crate::checkpoint::{Checkpoint, Mark};
 use crate::log::{self, Base, Log, LogView, Preparer};
-use crate::raft::{Applier, Driver, Inbox, Keeper, Kept, Node, Shared, Task, Unfinished, Writer};
+use crate::raft::{
+    Applier, CheckpointStatus, CheckpointTask, Checkpointer, Driver, Inbox, Node, Shared,
+    Unfinished, Writer,
+};
 use crate::snapshot::StateAt;
 
 /// Timeout for a single-member group to replay its log and become ready.
@@ -200,10 +203,10 @@ fn changes_members(view: &LogView, mut from: u64) -> raft::Result<bool> {
 pub(crate) struct Parts {
     pub(crate) driver: Driver,
     pub(crate) applier: Applier,
-    pub(crate) keeper: Keeper,
+    pub(crate) checkpointer: Checkpointer,
     pub(crate) writer: Writer,
     pub(crate) view: LogView,
-    pub(crate) tasks: SyncSender<Task>,
+    pub(crate) tasks: SyncSender<CheckpointTask>,
     lock: Box<dyn Send + Sync>,
 }
 
@@ -229,7 +232,7 @@ fn start(parts: Parts) -> Result<Inner, OpenError> {
     let handles = [
         parts.driver.start(),
         parts.applier.start(),
-        parts.keeper.start(),
+        parts.checkpointer.start(),
         parts.writer.start(),
     ];
     for handle in handles {
@@ -255,25 +258,25 @@ pub(crate) fn connect(
     // Fill in the status now, because it may be read before the driver thread runs.
     node.fill_status(&mut shared.status_mut());
     let inbox = Arc::new(Inbox::default());
-    let kept = Arc::new(Kept::of(&stopped.at.state));
+    let checkpoint_status = Arc::new(CheckpointStatus::of(&stopped.at.state));
     let ((writer_jobs, jobs), (applier_entries, decided)) = (channel(), channel());
-    let (keeper, tasks) = sync_channel(TASKS_QUEUED);
-    let keeper_part = Keeper {
+    let (checkpointer, tasks) = sync_channel(TASKS_QUEUED);
+    let checkpointer_part = Checkpointer {
         checkpoints: config.checkpoints,
         tasks,
         writer: writer_jobs.clone(),
         inbox: inbox.clone(),
         newest: stopped.newest,
-        kept: kept.clone(),
+        status: checkpoint_status.clone(),
     };
     let mut applier = Applier {
         at: stopped.at,
         decided,
         shared: shared.clone(),
         inbox: inbox.clone(),
-        keeper: keeper.clone(),
+        checkpointer: checkpointer.clone(),
         checkpoint_bytes: config.checkpoint_bytes,
-        kept,
+        checkpoint_status,
         bytes: 0,
         plain_until: stopped.plain_until,
         on_applied,
@@ -298,14 +301,14 @@ pub(crate) fn connect(
             writer: writer_jobs,
             applier: applier_entries,
             fatal,
-            life: config.elections.map_or_else(rand::random, |seed| seed.0),
+            incarnation: config.elections.map_or_else(rand::random, |seed| seed.0),
             tick: config.tick,
         },
         applier,
-        keeper: keeper_part,
+        checkpointer: checkpointer_part,
         writer,
         view,
-        tasks: keeper,
+        tasks: checkpointer,
         lock: stopped.lock,
     })
 }

@@ -121,7 +121,7 @@ fn watchers_are_told_before_proposers_and_after_the_state_changed() {
         let seen = Arc::new(AtomicUsize::new(0));
         let told = seen.clone();
         let on_applied: OnApplied = Box::new(move |state, news| {
-            let News::Changes(changes) = news else {
+            let StateUpdate::Changes(changes) = news else {
                 return;
             };
             assert!(
@@ -337,9 +337,9 @@ fn checkpoints_cut_the_log_and_the_one_before_is_as_good() {
                 );
             }
             drop(store);
-            world.checkpoints.spoil_newest();
+            world.checkpoints.corrupt_newest();
         }
-        world.checkpoints.spoil_newest();
+        world.checkpoints.corrupt_newest();
         let err = Store::open(config(), ignore()).err().unwrap();
         assert!(matches!(err, OpenError::CheckpointMissing { .. }), "{err}");
         assert!(err.to_string().contains("skiff cluster restore"), "{err}");

@@ -45,7 +45,7 @@ pub fn free_address() -> String {
 
 /// Removes the nftables tables, iptables rules and state files that a cluster's agents left in this process's network
 /// namespace.
-pub(super) fn forget_network(instance: &str, pods: &str) {
+pub(super) fn clean_up_network(instance: &str, pods: &str) {
     let tables = run(Command::new("nft").args(["list", "tables", "ip"])).out;
     let prefix = format!("{instance}-");
     let names = tables

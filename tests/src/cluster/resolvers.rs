@@ -9,7 +9,7 @@ use rustix::process::{Pid, Signal, kill_process};
 const DEPTH: usize = 4;
 
 /// Kills the DNS servers of all agents under a directory.
-pub(super) fn end_all(folder: &Path) {
+pub(super) fn kill_all(folder: &Path) {
     for dir in found(folder, DEPTH) {
         if let Some(pid) = running(&dir) {
             // Ignore errors: the process may already have exited.

@@ -6,17 +6,17 @@ use std::path::PathBuf;
 
 use serde_json::Value;
 
-use super::{Cluster, Ground, UP_MAX, items};
+use super::{Cluster, ServerEnvironment, UP_MAX, items};
 use crate::api::{Api, Call, Identity};
-use crate::docker::Engine;
+use crate::docker::DockerCli;
 use crate::hosts::Hosts;
 use crate::process::Process;
-use crate::skiff::{self, Said};
+use crate::skiff::{self, CommandOutput};
 use crate::slowdisk::SlowDisk;
 use crate::{wait, writers};
 
 /// A server that joined the cluster after the first one.
-pub struct Joined {
+pub struct JoinedServer {
     /// The server's member name.
     pub name: String,
     /// The server's listen address.
@@ -32,30 +32,30 @@ impl Cluster {
     /// Starts `count` voting servers and no nodes.
     #[must_use]
     pub fn servers(count: usize) -> Self {
-        Self::founded_on(Ground::Here, count)
+        Self::founded_on(ServerEnvironment::Here, count)
     }
 
     /// Starts one voting server on each host.
     #[must_use]
     pub fn servers_on(hosts: Hosts) -> Self {
         let count = hosts.count();
-        Self::founded_on(Ground::Hosts(hosts), count)
+        Self::founded_on(ServerEnvironment::Hosts(hosts), count)
     }
 
     /// Starts one server on the first host.
     #[must_use]
     pub fn server_on(hosts: Hosts) -> Self {
-        Self::founded_on(Ground::Hosts(hosts), 1)
+        Self::founded_on(ServerEnvironment::Hosts(hosts), 1)
     }
 
     /// Starts an agent on host `number`, with that host's Docker daemon and extra flags.
-    pub fn add_agent_on(&mut self, number: usize, name: &str, engine: &Engine, flags: &[&str]) {
+    pub fn add_agent_on(&mut self, number: usize, name: &str, docker: &DockerCli, flags: &[&str]) {
         let mut command = self.hosts().command(number, &skiff::binary());
         command.args(self.agent_args(name));
         // Disable image garbage collection: test hosts share this machine's possibly full disk, and cannot pull images
         // again.
         command.env("SKIFF_IMAGE_GC_HIGH_THRESHOLD", "100");
-        if let Some(host) = &engine.host {
+        if let Some(host) = &docker.host {
             command.args(["--docker-host", host]);
         }
         command.args(flags);
@@ -65,13 +65,13 @@ impl Cluster {
     /// Starts `count` voting servers with a slow disk.
     #[must_use]
     pub fn servers_on_slow_disk(disk: SlowDisk, count: usize) -> Self {
-        Self::founded_on(Ground::SlowDisk(disk), count)
+        Self::founded_on(ServerEnvironment::SlowDisk(disk), count)
     }
 
-    fn founded_on(ground: Ground, count: usize) -> Self {
+    fn founded_on(environment: ServerEnvironment, count: usize) -> Self {
         let folder = tempfile::tempdir().expect("a temporary directory");
         let data = folder.path().join("server");
-        let mut cluster = Self::start("server", &data, folder, &[], ground);
+        let mut cluster = Self::start("server", &data, folder, &[], environment);
         for _ in 1..count {
             cluster.join_server();
         }
@@ -85,9 +85,9 @@ impl Cluster {
     /// If the servers run directly on this machine.
     #[must_use]
     pub fn hosts(&self) -> &Hosts {
-        match &self.ground {
-            Ground::Hosts(hosts) => hosts,
-            Ground::Here | Ground::SlowDisk(_) => {
+        match &self.environment {
+            ServerEnvironment::Hosts(hosts) => hosts,
+            ServerEnvironment::Here | ServerEnvironment::SlowDisk(_) => {
                 panic!("the servers do not run on simulated hosts")
             }
         }
@@ -100,13 +100,13 @@ impl Cluster {
     }
 
     /// Whether a server still has its data directory, that is, [`Self::lose_server`] has not removed it.
-    fn is_kept(&self, number: usize) -> bool {
+    fn has_data(&self, number: usize) -> bool {
         self.kubeconfig_of(number).is_file()
     }
 
     /// The number of the first server that still has its data directory.
-    pub(super) fn first_kept(&self) -> usize {
-        let mut kept = (0..self.count()).filter(|number| self.is_kept(*number));
+    pub(super) fn first_with_data(&self) -> usize {
+        let mut kept = (0..self.count()).filter(|number| self.has_data(*number));
         kept.next().unwrap_or_default()
     }
 
@@ -126,9 +126,9 @@ impl Cluster {
     pub fn join_server(&mut self) -> usize {
         let number = self.count();
         let name = format!("{}-s{number}", self.prefix);
-        let data = self.folder.path().join(format!("server-{number}"));
-        let address = self.ground.address(number);
-        let kept = self.first_kept();
+        let data = self.temp_dir.path().join(format!("server-{number}"));
+        let address = self.environment.address(number);
+        let kept = self.first_with_data();
         let token = self.data_of(kept).join("server.token");
         let token = fs::read_to_string(token).expect("read server.token");
         let first = format!("https://{}", self.address_of(kept));
@@ -149,7 +149,7 @@ impl Cluster {
         .map(str::to_owned)
         .to_vec();
         let process = self.start_joined(number, &name, &args);
-        self.joined.push(Joined {
+        self.joined.push(JoinedServer {
             name,
             address,
             data,
@@ -161,8 +161,8 @@ impl Cluster {
     }
 
     fn start_joined(&self, number: usize, name: &str, args: &[String]) -> Process {
-        let mut command = self.ground.command(number);
-        Process::start(name, command.args(args), self.folder.path())
+        let mut command = self.environment.command(number);
+        Process::start(name, command.args(args), self.temp_dir.path())
     }
 
     /// Restarts a stopped server with the same arguments.
@@ -232,7 +232,7 @@ impl Cluster {
 
     /// Runs `skiff` as the admin against one server. `line` is split at spaces into arguments.
     #[must_use]
-    pub fn skiff_at(&self, number: usize, line: &str) -> Said {
+    pub fn skiff_at(&self, number: usize, line: &str) -> CommandOutput {
         skiff::skiff(&self.kubeconfig_of(number), line)
     }
 
@@ -306,7 +306,7 @@ impl Cluster {
         let local = format!("{}?resourceVersion=0", writers::CONFIG_MAPS);
         wait::until("all servers have the same data", UP_MAX, || {
             let lists: Vec<Value> = (0..self.count())
-                .filter(|number| self.is_kept(*number))
+                .filter(|number| self.has_data(*number))
                 .map(|number| self.api_of(number).get(&local))
                 .collect();
             for list in &lists {
@@ -328,7 +328,7 @@ impl Cluster {
     /// If no server responds successfully.
     pub fn status(&self) -> Result<Value, String> {
         let mut last = String::new();
-        for number in (0..self.count()).filter(|number| self.is_kept(*number)) {
+        for number in (0..self.count()).filter(|number| self.has_data(*number)) {
             let asked = self
                 .api_of(number)
                 .try_send(&Call::get("/skiff/v1/cluster/status"));

@@ -25,7 +25,7 @@ pub enum Fault {
 
 /// A request recorded by the proxy.
 #[derive(Clone, Debug)]
-pub struct Seen {
+pub struct RecordedRequest {
     /// When the request arrived.
     pub at: Instant,
     /// The payload of the request's JWS; null if there is none.
@@ -35,7 +35,7 @@ pub struct Seen {
 
 /// The proxy. It runs until the test process exits.
 #[derive(Clone)]
-pub struct Front {
+pub struct PebbleProxy {
     /// The listen address.
     pub address: SocketAddr,
     pebble: String,
@@ -47,10 +47,10 @@ pub struct Front {
 #[derive(Default)]
 struct State {
     faults: Vec<(&'static str, Fault)>,
-    seen: Vec<Seen>,
+    seen: Vec<RecordedRequest>,
 }
 
-impl Front {
+impl PebbleProxy {
     pub(super) fn start(pebble: &str, tls: &CertifiedKey<KeyPair>) -> Self {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let key = PrivatePkcs8KeyDer::from(tls.signing_key.serialize_der());
@@ -91,7 +91,7 @@ impl Front {
 
     /// The recorded requests whose path starts with `path`.
     #[must_use]
-    pub fn seen(&self, path: &str) -> Vec<Seen> {
+    pub fn seen(&self, path: &str) -> Vec<RecordedRequest> {
         let mut seen = self.lock().seen.clone();
         seen.retain(|one| one.path.starts_with(path));
         seen
@@ -110,7 +110,7 @@ impl Front {
         let mut state = self.lock();
         let fault = state.faults.iter().position(|(at, _)| path.starts_with(at));
         let at = Instant::now();
-        state.seen.push(Seen { at, payload, path });
+        state.seen.push(RecordedRequest { at, payload, path });
         Some(state.faults.remove(fault?).1)
     }
 

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use serde::{Deserialize, Serialize};
 
 /// The maximum number of failures recorded in detail. Further failures are only counted.
-const TOLD_MAX: usize = 2000;
+const FAILURES_MAX: usize = 2000;
 
 /// A failed request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -20,7 +20,7 @@ pub struct Failure {
 
 /// The request statistics of one load stream.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Account {
+pub struct StreamStats {
     /// The number of requests sent.
     pub sent: u64,
     /// The number of failed requests.
@@ -36,9 +36,9 @@ pub struct Account {
     times: Vec<u32>,
 }
 
-impl Account {
+impl StreamStats {
     /// Records one request.
-    pub fn enter(&mut self, sent: SystemTime, took: Duration, outcome: Result<(), String>) {
+    pub fn record(&mut self, sent: SystemTime, took: Duration, outcome: Result<(), String>) {
         self.sent += 1;
         let Err(why) = outcome else {
             self.times
@@ -46,7 +46,7 @@ impl Account {
             return;
         };
         self.failed += 1;
-        if self.failures.len() < TOLD_MAX {
+        if self.failures.len() < FAILURES_MAX {
             self.failures.push(Failure {
                 sent_ms: millis(sent),
                 took_ms: u64::try_from(took.as_millis()).unwrap_or(u64::MAX),
@@ -65,7 +65,7 @@ impl Account {
     }
 
     /// Computes the percentiles and discards the individual latencies.
-    pub fn close(&mut self) {
+    pub fn finish(&mut self) {
         self.times.sort_unstable();
         let at = |share: usize| {
             let index = (self.times.len() * share / 100).min(self.times.len().saturating_sub(1));
@@ -96,15 +96,15 @@ mod tests {
 
     #[test]
     fn good_answers_make_the_quantiles_and_the_others_are_told() {
-        let mut account = Account::default();
+        let mut account = StreamStats::default();
         let at = SystemTime::UNIX_EPOCH + Duration::from_secs(5);
         for took in 1..=100 {
-            account.enter(at, Duration::from_millis(took), Ok(()));
+            account.record(at, Duration::from_millis(took), Ok(()));
         }
-        let mut other = Account::default();
-        other.enter(at, Duration::from_secs(9), Err("reset".to_owned()));
+        let mut other = StreamStats::default();
+        other.record(at, Duration::from_secs(9), Err("reset".to_owned()));
         account.add(other);
-        account.close();
+        account.finish();
         assert_eq!((account.sent, account.failed), (101, 1));
         assert!((account.p50_ms - 51.0).abs() < 1e-9, "{}", account.p50_ms);
         assert!((account.p99_ms - 100.0).abs() < 1e-9, "{}", account.p99_ms);

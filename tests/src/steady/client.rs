@@ -12,10 +12,10 @@ use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
 
-use super::account::Account;
+use super::account::StreamStats;
 
 /// The timeout of a request.
-const ANSWER_MAX: Duration = Duration::from_secs(3);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The definition of a load stream: `NAME,keep|new,HOST:PORT,PATH[,HOST-HEADER]`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,26 +70,30 @@ impl std::fmt::Display for Stream {
 }
 
 /// Sends requests at the given interval until `stop` is set. A slow response delays the next request.
-pub(super) async fn drive(stream: Stream, pace: Duration, stop: Arc<AtomicBool>) -> Account {
-    let mut account = Account::default();
+pub(super) async fn drive(
+    stream: Stream,
+    interval: Duration,
+    stop: Arc<AtomicBool>,
+) -> StreamStats {
+    let mut stats = StreamStats::default();
     let mut open = None;
     while !stop.load(Ordering::Relaxed) {
         let (sent, began) = (SystemTime::now(), Instant::now());
-        let asked = tokio::time::timeout(ANSWER_MAX, ask(&stream, &mut open)).await;
+        let asked = tokio::time::timeout(REQUEST_TIMEOUT, send_request(&stream, &mut open)).await;
         let outcome = asked.unwrap_or_else(|_| Err("timed out".to_owned()));
         let took = began.elapsed();
         if outcome.is_err() || !stream.keep {
             open = None;
         }
-        account.enter(sent, took, outcome);
-        tokio::time::sleep(pace.saturating_sub(took)).await;
+        stats.record(sent, took, outcome);
+        tokio::time::sleep(interval.saturating_sub(took)).await;
     }
-    account
+    stats
 }
 
 type Sender = http1::SendRequest<Empty<Bytes>>;
 
-async fn ask(stream: &Stream, open: &mut Option<Sender>) -> Result<(), String> {
+async fn send_request(stream: &Stream, open: &mut Option<Sender>) -> Result<(), String> {
     loop {
         let (mut sender, fresh) = match open.take() {
             Some(sender) => (sender, false),
@@ -106,11 +110,11 @@ async fn ask(stream: &Stream, open: &mut Option<Sender>) -> Result<(), String> {
         let response = match sender.send_request(request).await {
             Ok(response) => response,
             Err(err) if err.is_canceled() && !fresh => continue,
-            Err(err) => return Err(words(&err)),
+            Err(err) => return Err(error_chain(&err)),
         };
         let status = response.status();
         let body = response.into_body().collect().await;
-        let body = body.map_err(|err| words(&err))?.to_bytes();
+        let body = body.map_err(|err| error_chain(&err))?.to_bytes();
         if !status.is_success() {
             let text = String::from_utf8_lossy(&body);
             return Err(format!("{status}: {}", text.trim()));
@@ -127,14 +131,14 @@ async fn dial(address: &str) -> Result<Sender, String> {
     tcp.set_nodelay(true).map_err(|err| err.to_string())?;
     let (sender, connection) = http1::handshake(TokioIo::new(tcp))
         .await
-        .map_err(|err| words(&err))?;
+        .map_err(|err| error_chain(&err))?;
     // Connection errors are reported through `sender`.
     tokio::spawn(connection);
     Ok(sender)
 }
 
 /// Formats an error with its chain of sources.
-fn words(error: &dyn std::error::Error) -> String {
+fn error_chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut below = error.source();
     while let Some(cause) = below {

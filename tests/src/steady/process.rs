@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use super::account::Account;
+use super::account::StreamStats;
 use super::client::{Stream, drive};
 
 /// A running load generator.
@@ -18,7 +18,7 @@ pub struct Steady {
 
 impl Steady {
     /// Starts the generator with the command that `wrap` builds, which selects the host. Each stream gets `clients`
-    /// clients, each sending one request per `pace`.
+    /// clients, each sending one request per `interval`.
     ///
     /// # Panics
     /// If it cannot be started.
@@ -27,10 +27,10 @@ impl Steady {
         wrap: impl FnOnce(&Path) -> Command,
         streams: &[Stream],
         clients: usize,
-        pace: Duration,
+        interval: Duration,
     ) -> Self {
         let child = wrap(&program())
-            .args([clients.to_string(), pace.as_millis().to_string()])
+            .args([clients.to_string(), interval.as_millis().to_string()])
             .args(streams.iter().map(Stream::to_string))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -44,7 +44,7 @@ impl Steady {
     /// # Panics
     /// If the generator failed.
     #[must_use]
-    pub fn stop(mut self) -> BTreeMap<String, Account> {
+    pub fn stop(mut self) -> BTreeMap<String, StreamStats> {
         drop(self.child.stdin.take());
         let mut text = String::new();
         let out = self.child.stdout.as_mut().expect("its output is piped");
@@ -92,16 +92,16 @@ pub fn run(args: impl IntoIterator<Item = String>) -> Result<String, String> {
         text.parse::<u32>()
             .map_err(|_| format!("{what}: `{text}` is not a number"))
     };
-    let (clients, pace) = (number("CLIENTS")?, number("PACE_MS")?);
-    let pace = Duration::from_millis(pace.into());
+    let (clients, interval) = (number("CLIENTS")?, number("PACE_MS")?);
+    let interval = Duration::from_millis(interval.into());
     let streams = args.map(|text| text.parse());
     let streams: Vec<Stream> = streams.collect::<Result<_, String>>()?;
     let stop = Arc::new(AtomicBool::new(false));
-    let told = Arc::clone(&stop);
+    let stop_flag = Arc::clone(&stop);
     std::thread::spawn(move || {
         // Nothing is written to stdin. It reaches EOF when the parent closes it or exits.
         std::io::stdin().read_to_end(&mut Vec::new()).unwrap_or(0);
-        told.store(true, Ordering::Relaxed);
+        stop_flag.store(true, Ordering::Relaxed);
     });
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -111,16 +111,16 @@ pub fn run(args: impl IntoIterator<Item = String>) -> Result<String, String> {
         let mut under_way = Vec::new();
         for stream in streams {
             for _ in 0..clients {
-                let client = drive(stream.clone(), pace, Arc::clone(&stop));
+                let client = drive(stream.clone(), interval, Arc::clone(&stop));
                 under_way.push((stream.name.clone(), tokio::spawn(client)));
             }
         }
-        let mut accounts: BTreeMap<String, Account> = BTreeMap::new();
+        let mut accounts: BTreeMap<String, StreamStats> = BTreeMap::new();
         for (name, client) in under_way {
             let account = client.await.expect("a client does not panic");
             accounts.entry(name).or_default().add(account);
         }
-        accounts.values_mut().for_each(Account::close);
+        accounts.values_mut().for_each(StreamStats::finish);
         accounts
     });
     serde_json::to_string(&accounts).map_err(|err| err.to_string())

@@ -43,7 +43,7 @@ fn each_may_what_their_roles_say_through_a_server_that_does_not_lead() {
 #[test]
 fn pods_reach_the_api_as_their_accounts() {
     let cluster = Cluster::dev(1);
-    cluster.engine.busybox_image(BUSYBOX);
+    cluster.docker.busybox_image(BUSYBOX);
     holds(&cluster, "pods");
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 use skiff_tests::cluster::Cluster;
-use skiff_tests::docker::Engine;
+use skiff_tests::docker::DockerCli;
 use skiff_tests::given::{self, BUSYBOX};
 use skiff_tests::skiff::{binary, run, skiff};
 use skiff_tests::wait;
@@ -18,12 +18,12 @@ const FOLLOWED_MAX: Duration = Duration::from_secs(60);
 
 #[test]
 fn another_ca_stops_no_container() {
-    Engine::default().busybox_image(BUSYBOX);
+    DockerCli::default().busybox_image(BUSYBOX);
     let mut cluster = Cluster::with_agents(1);
     let node = format!("{}-1", cluster.prefix);
     let (pod, before) = begin(&cluster);
 
-    let old = cluster.folder().join("old.kubeconfig");
+    let old = cluster.temp_dir().join("old.kubeconfig");
     fs::copy(cluster.kubeconfig(), &old).expect("keep the kubeconfig");
     cluster.skiff("cluster rotate-ca").ok();
     wait_for_stage(&cluster, "nodes with a new certificate: 1 of 1\n");
@@ -59,7 +59,7 @@ fn another_ca_stops_no_container() {
 
 #[test]
 fn a_backup_from_before_another_ca_brings_the_agents_back() {
-    Engine::default().busybox_image(BUSYBOX);
+    DockerCli::default().busybox_image(BUSYBOX);
     let mut cluster = Cluster::with_agents(1);
     let node = format!("{}-1", cluster.prefix);
     let (pod, before) = begin(&cluster);
@@ -77,7 +77,7 @@ fn a_backup_from_before_another_ca_brings_the_agents_back() {
 fn a_node_that_could_not_keep_its_new_certificate_is_not_left_behind() {
     let mut cluster = Cluster::with_agents(1);
     let node = format!("{}-1", cluster.prefix);
-    let obstacle = cluster.folder().join(&node).join(".ca.crt.new");
+    let obstacle = cluster.temp_dir().join(&node).join(".ca.crt.new");
     fs::create_dir(&obstacle).expect("a directory where the agent wants a file");
     cluster.skiff("cluster rotate-ca").ok();
     wait::until("the agent has tried", FOLLOWED_MAX, || {
@@ -114,7 +114,7 @@ fn container(cluster: &Cluster, pod: &Value) -> Vec<String> {
     let containers = cluster.containers_of(pod).into_iter();
     let format = "{{.Id}} {{.State.StartedAt}}";
     containers
-        .map(|id| cluster.engine.inspect(&id, format))
+        .map(|id| cluster.docker.inspect(&id, format))
         .collect()
 }
 
@@ -146,7 +146,7 @@ fn wait_for_agent(cluster: &Cluster) {
 
 /// A backup that needs nothing else to be restored.
 fn back_up(cluster: &Cluster) -> PathBuf {
-    let file = cluster.folder().join("backup");
+    let file = cluster.temp_dir().join("backup");
     let verb = format!("cluster backup --with-keys {}", file.display());
     cluster.skiff(&verb).ok();
     file
@@ -155,7 +155,7 @@ fn back_up(cluster: &Cluster) -> PathBuf {
 /// Puts a server in the place of the cluster's, whose data directory is then `gone`; what the command tells.
 fn restore(cluster: &mut Cluster, backup: &Path, options: &[&str]) -> String {
     cluster.server.kill();
-    let gone = cluster.folder().join("gone");
+    let gone = cluster.temp_dir().join("gone");
     fs::rename(cluster.data(), gone).expect("move the data directory away");
     let mut restore = Command::new(binary());
     restore.args(["cluster", "restore"]).args(options);

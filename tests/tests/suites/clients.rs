@@ -29,7 +29,7 @@ fn table(program: &str, version: &str) {
 
 fn cluster() -> Cluster {
     let cluster = Cluster::dev(1);
-    cluster.engine.busybox_image(BUSYBOX);
+    cluster.docker.busybox_image(BUSYBOX);
     cluster
 }
 

@@ -43,10 +43,10 @@ fn operators_miss_no_event_and_get_none_twice() {
     kopf.args(["-Bm", "kopf", "run", "--standalone", "--all-namespaces"])
         .arg(fixture("kopf_operator.py"))
         .env("KUBECONFIG", cluster.kubeconfig_of(0))
-        .current_dir(cluster.folder());
-    let _kopf = Process::start("kopf", &mut kopf, cluster.folder());
+        .current_dir(cluster.temp_dir());
+    let _kopf = Process::start("kopf", &mut kopf, cluster.temp_dir());
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
-    let notes = File::create(cluster.folder().join("kube-rs.events")).expect("create a file");
+    let notes = File::create(cluster.temp_dir().join("kube-rs.events")).expect("create a file");
     runtime.spawn(control(cluster.kubeconfig_of(1), notes));
 
     let began = Instant::now();
@@ -123,7 +123,7 @@ fn ask(cluster: &Cluster, server: usize, call: &Call, statuses: &[u16], words: &
 }
 
 fn events(cluster: &Cluster, operator: &str) -> String {
-    fs::read_to_string(cluster.folder().join(format!("{operator}.events"))).unwrap_or_default()
+    fs::read_to_string(cluster.temp_dir().join(format!("{operator}.events"))).unwrap_or_default()
 }
 
 /// Revisions rise and no change is skipped. A new list, as after `410 Gone`, may skip but never go back.

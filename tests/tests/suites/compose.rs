@@ -46,9 +46,9 @@ volumes:
 #[test]
 fn a_compose_project_runs_in_its_order_and_ends() {
     let cluster = Cluster::dev(1);
-    cluster.engine.busybox_image(BUSYBOX);
+    cluster.docker.busybox_image(BUSYBOX);
     let address = free_address();
-    let data = cluster.folder().join("data");
+    let data = cluster.temp_dir().join("data");
     let _page = cluster.file("page.html", "one");
     let file = cluster.file(
         "compose.yaml",

@@ -6,7 +6,7 @@ use skiff_tests::api::Call;
 use skiff_tests::cluster::{Cluster, PODS_MAX, summary, text};
 use skiff_tests::given::{self, BUSYBOX, FOREVER};
 use skiff_tests::kubectl::Kubectl;
-use skiff_tests::skiff::Said;
+use skiff_tests::skiff::CommandOutput;
 use skiff_tests::wait;
 
 const PODS: &str = "/api/v1/namespaces/default/pods";
@@ -21,7 +21,7 @@ fn containers_get_no_more_of_the_machine_than_they_should() {
     let node = format!("{}-1", cluster.prefix);
     cluster.add_agent_with(&node, &["--pod-pids-limit", PROCESSES.0]);
     cluster.wait_for_nodes(1);
-    cluster.engine.busybox_image(BUSYBOX);
+    cluster.docker.busybox_image(BUSYBOX);
     cluster.api().create(PODS, &swapped_folder());
     cluster.api().create(PODS, &many_processes());
 
@@ -181,7 +181,7 @@ fn a_namespace_without_labels_has_the_clusters_level() {
 }
 
 /// What a command that succeeded was warned of.
-fn warnings(said: Said) -> String {
+fn warnings(said: CommandOutput) -> String {
     let warned = said.err.clone();
     said.ok();
     warned

@@ -72,7 +72,7 @@ fn pods_find_services_each_other_and_the_world() {
     let inside = |words: &[&str]| {
         let mut args = vec!["exec", &*container, "/bin/busybox"];
         args.extend(words);
-        town.cluster.engine.docker(&args)
+        town.cluster.docker.invoke(&args)
     };
     let file = inside(&["cat", "/etc/resolv.conf"]).ok();
     assert_eq!(
@@ -160,8 +160,8 @@ impl Town {
     fn new() -> Self {
         serve_upstream();
         let cluster = Cluster::server();
-        cluster.engine.busybox_image(given::BUSYBOX);
-        let file = cluster.folder().join("resolv.conf");
+        cluster.docker.busybox_image(given::BUSYBOX);
+        let file = cluster.temp_dir().join("resolv.conf");
         let said = format!("search corp.example\nnameserver {UPSTREAM}\n");
         fs::write(&file, said).expect("write resolv.conf");
         let mut town = Self {
@@ -208,7 +208,7 @@ impl Town {
     }
 
     fn pid(&self) -> String {
-        let path = self.cluster.folder().join(&self.agent).join("dns/pid");
+        let path = self.cluster.temp_dir().join(&self.agent).join("dns/pid");
         fs::read_to_string(path).expect("the resolver's pid")
     }
 

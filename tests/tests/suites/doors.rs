@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::json;
-use skiff_tests::api::{Answer, Call, Connection, Identity};
+use skiff_tests::api::{ApiResponse, Call, Connection, Identity};
 use skiff_tests::cluster::{Cluster, UP_MAX, free_address};
 use skiff_tests::writers::CONFIG_MAPS;
 use skiff_tests::{given, upstream, wait};
@@ -112,7 +112,7 @@ async fn slowest(who: &Identity, gateway: &str, label: &str) -> Duration {
     slowest
 }
 
-async fn ask(who: &Identity, call: &Call) -> Answer {
+async fn ask(who: &Identity, call: &Call) -> ApiResponse {
     let mut connection = who.connect().await.expect("the server lets in");
     connection.send(call).await.expect("an answer")
 }
@@ -120,7 +120,7 @@ async fn ask(who: &Identity, call: &Call) -> Answer {
 /// Leads `/pub`, and no other path, to a server.
 fn publish(cluster: &Cluster) {
     let api = cluster.api();
-    let server = upstream::saying(200, "public");
+    let server = upstream::fixed_response(200, "public");
     let port = json!({"name": "web", "port": 80, "targetPort": server.port()});
     let service = json!({"metadata": {"name": "web"}, "spec": {"ports": [port]}});
     api.create("/api/v1/namespaces/default/services", &service);

@@ -85,7 +85,7 @@ fn what_a_container_needs_and_is_not_there_is_named() {
 fn hooks_run_at_their_time_and_those_that_fail_are_told() {
     let cluster = one_node();
     let api = cluster.api();
-    let marks = cluster.folder().join("marks");
+    let marks = cluster.temp_dir().join("marks");
     fs::create_dir(&marks).expect("make a folder for marks");
     let mark = |name: &str| fs::read_to_string(marks.join(name)).unwrap_or_default();
     let create = |name: &str, hooks: Value| {
@@ -181,7 +181,7 @@ fn what_died_while_the_agent_was_away_is_repaired_when_it_is_back() {
         .create(DEPLOYMENTS, &given::deployment("web", 1, FOREVER));
     let pod = cluster.wait_for_pods("default", "app=web", 1).remove(0);
     cluster.agent(&node).kill();
-    cluster.engine.kill(&cluster.containers_of(&pod));
+    cluster.docker.kill(&cluster.containers_of(&pod));
     cluster.add_agent(&node);
     wait::until("the container runs again", PODS_MAX, || {
         let pods = cluster.pods("default", "app=web");
@@ -197,8 +197,8 @@ fn what_died_while_the_agent_was_away_is_repaired_when_it_is_back() {
 fn pods_survive_a_stop_and_start_of_the_engine() {
     let mut dockerd = Dockerd::start();
     let mut cluster = Cluster::server();
-    cluster.engine = dockerd.engine();
-    cluster.engine.busybox_image(BUSYBOX);
+    cluster.docker = dockerd.docker();
+    cluster.docker.busybox_image(BUSYBOX);
     let node = format!("{}-1", cluster.prefix);
     cluster.add_agent_with(&node, &["--docker-host", &dockerd.url()]);
     cluster.wait_for_nodes(1);
@@ -233,7 +233,7 @@ fn pods_survive_a_stop_and_start_of_the_engine() {
             .wait_for_pods("default", "app=web", 2)
             .into_iter()
             .flat_map(|pod| cluster.containers_of(&pod));
-        ids.map(|id| cluster.engine.inspect(&id, "{{.Id}} {{.State.StartedAt}}"))
+        ids.map(|id| cluster.docker.inspect(&id, "{{.Id}} {{.State.StartedAt}}"))
             .collect()
     };
     let before = starts();
@@ -241,7 +241,7 @@ fn pods_survive_a_stop_and_start_of_the_engine() {
     assert_eq!(starts(), before, "with live-restore");
     // The containers go before their Engine does.
     cluster.agent(&node).kill();
-    cluster.engine.remove(&cluster.instance());
+    cluster.docker.remove(&cluster.instance());
 }
 
 #[test]
@@ -257,7 +257,7 @@ fn a_second_agent_of_the_same_name_is_turned_away() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let mut second = Command::new(binary());
     let args = cluster.agent_args(&node).into_iter();
-    let own = cluster.folder().join(&node).display().to_string();
+    let own = cluster.temp_dir().join(&node).display().to_string();
     let other = folder.path().display().to_string();
     second.args(args.map(|arg| if arg == own { other.clone() } else { arg }));
     let second = skiff_tests::process::Process::start("second", &mut second, folder.path());
@@ -278,7 +278,7 @@ fn a_second_agent_of_the_same_name_is_turned_away() {
 fn a_clock_that_is_an_hour_off_does_not_matter() {
     for shift in ["+1h", "-1h"] {
         let mut cluster = Cluster::server();
-        cluster.engine.busybox_image(BUSYBOX);
+        cluster.docker.busybox_image(BUSYBOX);
         let node = format!("{}-1", cluster.prefix);
         let mut agent = Command::new(binary());
         agent
@@ -334,7 +334,7 @@ fn libfaketime() -> PathBuf {
 
 fn one_node() -> Cluster {
     let cluster = Cluster::with_agents(1);
-    cluster.engine.busybox_image(BUSYBOX);
+    cluster.docker.busybox_image(BUSYBOX);
     cluster
 }
 

@@ -29,7 +29,7 @@ enum Fault {
 #[test]
 fn a_fenced_pod_has_ended_before_its_successor_starts() {
     let mut world = World::new(Hosts::new(3), 3, &[]);
-    let shared = world.cluster.folder().join("shared");
+    let shared = world.cluster.temp_dir().join("shared");
     // The server's host never fails.
     world.cluster.skiff("cordon n0").ok();
     world.cluster.skiff("delete pods --all --wait=false").ok();
@@ -91,7 +91,7 @@ fn an_upgrade_of_the_agent_stops_nothing(world: &mut World) {
     world.start_agent(node, &[]);
     world.cluster.wait_for_nodes(3);
     assert_eq!(
-        world.engine(node).inspect(&container, "{{.State.Running}}"),
+        world.docker(node).inspect(&container, "{{.State.Running}}"),
         "true"
     );
     assert_eq!(database(world), (node, container));
@@ -125,11 +125,11 @@ fn survive(world: &mut World, fault: Fault) {
         let (other, web) = place(&world.cluster.wait_for_pods("default", "app=web", 1)[0]);
         (other == node).then_some(web).ok_or(format!("on n{other}"))
     });
-    let (name, engine) = (format!("n{node}"), world.engine(node));
+    let (name, engine) = (format!("n{node}"), world.docker(node));
     if fault == Fault::SlowEngine {
         let stubborn = "run --detach --rm --stop-timeout 14".split(' ');
         let stubborn: Vec<_> = stubborn.chain([given::BUSYBOX, "sleep", "999"]).collect();
-        engine.docker(&stubborn).ok();
+        engine.invoke(&stubborn).ok();
     }
     let began = Instant::now();
     match fault {
@@ -156,7 +156,7 @@ fn survive(world: &mut World, fault: Fault) {
             "{fault:?}"
         );
         let ended = engine.inspect(&old, "{{.State.FinishedAt}}");
-        let started = world.engine(other).inspect(&new, "{{.State.StartedAt}}");
+        let started = world.docker(other).inspect(&new, "{{.State.StartedAt}}");
         assert!(ended < started, "{fault:?}: {ended}, {started}");
     }
     match fault {

@@ -17,7 +17,7 @@ fn start(cluster: &Cluster, name: &str, line: &str) -> Process {
     Process::start(
         name,
         command.args(line.split_whitespace()),
-        cluster.folder(),
+        cluster.temp_dir(),
     )
 }
 
@@ -64,14 +64,14 @@ fn agent(cluster: &Cluster, dir: &Path) -> String {
         cluster.data().join("agent.token").display(),
         cluster.prefix,
         dir.display(),
-        cluster.folder().join("absent.sock").display()
+        cluster.temp_dir().join("absent.sock").display()
     )
 }
 
 #[test]
 fn a_server_creates_no_cluster_by_mistake() {
     let cluster = Cluster::server();
-    let dir = cluster.folder().join("second");
+    let dir = cluster.temp_dir().join("second");
     let (plain, join) = (server(&dir), format!("--join https://{}", cluster.address));
     let token = format!(
         "--token-file {}",
@@ -148,7 +148,7 @@ fn the_kubeconfig_is_current_when_rotate_ca_returns() {
 #[test]
 fn a_data_directory_has_one_user() {
     let cluster = Cluster::server();
-    let dir = cluster.folder().join("agent");
+    let dir = cluster.temp_dir().join("agent");
     let mut first = start(&cluster, "first", &agent(&cluster, &dir));
     said(&first, "Docker is not running");
     refused(

@@ -118,7 +118,7 @@ fn assert_contains(new: &Value, old: &Value, path: &str) {
 fn a_volume_archive_of_format_8_is_restored_whole() {
     let folder = unpack(8);
     let cluster = Cluster::with_agents(1);
-    cluster.engine.busybox_image(BUSYBOX);
+    cluster.docker.busybox_image(BUSYBOX);
     let claim = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "data"},
         "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}});
     let (api, namespace) = (cluster.api(), "/api/v1/namespaces/default");
@@ -136,7 +136,7 @@ fn a_volume_archive_of_format_8_is_restored_whole() {
     let pod = cluster.wait_for_pods("default", "app=reader", 1).remove(0);
     let container = cluster.containers_of(&pod).remove(0);
     let source = r#"{{range .Mounts}}{{if eq .Destination "/data"}}{{.Source}}{{end}}{{end}}"#;
-    let data = cluster.engine.inspect(&container, source);
+    let data = cluster.docker.inspect(&container, source);
     let data = Path::new(&data);
 
     let read = |name: &str| fs::read_to_string(data.join(name)).unwrap();

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use skiff_tests::api::{Answer, Call, Connection};
+use skiff_tests::api::{ApiResponse, Call, Connection};
 use skiff_tests::cluster::{Cluster, UP_MAX, free_address};
 use skiff_tests::kubectl::Kubectl;
 use skiff_tests::{upstream, wait};
@@ -61,11 +61,11 @@ impl Town {
         }
     }
 
-    fn ask(&self, path: &str) -> Result<Answer, String> {
+    fn ask(&self, path: &str) -> Result<ApiResponse, String> {
         self.ask_at(&self.gateway, path)
     }
 
-    fn ask_at(&self, address: &str, path: &str) -> Result<Answer, String> {
+    fn ask_at(&self, address: &str, path: &str) -> Result<ApiResponse, String> {
         self.runtime.block_on(async {
             let mut connection = Connection::plain(address).await?;
             connection.send(&Call::get(path)).await
@@ -143,7 +143,7 @@ fn ingress(annotations: &Value, paths: &[(&str, &str)]) -> Value {
 
 #[test]
 fn a_server_without_nodes_serves_an_ingress_and_ends_when_told_to() {
-    let services = ["old", "new"].map(|name| (name, upstream::saying(200, name)));
+    let services = ["old", "new"].map(|name| (name, upstream::fixed_response(200, name)));
     let mut town = Town::start(&services);
     let paths = [
         ("/", "old"),
@@ -188,9 +188,9 @@ fn a_server_without_nodes_serves_an_ingress_and_ends_when_told_to() {
 #[test]
 fn a_canary_that_is_well_gets_everything_and_one_that_fails_gets_nothing() {
     let services = [
-        ("old", upstream::saying(200, "old")),
-        ("new", upstream::saying(200, "new")),
-        ("bad", upstream::saying(500, "bad")),
+        ("old", upstream::fixed_response(200, "old")),
+        ("new", upstream::fixed_response(200, "new")),
+        ("bad", upstream::fixed_response(500, "bad")),
     ];
     let town = Town::start(&services);
     let annotations = json!({

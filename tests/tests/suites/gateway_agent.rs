@@ -23,7 +23,7 @@ use skiff_tests::backend::{
 };
 use skiff_tests::cluster::{Cluster, free_address, items, text};
 use skiff_tests::kubectl::Kubectl;
-use skiff_tests::skiff::{Said, run};
+use skiff_tests::skiff::{CommandOutput, run};
 use skiff_tests::wait;
 use tokio_rustls::TlsConnector;
 
@@ -106,7 +106,7 @@ impl Town {
     }
 
     /// `curl` by HTTPS of a host's `/`, as somebody who trusts one certificate.
-    fn curl(&self, host: &str, trusted: &Certificate, more: &[&str]) -> Said {
+    fn curl(&self, host: &str, trusted: &Certificate, more: &[&str]) -> CommandOutput {
         let file = self.cluster.file("trusted.pem", &trusted.chain);
         let port = self.https.rsplit_once(':').map(|(_, port)| port);
         let port = port.expect("an address with a port");

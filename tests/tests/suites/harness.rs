@@ -37,17 +37,19 @@ fn a_second_engine_can_be_stopped_and_the_machines_own_goes_on() {
     let has_bridge = || Path::new("/sys/class/net/docker0").exists();
     let had_bridge = has_bridge();
     let mut dockerd = Dockerd::start();
-    let engine = dockerd.engine();
+    let engine = dockerd.docker();
     engine.busybox_image(BUSYBOX);
     let id = engine
-        .docker(&["run", "--detach", "--network", "none", BUSYBOX])
+        .invoke(&["run", "--detach", "--network", "none", BUSYBOX])
         .ok();
     dockerd.stop();
-    assert_ne!(engine.docker(&["ps"]).code, 0);
-    skiff_tests::docker::Engine::default().docker(&["ps"]).ok();
+    assert_ne!(engine.invoke(&["ps"]).code, 0);
+    skiff_tests::docker::DockerCli::default()
+        .invoke(&["ps"])
+        .ok();
     dockerd.start_again();
     assert_eq!(engine.inspect(id.trim(), "{{.State.Running}}"), "false");
-    engine.docker(&["rm", id.trim()]).ok();
+    engine.invoke(&["rm", id.trim()]).ok();
     drop(dockerd);
     assert_eq!(
         has_bridge(),

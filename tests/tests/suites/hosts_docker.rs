@@ -11,13 +11,13 @@ use skiff_tests::hosts::Hosts;
 use skiff_tests::registry::{PASSWORD, Registry};
 use skiff_tests::ufw::Ufw;
 use skiff_tests::wait;
-use skiff_tests::world::{Asker, PORT, Pod, World, echo};
+use skiff_tests::world::{PORT, Pod, RequestSource, World, echo};
 
 const GATEWAY: &str = "--gateway=0.0.0.0:8090";
 /// What docs/machine.md says must be open: the API, the gateway and VXLAN.
 const ALLOWED: [&str; 2] = ["6443,8090/tcp", "8472/udp"];
 /// The host that is not a node.
-const OUTSIDE: Asker<'_> = Asker::Host(3);
+const OUTSIDE: RequestSource<'_> = RequestSource::Host(3);
 
 const GATEWAY_MODE: &str = "com.docker.network.bridge.gateway_mode_ipv4";
 
@@ -47,7 +47,7 @@ impl Shop {
                 [0, 1, 2].map(|host| scope.spawn(move || Ufw::enable(hosts, host, &ALLOWED)));
             enabling.map(|one| one.join().expect("ufw is enabled"))
         });
-        let mut world = World::with_engines(Cluster::server_on(hosts), &versions);
+        let mut world = World::with_daemons(Cluster::server_on(hosts), &versions);
         (0..3).for_each(|node| world.start_agent(node, &[GATEWAY]));
         world.cluster.wait_for_nodes(3);
         world.cluster.skiff("image load skiff/shop:v1").ok();
@@ -74,7 +74,7 @@ impl Shop {
         let service = cluster.api().get("/api/v1/namespaces/shop/services/cart");
         let (service, cart) = (text(&service["spec"]["clusterIP"]), r#""service":"cart""#);
         for (node, pod) in self.askers.iter().enumerate() {
-            let (pod, host) = (Asker::Pod(pod), world.hosts().address(node));
+            let (pod, host) = (RequestSource::Pod(pod), world.hosts().address(node));
             for other in &self.askers {
                 let url = format!("{}:{PORT}/cgi-bin/name", other.address);
                 answers(world, "pod to pod", pod, &url, &other.name);
@@ -98,7 +98,7 @@ impl Shop {
             );
             network_is_available(world, node);
         }
-        let first = Asker::Pod(&self.askers[0]);
+        let first = RequestSource::Pod(&self.askers[0]);
         for front in fronts {
             let url = format!("{}:8080/", text(&front["status"]["podIP"]));
             for neighbour in ["user", "cart", "payment", "order"] {
@@ -116,13 +116,13 @@ impl Shop {
         );
         let closed = format!("http://{}:{PORT}/cgi-bin/who", world.hosts().address(0));
         let answer = world.curl_with(OUTSIDE, &["--max-time", "1", &closed]);
-        assert!(answer.said().is_err(), "ufw still guards the host");
+        assert!(answer.output().is_err(), "ufw still guards the host");
     }
 }
 
 /// Replaces a node's network with one without a gateway mode. A container on it keeps the agent from recreating it.
 fn use_an_older_skiffs_network(world: &mut World, node: usize) {
-    let engine = world.engine(node);
+    let engine = world.docker(node);
     let old = wait::until("the node has a network", PODS_MAX, || network(world, node));
     world.cluster.agent(&format!("n{node}")).kill();
     let (name, subnet) = (
@@ -137,11 +137,11 @@ fn use_an_older_skiffs_network(world: &mut World, node: usize) {
         let entries = entries.filter(|(key, _)| *key != GATEWAY_MODE);
         args.extend(entries.map(|(key, value)| format!("{flag}={key}={}", text(value))));
     }
-    engine.docker(&["network", "rm", &name]).ok();
+    engine.invoke(&["network", "rm", &name]).ok();
     let args: Vec<&str> = args.iter().map(String::as_str).collect();
-    engine.docker(&args).ok();
+    engine.invoke(&args).ok();
     engine
-        .docker(&["run", "--detach", "--network", &name, BUSYBOX])
+        .invoke(&["run", "--detach", "--network", &name, BUSYBOX])
         .ok();
     world.start_agent(node, &[GATEWAY]);
 }
@@ -149,13 +149,13 @@ fn use_an_older_skiffs_network(world: &mut World, node: usize) {
 /// A node's network, as Docker describes it.
 fn network(world: &World, node: usize) -> Result<Value, String> {
     let (engine, label) = (
-        world.engine(node),
+        world.docker(node),
         format!("label={}", world.cluster.instance()),
     );
     let id = engine
-        .docker(&["network", "ls", "--quiet", "--filter", &label])
+        .invoke(&["network", "ls", "--quiet", "--filter", &label])
         .result()?;
-    let found = engine.docker(&["network", "inspect", "--format", "{{json .}}", id.trim()]);
+    let found = engine.invoke(&["network", "inspect", "--format", "{{json .}}", id.trim()]);
     serde_json::from_str(&found.result()?).map_err(|error| error.to_string())
 }
 
@@ -167,12 +167,12 @@ fn create_service(world: &World, namespace: &str, name: &str, app: &str) -> Valu
     world.cluster.api().create(&path, &service)["spec"]["ports"][0]["nodePort"].take()
 }
 
-fn answers(world: &World, what: &str, asker: Asker<'_>, url: &str, expected: &str) {
+fn answers(world: &World, what: &str, asker: RequestSource<'_>, url: &str, expected: &str) {
     wait::until(
         &format!("{what}: {url} answers {expected}"),
         PODS_MAX,
         || {
-            let said = world.curl(asker, &format!("http://{url}")).said()?;
+            let said = world.curl(asker, &format!("http://{url}")).output()?;
             said.contains(expected).then_some(()).ok_or(said)
         },
     );
@@ -190,22 +190,22 @@ fn network_is_available(world: &World, node: usize) {
 
 #[test]
 fn pods_run_from_the_containerd_image_store() {
-    let mut world = World::with_engines(Cluster::server_on(Hosts::new(1)), &[Version::Newest]);
-    let (engine, registry) = (world.engine(0), Registry::on(world.hosts(), 0));
+    let mut world = World::with_daemons(Cluster::server_on(Hosts::new(1)), &[Version::Newest]);
+    let (engine, registry) = (world.docker(0), Registry::on(world.hosts(), 0));
     // Two images with a layer in common, uncompressed in an archive and compressed in the registry. Docker does not
     // download it again, and before 29.1.2 then describes the second image as empty.
     let archive = world
         .cluster
-        .folder()
+        .temp_dir()
         .join("base.tar")
         .display()
         .to_string();
-    engine.docker(&["save", "--output", &archive, BUSYBOX]).ok();
-    engine.docker(&["create", "--name", "base", BUSYBOX]).ok();
+    engine.invoke(&["save", "--output", &archive, BUSYBOX]).ok();
+    engine.invoke(&["create", "--name", "base", BUSYBOX]).ok();
     engine
-        .docker(&["commit", "--change", "USER 1234", "base", "derived"])
+        .invoke(&["commit", "--change", "USER 1234", "base", "derived"])
         .ok();
-    engine.docker(&["rm", "base"]).ok();
+    engine.invoke(&["rm", "base"]).ok();
     let image = registry.push(&engine, "derived", "derived:1");
     // A namespace of its own, in case it uses the machine's containerd.
     let config =
@@ -213,7 +213,7 @@ fn pods_run_from_the_containerd_image_store() {
     world.dockerd(0).configure(&config.to_string());
     world.dockerd(0).restart_as(Version::Newest);
     let driver = engine
-        .docker(&["info", "--format", "{{.DriverStatus}}"])
+        .invoke(&["info", "--format", "{{.DriverStatus}}"])
         .ok();
     assert!(driver.contains("io.containerd.snapshotter"), "{driver}");
     world.start_agent(0, &[]);
@@ -251,7 +251,7 @@ fn pods_run_from_the_containerd_image_store() {
     let modes = ["/plain", "/plain/shm", "/recursive/shm"].map(mode);
     assert_eq!(modes, ["ro", "rw", "ro"].map(Some), "{mounts}");
     let names = engine
-        .docker(&["ps", "--all", "--format", "{{.Names}}"])
+        .invoke(&["ps", "--all", "--format", "{{.Names}}"])
         .ok();
     assert!(!names.contains("inspection"), "{names}");
 }
@@ -270,14 +270,14 @@ mod full {
             firewall.run("disable");
             firewall.run("--force enable");
         }
-        let rules = shop.world.hosts().ask(0, "iptables -S");
+        let rules = shop.world.hosts().run_on(0, "iptables -S");
         assert!(!rules.contains("DOCKER-USER"), "{rules}");
         shop.works();
     }
 
     #[test]
     fn pods_are_reached_after_docker_is_upgraded_under_a_node() {
-        let mut world = World::with_engines(Cluster::server_on(Hosts::new(2)), &[Version::V26; 2]);
+        let mut world = World::with_daemons(Cluster::server_on(Hosts::new(2)), &[Version::V26; 2]);
         world.dockerd(0).use_live_restore();
         world.dockerd(0).restart_as(Version::V26);
         (0..2).for_each(|node| world.start_agent(node, &[]));
@@ -289,7 +289,7 @@ mod full {
         let before = world.pods();
         reach_each_other(&world);
         let started = |pod: &Pod| {
-            pod.engine
+            pod.docker
                 .inspect(&pod.container, "{{.State.Running}} {{.State.StartedAt}}")
         };
         let first_start = started(&before[0]);
@@ -318,7 +318,7 @@ mod full {
         answers(
             &world,
             "a new pod on the old network",
-            Asker::Pod(&asker),
+            RequestSource::Pod(&asker),
             &url,
             "late",
         );
@@ -328,7 +328,13 @@ mod full {
         let pods = world.pods();
         for (from, to) in [(&pods[0], &pods[1]), (&pods[1], &pods[0])] {
             let url = format!("{}.default.svc.cluster.local./cgi-bin/name", to.name);
-            answers(world, "DNS and Service", Asker::Pod(from), &url, &to.name);
+            answers(
+                world,
+                "DNS and Service",
+                RequestSource::Pod(from),
+                &url,
+                &to.name,
+            );
         }
         (0..2).for_each(|node| network_is_available(world, node));
     }

@@ -10,7 +10,7 @@ use serde_json::json;
 use skiff_tests::cluster::Cluster;
 use skiff_tests::hosts::Hosts;
 use skiff_tests::wait;
-use skiff_tests::world::{Answer, Asker, PORT, Pod, World, echo};
+use skiff_tests::world::{CurlOutcome, PORT, Pod, RequestSource, World, echo};
 
 const HOST: &str = "shop.example";
 const GATEWAY: &str = "--gateway=127.0.0.1:80,127.0.0.1:443";
@@ -44,12 +44,15 @@ fn a_restarted_agent_serves_its_last_state_without_a_leader() {
     wait::until("a gateway without state answers 503", SOON, || {
         let log = site.world.cluster.agent("n0").log();
         match site.ask_gateway("http") {
-            Answer::Else(said) if said.contains("503") && log.contains("the file is damaged") => {
+            CurlOutcome::Else(said)
+                if said.contains("503") && log.contains("the file is damaged") =>
+            {
                 Ok(())
             }
-            other @ (Answer::Said(_) | Answer::Refused | Answer::Silence | Answer::Else(_)) => {
-                Err(format!("{other:?}"))
-            }
+            other @ (CurlOutcome::Said(_)
+            | CurlOutcome::Refused
+            | CurlOutcome::Silence
+            | CurlOutcome::Else(_)) => Err(format!("{other:?}")),
         }
     });
 
@@ -96,25 +99,25 @@ impl Site {
     }
 
     fn data_dir(&self) -> PathBuf {
-        self.world.cluster.folder().join("n0")
+        self.world.cluster.temp_dir().join("n0")
     }
 
-    fn ask_gateway(&self, scheme: &str) -> Answer {
+    fn ask_gateway(&self, scheme: &str) -> CurlOutcome {
         let url = format!("{scheme}://{HOST}/cgi-bin/name");
         let route = ["--connect-to", "::127.0.0.1:", "--noproxy", "*"];
         let args = [&route[..], &["--cacert", &self.certificate, &url]].concat();
-        self.world.curl_with(Asker::Host(0), &args)
+        self.world.curl_with(RequestSource::Host(0), &args)
     }
 
     fn serves(&self, when: &str) {
-        let web = Answer::Said("web".into());
+        let web = CurlOutcome::Said("web".into());
         for scheme in ["http", "https"] {
             wait::until(&format!("{scheme} {when}"), SOON, || {
                 self.ask_gateway(scheme).expect(&web)
             });
         }
         wait::until(&format!("the Service by its name {when}"), SOON, || {
-            let asker = Asker::Pod(&self.pod);
+            let asker = RequestSource::Pod(&self.pod);
             self.world
                 .curl(asker, "http://web/cgi-bin/name")
                 .expect(&web)

@@ -78,7 +78,7 @@ fn block(world: &World, host: usize, hook: &str, matches: &str) {
 }
 
 fn unblock(world: &World, host: usize) {
-    let _nothing = world.hosts().ask(host, "nft delete table ip fault");
+    let _nothing = world.hosts().run_on(host, "nft delete table ip fault");
 }
 
 /// Each pair of nodes has a different fault, so that one wait covers all of them.
@@ -150,7 +150,7 @@ mod full {
 
     /// The host's end of a node's probe, as `ip` lists it.
     fn probe(world: &World, number: usize) -> Result<String, String> {
-        let links = world.hosts().ask(number, "ip -o link show type veth");
+        let links = world.hosts().run_on(number, "ip -o link show type veth");
         let found = links.lines().find(|link| link.contains("vethsk"));
         found.map(str::to_owned).ok_or(links)
     }
@@ -179,7 +179,7 @@ mod full {
         let name = link.split([' ', '@']).nth(1).expect("its name");
         let _nothing = world
             .hosts()
-            .ask(2, &format!("ip link set {name} nomaster"));
+            .run_on(2, &format!("ip link set {name} nomaster"));
         assert_quiet(&world, "pods come and go, and a probe loses its bridge");
         assert!(probe(&world, 2).is_ok_and(|link| link.contains(" master ")));
         assert_eq!(conditions(&world), before, "nothing is written");

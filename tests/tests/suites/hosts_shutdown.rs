@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use skiff_tests::api::{Api, Call};
 use skiff_tests::cluster::{Cluster, PODS_MAX, condition, items, summary, text};
 use skiff_tests::hosts::Hosts;
-use skiff_tests::world::{Asker, World};
+use skiff_tests::world::{RequestSource, World};
 use skiff_tests::{given, skiff, wait};
 
 const NODES: usize = 3;
@@ -72,7 +72,7 @@ mod full {
         site.api.create(policies, &deny);
         let url = url_of(&site.pods("web")[0]["status"]["podIP"]);
         wait::until("the policy is in force", PODS_MAX, || {
-            let said = site.world.curl(Asker::Host(0), &url).said();
+            let said = site.world.curl(RequestSource::Host(0), &url).output();
             said.err().map(drop).ok_or("the pod answers".into())
         });
         site.stop_agent();
@@ -95,7 +95,7 @@ mod full {
             "/bin/rm",
             "/www/ok",
         ];
-        site.world.engine(VICTIM).docker(&remove).ok();
+        site.world.docker(VICTIM).invoke(&remove).ok();
         site.start_agent();
         let path = format!("{PODS}/{}", text(&pod["metadata"]["name"]));
         wait::throughout("the failing pod is not ready", RESTART, || {
@@ -136,7 +136,7 @@ impl Site {
         let (docker, cluster) = (self.world.dockerd(VICTIM).url(), &mut self.world.cluster);
         let mut command = cluster.hosts().command(VICTIM, &skiff::binary());
         let path = std::env::var("PATH").unwrap_or_default();
-        command.env("PATH", format!("{}:{path}", cluster.folder().display()));
+        command.env("PATH", format!("{}:{path}", cluster.temp_dir().display()));
         command.args(cluster.agent_args("n2"));
         cluster.start_agent("n2", command.args(["--docker-host", &docker]));
         cluster.wait_for_nodes(NODES);
@@ -176,7 +176,7 @@ impl Site {
             .get(&format!("/api/v1/namespaces/default/services/{name}"));
         let url = url_of(&service["spec"]["clusterIP"]);
         let args = ["--connect-timeout", "0.3", &url];
-        self.world.curl_with(Asker::Host(0), &args).said()
+        self.world.curl_with(RequestSource::Host(0), &args).output()
     }
 
     /// Whether a pod of the victim is a ready endpoint; none during an election.
@@ -229,7 +229,7 @@ impl Site {
     }
 
     fn kill_containers(&self) {
-        let engine = self.world.engine(VICTIM);
+        let engine = self.world.docker(VICTIM);
         engine.kill(&engine.containers(&[], false));
     }
 

@@ -88,13 +88,13 @@ impl Site {
             set["spec"]["strategy"] = json!({"type": strategy});
             api.create(DEPLOYMENTS, &set);
         }
-        let dir = cluster.folder().join("host-path");
+        let dir = cluster.temp_dir().join("host-path");
         let volume = json!({"hostPath": {"path": dir, "type": "DirectoryOrCreate"}});
         let mut pinned = writer("host-path", volume);
         pinned["spec"]["template"]["spec"]["nodeSelector"] =
             json!({"kubernetes.io/hostname": NAME});
         api.create(DEPLOYMENTS, &pinned);
-        let mut reader = writer("reader", json!({"hostPath": {"path": cluster.folder()}}));
+        let mut reader = writer("reader", json!({"hostPath": {"path": cluster.temp_dir()}}));
         let container = &mut reader["spec"]["template"]["spec"]["containers"][0];
         container["command"][2] = given::FOREVER.into();
         container["volumeMounts"][0]["readOnly"] = true.into();
@@ -140,7 +140,7 @@ impl Site {
             assert_one_writer(log);
         }
         // A force-deleted pod is in no list of the API, and may have gone on writing.
-        let engine = self.world.engine(NODE);
+        let engine = self.world.docker(NODE);
         for (app, log) in WRITERS.iter().zip(&self.logs) {
             wait::until(&format!("{app} has one container"), PODS_MAX, || {
                 let ps = [
@@ -150,7 +150,7 @@ impl Site {
                     "--format",
                     "{{.Names}}",
                 ];
-                let names = engine.docker(&ps).result()?;
+                let names = engine.invoke(&ps).result()?;
                 let count = names.lines().filter(|name| name.contains(app)).count();
                 (count == 1).then_some(()).ok_or(names)
             });
@@ -166,7 +166,7 @@ impl Site {
             Fault::Power => {
                 self.world.hosts().plug(NODE, "down");
                 self.world.cluster.agent(NAME).kill();
-                let engine = self.world.engine(NODE);
+                let engine = self.world.docker(NODE);
                 engine.kill(&engine.containers(&[], false));
             }
             Fault::DockerStopped => self.world.dockerd(NODE).stop(),
@@ -244,7 +244,7 @@ fn directory(cluster: &Cluster, node: &str, claim: &str) -> PathBuf {
         .api()
         .get(&format!("/api/v1/persistentvolumes/{name}"));
     cluster
-        .folder()
+        .temp_dir()
         .join(node)
         .join(text(&volume["spec"]["local"]["path"]))
 }

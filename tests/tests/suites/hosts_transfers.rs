@@ -10,7 +10,7 @@ use skiff_tests::api::Call;
 use skiff_tests::bucket::{self, Fault, Minio, Proxy, Request};
 use skiff_tests::cluster::{Cluster, PODS_MAX, text};
 use skiff_tests::process::Process;
-use skiff_tests::skiff::{self, Said, run};
+use skiff_tests::skiff::{self, CommandOutput, run};
 use skiff_tests::{hosts::Hosts, wait, world::World};
 
 const CLAIMS: &str = "/api/v1/namespaces/default/persistentvolumeclaims";
@@ -64,7 +64,7 @@ fn slow_transfers_with_faults_finish_and_defects_are_reported() {
         .skiff("volume restore target --from s3://locked/slow-up")
         .ok();
     assert_eq!(checksum(cluster, "target"), source);
-    let head = minio.ask("/locked/slow-up", &["--head"]).to_lowercase();
+    let head = minio.request("/locked/slow-up", &["--head"]).to_lowercase();
     assert!(
         head.contains("x-amz-object-lock-mode: compliance"),
         "{head}"
@@ -118,7 +118,7 @@ fn slowly(cluster: &Cluster, command: &str) -> Duration {
 
 fn unfinished_uploads_are_aborted(cluster: &Cluster, minio: &Minio, proxy: &Proxy) {
     let is_open = |key: &str| {
-        let uploads = minio.ask(&format!("/plain?prefix={key}&uploads="), &[]);
+        let uploads = minio.request(&format!("/plain?prefix={key}&uploads="), &[]);
         uploads.contains("<UploadId>")
     };
     let aborted = |key| {
@@ -135,7 +135,7 @@ fn unfinished_uploads_are_aborted(cluster: &Cluster, minio: &Minio, proxy: &Prox
         "--to",
         "s3://plain/interrupted",
     ]);
-    let mut backup = Process::start("backup", &mut command, cluster.folder());
+    let mut backup = Process::start("backup", &mut command, cluster.temp_dir());
     wait::until("the second part is sent", PODS_MAX, || {
         proxy
             .seen("/plain/interrupted", "part 2")
@@ -174,7 +174,7 @@ fn a_shrunk_file_is_reported(cluster: &Cluster) {
 fn a_shrunk_file_is_reported_on_a_node(cluster: &Cluster) {
     let file = file_of(cluster, "log");
     let has_begun = || {
-        let volumes = fs::read_dir(cluster.folder().join("n1/volumes"));
+        let volumes = fs::read_dir(cluster.temp_dir().join("n1/volumes"));
         let mut volumes = volumes
             .into_iter()
             .flatten()
@@ -246,7 +246,7 @@ mod full {
         let before = fill(cluster, "data", SIZE);
         for host in 0..2 {
             let limit = "tc qdisc add dev eth0 root tbf rate 4mbit burst 32kb latency 400ms";
-            drop(world.hosts().ask(host, limit));
+            drop(world.hosts().run_on(host, limit));
         }
         let events = || cluster.skiff("get events -A").ok();
         let outages = || events().matches("NodeNotReady").count();
@@ -323,7 +323,7 @@ fn fill(cluster: &Cluster, claim: &str, size: u64) -> String {
     let (archive, _) = (cluster.file("seed.tar", ""), cluster.file("file", ""));
     run(Command::new("tar")
         .args(["cf", &archive, "file"])
-        .current_dir(cluster.folder()))
+        .current_dir(cluster.temp_dir()))
     .ok();
     cluster
         .skiff(&format!(
@@ -349,7 +349,7 @@ fn volume_path(cluster: &Cluster, claim: &str) -> String {
 fn file_of(cluster: &Cluster, claim: &str) -> PathBuf {
     let volume = cluster.api().get(&volume_path(cluster, claim));
     let directory = text(&volume["spec"]["local"]["path"]);
-    cluster.folder().join("n0").join(directory).join("file")
+    cluster.temp_dir().join("n0").join(directory).join("file")
 }
 
 fn checksum(cluster: &Cluster, claim: &str) -> String {
@@ -370,7 +370,7 @@ fn annotate(cluster: &Cluster, claim: &str, annotations: &serde_json::Value) {
     assert_eq!(answer.status, 200);
 }
 
-fn warns(said: Said, words: &str) {
+fn warns(said: CommandOutput, words: &str) {
     assert!(said.code == 0 && said.err.contains(words), "{said:?}");
 }
 

@@ -19,7 +19,7 @@ const REFUSED: i32 = 4;
 
 /// Runs an agent until it ends by itself, and returns what it said.
 fn refused(cluster: &Cluster, name: &str, args: &[String], limit: Duration) -> String {
-    let mut process = Process::start(name, Command::new(binary()).args(args), cluster.folder());
+    let mut process = Process::start(name, Command::new(binary()).args(args), cluster.temp_dir());
     assert_eq!(
         process.ended(limit).code(),
         Some(REFUSED),
@@ -47,12 +47,12 @@ fn a_removed_node_is_locked_out_and_comes_back_with_a_token_only() {
     let path = format!("/api/v1/nodes/{name}");
     let thief = || {
         Api::new(Identity::of_agent(
-            &cluster.folder().join(&name),
+            &cluster.temp_dir().join(&name),
             &cluster.address,
         ))
     };
     assert_eq!(thief().send(&Call::get(&path)).status, 200);
-    let stolen = Identity::of_agent(&cluster.folder().join(&name), &cluster.address);
+    let stolen = Identity::of_agent(&cluster.temp_dir().join(&name), &cluster.address);
     let watching = std::thread::spawn({
         let thief = thief();
         move || {
@@ -115,7 +115,10 @@ fn a_name_belongs_to_the_machine_that_joined_first() {
     let mut cluster = Cluster::with_agents(1);
     let name = format!("{}-1", cluster.prefix);
     let args = cluster.agent_args(&name);
-    let (own, copy) = (cluster.folder().join(&name), cluster.folder().join("copy"));
+    let (own, copy) = (
+        cluster.temp_dir().join(&name),
+        cluster.temp_dir().join("copy"),
+    );
     std::fs::create_dir(&copy).expect("make a directory");
     for file in ["agent.pem", "ca.crt"] {
         std::fs::copy(own.join(file), copy.join(file)).expect("copy an agent's identity");
@@ -129,7 +132,7 @@ fn a_name_belongs_to_the_machine_that_joined_first() {
     assert!(log.contains("was the data directory copied?"), "{log}");
 
     cluster.agent(&name).kill();
-    let other = with(args, "--data-dir", Some(&cluster.folder().join("other")));
+    let other = with(args, "--data-dir", Some(&cluster.temp_dir().join("other")));
     let log = refused(&cluster, "other", &other, SOON);
     assert!(log.contains(&format!("skiff node remove {name}")), "{log}");
     cluster.add_agent(&name);
@@ -139,7 +142,7 @@ fn a_name_belongs_to_the_machine_that_joined_first() {
     let mut freed = Process::start(
         "other",
         Command::new(binary()).args(&other),
-        cluster.folder(),
+        cluster.temp_dir(),
     );
     cluster.wait_for_nodes(1);
     assert!(freed.runs());
@@ -155,7 +158,7 @@ fn who_was_off_for_too_long_joins_again_or_says_what_to_do() {
     cluster.wait_for_nodes(1);
     cluster.agent(&name).kill();
     let agent = Api::new(Identity::of_agent(
-        &cluster.folder().join(&name),
+        &cluster.temp_dir().join(&name),
         &cluster.address,
     ));
     wait::until("the certificate has expired", LIFE * 2, || {

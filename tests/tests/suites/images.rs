@@ -10,7 +10,7 @@ use skiff_tests::wait;
 #[test]
 fn images_come_from_private_registries_and_without_any() {
     let cluster = Cluster::dev(1);
-    cluster.engine.busybox_image(BUSYBOX);
+    cluster.docker.busybox_image(BUSYBOX);
     private(&cluster);
     loaded(&cluster);
 }
@@ -18,7 +18,7 @@ fn images_come_from_private_registries_and_without_any() {
 /// The pods of a Deployment get the pull secrets of their ServiceAccount, and each login is tried.
 fn private(cluster: &Cluster) {
     let registry = Registry::start();
-    let image = registry.push(&cluster.engine, BUSYBOX, "shop/web:1");
+    let image = registry.push(&cluster.docker, BUSYBOX, "shop/web:1");
     assert!(!registry.has_refused_a_login());
     let secrets = "/api/v1/namespaces/default/secrets";
     for (name, path, password) in [("old", "/shop", "bad"), ("new", "", PASSWORD)] {
@@ -45,11 +45,11 @@ fn private(cluster: &Cluster) {
 /// A pod that waits for an image starts soon after `skiff image load` has brought it.
 fn loaded(cluster: &Cluster) {
     let image = "127.0.0.1:1/loaded:1";
-    let file = cluster.folder().join("loaded.tar").display().to_string();
-    cluster.engine.docker(&["tag", BUSYBOX, image]).ok();
+    let file = cluster.temp_dir().join("loaded.tar").display().to_string();
+    cluster.docker.invoke(&["tag", BUSYBOX, image]).ok();
     cluster
-        .engine
-        .docker(&["save", "--output", &file, image])
+        .docker
+        .invoke(&["save", "--output", &file, image])
         .ok();
     forget(cluster, image);
     let pod = with_image(given::pod("waiting", FOREVER), "", image);
@@ -74,7 +74,7 @@ fn loaded(cluster: &Cluster) {
     cluster.skiff("delete pod waiting").ok();
     forget(cluster, image);
     // The other name that loaded images get.
-    let id = cluster.engine.inspect(BUSYBOX, "{{.Id}}");
+    let id = cluster.docker.inspect(BUSYBOX, "{{.Id}}");
     let id = id.trim_start_matches("sha256:");
     forget(cluster, &format!("skiff.io/loaded:{}", &id[..12]));
 }
@@ -89,7 +89,7 @@ fn with_image(mut object: Value, pod: &str, image: &str) -> Value {
 /// Takes a name away from an image, once no container of it is left.
 fn forget(cluster: &Cluster, image: &str) {
     wait::until(&format!("{image} is gone"), PODS_MAX, || {
-        let said = cluster.engine.docker(&["rmi", image]);
+        let said = cluster.docker.invoke(&["rmi", image]);
         let is_gone = said.code == 0 || said.err.contains("No such image");
         is_gone.then_some(()).ok_or(said.err)
     });

@@ -5,10 +5,10 @@ use std::process::Command;
 
 use skiff_tests::cluster::{Cluster, free_address};
 use skiff_tests::forward_proxy::{ForwardProxy, not_exempt};
-use skiff_tests::skiff::{Said, binary, run};
+use skiff_tests::skiff::{CommandOutput, binary, run};
 
 /// `skiff get namespaces` with nothing in its environment but these variables.
-fn get(variables: &[(&str, &str)]) -> Said {
+fn get(variables: &[(&str, &str)]) -> CommandOutput {
     let mut command = Command::new(binary());
     command.env_clear().envs(variables.iter().copied());
     run(command.args(["get", "namespaces"]))
@@ -17,7 +17,7 @@ fn get(variables: &[(&str, &str)]) -> Said {
 #[test]
 fn with_kubeconfig_set_no_other_file_is_read() {
     let cluster = Cluster::server();
-    let home = cluster.folder().to_str().unwrap();
+    let home = cluster.temp_dir().to_str().unwrap();
     fs::create_dir(format!("{home}/.kube")).unwrap();
     fs::copy(cluster.kubeconfig(), format!("{home}/.kube/config")).unwrap();
     let with = |list: &str| get(&[("HOME", home), ("KUBECONFIG", list)]);
@@ -92,7 +92,7 @@ fn the_command_line_uses_a_proxy_and_servers_among_themselves_do_not() {
             token.trim(),
         ])
         .arg("--data-dir")
-        .arg(cluster.folder().join("second"));
+        .arg(cluster.temp_dir().join("second"));
     // It gets as far as the server's certificate, which is not for 0.0.0.0.
     let error = run(&mut join).refused();
     assert!(error.contains("the certificate of the server"), "{error}");

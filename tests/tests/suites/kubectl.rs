@@ -112,7 +112,7 @@ fn kubectl_watches() {
     for (cluster, kubectl, ns) in &fresh() {
         let mut command = kubectl.command();
         command.args(["get", "pods", "-n", ns, "-w", "-o", "name"]);
-        let watching = Process::start(&format!("watch-{ns}"), &mut command, cluster.folder());
+        let watching = Process::start(&format!("watch-{ns}"), &mut command, cluster.temp_dir());
         let file = cluster.file("pod.json", &given::pod("seen", FOREVER).to_string());
         kubectl.run(&format!("apply -n {ns} -f {file}")).ok();
         wait::until("the watch tells of the pod", PODS_MAX, || {
@@ -133,7 +133,7 @@ fn kubectl_watches() {
                 "wait -n {ns} --for=condition=Ready pod/talker --timeout=60s"
             ))
             .ok();
-        let following = Process::start(&format!("logs-{ns}"), &mut command, cluster.folder());
+        let following = Process::start(&format!("logs-{ns}"), &mut command, cluster.temp_dir());
         wait::until("new lines arrive while it talks", PODS_MAX, || {
             let log = following.log();
             if log.contains("word 3") {
@@ -399,7 +399,7 @@ fn kubectl_drains_a_node() {
 /// A cluster, each kubectl, and a namespace for it.
 fn fresh() -> Vec<(std::rc::Rc<Cluster>, Kubectl, String)> {
     let cluster = std::rc::Rc::new(Cluster::dev(3));
-    cluster.engine.busybox_image(BUSYBOX);
+    cluster.docker.busybox_image(BUSYBOX);
     let kubectls = chosen(Kubectl::all(&cluster.kubeconfig()));
     kubectls
         .into_iter()

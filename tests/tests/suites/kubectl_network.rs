@@ -60,7 +60,7 @@ fn squeezed(text: &str) -> String {
 #[test]
 fn kubectl_knows_the_kinds_of_the_network() {
     let cluster = Cluster::dev(1);
-    cluster.engine.busybox_image(BUSYBOX);
+    cluster.docker.busybox_image(BUSYBOX);
     for kubectl in chosen(Kubectl::all(&cluster.kubeconfig())) {
         let ns = format!("v{}", kubectl.minor);
         cluster

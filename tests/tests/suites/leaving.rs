@@ -9,7 +9,7 @@ use std::time::Duration;
 use rustix::process::Signal;
 use skiff_tests::api::{Api, Identity};
 use skiff_tests::cluster::{PODS_MAX, UP_MAX, condition, instance_label, items, summary};
-use skiff_tests::docker::Engine;
+use skiff_tests::docker::DockerCli;
 use skiff_tests::given::{self, BUSYBOX, FOREVER};
 use skiff_tests::process::Process;
 use skiff_tests::skiff::{binary, run};
@@ -22,7 +22,7 @@ const PODS: &str = "/api/v1/namespaces/default/pods";
 
 #[test]
 fn dev_leaves_nothing_behind_and_never_trips_over_another() {
-    Engine::default().busybox_image(BUSYBOX);
+    DockerCli::default().busybox_image(BUSYBOX);
     let mut first = Dev::start("first");
     first.runs_a_pod();
     let mut beside = Dev::start("beside");
@@ -52,7 +52,7 @@ fn dev_leaves_nothing_behind_and_never_trips_over_another() {
 
 #[test]
 fn what_an_agent_has_left_that_is_gone_is_removed_on_request() {
-    Engine::default().busybox_image(BUSYBOX);
+    DockerCli::default().busybox_image(BUSYBOX);
     let mut kept = Dev::start_with("kept", &["--keep"]);
     kept.runs_a_pod();
     let marks = kept.marks();
@@ -151,12 +151,12 @@ impl Dev {
     /// What all that it has made here is called, or contains: the cluster's name first.
     fn marks(&self) -> Vec<String> {
         let label = instance_label(&self.data);
-        let engine = Engine::default();
+        let engine = DockerCli::default();
         let filter = format!("label={label}");
         let list = ["network", "ls", "--quiet", "--filter", &filter];
-        let network = engine.docker(&list).ok();
+        let network = engine.invoke(&list).ok();
         let inspect = |what: &str| {
-            let said = engine.docker(&["network", "inspect", "--format", what, network.trim()]);
+            let said = engine.invoke(&["network", "inspect", "--format", what, network.trim()]);
             said.ok().trim().to_owned()
         };
         let range = inspect("{{(index .IPAM.Config 0).Subnet}}");

@@ -10,7 +10,7 @@ use skiff_tests::cluster::text;
 use skiff_tests::hosts::Hosts;
 use skiff_tests::skiff::run;
 use skiff_tests::wait;
-use skiff_tests::world::{Answer, Asker, PORT, Pod, World};
+use skiff_tests::world::{CurlOutcome, PORT, Pod, RequestSource, World};
 
 const SERVICES: &str = "/api/v1/namespaces/default/services";
 
@@ -96,9 +96,9 @@ impl Town {
     /// Every pod and every host reaches the service, and is told its name.
     fn all_is_well_by(&self, name: &str) -> Result<(), String> {
         let url = format!("http://{}/cgi-bin/name", self.service);
-        let pods = self.pods.iter().map(Asker::Pod);
-        for asker in pods.chain((0..NODES).map(Asker::Host)) {
-            let said = Answer::Said("p1".to_owned());
+        let pods = self.pods.iter().map(RequestSource::Pod);
+        for asker in pods.chain((0..NODES).map(RequestSource::Host)) {
+            let said = CurlOutcome::Said("p1".to_owned());
             self.world.curl(asker, &url).expect(&said)?;
         }
         self.pods.iter().try_for_each(|pod| {
@@ -135,7 +135,7 @@ impl Town {
     fn table(&self, node: usize) -> Result<String, String> {
         let instance = self.world.cluster.instance();
         let name = instance.rsplit('=').next().unwrap_or_default();
-        let tables = self.world.hosts().ask(node, "nft list tables ip");
+        let tables = self.world.hosts().run_on(node, "nft list tables ip");
         let names = tables
             .lines()
             .filter_map(|line| line.strip_prefix("table ip "));
@@ -146,16 +146,16 @@ impl Town {
     fn a_table_that_is_gone_is_back_within_seconds(&self) {
         let table = self.table(0).expect("the node has a table");
         let delete = format!("nft delete table ip {table}");
-        let _nothing = self.world.hosts().ask(0, &delete);
+        let _nothing = self.world.hosts().run_on(0, &delete);
         wait::until("the table is back", REPAIRED_MAX, || self.table(0));
         wait::until("services are", REPAIRED_MAX, || self.all_is_well());
     }
 
     /// An Engine that is started again begins with chains of its own.
     fn leave_to_be_forwarded_is_asked_for_again(&self) {
-        let _nothing = self.world.hosts().ask(1, "iptables -F DOCKER-USER");
+        let _nothing = self.world.hosts().run_on(1, "iptables -F DOCKER-USER");
         wait::until("the leave is there again", REPAIRED_MAX, || {
-            let rules = self.world.hosts().ask(1, "iptables -S DOCKER-USER");
+            let rules = self.world.hosts().run_on(1, "iptables -S DOCKER-USER");
             let both = rules.matches("skiff-pods").count() == 2;
             both.then_some(()).ok_or(rules)
         });
@@ -164,13 +164,13 @@ impl Town {
 
     fn rules_that_are_all_gone_are_back_within_seconds(&self) {
         for node in 0..NODES {
-            let _nothing = self.world.hosts().ask(node, "nft flush ruleset");
+            let _nothing = self.world.hosts().run_on(node, "nft flush ruleset");
         }
         wait::until("services are back", REPAIRED_MAX, || self.all_is_well());
     }
 
     fn a_node_that_gets_another_address_is_reached_again(&mut self) {
-        let engine = self.world.engine(1);
+        let engine = self.world.docker(1);
         let running = || {
             let mut all = engine.containers(&[], false);
             all.sort();
@@ -188,14 +188,14 @@ impl Town {
             is_new.then_some(()).ok_or(address.to_string())
         });
         wait::until("others lead there", RENUMBERED_MAX, || {
-            let routes = self.world.hosts().ask(0, "ip route show proto 91");
+            let routes = self.world.hosts().run_on(0, "ip route show proto 91");
             let leads = routes.contains(&format!("via {new} "));
             leads.then_some(()).ok_or(routes)
         });
         wait::until("its pods are reached", RENUMBERED_MAX, || {
             let url = format!("http://{}:{PORT}/cgi-bin/name", self.pods[1].address);
-            let said = self.world.curl(Asker::Pod(&self.pods[0]), &url);
-            said.expect(&Answer::Said("p1".to_owned()))
+            let said = self.world.curl(RequestSource::Pod(&self.pods[0]), &url);
+            said.expect(&CurlOutcome::Said("p1".to_owned()))
         });
         wait::until("services are", RENUMBERED_MAX, || self.all_is_well());
         wait::until("pods are said to be there", RENUMBERED_MAX, || {

@@ -11,7 +11,7 @@ use skiff_tests::cluster::{PODS_MAX, condition};
 use skiff_tests::hosts::Hosts;
 use skiff_tests::process::Process;
 use skiff_tests::wait;
-use skiff_tests::world::{Asker, BIG, PORT, Pod, World, plain};
+use skiff_tests::world::{BIG, PORT, Pod, RequestSource, World, plain};
 
 /// What follows once the pods run: a word of the servers, and some packets.
 const SOON: Duration = Duration::from_secs(20);
@@ -36,13 +36,13 @@ fn wait_until_all_meet(world: &World, pods: &[Pod]) {
 
 fn get(world: &World, from: &Pod, address: &str, path: &str) -> Result<String, String> {
     let url = format!("http://{address}:{PORT}/{path}");
-    world.curl(Asker::Pod(from), &url).said()
+    world.curl(RequestSource::Pod(from), &url).output()
 }
 
 /// How a host would send something to a pod.
 fn route(world: &World, number: usize, pod: &Pod) -> String {
     let question = format!("ip route get {}", pod.address);
-    world.hosts().ask(number, &question)
+    world.hosts().run_on(number, &question)
 }
 
 fn mtu(pod: &Pod) -> String {
@@ -66,7 +66,7 @@ fn pods_of_hosts_on_one_link_meet_by_routes() {
     let far = world.hosts().address(1);
     assert!(route(&world, 0, &pods[1]).contains(&format!("via {far} dev eth0")));
     assert_eq!(mtu(&pods[0]), "1500");
-    let policy = world.hosts().ask(1, "iptables -S FORWARD");
+    let policy = world.hosts().run_on(1, "iptables -S FORWARD");
     assert!(policy.contains("-P FORWARD DROP"), "{policy}");
     for node in ["n0", "n1"] {
         wait::until("the node says that its network is fine", SOON, || {
@@ -75,12 +75,12 @@ fn pods_of_hosts_on_one_link_meet_by_routes() {
     }
 
     // A plain host knows no way to pods: its answers come back only if the node stands in for them.
-    let folder = world.cluster.folder().join("outside");
+    let folder = world.cluster.temp_dir().join("outside");
     std::fs::create_dir(&folder).expect("a folder");
     std::fs::write(folder.join("index.html"), "outside").expect("a page");
     let mut httpd: Command = world.hosts().command(2, Path::new("busybox"));
     httpd.args(["httpd", "-f", "-p", "8080", "-h"]).arg(&folder);
-    let _outside = Process::start("outside", &mut httpd, world.cluster.folder());
+    let _outside = Process::start("outside", &mut httpd, world.cluster.temp_dir());
     let outside = world.hosts().address(2);
     wait::until("a pod reaches the world outside", SOON, || {
         get(&world, &pods[0], &outside, "").map(drop)
@@ -104,7 +104,7 @@ fn pods_of_hosts_on_one_link_meet_by_routes() {
     wait::until("the cable is in again", PODS_MAX, || {
         get(&world, &pods[0], &pods[1].address, "cgi-bin/who").map(drop)
     });
-    let link = world.hosts().ask(0, "ip route show proto 91");
+    let link = world.hosts().run_on(0, "ip route show proto 91");
     assert!(link.contains(&far), "{link}");
 
     world.cluster.agent("n1").kill();
@@ -112,7 +112,7 @@ fn pods_of_hosts_on_one_link_meet_by_routes() {
     wait::until(
         "the routes to a node that went are gone",
         SOON,
-        || match world.hosts().ask(0, "ip route show proto 91").trim() {
+        || match world.hosts().run_on(0, "ip route show proto 91").trim() {
             "" => Ok(()),
             left => Err(left.to_owned()),
         },

@@ -10,7 +10,7 @@ use skiff_tests::given::{self, FOREVER};
 use skiff_tests::hosts::Hosts;
 use skiff_tests::skiff::run;
 use skiff_tests::wait;
-use skiff_tests::world::{Answer, Asker, OTHER_PORT, PORT, Pod, World, echo};
+use skiff_tests::world::{CurlOutcome, OTHER_PORT, PORT, Pod, RequestSource, World, echo};
 
 const SERVICES: &str = "/api/v1/namespaces/default/services";
 const POLICIES: &str = "/apis/networking.k8s.io/v1/namespaces/default/networkpolicies";
@@ -252,12 +252,12 @@ impl Town {
         &found.expect("a pod of this town").1
     }
 
-    fn asker(&self, name: &str) -> Asker<'_> {
+    fn asker(&self, name: &str) -> RequestSource<'_> {
         match name {
-            "n0" => Asker::Host(0),
-            "friend" => Asker::Host(FRIEND),
-            "stranger" => Asker::Host(STRANGER),
-            pod => Asker::Pod(self.pod(pod)),
+            "n0" => RequestSource::Host(0),
+            "friend" => RequestSource::Host(FRIEND),
+            "stranger" => RequestSource::Host(STRANGER),
+            pod => RequestSource::Pod(self.pod(pod)),
         }
     }
 
@@ -291,9 +291,9 @@ impl Town {
         // Not `--fail`: a server without a page was reached as well.
         let args = ["--connect-timeout", DROPPED_MAX, "--no-fail", &url];
         let seen = match self.world.curl_with(self.asker(asker), &args) {
-            Answer::Said(_) => Open,
-            Answer::Silence => Closed,
-            other @ (Answer::Refused | Answer::Else(_)) => {
+            CurlOutcome::Said(_) => Open,
+            CurlOutcome::Silence => Closed,
+            other @ (CurlOutcome::Refused | CurlOutcome::Else(_)) => {
                 return Err(format!("{asker} to {to:?}: {other:?}"));
             }
         };

@@ -17,7 +17,7 @@ use skiff_tests::process::Process;
 use skiff_tests::skiff::run;
 use skiff_tests::wait;
 use skiff_tests::world::{
-    Answer, Asker, BIG, EVERYWHERE, OTHER_PORT, PORT, PORT_NAME, Pod, World, plain,
+    BIG, CurlOutcome, EVERYWHERE, OTHER_PORT, PORT, PORT_NAME, Pod, RequestSource, World, plain,
 };
 
 const PODS: &str = "/api/v1/namespaces/default/pods";
@@ -135,24 +135,24 @@ impl Town {
     }
 
     /// Everybody in the cluster: the pods, and a program on each node.
-    fn everybody(&self) -> impl Iterator<Item = Asker<'_>> {
-        let pods = self.pods.iter().map(Asker::Pod);
-        pods.chain((0..NODES).map(Asker::Host))
+    fn everybody(&self) -> impl Iterator<Item = RequestSource<'_>> {
+        let pods = self.pods.iter().map(RequestSource::Pod);
+        pods.chain((0..NODES).map(RequestSource::Host))
     }
 
-    fn until(&self, fact: &str, asker: Asker<'_>, url: &str, expected: &Answer) {
+    fn until(&self, fact: &str, asker: RequestSource<'_>, url: &str, expected: &CurlOutcome) {
         wait::until(&format!("{fact}: {url}"), SOON, || {
             self.world.curl(asker, url).expect(expected)
         });
     }
 
     /// The names of the pods that answer many questions.
-    fn who_answers(&self, asker: Asker<'_>, url: &str) -> Result<BTreeSet<String>, String> {
+    fn who_answers(&self, asker: RequestSource<'_>, url: &str) -> Result<BTreeSet<String>, String> {
         // The part in brackets makes it so many requests, each over a connection of its own.
         let said = self
             .world
             .curl(asker, &format!("{url}?[1-{QUESTIONS}]"))
-            .said()?;
+            .output()?;
         let names: Vec<String> = said.lines().map(str::to_owned).collect();
         if names.len() == QUESTIONS {
             Ok(names.into_iter().collect())
@@ -176,7 +176,7 @@ impl Town {
         }
         let who = self.url("one", "who");
         for pod in &self.pods {
-            let seen = self.world.curl(Asker::Pod(pod), &who).said();
+            let seen = self.world.curl(RequestSource::Pod(pod), &who).output();
             let seen = seen.map(|seen| plain(&seen));
             // Only to itself no pod may come as itself: it would answer past the service.
             if pod.name != "p1" {
@@ -191,42 +191,50 @@ impl Town {
         let hosts = self.world.hosts();
         let from_outside = (0..NODES).map(|node| {
             let url = format!("http://{}:{port}/big", hosts.address(node));
-            (Asker::Host(OUTSIDE), url)
+            (RequestSource::Host(OUTSIDE), url)
         });
         let from_inside = self.everybody().map(|asker| (asker, inside.clone()));
         for (asker, url) in from_inside.chain(from_outside) {
             let size = ["--output", "/dev/null", "--write-out", "%{size_download}"];
             let seen = self.world.curl_with(asker, &[&size[..], &[&url]].concat());
-            assert_eq!(seen, Answer::Said(BIG.to_string()), "{url}");
+            assert_eq!(seen, CurlOutcome::Said(BIG.to_string()), "{url}");
         }
     }
 
     fn a_pod_reaches_itself(&self) {
         let name = self.url("one", "name");
-        let said = Answer::Said("p1".to_owned());
-        self.until("a pod is its own", Asker::Pod(&self.pods[1]), &name, &said);
+        let said = CurlOutcome::Said("p1".to_owned());
+        self.until(
+            "a pod is its own",
+            RequestSource::Pod(&self.pods[1]),
+            &name,
+            &said,
+        );
     }
 
     fn node_ports_lead_in_from_outside(&self) {
-        let outside = Asker::Host(OUTSIDE);
+        let outside = RequestSource::Host(OUTSIDE);
         for node in 0..NODES {
             let name = self.url_on(node, "one", "name");
-            let said = Answer::Said("p1".to_owned());
+            let said = CurlOutcome::Said("p1".to_owned());
             self.until("from outside by any node", outside, &name, &said);
         }
         let client = self.world.hosts().address(OUTSIDE);
         let who = self.url_on(1, "one-kept", "who");
         wait::until("the client's address is seen", SOON, || {
-            let seen = plain(&self.world.curl(outside, &who).said()?);
+            let seen = plain(&self.world.curl(outside, &who).output()?);
             if seen == client { Ok(()) } else { Err(seen) }
         });
         for node in [0, 2] {
             let name = self.url_on(node, "one-kept", "name");
             let seen = self.world.curl(outside, &name);
-            assert_eq!(seen, Answer::Silence, "another node may serve");
+            assert_eq!(seen, CurlOutcome::Silence, "another node may serve");
             // The policy is about clients outside the cluster.
-            let said = Answer::Said("p1".to_owned());
-            for asker in [Asker::Host(node), Asker::Pod(&self.pods[node])] {
+            let said = CurlOutcome::Said("p1".to_owned());
+            for asker in [
+                RequestSource::Host(node),
+                RequestSource::Pod(&self.pods[node]),
+            ] {
                 self.until("from inside by any node", asker, &name, &said);
             }
         }
@@ -235,34 +243,34 @@ impl Town {
     fn local_policies_stay_on_the_node(&self) {
         let name = self.url("all-near", "name");
         for (number, pod) in self.pods.iter().enumerate() {
-            for asker in [Asker::Pod(pod), Asker::Host(number)] {
+            for asker in [RequestSource::Pod(pod), RequestSource::Host(number)] {
                 wait::until("the near endpoint answers", SOON, || {
-                    self.world.curl(asker, &name).said().map(drop)
+                    self.world.curl(asker, &name).output().map(drop)
                 });
                 let seen = self.who_answers(asker, &name);
                 assert_eq!(seen, Ok(BTreeSet::from([pod.name.clone()])));
             }
         }
         let name = self.url("one-near", "name");
-        let said = Answer::Said("p1".to_owned());
-        self.until("here", Asker::Host(1), &name, &said);
-        let far = self.world.curl(Asker::Pod(&self.pods[0]), &name);
-        assert_eq!(far, Answer::Silence, "an endpoint elsewhere");
+        let said = CurlOutcome::Said("p1".to_owned());
+        self.until("here", RequestSource::Host(1), &name, &said);
+        let far = self.world.curl(RequestSource::Pod(&self.pods[0]), &name);
+        assert_eq!(far, CurlOutcome::Silence, "an endpoint elsewhere");
     }
 
     fn a_client_is_sent_where_it_was_sent_before(&self) {
         let name = self.url("all-sticky", "name");
         for pod in &self.pods {
-            let asker = Asker::Pod(pod);
+            let asker = RequestSource::Pod(pod);
             wait::until("some endpoint answers", SOON, || {
-                self.world.curl(asker, &name).said().map(drop)
+                self.world.curl(asker, &name).output().map(drop)
             });
             let seen = self.who_answers(asker, &name);
             assert_eq!(seen.as_ref().map(BTreeSet::len), Ok(1), "{seen:?}");
         }
         // The endpoint is one no more, though its pod lives.
-        let asker = Asker::Pod(&self.pods[0]);
-        let first = self.world.curl(asker, &name).said();
+        let asker = RequestSource::Pod(&self.pods[0]);
+        let first = self.world.curl(asker, &name).output();
         let first = first.expect("some endpoint answers");
         self.label(&first, &json!("gone"));
         wait::until("another endpoint answers", SOON, || {
@@ -308,8 +316,10 @@ impl Town {
             });
         }
         for (host, port) in [("all", 80), ("all-named", PORT), ("alias", 80)] {
-            let seen = self.world.curl(Asker::Pod(pod), &url(host, port, "name"));
-            let seen = seen.said();
+            let seen = self
+                .world
+                .curl(RequestSource::Pod(pod), &url(host, port, "name"));
+            let seen = seen.output();
             assert!(
                 seen.as_ref().is_ok_and(|seen| seen.starts_with('p')),
                 "{host}: {seen:?}"
@@ -325,7 +335,10 @@ impl Town {
                 "--insecure",
                 "https://kubernetes.default.svc/api/v1/pods",
             ];
-            let seen = self.world.curl_with(Asker::Pod(pod), &args).said();
+            let seen = self
+                .world
+                .curl_with(RequestSource::Pod(pod), &args)
+                .output();
             assert!(
                 seen.as_ref()
                     .is_ok_and(|seen| seen.contains("Unauthorized") || seen.contains("Forbidden")),
@@ -342,7 +355,7 @@ impl Town {
         let selector = json!({"app": "p2"});
         let created = service("many", Some(&selector), json!({"ports": ports}));
         self.api.create(SERVICES, &created);
-        let said = Answer::Said("p2".to_owned());
+        let said = CurlOutcome::Said("p2".to_owned());
         for port in [80, 81] {
             let name = url(&self.address("many"), port, "name");
             for asker in self.everybody() {
@@ -350,19 +363,19 @@ impl Town {
             }
         }
         let other = url(&self.address("many"), 82, "name");
-        let seen = self.world.curl(Asker::Pod(&self.pods[0]), &other);
-        assert_eq!(seen, Answer::Refused, "a port that it does not have");
+        let seen = self.world.curl(RequestSource::Pod(&self.pods[0]), &other);
+        assert_eq!(seen, CurlOutcome::Refused, "a port that it does not have");
     }
 
     fn without_endpoints_it_is_refused(&self) {
         let inside = self.url("nobody", "name");
         let node_port = self.url_on(0, "nobody", "name");
         let askers = self.everybody().map(|asker| (asker, &inside));
-        for (asker, url) in askers.chain([(Asker::Host(OUTSIDE), &node_port)]) {
+        for (asker, url) in askers.chain([(RequestSource::Host(OUTSIDE), &node_port)]) {
             let seen = self
                 .world
                 .curl_with(asker, &["--max-time", REFUSED_MAX, url]);
-            assert_eq!(seen, Answer::Refused, "{url}");
+            assert_eq!(seen, CurlOutcome::Refused, "{url}");
         }
     }
 
@@ -373,12 +386,12 @@ impl Town {
         let outside = self.world.hosts().address(OUTSIDE);
         let places = [("first", PORT), ("second", OTHER_PORT)];
         let _serving = places.map(|(text, port)| {
-            let folder = self.world.cluster.folder().join(text);
+            let folder = self.world.cluster.temp_dir().join(text);
             std::fs::create_dir(&folder).expect("a folder");
             std::fs::write(folder.join("index.html"), text).expect("a page");
             let mut httpd: Command = self.world.hosts().command(OUTSIDE, Path::new("busybox"));
             httpd.args(["httpd", "-f", "-p", &port.to_string(), "-h"]);
-            Process::start(text, httpd.arg(&folder), self.world.cluster.folder())
+            Process::start(text, httpd.arg(&folder), self.world.cluster.temp_dir())
         });
         let mut made = false;
         for (text, port) in places {
@@ -390,7 +403,7 @@ impl Town {
             };
             let answer = self.api.send(&call);
             assert!(answer.status < 300, "{}", answer.text());
-            let said = Answer::Said(text.to_owned());
+            let said = CurlOutcome::Said(text.to_owned());
             for asker in self.everybody() {
                 self.until("the endpoint by hand answers", asker, &url, &said);
             }
@@ -399,8 +412,8 @@ impl Town {
             .api
             .send(&Call::delete(&format!("{ENDPOINTS}/by-hand")));
         assert_eq!(gone.status, 200, "{}", gone.text());
-        let pod = Asker::Pod(&self.pods[0]);
-        self.until("nobody is left", pod, &url, &Answer::Refused);
+        let pod = RequestSource::Pod(&self.pods[0]);
+        self.until("nobody is left", pod, &url, &CurlOutcome::Refused);
     }
 
     fn a_port_of_a_host_has_one_owner(&self) {
@@ -414,10 +427,10 @@ impl Town {
         };
         let node = self.world.hosts().address(0);
         let url = format!("http://{node}:{HOST_PORT}/");
-        let outside = Asker::Host(OUTSIDE);
+        let outside = RequestSource::Host(OUTSIDE);
         self.api.create(PODS, &pod("owner"));
         self.world.cluster.wait_for_pods("default", "app=owner", 1);
-        let said = Answer::Said("owner".to_owned());
+        let said = CurlOutcome::Said("owner".to_owned());
         self.until("by the host's port", outside, &url, &said);
 
         self.api.create(PODS, &pod("heir"));
@@ -445,7 +458,7 @@ impl Town {
         let gone = self.api.send(&Call::delete(&format!("{PODS}/owner")));
         assert_eq!(gone.status, 200, "{}", gone.text());
         self.world.cluster.wait_for_pods("default", "app=heir", 1);
-        let said = Answer::Said("heir".to_owned());
+        let said = CurlOutcome::Said("heir".to_owned());
         self.until("the port has a new owner", outside, &url, &said);
     }
 
@@ -461,11 +474,11 @@ impl Town {
         }
         self.world.create_pod("default", 1, pod);
         let url = |service: &str| format!("http://{}/", self.address(service));
-        let asker = Asker::Pod(&self.pods[0]);
-        let (said, refused) = (Answer::Said("here".to_owned()), Answer::Refused);
+        let asker = RequestSource::Pod(&self.pods[0]);
+        let (said, refused) = (CurlOutcome::Said("here".to_owned()), CurlOutcome::Refused);
         self.until("published anyway", asker, &url("shy-published"), &said);
         self.until("not ready", asker, &url("shy"), &refused);
-        let node = self.world.engine(1);
+        let node = self.world.docker(1);
         let inside = |script: &str| {
             let found = self.world.cluster.pods("default", "app=shy");
             let pod = Pod::of(&self.world.cluster, &found[0], node.clone());
@@ -487,8 +500,8 @@ impl Town {
         let created = service("slow", Some(&selector), json!({}));
         self.api.create(SERVICES, &created);
         let url = format!("http://{}/", self.address("slow"));
-        let said = Answer::Said("here".to_owned());
-        let asker = Asker::Pod(&self.pods[0]);
+        let said = CurlOutcome::Said("here".to_owned());
+        let asker = RequestSource::Pod(&self.pods[0]);
         self.until("it serves", asker, &url, &said);
         let gone = self.api.send(&Call::delete(&format!("{PODS}/slow")));
         assert_eq!(gone.status, 200, "{}", gone.text());
@@ -496,7 +509,7 @@ impl Town {
         wait::throughout("the last one serves", SLOW_WATCHED, || {
             self.world.curl(asker, &url).expect(&said)
         });
-        self.until("it has ended", asker, &url, &Answer::Refused);
+        self.until("it has ended", asker, &url, &CurlOutcome::Refused);
     }
 
     fn a_udp_client_is_led_to_the_endpoint_that_is_left(&self) {
@@ -510,7 +523,7 @@ impl Town {
         self.api.create(SERVICES, &created);
         let server = udp_address(&self.address("udp"), &json!(53));
         let client = UdpClient::new(&self.pods[0].namespace(), server);
-        assert!(client.ask().is_err(), "nobody serves yet");
+        assert!(client.request().is_err(), "nobody serves yet");
         for (name, node) in [("u1", 1), ("u2", 2)] {
             let mut pod = given::pod(name, FOREVER);
             pod["metadata"]["labels"]["set"] = json!("udp");
@@ -520,13 +533,13 @@ impl Town {
             let pod = self.world.pod("default", name);
             serve_udp(&pod.namespace(), UDP_PORT, name.to_owned());
         }
-        let first = wait::until("some endpoint answers", SOON, || client.ask());
+        let first = wait::until("some endpoint answers", SOON, || client.request());
         let port = &self.service("udp")["spec"]["ports"][0]["nodePort"];
         let from_outside = udp_address(&self.world.hosts().address(0), port);
         let namespace = self.world.hosts().namespace_file(OUTSIDE);
         let outside = wait::until("the same endpoint answers outside", SOON, || {
             let client = UdpClient::new(&namespace, from_outside);
-            let seen = client.ask()?;
+            let seen = client.request()?;
             if seen == first { Ok(client) } else { Err(seen) }
         });
         // They never pause for as long as the kernel remembers, so nothing is forgotten by itself.
@@ -534,14 +547,14 @@ impl Town {
         assert_eq!(gone.status, 200, "{}", gone.text());
         wait::until("the other endpoint answers both", SOON, || {
             [&client, &outside].into_iter().try_for_each(|client| {
-                let seen = client.ask()?;
+                let seen = client.request()?;
                 if seen == first { Err(seen) } else { Ok(()) }
             })
         });
         let other = if first == "u1" { "u2" } else { "u1" };
         let fresh = UdpClient::new(&self.pods[0].namespace(), server);
         wait::until("new clients find it as well", PODS_MAX, || {
-            let seen = fresh.ask()?;
+            let seen = fresh.request()?;
             if seen == other { Ok(()) } else { Err(seen) }
         });
     }

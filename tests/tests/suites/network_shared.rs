@@ -10,7 +10,7 @@ use skiff_tests::cluster::{Cluster, text};
 use skiff_tests::given::BUSYBOX;
 use skiff_tests::upstream::own_address;
 use skiff_tests::wait;
-use skiff_tests::world::{Answer, EVERYWHERE, PORT, Pod, curl, echo, plain};
+use skiff_tests::world::{CurlOutcome, EVERYWHERE, PORT, Pod, curl, echo, plain};
 
 const PODS: &str = "/api/v1/namespaces/default/pods";
 const SERVICES: &str = "/api/v1/namespaces/default/services";
@@ -27,7 +27,7 @@ const QUESTIONS: usize = 30;
 #[test]
 fn agents_that_share_an_engine_share_no_more_than_that() {
     let cluster = Cluster::with_agents(NODES);
-    cluster.engine.busybox_image(BUSYBOX);
+    cluster.docker.busybox_image(BUSYBOX);
     let api = cluster.api();
     for number in 1..=NODES {
         let mut pod = echo(&format!("p{number}"));
@@ -47,7 +47,7 @@ fn agents_that_share_an_engine_share_no_more_than_that() {
     let pods: Vec<Pod> = (1..=NODES)
         .map(|number| {
             let pods = cluster.wait_for_pods("default", &format!("app=p{number}"), 1);
-            Pod::of(&cluster, &pods[0], cluster.engine.clone())
+            Pod::of(&cluster, &pods[0], cluster.docker.clone())
         })
         .collect();
 
@@ -58,7 +58,7 @@ fn agents_that_share_an_engine_share_no_more_than_that() {
         wait::until("every endpoint answers everybody", SOON, || {
             let asker = askers().nth(number).unwrap_or_else(here);
             let url = format!("http://{all}/cgi-bin/name?[1-{QUESTIONS}]");
-            let said = curl(asker, &[&url]).said()?;
+            let said = curl(asker, &[&url]).output()?;
             let seen: BTreeSet<String> = said.lines().map(str::to_owned).collect();
             if seen == names { Ok(()) } else { Err(said) }
         });
@@ -66,12 +66,12 @@ fn agents_that_share_an_engine_share_no_more_than_that() {
     for pod in &pods {
         // Only to itself no pod may come as itself: it would answer past the service.
         let url = format!("http://{one}/cgi-bin/who");
-        let seen = curl(pod.command("curl"), &[&url]).said();
+        let seen = curl(pod.command("curl"), &[&url]).output();
         let seen = seen.map(|seen| plain(&seen) == pod.address);
         assert_eq!(seen, Ok(pod.name != "p1"), "{}", pod.name);
     }
     let url = format!("http://{}:{node_port}/cgi-bin/name", own_address());
-    let said = Answer::Said("p1".to_owned());
+    let said = CurlOutcome::Said("p1".to_owned());
     assert_eq!(curl(here(), &[&url]), said, "by a port of the machine");
 
     let nobody = json!({"metadata": {"name": "nobody"},
@@ -80,10 +80,11 @@ fn agents_that_share_an_engine_share_no_more_than_that() {
     let url = format!("http://{}:{PORT}/cgi-bin/name", pods[0].address);
     for pod in &pods[1..] {
         wait::until("nobody gets in from another node", SOON, || {
-            curl(pod.command("curl"), &["--connect-timeout", "1", &url]).expect(&Answer::Silence)
+            curl(pod.command("curl"), &["--connect-timeout", "1", &url])
+                .expect(&CurlOutcome::Silence)
         });
         let open = url.replace(&pods[0].address, &pods[1].address);
         let seen = curl(pod.command("curl"), &[&open]);
-        assert_eq!(seen, Answer::Said("p2".to_owned()), "others are open");
+        assert_eq!(seen, CurlOutcome::Said("p2".to_owned()), "others are open");
     }
 }

@@ -40,7 +40,7 @@ fn a_leader_that_is_cut_off_refuses_and_the_others_go_on() {
     let old = format!("{CONFIG_MAPS}?resourceVersion=0");
     assert_eq!(cluster.api_of(leader).send(&Call::get(&old)).status, 200);
 
-    let writers = Writers::start_over(&identities, 4, "cut");
+    let writers = Writers::start_with_failover(&identities, 4, "cut");
     wait::until("the others go on", ELECTION_MAX, || {
         if writers.count() > 100 {
             Ok(())
@@ -64,7 +64,7 @@ fn a_cut_in_one_direction_neither_stops_the_cluster_nor_makes_it_flap() {
     let leader = cluster.leader();
     let deaf = (leader + 1) % 3;
     let all: Vec<_> = (0..3).map(|number| cluster.identity_of(number)).collect();
-    let writers = Writers::start_over(&all, 4, "oneway");
+    let writers = Writers::start_with_failover(&all, 4, "oneway");
     hosts.cut(leader, deaf);
     // Long enough for many elections, if the deaf server could force any.
     wait::pause(Duration::from_secs(5));

@@ -10,7 +10,7 @@ const PODS: &str = "/api/v1/namespaces/default/pods";
 #[test]
 fn containers_get_what_their_pods_ask_for() {
     let cluster = Cluster::with_agents(1);
-    cluster.engine.busybox_image(BUSYBOX);
+    cluster.docker.busybox_image(BUSYBOX);
     let is_hosts = |kind: &str| {
         let own = std::fs::read_link(format!("/proc/self/ns/{kind}")).expect("a namespace");
         format!(
@@ -99,7 +99,7 @@ fn containers_have_their_images_user_but_not_its_health_check() {
     // An agent whose data directory is named relative to where it starts.
     let (node, folder) = (
         format!("{}-1", cluster.prefix),
-        format!("{}/", cluster.folder().display()),
+        format!("{}/", cluster.temp_dir().display()),
     );
     let args = cluster
         .agent_args(&node)
@@ -107,11 +107,11 @@ fn containers_have_their_images_user_but_not_its_health_check() {
         .map(|arg| arg.replace(&folder, ""));
     let mut agent = std::process::Command::new(skiff_tests::skiff::binary());
     cluster.start_agent(&node, agent.args(args).current_dir(&folder));
-    let engine = &cluster.engine;
+    let engine = &cluster.docker;
     engine.busybox_image(BUSYBOX);
-    if engine.docker(&["image", "inspect", IMAGE]).code != 0 {
-        let plain = engine.docker(&["create", BUSYBOX]).ok();
-        let made = engine.docker(&[
+    if engine.invoke(&["image", "inspect", IMAGE]).code != 0 {
+        let plain = engine.invoke(&["create", BUSYBOX]).ok();
+        let made = engine.invoke(&[
             "commit",
             "--change",
             "HEALTHCHECK CMD exit 1",
@@ -120,7 +120,7 @@ fn containers_have_their_images_user_but_not_its_health_check() {
             plain.trim(),
             IMAGE,
         ]);
-        engine.docker(&["rm", plain.trim()]).ok();
+        engine.invoke(&["rm", plain.trim()]).ok();
         made.ok();
     }
     let mut pod = given::pod("checked", FOREVER);

@@ -3,7 +3,7 @@
 
 use serde_json::Value;
 use skiff_tests::cluster::{Cluster, UP_MAX, text};
-use skiff_tests::docker::Engine;
+use skiff_tests::docker::DockerCli;
 use skiff_tests::given::{self, FOREVER};
 use skiff_tests::wait;
 use skiff_tests::writers::{self, CONFIG_MAPS, Writers};
@@ -22,7 +22,7 @@ const MARGIN: u64 = 1_000_000;
 
 #[test]
 fn one_server_that_is_left_goes_on_with_everything_and_others_join_it() {
-    Engine::default().busybox_image(given::BUSYBOX);
+    DockerCli::default().busybox_image(given::BUSYBOX);
     let mut cluster = Cluster::servers(3);
     let node = format!("{}-1", cluster.prefix);
     cluster.add_agent(&node);
@@ -70,7 +70,7 @@ fn write(cluster: &Cluster) -> Writers {
     let servers: Vec<_> = (0..cluster.count())
         .map(|number| cluster.identity_of(number))
         .collect();
-    let writers = Writers::start_over(&servers, WRITERS, "before");
+    let writers = Writers::start_with_failover(&servers, WRITERS, "before");
     wait::until("writes are acknowledged", UP_MAX, || {
         let count = writers.count();
         (count > WRITES)

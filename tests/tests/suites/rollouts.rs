@@ -12,7 +12,7 @@ use skiff_tests::given;
 use skiff_tests::hosts::Hosts;
 use skiff_tests::steady::{Steady, Stream};
 use skiff_tests::wait;
-use skiff_tests::world::{Asker, PORT, World};
+use skiff_tests::world::{PORT, RequestSource, World};
 
 const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/default/deployments";
 const INGRESSES: &str = "/apis/networking.k8s.io/v1/namespaces/default/ingresses";
@@ -77,7 +77,10 @@ fn pods_that_end_at_once_lose_no_request() {
     for address in [&address, &gateway] {
         let url = format!("http://{address}/");
         wait::until("the service is reached", WHOLE_MAX, || {
-            world.curl(Asker::Pod(&client), &url).said().map(drop)
+            world
+                .curl(RequestSource::Pod(&client), &url)
+                .output()
+                .map(drop)
         });
     }
 

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use rustix::process::Signal;
 use skiff_tests::api::{Call, Identity};
 use skiff_tests::cluster::{Cluster, UP_MAX, items, members, text};
-use skiff_tests::docker::Engine;
+use skiff_tests::docker::DockerCli;
 use skiff_tests::given;
 use skiff_tests::slowdisk::SlowDisk;
 use skiff_tests::wait;
@@ -40,7 +40,7 @@ fn go_on(writers: &Writers, what: &str) -> Duration {
 #[test]
 fn leaders_are_killed_under_load_and_nothing_acknowledged_is_lost() {
     let mut cluster = Cluster::servers(3);
-    let writers = Writers::start_over(&everybody(&cluster), WRITERS, "kill");
+    let writers = Writers::start_with_failover(&everybody(&cluster), WRITERS, "kill");
     for round in 0..6_u64 {
         go_on(&writers, "before the kill");
         wait::pause(Duration::from_millis(50 + round * 173 % 400));
@@ -94,7 +94,7 @@ fn a_server_that_missed_many_large_writes_catches_up_and_its_log_stays_small() {
 #[test]
 fn all_servers_die_at_once_and_come_back_with_everything() {
     let mut cluster = Cluster::servers(3);
-    let writers = Writers::start_over(&everybody(&cluster), WRITERS, "all");
+    let writers = Writers::start_with_failover(&everybody(&cluster), WRITERS, "all");
     go_on(&writers, "at first");
     wait::pause(Duration::from_millis(700));
     for number in 0..3 {
@@ -113,7 +113,7 @@ fn all_servers_die_at_once_and_come_back_with_everything() {
 #[test]
 fn five_servers_go_on_without_two_and_nothing_acknowledged_is_lost() {
     let mut cluster = Cluster::servers(5);
-    let writers = Writers::start_over(&everybody(&cluster), WRITERS, "five");
+    let writers = Writers::start_with_failover(&everybody(&cluster), WRITERS, "five");
     go_on(&writers, "with all of them");
     let leader = cluster.leader();
     let dead = [leader, (leader + 1) % 5];
@@ -140,7 +140,7 @@ fn five_servers_go_on_without_two_and_nothing_acknowledged_is_lost() {
 #[test]
 fn a_leader_that_is_stopped_for_a_while_gives_way_and_follows_when_it_goes_on() {
     let mut cluster = Cluster::servers(3);
-    let writers = Writers::start_over(&everybody(&cluster), WRITERS, "stop");
+    let writers = Writers::start_with_failover(&everybody(&cluster), WRITERS, "stop");
     go_on(&writers, "at first");
     let leader = cluster.leader();
     cluster.process(leader).signal(Signal::STOP);
@@ -155,7 +155,7 @@ fn a_leader_that_is_stopped_for_a_while_gives_way_and_follows_when_it_goes_on() 
 #[test]
 fn an_orderly_stop_hands_the_leadership_over() {
     let mut cluster = Cluster::servers(3);
-    let writers = Writers::start_over(&everybody(&cluster), WRITERS, "hand");
+    let writers = Writers::start_with_failover(&everybody(&cluster), WRITERS, "hand");
     go_on(&writers, "at first");
     let leader = cluster.leader();
     assert!(cluster.process(leader).terminate(UP_MAX).success());
@@ -199,7 +199,7 @@ fn every_server_takes_writes_and_answers_reads_that_see_them() {
 #[test]
 fn a_server_that_lost_its_disk_is_replaced() {
     let mut cluster = Cluster::servers(3);
-    let writers = Writers::start_over(&everybody(&cluster), WRITERS, "disk");
+    let writers = Writers::start_with_failover(&everybody(&cluster), WRITERS, "disk");
     go_on(&writers, "at first");
     let victim = (cluster.leader() + 1) % 3;
     // The first one is in everybody's --join.
@@ -226,7 +226,7 @@ fn a_server_that_lost_its_disk_is_replaced() {
 #[test]
 fn a_server_with_a_damaged_log_refuses_to_start_and_names_the_way_out() {
     let mut cluster = Cluster::servers(3);
-    let writers = Writers::start_over(&everybody(&cluster), WRITERS, "damage");
+    let writers = Writers::start_with_failover(&everybody(&cluster), WRITERS, "damage");
     go_on(&writers, "at first");
     wait::pause(Duration::from_secs(1));
     let victim = if cluster.leader() == 1 { 2 } else { 1 };
@@ -301,7 +301,7 @@ fn removals_that_would_lose_the_quorum_are_refused_in_words() {
 
 #[test]
 fn workloads_do_not_notice_that_the_leader_dies_and_the_cluster_goes_on_working() {
-    Engine::default().busybox_image(given::BUSYBOX);
+    DockerCli::default().busybox_image(given::BUSYBOX);
     let mut cluster = Cluster::servers(3);
     for number in 1..=2 {
         // Agents know the first server only; they learn of the others.

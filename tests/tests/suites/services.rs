@@ -126,7 +126,7 @@ fn endpoints(api: &Api) -> BTreeSet<String> {
 #[test]
 fn endpoints_follow_the_pods() {
     let cluster = Cluster::dev(1);
-    cluster.engine.busybox_image(BUSYBOX);
+    cluster.docker.busybox_image(BUSYBOX);
     let api = cluster.api();
     api.create(SERVICES, &service("web", "ClusterIP"));
     let web = given::deployment("web", 3, FOREVER);
@@ -185,7 +185,7 @@ const HASTY: usize = 6;
 #[test]
 fn new_pods_are_kept_to_their_policies_before_they_start() {
     let cluster = Cluster::dev(1);
-    cluster.engine.busybox_image(BUSYBOX);
+    cluster.docker.busybox_image(BUSYBOX);
     let api = cluster.api();
     let pods = "/api/v1/namespaces/default/pods";
     api.create(pods, &given::pod("web", "exec busybox httpd -f -p 8080"));

@@ -136,9 +136,9 @@ impl Town {
 fn running(world: &World) -> BTreeMap<String, String> {
     let mut all = BTreeMap::new();
     for node in 0..NODES {
-        let engine = world.engine(node);
+        let engine = world.docker(node);
         for id in engine.containers(&[], false) {
-            let since = engine.docker(&["inspect", "--format", "{{.State.StartedAt}}", &id]);
+            let since = engine.invoke(&["inspect", "--format", "{{.State.StartedAt}}", &id]);
             // One that is on its way out may be gone by now.
             if since.code == 0 {
                 all.insert(id, since.out);

@@ -3,7 +3,7 @@
 
 use std::process::Command;
 
-use skiff_tests::skiff::{Said, binary, root, run};
+use skiff_tests::skiff::{CommandOutput, binary, root, run};
 
 // The sentences of `sim/src/invariants/`, by words that only they have.
 const ACKNOWLEDGED: &str = "no acknowledged write is lost";
@@ -15,7 +15,7 @@ const LINEARIZABLE: &str = "is linearizable";
 const WATCHES: &str = "a watch shows every change once";
 
 /// `skiff sim` with a small cluster, for a short time.
-fn simulate(line: &str) -> Said {
+fn simulate(line: &str) -> CommandOutput {
     // At a low priority it uses the time that the other suites spend waiting.
     let mut command = Command::new("nice");
     command.arg(binary());

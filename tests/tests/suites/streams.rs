@@ -64,7 +64,7 @@ fn sessions_work_with_every_client_and_survive_faults() {
 impl Scene {
     fn new() -> Self {
         let mut cluster = Cluster::servers(3);
-        cluster.engine.busybox_image(BUSYBOX);
+        cluster.docker.busybox_image(BUSYBOX);
         let node = format!("{}-1", cluster.prefix);
         cluster.add_agent(&node);
         cluster.skiff("apply -f tests/clients/host.yaml").ok();
@@ -106,7 +106,7 @@ impl Scene {
         let mut child = Command::new(program(client))
             .args(["exec", "-i", &self.pod, "-c", "main", "--", "cat"])
             .env("KUBECONFIG", self.cluster.kubeconfig_of(self.follower))
-            .env("HOME", self.cluster.folder())
+            .env("HOME", self.cluster.temp_dir())
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()

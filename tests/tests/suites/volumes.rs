@@ -8,7 +8,7 @@ use skiff_tests::api::Call;
 use skiff_tests::bucket::{self, Fault, Minio, Proxy};
 use skiff_tests::cluster::{Cluster, PODS_MAX, UP_MAX, text};
 use skiff_tests::given::{self, FOREVER};
-use skiff_tests::{docker::Engine, hosts::Hosts, wait, world::World};
+use skiff_tests::{docker::DockerCli, hosts::Hosts, wait, world::World};
 
 const PODS: &str = "/api/v1/namespaces/default/pods";
 const CLAIMS: &str = "/api/v1/namespaces/default/persistentvolumeclaims";
@@ -28,7 +28,7 @@ fn data_stays() {
     world.cluster.server.terminate(UP_MAX);
     world.cluster.restart_server();
     world.start_agent(1, &[]);
-    let (engine, cluster) = (world.engine(1), &mut world.cluster);
+    let (engine, cluster) = (world.docker(1), &mut world.cluster);
     cluster.wait_for_nodes(3);
     run(cluster, &pod(HOME, "data", INTACT));
     grown(cluster);
@@ -69,10 +69,10 @@ fn grown(cluster: &Cluster) {
 }
 
 /// A path of the node, read-only; and an ephemeral claim on a volume of Docker.
-fn other_sources(cluster: &Cluster, engine: &Engine) {
+fn other_sources(cluster: &Cluster, engine: &DockerCli) {
     let _file = cluster.file("given", "");
     let given = json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": "given"},
-        "spec": {"accessModes": ["ReadWriteOnce"], "capacity": {"storage": "1Gi"}, "hostPath": {"path": cluster.folder()}}});
+        "spec": {"accessModes": ["ReadWriteOnce"], "capacity": {"storage": "1Gi"}, "hostPath": {"path": cluster.temp_dir()}}});
     cluster.api().create(VOLUMES, &given);
     cluster.api().create(CLAIMS, &claim("given", Some("")));
     let mut reader = pod(HOME, "given", "[ -f /v/given ] && ! busybox touch /v/given");
@@ -92,7 +92,7 @@ fn other_sources(cluster: &Cluster, engine: &Engine) {
     cluster.api().create(PODS, &user);
     shows(cluster, "get pod p -o yaml", "phase: Succeeded");
     let name = text(&volume_of(cluster, "p-v")["spec"]["csi"]["volumeHandle"]);
-    let exists = || engine.docker(&["volume", "inspect", &name]).code == 0;
+    let exists = || engine.invoke(&["volume", "inspect", &name]).code == 0;
     assert!(exists());
     cluster.skiff("delete pod p").ok();
     gone("the Docker volume", exists);
@@ -174,7 +174,7 @@ fn node_lost(cluster: &mut Cluster) {
         let last =
             text(&volume_of(cluster, "data")["metadata"]["annotations"]["skiff.io/last-backup"]);
         let copy = cluster
-            .folder()
+            .temp_dir()
             .join(SPARE)
             .join(last.replace("pv/", "volumes/"));
         copy.join("late").exists().then_some(()).ok_or(last)
@@ -254,7 +254,7 @@ fn volume_of(cluster: &Cluster, claim: &str) -> Value {
 
 fn directory(cluster: &Cluster, node: &str, claim: &str) -> PathBuf {
     let dir = cluster
-        .folder()
+        .temp_dir()
         .join(node)
         .join(text(&volume_of(cluster, claim)["spec"]["local"]["path"]));
     assert!(dir.is_dir(), "{}", dir.display());

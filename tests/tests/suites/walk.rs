@@ -86,7 +86,7 @@ fn a_killed_container_is_restarted_in_its_pod() {
     let [container] = &cluster.containers_of(&before)[..] else {
         panic!("one container runs")
     };
-    cluster.engine.kill(std::slice::from_ref(container));
+    cluster.docker.kill(std::slice::from_ref(container));
 
     let after = wait::until("the container was restarted", PODS_MAX, || {
         let pod = cluster.pods("default", "app=web").remove(0);
@@ -219,7 +219,7 @@ fn watch_two(cluster: &Cluster) {
     let mut command = Command::new(binary());
     command.arg("--kubeconfig").arg(cluster.kubeconfig());
     command.args(["get", "pods", "-w"]);
-    let watch = Process::start("watch", &mut command, cluster.folder());
+    let watch = Process::start("watch", &mut command, cluster.temp_dir());
     let seen = |fact: &str, is_seen: &dyn Fn(&str) -> bool| {
         wait::until(fact, PODS_MAX, || {
             let log = watch.log();
@@ -272,7 +272,7 @@ fn squeezed(text: &str) -> String {
 #[test]
 fn a_lost_nodes_pods_run_elsewhere_and_none_runs_twice() {
     let mut cluster = Cluster::with_agents(3);
-    cluster.engine.busybox_image(BUSYBOX);
+    cluster.docker.busybox_image(BUSYBOX);
     cluster
         .api()
         .create(DEPLOYMENTS, &given::deployment("web", 3, FOREVER));
@@ -282,7 +282,7 @@ fn a_lost_nodes_pods_run_elsewhere_and_none_runs_twice() {
     cluster.agent(&lost).kill();
     let containers = cluster.containers_on(&lost, false);
     assert!(!containers.is_empty(), "the lost node ran a pod");
-    cluster.engine.kill(&containers);
+    cluster.docker.kill(&containers);
     let began = Instant::now();
     wait::until(
         "three pods run on the nodes that are left",
@@ -307,7 +307,7 @@ fn a_lost_nodes_pods_run_elsewhere_and_none_runs_twice() {
     cluster.wait_for_pods("default", "app=web", 3);
     wait::until("the lost node's old containers are gone", PODS_MAX, || {
         let labels = [&*cluster.instance(), "io.skiff.container=main"];
-        let alive = cluster.engine.containers(&labels, false).len();
+        let alive = cluster.docker.containers(&labels, false).len();
         if alive == 3 {
             Ok(())
         } else {
@@ -330,7 +330,7 @@ fn a_pod_gets_its_settings_its_files_and_its_bounds() {
     let script = "echo sky=$SKY token=$TOKEN me=$ME ; cat /etc/colours/SKY ; echo ; \
                   echo kept > /work/file ; cat /work/file /host/hello ; exec sleep 86400";
     let mut pod = given::pod("settings", script);
-    let host = cluster.folder().join("host");
+    let host = cluster.temp_dir().join("host");
     fs::create_dir(&host).expect("make the host's folder");
     fs::write(host.join("hello"), "from the host\n").expect("write a file of the host");
     pod["spec"]["volumes"] = json!([
@@ -373,7 +373,7 @@ fn a_pod_gets_its_settings_its_files_and_its_bounds() {
     };
     let bounds = "{{.HostConfig.Memory}} {{.HostConfig.CpuShares}} {{.HostConfig.CpuQuota}}";
     assert_eq!(
-        cluster.engine.inspect(container, bounds),
+        cluster.docker.inspect(container, bounds),
         "33554432 102 50000"
     );
 }
@@ -557,7 +557,7 @@ fn every_example_is_accepted() {
 
 fn dev(nodes: usize) -> Cluster {
     let cluster = Cluster::dev(nodes);
-    cluster.engine.busybox_image(BUSYBOX);
+    cluster.docker.busybox_image(BUSYBOX);
     cluster
 }
 

@@ -12,8 +12,8 @@ use crate::table::Table;
 use crate::tools;
 
 /// Timeout for each step of the demo. On two cores, most take a few seconds.
-const PATIENCE: Duration = Duration::from_secs(120);
-const PAUSE: Duration = Duration::from_millis(100);
+const STEP_TIMEOUT: Duration = Duration::from_secs(120);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// API port of the first server. Further servers use the following ports.
 const PORT: u16 = 16443;
 
@@ -26,24 +26,24 @@ const OF_SHOP: &str = "label=io.skiff.namespace=shop";
 /// A running demo cluster.
 pub(super) struct Cluster {
     skiff: PathBuf,
-    folder: PathBuf,
+    demo_dir: PathBuf,
     servers: usize,
     /// Index of the server whose kubeconfig the demo's commands use.
-    asked: usize,
+    active_server: usize,
     processes: BTreeMap<String, Child>,
 }
 
 impl Cluster {
     /// Starts the servers and waits until all are voters. The first creates the cluster and the others join it.
     pub(super) fn start(servers: usize) -> Done<Self> {
-        let folder = folder();
+        let folder = demo_dir();
         fs::create_dir_all(&folder).map_err(|source| file(&folder, source))?;
         let skiff = tools::skiff_binary();
         let mut cluster = Self {
             skiff,
-            folder,
+            demo_dir: folder,
             servers,
-            asked: 0,
+            active_server: 0,
             processes: BTreeMap::new(),
         };
         for number in 0..servers {
@@ -65,7 +65,7 @@ impl Cluster {
     /// Starts or restarts a server. One that has already joined ignores `--join` and the token.
     pub(super) fn start_server(&mut self, number: usize) -> Done {
         let name = server_name(number);
-        let data = self.folder.join(&name).display().to_string();
+        let data = self.demo_dir.join(&name).display().to_string();
         let listen = address(number);
         let gateway = format!("--gateway=127.0.0.1:{}", gateway_port(number));
         let mut args = vec!["server", "--data-dir", &data, "--listen", &listen];
@@ -88,13 +88,13 @@ impl Cluster {
         let name = server_name(number);
         say(&format!("$ kill -9 <{name}>"));
         if let Some(server) = self.processes.remove(&name) {
-            end(server);
+            kill_process(server);
         }
     }
 
     /// The directory with the data and logs of all processes.
-    pub(super) fn folder(&self) -> &Path {
-        &self.folder
+    pub(super) fn demo_dir(&self) -> &Path {
+        &self.demo_dir
     }
 
     /// The number of servers.
@@ -103,13 +103,13 @@ impl Cluster {
     }
 
     /// Index of the server whose kubeconfig the demo's commands use.
-    pub(super) const fn asked(&self) -> usize {
-        self.asked
+    pub(super) const fn active_server(&self) -> usize {
+        self.active_server
     }
 
     /// The gateway port of the server in use, which survives the demo's failures.
     pub(super) fn gateway(&self) -> u16 {
-        gateway_port(self.asked)
+        gateway_port(self.active_server)
     }
 
     /// Waits until a request for `path` through the gateway succeeds.
@@ -117,28 +117,28 @@ impl Cluster {
         let began = Instant::now();
         while let Err(failure) = request::get(port, path) {
             self.all_alive()?;
-            if began.elapsed() > PATIENCE {
+            if began.elapsed() > STEP_TIMEOUT {
                 return Err(failure);
             }
-            shell::pause(PAUSE);
+            shell::pause(POLL_INTERVAL);
         }
         Ok(())
     }
 
     /// Makes later commands use this server's kubeconfig.
-    pub(super) const fn ask(&mut self, number: usize) {
-        self.asked = number;
+    pub(super) const fn use_server(&mut self, number: usize) {
+        self.active_server = number;
     }
 
     /// Path of a server's admin kubeconfig, which points to that server.
     pub(super) fn kubeconfig(&self, number: usize) -> PathBuf {
-        self.folder
+        self.demo_dir
             .join(server_name(number))
             .join("admin.kubeconfig")
     }
 
     fn token(&self, name: &str) -> Done<String> {
-        let path = self.folder.join(server_name(0)).join(name);
+        let path = self.demo_dir.join(server_name(0)).join(name);
         fs::read_to_string(&path).map_err(|source| file(&path, source))
     }
 
@@ -147,7 +147,7 @@ impl Cluster {
         let token = self.token("agent.token")?;
         let servers = (0..self.servers).map(|number| format!("https://{}", address(number)));
         let server = servers.collect::<Vec<_>>().join(",");
-        let data = self.folder.join(node).display().to_string();
+        let data = self.demo_dir.join(node).display().to_string();
         let join = ["--server", &server, "--token", token.trim()];
         let own = ["--data-dir", &data, "--name", node];
         self.spawn(
@@ -171,7 +171,7 @@ impl Cluster {
         let mut kubectl = command("kubectl", []);
         run(kubectl
             .args(args)
-            .env("KUBECONFIG", self.kubeconfig(self.asked)))
+            .env("KUBECONFIG", self.kubeconfig(self.active_server)))
     }
 
     /// The sorted IDs of the shop's running containers, including sandboxes.
@@ -195,14 +195,14 @@ impl Cluster {
                 return Ok(());
             }
             self.all_alive()?;
-            if began.elapsed() > PATIENCE {
+            if began.elapsed() > STEP_TIMEOUT {
                 let seen = seen.unwrap_or_else(|failure| failure.to_string());
-                let after = PATIENCE.as_secs();
+                let after = STEP_TIMEOUT.as_secs();
                 return Err(Failure::Broken(format!(
                     "timed out after {after} s waiting until {fact}:\n{seen}"
                 )));
             }
-            shell::pause(PAUSE);
+            shell::pause(POLL_INTERVAL);
         }
     }
 
@@ -222,7 +222,7 @@ impl Cluster {
             "$ kill -9 <agent {node}>; docker kill <its containers>"
         ));
         if let Some(agent) = self.processes.remove(node) {
-            end(agent);
+            kill_process(agent);
         }
         let label = label(node);
         let containers = ids(&["ps", "--quiet", "--filter", &label])?;
@@ -231,7 +231,7 @@ impl Cluster {
 
     /// Leaves the cluster running and prints how to use it.
     pub(super) fn keep(self) {
-        let kubeconfig = self.kubeconfig(self.asked);
+        let kubeconfig = self.kubeconfig(self.active_server);
         say(&format!(
             "\nThe cluster keeps running. Use it:\n  export KUBECONFIG={}\n  {} get pods -A -o wide\n  \
                  kubectl get pods -A -o wide\nStop it: cargo xtask demo --stop",
@@ -243,20 +243,20 @@ impl Cluster {
     /// Kills all processes and removes all containers, networks and files.
     pub(super) fn stop(mut self) -> Done {
         for (_, child) in std::mem::take(&mut self.processes) {
-            end(child);
+            kill_process(child);
         }
-        clean(&self.folder)
+        clean(&self.demo_dir)
     }
 
     fn skiff(&self, args: &[&str]) -> Command {
         let mut command = Command::new(&self.skiff);
         command.args(args).current_dir(shell::root());
-        command.env("KUBECONFIG", self.kubeconfig(self.asked));
+        command.env("KUBECONFIG", self.kubeconfig(self.active_server));
         command
     }
 
     fn spawn(&mut self, name: &str, args: &[&str]) -> Done {
-        let path = self.folder.join(format!("{name}.log"));
+        let path = self.demo_dir.join(format!("{name}.log"));
         let log = File::options().create(true).append(true).open(&path);
         let log = log.map_err(|source| file(&path, source))?;
         let errors = log.try_clone().map_err(|source| file(&path, source))?;
@@ -271,7 +271,7 @@ impl Cluster {
             command: shown,
             source,
         })?;
-        let pid = self.folder.join(format!("{name}.pid"));
+        let pid = self.demo_dir.join(format!("{name}.pid"));
         fs::write(&pid, child.id().to_string()).map_err(|source| file(&pid, source))?;
         self.processes.insert(name.to_owned(), child);
         Ok(())
@@ -281,7 +281,7 @@ impl Cluster {
     fn all_alive(&mut self) -> Done {
         for (name, child) in &mut self.processes {
             if let Ok(Some(status)) = child.try_wait() {
-                let log = self.folder.join(format!("{name}.log"));
+                let log = self.demo_dir.join(format!("{name}.log"));
                 let said = fs::read_to_string(log).unwrap_or_default();
                 let command = format!("skiff ({name})");
                 return Err(Failure::Exit {
@@ -299,8 +299,8 @@ impl Cluster {
 ///
 /// # Errors
 /// If Docker fails to remove something.
-pub(super) fn stop_what_was_left() -> Done {
-    let folder = folder();
+pub(super) fn stop_previous() -> Done {
+    let folder = demo_dir();
     let entries = fs::read_dir(&folder)
         .into_iter()
         .flatten()
@@ -332,7 +332,7 @@ fn clean(folder: &Path) -> Done {
             &["network", "rm"],
         )?;
     }
-    network::forget(&NODES)?;
+    network::remove_rules(&NODES)?;
     if folder.exists() {
         fs::remove_dir_all(folder).map_err(|source| file(folder, source))?;
     }
@@ -349,10 +349,10 @@ fn remove_all(list: &[&str], remove: &[&str]) -> Done {
             return Ok(());
         }
         let removed = read(Command::new("docker").args(remove).args(found));
-        if removed.is_err() && began.elapsed() > PATIENCE {
+        if removed.is_err() && began.elapsed() > STEP_TIMEOUT {
             return removed.map(drop);
         }
-        shell::pause(PAUSE);
+        shell::pause(POLL_INTERVAL);
     }
 }
 
@@ -383,11 +383,11 @@ fn label(node: &str) -> String {
 }
 
 /// The directory for the demo's data, logs and PID files.
-fn folder() -> PathBuf {
+fn demo_dir() -> PathBuf {
     shell::target_dir().join("demo")
 }
 
-fn end(mut child: Child) {
+fn kill_process(mut child: Child) {
     // These fail only if the process has already exited, which is fine.
     child.kill().unwrap_or_default();
     drop(child.wait());

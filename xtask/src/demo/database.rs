@@ -23,9 +23,9 @@ pub(super) fn prepare() -> Done {
 pub(super) fn start(cluster: &mut Cluster) -> Done {
     title("A database on shared storage, and a nightly dump job (every minute in this demo)");
     // All three nodes run on one machine, so a local directory can replace an NFS server.
-    let shared = cluster.folder().join("shared").display().to_string();
+    let shared = cluster.demo_dir().join("shared").display().to_string();
     let (path, manifest) = (
-        cluster.folder().join("database.yaml"),
+        cluster.demo_dir().join("database.yaml"),
         include_str!("database.yaml"),
     );
     fs::write(&path, manifest.replace("SHARED", &shared)).map_err(|source| Failure::File {

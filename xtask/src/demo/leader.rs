@@ -23,31 +23,31 @@ pub(super) fn killed(cluster: &mut Cluster) -> Done {
     let name = server_name(leader);
     say(&format!(
         "{name} is the leader; kubectl patches a ConfigMap about every 100 ms, initially through {}",
-        server_name(cluster.asked())
+        server_name(cluster.active_server())
     ));
     let kubeconfigs = rotated(cluster);
-    let writes = Writes::start(cluster.folder(), kubeconfigs)?;
+    let writes = Writes::start(cluster.demo_dir(), kubeconfigs)?;
     shell::pause(UNDISTURBED);
     cluster.kill_server(leader);
-    if cluster.asked() == leader {
+    if cluster.active_server() == leader {
         let survivor = (leader + 1) % cluster.servers();
-        cluster.ask(survivor);
+        cluster.use_server(survivor);
         say(&format!(
             "the current kubeconfig points to {name}, which is down; switching to that of {}",
             server_name(survivor)
         ));
     }
-    let outcome = go_on(cluster, leader);
+    let outcome = wait_for_failover(cluster, leader);
     // Stop the writes even after a failure, and before the servers stop.
-    let told = writes.stop(&cluster.kubeconfig(cluster.asked()));
+    let stats = writes.stop(&cluster.kubeconfig(cluster.active_server()));
     outcome?;
-    let told = told?;
+    let stats = stats?;
     say(&format!(
         "writes that succeeded: {}; attempts that failed: {}; acknowledged and lost: none; longest \
          time between two successes: {} ms",
-        told.succeeded,
-        told.failed,
-        told.longest_gap.as_millis()
+        stats.succeeded,
+        stats.failed,
+        stats.longest_gap.as_millis()
     ));
     come_back(cluster, leader)?;
     if cluster.containers_of_shop()? != before {
@@ -59,7 +59,7 @@ pub(super) fn killed(cluster: &mut Cluster) -> Done {
     Ok(())
 }
 
-fn go_on(cluster: &mut Cluster, killed: usize) -> Done {
+fn wait_for_failover(cluster: &mut Cluster, killed: usize) -> Done {
     let name = server_name(killed);
     let began = Instant::now();
     cluster.until("another server is the leader", &STATUS, |status| {
@@ -111,6 +111,6 @@ fn find(status: &Table<'_>, column: &str, cell: &str) -> Option<String> {
 /// The kubeconfigs of all servers, starting with the one in use.
 fn rotated(cluster: &Cluster) -> Vec<std::path::PathBuf> {
     (0..cluster.servers())
-        .map(|step| cluster.kubeconfig((cluster.asked() + step) % cluster.servers()))
+        .map(|step| cluster.kubeconfig((cluster.active_server() + step) % cluster.servers()))
         .collect()
 }

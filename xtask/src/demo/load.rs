@@ -17,18 +17,18 @@ const PATHS: [(&str, &str); 3] = [
     ("/cart/ann", "cart, one pod with its state in memory"),
 ];
 /// Interval between requests to one path.
-const PACE: Duration = Duration::from_millis(20);
+const REQUEST_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A running load generator.
 pub(super) struct Load {
     threads: Vec<JoinHandle<()>>,
     stop: Arc<AtomicBool>,
-    accounts: Arc<Mutex<BTreeMap<&'static str, Account>>>,
+    accounts: Arc<Mutex<BTreeMap<&'static str, PathStats>>>,
 }
 
 /// Statistics of the requests to one path.
 #[derive(Clone, Debug, Default)]
-struct Account {
+struct PathStats {
     sent: u64,
     failed: u64,
     slowest: Duration,
@@ -53,14 +53,14 @@ impl Load {
     }
 
     /// Prints the statistics since the last call and resets them.
-    pub(super) fn tell(&self, during: &str) {
+    pub(super) fn print_stats(&self, during: &str) {
         let mut accounts = self.accounts.lock().unwrap_or_else(PoisonError::into_inner);
         let taken = std::mem::take(&mut *accounts);
         drop(accounts);
         say(&format!("requests while {during}:"));
         for (path, what) in PATHS {
             let account = taken.get(path).cloned().unwrap_or_default();
-            say(&format!("  {path:<10} {}  ({what})", account.told()));
+            say(&format!("  {path:<10} {}  ({what})", account.summary()));
         }
     }
 
@@ -78,8 +78,8 @@ impl Load {
     }
 }
 
-impl Account {
-    fn enter(&mut self, took: Duration, outcome: Result<(), String>) {
+impl PathStats {
+    fn record(&mut self, took: Duration, outcome: Result<(), String>) {
         self.sent += 1;
         self.slowest = self.slowest.max(took);
         if let Err(why) = outcome {
@@ -88,7 +88,7 @@ impl Account {
         }
     }
 
-    fn told(&self) -> String {
+    fn summary(&self) -> String {
         let Self {
             sent, failed, why, ..
         } = self;
@@ -112,7 +112,7 @@ fn visit(
     port: u16,
     path: &'static str,
     stop: &AtomicBool,
-    accounts: &Mutex<BTreeMap<&'static str, Account>>,
+    accounts: &Mutex<BTreeMap<&'static str, PathStats>>,
 ) {
     while !stop.load(Ordering::Relaxed) {
         let began = Instant::now();
@@ -120,9 +120,9 @@ fn visit(
         let took = began.elapsed();
         let mut accounts = accounts.lock().unwrap_or_else(PoisonError::into_inner);
         let account = accounts.entry(path).or_default();
-        account.enter(took, outcome.map(drop));
+        account.record(took, outcome.map(drop));
         drop(accounts);
-        shell::pause(PACE.saturating_sub(took));
+        shell::pause(REQUEST_INTERVAL.saturating_sub(took));
     }
 }
 
@@ -132,14 +132,14 @@ mod tests {
 
     #[test]
     fn no_failure_is_rounded_away() {
-        let mut account = Account::default();
+        let mut account = PathStats::default();
         for _ in 0..99_999 {
-            account.enter(Duration::from_millis(3), Ok(()));
+            account.record(Duration::from_millis(3), Ok(()));
         }
         let all_well = "99999 requests, 0 failed (0.00 %), the slowest took 3 ms";
-        assert_eq!(account.told(), all_well);
-        account.enter(Duration::from_millis(7), Err("503".to_owned()));
+        assert_eq!(account.summary(), all_well);
+        account.record(Duration::from_millis(7), Err("503".to_owned()));
         let one = "100000 requests, 1 failed (0.01 %), the slowest took 7 ms; last error: 503";
-        assert_eq!(account.told(), one);
+        assert_eq!(account.summary(), one);
     }
 }

@@ -11,7 +11,7 @@ pub(super) const PODS: &str = "10.97.0.0/16";
 ///
 /// # Errors
 /// If one of them cannot be removed.
-pub(super) fn forget(nodes: &[&str]) -> Done {
+pub(super) fn remove_rules(nodes: &[&str]) -> Done {
     // If `nft` is not installed, there are no rules.
     let tables = read(&mut command("nft", ["list", "tables", "ip"])).unwrap_or_default();
     let names = tables

@@ -6,7 +6,7 @@ const USAGE: &str = "demo [spark] takes --servers 1|3|5 and --keep, or --stop al
 
 /// The action that the arguments request.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Wish {
+pub(super) enum DemoAction {
     /// Run the demo.
     Show(Options),
     /// Stop a demo that was left running.
@@ -26,7 +26,7 @@ pub(super) struct Options {
 ///
 /// # Errors
 /// [`Failure::Usage`] if they are invalid.
-pub(super) fn parse(args: &[String]) -> Done<Wish> {
+pub(super) fn parse(args: &[String]) -> Done<DemoAction> {
     let mut options = Options {
         servers: 1,
         keep: false,
@@ -36,7 +36,7 @@ pub(super) fn parse(args: &[String]) -> Done<Wish> {
     let mut first = true;
     while let Some(arg) = args.next() {
         match arg {
-            "--stop" if first && args.next().is_none() => return Ok(Wish::Stop),
+            "--stop" if first && args.next().is_none() => return Ok(DemoAction::Stop),
             "--keep" => options.keep = true,
             "--servers" => {
                 options.servers = match args.next() {
@@ -50,7 +50,7 @@ pub(super) fn parse(args: &[String]) -> Done<Wish> {
         }
         first = false;
     }
-    Ok(Wish::Show(options))
+    Ok(DemoAction::Show(options))
 }
 
 #[cfg(test)]
@@ -59,13 +59,13 @@ mod tests {
 
     #[test]
     fn one_server_unless_told_otherwise() {
-        let show = |servers, keep| Some(Wish::Show(Options { servers, keep }));
+        let show = |servers, keep| Some(DemoAction::Show(Options { servers, keep }));
         let cases = [
             ("", show(1, false)),
             ("--keep", show(1, true)),
             ("--servers 3", show(3, false)),
             ("--keep --servers 5", show(5, true)),
-            ("--stop", Some(Wish::Stop)),
+            ("--stop", Some(DemoAction::Stop)),
             ("--stop --keep", None),
             ("--keep --stop", None),
             ("--servers", None),

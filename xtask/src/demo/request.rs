@@ -7,14 +7,14 @@ use std::time::Duration;
 use crate::shell::{Done, Failure};
 
 /// Connect and read timeout; a real user would give up after this long.
-const ANSWER_MAX: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Sends a GET. Returns the request line and the response body, ready to print.
 ///
 /// # Errors
 /// If the connection fails or the status is not 2xx.
 pub(super) fn get(port: u16, target: &str) -> Done<String> {
-    ask("GET", port, target)
+    send("GET", port, target)
 }
 
 /// Sends a POST without a body. Returns the request line and the response body, ready to print.
@@ -22,26 +22,26 @@ pub(super) fn get(port: u16, target: &str) -> Done<String> {
 /// # Errors
 /// If the connection fails or the status is not 2xx.
 pub(super) fn post(port: u16, target: &str) -> Done<String> {
-    ask("POST", port, target)
+    send("POST", port, target)
 }
 
-fn ask(method: &str, port: u16, target: &str) -> Done<String> {
-    let asked = || -> std::io::Result<String> {
+fn send(method: &str, port: u16, target: &str) -> Done<String> {
+    let exchange = || -> std::io::Result<String> {
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
-        let mut stream = TcpStream::connect_timeout(&address, ANSWER_MAX)?;
-        stream.set_read_timeout(Some(ANSWER_MAX))?;
+        let mut stream = TcpStream::connect_timeout(&address, TIMEOUT)?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
         let head = format!(
             "{method} {target} HTTP/1.1\r\nhost: shop\r\ncontent-length: 0\r\n\
              connection: close\r\n\r\n"
         );
         stream.write_all(head.as_bytes())?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer)?;
-        Ok(answer)
+        let mut response = String::new();
+        stream.read_to_string(&mut response)?;
+        Ok(response)
     };
     let url = format!("{method} http://127.0.0.1:{port}{target}");
-    let answer = asked().map_err(|why| Failure::Broken(format!("{url}: {why}")))?;
-    let (head, body) = answer.split_once("\r\n\r\n").unwrap_or((&answer, ""));
+    let response = exchange().map_err(|why| Failure::Broken(format!("{url}: {why}")))?;
+    let (head, body) = response.split_once("\r\n\r\n").unwrap_or((&response, ""));
     if head.starts_with("HTTP/1.1 2") {
         return Ok(format!("$ {url}\n{}", body.trim_end()));
     }

@@ -4,7 +4,7 @@
 use std::process::Command;
 
 use super::cluster::Cluster;
-use super::{PODS, title, whole_shop};
+use super::{PODS, title, wait_for_shop};
 use crate::clients;
 use crate::shell::{self, Done, Failure, command, read, run, say};
 
@@ -22,7 +22,7 @@ pub(super) fn prepare() -> Done {
 pub(super) fn show(cluster: &mut Cluster) -> Done {
     title("The shop: services that are peers");
     cluster.show(&["apply", "-f", "manifests/shop"])?;
-    whole_shop(cluster, PODS)?;
+    wait_for_shop(cluster, PODS)?;
 
     title(
         "Spark: a driver that creates its own executors, using a ServiceAccount with the edit role",

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use crate::shell::{self, Done, Failure, read};
 
 /// Interval between writes.
-const PACE: Duration = Duration::from_millis(100);
+const WRITE_INTERVAL: Duration = Duration::from_millis(100);
 /// kubectl's timeout for one write, after which the next server is tried.
 const ATTEMPT_MAX: &str = "--request-timeout=1s";
 /// Name of the ConfigMap that is written.
@@ -26,12 +26,12 @@ const FIELD: &str = "jsonpath={.data.beat}";
 
 /// A running stream of writes.
 pub(super) struct Writes {
-    thread: JoinHandle<Told>,
+    thread: JoinHandle<WriteStats>,
     stop: Arc<AtomicBool>,
 }
 
 /// Statistics of a stream of writes.
-pub(super) struct Told {
+pub(super) struct WriteStats {
     /// Number of acknowledged writes.
     pub(super) succeeded: u32,
     /// Number of failed attempts.
@@ -43,15 +43,15 @@ pub(super) struct Told {
 }
 
 impl Writes {
-    /// Writes the manifest to `folder`, creates the ConfigMap with the first kubeconfig, and starts writing.
+    /// Writes the manifest to `dir`, creates the ConfigMap with the first kubeconfig, and starts writing.
     ///
     /// # Errors
     /// If the ConfigMap cannot be created.
-    pub(super) fn start(folder: &Path, kubeconfigs: Vec<PathBuf>) -> Done<Self> {
+    pub(super) fn start(dir: &Path, kubeconfigs: Vec<PathBuf>) -> Done<Self> {
         let first = kubeconfigs
             .first()
             .ok_or_else(|| Failure::Broken("no server to write to".to_owned()))?;
-        let path = folder.join("beat.yaml");
+        let path = dir.join("beat.yaml");
         fs::write(&path, MANIFEST).map_err(|source| Failure::File {
             path: path.clone(),
             source,
@@ -67,7 +67,7 @@ impl Writes {
     ///
     /// # Errors
     /// If an acknowledged write was lost.
-    pub(super) fn stop(self, kubeconfig: &Path) -> Done<Told> {
+    pub(super) fn stop(self, kubeconfig: &Path) -> Done<WriteStats> {
         self.stop.store(true, Ordering::Relaxed);
         let told = self
             .thread
@@ -89,8 +89,8 @@ impl Writes {
     }
 }
 
-fn write(kubeconfigs: &[PathBuf], stop: &AtomicBool) -> Told {
-    let mut told = Told {
+fn write(kubeconfigs: &[PathBuf], stop: &AtomicBool) -> WriteStats {
+    let mut told = WriteStats {
         succeeded: 0,
         failed: 0,
         longest_gap: Duration::ZERO,
@@ -116,7 +116,7 @@ fn write(kubeconfigs: &[PathBuf], stop: &AtomicBool) -> Told {
             told.failed += 1;
             servers.next();
         }
-        shell::pause(PACE);
+        shell::pause(WRITE_INTERVAL);
     }
     // Include the time since the last success, in case the writes never recovered.
     told.longest_gap = told.longest_gap.max(last_success.elapsed());

@@ -1,19 +1,19 @@
 use std::path::Path;
 
-use skiff_node_agent::machine::traces::{Home, Seen, sort};
-use skiff_node_agent::machine::{Note, Whose};
+use skiff_node_agent::machine::traces::{DataDirOwner, MachineScan, group_by_agent};
+use skiff_node_agent::machine::{AgentId, AgentRecord};
 
 use super::*;
 use crate::args::NodeCommand;
 
 #[test]
 fn only_what_is_certain_or_asked_for_is_removed() {
-    let whose = || Whose {
+    let whose = || AgentId {
         instance: "skiff-a1b2c3".into(),
         node: "n1".into(),
     };
     let (runs, ended) = (true, false);
-    let (there, gone) = (Home::Of(whose()), Home::Nobody);
+    let (there, gone) = (DataDirOwner::Of(whose()), DataDirOwner::Nobody);
     let cases = [
         // (case, runs, home, flags, removed)
         ("it runs", runs, &there, "--all", false),
@@ -50,13 +50,13 @@ fn only_what_is_certain_or_asked_for_is_removed() {
         let crate::args::Command::Node(NodeCommand::Clean(args)) = parsed.command else {
             panic!("{case}: another verb")
         };
-        let note = Note::own(whose(), Path::new("/data"), "engine");
-        let seen = Seen {
+        let note = AgentRecord::own(whose(), Path::new("/data"), "engine");
+        let seen = MachineScan {
             notes: vec![(note, runs)],
-            homes: [("/data".into(), home.clone())].into(),
-            ..Seen::default()
+            data_dirs: [("/data".into(), home.clone())].into(),
+            ..MachineScan::default()
         };
-        let [traces] = &sort(&seen)[..] else {
+        let [traces] = &group_by_agent(&seen)[..] else {
             panic!("{case}: the traces of one agent")
         };
         assert_eq!(is_wanted(traces, &args), expected, "{case}");
@@ -66,11 +66,11 @@ fn only_what_is_certain_or_asked_for_is_removed() {
 
 #[test]
 fn what_nobody_knows_must_be_named() {
-    let seen = Seen {
+    let seen = MachineScan {
         tables: vec!["skiff-a1b2c3-n1".into()],
-        ..Seen::default()
+        ..MachineScan::default()
     };
-    let traces = sort(&seen).remove(0);
+    let traces = group_by_agent(&seen).remove(0);
     let mut args = CleanArgs {
         yes: true,
         all: true,

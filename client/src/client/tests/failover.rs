@@ -9,14 +9,14 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use crate::client::*;
-use crate::fake::{Answer, Fake, H2, OPEN, ok};
+use crate::fake::{Fake, FakeResponse, H2, OPEN, ok};
 use crate::options::{ListOptions, WriteOptions};
 use crate::watch::{Event, Watcher};
 
 /// A stopped server is left within this: its pings, and a margin for a busy machine.
 const LEFT_WITHIN: Duration = Duration::from_secs(7);
 
-fn unready() -> Answer {
+fn unready() -> FakeResponse {
     let status = Status::failure(Reason::ServiceUnavailable, "no leader");
     (503, serde_json::to_string(&status).unwrap())
 }

@@ -24,7 +24,7 @@ const ANNOTATIONS: [&str; 6] = [
 
 /// Metadata fields that the server sets regardless of the request, so changes to them are ignored. `managedFields` is
 /// not listed: only server-side apply changes it, and it could grow without limit.
-const SERVERS_WRITE: [&str; 7] = [
+const SERVER_MANAGED_FIELDS: [&str; 7] = [
     "name",
     "generateName",
     "namespace",
@@ -202,7 +202,7 @@ pub(super) fn pod_address(node: &str, old: &Object, new: &Object, state: &State)
 }
 
 /// A node may delete a pod only to complete a deletion that is already in progress.
-pub(super) fn ending(node: &str, pod: &Object) -> Allowed {
+pub(super) fn pod_deletion(node: &str, pod: &Object) -> Allowed {
     if pod.meta().deletion.is_some() {
         return Ok(());
     }
@@ -262,7 +262,7 @@ fn part<'a>(value: &'a Value, field: &str) -> &'a Value {
 /// The `metadata` fields that a request changed, ignoring those that the server sets.
 fn changed_metadata(old: &Value, new: &Value) -> BTreeSet<String> {
     let mut fields = changed(part(old, "metadata"), part(new, "metadata"));
-    fields.retain(|field| !SERVERS_WRITE.contains(&field.as_str()));
+    fields.retain(|field| !SERVER_MANAGED_FIELDS.contains(&field.as_str()));
     fields
 }
 

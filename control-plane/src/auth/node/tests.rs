@@ -85,15 +85,15 @@ fn a_node_writes_its_own_node_but_for_what_others_say_of_it() {
         let new = node("n1", more);
         // To set a field and to take it away are the same.
         for change in [Change::Update(&old, &new), Change::Update(&new, &old)] {
-            let why = refusal("n1", None, change, &state()).unwrap_or_default();
+            let why = denial_reason("n1", None, change, &state()).unwrap_or_default();
             assert_eq!(why.is_empty(), expected.is_empty(), "{name}: {why}");
             assert!(why.ends_with(expected), "{name}: {why}");
         }
     }
     let other = node("n2", json!({}));
-    let why = refusal("n1", None, Change::Update(&other, &other), &state()).unwrap();
+    let why = denial_reason("n1", None, Change::Update(&other, &other), &state()).unwrap();
     assert_eq!(why, "node \"n1\" is not allowed to modify node \"n2\"");
-    assert!(refusal("n1", None, Change::Create(&old), &state()).is_some());
+    assert!(denial_reason("n1", None, Change::Create(&old), &state()).is_some());
 }
 
 #[test]
@@ -153,13 +153,13 @@ fn a_node_tells_of_its_own_pods_and_overwrites_nobodys_events() {
         ),
     ];
     for (name, node, event, expected) in cases {
-        let why = refusal(node, None, Change::Create(&event), &state());
+        let why = denial_reason(node, None, Change::Create(&event), &state());
         assert_eq!(why.is_none(), expected, "{name}: {why:?}");
-        let why = refusal(node, None, Change::Update(&event, &event), &state());
+        let why = denial_reason(node, None, Change::Update(&event, &event), &state());
         assert_eq!(why.is_none(), expected, "{name}, again: {why:?}");
     }
     let scheduler = event("", "v1", "Pod", "mine");
-    let why = refusal("n1", None, Change::Update(&scheduler, &mine), &state()).unwrap();
+    let why = denial_reason("n1", None, Change::Update(&scheduler, &mine), &state()).unwrap();
     assert_eq!(
         why,
         "node \"n1\" is not allowed to modify events from other sources"
@@ -184,9 +184,9 @@ fn a_node_confirms_the_end_of_its_pods_and_decides_about_none() {
         ("nobody's", pod("", false), false, false),
     ];
     for (name, pod, ends, reports) in cases {
-        let why = refusal("n1", None, Change::Delete(&pod), &state());
+        let why = denial_reason("n1", None, Change::Delete(&pod), &state());
         assert_eq!(why.is_none(), ends, "the end of {name}: {why:?}");
-        let why = refusal("n1", None, Change::Update(&pod, &pod), &state());
+        let why = denial_reason("n1", None, Change::Update(&pod, &pod), &state());
         assert_eq!(why.is_none(), reports, "the status of {name}: {why:?}");
     }
     let mine = pod("n1", false);
@@ -210,12 +210,12 @@ fn a_node_confirms_the_end_of_its_pods_and_decides_about_none() {
         let mut changed = mine.to_value();
         changed["metadata"][field] = value;
         let change = Change::Update(&mine, &object(changed));
-        let why = refusal("n1", None, change, &state()).unwrap();
+        let why = denial_reason("n1", None, change, &state()).unwrap();
         assert_eq!(why, format!("node \"n1\" {expected}"));
     }
     let secret = object(json!({"apiVersion": "v1", "kind": "Secret",
         "metadata": {"name": "s", "namespace": "d"}}));
-    assert!(refusal("n1", None, Change::Create(&secret), &state()).is_some());
+    assert!(denial_reason("n1", None, Change::Create(&secret), &state()).is_some());
 }
 
 #[test]
@@ -280,9 +280,9 @@ fn a_node_has_the_address_of_another_only_on_the_same_machine() {
     for (name, address, origin, expected) in cases {
         let origin = origin.map(|origin| Origin(origin.parse().unwrap()));
         let (old, new) = (node("n1", json!({})), at("n1", address));
-        let why = refusal("n1", origin, Change::Update(&old, &new), &state);
+        let why = denial_reason("n1", origin, Change::Update(&old, &new), &state);
         assert_eq!(why.is_none(), expected, "{name}: {why:?}");
-        let why = refusal("n1", None, Change::Update(&new, &new), &state);
+        let why = denial_reason("n1", None, Change::Update(&new, &new), &state);
         assert_eq!(why, None, "{name}, had it before");
     }
 }
@@ -312,9 +312,9 @@ fn a_pod_has_an_address_that_its_node_can_give() {
     ];
     for (name, address, host_network, expected) in cases {
         let (old, new) = (pod("", host_network), pod(address, host_network));
-        let why = refusal("n1", None, Change::Update(&old, &new), &state);
+        let why = denial_reason("n1", None, Change::Update(&old, &new), &state);
         assert_eq!(why.is_none(), expected, "{name}: {why:?}");
-        let why = refusal("n1", None, Change::Update(&new, &new), &state);
+        let why = denial_reason("n1", None, Change::Update(&new, &new), &state);
         assert_eq!(why, None, "{name}, had it before");
     }
 }
@@ -342,8 +342,8 @@ fn a_node_fills_nobodys_memory() {
         ("its labels", labels(100), labels(5000)),
         ("an event", event(1024), event(5000)),
     ] {
-        let allows = |new| refusal("n1", None, Change::Update(&old, new), &state()).is_none();
-        let creates = |new| refusal("n1", None, Change::Create(new), &state()).is_none();
+        let allows = |new| denial_reason("n1", None, Change::Update(&old, new), &state()).is_none();
+        let creates = |new| denial_reason("n1", None, Change::Create(new), &state()).is_none();
         let is_event = small.kind() == Kind::Event;
         let takes = |new| if is_event { creates(new) } else { allows(new) };
         assert!(takes(&small), "{name}");
@@ -360,8 +360,8 @@ fn a_pod_has_one_address_whatever_field_tells_it() {
         )
     };
     let (old, new) = (pod("10.42.1.7"), pod("10.42.2.7"));
-    assert!(refusal("n1", None, Change::Update(&old, &old), &state()).is_none());
-    assert!(refusal("n1", None, Change::Update(&old, &new), &state()).is_some());
+    assert!(denial_reason("n1", None, Change::Update(&old, &old), &state()).is_none());
+    assert!(denial_reason("n1", None, Change::Update(&old, &new), &state()).is_some());
 }
 
 #[test]
@@ -372,6 +372,6 @@ fn a_node_takes_back_that_a_pod_is_lost_and_never_says_it() {
             "spec": {"nodeName": "n1"}, "status": {"reason": reason}}),
         )
     });
-    assert!(refusal("n1", None, Change::Update(&lost, &well), &state()).is_none());
-    assert!(refusal("n1", None, Change::Update(&well, &lost), &state()).is_some());
+    assert!(denial_reason("n1", None, Change::Update(&lost, &well), &state()).is_none());
+    assert!(denial_reason("n1", None, Change::Update(&well, &lost), &state()).is_some());
 }

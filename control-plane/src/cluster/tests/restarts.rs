@@ -19,7 +19,7 @@ async fn the_first_command_line_works_after_a_rotation_and_another_clusters_does
     until(|| pinned().contains("\"step\":3")).await;
     b.server.stop().await;
 
-    let rebuilt_host = Invitation {
+    let rebuilt_host = JoinOptions {
         servers: other.invitation().servers,
         ..first.clone()
     };
@@ -29,7 +29,7 @@ async fn the_first_command_line_works_after_a_rotation_and_another_clusters_does
         (rebuilt_host, true),
     ] {
         let mut again = config(b.dir.path(), "b");
-        again.invitation = invitation;
+        again.join = invitation;
         match Server::start(again).await {
             Ok(server) => {
                 assert!(starts && !server.created_cluster);

@@ -21,7 +21,7 @@ impl Node {
     async fn join(server: &Running) -> Self {
         let (key, address) = (KeyPair::generate().unwrap(), server.address());
         let token = server.token(Usage::Agent);
-        let ask = Ask {
+        let ask = ServerRequest {
             address: &address,
             tls: Arc::new(joining_tls(Token::parse(&token).unwrap().ca_hash()).unwrap()),
             path: "/skiff/v1/join",
@@ -38,7 +38,7 @@ impl Node {
     }
 
     /// Asks for a new certificate with the one that it has.
-    async fn renew(&mut self, server: &Running) -> Result<(), AskError> {
+    async fn renew(&mut self, server: &Running) -> Result<(), ServerRequestError> {
         let pem = |name: &str| self.joined[name].as_str().unwrap().as_bytes();
         let mut roots = RootCertStore::empty();
         for ca in CertificateDer::pem_slice_iter(pem("ca")) {
@@ -54,7 +54,7 @@ impl Node {
             .with_client_auth_cert(vec![certificate], key)
             .unwrap();
         let address = server.address();
-        let ask = Ask {
+        let ask = ServerRequest {
             address: &address,
             tls: Arc::new(tls),
             path: "/skiff/v1/renew",
@@ -71,9 +71,9 @@ impl Running {
         &self,
         as_admin: &Arc<rustls::ClientConfig>,
         what: Option<Value>,
-    ) -> Result<Value, AskError> {
+    ) -> Result<Value, ServerRequestError> {
         let address = self.address();
-        let ask = Ask {
+        let ask = ServerRequest {
             address: &address,
             tls: as_admin.clone(),
             path: CA,
@@ -147,7 +147,7 @@ async fn the_ca_is_replaced_and_nobody_is_locked_out_without_a_word() {
     assert_eq!(a.ask("admin", CA, None).await.unwrap()["stage"], "settled");
     let stranger = a.rotate(&before, None).await;
     assert!(
-        matches!(stranger, Err(AskError::Stranger { .. })),
+        matches!(stranger, Err(ServerRequestError::ForeignCluster { .. })),
         "{stranger:?}"
     );
     node.renew(&c).await.unwrap();

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use skiff_engine::{Outcome, Write};
 
 use super::*;
-use crate::ask::{Ask, AskError};
+use crate::ask::{ServerRequest, ServerRequestError};
 use crate::pki::joining_tls;
 use crate::server::{Server, ServerConfig};
 use crate::token::{Token, Usage};
@@ -65,7 +65,7 @@ impl Running {
         let hash = Token::parse(&token).unwrap().ca_hash().to_owned();
         let stranger = || Arc::new(joining_tls(&hash).unwrap());
         let address = self.server.address.to_string();
-        let ask = Ask {
+        let ask = ServerRequest {
             address: &address,
             tls: machine.tls.clone().unwrap_or_else(stranger),
             path,
@@ -76,7 +76,7 @@ impl Running {
             None => ask.get().await,
         };
         answer.map_err(|err| {
-            let AskError::Refused(status) = err else {
+            let ServerRequestError::Refused(status) = err else {
                 panic!("{err}")
             };
             status.code
@@ -165,7 +165,7 @@ async fn a_node_of_before_gets_the_key_that_it_uses() {
     assert!(a.ask(&first, "/api/v1/nodes/n1", None).await.is_ok());
     let store = a.server.store();
     let pki = crate::pki::Pki::open(a.dir.path(), &crate::pki::ServerNames::default()).unwrap();
-    let warden = Warden::new(store.clone(), pki.follow_authorities());
+    let warden = RevocationCheck::new(store.clone(), pki.watch_authorities());
     let key = KeyHash::of(&rcgen::PublicKeyData::subject_public_key_info(&first.key));
     let found = || keys(store.state().get(&Key::cluster(Kind::Node, "n1")).unwrap());
     let mut looks = tokio::time::interval(Duration::from_millis(10));
@@ -175,7 +175,7 @@ async fn a_node_of_before_gets_the_key_that_it_uses() {
         }
     };
     tokio::select! {
-        refusal = warden.refusal("n1", &key) => panic!("{refusal:?}"),
+        refusal = warden.rejection("n1", &key) => panic!("{refusal:?}"),
         () = written => {}
     }
     assert_eq!(found(), [key.to_string().into()]);
@@ -189,7 +189,7 @@ async fn a_token_for_another_ca_lets_nobody_in() {
     let (rest, hash) = text.trim().rsplit_once('.').unwrap();
     let foreign = format!("{rest}.{}", "0".repeat(hash.len()));
     let address = a.server.address.to_string();
-    let ask = Ask {
+    let ask = ServerRequest {
         address: &address,
         tls: Arc::new(joining_tls(hash).unwrap()),
         path: "/skiff/v1/join",
@@ -197,7 +197,9 @@ async fn a_token_for_another_ca_lets_nobody_in() {
     };
     let body = json!({"node": "n1", "csr": Machine::new().csr()});
     match ask.post::<Value>(&body).await {
-        Err(AskError::Refused(status)) => assert!(status.message.contains("a different CA")),
+        Err(ServerRequestError::Refused(status)) => {
+            assert!(status.message.contains("a different CA"))
+        }
         answer => panic!("{answer:?}"),
     }
     a.server.stop().await;

@@ -8,32 +8,32 @@ use skiff_api::{Kind, Resource};
 
 /// The OpenAPI version of a document.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Edition {
-    Two,
-    Three,
+pub(super) enum OpenApiVersion {
+    V2,
+    V3,
 }
 
-impl Edition {
+impl OpenApiVersion {
     /// The `$ref` prefix for type definitions.
-    fn home(self) -> &'static str {
+    fn prefix(self) -> &'static str {
         match self {
-            Self::Two => "#/definitions/",
-            Self::Three => "#/components/schemas/",
+            Self::V2 => "#/definitions/",
+            Self::V3 => "#/components/schemas/",
         }
     }
 
     /// The schema of a value that is either a string or of type `other`. Only v3 can express that; v2 gets a string.
     fn text_or(self, other: &str, format: &str) -> Value {
         match self {
-            Self::Two => json!({"type": "string", "format": format}),
-            Self::Three => json!({"oneOf": [{"type": "string"}, {"type": other}]}),
+            Self::V2 => json!({"type": "string", "format": format}),
+            Self::V3 => json!({"oneOf": [{"type": "string"}, {"type": other}]}),
         }
     }
 }
 
 /// The definitions of `kinds` and of all types that they refer to, by name.
 pub(super) fn definitions(
-    edition: Edition,
+    edition: OpenApiVersion,
     kinds: impl Iterator<Item = Resource>,
 ) -> Map<String, Value> {
     let mut types = Types {
@@ -76,7 +76,7 @@ fn full_name(name: &str) -> String {
 
 /// Collects type definitions.
 struct Types {
-    edition: Edition,
+    edition: OpenApiVersion,
     found: Map<String, Value>,
 }
 
@@ -89,7 +89,7 @@ impl Types {
             let described = describe(self);
             self.found.insert(name.to_owned(), described);
         }
-        json!({"$ref": format!("{}{name}", self.edition.home())})
+        json!({"$ref": format!("{}{name}", self.edition.prefix())})
     }
 
     fn describe(&mut self, of: Type<'_>) -> Value {
@@ -139,10 +139,10 @@ impl Types {
     /// The schema of a custom resource: that of its CRD plus `apiVersion`, `kind` and `metadata`.
     fn custom(&mut self, schema: &Value) -> Value {
         let mut whole = match self.edition {
-            Edition::Two => for_edition_two(schema),
-            Edition::Three => schema.clone(),
+            OpenApiVersion::V2 => to_v2_schema(schema),
+            OpenApiVersion::V3 => schema.clone(),
         };
-        if self.edition == Edition::Two && whole.get("properties").is_none() {
+        if self.edition == OpenApiVersion::V2 && whole.get("properties").is_none() {
             return json!({"type": "object"});
         }
         let common = Kind::ConfigMap.schema();
@@ -191,7 +191,7 @@ impl Types {
         if strategies.is_empty() {
             return described;
         }
-        if self.edition == Edition::Three && described.get("$ref").is_some() {
+        if self.edition == OpenApiVersion::V3 && described.get("$ref").is_some() {
             // In v3 a `$ref` may have no sibling keys, so wrap it.
             described = json!({"allOf": [described]});
         }
@@ -205,7 +205,7 @@ impl Types {
 
 /// Converts a custom resource's schema to OpenAPI v2. Parts that v2 cannot express allow any value, so that client-side
 /// validation never rejects a valid object.
-fn for_edition_two(schema: &Value) -> Value {
+fn to_v2_schema(schema: &Value) -> Value {
     let open = [
         "/nullable",
         "/x-kubernetes-preserve-unknown-fields",
@@ -216,9 +216,9 @@ fn for_edition_two(schema: &Value) -> Value {
     }
     let parts = entries(schema, "").filter_map(|(name, part)| match name {
         "type" | "format" => Some((name, part.clone())),
-        "items" | "additionalProperties" => Some((name, for_edition_two(part))),
+        "items" | "additionalProperties" => Some((name, to_v2_schema(part))),
         "properties" => {
-            let fields = entries(part, "").map(|(name, field)| (name, for_edition_two(field)));
+            let fields = entries(part, "").map(|(name, field)| (name, to_v2_schema(field)));
             Some((name, fields.collect()))
         }
         _ => None,
@@ -239,7 +239,7 @@ mod tests {
 
     #[test]
     fn types_carry_what_clients_merge_by() {
-        let types = definitions(Edition::Three, [Kind::Deployment.into()].into_iter());
+        let types = definitions(OpenApiVersion::V3, [Kind::Deployment.into()].into_iter());
         let spec = &types["io.k8s.api.apps.v1.DeploymentSpec"];
         assert_eq!(spec["required"], json!(["selector", "template"]));
         let strategy = "#/components/schemas/io.k8s.api.apps.v1.DeploymentStrategy";
@@ -269,7 +269,7 @@ mod tests {
                 Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
             }
         }
-        for edition in [Edition::Two, Edition::Three] {
+        for edition in [OpenApiVersion::V2, OpenApiVersion::V3] {
             let found = definitions(edition, Kind::all().map(Resource::from));
             found.values().for_each(|value| check(value, &found));
             for kind in Kind::all() {

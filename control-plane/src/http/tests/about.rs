@@ -329,7 +329,7 @@ async fn a_review_says_who_one_is_and_what_one_may_do() {
 async fn a_read_does_not_wait_for_its_body() {
     let server = Server::new().await;
     let echo = axum::Router::new().fallback(async |body: Bytes| body);
-    let intake = crate::bodies::Intake::new(server.api.store.clone());
+    let intake = crate::bodies::BodyReader::new(server.api.store.clone());
     let handler = crate::handler::Handler::from(echo).behind(intake);
     for method in [Method::GET, Method::HEAD] {
         let never = futures_util::stream::pending::<std::io::Result<Bytes>>();
@@ -338,7 +338,7 @@ async fn a_read_does_not_wait_for_its_body() {
             .uri("/skiff/v1/network/gateways");
         let request = request.body(Body::from_stream(never)).unwrap();
         let answer =
-            tokio::time::timeout(std::time::Duration::from_secs(1), handler.answer(request));
+            tokio::time::timeout(std::time::Duration::from_secs(1), handler.handle(request));
         assert_eq!(answer.await.unwrap().status(), 200);
     }
 }

@@ -406,7 +406,7 @@ async fn configurations_are_checked() {
 async fn pods_of_a_set_are_reviewed_and_hold_up_no_other_set() {
     let hooked = Hooked::new().await;
     let api = &hooked.server.api;
-    let heard = crate::loops::Heard::default();
+    let heard = crate::loops::LiveReports::default();
     let pki = crate::pki::Pki::open(tempfile::tempdir().unwrap().path(), &Default::default());
     tokio::spawn(crate::loops::run(
         api.store.clone(),

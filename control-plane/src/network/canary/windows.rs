@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 
 use skiff_api::Key;
 use skiff_api::canary::{BUCKETS, Counts, Observed, Step};
-use skiff_engine::plan::Memory;
+use skiff_engine::plan::CanaryStepStats;
 
 /// A gateway's data is dropped after this long without a report. A canary that no gateway reports on is not evaluated.
-const SILENT: Duration = Duration::from_secs(30);
+const REPORT_EXPIRY: Duration = Duration::from_secs(30);
 
 /// The window of each canary, keyed by the uid of its Ingress.
 #[derive(Debug, Default)]
@@ -23,7 +23,7 @@ pub(super) struct Window {
     since: Instant,
     stable: Counts,
     canary: Counts,
-    told: bool,
+    wait_reported: bool,
     /// The last report of each gateway.
     last: BTreeMap<String, Last>,
 }
@@ -53,7 +53,7 @@ impl Windows {
             since: now,
             stable: Counts::default(),
             canary: Counts::default(),
-            told: false,
+            wait_reported: false,
             last: BTreeMap::new(),
         });
         let last = Last {
@@ -67,10 +67,10 @@ impl Windows {
     }
 
     /// Drops gateways whose last report has expired, and canaries left without a gateway.
-    pub(super) fn drop_silent(&mut self, now: Instant) {
+    pub(super) fn drop_expired(&mut self, now: Instant) {
         self.0.retain(|_, window| {
-            let is_heard = |last: &Last| now.saturating_duration_since(last.at) < SILENT;
-            window.last.retain(|_, last| is_heard(last));
+            let is_recent = |last: &Last| now.saturating_duration_since(last.at) < REPORT_EXPIRY;
+            window.last.retain(|_, last| is_recent(last));
             !window.last.is_empty()
         });
     }
@@ -80,9 +80,9 @@ impl Windows {
         self.0.retain(|uid, window| keep(uid, window));
     }
 
-    pub(super) fn told(&mut self, uid: &str) {
+    pub(super) fn wait_reported(&mut self, uid: &str) {
         if let Some(window) = self.0.get_mut(uid) {
-            window.told = true;
+            window.wait_reported = true;
         }
     }
 }
@@ -101,16 +101,16 @@ impl Window {
         self.since = now;
         self.stable = Counts::default();
         self.canary = Counts::default();
-        self.told = false;
+        self.wait_reported = false;
     }
 
-    pub(super) fn memory(&self, now: Instant) -> Memory {
-        Memory {
+    pub(super) fn memory(&self, now: Instant) -> CanaryStepStats {
+        CanaryStepStats {
             step: self.step.clone(),
             age: now.saturating_duration_since(self.since),
             stable: self.stable.clone(),
             canary: self.canary.clone(),
-            told: self.told,
+            wait_reported: self.wait_reported,
         }
     }
 

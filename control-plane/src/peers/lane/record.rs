@@ -7,9 +7,9 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, Status
 use crate::peers::frame::{self, TooLong};
 
 /// Size limit of a request frame. A large one would delay the ones behind it.
-pub(super) const ASKED_BYTES_MAX: usize = 128 << 10;
+pub(super) const REQUEST_BYTES_MAX: usize = 128 << 10;
 /// Size limit of a response frame. It holds a whole object, which may be larger than the request.
-pub(super) const ANSWER_BYTES_MAX: usize = 16 << 20;
+pub(super) const RESPONSE_BYTES_MAX: usize = 16 << 20;
 
 /// Identifies a request on the stream.
 pub(super) type Id = u64;
@@ -29,7 +29,7 @@ pub(super) fn append_request(
         path.map_or("/", |path| path.as_str()),
     ];
     let line = line.map(str::as_bytes);
-    frame::append(out, ASKED_BYTES_MAX, |out| {
+    frame::append(out, REQUEST_BYTES_MAX, |out| {
         append_record(id, &line, request.headers(), request.body(), out);
         Ok(())
     })
@@ -51,27 +51,27 @@ pub(super) fn read_request(frame: Bytes) -> Option<(Id, Request<Bytes>)> {
 ///
 /// # Errors
 /// [`TooLong`] if the response exceeds the size limit.
-pub(super) fn append_answer(
+pub(super) fn append_response(
     id: Id,
-    answer: &Response<Bytes>,
+    response: &Response<Bytes>,
     out: &mut Vec<u8>,
 ) -> Result<(), TooLong> {
-    let status = answer.status();
+    let status = response.status();
     let line = [status.as_str().as_bytes()];
-    frame::append(out, ANSWER_BYTES_MAX, |out| {
-        append_record(id, &line, answer.headers(), answer.body(), out);
+    frame::append(out, RESPONSE_BYTES_MAX, |out| {
+        append_record(id, &line, response.headers(), response.body(), out);
         Ok(())
     })
 }
 
 /// Decodes a response frame; `None` if it is malformed.
-pub(super) fn read_answer(frame: Bytes) -> Option<(Id, Response<Bytes>)> {
+pub(super) fn read_response(frame: Bytes) -> Option<(Id, Response<Bytes>)> {
     let (id, mut fields, body) = read_record(frame)?;
     let status = StatusCode::from_bytes(&fields.next()?).ok()?;
-    let mut answer = Response::new(body);
-    *answer.status_mut() = status;
-    *answer.headers_mut() = headers(fields)?;
-    Some((id, answer))
+    let mut response = Response::new(body);
+    *response.status_mut() = status;
+    *response.headers_mut() = headers(fields)?;
+    Some((id, response))
 }
 
 /// Appends the end marker. It tells the client that the requests from `untaken` on were not processed and never will
@@ -80,7 +80,7 @@ pub(super) fn read_answer(frame: Bytes) -> Option<(Id, Response<Bytes>)> {
 /// # Errors
 /// Never fails, because the marker is short.
 pub(super) fn append_end(untaken: Id, out: &mut Vec<u8>) -> Result<(), TooLong> {
-    frame::append(out, ANSWER_BYTES_MAX, |out| {
+    frame::append(out, RESPONSE_BYTES_MAX, |out| {
         out.extend_from_slice(&untaken.to_le_bytes());
         Ok(())
     })
@@ -92,7 +92,7 @@ pub(super) fn read_end(frame: &[u8]) -> Option<Id> {
 }
 
 fn append_record(id: Id, line: &[&[u8]], headers: &HeaderMap, body: &[u8], out: &mut Vec<u8>) {
-    let place = out.len();
+    let start = out.len();
     out.extend_from_slice(&id.to_le_bytes());
     out.extend_from_slice(&[0; 2]);
     let pairs = headers.iter();
@@ -105,9 +105,9 @@ fn append_record(id: Id, line: &[&[u8]], headers: &HeaderMap, body: &[u8], out: 
         out.extend_from_slice(&len.to_le_bytes());
         out.extend_from_slice(field);
     }
-    let counted = place + size_of::<Id>();
-    if let Some(place) = out.get_mut(counted..counted + 2) {
-        place.copy_from_slice(&count.to_le_bytes());
+    let counted = start + size_of::<Id>();
+    if let Some(start) = out.get_mut(counted..counted + 2) {
+        start.copy_from_slice(&count.to_le_bytes());
     }
     out.extend_from_slice(body);
 }
@@ -141,7 +141,7 @@ mod tests {
     use crate::peers::frame::Frames;
 
     fn only_frame(bytes: &[u8]) -> Bytes {
-        let mut frames = Frames::new(ANSWER_BYTES_MAX);
+        let mut frames = Frames::new(RESPONSE_BYTES_MAX);
         frames.push(bytes);
         let frame = frames.next().unwrap().unwrap();
         assert!(frames.into_rest().is_empty());
@@ -179,8 +179,8 @@ mod tests {
                 .body(Bytes::from(body))
                 .unwrap();
             let mut bytes = Vec::new();
-            append_answer(u64::MAX, &sent, &mut bytes).unwrap();
-            let (id, found) = read_answer(only_frame(&bytes)).unwrap();
+            append_response(u64::MAX, &sent, &mut bytes).unwrap();
+            let (id, found) = read_response(only_frame(&bytes)).unwrap();
             assert_eq!(id, u64::MAX);
             assert_eq!(found.status(), sent.status());
             assert_eq!(found.headers(), sent.headers());
@@ -194,9 +194,9 @@ mod tests {
         append_end(7, &mut bytes).unwrap();
         let frame = only_frame(&bytes);
         assert_eq!(read_end(&frame), Some(7));
-        assert!(read_answer(frame).is_none());
+        assert!(read_response(frame).is_none());
         let mut bytes = Vec::new();
-        append_answer(7, &Response::new(Bytes::new()), &mut bytes).unwrap();
+        append_response(7, &Response::new(Bytes::new()), &mut bytes).unwrap();
         assert_eq!(read_end(&only_frame(&bytes)), None);
     }
 
@@ -205,7 +205,7 @@ mod tests {
         fn any_bytes_are_read_or_refused(bytes in prop::collection::vec(any::<u8>(), 0..100)) {
             let bytes = Bytes::from(bytes);
             let _ = read_request(bytes.clone());
-            let _ = read_answer(bytes);
+            let _ = read_response(bytes);
         }
 
         #[test]

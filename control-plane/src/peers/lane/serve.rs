@@ -17,19 +17,19 @@ use skiff_api::{Reason, Status};
 use tokio::sync::{Notify, Semaphore};
 use tokio_util::task::TaskTracker;
 
-use super::super::accept::{self, DRAIN_MAX, STREAMS_MAX};
+use super::super::accept::{self, DRAIN_TIMEOUT, STREAMS_MAX};
 use super::super::frame::{Frames, TooLong};
 use super::super::{Inner, lock};
-use super::record::{self, ANSWER_BYTES_MAX, ASKED_BYTES_MAX, Id};
+use super::record::{self, Id, REQUEST_BYTES_MAX, RESPONSE_BYTES_MAX};
 use crate::handler::Handler;
 use crate::http::reply;
 
 /// No more requests are read while more than this many bytes of responses are waiting to be sent.
-const ANSWERS_BYTES: usize = 4 << 20;
+const QUEUED_BYTES_MAX: usize = 4 << 20;
 
 /// Encoded responses that are waiting to be sent.
 #[derive(Default)]
-struct Answers {
+struct ResponseQueue {
     ready: Mutex<Ready>,
     arrived: Notify,
     taken: Notify,
@@ -48,14 +48,20 @@ pub(in crate::peers) fn serve(
     requests: Incoming,
     handler: Handler,
 ) -> Response {
-    let answers = Arc::new(Answers::default());
-    let (tasks, ending) = (inner.tasks.clone(), Ending(answers.clone()));
-    tasks.spawn(take(inner, from, requests, handler, ending));
-    Response::new(answers.body())
+    let responses = Arc::new(ResponseQueue::default());
+    let (tasks, ending) = (inner.tasks.clone(), ProducerGuard(responses.clone()));
+    tasks.spawn(run(inner, from, requests, handler, ending));
+    Response::new(responses.body())
 }
 
-async fn take(inner: Arc<Inner>, from: u64, requests: Incoming, handler: Handler, answers: Ending) {
-    let answers = &answers.0;
+async fn run(
+    inner: Arc<Inner>,
+    from: u64,
+    requests: Incoming,
+    handler: Handler,
+    responses: ProducerGuard,
+) {
+    let responses = &responses.0;
     let running = TaskTracker::new();
     let taken = AtomicU64::new(0);
     let wanted = || {
@@ -67,27 +73,27 @@ async fn take(inner: Arc<Inner>, from: u64, requests: Incoming, handler: Handler
         while members.changed().await.is_ok() && wanted() {}
     };
     tokio::select! {
-        () = take_requests(requests, &handler, (answers, &running), &taken, wanted) => {}
+        () = read_requests(requests, &handler, (responses, &running), &taken, wanted) => {}
         () = until_unwanted => {}
         () = inner.stop.cancelled() => {}
     }
     let untaken = taken.load(Ordering::Relaxed);
-    answers.push(|out| record::append_end(untaken, out));
+    responses.push(|out| record::append_end(untaken, out));
     running.close();
     // Requests that take longer get no response.
-    drop(tokio::time::timeout(DRAIN_MAX, running.wait()).await);
+    drop(tokio::time::timeout(DRAIN_TIMEOUT, running.wait()).await);
 }
 
 /// Reads and starts requests while they arrive and `wanted` holds. An incomplete request is never started.
-async fn take_requests(
+async fn read_requests(
     mut requests: Incoming,
     handler: &Handler,
-    (answers, running): (&Arc<Answers>, &TaskTracker),
+    (responses, running): (&Arc<ResponseQueue>, &TaskTracker),
     taken: &AtomicU64,
     wanted: impl Fn() -> bool,
 ) {
-    let room = Arc::new(Semaphore::new(STREAMS_MAX as usize));
-    let mut frames = Frames::new(ASKED_BYTES_MAX);
+    let slots = Arc::new(Semaphore::new(STREAMS_MAX as usize));
+    let mut frames = Frames::new(REQUEST_BYTES_MAX);
     while let Some(Ok(frame)) = requests.frame().await
         && wanted()
     {
@@ -101,32 +107,32 @@ async fn take_requests(
             let Some((id, request)) = record::read_request(frame) else {
                 return tracing::warn!("cannot decode a forwarded request");
             };
-            answers.wait_for_room().await;
-            let Ok(turn) = room.clone().acquire_owned().await else {
+            responses.wait_for_capacity().await;
+            let Ok(permit) = slots.clone().acquire_owned().await else {
                 return;
             };
             taken.store(id.saturating_add(1), Ordering::Relaxed);
-            let (handler, answers) = (handler.clone(), answers.clone());
+            let (handler, responses) = (handler.clone(), responses.clone());
             running.spawn(async move {
-                answer(id, request, handler, &answers).await;
-                drop(turn);
+                reply(id, request, handler, &responses).await;
+                drop(permit);
             });
         }
     }
 }
 
-async fn answer(id: Id, request: Request<Bytes>, handler: Handler, answers: &Answers) {
+async fn reply(id: Id, request: Request<Bytes>, handler: Handler, responses: &ResponseQueue) {
     let answered = accept::forward(request.map(Body::from), handler).await;
     let answered = collect(answered).await;
-    answers.push(|out| {
-        record::append_answer(id, &answered, out)
-            .or_else(|_| record::append_answer(id, &too_large(), out))
+    responses.push(|out| {
+        record::append_response(id, &answered, out)
+            .or_else(|_| record::append_response(id, &too_large(), out))
     });
 }
 
 async fn collect(answered: Response) -> http::Response<Bytes> {
     let (parts, body) = answered.into_parts();
-    match Limited::new(body, ANSWER_BYTES_MAX).collect().await {
+    match Limited::new(body, RESPONSE_BYTES_MAX).collect().await {
         Ok(body) => http::Response::from_parts(parts, body.to_bytes()),
         Err(_) => too_large(),
     }
@@ -142,7 +148,7 @@ fn too_large() -> http::Response<Bytes> {
     answer
 }
 
-impl Answers {
+impl ResponseQueue {
     fn push(&self, append: impl FnOnce(&mut Vec<u8>) -> Result<(), TooLong>) {
         {
             let mut ready = lock(&self.ready);
@@ -163,14 +169,14 @@ impl Answers {
         self.arrived.notify_one();
     }
 
-    async fn wait_for_room(&self) {
+    async fn wait_for_capacity(&self) {
         while lock(&self.ready).is_full() {
             self.taken.notified().await;
         }
     }
 
     fn body(self: Arc<Self>) -> Body {
-        let taker = Taker(self);
+        let taker = ConsumerGuard(self);
         Body::from_stream(stream::unfold(taker, |taker| async move {
             let frames = taker.0.frames().await?;
             Some((Ok::<_, Infallible>(frames), taker))
@@ -197,23 +203,23 @@ impl Answers {
 
 impl Ready {
     fn is_full(&self) -> bool {
-        !self.over && self.bytes.len() > ANSWERS_BYTES
+        !self.over && self.bytes.len() > QUEUED_BYTES_MAX
     }
 }
 
 /// Guard held by the task that produces responses. Dropping it ends the response stream.
-struct Ending(Arc<Answers>);
+struct ProducerGuard(Arc<ResponseQueue>);
 
-impl Drop for Ending {
+impl Drop for ProducerGuard {
     fn drop(&mut self) {
         self.0.end();
     }
 }
 
 /// Guard held by the response body. Dropping it ends the stream and wakes the task that waits for buffer space.
-struct Taker(Arc<Answers>);
+struct ConsumerGuard(Arc<ResponseQueue>);
 
-impl Drop for Taker {
+impl Drop for ConsumerGuard {
     fn drop(&mut self) {
         self.0.end();
         self.0.taken.notify_one();

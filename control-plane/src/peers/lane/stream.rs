@@ -17,9 +17,9 @@ use super::super::frame::Frames;
 use super::super::link::{Link, text_of};
 use super::super::{ForwardError, chain, lock};
 use super::PATH;
-use super::record::{self, ANSWER_BYTES_MAX, Id};
+use super::record::{self, Id, RESPONSE_BYTES_MAX};
 
-type Answered = Result<Response<Bytes>, ForwardError>;
+type ForwardResult = Result<Response<Bytes>, ForwardError>;
 
 /// A forwarding stream, open or closed.
 pub(super) struct Stream {
@@ -34,7 +34,7 @@ struct State {
     /// cancelled request is empty.
     unsent: VecDeque<Vec<u8>>,
     sent: Id,
-    waiting: HashMap<Id, oneshot::Sender<Answered>>,
+    waiting: HashMap<Id, oneshot::Sender<ForwardResult>>,
     /// Set once no more requests may be sent.
     closed: bool,
 }
@@ -42,9 +42,9 @@ struct State {
 /// Why the stream ended.
 enum End {
     /// The member processed none of the requests.
-    Untaken(String),
+    NotProcessed(String),
     /// The member does not support the forwarding stream.
-    Unknown,
+    Unsupported,
     /// The stream broke. Requests already handed to the connection may have taken effect.
     Broken(String),
 }
@@ -63,15 +63,15 @@ impl Stream {
             state: Mutex::default(),
             arrived: Notify::new(),
         });
-        let request = link.request(Method::POST, PATH, opened.clone().asked());
+        let request = link.request(Method::POST, PATH, opened.clone().request_body());
         let request = request.map_err(|err| opened.unreachable(chain(&err)))?;
-        let (link, running) = (link.clone(), Running(opened.clone()));
+        let (link, running) = (link.clone(), ReaderGuard(opened.clone()));
         tokio::spawn(async move {
-            let answers = running.0.take_answers(sender, request);
+            let answers = running.0.read_responses(sender, request);
             let end = link.stop.run_until_cancelled(answers).await;
             let end = end.unwrap_or_else(|| End::Broken("the connection was closed".into()));
-            if matches!(end, End::Unknown) {
-                link.lane.forget();
+            if matches!(end, End::Unsupported) {
+                link.forwarding.mark_unsupported();
             }
             running.0.close(&end);
         });
@@ -89,10 +89,10 @@ impl Stream {
 
     /// Queues a request; `None` if it is too large. Dropping the future cancels the request only if it was not handed
     /// to the connection yet.
-    pub(super) fn ask(
+    pub(super) fn send(
         self: &Arc<Self>,
         request: &Request<Bytes>,
-    ) -> Option<impl Future<Output = Answered> + use<>> {
+    ) -> Option<impl Future<Output = ForwardResult> + use<>> {
         let (answer, answered) = oneshot::channel();
         let id = {
             let mut state = lock(&self.state);
@@ -109,7 +109,7 @@ impl Stream {
             id
         };
         self.arrived.notify_one();
-        let waiting = Waiting {
+        let waiting = PendingRequest {
             stream: self.clone(),
             id,
         };
@@ -129,7 +129,7 @@ impl Stream {
     }
 
     /// The HTTP request body that carries the request frames.
-    fn asked(self: Arc<Self>) -> Body {
+    fn request_body(self: Arc<Self>) -> Body {
         Body::from_stream(stream::unfold(self, |stream| async move {
             let frames = stream.frames().await?;
             Some((Ok::<_, Infallible>(frames), stream))
@@ -156,27 +156,31 @@ impl Stream {
     }
 
     /// Sends the stream's HTTP request and dispatches responses until the stream ends.
-    async fn take_answers(&self, mut sender: SendRequest<Body>, request: Request<Body>) -> End {
+    async fn read_responses(&self, mut sender: SendRequest<Body>, request: Request<Body>) -> End {
         let response = match sender.try_send_request(request).await {
             Ok(response) => response,
             Err(mut err) => {
                 let unsent = err.take_message().is_some();
-                let end = if unsent { End::Untaken } else { End::Broken };
+                let end = if unsent {
+                    End::NotProcessed
+                } else {
+                    End::Broken
+                };
                 return end(chain(err.error()));
             }
         };
         match response.status() {
-            StatusCode::OK => self.hand_out(response.into_body()).await,
-            StatusCode::NOT_FOUND => End::Unknown,
+            StatusCode::OK => self.dispatch(response.into_body()).await,
+            StatusCode::NOT_FOUND => End::Unsupported,
             code => {
                 let why = text_of(response.into_body()).await;
-                End::Untaken(format!("the server returned {code}: {why}"))
+                End::NotProcessed(format!("the server returned {code}: {why}"))
             }
         }
     }
 
-    async fn hand_out(&self, mut body: Incoming) -> End {
-        let mut frames = Frames::new(ANSWER_BYTES_MAX);
+    async fn dispatch(&self, mut body: Incoming) -> End {
+        let mut frames = Frames::new(RESPONSE_BYTES_MAX);
         loop {
             let bytes = match body.frame().await {
                 Some(Ok(frame)) => frame.into_data().unwrap_or_default(),
@@ -191,10 +195,10 @@ impl Stream {
                     Err(err) => return End::Broken(chain(&err)),
                 };
                 if let Some(untaken) = record::read_end(&frame) {
-                    self.give_back(untaken);
+                    self.fail_unprocessed(untaken);
                     continue;
                 }
-                let Some((id, answer)) = record::read_answer(frame) else {
+                let Some((id, answer)) = record::read_response(frame) else {
                     return End::Broken("cannot decode a response".into());
                 };
                 let waiting = lock(&self.state).waiting.remove(&id);
@@ -207,7 +211,7 @@ impl Stream {
     }
 
     /// Closes the stream and fails the requests from `untaken` on as unsent. Earlier ones may still get a response.
-    fn give_back(&self, untaken: Id) {
+    fn fail_unprocessed(&self, untaken: Id) {
         let given_back: Vec<_> = {
             let mut state = lock(&self.state);
             state.close();
@@ -235,8 +239,8 @@ impl Stream {
                     member: self.member,
                     why: why.clone(),
                 },
-                End::Broken(why) | End::Untaken(why) => self.unreachable(why.clone()),
-                End::Unknown => self
+                End::Broken(why) | End::NotProcessed(why) => self.unreachable(why.clone()),
+                End::Unsupported => self
                     .unreachable("the server is too old to support the forwarding stream".into()),
             };
             drop(answer.send(Err(outcome)));
@@ -253,9 +257,9 @@ impl State {
 }
 
 /// Guard held by the task that reads responses. Dropping it fails all waiting requests, so that none waits forever.
-struct Running(Arc<Stream>);
+struct ReaderGuard(Arc<Stream>);
 
-impl Drop for Running {
+impl Drop for ReaderGuard {
     fn drop(&mut self) {
         self.0.close(&End::Broken(
             "the task that reads responses has stopped".into(),
@@ -264,18 +268,18 @@ impl Drop for Running {
 }
 
 /// Guard for a request that awaits its response. Dropping it cancels the request if it is still unsent.
-struct Waiting {
+struct PendingRequest {
     stream: Arc<Stream>,
     id: Id,
 }
 
-impl Drop for Waiting {
+impl Drop for PendingRequest {
     fn drop(&mut self) {
         let mut state = lock(&self.stream.state);
         let unanswered = state.waiting.remove(&self.id);
-        let place = self.id.checked_sub(state.sent);
-        let place = place.and_then(|place| usize::try_from(place).ok());
-        let frame = place.and_then(|place| state.unsent.get_mut(place));
+        let index = self.id.checked_sub(state.sent);
+        let index = index.and_then(|index| usize::try_from(index).ok());
+        let frame = index.and_then(|index| state.unsent.get_mut(index));
         if let (Some(_), Some(frame)) = (unanswered, frame) {
             *frame = Vec::new();
         }
@@ -295,7 +299,7 @@ mod tests {
         });
         let ask = |body: &'static str| {
             let request = Request::post("/api/a").body(body.into()).unwrap();
-            stream.ask(&request).unwrap()
+            stream.send(&request).unwrap()
         };
         let (first, second, third) = (ask("first"), ask("second"), ask("third"));
         drop(second);
@@ -303,7 +307,7 @@ mod tests {
         let text = String::from_utf8_lossy(&frames).into_owned();
         assert!(text.contains("first") && text.contains("third"));
         assert!(!text.contains("second"));
-        stream.give_back(1);
+        stream.fail_unprocessed(1);
         let given_back = third.await;
         let unreachable = matches!(given_back, Err(ForwardError::Unreachable { .. }));
         assert!(unreachable, "{given_back:?}");

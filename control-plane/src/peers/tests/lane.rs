@@ -47,7 +47,7 @@ async fn text_of(response: Response) -> String {
 
 fn has_lane(one: &Half) -> bool {
     let link = lock(&one.peers.0.links).get(&2).cloned();
-    link.is_some_and(|link| link.lane.is_open())
+    link.is_some_and(|link| link.forwarding.is_open())
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -129,7 +129,7 @@ async fn a_write_that_nobody_waits_for_is_forgotten() {
         () = arrived.notified() => {}
     }
     let link = lock(&one.peers.0.links).get(&2).cloned().unwrap();
-    assert_eq!(link.lane.waiting(), 0);
+    assert_eq!(link.forwarding.waiting(), 0);
     until_answered(&one).await;
     one.end().await;
     two.end().await;

@@ -9,7 +9,7 @@ use skiff_store::checkpoint::MemoryCheckpoints;
 use skiff_store::disk::MemoryDisk;
 use skiff_store::seal::StorageKey;
 use skiff_store::watch::WatchHub;
-use skiff_store::{News, Store, StoreConfig};
+use skiff_store::{StateUpdate, Store, StoreConfig};
 use tokio::task::JoinHandle;
 
 use super::*;
@@ -90,8 +90,8 @@ impl Cluster {
         let publisher = hub.clone();
         let restored = Arc::new(AtomicUsize::new(0));
         let seen = restored.clone();
-        let on_applied = Box::new(move |state: &State, news: News<'_>| {
-            if matches!(news, News::Restored) {
+        let on_applied = Box::new(move |state: &State, news: StateUpdate<'_>| {
+            if matches!(news, StateUpdate::Restored) {
                 seen.fetch_add(1, Ordering::SeqCst);
             }
             publisher.take(state, news);
@@ -120,11 +120,11 @@ impl Cluster {
         machine.gate.open(listener.local_addr().unwrap());
         let stop = CancellationToken::new();
         let tls = listener::tls_config(&self.pki).unwrap();
-        let served = listener::Served {
+        let served = listener::ConnectionHandlers {
             handler: handler.clone(),
             agents: Nodes::default(),
             peers: peers.clone(),
-            warden: None,
+            revocation: None,
             store: None,
         };
         let serving = listener::serve(listener, tls, served, stop.clone());
@@ -204,7 +204,7 @@ impl Server {
                 groups: vec![group.into()].into(),
             });
         }
-        let response = self.handler.answer(request).await;
+        let response = self.handler.handle(request).await;
         let code = response.status().as_u16();
         let body = response.into_body().collect().await.unwrap().to_bytes();
         (code, serde_json::from_slice(&body).unwrap_or_default())

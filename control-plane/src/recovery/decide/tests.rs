@@ -159,7 +159,7 @@ fn reports_that_do_not_go_together_are_refused() {
         ..survivor(2, 3, 100)
     };
     let cases = [
-        (vec![], JudgeError::Nobody),
+        (vec![], JudgeError::NoSurvivor),
         (vec![one.clone(), one.clone()], JudgeError::Twice { id: 1 }),
         (
             vec![one.clone(), other],

@@ -179,7 +179,7 @@ fn a_second_deletion_can_only_hurry() {
     for (name, asked, expected) in cases {
         assert_eq!(outcome(&first, asked), expected, "{name}");
     }
-    assert!(!is_gone(&first), "its containers may run");
+    assert!(!is_removable(&first), "its containers may run");
 }
 
 #[test]
@@ -188,12 +188,12 @@ fn the_last_finalizer_ends_a_deletion() {
     let Ok(Deletion::Mark(held)) = delete(&held, &options(json!(null)), &request(&state())) else {
         panic!("the finalizer holds it");
     };
-    assert!(!is_gone(&held));
+    assert!(!is_removable(&held));
     let freed = updated(
         &held,
         set(held.to_value(), "/metadata/finalizers", json!([])),
     );
-    assert!(is_gone(&freed.unwrap()));
+    assert!(is_removable(&freed.unwrap()));
 }
 
 #[test]
@@ -207,10 +207,10 @@ fn a_namespace_terminates_before_it_goes() {
         marked.to_value()["spec"]["finalizers"],
         json!(["kubernetes"])
     );
-    assert!(!is_gone(&marked));
+    assert!(!is_removable(&marked));
     assert_eq!(outcome(&marked, json!(null)), "unchanged");
     let empty = Object::from_value(set(marked.to_value(), "/spec/finalizers", json!([]))).unwrap();
-    assert!(is_gone(&empty));
+    assert!(is_removable(&empty));
     assert_eq!(outcome(&empty, json!(null)), "now");
     let system = stored(
         Kind::Namespace,

@@ -34,15 +34,15 @@ fn pods_beyond_their_namespace_are_refused() {
     let state = labelled("warn", "baseline");
     let taken = try_in(&state).unwrap();
     let expected = [format!("would violate {WHY}")];
-    assert_eq!(remarks(&state, None, &taken).warnings, expected);
+    assert_eq!(security_findings(&state, None, &taken).warnings, expected);
     let state = labelled("audit", "baseline");
     let taken = try_in(&state).unwrap();
     let [said] = expected;
-    let expected = Remarks {
+    let expected = SecurityFindings {
         warnings: Vec::new(),
         audit: Some(said),
     };
-    assert_eq!(remarks(&state, None, &taken), expected);
+    assert_eq!(security_findings(&state, None, &taken), expected);
 }
 
 #[test]
@@ -64,7 +64,7 @@ fn templates_are_warned_of() {
     let deployment = set(deployment(), "/spec/template/spec", on_host());
     let object = create(Kind::Deployment, "shop", deployment, &request(&state)).unwrap();
     let expected = [format!("would violate {WHY}")];
-    assert_eq!(remarks(&state, None, &object).warnings, expected);
+    assert_eq!(security_findings(&state, None, &object).warnings, expected);
 }
 
 #[test]
@@ -112,7 +112,10 @@ fn a_stricter_level_names_the_pods_that_it_would_refuse() {
         let mut value = before.to_value();
         *value.pointer_mut(path).unwrap() = level.into();
         let now = updated(before, value).unwrap();
-        assert_eq!(remarks(&state, Some(before), &now).warnings, expected);
+        assert_eq!(
+            security_findings(&state, Some(before), &now).warnings,
+            expected
+        );
     }
 }
 

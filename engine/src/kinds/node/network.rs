@@ -25,7 +25,7 @@ pub(super) fn validate(
     let differs =
         |at: &At<'_, '_>, pointer: &str| at.exists() && at.value() != old.pointer(pointer);
     if differs(&range, "/spec/podCIDR") {
-        for_pods(state, node, &range, errors);
+        validate_pod_cidr(state, node, &range, errors);
     }
     if differs(&ranges, "/spec/podCIDRs") {
         let mut all = ranges.each();
@@ -43,14 +43,14 @@ pub(super) fn validate(
         };
         for one in addresses.each().filter(is_new) {
             if matches!(one.field("type").text(), "InternalIP" | "ExternalIP") {
-                own_address(state, &one.field("address"), errors);
+                validate_node_address(state, &one.field("address"), errors);
             }
         }
     }
 }
 
 /// A pod CIDR must be within the cluster's pod range and must not overlap another node's.
-fn for_pods(state: &State, node: &At<'_, '_>, at: &At<'_, '_>, errors: &mut Errors) {
+fn validate_pod_cidr(state: &State, node: &At<'_, '_>, at: &At<'_, '_>, errors: &mut Errors) {
     let range: Range = match at.text().parse() {
         Ok(range) => range,
         Err(why) => return errors.invalid(at, &why.to_string()),
@@ -77,7 +77,7 @@ fn range_of(node: &Object) -> Option<Range> {
 }
 
 /// A node address must be a unicast address outside the cluster's pod and service ranges.
-fn own_address(state: &State, at: &At<'_, '_>, errors: &mut Errors) {
+fn validate_node_address(state: &State, at: &At<'_, '_>, errors: &mut Errors) {
     let Some(address) = address::address(at, errors) else {
         return;
     };

@@ -145,11 +145,11 @@ fn host_port_conflicts(containers: &At<'_, '_>, errors: &mut Errors) {
                 continue;
             };
             let (protocol, ip) = (port.field("protocol").text(), port.field("hostIP").text());
-            let place = format!("{protocol}/{ip}/{number}");
-            if taken.contains(&place) {
-                errors.duplicate(&outer, &place);
+            let binding = format!("{protocol}/{ip}/{number}");
+            if taken.contains(&binding) {
+                errors.duplicate(&outer, &binding);
             }
-            taken.insert(place);
+            taken.insert(binding);
         }
     }
 }

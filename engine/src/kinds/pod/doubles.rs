@@ -49,13 +49,13 @@ fn ports(spec: &At<'_, '_>, found: &mut Warnings) {
                     protocol => protocol,
                 };
                 let outer = port.field("hostPort").int().unwrap_or(0);
-                let place = (port.field("hostIP").text(), outer);
+                let binding = (port.field("hostIP").text(), outer);
                 let key = (port.field("containerPort").int(), protocol);
-                let Some((other, other_place)) = first.get(&key) else {
-                    first.insert(key, (port.to_string(), place));
+                let Some((other, other_binding)) = first.get(&key) else {
+                    first.insert(key, (port.to_string(), binding));
                     continue;
                 };
-                if let Some(how) = overlap(place, *other_place) {
+                if let Some(how) = overlap(binding, *other_binding) {
                     found.add(&port, &format!("{how} port definition with {other}"));
                 }
             }

@@ -16,14 +16,14 @@ pub(super) fn validate(resources: &At<'_, '_>, errors: &mut Errors) {
             let at = list.key(name);
             check_name(&at, name, errors);
             amount(name, &at, errors);
-            if is_whole(name) && parse(name, at.text()).is_ok() && !is_integer(at.text()) {
+            if is_extended(name) && parse(name, at.text()).is_ok() && !is_integer(at.text()) {
                 errors.invalid(&at, "must be an integer");
             }
         }
     }
     for (name, _) in requests.entries() {
         let (request, limit) = (requests.field(name), limits.field(name));
-        if is_whole(name) && !limit.exists() {
+        if is_extended(name) && !limit.exists() {
             let detail = "Limit must be set for non overcommitable resources";
             errors.required(&limits.key(name), detail);
         }
@@ -31,7 +31,7 @@ pub(super) fn validate(resources: &At<'_, '_>, errors: &mut Errors) {
         else {
             continue;
         };
-        if is_whole(name) && asked != allowed {
+        if is_extended(name) && asked != allowed {
             let detail = format!("must be equal to {name} limit of {}", limit.text());
             errors.invalid_as(&requests, request.text(), &detail);
         } else if asked > allowed {
@@ -45,7 +45,7 @@ pub(super) fn validate(resources: &At<'_, '_>, errors: &mut Errors) {
 }
 
 /// Validates pod-level resources. Quotas and the scheduler use them instead of the containers' resources.
-pub(super) fn validate_whole(spec: &At<'_, '_>, errors: &mut Errors) {
+pub(super) fn validate_pod_level(spec: &At<'_, '_>, errors: &mut Errors) {
     let (whole, Some(pod)) = (spec.field("resources"), spec.value()) else {
         return;
     };
@@ -84,7 +84,7 @@ pub(super) fn validate_whole(spec: &At<'_, '_>, errors: &mut Errors) {
 }
 
 /// Whether this is an extended resource, such as a device: allocated in whole units and never shared between pods.
-fn is_whole(name: &str) -> bool {
+fn is_extended(name: &str) -> bool {
     !STANDARD.contains(&name) && !name.starts_with("hugepages-")
 }
 

@@ -25,7 +25,7 @@ pub(super) fn pod(spec: &At<'_, '_>, errors: &mut Errors) {
         let detail = "ShareProcessNamespace and HostPID cannot both be enabled";
         errors.invalid(&shared, detail);
     }
-    if has_own_users(spec) {
+    if has_user_namespace(spec) {
         for name in ["hostNetwork", "hostPID", "hostIPC"] {
             if spec.field(name).is_true() {
                 errors.forbidden(&spec.field(name), "when `hostUsers` is false");
@@ -44,12 +44,12 @@ pub(super) fn container(spec: &At<'_, '_>, context: &At<'_, '_>, errors: &mut Er
     }
     let proc = context.field("procMount");
     errors.one_of_if_set(&proc, &PROC_MOUNTS);
-    if proc.text() == "Unmasked" && !has_own_users(spec) {
+    if proc.text() == "Unmasked" && !has_user_namespace(spec) {
         errors.invalid(&proc, "`hostUsers` must be false to use `Unmasked`");
     }
 }
 
-fn has_own_users(spec: &At<'_, '_>) -> bool {
+fn has_user_namespace(spec: &At<'_, '_>) -> bool {
     let users = spec.field("hostUsers");
     users.exists() && !users.is_true()
 }

@@ -34,7 +34,7 @@ pub(super) fn validate(spec: &At<'_, '_>, errors: &mut Errors) {
     dns::validate(spec, errors);
     scheduling::validate(spec, errors);
     security::pod(spec, errors);
-    resources::validate_whole(spec, errors);
+    resources::validate_pod_level(spec, errors);
     numbers(spec, errors);
     readiness_gates(&spec.field("readinessGates"), errors);
     for (name, rule) in [

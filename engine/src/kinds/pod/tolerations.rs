@@ -8,10 +8,10 @@ use skiff_api::{NOT_READY, PATIENCE, Toleration, UNREACHABLE};
 /// Idempotent.
 pub(super) fn complete(spec: &mut Map<String, Value>) {
     let list = spec.get("tolerations").and_then(Value::as_array);
-    let said: Vec<Toleration> = list.into_iter().flatten().map(Toleration::read).collect();
+    let declared: Vec<Toleration> = list.into_iter().flatten().map(Toleration::read).collect();
     let missing = [NOT_READY, UNREACHABLE]
         .into_iter()
-        .filter(|key| !said.iter().any(|toleration| toleration.is_about(key)));
+        .filter(|key| !declared.iter().any(|toleration| toleration.is_about(key)));
     let missing = missing.map(|key| {
         json!({"key": key, "operator": "Exists", "effect": "NoExecute",
             "tolerationSeconds": PATIENCE.as_secs()})

@@ -26,7 +26,7 @@ pub(in crate::kinds) fn warn(pod: &At<'_, '_>, found: &mut Warnings) {
     old_labels(&spec, found);
     if let Some(value) = spec.value() {
         let all = unmet(value, &spec.to_string());
-        all.iter().for_each(|unmet| found.say(unmet.to_string()));
+        all.iter().for_each(|unmet| found.push(unmet.to_string()));
     }
     doubles::find(&spec, found);
 }
@@ -34,7 +34,10 @@ pub(in crate::kinds) fn warn(pod: &At<'_, '_>, found: &mut Warnings) {
 /// Warns about deprecated node labels, in Kubernetes' wording.
 fn old_labels(spec: &At<'_, '_>, found: &mut Warnings) {
     let selector = spec.field("nodeSelector");
-    for (old, new, since) in selector.entries().filter_map(|(label, _)| today(label)) {
+    for (old, new, since) in selector
+        .entries()
+        .filter_map(|(label, _)| find_deprecated(label))
+    {
         let what = format!("deprecated since {since}; use {new:?} instead");
         found.add(&selector.key(old), &what);
     }
@@ -53,13 +56,13 @@ fn old_labels(spec: &At<'_, '_>, found: &mut Warnings) {
 fn old_keys(term: &At<'_, '_>, found: &mut Warnings) {
     for expression in term.field("matchExpressions").each() {
         let key = expression.field("key");
-        if let Some((old, new, since)) = today(key.text()) {
+        if let Some((old, new, since)) = find_deprecated(key.text()) {
             let what = format!("{old} is deprecated since {since}; use {new:?} instead");
             found.add(&key, &what);
         }
     }
 }
 
-fn today(label: &str) -> Option<&'static OldLabel> {
+fn find_deprecated(label: &str) -> Option<&'static OldLabel> {
     OLD_LABELS.iter().find(|(old, ..)| *old == label)
 }

@@ -37,7 +37,7 @@ pub(super) fn external(service: &Value) -> String {
     match text(service, "/spec/type") {
         "ExternalName" => text(service, "/spec/externalName").to_owned(),
         "LoadBalancer" => {
-            let given = balancer::places(service);
+            let given = balancer::addresses(service);
             let both = [given, own.join(",")];
             let both: Vec<&str> = both
                 .iter()

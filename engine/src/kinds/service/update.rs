@@ -35,11 +35,11 @@ pub(super) fn keep(before: &Value, value: &mut Value) {
         (true, true) => keep_node_ports(old, new),
         (true, false) => {
             drop_node_ports(old, new);
-            if !outside(new) {
+            if !has_external_ips(new) {
                 drop_same(old, new, &["externalTrafficPolicy"]);
             }
         }
-        (false, _) if outside(old) && !outside(new) && !is.has_node_ports() => {
+        (false, _) if has_external_ips(old) && !has_external_ips(new) && !is.has_node_ports() => {
             drop_same(old, new, &["externalTrafficPolicy"]);
         }
         (false, _) => {}
@@ -57,7 +57,7 @@ pub(super) fn keep(before: &Value, value: &mut Value) {
     }
 }
 
-fn outside(spec: &Fields) -> bool {
+fn has_external_ips(spec: &Fields) -> bool {
     let addresses = spec.get("externalIPs").and_then(Value::as_array);
     addresses.is_some_and(|addresses| !addresses.is_empty())
 }
@@ -71,10 +71,10 @@ fn keep_addresses(old: &Fields, new: &mut Fields) {
     let same_list = old.get("clusterIPs") == new.get("clusterIPs");
     if is.is_empty() {
         for name in ["clusterIP", "clusterIPs"] {
-            let unsaid = new.get(name).is_none_or(|value| {
+            let is_unset = new.get(name).is_none_or(|value| {
                 value.as_str() == Some("") || value.as_array().is_some_and(Vec::is_empty)
             });
-            if let (true, Some(kept)) = (unsaid, old.get(name)) {
+            if let (true, Some(kept)) = (is_unset, old.get(name)) {
                 new.insert(name.into(), kept.clone());
             }
         }

@@ -30,23 +30,23 @@ impl<'k> Identity<'k> {
         }
     }
 
-    fn of(self, item: &Value) -> Option<Mark<'_>> {
+    fn of(self, item: &Value) -> Option<ItemKey<'_>> {
         match self {
             Self::Key(key) => item.get(key),
             Self::Itself => Some(item),
         }
-        .map(Mark::of)
+        .map(ItemKey::of)
     }
 }
 
 /// The value by which an item is matched. Ordered, so that long lists can be indexed in a `BTreeMap`.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum Mark<'a> {
+enum ItemKey<'a> {
     Text(Cow<'a, str>),
     Other(String),
 }
 
-impl<'a> Mark<'a> {
+impl<'a> ItemKey<'a> {
     fn of(value: &'a Value) -> Self {
         match value {
             Value::String(text) => Self::Text(Cow::Borrowed(text)),
@@ -58,26 +58,26 @@ impl<'a> Mark<'a> {
         }
     }
 
-    fn into_owned(self) -> Mark<'static> {
+    fn into_owned(self) -> ItemKey<'static> {
         match self {
-            Self::Text(text) => Mark::Text(Cow::Owned(text.into_owned())),
-            Self::Other(text) => Mark::Other(text),
+            Self::Text(text) => ItemKey::Text(Cow::Owned(text.into_owned())),
+            Self::Other(text) => ItemKey::Other(text),
         }
     }
 }
 
 /// Maps each item of a list to its index. For duplicates, the first index is kept.
-struct Places<'a> {
+struct ItemIndex<'a> {
     identity: Identity<'a>,
-    at: BTreeMap<Mark<'a>, usize>,
+    at: BTreeMap<ItemKey<'a>, usize>,
 }
 
-impl<'a> Places<'a> {
+impl<'a> ItemIndex<'a> {
     fn of(list: &'a [Value], identity: Identity<'a>) -> Self {
         let mut at = BTreeMap::new();
-        for (place, item) in list.iter().enumerate() {
+        for (position, item) in list.iter().enumerate() {
             if let Some(mark) = identity.of(item) {
-                at.entry(mark).or_insert(place);
+                at.entry(mark).or_insert(position);
             }
         }
         Self { identity, at }
@@ -90,7 +90,7 @@ impl<'a> Places<'a> {
 
 /// Removes every item of `doomed` from a list of scalars.
 pub(super) fn subtract(list: &mut Vec<Value>, doomed: &[Value]) {
-    let doomed = Places::of(doomed, Identity::Itself);
+    let doomed = ItemIndex::of(doomed, Identity::Itself);
     list.retain(|item| doomed.find(item).is_none());
 }
 
@@ -126,13 +126,13 @@ pub(super) fn merge_in_order(
     if let Some(patch) = &patch {
         check_order(patch, order, identity)?;
     }
-    let stood = original.clone().unwrap_or_default();
+    let original_order = original.clone().unwrap_or_default();
     let merged = match (original, patch) {
         (Some(original), Some(patch)) => merge(original, patch, rule, depth)?,
         (Some(list), None) => list,
         (None, patch) => clean_items(patch.unwrap_or_default())?,
     };
-    Ok(arrange(merged, order, &stood, identity))
+    Ok(arrange(merged, order, &original_order, identity))
 }
 
 fn clean_items(patch: Vec<Value>) -> Result<Vec<Value>, PatchError> {
@@ -150,7 +150,7 @@ fn union(mut merged: Vec<Value>, patch: &[Value]) -> Result<Vec<Value>, PatchErr
     }
     merged.extend(patch.iter().cloned());
     let mut seen = BTreeSet::new();
-    merged.retain(|item| seen.insert(Mark::of(item).into_owned()));
+    merged.retain(|item| seen.insert(ItemKey::of(item).into_owned()));
     Ok(merged)
 }
 
@@ -165,29 +165,30 @@ fn merge_by(
     of: Type<'_>,
     depth: usize,
 ) -> Result<Merged, PatchError> {
-    let (original, patch) = obey_directives(key, original, patch)?;
+    let (original, patch) = apply_directives(key, original, patch)?;
     let identity = Identity::Key(key);
     let mut merged = original.clone();
-    let mut places: BTreeMap<Mark<'static>, usize> = BTreeMap::new();
-    for (place, item) in original.iter().enumerate() {
+    let mut indexes: BTreeMap<ItemKey<'static>, usize> = BTreeMap::new();
+    for (position, item) in original.iter().enumerate() {
         if let Some(mark) = identity.of(item) {
-            places.entry(mark.into_owned()).or_insert(place);
+            indexes.entry(mark.into_owned()).or_insert(position);
         }
     }
     for item in &patch {
-        let mark = identity.of(item).map(Mark::into_owned);
-        let place = mark.as_ref().and_then(|mark| places.get(mark).copied());
-        match place.and_then(|at| merged.get_mut(at)) {
-            Some(place) => {
-                let (Value::Object(current), Value::Object(change)) = (place.take(), item.clone())
+        let mark = identity.of(item).map(ItemKey::into_owned);
+        let position = mark.as_ref().and_then(|mark| indexes.get(mark).copied());
+        match position.and_then(|at| merged.get_mut(at)) {
+            Some(position) => {
+                let (Value::Object(current), Value::Object(change)) =
+                    (position.take(), item.clone())
                 else {
                     return Err(expected("map", item));
                 };
-                *place = Value::Object(merge_map(current, change, of, depth + 1)?);
+                *position = Value::Object(merge_map(current, change, of, depth + 1)?);
             }
             None => {
                 if let Some(mark) = mark {
-                    places.insert(mark, merged.len());
+                    indexes.insert(mark, merged.len());
                 }
                 merged.extend(clean(item.clone())?);
             }
@@ -197,7 +198,7 @@ fn merge_by(
 }
 
 /// Processes the items with a `$patch` directive. Returns the updated original and the patch's remaining items.
-fn obey_directives(
+fn apply_directives(
     key: &str,
     mut original: Vec<Value>,
     patch: Vec<Value>,
@@ -223,7 +224,7 @@ fn obey_directives(
         // `$patch: replace` discards the original, including items with matching keys.
         return Ok((clean_items(plain)?, Vec::new()));
     }
-    let doomed = Places::of(&doomed, Identity::Key(key));
+    let doomed = ItemIndex::of(&doomed, Identity::Key(key));
     original.retain(|item| doomed.find(item).is_none());
     Ok((original, plain))
 }
@@ -238,24 +239,27 @@ fn no_merge_key(item: &Value, key: &str) -> PatchError {
 fn arrange(
     merged: Vec<Value>,
     order: &[Value],
-    stood: &[Value],
+    original_order: &[Value],
     identity: Identity<'_>,
 ) -> Vec<Value> {
-    let (order, stood) = (Places::of(order, identity), Places::of(stood, identity));
+    let (order, original_order) = (
+        ItemIndex::of(order, identity),
+        ItemIndex::of(original_order, identity),
+    );
     let (mut ordered, mut others): (Vec<Value>, Vec<Value>) = merged
         .into_iter()
         .partition(|item| order.find(item).is_some());
     ordered.sort_by_cached_key(|item| order.find(item));
-    others.sort_by_cached_key(|item| stood.find(item));
+    others.sort_by_cached_key(|item| original_order.find(item));
     let mut out = Vec::with_capacity(ordered.len() + others.len());
     let mut others = others.into_iter().peekable();
     for item in ordered {
-        let place = stood.find(&item);
+        let position = original_order.find(&item);
         while let Some(other) = others.next_if(|other| {
-            stood
+            original_order
                 .find(other)
-                .zip(place)
-                .is_some_and(|(other, place)| other < place)
+                .zip(position)
+                .is_some_and(|(other, position)| other < position)
         }) {
             out.push(other);
         }

@@ -37,8 +37,8 @@ fn counts(errors: u64, requests: u64) -> Counts {
 }
 
 /// So old, with as many errors of 100 requests to the canary; the stable version is well.
-fn memory(weight_percent: u8, seconds: u64, errors: u64) -> Memory {
-    Memory {
+fn memory(weight_percent: u8, seconds: u64, errors: u64) -> CanaryStepStats {
+    CanaryStepStats {
         step: Step {
             service: "web-2".to_owned(),
             weight_percent,
@@ -46,7 +46,7 @@ fn memory(weight_percent: u8, seconds: u64, errors: u64) -> Memory {
         age: Duration::from_secs(seconds),
         stable: counts(1, 900),
         canary: counts(errors, 100),
-        told: false,
+        wait_reported: false,
     }
 }
 
@@ -57,7 +57,7 @@ fn annotation(world: &World, key: &Key, name: &str) -> String {
 }
 
 /// Decides, does it, and returns weight, status and what was said.
-fn steer(world: &mut World, key: &Key, memory: &Memory) -> Option<[String; 3]> {
+fn steer(world: &mut World, key: &Key, memory: &CanaryStepStats) -> Option<[String; 3]> {
     let ingress = world.state.get(key).unwrap().clone();
     let mut stamper = world.stamper();
     let steering = canary(&world.state, &ingress, memory, &mut stamper)?;
@@ -189,7 +189,7 @@ fn what_it_waits_for_is_said_once() {
         said,
         "CanaryWaiting: Service web-2 has no ready endpoint yet"
     );
-    memory.told = true;
+    memory.wait_reported = true;
     assert_eq!(steer(&mut world, &key, &memory), None);
     world.change(&slice, |slice| {
         slice["endpoints"][0]["conditions"]["ready"] = true.into();
@@ -197,7 +197,7 @@ fn what_it_waits_for_is_said_once() {
     assert_eq!(steer(&mut world, &key, &memory).unwrap()[0], "10");
     memory.step.weight_percent = 10;
     memory.age = Duration::from_secs(120);
-    memory.told = false;
+    memory.wait_reported = false;
     for (canary, expected) in [
         (
             counts(0, 3),

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use skiff_api::canary::Auto;
 
-use super::Memory;
+use super::CanaryStepStats;
 use crate::canary::{Pending, compared};
 
 pub(super) fn started(auto: &Auto, weight_percent: u8) -> String {
@@ -16,12 +16,12 @@ pub(super) fn started(auto: &Auto, weight_percent: u8) -> String {
     )
 }
 
-pub(super) fn advanced(service: &str, weight_percent: u8, memory: &Memory) -> String {
+pub(super) fn advanced(service: &str, weight_percent: u8, memory: &CanaryStepStats) -> String {
     let how = compared(&memory.canary, &memory.stable);
     format!("{service} receives {weight_percent} % of the requests: {how}")
 }
 
-pub(super) fn promoted(service: &str, memory: &Memory) -> String {
+pub(super) fn promoted(service: &str, memory: &CanaryStepStats) -> String {
     let how = compared(&memory.canary, &memory.stable);
     format!("{service} receives all requests; the analysis is complete: {how}")
 }

@@ -2,19 +2,19 @@ use serde_json::{Value, json};
 use skiff_api::{Key, Kind};
 
 use super::node_of;
-use crate::plan::world::{World, look, with};
+use crate::plan::world::{World, summarize, with};
 
 /// The pods as they are, before the agents do their part.
 fn step(world: &mut World) -> String {
     let pods = world.list(Kind::Pod);
     let mut seen: Vec<_> = pods
         .iter()
-        .map(|pod| format!("{}:{}", node_of(pod), look(pod)))
+        .map(|pod| format!("{}:{}", node_of(pod), summarize(pod)))
         .collect();
     seen.sort();
     pods.iter()
         .for_each(|pod| world.run(pod.key(), &node_of(pod), true));
-    world.obey();
+    world.run_agent();
     seen.join(" ")
 }
 

@@ -8,11 +8,11 @@ use crate::state::State;
 
 /// Which unready pods count as blocking the rollout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Patience {
+pub(super) enum DeadlineState {
     /// Before the progress deadline: pods that are merely starting do not count.
-    WhileProgressing,
+    NotReached,
     /// After the progress deadline: every unready pod counts.
-    Lost,
+    Exceeded,
 }
 
 /// Waiting reasons that are a normal part of pod startup.
@@ -20,27 +20,27 @@ const STARTING: [&str; 2] = ["ContainerCreating", "PodInitializing"];
 
 /// The first cause that blocks the ReplicaSet, such as `pod web-x2k4f: container app: ImagePullBackOff: Back-off
 /// pulling image "nope"`.
-pub(super) fn first(state: &State, set: &Object, patience: Patience) -> Option<String> {
+pub(super) fn first(state: &State, set: &Object, deadline: DeadlineState) -> Option<String> {
     let value = set.to_value();
     if let Some(refused) = condition::find(&value["status"], REPLICA_FAILURE) {
-        return Some(said(refused));
+        return Some(reason_and_message(refused));
     }
     let pods = state.owned_by(&set.meta().uid).filter(|pod| {
         let view = pod.pod();
         pod.meta().deletion.is_none()
             && view.is_some_and(|view| !view.ready && !view.lost && view.phase != Phase::Succeeded)
     });
-    let mut causes = pods.filter_map(|pod| Some((pod, cause(&pod.to_value(), patience)?)));
+    let mut causes = pods.filter_map(|pod| Some((pod, cause(&pod.to_value(), deadline)?)));
     causes
         .next()
         .map(|(pod, cause)| format!("pod {}: {cause}", pod.key().name))
 }
 
-fn cause(pod: &Value, patience: Patience) -> Option<String> {
+fn cause(pod: &Value, deadline: DeadlineState) -> Option<String> {
     let status = &pod["status"];
     let scheduled = condition::find(status, "PodScheduled");
     if let Some(unscheduled) = scheduled.filter(|found| found["status"] == "False") {
-        return Some(said(unscheduled));
+        return Some(reason_and_message(unscheduled));
     }
     let containers = ["initContainerStatuses", "containerStatuses"]
         .into_iter()
@@ -52,7 +52,7 @@ fn cause(pod: &Value, patience: Patience) -> Option<String> {
     failing
         .into_iter()
         .next()
-        .or_else(|| unready(status, patience))
+        .or_else(|| unready(status, deadline))
 }
 
 /// Describes a container's failure; `None` if it is running or starting normally.
@@ -64,7 +64,7 @@ fn failure(container: &Value) -> Option<String> {
         let exit = exit(last)
             .map(|exit| format!(" ({exit})"))
             .unwrap_or_default();
-        return Some(said(waiting) + &exit);
+        return Some(reason_and_message(waiting) + &exit);
     }
     exit(&now["terminated"])
 }
@@ -72,17 +72,17 @@ fn failure(container: &Value) -> Option<String> {
 /// Describes a container's exit, if the exit code is not zero.
 fn exit(terminated: &Value) -> Option<String> {
     let code = terminated["exitCode"].as_i64().filter(|code| *code != 0)?;
-    let words = said(terminated);
-    let words = if words.is_empty() {
-        words
+    let detail = reason_and_message(terminated);
+    let detail = if detail.is_empty() {
+        detail
     } else {
-        format!(": {words}")
+        format!(": {detail}")
     };
-    Some(format!("exit code {code}{words}"))
+    Some(format!("exit code {code}{detail}"))
 }
 
 /// Joins the `reason` and `message` fields, skipping empty ones.
-fn said(of: &Value) -> String {
+fn reason_and_message(of: &Value) -> String {
     let texts = [&of["reason"], &of["message"]].map(|text| text.as_str().unwrap_or("").trim());
     texts
         .into_iter()
@@ -92,16 +92,16 @@ fn said(of: &Value) -> String {
 }
 
 /// The reason and message of the pod's `Ready` condition, reported only after the progress deadline.
-fn unready(status: &Value, patience: Patience) -> Option<String> {
-    if patience == Patience::WhileProgressing {
+fn unready(status: &Value, deadline: DeadlineState) -> Option<String> {
+    if deadline == DeadlineState::NotReached {
         return None;
     }
-    let words = condition::find(status, "Ready")
-        .map(said)
+    let detail = condition::find(status, "Ready")
+        .map(reason_and_message)
         .unwrap_or_default();
-    Some(if words.is_empty() {
+    Some(if detail.is_empty() {
         "not ready".to_owned()
     } else {
-        words
+        detail
     })
 }

@@ -6,7 +6,7 @@ use crate::share::{Round, scaled};
 
 /// A Deployment's desired replica count, and the deviation allowed during a rollout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Bounds {
+pub(super) struct RolloutLimits {
     /// `spec.replicas`.
     pub(super) replicas: i64,
     /// The number of pods allowed above `replicas`.
@@ -15,7 +15,7 @@ pub(super) struct Bounds {
     pub(super) unavailable: i64,
 }
 
-impl Bounds {
+impl RolloutLimits {
     /// Reads a Deployment's spec. The `Recreate` strategy allows no surge and no unavailable pods.
     pub(super) fn read(spec: &Value) -> Self {
         let replicas = spec["replicas"].as_i64().unwrap_or(1);
@@ -41,12 +41,12 @@ impl Bounds {
     }
 
     /// The maximum total number of pods.
-    pub(super) const fn most(&self) -> i64 {
+    pub(super) const fn max_total(&self) -> i64 {
         self.replicas.saturating_add(self.surge)
     }
 
     /// The minimum number of available pods.
-    pub(super) const fn fewest(&self) -> i64 {
+    pub(super) const fn min_available(&self) -> i64 {
         self.replicas.saturating_sub(self.unavailable)
     }
 }
@@ -105,13 +105,17 @@ mod tests {
         for (name, replicas, surge, unavailable, expected) in cases {
             let spec = json!({"replicas": replicas, "strategy": {"type": "RollingUpdate",
                 "rollingUpdate": {"maxSurge": surge, "maxUnavailable": unavailable}}});
-            let bounds = Bounds::read(&spec);
-            assert_eq!((bounds.most(), bounds.fewest()), expected, "{name}");
+            let bounds = RolloutLimits::read(&spec);
+            assert_eq!(
+                (bounds.max_total(), bounds.min_available()),
+                expected,
+                "{name}"
+            );
         }
         let recreate = json!({"replicas": 4, "strategy": {"type": "Recreate"}});
         assert_eq!(
-            Bounds::read(&recreate),
-            Bounds {
+            RolloutLimits::read(&recreate),
+            RolloutLimits {
                 replicas: 4,
                 surge: 0,
                 unavailable: 0

@@ -4,27 +4,27 @@
 use serde_json::Value;
 use skiff_api::Key;
 
-use super::rollout::{Rollout, Set, annotations};
+use super::rollout::{OwnedReplicaSet, Rollout, annotations};
 
 /// The annotation with the revision number. On a ReplicaSet it is the latest revision that used it.
 pub(super) const REVISION: &str = "deployment.kubernetes.io/revision";
 /// The annotation with the earlier revision numbers of a ReplicaSet that was rolled back to.
-const EARLIER: &str = "deployment.kubernetes.io/revision-history";
+const REVISION_HISTORY: &str = "deployment.kubernetes.io/revision-history";
 /// The annotation with the Deployment's `replicas` at the time the ReplicaSet was last scaled.
 pub(super) const DESIRED: &str = "deployment.kubernetes.io/desired-replicas";
 /// The annotation with the Deployment's `replicas` plus `maxSurge` at the time the ReplicaSet was last scaled.
-pub(super) const MOST: &str = "deployment.kubernetes.io/max-replicas";
+pub(super) const MAX_REPLICAS: &str = "deployment.kubernetes.io/max-replicas";
 
 /// The Deployment annotations that are not copied to its ReplicaSets.
-const OWN: [&str; 8] = [
+const NOT_INHERITED: [&str; 8] = [
     super::rollback::GOOD,
     super::rollback::RESTORED,
     "kubectl.kubernetes.io/last-applied-configuration",
     "deprecated.deployment.rollback.to",
     REVISION,
-    EARLIER,
+    REVISION_HISTORY,
     DESIRED,
-    MOST,
+    MAX_REPLICAS,
 ];
 
 /// Kubernetes' default for `revisionHistoryLimit`.
@@ -38,7 +38,7 @@ pub(super) fn number(object: &Value, name: &str) -> Option<i64> {
         .ok()
 }
 
-pub(super) fn revision(set: &Set) -> i64 {
+pub(super) fn revision(set: &OwnedReplicaSet) -> i64 {
     number(&set.draft.value, REVISION).unwrap_or(0)
 }
 
@@ -49,7 +49,7 @@ pub(super) fn sync(rollout: &mut Rollout<'_>) {
         return;
     };
     for (name, text) in annotations(&rollout.draft.value) {
-        if !OWN.contains(&name.as_str()) {
+        if !NOT_INHERITED.contains(&name.as_str()) {
             set.draft.annotate(name, text.as_str());
         }
     }
@@ -57,20 +57,20 @@ pub(super) fn sync(rollout: &mut Rollout<'_>) {
     if had < latest {
         set.draft.annotate(REVISION, Some(&latest.to_string()));
         if had > 0 {
-            let earlier = set.draft.value["metadata"]["annotations"][EARLIER].as_str();
+            let earlier = set.draft.value["metadata"]["annotations"][REVISION_HISTORY].as_str();
             let earlier = earlier.map_or_else(|| had.to_string(), |list| format!("{list},{had}"));
-            set.draft.annotate(EARLIER, Some(&earlier));
+            set.draft.annotate(REVISION_HISTORY, Some(&earlier));
         }
     }
-    let settle = rollout.draft.value["spec"]["minReadySeconds"]
+    let min_ready_seconds = rollout.draft.value["spec"]["minReadySeconds"]
         .as_u64()
         .unwrap_or(0);
     if set.draft.value["spec"]["minReadySeconds"]
         .as_u64()
         .unwrap_or(0)
-        != settle
+        != min_ready_seconds
     {
-        set.draft.value["spec"]["minReadySeconds"] = settle.into();
+        set.draft.value["spec"]["minReadySeconds"] = min_ready_seconds.into();
     }
     let current = revision(set).to_string();
     rollout.draft.annotate(REVISION, Some(&current));
@@ -80,7 +80,7 @@ pub(super) fn sync(rollout: &mut Rollout<'_>) {
 pub(super) fn surplus(rollout: &Rollout<'_>) -> Vec<Key> {
     let settled = rollout.deployment.meta().deletion.is_none()
         && (rollout.is_paused() || super::progress::is_complete(rollout));
-    let kept: Vec<&Set> = rollout
+    let kept: Vec<&OwnedReplicaSet> = rollout
         .old
         .iter()
         .filter(|set| {
@@ -105,7 +105,7 @@ pub(super) fn surplus(rollout: &Rollout<'_>) -> Vec<Key> {
 }
 
 /// Whether a ReplicaSet is scaled to zero and its up-to-date status reports no pods.
-fn is_empty(set: &Set) -> bool {
+fn is_empty(set: &OwnedReplicaSet) -> bool {
     let generation = set.object.as_ref().map_or(0, |set| set.meta().generation);
     set.size.replicas == 0
         && set.count("replicas") == 0

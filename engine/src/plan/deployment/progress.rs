@@ -7,10 +7,10 @@ use std::time::Duration;
 use serde_json::{Map, Value};
 use skiff_api::{Millis, Object};
 
-use super::blocked::{self, Patience};
+use super::blocked::{self, DeadlineState};
 use super::failure;
-use super::rollout::{Rollout, Set};
-use crate::plan::Plan;
+use super::rollout::{OwnedReplicaSet, Rollout};
+use crate::plan::Reconciliation;
 use crate::plan::condition::{self, Condition};
 
 const AVAILABLE: &str = "Available";
@@ -50,12 +50,17 @@ pub(super) fn note_pause(deployment: &mut Value, paused: bool, now: Millis) {
 }
 
 /// Writes the counts and conditions into the Deployment's draft.
-pub(super) fn report(rollout: &mut Rollout<'_>, judging: bool, now: Millis, plan: &mut Plan) {
+pub(super) fn report(
+    rollout: &mut Rollout<'_>,
+    tracks_progress: bool,
+    now: Millis,
+    plan: &mut Reconciliation,
+) {
     let before = Counts::read(&rollout.draft.value["status"]);
     let counts = Counts::of(rollout);
     counts.write(rollout);
     failure::report(rollout, now);
-    let enough = counts.available >= rollout.bounds.fewest();
+    let enough = counts.available >= rollout.bounds.min_available();
     let (status, reason, message) = if enough {
         (
             "True",
@@ -80,16 +85,16 @@ pub(super) fn report(rollout: &mut Rollout<'_>, judging: bool, now: Millis, plan
         },
         now,
     );
-    if !judging {
+    if !tracks_progress {
         return;
     }
     let Some(deadline) = deadline(deployment) else {
         condition::remove(&mut deployment["status"], PROGRESSING);
         return;
     };
-    judge(
+    update_progress(
         rollout,
-        &Judgement {
+        &ProgressInput {
             before,
             counts,
             deadline,
@@ -183,7 +188,7 @@ impl Counts {
     }
 }
 
-struct Judgement {
+struct ProgressInput {
     before: Counts,
     counts: Counts,
     deadline: Duration,
@@ -191,13 +196,13 @@ struct Judgement {
 }
 
 /// Updates `Progressing`: the rollout is complete, is making progress, or has exceeded its deadline.
-fn judge(rollout: &mut Rollout<'_>, judgement: &Judgement, plan: &mut Plan) {
-    let Judgement {
+fn update_progress(rollout: &mut Rollout<'_>, input: &ProgressInput, plan: &mut Reconciliation) {
+    let ProgressInput {
         before,
         counts,
         deadline,
         now,
-    } = judgement;
+    } = input;
     let set = rollout
         .new
         .as_ref()
@@ -223,12 +228,12 @@ fn judge(rollout: &mut Rollout<'_>, judgement: &Judgement, plan: &mut Plan) {
         );
     } else if counts.progressed_since(before) {
         progressing(deployment, "True", UPDATED, &sentence(UPDATED, &set), *now);
-        plan.look_again(late(*now, *deadline));
+        plan.requeue(expires_at(*now, *deadline));
     } else if reason.is_empty() {
         progressing(deployment, "True", FOUND, &sentence(FOUND, &set), *now);
-        plan.look_again(late(*now, *deadline));
+        plan.requeue(expires_at(*now, *deadline));
     } else if reason != COMPLETE && reason != TIMED_OUT {
-        let late = late(since.unwrap_or(*now), *deadline);
+        let late = expires_at(since.unwrap_or(*now), *deadline);
         if *now >= late {
             progressing(
                 deployment,
@@ -238,13 +243,13 @@ fn judge(rollout: &mut Rollout<'_>, judgement: &Judgement, plan: &mut Plan) {
                 *now,
             );
         } else {
-            plan.look_again(late);
+            plan.requeue(late);
         }
     }
 }
 
 /// When the progress deadline expires. Adds one second, because stored timestamps are truncated to whole seconds.
-fn late(since: Millis, deadline: Duration) -> Millis {
+fn expires_at(since: Millis, deadline: Duration) -> Millis {
     since.after(deadline + Duration::from_secs(1))
 }
 
@@ -298,7 +303,7 @@ fn stamp(deployment: &mut Value, kind: &str, now: Millis) {
 
 /// If the rollout is incomplete, appends the blocking pod and the cause to the `Progressing` message.
 fn name_blocker(rollout: &mut Rollout<'_>) {
-    let set: Option<&Set> = rollout.new.as_ref();
+    let set: Option<&OwnedReplicaSet> = rollout.new.as_ref();
     let object: Option<&Object> = set.and_then(|set| set.object.as_ref());
     let name = set.map_or("", |set| &set.size.name).to_owned();
     let Some(found) = condition::find_mut(&mut rollout.draft.value["status"], PROGRESSING) else {
@@ -306,8 +311,8 @@ fn name_blocker(rollout: &mut Rollout<'_>) {
     };
     let reason = found["reason"].as_str().unwrap_or("").to_owned();
     let patience = match reason.as_str() {
-        CREATED | FOUND | UPDATED => Patience::WhileProgressing,
-        TIMED_OUT => Patience::Lost,
+        CREATED | FOUND | UPDATED => DeadlineState::NotReached,
+        TIMED_OUT => DeadlineState::Exceeded,
         _ => return,
     };
     let blocker = object.and_then(|set| blocked::first(rollout.state, set, patience));

@@ -3,13 +3,13 @@
 
 use skiff_api::{Labels, json};
 
-use super::rollout::{Rollout, Set};
+use super::rollout::{OwnedReplicaSet, Rollout};
 use super::{SOURCE, history, progress};
 use crate::Stamper;
 use crate::admit::entry;
 use crate::event::{Note, Severity};
 use crate::kinds::AUTO_ROLLBACK;
-use crate::plan::Plan;
+use crate::plan::Reconciliation;
 use crate::plan::condition::{self, Condition};
 use crate::plan::workload::template::HASH_LABEL;
 
@@ -21,7 +21,7 @@ const ROLLED_BACK: &str = "RolledBack";
 /// a Deployment.
 pub(super) const RESTORED: &str = "skiff.io/restored-as";
 
-pub(super) fn decide(rollout: &mut Rollout<'_>, stamper: &mut Stamper, plan: &mut Plan) {
+pub(super) fn decide(rollout: &mut Rollout<'_>, stamper: &mut Stamper, plan: &mut Reconciliation) {
     let is_complete = progress::is_complete(rollout) && rollout.bounds.replicas > 0;
     let generation = rollout.deployment.meta().generation;
     if history::number(&rollout.draft.value, RESTORED) != Some(generation) {
@@ -40,10 +40,10 @@ pub(super) fn decide(rollout: &mut Rollout<'_>, stamper: &mut Stamper, plan: &mu
     if is_complete {
         new.draft.annotate(GOOD, Some("true"));
     }
-    let is_good = |set: &Set| !json::annotation(&set.draft.value, GOOD).is_empty();
+    let is_good = |set: &OwnedReplicaSet| !json::annotation(&set.draft.value, GOOD).is_empty();
     // Skip adopted ReplicaSets whose template does not match the Deployment's selector.
     let selector = super::selector(deployment);
-    let fits = |set: &Set| {
+    let fits = |set: &OwnedReplicaSet| {
         let labels = Labels::from_json(set.draft.value.pointer("/spec/template/metadata/labels"));
         selector
             .as_ref()
@@ -70,14 +70,23 @@ pub(super) fn decide(rollout: &mut Rollout<'_>, stamper: &mut Stamper, plan: &mu
     announce(rollout, &message, stamper, plan);
 }
 
-fn announce(rollout: &mut Rollout<'_>, message: &str, stamper: &mut Stamper, plan: &mut Plan) {
-    let told = Condition {
+fn announce(
+    rollout: &mut Rollout<'_>,
+    message: &str,
+    stamper: &mut Stamper,
+    plan: &mut Reconciliation,
+) {
+    let rolled_back = Condition {
         kind: ROLLED_BACK,
         status: "True",
         reason: "RolloutFailed",
         message,
     };
-    condition::set(&mut rollout.draft.value["status"], &told, stamper.at());
+    condition::set(
+        &mut rollout.draft.value["status"],
+        &rolled_back,
+        stamper.at(),
+    );
     let note = Note {
         about: rollout.deployment,
         severity: Severity::Warning,
@@ -90,5 +99,5 @@ fn announce(rollout: &mut Rollout<'_>, message: &str, stamper: &mut Stamper, pla
         RESTORED,
         Some(&(rollout.deployment.meta().generation + 1).to_string()),
     );
-    plan.look_again(stamper.at());
+    plan.requeue(stamper.at());
 }

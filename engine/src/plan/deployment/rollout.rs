@@ -4,31 +4,31 @@
 use serde_json::{Value, json};
 use skiff_api::{Key, Kind, Millis, Object, Phase};
 
-use super::bounds::{Bounds, is_recreate};
-use super::history::{self, DESIRED, MOST};
-use super::sizes::{self, Size};
+use super::bounds::{RolloutLimits, is_recreate};
+use super::history::{self, DESIRED, MAX_REPLICAS};
+use super::sizes::{self, SetSize};
 use super::{SOURCE, progress, selector};
 use crate::draft::Draft;
 use crate::event::{Note, Severity};
-use crate::plan::exclusive::Exclusive;
+use crate::plan::exclusive::ExclusiveData;
 use crate::plan::workload::template::{self, HASH_LABEL};
-use crate::plan::{Plan, claim};
+use crate::plan::{Reconciliation, claim};
 use crate::stamp::Stamper;
 use crate::state::State;
 
 /// One ReplicaSet of the Deployment.
-pub(super) struct Set {
-    pub(super) size: Size,
+pub(super) struct OwnedReplicaSet {
+    pub(super) size: SetSize,
     pub(super) draft: Draft,
     /// The stored ReplicaSet; `None` if this pass creates it.
     pub(super) object: Option<Object>,
 }
 
-impl Set {
+impl OwnedReplicaSet {
     fn read(object: &Object) -> Self {
         let draft = Draft::of(object);
         let note = |name| history::number(&draft.value, name);
-        let size = Size {
+        let size = SetSize {
             name: object.key().name.to_string(),
             created: object.meta().created,
             replicas: draft.value["spec"]["replicas"].as_i64().unwrap_or(1),
@@ -36,8 +36,8 @@ impl Set {
                 .as_i64()
                 .unwrap_or(0),
             desired: note(DESIRED),
-            most: note(MOST),
-            ..Size::default()
+            max_total: note(MAX_REPLICAS),
+            ..SetSize::default()
         };
         Self {
             size,
@@ -55,7 +55,7 @@ impl Set {
     }
 
     /// How many of the ReplicaSet's pods may be writing the `exclusive` data, or are about to.
-    fn writers(&self, state: &State, exclusive: &Exclusive) -> i64 {
+    fn writers(&self, state: &State, exclusive: &ExclusiveData) -> i64 {
         let value = &self.draft.value;
         let mut shared = exclusive.shared_with(&value["spec"]["template"]);
         if shared.next().is_none() {
@@ -79,33 +79,38 @@ pub(super) struct Rollout<'a> {
     pub(super) state: &'a State,
     pub(super) deployment: &'a Object,
     pub(super) draft: Draft,
-    pub(super) bounds: Bounds,
+    pub(super) bounds: RolloutLimits,
     /// The data that pods of the current template must not share with the pods they replace.
-    pub(super) exclusive: Exclusive,
+    pub(super) exclusive: ExclusiveData,
     /// The ReplicaSet of the current template, if it exists.
-    pub(super) new: Option<Set>,
+    pub(super) new: Option<OwnedReplicaSet>,
     /// The other ReplicaSets, oldest first.
-    pub(super) old: Vec<Set>,
+    pub(super) old: Vec<OwnedReplicaSet>,
 }
 
 impl<'a> Rollout<'a> {
     /// Reads a Deployment and its ReplicaSets; `None` if ReplicaSets must be adopted or released first.
-    pub(super) fn read(state: &'a State, deployment: &'a Object, plan: &mut Plan) -> Option<Self> {
+    pub(super) fn read(
+        state: &'a State,
+        deployment: &'a Object,
+        plan: &mut Reconciliation,
+    ) -> Option<Self> {
         let draft = Draft::of(deployment);
         let selector = selector(&draft.value)?;
         let claimed = claim::claim(state, deployment, &selector, Kind::ReplicaSet, plan);
         if !plan.writes.is_empty() {
             return None;
         }
-        let mut old: Vec<Set> = claimed.into_iter().map(Set::read).collect();
+        let mut old: Vec<OwnedReplicaSet> =
+            claimed.into_iter().map(OwnedReplicaSet::read).collect();
         old.sort_by(|a, b| (a.size.created, &a.size.name).cmp(&(b.size.created, &b.size.name)));
         let wanted = &draft.value["spec"]["template"];
         let new = old
             .iter()
             .position(|set| template::same(&set.draft.value["spec"]["template"], wanted))
             .map(|at| old.remove(at));
-        let bounds = Bounds::read(&draft.value["spec"]);
-        let exclusive = Exclusive::of(state, &deployment.key().namespace, wanted);
+        let bounds = RolloutLimits::read(&draft.value["spec"]);
+        let exclusive = ExclusiveData::of(state, &deployment.key().namespace, wanted);
         for set in &mut old {
             set.size.writers = set.writers(state, &exclusive);
         }
@@ -148,7 +153,7 @@ impl<'a> Rollout<'a> {
     }
 
     fn roll(&mut self, stamper: &mut Stamper) -> bool {
-        if self.new.is_none() && !self.make_new(stamper) {
+        if self.new.is_none() && !self.create_new(stamper) {
             return false;
         }
         if let (Some(new), mut old) = parts(&mut self.new, &mut self.old) {
@@ -167,7 +172,7 @@ impl<'a> Rollout<'a> {
         if self.old.iter().any(|set| still_runs(self.state, set)) {
             return true;
         }
-        if self.new.is_none() && !self.make_new(stamper) {
+        if self.new.is_none() && !self.create_new(stamper) {
             return false;
         }
         if let Some(new) = &mut self.new {
@@ -177,7 +182,7 @@ impl<'a> Rollout<'a> {
     }
 
     /// Creates the ReplicaSet of the current template with zero replicas. Returns `false` if its name is taken.
-    fn make_new(&mut self, stamper: &mut Stamper) -> bool {
+    fn create_new(&mut self, stamper: &mut Stamper) -> bool {
         let deployment = &self.draft.value;
         let spec = &deployment["spec"];
         let collisions = deployment["status"]["collisionCount"].as_i64().unwrap_or(0);
@@ -206,12 +211,12 @@ impl<'a> Rollout<'a> {
             .with("spec", set_spec)
             .with("status", json!({"replicas": 0}));
         progress::note_new_set(&mut self.draft.value, &name, stamper.at());
-        let size = Size {
+        let size = SetSize {
             name,
             created: stamper.at(),
-            ..Size::default()
+            ..SetSize::default()
         };
-        self.new = Some(Set {
+        self.new = Some(OwnedReplicaSet {
             size,
             draft,
             object: None,
@@ -220,30 +225,37 @@ impl<'a> Rollout<'a> {
     }
 
     /// Increments `status.collisionCount`, so that the next pass derives a different name for the new ReplicaSet.
-    pub(super) fn report_collision(mut self, now: Millis, plan: &mut Plan) {
+    pub(super) fn report_collision(mut self, now: Millis, plan: &mut Reconciliation) {
         let count = &mut self.draft.value["status"]["collisionCount"];
         *count = count.as_i64().unwrap_or(0).saturating_add(1).into();
         plan.change(self.draft);
-        plan.look_again(now);
+        plan.requeue(now);
     }
 
     /// Updates the status. `deciding` is false if the Deployment or its namespace is being deleted.
-    pub(super) fn report(&mut self, deciding: bool, now: Millis, plan: &mut Plan) {
+    pub(super) fn report(&mut self, deciding: bool, now: Millis, plan: &mut Reconciliation) {
         progress::report(self, deciding && !self.is_paused(), now, plan);
     }
 
     /// Adds the writes for the changed ReplicaSets, their scaling Events and the Deployment.
-    pub(super) fn write(mut self, stamper: &mut Stamper, plan: &mut Plan) {
-        let doomed = history::surplus(&self);
+    pub(super) fn write(mut self, stamper: &mut Stamper, plan: &mut Reconciliation) {
+        let to_delete = history::surplus(&self);
         for mut set in self.old.drain(..).chain(self.new.take()) {
-            if let Some(object) = set.object.as_ref().filter(|set| doomed.contains(set.key())) {
+            if let Some(object) = set
+                .object
+                .as_ref()
+                .filter(|set| to_delete.contains(set.key()))
+            {
                 plan.writes.push(crate::command::Write::remove(object));
                 // Requeue, so that the next pass deletes the ReplicaSet's copies of ConfigMaps and Secrets.
-                plan.look_again(stamper.at());
+                plan.requeue(stamper.at());
                 continue;
             }
             set.draft.value["spec"]["replicas"] = set.size.replicas.into();
-            for (name, number) in [(DESIRED, set.size.desired), (MOST, set.size.most)] {
+            for (name, number) in [
+                (DESIRED, set.size.desired),
+                (MAX_REPLICAS, set.size.max_total),
+            ] {
                 if let Some(number) = number {
                     set.draft.annotate(name, Some(&number.to_string()));
                 }
@@ -267,15 +279,15 @@ impl<'a> Rollout<'a> {
 
 /// Mutable references to the sizes of the new and old ReplicaSets.
 fn parts<'s>(
-    new: &'s mut Option<Set>,
-    old: &'s mut [Set],
-) -> (Option<&'s mut Size>, Vec<&'s mut Size>) {
+    new: &'s mut Option<OwnedReplicaSet>,
+    old: &'s mut [OwnedReplicaSet],
+) -> (Option<&'s mut SetSize>, Vec<&'s mut SetSize>) {
     let new = new.as_mut().map(|set| &mut set.size);
     (new, old.iter_mut().map(|set| &mut set.size).collect())
 }
 
 /// Whether a ReplicaSet still has a pod that may be running, including a terminating one.
-fn still_runs(state: &State, set: &Set) -> bool {
+fn still_runs(state: &State, set: &OwnedReplicaSet) -> bool {
     set.count("replicas") > 0
         || set.size.writers > 0
         || set.pods(state).into_iter().any(|pod| {

@@ -7,11 +7,11 @@ use std::cmp::Reverse;
 
 use skiff_api::Millis;
 
-use super::bounds::Bounds;
+use super::bounds::RolloutLimits;
 
 /// The replica counts of one ReplicaSet.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Size {
+pub(super) struct SetSize {
     /// The ReplicaSet's name, used as the final tie-breaker.
     pub(super) name: String,
     /// The ReplicaSet's creation time.
@@ -25,21 +25,21 @@ pub(super) struct Size {
     /// The Deployment's `replicas` when the ReplicaSet was last scaled, if recorded.
     pub(super) desired: Option<i64>,
     /// The Deployment's `replicas` plus `maxSurge` when the ReplicaSet was last scaled, if recorded.
-    pub(super) most: Option<i64>,
+    pub(super) max_total: Option<i64>,
     /// The changes to `replicas` in this pass, as `(from, to)`.
     pub(super) steps: Vec<(i64, i64)>,
 }
 
-impl Size {
+impl SetSize {
     /// Sets the replica count, and records the Deployment's limits at this time.
-    pub(super) fn scale(&mut self, replicas: i64, bounds: &Bounds) {
+    pub(super) fn scale(&mut self, replicas: i64, bounds: &RolloutLimits) {
         let replicas = replicas.max(0);
         if replicas != self.replicas {
             self.steps.push((self.replicas, replicas));
             self.replicas = replicas;
         }
         self.desired = Some(bounds.replicas);
-        self.most = Some(bounds.most());
+        self.max_total = Some(bounds.max_total());
     }
 
     /// The number of available pods that will remain at the current replica count.
@@ -48,29 +48,29 @@ impl Size {
     }
 
     /// Whether this ReplicaSet alone has all of the Deployment's desired pods available.
-    fn is_saturated(&self, bounds: &Bounds) -> bool {
+    fn is_saturated(&self, bounds: &RolloutLimits) -> bool {
         self.replicas == bounds.replicas
             && self.desired == Some(bounds.replicas)
             && self.available == bounds.replicas
     }
 }
 
-fn total(new: &Size, old: &[&mut Size]) -> i64 {
+fn total(new: &SetSize, old: &[&mut SetSize]) -> i64 {
     new.replicas + old.iter().map(|size| size.replicas).sum::<i64>()
 }
 
 /// The largest size to which the new ReplicaSet can be scaled now without exceeding `maxSurge`.
-pub(super) fn grown(bounds: &Bounds, new: &Size, old: &[&mut Size]) -> i64 {
+pub(super) fn max_new_size(bounds: &RolloutLimits, new: &SetSize, old: &[&mut SetSize]) -> i64 {
     let taken: i64 = old.iter().map(|size| size.replicas.max(size.writers)).sum();
-    let room = bounds.most() - new.replicas - taken;
-    if room <= 0 {
+    let headroom = bounds.max_total() - new.replicas - taken;
+    if headroom <= 0 {
         return new.replicas;
     }
-    new.replicas + room.min(bounds.replicas - new.replicas)
+    new.replicas + headroom.min(bounds.replicas - new.replicas)
 }
 
 /// Moves replicas from the old ReplicaSets to the new one, as far as `maxSurge` and `maxUnavailable` allow.
-pub(super) fn roll(bounds: &Bounds, new: &mut Size, old: &mut [&mut Size]) {
+pub(super) fn roll(bounds: &RolloutLimits, new: &mut SetSize, old: &mut [&mut SetSize]) {
     old.sort_by(|a, b| (a.created, &a.name).cmp(&(b.created, &b.name)));
     // Each scale-down may allow another scale-up, so repeat until nothing changes.
     loop {
@@ -78,7 +78,7 @@ pub(super) fn roll(bounds: &Bounds, new: &mut Size, old: &mut [&mut Size]) {
         let wanted = if new.replicas > bounds.replicas {
             bounds.replicas
         } else {
-            grown(bounds, new, old)
+            max_new_size(bounds, new, old)
         };
         if wanted != new.replicas {
             new.scale(wanted, bounds);
@@ -91,25 +91,25 @@ pub(super) fn roll(bounds: &Bounds, new: &mut Size, old: &mut [&mut Size]) {
 }
 
 /// Scales down the old ReplicaSets as far as `maxUnavailable` allows, removing unhealthy replicas first.
-fn shrink(bounds: &Bounds, new: &Size, old: &mut [&mut Size]) {
+fn shrink(bounds: &RolloutLimits, new: &SetSize, old: &mut [&mut SetSize]) {
     let unavailable_new = new.replicas - new.available();
-    let spare = total(new, old) - bounds.fewest() - unavailable_new;
+    let spare = total(new, old) - bounds.min_available() - unavailable_new;
     if spare <= 0 {
         return;
     }
     let mut left = spare;
     for size in old.iter_mut() {
         let unhealthy = size.replicas - size.available();
-        left -= take(size, unhealthy.min(left), bounds);
+        left -= scale_down_by(size, unhealthy.min(left), bounds);
     }
     let available = new.available() + old.iter().map(|size| size.available()).sum::<i64>();
-    let mut left = available - bounds.fewest();
+    let mut left = available - bounds.min_available();
     for size in old.iter_mut() {
-        left -= take(size, size.replicas.min(left), bounds);
+        left -= scale_down_by(size, size.replicas.min(left), bounds);
     }
 }
 
-fn take(size: &mut Size, count: i64, bounds: &Bounds) -> i64 {
+fn scale_down_by(size: &mut SetSize, count: i64, bounds: &RolloutLimits) -> i64 {
     if count <= 0 {
         return 0;
     }
@@ -118,7 +118,10 @@ fn take(size: &mut Size, count: i64, bounds: &Bounds) -> i64 {
 }
 
 /// Whether the Deployment's `replicas` has changed since its ReplicaSets were last scaled.
-pub(super) fn is_rescaled<'a>(bounds: &Bounds, sets: impl IntoIterator<Item = &'a Size>) -> bool {
+pub(super) fn is_rescaled<'a>(
+    bounds: &RolloutLimits,
+    sets: impl IntoIterator<Item = &'a SetSize>,
+) -> bool {
     let mut active = sets.into_iter().filter(|size| size.replicas > 0);
     active.any(|size| {
         size.desired
@@ -128,10 +131,15 @@ pub(super) fn is_rescaled<'a>(bounds: &Bounds, sets: impl IntoIterator<Item = &'
 
 /// Applies a change of the Deployment's `replicas` to its ReplicaSets. During a rolling update they are scaled
 /// proportionally.
-pub(super) fn rescale(bounds: &Bounds, new: Option<&mut Size>, old: Vec<&mut Size>, rolling: bool) {
+pub(super) fn rescale(
+    bounds: &RolloutLimits,
+    new: Option<&mut SetSize>,
+    old: Vec<&mut SetSize>,
+    rolling: bool,
+) {
     let saturated = new.as_ref().is_some_and(|new| new.is_saturated(bounds));
     let fresh = new.as_ref().map(|new| new.name.clone());
-    let mut all: Vec<&mut Size> = old.into_iter().chain(new).collect();
+    let mut all: Vec<&mut SetSize> = old.into_iter().chain(new).collect();
     if let Some(only) = only_active(&mut all, fresh.as_deref()) {
         only.scale(bounds.replicas, bounds);
         return;
@@ -145,12 +153,12 @@ pub(super) fn rescale(bounds: &Bounds, new: Option<&mut Size>, old: Vec<&mut Siz
             size.scale(0, bounds);
         }
     } else if rolling {
-        share_out(bounds, all);
+        scale_proportionally(bounds, all);
     }
 }
 
 /// The only ReplicaSet with replicas, or the newest one if none has any.
-fn only_active<'a>(all: &'a mut [&mut Size], fresh: Option<&str>) -> Option<&'a mut Size> {
+fn only_active<'a>(all: &'a mut [&mut SetSize], fresh: Option<&str>) -> Option<&'a mut SetSize> {
     let active = all.iter().filter(|size| size.replicas > 0).count();
     let chosen = match active {
         0 => all.iter_mut().max_by_key(|size| {
@@ -167,9 +175,9 @@ fn only_active<'a>(all: &'a mut [&mut Size], fresh: Option<&str>) -> Option<&'a 
 }
 
 /// Scales the ReplicaSets in proportion to their sizes. The largest one absorbs the rounding remainder.
-fn share_out(bounds: &Bounds, mut active: Vec<&mut Size>) {
+fn scale_proportionally(bounds: &RolloutLimits, mut active: Vec<&mut SetSize>) {
     let allowed = if bounds.replicas > 0 {
-        bounds.most()
+        bounds.max_total()
     } else {
         0
     };
@@ -207,12 +215,15 @@ fn share_out(bounds: &Bounds, mut active: Vec<&mut Size>) {
 }
 
 /// The change in replicas that preserves a ReplicaSet's share of the total, rounded half away from zero.
-fn proportion(bounds: &Bounds, size: &Size, allowed: i64) -> i64 {
+fn proportion(bounds: &RolloutLimits, size: &SetSize, allowed: i64) -> i64 {
     if bounds.replicas == 0 {
         return -size.replicas;
     }
-    let whole = size.most.filter(|most| *most > 0).unwrap_or(allowed.max(1));
-    (2 * size.replicas * bounds.most() + whole) / (2 * whole) - size.replicas
+    let whole = size
+        .max_total
+        .filter(|max_total| *max_total > 0)
+        .unwrap_or(allowed.max(1));
+    (2 * size.replicas * bounds.max_total() + whole) / (2 * whole) - size.replicas
 }
 
 #[cfg(test)]

@@ -100,7 +100,7 @@ fn a_deployment_becomes_ready_pods() {
     );
     let name = set["metadata"]["name"].as_str().unwrap();
     assert_eq!(
-        world.said("ScalingReplicaSet"),
+        world.event_messages("ScalingReplicaSet"),
         [format!("Scaled up replica set {name} from 0 to 3")]
     );
     for kind in [Kind::Deployment, Kind::ReplicaSet, Kind::Event] {
@@ -372,7 +372,7 @@ proptest! {
         let mut value = deployment("web", replicas, "one");
         value["spec"]["strategy"]["rollingUpdate"] =
             json!({"maxSurge": surge, "maxUnavailable": unavailable});
-        let bounds = super::bounds::Bounds::read(&value["spec"]);
+        let bounds = super::bounds::RolloutLimits::read(&value["spec"]);
         world.put(value);
         finish(&mut world);
         set_image(&mut world, "two");
@@ -397,9 +397,9 @@ proptest! {
             };
             let wanted: i64 = world.list(Kind::ReplicaSet).iter()
                 .map(|set| set.to_value()["spec"]["replicas"].as_i64().unwrap()).sum();
-            prop_assert!(wanted <= bounds.most(), "at most {}, wanted {wanted}", bounds.most());
+            prop_assert!(wanted <= bounds.max_total(), "at most {}, wanted {wanted}", bounds.max_total());
             let ready = count(|pod| pod.pod().unwrap().ready);
-            prop_assert!(ready >= bounds.fewest(), "at least {}, {ready} ready", bounds.fewest());
+            prop_assert!(ready >= bounds.min_available(), "at least {}, {ready} ready", bounds.min_available());
         }
         finish(&mut world);
         prop_assert_eq!(set_of(&world, "two")["spec"]["replicas"].as_i64(), Some(replicas));

@@ -89,8 +89,8 @@ fn selected<'a>(
     service: &Object,
     view: &'a ServiceView,
 ) -> impl Iterator<Item = (&'a Object, &'a PodView, IpAddr)> {
-    let nobody = view.selector.is_empty();
-    let pods = (!nobody).then(|| state.list(Kind::Pod, Some(&service.key().namespace)));
+    let has_no_selector = view.selector.is_empty();
+    let pods = (!has_no_selector).then(|| state.list(Kind::Pod, Some(&service.key().namespace)));
     let chosen = pods
         .into_iter()
         .flatten()

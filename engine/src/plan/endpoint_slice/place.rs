@@ -12,30 +12,33 @@ use crate::draft::Draft;
 pub(in super::super) const SLICE_MAX: usize = 100;
 
 /// The desired contents of one slice.
-pub(super) struct Content {
+pub(super) struct SliceContent {
     pub(super) ports: Vec<Port>,
     pub(super) endpoints: Vec<Value>,
 }
 
 /// The desired contents of all slices, each with the index of an existing slice, or `None` if a new slice is needed.
-pub(super) fn place(slices: &[Draft], groups: Vec<Group<'_>>) -> Vec<(Option<usize>, Content)> {
+pub(super) fn assign(
+    slices: &[Draft],
+    groups: Vec<Group<'_>>,
+) -> Vec<(Option<usize>, SliceContent)> {
     let mut free: BTreeSet<usize> = (0..slices.len()).collect();
-    let homes: Vec<Vec<usize>> = groups
+    let slices_by_group: Vec<Vec<usize>> = groups
         .iter()
         .map(|(ports, _)| take_matching(slices, ports, &mut free))
         .collect();
     let mut placed = Vec::new();
-    for ((ports, members), mut home) in groups.into_iter().zip(homes) {
-        if home.is_empty() {
+    for ((ports, members), mut group_slices) in groups.into_iter().zip(slices_by_group) {
+        if group_slices.is_empty() {
             // Reuse a slice whose ports no longer match any group.
-            home.extend(free.pop_first());
+            group_slices.extend(free.pop_first());
         }
-        placed.extend(fill(slices, ports, &members, &home));
+        placed.extend(fill(slices, ports, &members, &group_slices));
     }
     let unused = free.into_iter().filter_map(|index| {
         let ports = ports_of(slices.get(index)?);
         let endpoints = Vec::new();
-        Some((Some(index), Content { ports, endpoints }))
+        Some((Some(index), SliceContent { ports, endpoints }))
     });
     placed.extend(unused);
     placed
@@ -59,14 +62,14 @@ fn fill(
     slices: &[Draft],
     ports: Vec<Port>,
     members: &[Member<'_>],
-    home: &[usize],
-) -> Vec<(Option<usize>, Content)> {
+    group_slices: &[usize],
+) -> Vec<(Option<usize>, SliceContent)> {
     let mut waiting: BTreeMap<&str, &Member<'_>> = members
         .iter()
         .map(|member| (member.pod.meta().uid.as_str(), member))
         .collect();
     let mut filled: Vec<(Option<usize>, Vec<Value>)> = Vec::new();
-    for index in home {
+    for index in group_slices {
         let old = slices.get(*index).map(|slice| &slice.value["endpoints"]);
         let old = old.and_then(Value::as_array).into_iter().flatten();
         let kept = old.filter_map(|endpoint| {
@@ -82,13 +85,13 @@ fn fill(
         .map(wire)
         .peekable();
     for (_, endpoints) in &mut filled {
-        let room = SLICE_MAX.saturating_sub(endpoints.len());
-        endpoints.extend(rest.by_ref().take(room));
+        let free_slots = SLICE_MAX.saturating_sub(endpoints.len());
+        endpoints.extend(rest.by_ref().take(free_slots));
     }
     while rest.peek().is_some() || filled.is_empty() {
         filled.push((None, rest.by_ref().take(SLICE_MAX).collect()));
     }
-    let content = |endpoints| Content {
+    let content = |endpoints| SliceContent {
         ports: ports.clone(),
         endpoints,
     };

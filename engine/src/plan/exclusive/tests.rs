@@ -33,7 +33,7 @@ fn running(kind: Kind, spec: Value) -> (World, Key, Key) {
             "metadata": {"name": name, "namespace": "d"}, "spec": {"accessModes": [mode]}}));
     }
     let key = world.admit(kind, spec).unwrap();
-    world.obey();
+    world.run_agent();
     let pod = world.active()[0].key().clone();
     (world, key, pod)
 }
@@ -99,7 +99,10 @@ fn a_lost_pod_is_replaced_unless_it_writes_exclusive_data() {
             assert_eq!(others(&world, &pod), *replacements, "{kind}: {case}");
             let expected = ["NodeUnavailable", ""][*replacements];
             assert_eq!(reason(&world, &key), expected, "{kind}: {case}");
-            assert_eq!(world.said("NodeUnavailable").len(), 1 - replacements);
+            assert_eq!(
+                world.event_messages("NodeUnavailable").len(),
+                1 - replacements
+            );
             world.patch(&pod, json!({"status": {"reason": null}}));
             assert_eq!(reason(&world, &key), "", "{kind}: {case}");
         }
@@ -167,8 +170,8 @@ fn a_rollout_has_no_more_writers_than_its_surge_allows() {
             world.set_image(&key, "two");
             assert_eq!(others(&world, &pod), beside, "{strategy}");
             assert!(beside == 1 || !reason(&world, &key).is_empty());
-            world.obey();
-            world.obey();
+            world.run_agent();
+            world.run_agent();
             assert_eq!(world.list(Kind::Pod).len(), 1, "{strategy}");
             assert_eq!(others(&world, &pod), 1, "{strategy}");
             assert_eq!(reason(&world, &key), "");

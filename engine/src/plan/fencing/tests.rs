@@ -12,8 +12,8 @@ fn play(story: &str) -> String {
         json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n2"},
         "status": {"conditions": [{"type": "Ready", "status": "True"}]}}),
     );
-    world.obey();
-    let (mut grantor, mut sent) = (Grantor::default(), BTreeMap::new());
+    world.run_agent();
+    let (mut grantor, mut sent) = (LeaseGrantor::default(), BTreeMap::new());
     let seconds = (0..).map(Duration::from_secs).zip(story.chars());
     seconds
         .map(|(now, letter)| {
@@ -42,7 +42,8 @@ fn play(story: &str) -> String {
                 _ => {}
             }
             let mut stamper = world.stamper();
-            let Fencing { grants, writes } = grantor.plan(&world.state, &sent, now, &mut stamper);
+            let FencingPass { grants, writes } =
+                grantor.reconcile(&world.state, &sent, now, &mut stamper);
             let done = [(writes.len(), 'X'), (grants.len(), 'g')]
                 .into_iter()
                 .find(|(count, _)| *count > 0);

@@ -18,7 +18,7 @@ use crate::{Change, Draft, State, kinds};
 const QUEUE: &str = "skiff.io/queue";
 const QUEUED: &str = "Queued";
 
-fn is_on(state: &State, namespace: &str) -> bool {
+fn is_enabled(state: &State, namespace: &str) -> bool {
     let mut quotas = state.list(Kind::ResourceQuota, Some(namespace));
     quotas.any(|quota| annotation(&quota.to_value(), QUEUE) == "true")
 }
@@ -54,14 +54,14 @@ pub(super) fn wakes(state: &State, change: &Change) -> Vec<Key> {
                 .is_none_or(|now| rank(state, now).is_none())
     };
     if *kind != Kind::ResourceQuota
-        && !(*kind == Kind::Job && is_on(state, namespace) && has_left())
+        && !(*kind == Kind::Job && is_enabled(state, namespace) && has_left())
     {
         return Vec::new();
     }
     let queued = state
         .list(Kind::Job, Some(namespace))
         .filter(|job| mentions(job, QUEUED));
-    if !is_on(state, namespace) {
+    if !is_enabled(state, namespace) {
         return queued.map(|job| job.key().clone()).collect();
     }
     let first = queued.filter_map(|job| rank(state, job)).min();
@@ -70,7 +70,7 @@ pub(super) fn wakes(state: &State, change: &Change) -> Vec<Key> {
 
 /// Whether a Job may create pods. If not, sets its `Queued` condition with the reason.
 pub(super) fn admits(job: &mut Workload<'_>) -> bool {
-    let Some(message) = &obstacle(job) else {
+    let Some(message) = &wait_reason(job) else {
         condition::remove(&mut job.draft.value["status"], QUEUED);
         return true;
     };
@@ -86,9 +86,9 @@ pub(super) fn admits(job: &mut Workload<'_>) -> bool {
     false
 }
 
-fn obstacle(job: &mut Workload<'_>) -> Option<String> {
+fn wait_reason(job: &mut Workload<'_>) -> Option<String> {
     let (state, namespace) = (job.state, &job.owner.key().namespace);
-    let own = is_on(state, namespace).then(|| rank(state, job.owner))??;
+    let own = is_enabled(state, namespace).then(|| rank(state, job.owner))??;
     if state
         .list(Kind::Job, Some(namespace))
         .filter_map(|other| rank(state, other))
@@ -106,7 +106,7 @@ fn obstacle(job: &mut Workload<'_>) -> Option<String> {
     let wanted = run::wanted(job.spec, done).min(BURST);
     let fitting = |mut quotas: Quotas| {
         (0..wanted)
-            .take_while(|_| quotas.take(None, &pod).is_ok())
+            .take_while(|_| quotas.reserve(None, &pod).is_ok())
             .count()
     };
     // A Job that could never fit needs only the quota that is free when no other Job runs. Otherwise it would block

@@ -23,7 +23,7 @@ fn is_awaited(job: &Workload<'_>, pod: &Object) -> bool {
 }
 
 /// Whether a pod still counts as active, so that it cannot be counted as succeeded or failed yet.
-pub(super) fn holds_place(job: &Workload<'_>, pod: &Object) -> bool {
+pub(super) fn counts_as_active(job: &Workload<'_>, pod: &Object) -> bool {
     may_run(pod) && (!is_deleted(pod) || is_awaited(job, pod))
 }
 
@@ -39,7 +39,7 @@ pub(super) fn wanted(spec: &Value, done: usize) -> usize {
 }
 
 /// Deletes unneeded pods without counting them as failed.
-pub(super) fn dismiss(job: &mut Workload<'_>, pods: &[&Object]) {
+pub(super) fn delete_uncounted(job: &mut Workload<'_>, pods: &[&Object]) {
     for pod in pods.iter().filter(|pod| !is_deleted(pod)) {
         let mut freed = Draft::of(pod);
         freed.retain("finalizers", |name| name != TRACKING);
@@ -50,9 +50,9 @@ pub(super) fn dismiss(job: &mut Workload<'_>, pods: &[&Object]) {
 /// Deletes and creates pods until the desired number is active, with at most one pod per index.
 pub(super) fn adjust(job: &mut Workload<'_>, tally: &Tally<'_>, pods: &[&Object]) {
     let spec = job.spec;
-    let wanted = wanted(spec, tally.succeeded + tally.given_up.len());
+    let wanted = wanted(spec, tally.succeeded + tally.failed_indexes.len());
     let mut active = pods.to_vec();
-    active.retain(|pod| holds_place(job, pod) && !is_replaced(job, pod));
+    active.retain(|pod| counts_as_active(job, pod) && !is_replaced(job, pod));
     let working = active
         .iter()
         .filter(|pod| !is_deleted(pod) && !is_lost(pod));
@@ -69,7 +69,7 @@ pub(super) fn adjust(job: &mut Workload<'_>, tally: &Tally<'_>, pods: &[&Object]
         if is_useful && count < wanted {
             count += 1;
         } else {
-            dismiss(job, &[pod]);
+            delete_uncounted(job, &[pod]);
         }
     }
     // A work-queue Job (one without `completions`) creates no more pods after its first success.
@@ -83,7 +83,13 @@ pub(super) fn adjust(job: &mut Workload<'_>, tally: &Tally<'_>, pods: &[&Object]
             None => return,
         }
     }
-    let next = |from: usize| Some(tally.given_up.gap_from(tally.completed.gap_from(from)));
+    let next = |from: usize| {
+        Some(
+            tally
+                .failed_indexes
+                .gap_from(tally.completed.gap_from(from)),
+        )
+    };
     let mut open = std::iter::successors(next(0), |index| next(index + 1))
         .take_while(|index| Some(*index) < number(spec, "completions"))
         .filter(|index| !taken.contains(index) && !tally.completed.contains(*index));

@@ -20,7 +20,7 @@ pub(super) struct Tally<'a> {
     pub(super) failed: usize,
     pub(super) completed: Indexes,
     /// The indexes that have failed permanently.
-    pub(super) given_up: Indexes,
+    pub(super) failed_indexes: Indexes,
     pub(super) failures: BTreeMap<usize, usize>,
     /// The message for the first pod that matched a `FailJob` rule.
     pub(super) fatal: Option<String>,
@@ -48,7 +48,7 @@ impl<'a> Tally<'a> {
             },
             failed: number(status, "failed").unwrap_or(0),
             completed,
-            given_up: indexes("/failedIndexes"),
+            failed_indexes: indexes("/failedIndexes"),
             failures: serde_json::from_str(annotation(&job.draft.value, FAILURES))
                 .unwrap_or_default(),
             fatal: None,
@@ -62,7 +62,7 @@ impl<'a> Tally<'a> {
     /// A pod's completion index, if that index has neither succeeded nor failed permanently.
     pub(super) fn open_index(&self, pod: &Object) -> Option<usize> {
         let index = pod.meta().labels.get(INDEX)?.parse().ok()?;
-        let is_open = !self.completed.contains(index) && !self.given_up.contains(index);
+        let is_open = !self.completed.contains(index) && !self.failed_indexes.contains(index);
         (self.is_indexed() && is_open && index < number(self.spec, "completions")?).then_some(index)
     }
 
@@ -95,7 +95,7 @@ impl<'a> Tally<'a> {
         if let Some((index, limit)) = index.zip(number(self.spec, "backoffLimitPerIndex")) {
             let failures = self.failures.remove(&index).unwrap_or(0);
             if action == "FailIndex" || failures >= limit {
-                self.given_up.insert(index);
+                self.failed_indexes.insert(index);
             } else {
                 self.failures.insert(index, failures + 1);
             }
@@ -110,7 +110,7 @@ impl<'a> Tally<'a> {
             Some(self.completed.to_string()).filter(|text| !text.is_empty()),
         );
         if self.spec["backoffLimitPerIndex"].is_number() {
-            job.report("failedIndexes", Some(self.given_up.to_string()));
+            job.report("failedIndexes", Some(self.failed_indexes.to_string()));
             job.draft
                 .annotate(FAILURES, Some(&json!(self.failures).to_string()));
         }
@@ -133,7 +133,7 @@ fn rule<'a>(spec: &'a Value, pod: &Object) -> Option<(&'a str, String)> {
     items(spec, "/podFailurePolicy/rules")
         .iter()
         .enumerate()
-        .find_map(|(place, rule)| {
+        .find_map(|(rule_index, rule)| {
             let by_code = containers(&pod).find_map(|container| {
                 let (wanted, code) = (
                     rule.get("onExitCodes")?,
@@ -158,7 +158,7 @@ fn rule<'a>(spec: &'a Value, pod: &Object) -> Option<(&'a str, String)> {
             let (action, why) = (text(rule, "/action"), by_code.or(by_condition)?);
             Some((
                 action,
-                format!("{why} matching {action} rule at index {place}"),
+                format!("{why} matching {action} rule at index {rule_index}"),
             ))
         })
 }

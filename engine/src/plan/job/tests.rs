@@ -140,7 +140,7 @@ fn an_evicted_pod_is_replaced_when_the_policy_allows() {
         json!({"rules": [{"action": "Ignore", "onPodConditions": [{"type": "DisruptionTarget"}]}]});
     for (policy, at_once, failed) in [(Value::Null, 1, json!(1)), (ignore, 0, Value::Null)] {
         let (mut world, key) = with(Kind::Job, json!({"podFailurePolicy": policy}));
-        world.obey();
+        world.run_agent();
         let (pod, mut stamper) = (running(&world).remove(0), world.stamper());
         world.apply(vec![disrupted(
             delete_pod(&world.state, &pod, &mut stamper).unwrap(),
@@ -164,7 +164,7 @@ fn an_evicted_pod_is_replaced_when_the_policy_allows() {
 #[test]
 fn a_lost_pod_is_replaced_and_stays_if_it_comes_back() {
     let (mut world, _) = with(Kind::Job, json!({"backoffLimit": 0}));
-    world.obey();
+    world.run_agent();
     let pod = running(&world)[0].key().clone();
     world.patch(&pod, json!({"status": {"reason": "NodeLost"}}));
     assert_eq!(running(&world).len(), 2);

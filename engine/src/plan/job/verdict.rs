@@ -22,7 +22,11 @@ const FAILURE: &str = "FailureTarget";
 type Why = (&'static str, String);
 
 /// Records the Job's outcome if it has just been decided. Returns whether the Job has an outcome.
-pub(super) fn reach(job: &mut Workload<'_>, tally: &Tally<'_>, running: &[&Object]) -> bool {
+pub(super) fn record_outcome(
+    job: &mut Workload<'_>,
+    tally: &Tally<'_>,
+    running: &[&Object],
+) -> bool {
     if [SUCCESS, FAILURE]
         .iter()
         .any(|kind| holds(&job.draft.value, kind).is_some())
@@ -81,7 +85,7 @@ fn set(job: &mut Workload<'_>, condition: &Condition<'_>) {
 fn failure(spec: &Value, tally: &Tally<'_>, running: &[&Object]) -> Option<Why> {
     let (limit, given_up) = (
         number(spec, "backoffLimit").unwrap_or(usize::MAX),
-        tally.given_up.len(),
+        tally.failed_indexes.len(),
     );
     let (reason, message) = if let Some(why) = &tally.fatal {
         ("PodFailurePolicy", why.as_str())
@@ -126,8 +130,11 @@ fn success(spec: &Value, tally: &Tally<'_>, running: &[&Object]) -> Option<Why> 
             .or(among.map(|among| among.len()))
             .is_some_and(|needed| has >= needed)
     };
-    if let Some(place) = items(spec, "/successPolicy/rules").iter().position(is_met) {
-        return Some(("SuccessPolicy", format!("Matched rules at index {place}")));
+    if let Some(rule_index) = items(spec, "/successPolicy/rules").iter().position(is_met) {
+        return Some((
+            "SuccessPolicy",
+            format!("Matched rules at index {rule_index}"),
+        ));
     }
     let is_done = match number(spec, "completions") {
         Some(completions) => tally.succeeded >= completions,

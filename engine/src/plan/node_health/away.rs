@@ -7,7 +7,7 @@ use skiff_api::grace::{Probes, SHUTDOWN};
 use skiff_api::json::annotation;
 use skiff_api::{BACK_WITHIN, Millis, UNREACHABLE, duration};
 
-use super::{Said, taints};
+use super::{NodeNotice, taints};
 use crate::draft::Draft;
 use crate::event::Severity;
 use crate::plan::condition;
@@ -17,11 +17,11 @@ const STOPPED: &str = "AgentStopped";
 
 /// When the node's grace period ends; `None` if none was announced or it has expired. The time since the last heartbeat
 /// limits it too, because the taint's timestamp may come from a leader with a wrong clock.
-pub(super) fn until(node: &Draft, silence: Duration, now: Millis) -> Option<Millis> {
+pub(super) fn until(node: &Draft, heartbeat_age: Duration, now: Millis) -> Option<Millis> {
     let within = duration::parse(annotation(&node.value, BACK_WITHIN)).ok()?;
     let since = taints::added(node, UNREACHABLE).unwrap_or(now);
-    let by_silence = now.after(within.saturating_sub(silence));
-    Some(since.after(within).min(by_silence)).filter(|until| now < *until)
+    let by_heartbeat = now.after(within.saturating_sub(heartbeat_age));
+    Some(since.after(within).min(by_heartbeat)).filter(|until| now < *until)
 }
 
 /// Whether the node's agent has announced that its host is shutting down.
@@ -35,10 +35,10 @@ pub(super) fn has_failed(node: &Draft) -> bool {
 }
 
 /// The report for a node whose agent has just stopped; `None` if that is already reported.
-pub(super) fn said(node: &Draft, until: Millis) -> Option<Said> {
+pub(super) fn notice(node: &Draft, until: Millis) -> Option<NodeNotice> {
     let ready = condition::find(&node.value["status"], "Ready");
     let known = ready.is_some_and(|ready| ready["reason"] == STOPPED);
-    (!known).then(|| Said {
+    (!known).then(|| NodeNotice {
         reason: STOPPED,
         severity: Severity::Normal,
         message: format!(

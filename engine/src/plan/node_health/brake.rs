@@ -11,11 +11,11 @@ use std::time::Duration;
 use skiff_api::Millis;
 
 /// Nodes that fail within this time of each other count as failing together.
-const TOGETHER: Duration = Duration::from_secs(60);
+const CORRELATION_WINDOW: Duration = Duration::from_secs(60);
 
 /// The nodes that are not ready, or whose heartbeats are late.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Fallen {
+pub(super) struct NodeFailures {
     /// The total number of nodes.
     pub(super) nodes: usize,
     /// Since when each failed node has been not ready.
@@ -28,30 +28,30 @@ pub(super) struct Fallen {
 
 /// The nodes that failed together with a given node, compared with the number that were healthy before.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Company {
-    pub(super) fell: usize,
+pub(super) struct FailureGroup {
+    pub(super) failed: usize,
     /// The number of further nodes with late heartbeats, which may be about to fail too.
     pub(super) late: usize,
-    pub(super) stood: usize,
+    pub(super) healthy_before: usize,
     pub(super) since: Millis,
 }
 
-impl Company {
+impl FailureGroup {
     /// Whether more than half of the nodes have failed or are late, in which case no pods are moved. The only node of a
     /// cluster therefore always keeps its pods.
     pub(super) const fn is_suspicious(&self) -> bool {
-        2 * (self.fell + self.late) > self.stood
+        2 * (self.failed + self.late) > self.healthy_before
     }
 
     /// Whether more than half of the nodes have failed, not counting late ones.
     pub(super) const fn is_certain(&self) -> bool {
-        2 * self.fell > self.stood
+        2 * self.failed > self.healthy_before
     }
 }
 
-impl Fallen {
+impl NodeFailures {
     /// Whether every node has failed or is late.
-    pub(super) fn is_everybody(&self) -> bool {
+    pub(super) fn affects_all_nodes(&self) -> bool {
         let late = self
             .late
             .iter()
@@ -60,9 +60,9 @@ impl Fallen {
     }
 
     /// The group of nodes that failed together with `node`; `None` if `node` has not failed.
-    pub(super) fn company(&self, node: &str) -> Option<Company> {
+    pub(super) fn failure_group(&self, node: &str) -> Option<FailureGroup> {
         let since = *self.since.get(node)?;
-        let begun = |other: Millis| Millis(other.0).after(TOGETHER);
+        let begun = |other: Millis| Millis(other.0).after(CORRELATION_WINDOW);
         let earlier = self
             .since
             .values()
@@ -78,10 +78,10 @@ impl Fallen {
             .iter()
             .filter(|node| !self.since.contains_key(*node));
         let is_recent = self.now <= begun(since);
-        Some(Company {
-            fell: self.since.len() - earlier - later,
+        Some(FailureGroup {
+            failed: self.since.len() - earlier - later,
             late: if is_recent { late.count() } else { 0 },
-            stood: self.nodes - earlier,
+            healthy_before: self.nodes - earlier,
             since,
         })
     }
@@ -117,13 +117,13 @@ mod tests {
         for (name, nodes, seconds, late, expected) in cases {
             let since = seconds.iter().enumerate();
             let since = since.map(|(n, s)| (format!("n{n}").into(), Millis(s * 1000)));
-            let fallen = Fallen {
+            let fallen = NodeFailures {
                 nodes,
                 since: since.collect(),
                 late: (0..late).map(|n| format!("late{n}").into()).collect(),
-                ..Fallen::default()
+                ..NodeFailures::default()
             };
-            let company = fallen.company("n0").unwrap();
+            let company = fallen.failure_group("n0").unwrap();
             assert_eq!(company.is_suspicious(), expected, "{name}: {company:?}");
         }
     }

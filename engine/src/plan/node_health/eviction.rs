@@ -9,11 +9,11 @@ use skiff_api::{
     Effect, Key, Millis, NOT_READY, Object, Taint, Toleration, UNREACHABLE, tolerated,
 };
 
-use super::brake::{Company, Fallen};
-use super::{Health, SOURCE, Tended};
+use super::brake::{FailureGroup, NodeFailures};
+use super::{Health, SOURCE, UpdatedNode};
 
 use crate::event::{self, Note, Severity};
-use crate::plan::Plan;
+use crate::plan::Reconciliation;
 
 use crate::plan::deletion;
 use crate::stamp::Stamper;
@@ -24,44 +24,47 @@ const RATE: usize = 200;
 const SECOND: Duration = Duration::from_secs(1);
 
 /// Evicts the pods that are due from the given nodes, whose taints are already updated. Returns the evicted pods.
-pub(super) fn plan(
+pub(super) fn reconcile(
     state: &State,
-    nodes: &[Tended],
-    fallen: &Fallen,
+    nodes: &[UpdatedNode],
+    failures: &NodeFailures,
     stamper: &mut Stamper,
-    plan: &mut Plan,
+    result: &mut Reconciliation,
 ) -> BTreeSet<Key> {
     let mut evicted = BTreeSet::new();
-    let mut budget = Budget {
+    let mut budget = EvictionBudget {
         state,
         nodes,
         left: None,
     };
-    for tended in nodes {
-        let name = &tended.node.key().name;
-        let suspicion = fallen.company(name).filter(Company::is_suspicious);
+    for updated in nodes {
+        let name = &updated.node.key().name;
+        let suspicion = failures
+            .failure_group(name)
+            .filter(FailureGroup::is_suspicious);
         // Report paused evictions only if there is something to evict. Nodes that are joining have no pods, and agents
         // that have just restarted have no `NoExecute` taint.
-        if let Some(company) = suspicion.filter(Company::is_certain)
-            && !executing(&tended.node, false).is_empty()
+        if let Some(group) = suspicion.filter(FailureGroup::is_certain)
+            && !no_execute_taints(&updated.node, false).is_empty()
             && state.pods_on(name).any(is_running)
         {
-            tell_stopped(state, &tended.node, company, stamper, plan);
+            report_paused(state, &updated.node, group, stamper, result);
         }
         // Probes by other nodes can end a grace period early, but must never cause an eviction.
-        let doubt = suspicion.is_some() || tended.health == Health::Back || tended.grace.is_some();
-        let taints = executing(&tended.node, doubt);
+        let doubt =
+            suspicion.is_some() || updated.health == Health::Reconnected || updated.grace.is_some();
+        let taints = no_execute_taints(&updated.node, doubt);
         if taints.is_empty() {
             continue;
         }
         for pod in state.pods_on(name).filter(|pod| is_running(pod)) {
-            match due(pod, &taints, tended.silence, stamper.at()) {
-                Some(at) if at > stamper.at() => plan.look_again(at),
+            match due(pod, &taints, updated.heartbeat_age, stamper.at()) {
+                Some(at) if at > stamper.at() => result.requeue(at),
                 Some(_) if !budget.take(stamper.at()) => {
-                    plan.look_again(stamper.at().after(SECOND));
+                    result.requeue(stamper.at().after(SECOND));
                 }
                 Some(_) => {
-                    evict(state, pod, stamper, plan);
+                    evict(state, pod, stamper, result);
                     evicted.insert(pod.key().clone());
                 }
                 None => {}
@@ -85,13 +88,13 @@ pub(super) fn first_deadline(state: &State, node: &str, now: Millis) -> Option<M
 }
 
 /// The remaining evictions in the current second, computed on first use.
-struct Budget<'a> {
+struct EvictionBudget<'a> {
     state: &'a State,
-    nodes: &'a [Tended],
+    nodes: &'a [UpdatedNode],
     left: Option<usize>,
 }
 
-impl Budget<'_> {
+impl EvictionBudget<'_> {
     /// Consumes one eviction. Returns `false` if none is left.
     fn take(&mut self, now: Millis) -> bool {
         let left = self
@@ -103,7 +106,7 @@ impl Budget<'_> {
 }
 
 /// The node's `NoExecute` taints. If `doubt` is set, the not-ready and unreachable taints are left out.
-fn executing(node: &Object, doubt: bool) -> Vec<Taint> {
+fn no_execute_taints(node: &Object, doubt: bool) -> Vec<Taint> {
     let taints = node
         .node()
         .map(|view| view.taints.as_slice())
@@ -124,21 +127,24 @@ pub(super) fn is_running(pod: &Object) -> bool {
 
 /// When a pod must be evicted: the earliest time at which it no longer tolerates one of the taints. `None` if it
 /// tolerates them forever or is already terminating.
-fn due(pod: &Object, taints: &[Taint], silence: Duration, now: Millis) -> Option<Millis> {
+fn due(pod: &Object, taints: &[Taint], heartbeat_age: Duration, now: Millis) -> Option<Millis> {
     let view = pod.pod().filter(|_| pod.meta().deletion.is_none())?;
     let due = |taint: &Taint| {
-        let (tolerated, heard) = match &*taint.key {
+        let (tolerated, by_heartbeat) = match &*taint.key {
             NOT_READY => (view.stays_unready?, now),
             // The toleration must also have expired on the leader's monotonic clock, so that a jump of the wall clock
             // cannot shorten it.
             UNREACHABLE => {
                 let tolerated = view.stays_unheard?;
-                (tolerated, now.after(tolerated.saturating_sub(silence)))
+                (
+                    tolerated,
+                    now.after(tolerated.saturating_sub(heartbeat_age)),
+                )
             }
             _ => (tolerated(&tolerations(pod), taint)?, now),
         };
         let added = taint.added.unwrap_or(Millis(i64::MIN));
-        Some(added.after(tolerated).max(heard))
+        Some(added.after(tolerated).max(by_heartbeat))
     };
     taints.iter().filter_map(due).min()
 }
@@ -149,7 +155,7 @@ fn tolerations(pod: &Object) -> Vec<Toleration> {
     list.into_iter().flatten().map(Toleration::read).collect()
 }
 
-fn evict(state: &State, pod: &Object, stamper: &mut Stamper, plan: &mut Plan) {
+fn evict(state: &State, pod: &Object, stamper: &mut Stamper, result: &mut Reconciliation) {
     let Some(write) = deletion::delete_pod(state, pod, stamper) else {
         return;
     };
@@ -166,20 +172,20 @@ fn evict(state: &State, pod: &Object, stamper: &mut Stamper, plan: &mut Plan) {
         source: "taint-eviction-controller",
     };
     let why = "Taint manager: deleting due to NoExecute taint";
-    plan.writes.push(deletion::disrupted(
+    result.writes.push(deletion::disrupted(
         write,
         "DeletionByTaintManager",
         why,
         stamper.at(),
     ));
-    plan.note(state, &note, stamper);
+    result.note(state, &note, stamper);
 }
 
 /// How many pods on these nodes were marked for deletion within the last second.
-fn recent(state: &State, nodes: &[Tended], now: Millis) -> usize {
+fn recent(state: &State, nodes: &[UpdatedNode], now: Millis) -> usize {
     let pods = nodes
         .iter()
-        .flat_map(|tended| state.pods_on(&tended.node.key().name));
+        .flat_map(|updated| state.pods_on(&updated.node.key().name));
     let marked = pods.filter_map(|pod| pod.meta().deletion);
     marked
         .filter(|deletion| now.after(deletion.grace).since(deletion.due) < SECOND)
@@ -187,19 +193,19 @@ fn recent(state: &State, nodes: &[Tended], now: Millis) -> usize {
 }
 
 /// Records an Event, once per outage, that explains why evictions are paused.
-fn tell_stopped(
+fn report_paused(
     state: &State,
     node: &Object,
-    company: Company,
+    group: FailureGroup,
     stamper: &mut Stamper,
-    plan: &mut Plan,
+    result: &mut Reconciliation,
 ) {
-    let Company {
-        fell,
-        stood,
+    let FailureGroup {
+        failed: fell,
+        healthy_before: stood,
         since,
         late: _,
-    } = company;
+    } = group;
     let message = format!(
         "{fell} of {stood} nodes became not ready together: their pods are not evicted, because the fault \
              may be in the network or the servers"
@@ -212,6 +218,6 @@ fn tell_stopped(
         source: SOURCE,
     };
     if event::last_recorded(state, &note).is_none_or(|last| last < since) {
-        plan.note(state, &note, stamper);
+        result.note(state, &note, stamper);
     }
 }

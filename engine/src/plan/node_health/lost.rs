@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use skiff_api::{Key, Millis, NODE_LOST, Object};
 
-use super::brake::{Company, Fallen};
+use super::brake::{FailureGroup, NodeFailures};
 use super::eviction::is_running;
-use super::{Health, STRANDED_PATIENCE, Tended, UNREADY_PATIENCE};
+use super::{Health, STRANDED_TIMEOUT, UNREADY_TIMEOUT, UpdatedNode};
 use crate::command::Write;
 use crate::draft::whole;
-use crate::plan::Plan;
+use crate::plan::Reconciliation;
 use crate::plan::condition::{self, Condition};
 use crate::state::State;
 
@@ -20,60 +20,64 @@ use crate::state::State;
 pub(super) const LOST_MAX: usize = 50;
 
 /// Marks the pods of the given nodes, except those evicted in this pass.
-pub(super) fn plan(
+pub(super) fn reconcile(
     state: &State,
-    nodes: &[Tended],
-    fallen: &Fallen,
+    nodes: &[UpdatedNode],
+    failures: &NodeFailures,
     evicted: &BTreeSet<Key>,
-    plan: &mut Plan,
+    result: &mut Reconciliation,
 ) {
     // If all nodes have failed, none could run replacements, and the fault is probably on the leader's side.
-    if fallen.is_everybody() {
+    if failures.affects_all_nodes() {
         return;
     }
     let mut left = LOST_MAX;
-    for tended in nodes {
-        let unready_since = match tended.health {
-            Health::Silent => None,
-            Health::Unready if tended.since.is_some() => tended.since,
-            Health::Unready | Health::Ready | Health::Away(_) | Health::Back => continue,
+    for updated in nodes {
+        let unready_since = match updated.health {
+            Health::Unreachable => None,
+            Health::Unready if updated.since.is_some() => updated.since,
+            Health::Unready | Health::Ready | Health::Restarting(_) | Health::Reconnected => {
+                continue;
+            }
         };
-        let name = &tended.node.key().name;
-        let company = fallen.company(name);
-        let replaced = !company.is_some_and(|company: Company| company.is_suspicious());
+        let name = &updated.node.key().name;
+        let group = failures.failure_group(name);
+        let replaced = !group.is_some_and(|group: FailureGroup| group.is_suspicious());
         let pods = state.pods_on(name).filter(|pod| is_running(pod));
         for pod in pods.filter(|pod| !evicted.contains(pod.key())) {
-            let due = unready_since.map(|since| since.after(patience(pod)));
-            if let Some(due) = due.filter(|due| *due > fallen.now) {
-                plan.look_again(due);
+            let due = unready_since.map(|since| since.after(unready_timeout(pod)));
+            if let Some(due) = due.filter(|due| *due > failures.now) {
+                result.requeue(due);
                 continue;
             }
             // A fenced pod is replaced only when its lease has expired.
             let is_new = replaced && pod.pod().is_some_and(|view| !view.lost && !view.fenced);
-            let gives_up = is_new && left > 0;
-            if gives_up {
+            let mark_lost = is_new && left > 0;
+            if mark_lost {
                 left -= 1;
             } else if is_new {
-                plan.look_again(fallen.now);
+                result.requeue(failures.now);
             }
-            plan.writes.extend(mark(pod, name, gives_up, fallen.now));
+            result
+                .writes
+                .extend(mark(pod, name, mark_lost, failures.now));
         }
     }
 }
 
 /// How long a pod may stay on a not-ready node before it is marked.
-fn patience(pod: &Object) -> Duration {
+fn unready_timeout(pod: &Object) -> Duration {
     if pod.pod().is_some_and(|view| view.stranded) {
-        STRANDED_PATIENCE
+        STRANDED_TIMEOUT
     } else {
-        UNREADY_PATIENCE
+        UNREADY_TIMEOUT
     }
 }
 
-/// Sets the pod's `Ready` condition to False. If `gives_up` is set, also marks the pod as lost so that it is replaced.
-fn mark(pod: &Object, node: &str, gives_up: bool, now: Millis) -> Option<Write> {
+/// Sets the pod's `Ready` condition to False. If `mark_lost` is set, also marks the pod as lost so that it is replaced.
+fn mark(pod: &Object, node: &str, mark_lost: bool, now: Millis) -> Option<Write> {
     let ready = pod.pod().is_some_and(|view| view.ready);
-    if !ready && !gives_up {
+    if !ready && !mark_lost {
         return None;
     }
     let mut value = pod.to_value();
@@ -87,7 +91,7 @@ fn mark(pod: &Object, node: &str, gives_up: bool, now: Millis) -> Option<Write> 
         };
         condition::set(status, &doubt, now);
     }
-    if gives_up {
+    if mark_lost {
         let name = &pod.key().name;
         status["reason"] = NODE_LOST.into();
         status["message"] =

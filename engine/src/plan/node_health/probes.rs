@@ -17,7 +17,7 @@ use skiff_api::json::annotation;
 use skiff_api::{Kind, Millis, Object};
 
 use super::eviction::is_running;
-use super::{Heartbeats, SILENT_AFTER, away};
+use super::{Heartbeats, UNREACHABLE_AFTER, away};
 use crate::network::Range;
 use crate::plan::mentions;
 use crate::stamp::digest;
@@ -88,7 +88,7 @@ pub struct GraceMonitor(BTreeMap<Arc<str>, u32>);
 impl GraceMonitor {
     /// Returns the probe rounds to run now, and the writes that clear the probe annotations of nodes whose agent is
     /// back.
-    pub fn plan(
+    pub fn reconcile(
         &mut self,
         state: &State,
         heartbeats: &Heartbeats,
@@ -103,7 +103,8 @@ impl GraceMonitor {
             }
             let mut draft = Draft::of(node);
             let is_stopping = !annotation(&draft.value, STOPPING).is_empty();
-            let in_grace = away::until(&draft, heartbeats.silence(&node.key().name), now).is_some();
+            let in_grace =
+                away::until(&draft, heartbeats.heartbeat_age(&node.key().name), now).is_some();
             let probes = Probes::of(&draft.value);
             let failed = probes.as_ref().is_some_and(|probes| probes.failed);
             if !is_stopped && (!is_stopping || failed) {
@@ -152,7 +153,7 @@ impl GraceMonitor {
 fn live_nodes<'a>(state: &'a State, heartbeats: &Heartbeats) -> Vec<(&'a str, Ipv4Addr)> {
     let live = |node: &'a Object| {
         let name = &*node.key().name;
-        let is_live = *heartbeats.silent.get(name)? < SILENT_AFTER;
+        let is_live = *heartbeats.without_heartbeat.get(name)? < UNREACHABLE_AFTER;
         let bridge = Target::of(node)?.bridge();
         (is_live && node.node()?.back_within.is_none()).then_some((name, bridge))
     };

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use skiff_api::{DISK_PRESSURE, Effect, Key, Kind, Millis, NOT_READY, UNREACHABLE};
 
-use super::{Health, STRANDED_PATIENCE, UNREADY_PATIENCE};
+use super::{Health, STRANDED_TIMEOUT, UNREADY_TIMEOUT};
 use crate::draft::Draft;
 use crate::plan::condition;
 use crate::state::State;
@@ -13,14 +13,14 @@ use crate::state::State;
 const CORDONED: &str = "node.kubernetes.io/unschedulable";
 
 /// The Node annotation that records when the node last recovered from being not ready or unreachable.
-const WELL_SINCE: &str = "skiff.io/well-since";
+const HEALTHY_SINCE: &str = "skiff.io/well-since";
 
 /// How long a recovered node must stay healthy before the replacements of its pods are deleted. The connection may be
 /// flapping, and the original pods may need time to become ready again.
 const SETTLED_AFTER: Duration = Duration::from_secs(20);
 
 /// The requeue delay for a node that is back but still has its taints.
-const SOON: Duration = Duration::from_secs(1);
+const RECHECK_DELAY: Duration = Duration::from_secs(1);
 
 /// If the node has only just recovered, the time until which it is not yet considered stable.
 pub(in crate::plan) fn unsettled_until(state: &State, node: &str, now: Millis) -> Option<Millis> {
@@ -30,10 +30,10 @@ pub(in crate::plan) fn unsettled_until(state: &State, node: &str, now: Millis) -
         .iter()
         .any(|taint| [NOT_READY, UNREACHABLE].contains(&&*taint.key))
     {
-        return Some(now.after(SOON));
+        return Some(now.after(RECHECK_DELAY));
     }
     let value = node.to_value();
-    let since = value["metadata"]["annotations"][WELL_SINCE].as_str();
+    let since = value["metadata"]["annotations"][HEALTHY_SINCE].as_str();
     let since = Millis::parse(since?)?;
     // Ignore a timestamp in the future: it was written by a wrong clock.
     let until = since.after(SETTLED_AFTER);
@@ -59,33 +59,33 @@ pub(super) fn set(node: &mut Draft, health: Health, now: Millis) -> Option<Milli
     let has = |key: &str, effect| old.iter().any(|taint| is(taint, key, effect));
     let both = [Effect::NoSchedule, Effect::NoExecute];
     let since = match health {
-        Health::Ready | Health::Away(_) => None,
+        Health::Ready | Health::Restarting(_) => None,
         Health::Unready => Some(added(node, NOT_READY).unwrap_or(now)),
-        Health::Silent | Health::Back => Some(added(node, UNREACHABLE).unwrap_or(now)),
+        Health::Unreachable | Health::Reconnected => Some(added(node, UNREACHABLE).unwrap_or(now)),
     };
     let (key, effects) = match health {
         Health::Ready => (UNREACHABLE, Vec::new()),
-        Health::Unready if since.is_some_and(|since| now < since.after(UNREADY_PATIENCE)) => {
+        Health::Unready if since.is_some_and(|since| now < since.after(UNREADY_TIMEOUT)) => {
             (NOT_READY, vec![Effect::NoSchedule])
         }
         Health::Unready => (NOT_READY, both.to_vec()),
-        Health::Away(_) => (UNREACHABLE, vec![Effect::NoSchedule]),
-        Health::Silent => (UNREACHABLE, both.to_vec()),
-        Health::Back => {
+        Health::Restarting(_) => (UNREACHABLE, vec![Effect::NoSchedule]),
+        Health::Unreachable => (UNREACHABLE, both.to_vec()),
+        Health::Reconnected => {
             let there = both.into_iter().filter(|effect| has(UNREACHABLE, *effect));
             (UNREACHABLE, there.collect())
         }
     };
     // An outage may also end in the not-ready state, because an agent that has just started is briefly not ready.
-    let silence_ends =
-        has(UNREACHABLE, Effect::NoExecute) && !matches!(health, Health::Silent | Health::Back);
+    let outage_ends = has(UNREACHABLE, Effect::NoExecute)
+        && !matches!(health, Health::Unreachable | Health::Reconnected);
     let stranding_ends = health == Health::Ready
-        && added(node, NOT_READY).is_some_and(|since| since.after(STRANDED_PATIENCE) <= now);
-    if silence_ends || stranding_ends {
-        node.annotate(WELL_SINCE, Some(&now.rfc3339()));
+        && added(node, NOT_READY).is_some_and(|since| since.after(STRANDED_TIMEOUT) <= now);
+    if outage_ends || stranding_ends {
+        node.annotate(HEALTHY_SINCE, Some(&now.rfc3339()));
     }
     let mut wanted: Vec<(&str, Effect)> = effects.iter().map(|effect| (key, *effect)).collect();
-    wanted.extend(own(node));
+    wanted.extend(cordon_and_disk_taints(node));
     let ours = |taint: &Value| {
         [NOT_READY, UNREACHABLE, CORDONED, DISK_PRESSURE]
             .iter()
@@ -112,7 +112,7 @@ pub(super) fn set(node: &mut Draft, health: Health, now: Millis) -> Option<Milli
 }
 
 /// The taints for a cordon and for disk pressure, where they apply.
-fn own(node: &Draft) -> impl Iterator<Item = (&'static str, Effect)> {
+fn cordon_and_disk_taints(node: &Draft) -> impl Iterator<Item = (&'static str, Effect)> {
     let disk = condition::find(&node.value["status"], "DiskPressure");
     let known = [
         (CORDONED, node.value["spec"]["unschedulable"] == true),
@@ -136,13 +136,13 @@ mod tests {
 
     #[test]
     fn a_node_has_to_settle_after_a_silence_and_not_after_a_restart() {
-        use Health::{Away, Back, Ready, Silent, Unready};
-        let away = Away(Millis(i64::MAX));
+        use Health::{Ready, Reconnected, Restarting, Unreachable, Unready};
+        let away = Restarting(Millis(i64::MAX));
         let cases: [(&[Health], bool); 6] = [
-            (&[Silent, Ready], true),
-            (&[Silent, Back, Ready], true),
-            (&[Silent, Back, Unready, Ready], true),
-            (&[Silent, away, Ready], true),
+            (&[Unreachable, Ready], true),
+            (&[Unreachable, Reconnected, Ready], true),
+            (&[Unreachable, Reconnected, Unready, Ready], true),
+            (&[Unreachable, away, Ready], true),
             (&[Unready, Ready], false),
             (&[away, Unready, Ready], false),
         ];
@@ -152,7 +152,7 @@ mod tests {
             for health in course {
                 set(&mut node, *health, Millis(1_000_000));
             }
-            let since = &node.value["metadata"]["annotations"][WELL_SINCE];
+            let since = &node.value["metadata"]["annotations"][HEALTHY_SINCE];
             assert_eq!(since.is_string(), has_to_settle, "{course:?}");
         }
     }

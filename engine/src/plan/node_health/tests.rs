@@ -43,7 +43,7 @@ fn hear(world: &mut World, silences: &[(&str, u64)]) -> Option<Millis> {
         .iter()
         .map(|(name, millis)| ((*name).to_owned(), Duration::from_millis(*millis)));
     let heartbeats = Heartbeats {
-        silent: silent.collect(),
+        without_heartbeat: silent.collect(),
         listening: Duration::from_secs(100),
     };
     let mut stamper = world.stamper();
@@ -52,9 +52,9 @@ fn hear(world: &mut World, silences: &[(&str, u64)]) -> Option<Millis> {
     for _ in 0..PASSES_MAX {
         let plan = node_health(&world.state, &heartbeats, &mut stamper);
         if plan.writes.is_empty() {
-            return again.or(plan.again_at);
+            return again.or(plan.requeue_at);
         }
-        again = again.or(plan.again_at);
+        again = again.or(plan.requeue_at);
         world.apply(plan.writes);
     }
     panic!("it does not come to rest");
@@ -146,7 +146,7 @@ fn a_silent_nodes_pods_are_lost_and_deleted_only_when_their_time_is_over() {
         "No heartbeat from the agent since 2026-11-23T01:46:36Z. \
          Its pods will be deleted if it is not back by 2026-11-23T01:51:40Z."
     );
-    assert!(world.said("NodeNotReady")[0].ends_with(message));
+    assert!(world.event_messages("NodeNotReady")[0].ends_with(message));
     assert_eq!((lost(&world), leaving(&world)), (vec!["p2".into()], vec![]));
     let doubted = world.state.get(&pod("p2")).unwrap().clone();
     assert!(!doubted.pod().unwrap().ready, "nothing is known of it");
@@ -165,7 +165,7 @@ fn a_silent_nodes_pods_are_lost_and_deleted_only_when_their_time_is_over() {
         Ok(vec![])
     );
     assert_eq!(
-        world.said("TaintManagerEviction"),
+        world.event_messages("TaintManagerEviction"),
         ["Marking for deletion Pod d/p2"]
     );
 }
@@ -209,8 +209,12 @@ fn an_agent_that_ended_in_order_is_waited_for() {
         ready(&world)["message"],
         "The agent was stopped. Its pods will be replaced if it is not back by 2026-11-23T01:47:40Z."
     );
-    assert_eq!(world.said("NodeNotReady"), [""; 0], "it is no failure");
-    assert_eq!(world.said("AgentStopped").len(), 1);
+    assert_eq!(
+        world.event_messages("NodeNotReady"),
+        [""; 0],
+        "it is no failure"
+    );
+    assert_eq!(world.event_messages("AgentStopped").len(), 1);
     stay_silent(&mut world, &["n2"], 59);
     assert_eq!(lost(&world), [""; 0]);
     assert!(world.state.get(&pod("p2")).unwrap().pod().unwrap().ready);
@@ -231,7 +235,7 @@ fn the_pods_of_a_host_that_shuts_down_are_lost_at_once() {
     });
     pass(&mut world, &[]);
     assert_eq!((lost(&world), leaving(&world)), (vec!["p2".into()], vec![]));
-    assert!(world.said("NodeNotReady")[0].contains("The host is shutting down."));
+    assert!(world.event_messages("NodeNotReady")[0].contains("The host is shutting down."));
 }
 
 #[test]
@@ -241,7 +245,7 @@ fn an_agent_that_has_just_restarted_causes_no_warning() {
         n1["status"]["conditions"][0]["status"] = "False".into();
     });
     pass(&mut world, &[]);
-    assert_eq!(world.said("EvictionsStopped"), [""; 0]);
+    assert_eq!(world.event_messages("EvictionsStopped"), [""; 0]);
 }
 
 #[test]
@@ -366,7 +370,7 @@ fn a_node_that_says_it_is_unready_keeps_its_pods_for_a_while() {
     pass(&mut world, &[]);
     assert_eq!(taints(&world, "n3"), ["not-ready:NoSchedule"]);
     assert_eq!(lost(&world), [""; 0]);
-    world.now = world.now.after(UNREADY_PATIENCE);
+    world.now = world.now.after(UNREADY_TIMEOUT);
     pass(&mut world, &[]);
     assert_eq!((lost(&world), leaving(&world)), (vec!["p3".into()], vec![]));
     world.now = world.now.after(skiff_api::PATIENCE);
@@ -388,7 +392,7 @@ fn a_stranded_pod_is_replaced_soon_but_only_if_its_node_takes_no_others() {
     }
     pass(&mut world, &[]);
     assert_eq!(lost(&world), [""; 0]);
-    world.now = world.now.after(STRANDED_PATIENCE);
+    world.now = world.now.after(STRANDED_TIMEOUT);
     pass(&mut world, &[]);
     assert_eq!((lost(&world), leaving(&world)), (vec!["p3".into()], vec![]));
     world.change(&Key::cluster(Kind::Node, "n3"), |n3| {
@@ -458,7 +462,7 @@ fn a_mistake_does_not_empty_a_cluster_in_a_blink() {
         world.run(pod.key(), "n1", true);
     }
     let heartbeats = Heartbeats {
-        silent: [("n1".to_owned(), SILENT_AFTER)].into(),
+        without_heartbeat: [("n1".to_owned(), UNREACHABLE_AFTER)].into(),
         listening: Duration::ZERO,
     };
     let mut stamper = world.stamper();

@@ -11,22 +11,22 @@ use crate::plan::node_health::unsettled_until;
 use crate::{Draft, State, Write};
 
 /// The annotation of a replacement pod: the name of the lost pod in the same set that it replaces.
-pub(super) const STANDS_IN_FOR: &str = "skiff.io/stands-in-for";
+pub(super) const REPLACES_ANNOTATION: &str = "skiff.io/stands-in-for";
 
 /// The name of the pod that `pod` replaces.
 pub(super) fn original(pod: &Object) -> Option<Arc<str>> {
     // Few pods have the annotation, and a substring search is cheaper than parsing.
-    str::from_utf8(pod.body()).ok()?.find(STANDS_IN_FOR)?;
+    str::from_utf8(pod.body()).ok()?.find(REPLACES_ANNOTATION)?;
     let value = pod.to_value();
-    let name = value["metadata"]["annotations"][STANDS_IN_FOR].as_str();
+    let name = value["metadata"]["annotations"][REPLACES_ANNOTATION].as_str();
     name.map(Into::into)
 }
 
 /// Maps each pod of a set to the pod that it replaces. Creation times cannot be used for this, because leaders' clocks
 /// differ.
-pub(super) struct Chain(BTreeMap<Arc<str>, Option<Arc<str>>>);
+pub(super) struct ReplacementChain(BTreeMap<Arc<str>, Option<Arc<str>>>);
 
-impl Chain {
+impl ReplacementChain {
     /// Builds the map from the pods' annotations.
     pub(super) fn of<'a>(pods: impl Iterator<Item = &'a Object>) -> Self {
         Self(
@@ -49,7 +49,7 @@ impl Chain {
 }
 
 /// The lost pods that have no active replacement. Those that are themselves replacements come first.
-pub(super) fn vacancies(lost: &[Object], active: &[Object]) -> Vec<Arc<str>> {
+pub(super) fn unreplaced(lost: &[Object], active: &[Object]) -> Vec<Arc<str>> {
     if lost.is_empty() {
         return Vec::new();
     }
@@ -58,7 +58,7 @@ pub(super) fn vacancies(lost: &[Object], active: &[Object]) -> Vec<Arc<str>> {
         .iter()
         .filter(|pod| !taken.contains(&pod.key().name))
         .collect();
-    let chain = Chain::of(lost.iter().chain(active));
+    let chain = ReplacementChain::of(lost.iter().chain(active));
     // A lost pod and its lost replacement count as one replica, so it is the replacement that needs replacing.
     let covered: BTreeSet<Arc<str>> = lost.iter().filter_map(original).collect();
     vacant.sort_by_cached_key(|pod| {
@@ -79,33 +79,33 @@ pub(super) fn promote(active: &[Object]) -> impl Iterator<Item = Write> {
         .filter(move |pod| original(pod).is_some_and(is_active));
     doubles.filter_map(|pod| {
         let mut draft = Draft::of(pod);
-        draft.annotate(STANDS_IN_FOR, None);
+        draft.annotate(REPLACES_ANNOTATION, None);
         draft.write()
     })
 }
 
 /// A recovered pod and its replacement, as indexes into the active pods.
-pub(super) struct Pair {
+pub(super) struct ReplacementPair {
     pub(super) original: usize,
-    pub(super) stand_in: usize,
+    pub(super) replacement: usize,
     /// When to decide which of the two is deleted.
     pub(super) until: Millis,
 }
 
 /// The pairs whose original recovered too recently for the replacement to be deleted.
-pub(super) fn undecided(state: &State, active: &[Object], now: Millis) -> Vec<Pair> {
-    let places: BTreeMap<&str, usize> = active
+pub(super) fn undecided(state: &State, active: &[Object], now: Millis) -> Vec<ReplacementPair> {
+    let indexes: BTreeMap<&str, usize> = active
         .iter()
         .enumerate()
-        .map(|(place, pod)| (&*pod.key().name, place))
+        .map(|(index, pod)| (&*pod.key().name, index))
         .collect();
-    let pair = |(stand_in, pod): (usize, &Object)| {
-        let original = *places.get(&*original(pod)?)?;
+    let pair = |(replacement, pod): (usize, &Object)| {
+        let original = *indexes.get(&*original(pod)?)?;
         let node = active.get(original)?.pod()?.node.clone()?;
         let until = unsettled_until(state, &node, now)?;
-        Some(Pair {
+        Some(ReplacementPair {
             original,
-            stand_in,
+            replacement,
             until,
         })
     };
@@ -114,15 +114,15 @@ pub(super) fn undecided(state: &State, active: &[Object], now: Millis) -> Vec<Pa
 
 /// The indexes of the surplus pods among `active` pods, which are sorted in deletion order. An undecided pair counts as
 /// one replica.
-pub(super) fn surplus(pairs: &[Pair], active: usize, desired: usize) -> BTreeSet<usize> {
+pub(super) fn surplus(pairs: &[ReplacementPair], active: usize, desired: usize) -> BTreeSet<usize> {
     let replicas = active.saturating_sub(pairs.len());
     let mut excess = replicas.saturating_sub(desired);
     let mut chosen = BTreeSet::new();
-    for place in 0..active {
+    for index in 0..active {
         if excess == 0 {
             break;
         }
-        if chosen.insert(place) {
+        if chosen.insert(index) {
             excess -= 1;
             add_partners(pairs, &mut chosen);
         }
@@ -131,12 +131,12 @@ pub(super) fn surplus(pairs: &[Pair], active: usize, desired: usize) -> BTreeSet
 }
 
 /// Adds to `chosen` every pod that is paired with a chosen pod, transitively.
-fn add_partners(pairs: &[Pair], chosen: &mut BTreeSet<usize>) {
+fn add_partners(pairs: &[ReplacementPair], chosen: &mut BTreeSet<usize>) {
     loop {
         let before = chosen.len();
         for pair in pairs {
-            if chosen.contains(&pair.original) || chosen.contains(&pair.stand_in) {
-                chosen.extend([pair.original, pair.stand_in]);
+            if chosen.contains(&pair.original) || chosen.contains(&pair.replacement) {
+                chosen.extend([pair.original, pair.replacement]);
             }
         }
         if chosen.len() == before {

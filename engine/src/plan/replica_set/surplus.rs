@@ -8,20 +8,20 @@ use serde_json::Value;
 use skiff_api::{Kind, Millis, Object, Phase};
 
 use super::super::controller_key;
-use super::stand_ins::Chain;
+use super::stand_ins::ReplacementChain;
 use crate::state::State;
 
 /// A pod's sort key for deletion; the smallest is deleted first.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct Rank {
+struct DeletionRank {
     assigned: bool,
     phase: u8,
     ready: bool,
     /// The length of the pod's replacement chain. The pod at the end of a chain is deleted first.
-    stands_in: std::cmp::Reverse<usize>,
+    replacement_depth: std::cmp::Reverse<usize>,
     cost: i64,
     /// The number of related pods on the same node. Pods on more crowded nodes are deleted first.
-    sisters: std::cmp::Reverse<usize>,
+    siblings: std::cmp::Reverse<usize>,
     /// Pods that became ready more recently are deleted first.
     ready_since: std::cmp::Reverse<Option<Millis>>,
     restarts: std::cmp::Reverse<i64>,
@@ -31,13 +31,13 @@ struct Rank {
 
 /// Sorts the active pods of a set so that those to be deleted come first.
 pub(super) fn sort(state: &State, set: &Object, pods: &mut [Object], lost: &[Object]) {
-    let sisters = sisters(state, set);
-    let chain = Chain::of(pods.iter().chain(lost));
+    let sisters = siblings(state, set);
+    let chain = ReplacementChain::of(pods.iter().chain(lost));
     pods.sort_by_cached_key(|pod| rank(pod, &sisters, &chain));
 }
 
 /// The number of active pods on each node, counting this set and the other ReplicaSets of its Deployment.
-fn sisters(state: &State, set: &Object) -> BTreeMap<Arc<str>, usize> {
+fn siblings(state: &State, set: &Object) -> BTreeMap<Arc<str>, usize> {
     let deployment = controller_key(set, Kind::Deployment).and(set.meta().controller());
     let sets: Vec<&Object> = deployment.map_or_else(
         || vec![set],
@@ -59,7 +59,11 @@ fn sisters(state: &State, set: &Object) -> BTreeMap<Arc<str>, usize> {
     nodes
 }
 
-fn rank(pod: &Object, sisters: &BTreeMap<Arc<str>, usize>, chain: &Chain) -> Rank {
+fn rank(
+    pod: &Object,
+    sisters: &BTreeMap<Arc<str>, usize>,
+    chain: &ReplacementChain,
+) -> DeletionRank {
     let view = pod.pod().cloned().unwrap_or_default();
     let value = pod.to_value();
     let annotations = &value["metadata"]["annotations"];
@@ -72,7 +76,7 @@ fn rank(pod: &Object, sisters: &BTreeMap<Arc<str>, usize>, chain: &Chain) -> Ran
                 .filter_map(|status| status["restartCount"].as_i64());
             counts.max().unwrap_or(0)
         });
-    Rank {
+    DeletionRank {
         assigned: view.node.is_some(),
         phase: match view.phase {
             Phase::Pending => 0,
@@ -80,11 +84,11 @@ fn rank(pod: &Object, sisters: &BTreeMap<Arc<str>, usize>, chain: &Chain) -> Ran
             Phase::Running | Phase::Succeeded | Phase::Failed => 2,
         },
         ready: view.ready,
-        stands_in: std::cmp::Reverse(chain.length(pod)),
+        replacement_depth: std::cmp::Reverse(chain.length(pod)),
         cost: Value::as_str(cost)
             .and_then(|cost| cost.parse().ok())
             .unwrap_or(0),
-        sisters: std::cmp::Reverse(
+        siblings: std::cmp::Reverse(
             view.node
                 .as_ref()
                 .and_then(|node| sisters.get(node))

@@ -30,7 +30,7 @@ fn missing_pods_are_made_at_once_and_said() {
     let mut world = world(3);
     let plan = world.step(&super::CONTROLLER, &key());
     assert_eq!(world.active().len(), 3, "in one command");
-    assert!(plan.again_at.is_none());
+    assert!(plan.requeue_at.is_none());
     for pod in world.active() {
         let pod = pod.to_value();
         assert_eq!(pod["metadata"]["generateName"], "rs-");
@@ -38,7 +38,7 @@ fn missing_pods_are_made_at_once_and_said() {
         assert_eq!(pod["status"]["qosClass"], "BestEffort");
         assert_eq!(Kind::Pod.schema().conform(&mut pod.clone()), Ok(vec![]));
     }
-    assert_eq!(world.said("SuccessfulCreate").len(), 3);
+    assert_eq!(world.event_messages("SuccessfulCreate").len(), 3);
     let expected = json!({"replicas": 3, "fullyLabeledReplicas": 3, "observedGeneration": 1});
     assert_eq!(status(&world), expected);
     world.run_all();
@@ -51,7 +51,7 @@ fn the_same_sight_names_the_same_pods() {
     let names = |seed| {
         let world = world(3);
         let mut stamper = crate::Stamper::new(world.now, seed);
-        let plan = super::workload::plan(&world.state, &key(), &mut stamper);
+        let plan = super::workload::reconcile(&world.state, &key(), &mut stamper);
         let pods = plan
             .writes
             .iter()
@@ -69,9 +69,12 @@ fn the_same_sight_names_the_same_pods() {
 fn many_pods_come_in_bursts() {
     let mut world = world(1200);
     let plan = world.step(&super::CONTROLLER, &key());
-    assert_eq!(plan.again_at, Some(world.now));
+    assert_eq!(plan.requeue_at, Some(world.now));
     assert_eq!(world.active().len(), super::BURST);
-    assert_eq!(world.said("SuccessfulCreate").len(), super::workload::NOTES);
+    assert_eq!(
+        world.event_messages("SuccessfulCreate").len(),
+        super::workload::POD_EVENTS_MAX
+    );
     world.settle();
     assert_eq!(world.active().len(), 1200);
     scale(&mut world, 0);
@@ -291,7 +294,7 @@ fn pods_that_their_namespace_refuses_are_not_made() {
     let message = failure["message"].as_str().unwrap();
     assert!(message.starts_with(why), "{message}");
     assert_eq!(
-        world.said("FailedCreate"),
+        world.event_messages("FailedCreate"),
         [format!("Error creating: {message}")]
     );
 
@@ -312,7 +315,7 @@ fn pods_wait_for_their_service_account_and_get_its_pull_secrets() {
     assert_eq!(world.active().len(), 0);
     let why = "Error creating: pods \"rs-\" is forbidden: error looking up service account d/robot: \
         serviceaccount \"robot\" not found";
-    assert_eq!(world.said("FailedCreate"), [why]);
+    assert_eq!(world.event_messages("FailedCreate"), [why]);
 
     let secrets = json!([{"name": "team"}]);
     world.put(json!({"apiVersion": "v1", "kind": "ServiceAccount",
@@ -346,7 +349,10 @@ fn pods_get_the_defaults_of_a_limit_range_or_wait_for_a_wider_one() {
         });
         world.settle();
         assert_eq!(world.active().len(), 0);
-        assert!(world.said("FailedCreate")[0].contains(why), "{why}");
+        assert!(
+            world.event_messages("FailedCreate")[0].contains(why),
+            "{why}"
+        );
         world.change(&Key::new(Kind::LimitRange, "d", "r"), |range| {
             range["spec"]["limits"] = json!([{"type": "Container", "default": {"cpu": "3"}}]);
         });

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use skiff_api::json::{entries, items, name, namespace, text};
 use skiff_api::{Key, Kind, Object};
 
-use super::{Members, ordinal};
+use super::{StatefulSetPods, ordinal};
 use crate::plan::workload::{Workload, is_deleted};
 use crate::{Draft, State, kinds, volume};
 
@@ -14,7 +14,7 @@ const CLAIM: Kind = Kind::PersistentVolumeClaim;
 /// Adds the claims' volumes to a new pod, and creates and returns the missing claims. Returns `None` if the pod must
 /// wait.
 pub(super) fn provide(set: &mut Workload<'_>, pod: &mut Value) -> Option<Vec<Object>> {
-    let mut made = Vec::new();
+    let mut new_claims = Vec::new();
     for template in items(set.spec, "/volumeClaimTemplates") {
         let key = Key::new(
             CLAIM,
@@ -39,19 +39,19 @@ pub(super) fn provide(set: &mut Workload<'_>, pod: &mut Value) -> Option<Vec<Obj
                     claim = claim.with_label(label, text(value, ""));
                 }
                 volume::complete_claim(set.state, &mut claim.value);
-                made.push(set.create(claim.with("status", json!({"phase": "Pending"})))?);
+                new_claims.push(set.create(claim.with("status", json!({"phase": "Pending"})))?);
             }
         }
     }
     let name = name(pod).to_owned();
     kinds::mount_claims(set.spec, pod, &name);
-    Some(made)
+    Some(new_claims)
 }
 
 /// Sets each claim's owner according to the retention policy. Returns `true` if no claim needed a change.
-pub(super) fn have_owners(set: &mut Workload<'_>, members: &Members<'_>) -> bool {
+pub(super) fn sync_owners(set: &mut Workload<'_>, members: &StatefulSetPods<'_>) -> bool {
     let policy = &set.spec["persistentVolumeClaimRetentionPolicy"];
-    let (key, before) = (set.owner.key(), set.plan.writes.len());
+    let (key, before) = (set.owner.key(), set.result.writes.len());
     for template in items(set.spec, "/volumeClaimTemplates") {
         let prefix = format!("{}-{}", name(template), key.name);
         for claim in set.state.list(CLAIM, Some(&key.namespace)) {
@@ -73,17 +73,17 @@ pub(super) fn have_owners(set: &mut Workload<'_>, members: &Members<'_>) -> bool
             });
             if is_ours && had != wanted.map(|owner| &owner.meta().uid) {
                 let draft = had.into_iter().fold(Draft::of(claim), Draft::released_by);
-                set.plan
+                set.result
                     .change(wanted.into_iter().fold(draft, Draft::owned_by));
             }
         }
     }
-    set.plan.writes.len() == before
+    set.result.writes.len() == before
 }
 
 /// Whether a replacement for this new pod could run on another node. Only such pods are fenced: stopping any other pod
 /// would gain nothing.
-pub(super) fn can_move(state: &State, pod: &Value, made: &[Object]) -> bool {
+pub(super) fn can_move(state: &State, pod: &Value, new_claims: &[Object]) -> bool {
     let is_pinned = |volume: &Value| {
         let key = Key::new(
             CLAIM,
@@ -92,7 +92,7 @@ pub(super) fn can_move(state: &State, pod: &Value, made: &[Object]) -> bool {
         );
         let claim = state
             .get(&key)
-            .or_else(|| made.iter().find(|claim| *claim.key() == key));
+            .or_else(|| new_claims.iter().find(|claim| *claim.key() == key));
         // A host path pins the pod, because on another node it holds different data or none.
         volume["hostPath"].is_object()
             || (!key.name.is_empty()

@@ -1,12 +1,12 @@
 use serde_json::{Value, json};
 use skiff_api::{Key, Kind};
 
-use crate::plan::world::{World, look, with};
+use crate::plan::world::{World, summarize, with};
 
 fn pods(world: &World) -> String {
     let pods = world.list(Kind::Pod);
     pods.iter()
-        .map(|pod| format!("{}:{}", &pod.key().name[2..], look(pod)))
+        .map(|pod| format!("{}:{}", &pod.key().name[2..], summarize(pod)))
         .collect::<Vec<_>>()
         .join(" ")
 }
@@ -16,7 +16,7 @@ fn steps(world: &mut World) -> Vec<String> {
     let mut steps = Vec::new();
     while steps.last() != Some(&pods(world)) {
         steps.push(pods(world));
-        world.obey();
+        world.run_agent();
     }
     steps
 }
@@ -97,7 +97,7 @@ fn a_pod_below_the_partition_comes_back_as_it_was() {
 fn a_bad_rollout_stops_at_one_pod_and_its_undoing_frees_that() {
     let (mut world, key) = running(json!({"replicas": 2, "revisionHistoryLimit": 0}));
     world.set_image(&key, "bad");
-    world.obey();
+    world.run_agent();
     world.run(&Key::new(Kind::Pod, "d", "w-1"), "n1", false);
     world.wait(3600);
     assert_eq!(pods(&world), "0:one 1:bad?");

@@ -6,7 +6,7 @@ use skiff_api::json::{self, annotation, items, text};
 use skiff_api::volume::{self, COPY_OF, DOCKER};
 use skiff_api::{Key, Kind, LabelSelector, Object};
 
-use super::{FIRST_CONSUMER, Trouble};
+use super::{ClaimProblem, FIRST_CONSUMER};
 use crate::plan::mentions;
 use crate::volume::{
     LOCAL, SELECTED_NODE, active_users, any_node, class_of, draft_for, find_node, local_source,
@@ -20,7 +20,7 @@ pub(super) fn volume(
     state: &State,
     draft: &mut Draft,
     stamper: &mut Stamper,
-) -> Result<Draft, Trouble> {
+) -> Result<Draft, ClaimProblem> {
     let spec = &draft.value["spec"];
     // Check here too, because claims created from templates bypass admission.
     if spec["volumeMode"] != "Filesystem"
@@ -71,10 +71,10 @@ pub(super) fn volume(
     )
 }
 
-fn named(state: &State, claim: &Value, key: &Key) -> Result<Draft, Trouble> {
+fn named(state: &State, claim: &Value, key: &Key) -> Result<Draft, ClaimProblem> {
     let refuse = |why| ("FailedBinding", format!("volume {} {why}", key.name));
     let found = Draft::of(state.get(key).ok_or_else(|| refuse("does not exist"))?);
-    misfit(claim, &found.value).map_or(Ok(found), |why| Err(refuse(why)))
+    mismatch(claim, &found.value).map_or(Ok(found), |why| Err(refuse(why)))
 }
 
 /// The node of a pod that uses the claim, or else the node that the scheduler selected.
@@ -117,7 +117,7 @@ fn existing<'a>(
             && node.is_none_or(|node| {
                 volume::is_reachable(&value, &node.key().name, &node.meta().labels)
             });
-        let fits = (is_reserved || matches) && misfit(claim, &value).is_none();
+        let fits = (is_reserved || matches) && mismatch(claim, &value).is_none();
         fits.then(|| (one, is_reserved, volume::capacity(&value)))
     });
     let best = fitting.min_by_key(|(_, is_reserved, size)| (!is_reserved, *size));
@@ -125,7 +125,7 @@ fn existing<'a>(
 }
 
 /// Why a claim cannot be bound to a volume; `None` if it can.
-fn misfit(claim: &Value, volume: &Value) -> Option<&'static str> {
+fn mismatch(claim: &Value, volume: &Value) -> Option<&'static str> {
     let (reserved, uid) = (
         volume::claim_ref(volume),
         text(volume, "/spec/claimRef/uid"),
@@ -172,7 +172,7 @@ fn provision(
     class: &Value,
     node: Option<&str>,
     stamper: &mut Stamper,
-) -> Result<Draft, Trouble> {
+) -> Result<Draft, ClaimProblem> {
     let failed = |why: &str| ("ProvisioningFailed", why.to_owned());
     let name = format!("pvc-{}", text(claim, "/metadata/uid"));
     let mut options = class["parameters"].as_object().cloned().unwrap_or_default();
@@ -187,11 +187,11 @@ fn provision(
             json!({"driver": DOCKER, "volumeHandle": name, "volumeAttributes": options}),
         ),
         other => {
-            let place = node
+            let location = node
                 .map(|node| format!(" on node {node}"))
                 .unwrap_or_default();
             let why = format!(
-                "no persistent volume fits{place}; waiting for an administrator or {other} to create one"
+                "no persistent volume fits{location}; waiting for an administrator or {other} to create one"
             );
             return Err(("ExternalProvisioning", why));
         }

@@ -6,7 +6,7 @@
 use serde_json::Value;
 use skiff_api::{Key, Kind, Object, Status, json};
 
-use super::{Exclusive, Workload, reload};
+use super::{ExclusiveData, Workload, reload};
 use crate::kinds::{self, limits};
 use crate::quota::Quotas;
 use crate::stamp::digest;
@@ -19,10 +19,10 @@ const PREFIX_MAX: usize = 58;
 pub(super) fn names(owner: &Object, seen: &[&Object]) -> Stamper {
     let revision = owner.revision().0.to_le_bytes();
     let uids = seen.iter().map(|pod| pod.meta().uid.as_str().as_bytes());
-    let sight = [owner.meta().uid.as_str().as_bytes(), &revision]
+    let seed = [owner.meta().uid.as_str().as_bytes(), &revision]
         .into_iter()
         .chain(uids);
-    Stamper::new(owner.meta().created, digest(sight))
+    Stamper::new(owner.meta().created, digest(seed))
 }
 
 impl Workload<'_> {
@@ -58,11 +58,11 @@ impl Workload<'_> {
 
     /// Admits and creates a pod or a claim. `None` means that nothing more can be created in this pass.
     pub(in crate::plan) fn create(&mut self, draft: Draft) -> Option<Object> {
-        if !self.has_room(self.created.len()) {
+        if !self.has_capacity(self.created.len()) {
             return None;
         }
         let object = self.admit(draft).map_err(|why| self.refuse(why)).ok()?;
-        self.plan.writes.push(Write::create(object.clone()));
+        self.result.writes.push(Write::create(object.clone()));
         if object.kind() == Kind::Pod {
             self.created.push(object.clone());
         }
@@ -94,7 +94,7 @@ impl Workload<'_> {
                 .or(self.denial.map(str::to_owned));
             why.map_or(Ok(()), Err)?;
             kinds::complete_pod(state, namespace, pod);
-            Exclusive::annotate(state, namespace, &mut draft);
+            ExclusiveData::annotate(state, namespace, &mut draft);
         } else {
             limits::admit_claim(state, namespace, &name, &draft.value)
                 .map_err(|status| status.message)?;
@@ -110,7 +110,7 @@ impl Workload<'_> {
             .quotas
             .get_or_insert_with(|| Quotas::read(state, namespace));
         quotas
-            .take(None, &object)
+            .reserve(None, &object)
             .map_err(|why| forbidden(object.kind(), why))?;
         Ok(object)
     }

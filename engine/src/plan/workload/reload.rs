@@ -12,7 +12,7 @@ use super::BURST_BYTES;
 use crate::admit::entry;
 use crate::event::{self, Note, Severity};
 use crate::kinds::RELOAD;
-use crate::plan::{dependents, is_open, mentions};
+use crate::plan::{accepts_new_objects, dependents, mentions};
 use crate::quota::Quotas;
 use crate::stamp::{digest, letters};
 use crate::{Change, Draft, Expect, Stamper, State, Write, references::config_references};
@@ -54,10 +54,14 @@ pub(in crate::plan) fn wakes(state: &State, change: &Change, kind: Kind) -> Vec<
 }
 
 /// The atomic write that updates a workload's copies; `None` if they are up to date.
-pub(in crate::plan) fn plan(state: &State, owner: &Object, stamper: &mut Stamper) -> Option<Write> {
+pub(in crate::plan) fn reconcile(
+    state: &State,
+    owner: &Object,
+    stamper: &mut Stamper,
+) -> Option<Write> {
     let namespace = &owner.key().namespace;
     let is_concerned = mentions(owner, RELOAD) || mentions(owner, COPIES);
-    if !is_concerned || super::is_deleted(owner) || !is_open(state, namespace) {
+    if !is_concerned || super::is_deleted(owner) || !accepts_new_objects(state, namespace) {
         return None;
     }
     let mut draft = Draft::of(owner);
@@ -74,19 +78,19 @@ pub(in crate::plan) fn plan(state: &State, owner: &Object, stamper: &mut Stamper
         let label = format!("{}/{}", key.kind, key.name);
         let exists = |name: &&String| state.get(&Key::new(key.kind, namespace, name)).is_some();
         let mut chosen = before.get(&label).filter(exists).cloned();
-        if let Some(original) = state.get(&key).filter(|one| !is_authority(one)) {
+        if let Some(original) = state.get(&key).filter(|one| !is_ca_secret(one)) {
             let (name, write) = copy(state, owner, original, stamper);
             match write {
                 // The original is unchanged, so keep the template's copy: the workload may have been rolled back.
                 None => drop(chosen.get_or_insert_with(|| name.clone())),
                 // Size limit reached. The next pass creates the remaining copies.
                 Some(_) if writes.iter().map(Write::size).sum::<usize>() > BURST_BYTES => {}
-                Some(write) => match pay(&mut quotas, &write) {
+                Some(write) => match charge_quota(&mut quotas, &write) {
                     Ok(()) => {
                         chosen = Some(name.clone());
                         writes.push(write);
                     }
-                    Err(why) => writes.extend(complain(state, owner, &label, &why, stamper)),
+                    Err(why) => writes.extend(report_failure(state, owner, &label, &why, stamper)),
                 },
             }
             current.insert(name);
@@ -113,23 +117,23 @@ fn name_copies(template: &mut Value, copies: &Copies) {
 }
 
 /// Whether a Secret holds the cluster's CA. It is never copied, because nodes must not be able to read it.
-fn is_authority(original: &Object) -> bool {
+fn is_ca_secret(original: &Object) -> bool {
     original.kind() == Kind::Secret && original.to_value()["type"] == "skiff.io/ca"
 }
 
 /// Charges the quotas for a write that creates a copy.
-fn pay(quotas: &mut Quotas, write: &Write) -> Result<(), String> {
+fn charge_quota(quotas: &mut Quotas, write: &Write) -> Result<(), String> {
     match write {
         Write::Put {
             expect: Expect::Absent,
             object,
-        } => quotas.take(None, object),
+        } => quotas.reserve(None, object),
         Write::Put { .. } | Write::Delete { .. } | Write::Group(_) => Ok(()),
     }
 }
 
 /// Records an Event, once, that a copy exceeds a quota. The workload keeps its current configuration.
-fn complain(
+fn report_failure(
     state: &State,
     owner: &Object,
     label: &str,
@@ -173,10 +177,10 @@ fn copy(
         .rposition(|(_, copy)| CONTENT.iter().all(|field| copy[field] == value[field]));
     let taken = state.revision().to_string();
     let mut draft = match same {
-        Some(place) if place + 1 == known.len() => {
-            return (known[place].0.key().name.to_string(), None);
+        Some(index) if index + 1 == known.len() => {
+            return (known[index].0.key().name.to_string(), None);
         }
-        Some(place) => Draft::of(known[place].0),
+        Some(index) => Draft::of(known[index].0),
         None => {
             // Do not hash the content: the name would leak information about a Secret to anyone who can read the pod.
             let hash = digest([

@@ -14,7 +14,7 @@ const CHANGE_CAUSE: &str = "kubernetes.io/change-cause";
 
 /// One revision of a workload's pod template.
 #[derive(Clone)]
-pub(in crate::plan) struct Revision {
+pub(in crate::plan) struct TemplateRevision {
     /// The value of [`LABEL`] on the revision's pods: its name for a StatefulSet, and its hash for a DaemonSet.
     pub(in crate::plan) label: String,
     pub(in crate::plan) template: Value,
@@ -22,7 +22,7 @@ pub(in crate::plan) struct Revision {
     object: Object,
 }
 
-impl Revision {
+impl TemplateRevision {
     fn read(of: Kind, object: &Object) -> Self {
         let value = object.to_value();
         let mut template = value["data"]["spec"]["template"].clone();
@@ -51,33 +51,35 @@ impl Revision {
 pub(in crate::plan) fn sync(
     set: &mut Workload<'_>,
     pods: &[&Object],
-) -> (Revision, Option<Revision>) {
+) -> (TemplateRevision, Option<TemplateRevision>) {
     let kind = set.owner.kind();
     let owned = crate::plan::dependents(set.state, set.owner, Kind::ControllerRevision);
-    let mut old: Vec<Revision> = owned.map(|object| Revision::read(kind, object)).collect();
+    let mut old: Vec<TemplateRevision> = owned
+        .map(|object| TemplateRevision::read(kind, object))
+        .collect();
     old.sort_by_key(|revision| revision.number);
     let known = old
         .iter()
         .rposition(|one| template::same(&one.template, &set.spec["template"]));
-    let known = known.map(|place| old.remove(place));
+    let known = known.map(|index| old.remove(index));
     let next = old.last().map_or(0, |last| last.number).saturating_add(1);
     let draft = match known {
         Some(known) => Draft::of(&known.object).with("revision", next.max(known.number).into()),
-        None => make(set).with("revision", next.into()),
+        None => new_revision(set).with("revision", next.into()),
     };
-    let mut latest = Revision::read(kind, &draft.clone().object());
+    let mut latest = TemplateRevision::read(kind, &draft.clone().object());
     latest.template = set.spec["template"].clone();
     let current = old
         .iter()
         .position(|one| set.draft.value["status"]["currentRevision"] == one.label);
     // Validate the template, because the `data` of a client-written revision is not checked at admission.
-    let current = current.map(|place| old.remove(place)).filter(|one| {
+    let current = current.map(|index| old.remove(index)).filter(|one| {
         let mut template = one.template.clone();
         kinds::mount_claims(set.spec, &mut template, "0");
         kinds::is_template(&template)
     });
-    if set.is_acting() {
-        set.plan.change(draft);
+    if set.may_change_pods() {
+        set.result.change(draft);
         let limit = set.spec["revisionHistoryLimit"]
             .as_u64()
             .and_then(|limit| limit.try_into().ok());
@@ -85,7 +87,7 @@ pub(in crate::plan) fn sync(
             .iter()
             .rev()
             .filter(|one| !pods.iter().any(|pod| one.has(pod)));
-        set.plan.writes.extend(
+        set.result.writes.extend(
             unused
                 .skip(limit.unwrap_or(usize::MAX))
                 .map(|one| Write::remove(&one.object)),
@@ -94,7 +96,7 @@ pub(in crate::plan) fn sync(
     (latest, current)
 }
 
-fn make(set: &mut Workload<'_>) -> Draft {
+fn new_revision(set: &mut Workload<'_>) -> Draft {
     let (owner, mut template) = (set.owner.key(), set.spec["template"].clone());
     let name = |hash: &str| format!("{:.242}-{hash}", owner.name);
     let is_free = |hash: &String| {

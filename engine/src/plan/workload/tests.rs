@@ -2,10 +2,10 @@ use serde_json::{Value, json};
 use skiff_api::json::{condition, text};
 use skiff_api::{Key, Kind};
 
-use crate::plan::world::{World, look, with};
+use crate::plan::world::{World, summarize, with};
 
 fn roll(world: &mut World) {
-    (0..4).for_each(|_| world.obey());
+    (0..4).for_each(|_| world.run_agent());
 }
 
 /// What the one pod finds in its volume, once all rests.
@@ -66,7 +66,7 @@ fn changed_configuration_rolls_and_an_old_revision_has_the_old_one() {
             "c",
             "{kind} goes on without room for a copy"
         );
-        assert_eq!(world.said("FailedReload").len(), 1);
+        assert_eq!(world.event_messages("FailedReload").len(), 1);
     }
 }
 
@@ -84,10 +84,13 @@ fn a_failed_rollout_is_undone_once() {
         assert!(condition(&world.value(&key), "RolledBack").is_none());
         world.wait(2);
         world.wait(600);
-        assert_eq!(world.active().iter().map(look).collect::<Vec<_>>(), ["one"]);
+        assert_eq!(
+            world.active().iter().map(summarize).collect::<Vec<_>>(),
+            ["one"]
+        );
         assert!(condition(&world.value(&key), "RolledBack").is_some());
     }
-    assert_eq!(world.said("RolledBack").len(), 2);
+    assert_eq!(world.event_messages("RolledBack").len(), 2);
 }
 
 #[test]
@@ -198,7 +201,7 @@ fn no_pod_is_made_for_a_node_that_does_not_exist() {
     for kind in [Kind::ReplicaSet, Kind::StatefulSet, Kind::Job] {
         let (world, _) = with(kind, json!({"template": {"spec": {"nodeName": "typo"}}}));
         assert!(
-            world.said("FailedCreate")[0].ends_with("node typo does not exist"),
+            world.event_messages("FailedCreate")[0].ends_with("node typo does not exist"),
             "{kind}"
         );
     }
@@ -209,7 +212,7 @@ fn large_pods_are_made_in_several_passes() {
     let large = json!({"metadata": {"annotations": {"a": "x".repeat(200_000)}}});
     let (mut world, key) = with(Kind::ReplicaSet, json!({"template": large}));
     world.change(&key, |set| set["spec"]["replicas"] = 40.into());
-    let plan = super::plan(&world.state.clone(), &key, &mut world.stamper());
+    let plan = super::reconcile(&world.state.clone(), &key, &mut world.stamper());
     assert!(plan.writes.iter().map(crate::Write::size).sum::<usize>() < 2 * super::BURST_BYTES);
-    assert_eq!(plan.again_at, Some(world.now));
+    assert_eq!(plan.requeue_at, Some(world.now));
 }

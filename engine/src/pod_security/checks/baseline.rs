@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::Violation;
-use crate::pod_security::look::{Pod, items, named, other_than, plural, quote, words};
+use crate::pod_security::look::{Pod, items, named, other_than, plural, quote, strings};
 
 pub(super) fn app_armor(pod: &Pod<'_>) -> Option<Violation> {
     const ANNOTATION: &str = "container.apparmor.security.beta.kubernetes.io/";
@@ -60,7 +60,7 @@ pub(super) fn capabilities(pod: &Pod<'_>) -> Option<Violation> {
 /// Describes the containers that add capabilities outside `allowed`, if there are any.
 pub(super) fn added_capabilities(pod: &Pod<'_>, allowed: &[&str]) -> Option<String> {
     let found = pod.containers(|container| {
-        let added = words(&container["securityContext"]["capabilities"]["add"]);
+        let added = strings(&container["securityContext"]["capabilities"]["add"]);
         let added = added.filter(|name| !allowed.contains(name));
         added.map(str::to_owned).collect()
     });

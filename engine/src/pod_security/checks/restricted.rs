@@ -2,7 +2,7 @@
 
 use super::Violation;
 use super::baseline::{self, is};
-use crate::pod_security::look::{Found, Pod, items, named, plural, quote, words};
+use crate::pod_security::look::{Found, Pod, items, named, plural, quote, strings};
 
 pub(super) fn privilege_escalation(pod: &Pod<'_>) -> Option<Violation> {
     let found = pod.containers(|container| {
@@ -16,7 +16,7 @@ pub(super) fn privilege_escalation(pod: &Pod<'_>) -> Option<Violation> {
 
 pub(super) fn capabilities(pod: &Pod<'_>) -> Option<Violation> {
     let keeping = pod.containers(|container| {
-        let mut dropped = words(&container["securityContext"]["capabilities"]["drop"]);
+        let mut dropped = strings(&container["securityContext"]["capabilities"]["drop"]);
         missing(dropped.any(|name| name == "ALL"))
     });
     let mut details = Vec::new();
@@ -72,8 +72,8 @@ pub(super) fn non_root(pod: &Pod<'_>) -> Option<Violation> {
         format!("{by} must not set securityContext.runAsNonRoot=false")
     });
     against.or_else(|| {
-        let silent = without(pod, "runAsNonRoot");
-        Violation::by(&silent, REASON, |by, _| {
+        let unset = without(pod, "runAsNonRoot");
+        Violation::by(&unset, REASON, |by, _| {
             format!("pod or {by} must set securityContext.runAsNonRoot=true")
         })
     })
@@ -88,8 +88,8 @@ pub(super) fn root_user(pod: &Pod<'_>) -> Option<Violation> {
 
 pub(super) fn seccomp(pod: &Pod<'_>) -> Option<Violation> {
     baseline::seccomp(pod).or_else(|| {
-        let silent = without(pod, "seccompProfile");
-        Violation::by(&silent, "seccompProfile", |by, _| {
+        let unset = without(pod, "seccompProfile");
+        Violation::by(&unset, "seccompProfile", |by, _| {
             format!(
                 "pod or {by} must set securityContext.seccompProfile.type to \
                  \"RuntimeDefault\" or \"Localhost\""

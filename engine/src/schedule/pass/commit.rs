@@ -15,7 +15,7 @@ const GROUP_BYTES_MAX: usize = 4 << 20;
 const TOO_LARGE: &str = "the objects that must be written together for this pod exceed 4 MiB";
 
 /// Gang members bound in one write group, unless the gang needs more. The next pass binds the rest.
-const TOGETHER: usize = 128;
+const GANG_BINDINGS_MAX: usize = 128;
 
 impl Pass<'_> {
     /// Binds pods independently of each other.
@@ -35,7 +35,7 @@ impl Pass<'_> {
     pub(super) fn bind_together(&mut self, placed: &[Placement], gang: Option<&Gang<'_>>) {
         let (mut writes, mut claims) = (Vec::new(), BTreeSet::new());
         let needed = gang.map_or(0, |gang| gang.needed);
-        for one in placed.iter().take(needed.max(TOGETHER)) {
+        for one in placed.iter().take(needed.max(GANG_BINDINGS_MAX)) {
             let node = &self.cluster.node(one.slot).name;
             let binding = writes::bind(self.snapshot.state, &one.pod.object, node, self.stamper);
             writes.extend(binding.into_iter().flatten());
@@ -71,18 +71,18 @@ impl Pass<'_> {
         let Preemption {
             budgets, victims, ..
         } = preemption;
-        for budget in budgets.taken() {
+        for budget in budgets.reserved() {
             self.has_conflict |= !self.charged.insert(budget.clone());
         }
         let (state, mut writes) = (self.snapshot.state, Vec::new());
         for Nomination { pod, slot, why } in &nominations {
             let node = &self.cluster.node(*slot).name;
             let why = format!("{why} Waiting for lower-priority pods to terminate.");
-            let told = writes::refuse(state, &pod.object, &why, Some(node), self.stamper);
-            if told.is_empty() && !victims.is_empty() {
+            let status_writes = writes::refuse(state, &pod.object, &why, Some(node), self.stamper);
+            if status_writes.is_empty() && !victims.is_empty() {
                 writes.push(Write::unchanged(&pod.object));
             }
-            writes.extend(told);
+            writes.extend(status_writes);
         }
         for (victim, slot) in &victims {
             // Identify the preemptor by UID, which reveals nothing about another namespace.
@@ -143,8 +143,9 @@ impl Pass<'_> {
     /// Reports pods as unschedulable, releases their reservations and parks them.
     pub(super) fn refuse<'p>(&mut self, pods: impl IntoIterator<Item = &'p Pod>, why: &str) {
         for pod in pods {
-            let told = writes::refuse(self.snapshot.state, &pod.object, why, None, self.stamper);
-            self.decisions.others.extend(told);
+            let status_writes =
+                writes::refuse(self.snapshot.state, &pod.object, why, None, self.stamper);
+            self.decisions.others.extend(status_writes);
             self.cluster.unplace(pod.key());
             self.cluster.queue.park(pod.clone());
         }
@@ -152,8 +153,8 @@ impl Pass<'_> {
 
     /// Reports in a PodGroup's status why it is unschedulable.
     pub(super) fn report(&mut self, gang: &Gang<'_>, why: &str) {
-        let told = gang.unschedulable(why, self.stamper.at());
-        self.decisions.others.extend(told);
+        let status_writes = gang.unschedulable(why, self.stamper.at());
+        self.decisions.others.extend(status_writes);
     }
 }
 

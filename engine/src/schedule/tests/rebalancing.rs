@@ -31,7 +31,7 @@ fn pods_move_one_at_a_time() {
         new["metadata"]["creationTimestamp"] = stamper().at().before(age).rfc3339().into();
         world.put(new);
         let plan = |world: &World| {
-            (REBALANCE.plan)(&world.state, &skiff_api::Key::least(), &mut stamper()).writes
+            (REBALANCE.reconcile)(&world.state, &skiff_api::Key::least(), &mut stamper()).writes
         };
         let mut moved = 0;
         while moved < 9 && !world.apply(plan(&world)).is_empty() {

@@ -7,7 +7,7 @@ use http::Request;
 
 use crate::balance::retry::Failure;
 use crate::body::{Payload, Progress};
-use crate::proxy::Refusal;
+use crate::proxy::LocalResponse;
 use crate::upstream::Unsent;
 
 /// A failed attempt.
@@ -16,7 +16,7 @@ pub(super) struct Failed {
     /// The request, if nothing of it was sent.
     pub(super) request: Option<Request<Payload>>,
     /// Whether the failure counts toward ejecting the endpoint.
-    pub(super) is_its_fault: bool,
+    pub(super) is_endpoint_fault: bool,
 }
 
 pub(super) fn not_connected(
@@ -28,41 +28,41 @@ pub(super) fn not_connected(
     Failed {
         failure: Failure::Connect,
         request: Some(request),
-        is_its_fault: error.kind() != io::ErrorKind::ResourceBusy,
+        is_endpoint_fault: error.kind() != io::ErrorKind::ResourceBusy,
     }
 }
 
 /// The endpoint was removed while the gateway was connecting to it.
-pub(super) fn too_late(request: Request<Payload>) -> Failed {
+pub(super) fn endpoint_removed(request: Request<Payload>) -> Failed {
     Failed {
         failure: Failure::Connect,
         request: Some(request),
-        is_its_fault: false,
+        is_endpoint_fault: false,
     }
 }
 
-pub(super) fn failed(unsent: Unsent, is_kept: bool, progress: Option<&Progress>) -> Failed {
+pub(super) fn failed(unsent: Unsent, is_pooled: bool, progress: Option<&Progress>) -> Failed {
     tracing::debug!(error = %unsent.error, "request to an endpoint failed");
     let request = unsent.request.map(|request| *request);
-    let failure = match (&request, is_kept) {
+    let failure = match (&request, is_pooled) {
         // The connection closed before anything was sent, so a retry is safe for any method.
         (Some(_), _) => Failure::Connect,
         (None, true) => Failure::Stale,
         (None, false) => Failure::Broken,
     };
-    let by_client = progress.and_then(fault_of_client).is_some();
+    let by_client = progress.and_then(client_error).is_some();
     // An endpoint may close a pooled connection at any time. Only a TCP timeout on such a connection counts against
     // it.
-    let is_at_fault = !is_kept || is_silent(&unsent.error);
+    let is_at_fault = !is_pooled || is_tcp_timeout(&unsent.error);
     Failed {
         failure,
         request,
-        is_its_fault: is_at_fault && !by_client,
+        is_endpoint_fault: is_at_fault && !by_client,
     }
 }
 
 /// Whether the error is a TCP timeout: the host did not acknowledge the data sent to it.
-fn is_silent(error: &hyper::Error) -> bool {
+fn is_tcp_timeout(error: &hyper::Error) -> bool {
     let mut source = std::error::Error::source(error);
     while let Some(error) = source {
         if let Some(error) = error.downcast_ref::<io::Error>() {
@@ -74,9 +74,9 @@ fn is_silent(error: &hyper::Error) -> bool {
 }
 
 /// The error response to send if the client's request body was too large or incomplete.
-pub(super) fn fault_of_client(progress: &Progress) -> Option<Refusal> {
+pub(super) fn client_error(progress: &Progress) -> Option<LocalResponse> {
     if progress.is_too_large() {
-        return Some(Refusal::TooLarge);
+        return Some(LocalResponse::TooLarge);
     }
-    progress.is_broken().then_some(Refusal::Body)
+    progress.is_broken().then_some(LocalResponse::Body)
 }

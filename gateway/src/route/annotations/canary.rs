@@ -6,7 +6,7 @@ use std::sync::Arc;
 use skiff_api::canary::{Auto, Settings};
 use skiff_network::ServiceKey;
 
-use super::{number, yes};
+use super::{number, parse_bool};
 use crate::route::{Backend, Canary, PortRef};
 
 /// The canary annotations parsed so far.
@@ -16,7 +16,7 @@ pub(super) struct Parts {
     weight_percent: u8,
     header: Option<http::HeaderName>,
     header_value: Option<String>,
-    judges_itself: bool,
+    is_auto: bool,
 }
 
 impl Parts {
@@ -30,7 +30,7 @@ impl Parts {
                 self.header = Some(name);
             }
             "header-value" => self.header_value = Some(value.to_owned()),
-            "auto" => self.judges_itself = yes(value)?,
+            "auto" => self.is_auto = parse_bool(value)?,
             // Written by the servers, for information only.
             "status" => {}
             name => {
@@ -51,7 +51,7 @@ impl Parts {
         auto: Option<Auto>,
     ) -> Result<BTreeMap<Backend, Canary>, String> {
         let Some(text) = &self.service else {
-            if self.judges_itself {
+            if self.is_auto {
                 return Err("must be set when canary-auto is enabled".to_owned());
             }
             return Ok(BTreeMap::new());

@@ -2,13 +2,13 @@
 
 use skiff_api::duration::parse as duration;
 
-use super::{Draft, UNKNOWN, bytes, yes};
+use super::{Draft, UNKNOWN, bytes, parse_bool};
 
 /// The prefix of ingress-nginx annotations.
 pub(super) const PREFIX: &str = "nginx.ingress.kubernetes.io/";
 
 /// Name prefixes of unsupported ingress-nginx annotations, each with the alternative to suggest.
-const INSTEAD: [(&str, &str); 4] = [
+const ALTERNATIVES: [(&str, &str); 4] = [
     ("canary", "canary-service"),
     ("limit-", "rate-limit"),
     ("proxy-next-upstream", "retries"),
@@ -31,11 +31,11 @@ impl Draft {
                 settings.idle_timeout = settings.idle_timeout.max(pause);
             }
             "proxy-body-size" => settings.body_max = bytes(&size(value))?,
-            "ssl-redirect" => settings.redirect_https |= yes(value)? && self.has_tls,
-            "force-ssl-redirect" => settings.redirect_https |= yes(value)?,
+            "ssl-redirect" => settings.redirect_https |= parse_bool(value)? && self.has_tls,
+            "force-ssl-redirect" => settings.redirect_https |= parse_bool(value)?,
             _ => {
                 return self.special.set(name, value).map_err(|why| {
-                    let mut instead = INSTEAD.iter().filter(|_| why == UNKNOWN);
+                    let mut instead = ALTERNATIVES.iter().filter(|_| why == UNKNOWN);
                     match instead.find(|(begin, _)| name.starts_with(begin)) {
                         Some((_, instead)) => format!("{why}; use {instead} instead"),
                         None => why,

@@ -3,9 +3,9 @@
 use http::{HeaderValue, StatusCode};
 use skiff_api::gateway::login_secret;
 
-use super::{UNKNOWN, yes};
+use super::{UNKNOWN, parse_bool};
 use crate::route::IngressRef;
-use crate::route::extras::{Cors, Extras, Grouping, Login, Session};
+use crate::route::extras::{BasicAuth, Cors, Extras, HashBy, Session};
 use crate::route::pattern::Target;
 
 /// The annotations parsed so far.
@@ -20,7 +20,7 @@ pub(super) struct Parts {
     cors: Cors,
     has_session: bool,
     session: Session,
-    asks_for_login: bool,
+    requires_auth: bool,
     realm: String,
 }
 
@@ -42,7 +42,7 @@ pub(in crate::route) struct Special {
 }
 
 impl Parts {
-    pub(super) fn new(whose: &IngressRef) -> Self {
+    pub(super) fn new(owner: &IngressRef) -> Self {
         let redirect = |code| Redirect { code, to: None };
         Self {
             has_patterns: false,
@@ -54,8 +54,8 @@ impl Parts {
             has_cors: false,
             cors: Cors::default(),
             has_session: false,
-            session: Session::new(&whose.uid),
-            asks_for_login: false,
+            session: Session::new(&owner.uid),
+            requires_auth: false,
             realm: "Authentication Required".to_owned(),
         }
     }
@@ -63,7 +63,7 @@ impl Parts {
     /// Applies one annotation. `name` excludes the prefix.
     pub(super) fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
         match name {
-            "use-regex" => self.has_patterns = yes(value)?,
+            "use-regex" => self.has_patterns = parse_bool(value)?,
             "rewrite-target" => self.target = Some(Target::parse(value)?),
             "backend-protocol" => self.speaks_http2 = speaks_http2(value)?,
             "app-root" => self.extras.app_root = Some(address(value, &["/"])?),
@@ -75,8 +75,8 @@ impl Parts {
                 self.extras.sources.allow(value)?;
             }
             "denylist-source-range" => self.extras.sources.deny(value)?,
-            "upstream-hash-by" => self.extras.grouping = Some(Grouping::parse(value)?),
-            "enable-cors" => self.has_cors = yes(value)?,
+            "upstream-hash-by" => self.extras.grouping = Some(HashBy::parse(value)?),
+            "enable-cors" => self.has_cors = parse_bool(value)?,
             "affinity" => {
                 one_of(value, &["cookie"])?;
                 self.has_session = true;
@@ -87,9 +87,9 @@ impl Parts {
             "affinity-canary-behavior" => one_of(value, &["sticky"])?,
             "auth-type" => {
                 one_of(value, &["basic"])?;
-                self.asks_for_login = true;
+                self.requires_auth = true;
             }
-            "auth-secret" => self.asks_for_login = true,
+            "auth-secret" => self.requires_auth = true,
             "auth-secret-type" => one_of(value, &["auth-file"])?,
             "auth-realm" => value.clone_into(&mut self.realm),
             _ => {
@@ -112,14 +112,14 @@ impl Parts {
         annotation: impl Fn(&str) -> Option<&'a str>,
     ) -> Result<(Special, Extras), String> {
         let mut extras = self.extras;
-        if self.asks_for_login {
+        if self.requires_auth {
             let secret = login_secret(namespace, annotation);
             let secret =
                 secret.ok_or("auth-secret must name a Secret in the namespace of the Ingress")?;
             let realm = self.realm.replace(['"', '\\'], "'");
             let challenge = format!("Basic realm=\"{realm}\", charset=\"UTF-8\"");
             let challenge = HeaderValue::from_str(&challenge);
-            extras.login = Some(Login {
+            extras.login = Some(BasicAuth {
                 secret: secret.into(),
                 challenge: challenge.map_err(
                     |_| "auth-realm contains characters that are not allowed in an HTTP header",

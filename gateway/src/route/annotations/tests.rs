@@ -71,6 +71,7 @@ fn the_documentation_lists_what_is_understood_and_the_rest_is_told() {
 }
 
 #[test]
+#[expect(clippy::too_many_lines, reason = "a table")]
 fn settings_are_those_of_skiff_in_other_words() {
     let cases = [
         (json!({"proxy-connect-timeout": "5"}), "connect 5s"),

@@ -2,7 +2,7 @@
 
 use http::header::{self, HeaderMap, HeaderName, HeaderValue};
 
-use crate::route::annotations::{UNKNOWN, yes};
+use crate::route::annotations::{UNKNOWN, parse_bool};
 
 /// The defaults are those of ingress-nginx.
 const METHODS: &str = "GET, PUT, POST, DELETE, PATCH, OPTIONS";
@@ -40,10 +40,10 @@ impl Cors {
     pub(in crate::route) fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
         match name {
             "allow-origin" => self.origins = origins(value)?,
-            "allow-methods" => self.methods = words(value, "methods")?,
-            "allow-headers" => self.headers = words(value, "headers")?,
-            "expose-headers" => self.exposed = Some(words(value, "headers")?),
-            "allow-credentials" => self.with_credentials = yes(value)?,
+            "allow-methods" => self.methods = token_list(value, "methods")?,
+            "allow-headers" => self.headers = token_list(value, "headers")?,
+            "expose-headers" => self.exposed = Some(token_list(value, "headers")?),
+            "allow-credentials" => self.with_credentials = parse_bool(value)?,
             "max-age" => {
                 let wrong = |_| "must be a number of seconds".to_owned();
                 self.age_max_seconds = value.parse().map_err(wrong)?;
@@ -54,12 +54,16 @@ impl Cors {
     }
 
     /// Adds the CORS response headers for `origin`. If the origin is not allowed, adds only `Vary`.
-    pub fn answer(&self, origin: &HeaderValue, added: &mut HeaderMap) {
+    pub fn add_headers(&self, origin: &HeaderValue, added: &mut HeaderMap) {
         let every = self.origins.is_empty();
         if !every {
             // Without `Vary`, a cache could serve one origin's response to another.
             added.insert(header::VARY, HeaderValue::from(header::ORIGIN));
-            if !self.origins.iter().any(|known| fits(known, origin)) {
+            if !self
+                .origins
+                .iter()
+                .any(|known| origin_matches(known, origin))
+            {
                 return;
             }
         }
@@ -105,7 +109,7 @@ fn origins(value: &str) -> Result<Vec<Box<str>>, String> {
 }
 
 /// Whether `origin` matches the allowed origin `known`, in which `*` matches one DNS label.
-fn fits(known: &str, origin: &HeaderValue) -> bool {
+fn origin_matches(known: &str, origin: &HeaderValue) -> bool {
     let origin = origin.to_str().unwrap_or_default().to_ascii_lowercase();
     let Some((before, behind)) = known.split_once('*') else {
         return known == origin;
@@ -116,7 +120,7 @@ fn fits(known: &str, origin: &HeaderValue) -> bool {
     label.is_some_and(|label| !label.is_empty() && label.chars().all(is_of_label))
 }
 
-fn words(value: &str, what: &str) -> Result<HeaderValue, String> {
+fn token_list(value: &str, what: &str) -> Result<HeaderValue, String> {
     let is_word = |c: char| c.is_ascii_alphanumeric() || "-_*, ".contains(c);
     let value = HeaderValue::from_str(value).ok();
     let value = value.filter(|value| value.to_str().is_ok_and(|text| text.chars().all(is_word)));
@@ -159,7 +163,7 @@ mod tests {
                 cors.set("allow-origin", known).unwrap();
             }
             let mut added = HeaderMap::new();
-            cors.answer(&HeaderValue::from_static(origin), &mut added);
+            cors.add_headers(&HeaderValue::from_static(origin), &mut added);
             let found = added.get("access-control-allow-origin");
             let found = found.map_or("-", |value| value.to_str().unwrap());
             assert_eq!(found, expected, "{origin} of {known}");

@@ -9,7 +9,7 @@ use crate::balance::again::hash;
 
 /// The request attribute that is hashed to select a pod.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Grouping {
+pub enum HashBy {
     /// The client's address.
     Client,
     /// The path and the query.
@@ -22,7 +22,7 @@ pub enum Grouping {
     Cookie(Box<str>),
 }
 
-impl Grouping {
+impl HashBy {
     /// Parses an nginx variable such as `$remote_addr` or `$http_x_user`.
     pub(in crate::route) fn parse(text: &str) -> Result<Self, String> {
         let variable = text.strip_prefix('$').unwrap_or_default();
@@ -77,7 +77,7 @@ mod tests {
             let request = http::Request::get(uri).header("x-user", user);
             let request = request.header("cookie", format!("a=1; user={user}"));
             let (head, ()) = request.body(()).unwrap().into_parts();
-            Grouping::parse(text)
+            HashBy::parse(text)
                 .unwrap()
                 .of(client.parse().unwrap(), &head)
         };
@@ -107,7 +107,7 @@ mod tests {
             assert_eq!(String::from_iter(differ), expected, "{text}");
         }
         for text in ["", "remote_addr", "$host", "$http_", "$cookie_", "a$uri"] {
-            assert!(Grouping::parse(text).is_err(), "{text}");
+            assert!(HashBy::parse(text).is_err(), "{text}");
         }
     }
 }

@@ -5,9 +5,9 @@ use std::net::SocketAddr;
 use http::header::{HeaderMap, HeaderValue};
 
 use super::grouping::cookie;
-use crate::balance::again::{hash, name_of};
-use crate::route::annotations::{UNKNOWN, number, yes};
-use crate::route::spelling::{coded, plain};
+use crate::balance::again::{endpoint_id, hash};
+use crate::route::annotations::{UNKNOWN, number, parse_bool};
+use crate::route::spelling::{normalized, percent_encode};
 
 /// Maximum cookie lifetime in seconds. Browsers cap it at 400 days.
 const AGE_MAX_SECONDS: u32 = 400 * 24 * 3600;
@@ -62,9 +62,9 @@ impl Session {
             }
             // `expires` exists for old browsers. Both annotations set `Max-Age` here.
             "max-age" | "expires" => self.age_max_seconds = Some(number(value, AGE_MAX_SECONDS)?),
-            "secure" => self.secure = Some(yes(value)?),
+            "secure" => self.secure = Some(parse_bool(value)?),
             // The gateway always behaves this way.
-            "change-on-failure" if yes(value)? => {}
+            "change-on-failure" if parse_bool(value)? => {}
             _ => return Err(UNKNOWN.to_owned()),
         }
         Ok(())
@@ -85,13 +85,13 @@ impl Session {
     /// The `Set-Cookie` value that pins a client to `endpoint`. `path` is the route's path.
     #[must_use]
     pub fn cookie(&self, endpoint: SocketAddr, path: &str, tls: bool) -> Option<HeaderValue> {
-        let name = name_of(self.seed, endpoint);
+        let name = endpoint_id(self.seed, endpoint);
         // A semicolon would end the `Path` attribute early.
         let path = if path.contains(';') { "/" } else { path };
         let path = self
             .path
             .as_deref()
-            .map_or_else(|| coded(&plain(path)), str::to_owned);
+            .map_or_else(|| percent_encode(&normalized(path)), str::to_owned);
         let mut text = format!("{}={name:016x}; Path={path}; HttpOnly", self.name);
         if let Some(seconds) = self.age_max_seconds {
             text += &format!("; Max-Age={seconds}");
@@ -131,10 +131,13 @@ mod tests {
         headers.insert("cookie", format!("a=b; {pair}; c=d").parse().unwrap());
         assert_eq!(
             session.read(&headers),
-            Some(name_of(session.seed(), endpoint))
+            Some(endpoint_id(session.seed(), endpoint))
         );
         let other = "10.0.0.2:80".parse().unwrap();
-        assert_ne!(session.read(&headers), Some(name_of(session.seed(), other)));
+        assert_ne!(
+            session.read(&headers),
+            Some(endpoint_id(session.seed(), other))
+        );
         for (name, value) in [
             ("name", "a;b"),
             ("samesite", "x"),

@@ -15,7 +15,7 @@ use tokio::net::UdpSocket;
 
 use crate::dns::answer::Answer;
 use crate::dns::upstream::Upstream;
-use crate::dns::wire::{Asked, Transport, read};
+use crate::dns::wire::{DnsRequest, Transport, read};
 
 /// A name server: names that begin with `dead` are not answered, those with `long` are cut.
 struct Town {
@@ -27,7 +27,7 @@ impl Town {
     async fn new() -> Self {
         let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
         let upstream = Arc::new(Upstream::new(Ipv4Addr::UNSPECIFIED.into()));
-        upstream.ask_at(std::iter::once(socket.local_addr().unwrap()));
+        upstream.set_server_addresses(std::iter::once(socket.local_addr().unwrap()));
         let heard = Arc::new(AtomicUsize::new(0));
         tokio::spawn(serve(socket, Arc::clone(&heard)));
         Self { upstream, heard }
@@ -66,7 +66,7 @@ async fn serve(socket: UdpSocket, heard: Arc<AtomicUsize>) {
     }
 }
 
-fn asked(name: &str) -> Asked {
+fn asked(name: &str) -> DnsRequest {
     let mut message = Message::new(7, MessageType::Query, OpCode::Query);
     message.add_query(Query::query(Name::from_str(name).unwrap(), RecordType::A));
     read(&message.to_vec().unwrap(), Transport::Udp).unwrap()

@@ -99,7 +99,8 @@ pub(super) fn device(link: &LinkMessage, addresses: &[AddressMessage]) -> Option
             _ => {}
         }
     }
-    let as_made = port == Some(VXLAN_PORT) && !learns && link.header.flags.contains(LinkFlags::Up);
+    let is_expected =
+        port == Some(VXLAN_PORT) && !learns && link.header.flags.contains(LinkFlags::Up);
     let mac = link
         .attributes
         .iter()
@@ -121,7 +122,7 @@ pub(super) fn device(link: &LinkMessage, addresses: &[AddressMessage]) -> Option
         mtu: mtu(link)?,
         address: address?.0,
     })
-    .filter(|_| as_made)
+    .filter(|_| is_expected)
 }
 
 /// Parses a route if `claim` selects it.

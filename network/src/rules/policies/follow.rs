@@ -22,7 +22,7 @@ const QUEUE: usize = 256;
 /// Delay before reopening the pod stream.
 const RETRY: Duration = Duration::from_secs(2);
 
-enum News {
+enum Update {
     Policies(Event),
     Namespaces(Event),
     /// The initial list of all pods, from a newly opened stream.
@@ -30,38 +30,38 @@ enum News {
     Pod(Line),
 }
 
-/// Publishes the view in `shown` until the future is dropped. The agent supplies this node's pods in `own`.
+/// Publishes the view in `published` until the future is dropped. The agent supplies this node's pods in `own`.
 pub async fn follow_policies(
     client: Client,
     mut own: watch::Receiver<OwnPods>,
-    shown: &watch::Sender<Arc<Policies>>,
+    published: &watch::Sender<Arc<Policies>>,
 ) {
-    let (tell, mut told) = mpsc::channel(QUEUE);
+    let (sender, mut receiver) = mpsc::channel(QUEUE);
     let mut watches = JoinSet::new();
     let kind = Kind::NetworkPolicy;
     watches.spawn(watch_kind(
         client.clone(),
         kind,
-        News::Policies,
-        tell.clone(),
+        Update::Policies,
+        sender.clone(),
     ));
     let mut view = View::default();
     loop {
         tokio::select! {
-            Some(news) = told.recv() => view.take(news),
+            Some(update) = receiver.recv() => view.take(update),
             Ok(()) = own.changed() => {}
             else => return,
         }
-        while let Ok(news) = told.try_recv() {
-            view.take(news);
+        while let Ok(update) = receiver.try_recv() {
+            view.take(update);
         }
-        view.now.take_own(own.borrow_and_update().clone());
-        view.ask_for_more(&client, &tell);
-        if view.is_whole() {
-            shown.send_if_modified(|shown| {
-                let differs = **shown != view.now;
+        view.now.set_own(own.borrow_and_update().clone());
+        view.update_watches(&client, &sender);
+        if view.is_synced() {
+            published.send_if_modified(|published| {
+                let differs = **published != view.now;
                 if differs {
-                    *shown = Arc::new(view.now.clone());
+                    *published = Arc::new(view.now.clone());
                 }
                 differs
             });
@@ -74,60 +74,66 @@ struct View {
     now: Policies,
     policies: bool,
     /// The pod and namespace watches. They run only while a policy exists.
-    more: Option<JoinSet<()>>,
+    extra_watches: Option<JoinSet<()>>,
     namespaces: bool,
     pods: bool,
 }
 
 impl View {
-    fn take(&mut self, news: News) {
-        match news {
-            News::Policies(event) => {
+    fn take(&mut self, update: Update) {
+        match update {
+            Update::Policies(event) => {
                 self.policies |= matches!(event, Event::Restarted(_));
-                self.now.take_policies(event);
+                self.now.apply_policies(event);
             }
             // Ignore queued updates from watches that have been stopped.
-            News::Namespaces(_) | News::AllPods(_) | News::Pod(_) if self.more.is_none() => {}
-            News::Namespaces(event) => {
+            Update::Namespaces(_) | Update::AllPods(_) | Update::Pod(_)
+                if self.extra_watches.is_none() => {}
+            Update::Namespaces(event) => {
                 self.namespaces |= matches!(event, Event::Restarted(_));
-                self.now.take_namespaces(event);
+                self.now.apply_namespaces(event);
             }
-            News::AllPods(lines) => {
+            Update::AllPods(lines) => {
                 self.pods = true;
-                self.now.take_all_pods(lines);
+                self.now.replace_pods(lines);
             }
-            News::Pod(line) => self.now.take_pod(line),
+            Update::Pod(line) => self.now.apply_pod(line),
         }
     }
 
     /// Starts the pod and namespace watches when the first policy appears, and stops them when the last one is deleted.
-    fn ask_for_more(&mut self, client: &Client, tell: &mpsc::Sender<News>) {
+    fn update_watches(&mut self, client: &Client, sender: &mpsc::Sender<Update>) {
         if self.now.is_empty() {
-            (self.more, self.namespaces, self.pods) = (None, false, false);
-            self.now.forget_the_rest();
-        } else if self.more.is_none() {
+            (self.extra_watches, self.namespaces, self.pods) = (None, false, false);
+            self.now.clear_pods_and_namespaces();
+        } else if self.extra_watches.is_none() {
             let mut watches = JoinSet::new();
-            let (kind, wrap) = (Kind::Namespace, News::Namespaces);
-            watches.spawn(watch_kind(client.clone(), kind, wrap, tell.clone()));
-            watches.spawn(watch_pods(client.clone(), tell.clone()));
-            self.more = Some(watches);
+            let (kind, wrap) = (Kind::Namespace, Update::Namespaces);
+            watches.spawn(watch_kind(client.clone(), kind, wrap, sender.clone()));
+            watches.spawn(watch_pods(client.clone(), sender.clone()));
+            self.extra_watches = Some(watches);
         }
     }
 
     /// Whether all inputs of the policy rules have been loaded.
-    fn is_whole(&self) -> bool {
+    fn is_synced(&self) -> bool {
         self.policies && (self.now.is_empty() || (self.namespaces && self.pods))
     }
 }
 
-async fn watch_kind(client: Client, kind: Kind, wrap: fn(Event) -> News, tell: mpsc::Sender<News>) {
+async fn watch_kind(
+    client: Client,
+    kind: Kind,
+    wrap: fn(Event) -> Update,
+    sender: mpsc::Sender<Update>,
+) {
     let mut watcher = Watcher::new(client, kind, None, ListOptions::default());
     let mut failing = false;
     loop {
         match watcher.next().await {
             Ok(event) => {
                 failing = false;
-                if tell.send(wrap(event)).await.is_err() {
+                if sender.send(wrap(event)).await.is_err() {
                     return;
                 }
             }
@@ -139,10 +145,10 @@ async fn watch_kind(client: Client, kind: Kind, wrap: fn(Event) -> News, tell: m
     }
 }
 
-async fn watch_pods(client: Client, tell: mpsc::Sender<News>) {
+async fn watch_pods(client: Client, sender: mpsc::Sender<Update>) {
     let mut failing = false;
-    while !tell.is_closed() {
-        if let Err(error) = read_pods(&client, &tell, &mut failing).await
+    while !sender.is_closed() {
+        if let Err(error) = read_pods(&client, &sender, &mut failing).await
             && !std::mem::replace(&mut failing, true)
             && !error.is_unauthorized()
         {
@@ -155,7 +161,7 @@ async fn watch_pods(client: Client, tell: mpsc::Sender<News>) {
 /// Opens the pod stream and forwards its updates until it ends.
 async fn read_pods(
     client: &Client,
-    tell: &mpsc::Sender<News>,
+    sender: &mpsc::Sender<Update>,
     failing: &mut bool,
 ) -> Result<(), ClientError> {
     let mut lines = client.stream(Request::get(PODS)).await?.lines();
@@ -168,17 +174,17 @@ async fn read_pods(
                 continue;
             }
         };
-        let news = match (first.take(), line) {
-            (Some(all), Line::Synced) => News::AllPods(all),
+        let update = match (first.take(), line) {
+            (Some(all), Line::Synced) => Update::AllPods(all),
             (Some(mut all), line) => {
                 all.push(line);
                 first = Some(all);
                 continue;
             }
-            (None, line) => News::Pod(line),
+            (None, line) => Update::Pod(line),
         };
         *failing = false;
-        if tell.send(news).await.is_err() {
+        if sender.send(update).await.is_err() {
             break;
         }
     }

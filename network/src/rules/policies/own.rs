@@ -29,7 +29,7 @@ pub struct OwnPod {
 
 /// A pod with an address, reported by either the agent or the servers.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Seen<'a> {
+pub(super) struct PodView<'a> {
     pub(super) key: &'a ServiceKey,
     pub(super) labels: &'a Labels,
     pub(super) address: Ipv4Addr,
@@ -40,7 +40,7 @@ pub(super) struct Seen<'a> {
 
 impl Policies {
     /// Replaces this node's pods.
-    pub fn take_own(&mut self, own: OwnPods) {
+    pub fn set_own(&mut self, own: OwnPods) {
         // Like all pods, they are needed only while a policy exists.
         self.own = match self.is_empty() {
             true => OwnPods::new(),
@@ -68,20 +68,20 @@ impl Policies {
 
     /// All pods that have an address. For this node's pods the agent's data wins: the servers' data may be stale, and
     /// an address may have been reassigned.
-    pub(super) fn everyone(&self, node: &str) -> Vec<Seen<'_>> {
+    pub(super) fn all_pods(&self, node: &str) -> Vec<PodView<'_>> {
         let names: HashSet<&ServiceKey> = self.own.values().map(|pod| &pod.key).collect();
         let taken: HashSet<Ipv4Addr> = self.own.values().map(|pod| pod.address).collect();
-        let own = self.own.values().map(|pod| Seen {
+        let own = self.own.values().map(|pod| PodView {
             key: &pod.key,
             labels: &pod.labels,
             address: pod.address,
             ports: &pod.ports,
             here: true,
         });
-        let told = self.pods.iter().filter_map(|(key, pod)| {
+        let reported = self.pods.iter().filter_map(|(key, pod)| {
             let (address, here) = (pod.address?, pod.node.as_deref() == Some(node));
             let old = here && (names.contains(key) || taken.contains(&address));
-            (!old).then_some(Seen {
+            (!old).then_some(PodView {
                 key,
                 labels: &pod.labels,
                 address,
@@ -89,6 +89,6 @@ impl Policies {
                 here,
             })
         });
-        own.chain(told).collect()
+        own.chain(reported).collect()
     }
 }

@@ -7,40 +7,40 @@ use std::net::IpAddr;
 
 use skiff_api::LabelSelector;
 
-use super::own::Seen;
+use super::own::PodView;
 use super::{Peer, Policies, Policy, Ports, Rule};
 use crate::catalog::{Cidr, Protocol, ServiceKey};
 use crate::rules::NodeView;
-use crate::rules::table::Pieces;
+use crate::rules::table::Fragment;
 use crate::rules::text::{EGRESS, INGRESS, is_name};
 
 /// Maximum length of the policy's name within a set name. nftables allows 255 characters in total.
 const NAME_MAX: usize = 150;
 
 /// The chains, sets and elements that implement the policies on a node.
-pub(in crate::rules) fn pieces(node: &NodeView, policies: &Policies) -> Pieces {
-    let mut pieces = Pieces::default();
-    let everyone = policies.everyone(&node.name);
-    for pod in everyone.iter().filter(|pod| pod.here) {
+pub(in crate::rules) fn pieces(node: &NodeView, policies: &Policies) -> Fragment {
+    let mut pieces = Fragment::default();
+    let all_pods = policies.all_pods(&node.name);
+    for pod in all_pods.iter().filter(|pod| pod.here) {
         let address = pod.address;
-        for way in [Way::In, Way::Out] {
+        for direction in [Direction::In, Direction::Out] {
             let mut rules = vec![
                 // A pod may always reach itself.
-                format!("{} {address} return", way.peer()),
+                format!("{} {address} return", direction.peer()),
             ];
             let mut restricted = false;
             for (name, policy) in policies.selecting(&pod.key.namespace, pod.labels) {
-                let Some(allowed) = way.rules(policy) else {
+                let Some(allowed) = direction.rules(policy) else {
                     continue;
                 };
                 restricted = true;
                 for (number, rule) in allowed.iter().enumerate() {
-                    let at = At {
+                    let at = RuleBuilder {
                         policies,
-                        everyone: &everyone,
-                        way,
+                        all_pods: &all_pods,
+                        direction,
                         of: name,
-                        set: format!("{}/{}/{number}", way.word(), short(name)),
+                        set: format!("{}/{}/{number}", direction.as_str(), short(name)),
                         pod,
                     };
                     at.rule(rule, &mut rules, &mut pieces);
@@ -48,8 +48,12 @@ pub(in crate::rules) fn pieces(node: &NodeView, policies: &Policies) -> Pieces {
             }
             if restricted {
                 rules.push("drop".to_owned());
-                let chain = format!("{}/{address}", way.word());
-                pieces.element(way.map(), address.to_string(), format!("jump {chain}"));
+                let chain = format!("{}/{address}", direction.as_str());
+                pieces.element(
+                    direction.map(),
+                    address.to_string(),
+                    format!("jump {chain}"),
+                );
                 pieces.chains.insert(chain, rules);
             }
         }
@@ -70,13 +74,13 @@ fn short(key: &ServiceKey) -> String {
 
 /// The direction of traffic, relative to the restricted pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Way {
+enum Direction {
     In,
     Out,
 }
 
-impl Way {
-    fn word(self) -> &'static str {
+impl Direction {
+    fn as_str(self) -> &'static str {
         match self {
             Self::In => "in",
             Self::Out => "out",
@@ -107,37 +111,37 @@ impl Way {
 }
 
 /// Renders one policy rule for one restricted pod.
-struct At<'a> {
+struct RuleBuilder<'a> {
     policies: &'a Policies,
-    everyone: &'a [Seen<'a>],
-    way: Way,
+    all_pods: &'a [PodView<'a>],
+    direction: Direction,
     of: &'a ServiceKey,
     /// The name of the set that holds the rule's peer pods.
     set: String,
-    pod: &'a Seen<'a>,
+    pod: &'a PodView<'a>,
 }
 
-impl At<'_> {
-    fn rule(&self, rule: &Rule, rules: &mut Vec<String>, pieces: &mut Pieces) {
+impl RuleBuilder<'_> {
+    fn rule(&self, rule: &Rule, rules: &mut Vec<String>, pieces: &mut Fragment) {
         let peers = self.peers(rule, pieces);
         let mut ports = Vec::new();
         for (number, one) in rule.ports.iter().enumerate() {
             match one {
-                Ports::All(of) => ports.push(format!("meta l4proto {} ", of.word())),
+                Ports::All(of) => ports.push(format!("meta l4proto {} ", of.as_str())),
                 Ports::Range(of, first, last) if first == last => {
-                    ports.push(format!("{} dport {first} ", of.word()));
+                    ports.push(format!("{} dport {first} ", of.as_str()));
                 }
                 Ports::Range(of, first, last) => {
-                    ports.push(format!("{} dport {first}-{last} ", of.word()));
+                    ports.push(format!("{} dport {first}-{last} ", of.as_str()));
                 }
-                Ports::Named(of, name) => match self.way {
-                    Way::In => ports.extend(
+                Ports::Named(of, name) => match self.direction {
+                    Direction::In => ports.extend(
                         numbers(self.pod, *of, name)
-                            .map(|number| format!("{} dport {number} ", of.word())),
+                            .map(|number| format!("{} dport {number} ", of.as_str())),
                     ),
-                    Way::Out => {
+                    Direction::Out => {
                         let set = format!("{}/{number}", self.set);
-                        rules.push(self.named_elsewhere(&set, rule, *of, name, pieces));
+                        rules.push(self.named_port_egress(&set, rule, *of, name, pieces));
                     }
                 },
             }
@@ -152,17 +156,17 @@ impl At<'_> {
     }
 
     /// The alternative nft matches for the rule's peers. Each is empty or ends with a space.
-    fn peers(&self, rule: &Rule, pieces: &mut Pieces) -> Vec<String> {
+    fn peers(&self, rule: &Rule, pieces: &mut Fragment) -> Vec<String> {
         let Some(peers) = &rule.peers else {
             return vec![String::new()];
         };
-        let side = self.way.peer();
-        let mut words = Vec::new();
+        let side = self.direction.peer();
+        let mut conditions = Vec::new();
         let mut pods = false;
         for peer in peers {
             match peer {
                 Peer::Pods { .. } => pods = true,
-                Peer::Block { range, except } => words.extend(block(side, range, except)),
+                Peer::Block { range, except } => conditions.extend(block(side, range, except)),
             }
         }
         if pods {
@@ -172,14 +176,14 @@ impl At<'_> {
                     pieces.element(set, pod.address.to_string(), String::new());
                 }
             }
-            words.push(format!("{side} @{set} "));
+            conditions.push(format!("{side} @{set} "));
         }
-        words
+        conditions
     }
 
     /// The pods that a rule's peers select.
-    fn selected<'a>(&'a self, rule: &'a Rule) -> impl Iterator<Item = &'a Seen<'a>> {
-        self.everyone.iter().filter(move |pod| match &rule.peers {
+    fn selected<'a>(&'a self, rule: &'a Rule) -> impl Iterator<Item = &'a PodView<'a>> {
+        self.all_pods.iter().filter(move |pod| match &rule.peers {
             None => true,
             Some(peers) => peers.iter().any(|peer| match peer {
                 Peer::Block { .. } => false,
@@ -202,13 +206,13 @@ impl At<'_> {
 
     /// The egress rule for a named port. The number can differ per destination pod, so it matches a set of address and
     /// port pairs.
-    fn named_elsewhere(
+    fn named_port_egress(
         &self,
         set: &str,
         rule: &Rule,
         of: Protocol,
         name: &str,
-        pieces: &mut Pieces,
+        pieces: &mut Fragment,
     ) -> String {
         if add_set(pieces, set, "type ipv4_addr . inet_service;") {
             for pod in self.selected(rule) {
@@ -218,13 +222,13 @@ impl At<'_> {
                 }
             }
         }
-        format!("ip daddr . {} dport @{set} return", of.word())
+        format!("ip daddr . {} dport @{set} return", of.as_str())
     }
 }
 
 /// Adds a set, and returns whether it is new and must be filled. Pods restricted by the same rule share its sets, which
 /// avoids scanning all pods for each of them.
-fn add_set(pieces: &mut Pieces, name: &str, of: &str) -> bool {
+fn add_set(pieces: &mut Fragment, name: &str, of: &str) -> bool {
     if pieces.sets.contains_key(name) {
         return false;
     }
@@ -233,7 +237,11 @@ fn add_set(pieces: &mut Pieces, name: &str, of: &str) -> bool {
 }
 
 /// The port numbers that `name` has in a pod.
-fn numbers<'a>(pod: &'a Seen<'_>, of: Protocol, name: &'a str) -> impl Iterator<Item = u16> + 'a {
+fn numbers<'a>(
+    pod: &'a PodView<'_>,
+    of: Protocol,
+    name: &'a str,
+) -> impl Iterator<Item = u16> + 'a {
     let ports = pod.ports.iter();
     ports
         .filter(move |(this, protocol, _)| &**this == name && *protocol == of)

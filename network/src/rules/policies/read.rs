@@ -22,7 +22,7 @@ use crate::catalog::{Cidr, Protocol, ServiceKey};
 #[serde(tag = "type", rename_all = "UPPERCASE")]
 pub(super) enum Line {
     /// A pod was added or changed.
-    Put(Told),
+    Put(PodRecord),
     /// A pod was deleted.
     Delete { namespace: String, name: String },
     /// The initial list is complete.
@@ -31,7 +31,7 @@ pub(super) enum Line {
 
 /// A pod as it appears in the stream.
 #[derive(Debug, Deserialize)]
-pub(super) struct Told {
+pub(super) struct PodRecord {
     namespace: String,
     name: String,
     #[serde(default)]
@@ -39,11 +39,11 @@ pub(super) struct Told {
     ip: Option<String>,
     node: Option<Arc<str>>,
     #[serde(default)]
-    ports: Vec<ToldPort>,
+    ports: Vec<PodRecordPort>,
 }
 
 #[derive(Debug, Deserialize)]
-struct ToldPort {
+struct PodRecordPort {
     name: Arc<str>,
     protocol: String,
     port: u16,
@@ -67,9 +67,9 @@ impl Policies {
     /// Applies a watch event for a NetworkPolicy or Namespace.
     pub fn apply(&mut self, kind: Kind, event: Event) {
         if kind == Kind::NetworkPolicy {
-            self.take_policies(event);
+            self.apply_policies(event);
         } else if kind == Kind::Namespace {
-            self.take_namespaces(event);
+            self.apply_namespaces(event);
         }
     }
 
@@ -78,11 +78,11 @@ impl Policies {
     /// # Errors
     /// The line cannot be parsed.
     pub fn apply_line(&mut self, line: &[u8]) -> Result<(), serde_json::Error> {
-        self.take_pod(serde_json::from_slice(line)?);
+        self.apply_pod(serde_json::from_slice(line)?);
         Ok(())
     }
 
-    pub(super) fn take_policies(&mut self, event: Event) {
+    pub(super) fn apply_policies(&mut self, event: Event) {
         match event {
             Event::Restarted(all) => self.policies = all.into_iter().filter_map(policy).collect(),
             Event::Applied(value) => {
@@ -98,7 +98,7 @@ impl Policies {
         }
     }
 
-    pub(super) fn take_namespaces(&mut self, event: Event) {
+    pub(super) fn apply_namespaces(&mut self, event: Event) {
         match event {
             Event::Restarted(all) => self.namespaces = all.iter().map(namespace).collect(),
             Event::Applied(value) => {
@@ -111,11 +111,11 @@ impl Policies {
         }
     }
 
-    pub(super) fn take_pod(&mut self, line: Line) {
+    pub(super) fn apply_pod(&mut self, line: Line) {
         match line {
-            Line::Put(told) => {
-                let key = ServiceKey::new(&told.namespace, &told.name);
-                self.pods.insert(key, Arc::new(pod(told)));
+            Line::Put(record) => {
+                let key = ServiceKey::new(&record.namespace, &record.name);
+                self.pods.insert(key, Arc::new(pod(record)));
             }
             Line::Delete { namespace, name } => {
                 self.pods.remove(&ServiceKey::new(&namespace, &name));
@@ -125,15 +125,15 @@ impl Policies {
     }
 
     /// Replaces all pods with those in `lines`.
-    pub(super) fn take_all_pods(&mut self, lines: Vec<Line>) {
+    pub(super) fn replace_pods(&mut self, lines: Vec<Line>) {
         self.pods = imbl::OrdMap::new();
         for line in lines {
-            self.take_pod(line);
+            self.apply_pod(line);
         }
     }
 
     /// Drops the pods and namespaces, which are needed only while a policy exists.
-    pub(super) fn forget_the_rest(&mut self) {
+    pub(super) fn clear_pods_and_namespaces(&mut self) {
         self.pods = imbl::OrdMap::new();
         self.namespaces = imbl::OrdMap::new();
         self.own = imbl::OrdMap::new();
@@ -150,20 +150,20 @@ fn namespace(value: &Value) -> (Arc<str>, Arc<Labels>) {
     (key(value).name, Arc::new(labels))
 }
 
-fn pod(told: Told) -> Pod {
-    let ports = told.ports.into_iter();
+fn pod(record: PodRecord) -> Pod {
+    let ports = record.ports.into_iter();
     let ports = ports.filter_map(|port| Some((port.name, protocol(&port.protocol)?, port.port)));
     Pod {
-        labels: Labels::from_json(Some(&told.labels)),
-        address: told.ip.and_then(|ip| ip.parse::<Ipv4Addr>().ok()),
-        node: told.node,
+        labels: Labels::from_json(Some(&record.labels)),
+        address: record.ip.and_then(|ip| ip.parse::<Ipv4Addr>().ok()),
+        node: record.node,
         ports: ports.collect(),
     }
 }
 
 fn policy(value: Value) -> Option<(ServiceKey, Arc<Policy>)> {
     let key = key(&value);
-    match understood(value) {
+    match parse_policy(value) {
         Ok(policy) => Some((key, Arc::new(policy))),
         Err(why) => {
             tracing::error!(policy = %key, %why, "cannot parse network policy; ignoring it");
@@ -172,7 +172,7 @@ fn policy(value: Value) -> Option<(ServiceKey, Arc<Policy>)> {
     }
 }
 
-fn understood(value: Value) -> Result<Policy, String> {
+fn parse_policy(value: Value) -> Result<Policy, String> {
     let wire: NetworkPolicy = skiff_api::typed(&value)?;
     let spec = wire.spec.ok_or("spec is missing")?;
     let types = spec.policy_types.unwrap_or_default();
@@ -182,7 +182,7 @@ fn understood(value: Value) -> Result<Policy, String> {
         true => otherwise,
         false => types.iter().any(|one| one == of),
     };
-    let (comes, goes) = (about("Ingress", true), about("Egress", !egress.is_empty()));
+    let (has_ingress, has_egress) = (about("Ingress", true), about("Egress", !egress.is_empty()));
     let ingress = spec.ingress.unwrap_or_default().into_iter();
     let ingress = ingress.map(|one| rule(one.from, one.ports)).collect();
     let egress = egress.into_iter();
@@ -190,8 +190,8 @@ fn understood(value: Value) -> Result<Policy, String> {
     let (ingress, egress): (Result<_, String>, Result<_, String>) = (ingress, egress);
     Ok(Policy {
         selects: selector(Some(&spec.pod_selector.unwrap_or_default()))?,
-        ingress: comes.then_some(ingress?),
-        egress: goes.then_some(egress?),
+        ingress: has_ingress.then_some(ingress?),
+        egress: has_egress.then_some(egress?),
     })
 }
 
@@ -231,8 +231,8 @@ fn selector(wire: Option<&v1::LabelSelector>) -> Result<LabelSelector, String> {
 }
 
 fn some_ports(wire: &NetworkPolicyPort) -> Result<Ports, String> {
-    let word = wire.protocol.as_deref().unwrap_or("TCP");
-    let of = protocol(word).ok_or_else(|| format!("unknown protocol {word:?}"))?;
+    let text = wire.protocol.as_deref().unwrap_or("TCP");
+    let of = protocol(text).ok_or_else(|| format!("unknown protocol {text:?}"))?;
     let number = |port: i32| u16::try_from(port).map_err(|_| format!("invalid port {port}"));
     Ok(match &wire.port {
         None => Ports::All(of),
@@ -245,8 +245,8 @@ fn some_ports(wire: &NetworkPolicyPort) -> Result<Ports, String> {
     })
 }
 
-fn protocol(word: &str) -> Option<Protocol> {
-    match word {
+fn protocol(text: &str) -> Option<Protocol> {
+    match text {
         "TCP" => Some(Protocol::Tcp),
         "UDP" => Some(Protocol::Udp),
         "SCTP" => Some(Protocol::Sctp),

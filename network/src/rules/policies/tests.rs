@@ -26,14 +26,14 @@ fn pods() -> Vec<Line> {
 fn policies(spec: Value) -> Policies {
     let mut policies = Policies::default();
     let named = |name: &str, namespace: Option<&str>, labels: Value| json!({"metadata": {"name": name, "namespace": namespace, "labels": labels}});
-    policies.take_namespaces(Event::Restarted(vec![
+    policies.apply_namespaces(Event::Restarted(vec![
         named("shop", None, json!({})),
         named("watch", None, json!({"team": "ops"})),
     ]));
     let mut policy = named("p", Some("shop"), json!({}));
     policy["spec"] = spec;
-    policies.take_policies(Event::Restarted(vec![policy]));
-    policies.take_all_pods(pods());
+    policies.apply_policies(Event::Restarted(vec![policy]));
+    policies.replace_pods(pods());
     policies
 }
 
@@ -209,7 +209,7 @@ fn a_nodes_own_pods_are_restricted_before_the_servers_tell_of_them() {
     ];
     for (case, restricted, pod, expected) in cases {
         let mut policies = policies(only(restricted));
-        policies.take_own(OwnPods::unit("u1".into(), pod.clone().into()));
+        policies.set_own(OwnPods::unit("u1".into(), pod.clone().into()));
         assert_eq!(lines(&policies), expected, "{case}");
         assert!(policies.has_own("u1", pod.address), "{case}");
         assert!(policies.restrict("shop", &pod.labels), "{case}");

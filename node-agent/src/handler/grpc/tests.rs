@@ -110,7 +110,7 @@ async fn a_services_health_is_what_its_server_says() {
         let limit = Duration::from_millis(if service == "slow" { 300 } else { 30_000 });
         let found = check(address, service, limit).await;
         let expected = if expected.is_empty() {
-            Ok(Answer::Good)
+            Ok(HandlerSuccess::Good)
         } else {
             Err(expected)
         };
@@ -144,7 +144,7 @@ async fn what_is_no_server_is_named() {
 
 #[test]
 fn long_names_have_a_length_of_two_bytes() {
-    let asked = question(&"x".repeat(200));
+    let asked = encode_request(&"x".repeat(200));
     assert_eq!(asked[..8], [0, 0, 0, 0, 203, 10, 0xc8, 1]);
     assert_eq!(asked.len(), 5 + 203);
 }

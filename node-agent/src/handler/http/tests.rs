@@ -65,46 +65,61 @@ async fn redirects_are_followed_on_the_same_host() {
     };
     let ends = "Probe terminated redirects, Response body: hi";
     let cases = [
-        ("an answer", "/ok", Wanted::Healthy, "good"),
+        ("an answer", "/ok", SuccessCriterion::Healthy, "good"),
         (
             "a failure",
             "/bad",
-            Wanted::Healthy,
+            SuccessCriterion::Healthy,
             "HTTP probe failed with statuscode: 500",
         ),
         (
             "a hook that is refused has been told",
             "/bad",
-            Wanted::Any,
+            SuccessCriterion::Any,
             "good",
         ),
-        ("a redirect to success", "/to-ok", Wanted::Healthy, "good"),
+        (
+            "a redirect to success",
+            "/to-ok",
+            SuccessCriterion::Healthy,
+            "good",
+        ),
         (
             "a redirect to a failure",
             "/to-bad",
-            Wanted::Healthy,
+            SuccessCriterion::Healthy,
             "HTTP probe failed with statuscode: 500",
         ),
         (
             "one that names the same host",
             "/by-address",
-            Wanted::Healthy,
+            SuccessCriterion::Healthy,
             "good",
         ),
         (
             "a redirect keeps the name that was asked for",
             "/to-mine",
-            Wanted::Healthy,
+            SuccessCriterion::Healthy,
             "good",
         ),
         (
             "unless it gives another",
             "/to-mine-by-address",
-            Wanted::Healthy,
+            SuccessCriterion::Healthy,
             "HTTP probe failed with statuscode: 500",
         ),
-        ("one to another host", "/away", Wanted::Healthy, ends),
-        ("one to nowhere", "/nowhere", Wanted::Healthy, ends),
+        (
+            "one to another host",
+            "/away",
+            SuccessCriterion::Healthy,
+            ends,
+        ),
+        (
+            "one to nowhere",
+            "/nowhere",
+            SuccessCriterion::Healthy,
+            ends,
+        ),
     ];
     for (name, path, wanted, expected) in cases {
         let get = Get {
@@ -113,11 +128,11 @@ async fn redirects_are_followed_on_the_same_host() {
             port,
             path: path.into(),
             headers: vec![("Host".into(), "shop.example".into())],
-            wanted,
+            success: wanted,
         };
         let found = match get.run(&target).await {
-            Ok(Answer::Good) => "good".into(),
-            Ok(Answer::Doubtful(words)) | Err(words) => words,
+            Ok(HandlerSuccess::Good) => "good".into(),
+            Ok(HandlerSuccess::Warning(words)) | Err(words) => words,
         };
         assert_eq!(found, expected, "{name}");
     }
@@ -127,7 +142,7 @@ async fn redirects_are_followed_on_the_same_host() {
         port,
         path: "/circle".into(),
         headers: Vec::new(),
-        wanted: Wanted::Healthy,
+        success: SuccessCriterion::Healthy,
     };
     let found = circle.run(&target).await.unwrap_err();
     assert!(found.ends_with("stopped after 10 redirects"), "{found}");

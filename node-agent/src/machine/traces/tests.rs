@@ -2,14 +2,14 @@ use std::path::Path;
 
 use super::*;
 
-fn whose(name: &str) -> Whose {
-    Whose::parse(name).expect("a name")
+fn whose(name: &str) -> AgentId {
+    AgentId::parse(name).expect("a name")
 }
 
-fn note(name: &str, dir: &str, ends_with_process: bool) -> Note {
-    Note {
+fn note(name: &str, dir: &str, ends_with_process: bool) -> AgentRecord {
+    AgentRecord {
         ends_with_process,
-        ..Note::own(whose(name), Path::new(dir), "engine")
+        ..AgentRecord::own(whose(name), Path::new(dir), "engine")
     }
 }
 
@@ -22,67 +22,67 @@ fn an_agent_is_gone_only_where_that_is_certain() {
     let runs = Some((note(AGENT, "/d", false), true));
     let ended = Some((note(AGENT, "/d", false), false));
     let dev_ended = Some((note(AGENT, "/d", true), false));
-    let own = || Some(Home::Of(whose(AGENT)));
-    let pid = Standing::Runs(std::process::id());
+    let own = || Some(DataDirOwner::Of(whose(AGENT)));
+    let pid = AgentStatus::Running(std::process::id());
     let cases = [
         ("it runs", runs.clone(), own(), pid),
         (
             "it runs, its directory is gone",
             runs,
-            Some(Home::Nobody),
+            Some(DataDirOwner::Nobody),
             pid,
         ),
         (
             "stopped for an update",
             ended.clone(),
             own(),
-            Standing::Stopped,
+            AgentStatus::Stopped,
         ),
         (
             "its directory is gone",
             ended.clone(),
-            Some(Home::Nobody),
-            Standing::Gone,
+            Some(DataDirOwner::Nobody),
+            AgentStatus::Gone,
         ),
         (
             "it joined another cluster from there",
             ended.clone(),
-            Some(Home::Of(whose(OTHER))),
-            Standing::Gone,
+            Some(DataDirOwner::Of(whose(OTHER))),
+            AgentStatus::Gone,
         ),
         (
             "nobody may look",
             ended,
-            Some(Home::Closed),
-            Standing::Stopped,
+            Some(DataDirOwner::Unreadable),
+            AgentStatus::Stopped,
         ),
-        ("a dev that was killed", dev_ended, own(), Standing::Gone),
-        ("after a reboot", None, own(), Standing::Stopped),
+        ("a dev that was killed", dev_ended, own(), AgentStatus::Gone),
+        ("after a reboot", None, own(), AgentStatus::Stopped),
         (
             "after a reboot, gone",
             None,
-            Some(Home::Nobody),
-            Standing::Gone,
+            Some(DataDirOwner::Nobody),
+            AgentStatus::Gone,
         ),
-        ("of an older release", None, None, Standing::Unknown),
+        ("of an older release", None, None, AgentStatus::Unknown),
     ];
     for (case, note, home, expected) in cases {
-        let network = What::Network(home.is_some().then(|| "/d".into()));
-        let made = Made {
-            whose: whose(AGENT),
-            engine: "engine".into(),
+        let network = DockerObjectKind::Network(home.is_some().then(|| "/d".into()));
+        let made = DockerObject {
+            agent: whose(AGENT),
+            docker_host: "engine".into(),
             what: network,
         };
-        let seen = Seen {
+        let seen = MachineScan {
             notes: note.into_iter().collect(),
-            made: vec![made],
-            homes: home.map(|home| ("/d".into(), home)).into_iter().collect(),
-            ..Seen::default()
+            objects: vec![made],
+            data_dirs: home.map(|home| ("/d".into(), home)).into_iter().collect(),
+            ..MachineScan::default()
         };
-        let [traces] = &sort(&seen)[..] else {
+        let [traces] = &group_by_agent(&seen)[..] else {
             panic!("{case}: the traces of one agent")
         };
-        assert_eq!(traces.standing, expected, "{case}");
+        assert_eq!(traces.status, expected, "{case}");
         let abandoned = case == "a dev that was killed";
         assert_eq!(traces.is_abandoned(), abandoned, "{case}");
     }
@@ -90,24 +90,24 @@ fn an_agent_is_gone_only_where_that_is_certain() {
 
 #[test]
 fn everything_is_put_to_its_agent() {
-    let made = |name: &str, what| Made {
-        whose: whose(name),
-        engine: "engine".into(),
+    let made = |name: &str, what| DockerObject {
+        agent: whose(name),
+        docker_host: "engine".into(),
         what,
     };
-    let seen = Seen {
+    let seen = MachineScan {
         notes: vec![(note("skiff-a1b2c3-n3", "/n3", false), false)],
-        made: vec![
-            made(AGENT, What::Container("u1".into())),
-            made(AGENT, What::Container("u1".into())),
-            made(AGENT, What::Network(None)),
-            made(OTHER, What::Container("u1".into())),
+        objects: vec![
+            made(AGENT, DockerObjectKind::Container("u1".into())),
+            made(AGENT, DockerObjectKind::Container("u1".into())),
+            made(AGENT, DockerObjectKind::Network(None)),
+            made(OTHER, DockerObjectKind::Container("u1".into())),
         ],
         tables: ["nat", AGENT, "skiff-a1b2c3-n2"].map(str::to_owned).into(),
-        ..Seen::default()
+        ..MachineScan::default()
     };
-    let words = |traces: &Traces| format!("{}: {traces}", traces.whose);
-    let found: Vec<String> = sort(&seen).iter().map(words).collect();
+    let words = |traces: &AgentResources| format!("{}: {traces}", traces.agent);
+    let found: Vec<String> = group_by_agent(&seen).iter().map(words).collect();
     let expected = [
         "skiff-a1b2c3-n1: 2 containers, 1 network, nftables rules",
         "skiff-a1b2c3-n2: nftables rules",

@@ -9,7 +9,7 @@ const PASSES_MAX: usize = 40;
 
 /// A runtime in which init containers succeed at once and the others run.
 struct Model {
-    sight: Sight,
+    sight: ObservedPod,
     now: Millis,
     confirmed: bool,
 }
@@ -139,18 +139,18 @@ impl Model {
         !inits.is_empty()
     }
 
-    fn plan(&self, pod: &DesiredPod) -> PodPlan {
-        let (desired, sights) = (Pods::new(), Sights::new());
+    fn plan(&self, pod: &DesiredPod) -> PodActions {
+        let (desired, sights) = (Pods::new(), ObservedPods::new());
         let (failures, health) = (Failures::default(), Health::default());
-        let world = World {
+        let world = ActionInputs {
             desired: &desired,
             killed: &BTreeSet::new(),
-            sights: &sights,
+            observed_pods: &sights,
             failures: &failures,
             health: &health,
             now: self.now,
         };
-        plan_pod(&world, pod, &self.sight)
+        next_pod_actions(&world, pod, &self.sight)
     }
 
     /// Plans and does until nothing is left to do, letting time pass where the plan waits.
@@ -197,7 +197,7 @@ fn any_pod() -> impl Strategy<Value = DesiredPod> {
 }
 
 /// Anything that may have been left by agents, engines and people.
-fn any_sight() -> impl Strategy<Value = Sight> {
+fn any_sight() -> impl Strategy<Value = ObservedPod> {
     let sandboxes =
         prop::sample::select(vec!["", "sb0", "sb0!", "sb0! sb1", "sb0! sb1!", "sb0 sb1"]);
     let state = || prop::sample::select(vec!["", "+", ".", "=0", "=1", "=137@3", "=1@-50"]);
@@ -234,7 +234,7 @@ proptest! {
             return Ok(());
         }
         prop_assert_eq!(model.plan(&pod).actions, vec![], "a second plan must be empty");
-        let over = is_over(&pod, &model.sight, model.now);
+        let over = is_terminated(&pod, &model.sight, model.now);
         prop_assert_eq!(model.sight.sandbox().is_none(), over);
         for part in &pod.parts {
             let latest = model.sight.latest(&part.name);

@@ -31,7 +31,7 @@ impl Rig {
     /// The keeper puts the rules in place for the pods that it was told of.
     fn enforce(&self) {
         let mut policies = policies();
-        policies.take_own(self.enforcement.own.borrow().clone());
+        policies.set_own(self.enforcement.own.borrow().clone());
         let policies = Some(Arc::new(policies));
         self.enforcement.enforced.send_replace(policies);
     }

@@ -81,12 +81,12 @@ async fn only_readiness_is_probed_sooner_and_only_until_its_first_success() {
     for (field, first, expected) in cases {
         let rig = Rig::new(Images::All);
         let probes = || rig.sim.calls(Step::Exec);
-        rig.sim.answer_exec("a", answer(first));
+        rig.sim.set_exec_outcome("a", answer(first));
         let probe = json!({"exec": {"command": ["check"]}, "periodSeconds": 10});
         let container = json!({"name": "a", "image": "shop:1", field: probe});
         rig.apply(pod("web", json!([container])));
         rig.until("the first probe", || probes() > 0).await;
-        rig.sim.answer_exec("a", answer(1));
+        rig.sim.set_exec_outcome("a", answer(1));
         tokio::time::sleep(Duration::from_secs(5)).await;
         assert_eq!(probes(), expected, "{field}, {first}");
         tokio::time::sleep(Duration::from_secs(10)).await;

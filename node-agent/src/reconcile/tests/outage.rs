@@ -4,7 +4,7 @@ use serde_json::Value;
 use skiff_api::{NODE_LOST, STRANDED};
 
 use super::*;
-use crate::probe::Endings;
+use crate::probe::ExitRecorder;
 
 const A_WHILE: Duration = Duration::from_secs(3);
 const UNREADY: &str = "ContainersNotReady";
@@ -39,7 +39,7 @@ async fn a_pod_is_stranded_only_if_the_engine_is_gone_and_would_have_restarted_i
         held.iter().for_each(|step| rig.sim.hold(*step));
         rig.tell(|endings| {
             if breaks {
-                endings.note_break()
+                endings.record_stream_broken()
             }
         });
         rig.after(A_WHILE).await;
@@ -60,8 +60,8 @@ async fn a_pod_is_stranded_only_if_the_engine_is_gone_and_would_have_restarted_i
 #[tokio::test(start_paused = true)]
 async fn a_lost_pod_stays_lost_until_the_engine_is_back() {
     let (rig, mut pod) = running("Never").await;
-    rig.sim.stop_engine();
-    rig.tell(Endings::note_break);
+    rig.sim.stop_daemon();
+    rig.tell(ExitRecorder::record_stream_broken);
     rig.after(A_WHILE).await;
     pod["status"] = rig.status("web");
     pod["status"]["reason"] = NODE_LOST.into();

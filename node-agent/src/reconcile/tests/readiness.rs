@@ -5,7 +5,7 @@ use super::*;
 fn answer(rig: &Rig, code: i64) {
     let output = "".into();
     rig.sim
-        .answer_exec("a", ExecOutcome::Exited { code, output });
+        .set_exec_outcome("a", ExecOutcome::Exited { code, output });
 }
 
 fn is_ready(rig: &Rig) -> bool {

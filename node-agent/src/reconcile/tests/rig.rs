@@ -13,23 +13,23 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::allowance::Allowance;
+use crate::allowance::NodePolicy;
 use crate::desired::{self, Desired};
-use crate::fields::Place;
-use crate::images::{ImageKeeper, Loader, Means, Pulls, Thresholds};
-use crate::memory::{Failures, Renewed};
+use crate::fields::NodeContext;
+use crate::images::{ImageManager, ImageManagerDeps, Loader, Pulls, Thresholds};
+use crate::memory::{Failures, PendingRestarts};
 use crate::network::{Enforcement, Isolation, NetworkState};
-use crate::probe::{Endings, Probes};
-use crate::reconcile::{EngineState, Reconciler, View};
+use crate::probe::{ExitRecorder, Probes};
+use crate::reconcile::{DockerState, Reconciler, View};
 use crate::resolver::ClusterDns;
 use crate::runtime::simulated::{Images, SimRuntime};
 use crate::runtime::{NodeNetwork, PodRef, Runtime};
-use crate::servers::{Answer, Presence, Servers};
+use crate::servers::{ApiFuture, Presence, Servers};
 use crate::sight::is_running;
 use crate::statuses::Statuses;
 use crate::storage::{self, Evicted};
 use crate::volumes::Volumes;
-use crate::work::{LastRead, Tokens, Tools};
+use crate::work::{ConfigCache, PodServices, Tokens};
 
 /// Longer than anything here takes, on the clock of the test.
 const PATIENCE: Duration = Duration::from_secs(600);
@@ -126,19 +126,19 @@ impl Servers for FakeServers {
     fn token<'a>(
         &'a self,
         _: &'a crate::pod::DesiredPod,
-        _: &'a crate::account::Terms,
-    ) -> Answer<'a, String> {
+        _: &'a crate::account::TokenSpec,
+    ) -> ApiFuture<'a, String> {
         Box::pin(async move { self.check().map(|()| format!("{:?}", Instant::now())) })
     }
 
-    fn read<'a>(&'a self, key: &'a Key) -> Answer<'a, Option<Value>> {
+    fn read<'a>(&'a self, key: &'a Key) -> ApiFuture<'a, Option<Value>> {
         Box::pin(async move {
             self.check()?;
             Ok(self.objects.lock().unwrap().get(&key.to_string()).cloned())
         })
     }
 
-    fn report<'a>(&'a self, pod: &'a PodRef, patch: Value) -> Answer<'a, Presence> {
+    fn report<'a>(&'a self, pod: &'a PodRef, patch: Value) -> ApiFuture<'a, Presence> {
         Box::pin(async move {
             self.check()?;
             assert_eq!(patch["metadata"]["uid"], *pod.uid);
@@ -153,7 +153,7 @@ impl Servers for FakeServers {
         })
     }
 
-    fn confirm<'a>(&'a self, pod: &'a PodRef) -> Answer<'a, ()> {
+    fn confirm<'a>(&'a self, pod: &'a PodRef) -> ApiFuture<'a, ()> {
         Box::pin(async move {
             self.check()?;
             self.forget(&pod.name);
@@ -162,11 +162,11 @@ impl Servers for FakeServers {
         })
     }
 
-    fn applied<'a>(&'a self, _revision: Revision, _wait: Duration) -> Answer<'a, bool> {
+    fn applied<'a>(&'a self, _revision: Revision, _wait: Duration) -> ApiFuture<'a, bool> {
         Box::pin(async move { self.check().map(|()| true) })
     }
 
-    fn needed_images<'a>(&'a self, names: &'a [String]) -> Answer<'a, BTreeSet<String>> {
+    fn needed_images<'a>(&'a self, names: &'a [String]) -> ApiFuture<'a, BTreeSet<String>> {
         Box::pin(async move {
             self.check()?;
             let needed = self.needed_images.lock().unwrap();
@@ -178,7 +178,7 @@ impl Servers for FakeServers {
         })
     }
 
-    fn create_event<'a>(&'a self, _namespace: &'a str, event: Value) -> Answer<'a, ()> {
+    fn create_event<'a>(&'a self, _namespace: &'a str, event: Value) -> ApiFuture<'a, ()> {
         Box::pin(async move {
             self.check()?;
             let text = |field: &str| event[field].as_str().unwrap().to_owned();
@@ -190,7 +190,7 @@ impl Servers for FakeServers {
         })
     }
 
-    fn patch_event<'a>(&'a self, _key: &'a Key, _patch: Value) -> Answer<'a, Presence> {
+    fn patch_event<'a>(&'a self, _key: &'a Key, _patch: Value) -> ApiFuture<'a, Presence> {
         Box::pin(async { Ok(Presence::Known) })
     }
 }
@@ -229,12 +229,12 @@ pub(super) struct Rig {
     isolation: Isolation,
     /// What the keeper of the packet rules would do.
     pub(super) enforcement: Enforcement,
-    engine: watch::Receiver<EngineState>,
+    engine: watch::Receiver<DockerState>,
     agent: JoinSet<()>,
     /// Where images can be sent.
     pub(super) loader: Option<Loader>,
     /// What the engine and the kernel would tell.
-    endings: Option<(Endings, Arc<Notify>)>,
+    endings: Option<(ExitRecorder, Arc<Notify>)>,
 }
 
 impl Rig {
@@ -273,15 +273,15 @@ impl Rig {
         let statuses = Statuses::default();
         let (engine, shown) = watch::channel(None);
         self.engine = shown;
-        let place = Place {
+        let place = NodeContext {
             host_ip: Some([10, 0, 0, 1].into()),
-            ..Place::default()
+            ..NodeContext::default()
         };
         let mut synced = skiff_network::Catalog::default();
         synced.synced = true;
         let probes = Probes::new(Arc::clone(&runtime), events.clone(), Arc::clone(&wake));
-        self.endings = Some((probes.endings(), Arc::clone(&wake)));
-        let means = Means {
+        self.endings = Some((probes.exit_recorder(), Arc::clone(&wake)));
+        let means = ImageManagerDeps {
             runtime: Arc::clone(&runtime),
             servers: Arc::clone(&servers),
             desired: self.servers.desired.subscribe(),
@@ -289,7 +289,7 @@ impl Rig {
             data_dir: self.dir.path().to_owned(),
             clock: Arc::clone(&self.clock),
         };
-        let (keeper, room, _pressure) = ImageKeeper::new(means);
+        let (keeper, room, _pressure) = ImageManager::new(means);
         self.agent.spawn(keeper.run());
         let failures = Arc::new(Mutex::new(Failures::default()));
         self.loader = Some(Loader {
@@ -297,25 +297,25 @@ impl Rig {
             failures: Arc::clone(&failures),
             wake: Arc::clone(&wake),
         });
-        let tools = Tools {
+        let tools = PodServices {
             fence: Arc::default(),
             runtime: Arc::clone(&runtime),
             servers: Arc::clone(&servers),
-            last_read: LastRead::default(),
+            config_cache: ConfigCache::default(),
             tokens: Tokens::default(),
             volumes: Volumes::new(self.dir.path()),
             events,
             starts: Semaphore::new(4),
             pulls: Pulls::default(),
-            room,
-            place,
-            allowance: Allowance::default(),
+            reclaimer: room,
+            node: place,
+            policy: NodePolicy::default(),
             failures: Arc::clone(&failures),
             evicted: Evicted::default(),
             hooks: probes.hooks(),
-            renewed: Renewed::default(),
+            pending_restarts: PendingRestarts::default(),
             catalog: watch::channel(Arc::new(synced)).1,
-            names: crate::work::Names {
+            names: crate::work::NameResolution {
                 cluster: self.resolver.subscribe(),
                 host_file: self.dir.path().join("resolv.conf"),
                 hosts: self.dir.path().join("hosts"),
@@ -325,7 +325,7 @@ impl Rig {
             isolation: self.isolation.clone(),
         };
         let (tools, view) = (Arc::new(tools), watch::Sender::new(View::default()));
-        let storage = storage::Watch {
+        let storage = storage::StorageMonitor {
             tools: Arc::clone(&tools),
             view: view.subscribe(),
             wake: Arc::clone(&wake),
@@ -338,7 +338,7 @@ impl Rig {
             statuses: statuses.clone(),
             scheme: "simulated".into(),
             view,
-            engine,
+            docker: engine,
         };
         let sender = Arc::clone(&servers);
         self.agent.spawn(async move { statuses.send(sender).await });
@@ -400,10 +400,10 @@ impl Rig {
     pub(super) fn tell_end(&self, list: &str) {
         let id = self.status("web")[list][0]["containerID"].take();
         let id = id.as_str().unwrap().split_once("://").unwrap().1;
-        self.tell(|endings| endings.note(crate::runtime::ContainerId(id.into())));
+        self.tell(|endings| endings.record_exit(crate::runtime::ContainerId(id.into())));
     }
 
-    pub(super) fn tell(&self, what: impl FnOnce(&Endings)) {
+    pub(super) fn tell(&self, what: impl FnOnce(&ExitRecorder)) {
         let (endings, wake) = self.endings.as_ref().unwrap();
         what(endings);
         wake.notify_one();

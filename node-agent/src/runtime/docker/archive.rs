@@ -14,23 +14,23 @@ use crate::images::LOADED;
 use crate::runtime::{Archive, ImageInfo, RuntimeError, Step};
 
 /// The prefixes in Docker's load output: before an image's name, and before the ID of an unnamed image.
-const SAID: [&str; 2] = ["Loaded image: ", "Loaded image ID: "];
+const LOADED_PREFIXES: [&str; 2] = ["Loaded image: ", "Loaded image ID: "];
 
 /// Length of a short image ID.
-const ID_LETTERS: usize = 12;
+const SHORT_ID_LEN: usize = 12;
 
 /// Loads an archive. Each image gets an extra tag that marks it as loaded rather than pulled from a registry.
 pub(super) async fn load(docker: &Docker, archive: Archive) -> Result<Vec<String>, RuntimeError> {
     let step = Step::LoadImages;
-    let news = docker.import_image_stream(ImportImageOptions::default(), archive, None);
-    let told = news.try_fold(String::new(), |told, news: BuildInfo| {
-        std::future::ready(Ok(told + news.stream.as_deref().unwrap_or_default()))
+    let messages = docker.import_image_stream(ImportImageOptions::default(), archive, None);
+    let output = messages.try_fold(String::new(), |output, messages: BuildInfo| {
+        std::future::ready(Ok(output + messages.stream.as_deref().unwrap_or_default()))
     });
     // No timeout here: the server cancels a load that makes no progress.
-    let told = told
+    let output = output
         .await
-        .map_err(|error| classify(step, Subject::Engine, error))?;
-    let names = names(&told);
+        .map_err(|error| classify(step, Subject::Daemon, error))?;
+    let names = names(&output);
     if names.is_empty() {
         let message = "the archive contains no image; create it with `docker save`".to_owned();
         return Err(RuntimeError::Refused { step, message });
@@ -54,19 +54,19 @@ pub(super) async fn mark(
     let letters = id.trim_start_matches("sha256:");
     let tag = TagImageOptionsBuilder::default()
         .repo(origin)
-        .tag(letters.get(..ID_LETTERS).unwrap_or(letters))
+        .tag(letters.get(..SHORT_ID_LEN).unwrap_or(letters))
         .build();
     let call = docker.tag_image(id, Some(tag));
-    within(Step::LoadImages, Subject::Engine, INSPECT_TIMEOUT, call).await
+    within(Step::LoadImages, Subject::Daemon, INSPECT_TIMEOUT, call).await
 }
 
 /// Extracts the image names from Docker's load output.
-fn names(told: &str) -> Vec<String> {
+fn names(output: &str) -> Vec<String> {
     let name = |line: &str| {
-        let mut words = SAID.iter();
-        words.find_map(|said| Some(line.strip_prefix(said)?.trim().to_owned()))
+        let mut prefixes = LOADED_PREFIXES.iter();
+        prefixes.find_map(|prefix| Some(line.strip_prefix(prefix)?.trim().to_owned()))
     };
-    told.lines().filter_map(name).collect()
+    output.lines().filter_map(name).collect()
 }
 
 /// Exports an image from the Docker daemon at `host`, like `docker save`.
@@ -80,7 +80,7 @@ pub async fn save(host: &str, name: &str) -> Result<Archive, RuntimeError> {
         let image = name.to_owned();
         return Err(RuntimeError::ImageMissing { image });
     }
-    let failed = |error| io::Error::other(classify(Step::InspectImage, Subject::Engine, error));
+    let failed = |error| io::Error::other(classify(Step::InspectImage, Subject::Daemon, error));
     Ok(docker.export_image(name).map_err(failed).boxed())
 }
 
@@ -90,8 +90,8 @@ mod tests {
 
     #[test]
     fn the_engine_names_what_it_took_in() {
-        let told = "Loaded image: web:1\nLoaded image ID: sha256:12ab\nLoaded image: a.b:5/c:2\n";
-        assert_eq!(names(told), ["web:1", "sha256:12ab", "a.b:5/c:2"]);
+        let output = "Loaded image: web:1\nLoaded image ID: sha256:12ab\nLoaded image: a.b:5/c:2\n";
+        assert_eq!(names(output), ["web:1", "sha256:12ab", "a.b:5/c:2"]);
         assert!(names("").is_empty());
     }
 }

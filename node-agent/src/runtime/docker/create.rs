@@ -10,7 +10,7 @@ use bollard::models::{
 
 use super::names::{Owner, devices_label};
 use super::pause::PAUSE_IMAGE;
-use crate::devices::{Device, Part};
+use crate::devices::{Device, HostDevice};
 use crate::runtime::{
     ContainerSpec, Profile, Propagation, Resources, RuntimeError, SandboxSpec, Security, Shared,
     Stdin, Step,
@@ -91,7 +91,7 @@ pub(super) fn container(
         ..limits(&spec.resources)
     };
     for device in &spec.devices {
-        give(&mut host, device);
+        add_device(&mut host, device);
     }
     let labels = owner.container_labels(&spec.container, &spec.sandbox, &spec.spec_hash);
     secure(&mut host, &spec.security);
@@ -123,9 +123,9 @@ pub(super) fn container(
     })
 }
 
-fn give(host: &mut HostConfig, device: &Device) {
+fn add_device(host: &mut HostConfig, device: &Device) {
     match &device.part {
-        Part::Path(path) => {
+        HostDevice::Path(path) => {
             let path = Some(path.display().to_string());
             let mapping = DeviceMapping {
                 path_on_host: path.clone(),
@@ -134,7 +134,7 @@ fn give(host: &mut HostConfig, device: &Device) {
             };
             host.devices.get_or_insert_default().push(mapping);
         }
-        Part::Gpu(id) => {
+        HostDevice::Gpu(id) => {
             let request = DeviceRequest {
                 device_ids: Some(vec![id.clone()]),
                 capabilities: Some(vec![vec!["gpu".to_owned()]]),

@@ -8,7 +8,7 @@ use bollard::query_parameters::InspectContainerOptions;
 
 use super::error::{Subject, within};
 use crate::runtime::{ContainerId, RuntimeError, Step};
-use crate::storage::Walk;
+use crate::storage::DiskUsageScan;
 
 /// Timeout for the size query. Docker visits every file that the container has written.
 const TIME_MAX: Duration = Duration::from_secs(120);
@@ -27,14 +27,14 @@ pub(super) async fn used(docker: &Docker, id: &ContainerId) -> Result<i64, Runti
     let mounts = found.mounts.into_iter().flatten();
     let volumes = mounts.filter(|mount| mount.typ.as_deref() == Some("volume"));
     let volumes = volumes.filter_map(|volume| Some(PathBuf::from(volume.source?)));
-    let folders: Vec<PathBuf> = home.into_iter().chain(volumes).collect();
-    let others = tokio::task::spawn_blocking(move || folders.iter().map(|dir| size(dir)).sum());
+    let directories: Vec<PathBuf> = home.into_iter().chain(volumes).collect();
+    let others = tokio::task::spawn_blocking(move || directories.iter().map(|dir| size(dir)).sum());
     let written = found.size_rw.unwrap_or_default();
     Ok(written.saturating_add(others.await.unwrap_or_default()))
 }
 
-fn size(folder: &Path) -> i64 {
-    let Ok(mut walk) = Walk::new(folder) else {
+fn size(directory: &Path) -> i64 {
+    let Ok(mut walk) = DiskUsageScan::new(directory) else {
         return 0;
     };
     while walk.step(FILES) {}

@@ -10,7 +10,7 @@ use crate::runtime::{RuntimeError, Step};
 #[derive(Clone, Copy)]
 pub(super) enum Subject<'a> {
     /// The daemon as a whole.
-    Engine,
+    Daemon,
     /// An existing sandbox or container, by its id.
     Existing(&'a str),
     /// A container to be created: its name and its image.
@@ -22,10 +22,10 @@ pub(super) async fn within<T>(
     step: Step,
     subject: Subject<'_>,
     limit: Duration,
-    answer: impl Future<Output = Result<T, Error>>,
+    response: impl Future<Output = Result<T, Error>>,
 ) -> Result<T, RuntimeError> {
-    match tokio::time::timeout(limit, answer).await {
-        Ok(answer) => answer.map_err(|err| classify(step, subject, err)),
+    match tokio::time::timeout(limit, response).await {
+        Ok(response) => response.map_err(|err| classify(step, subject, err)),
         Err(_) => Err(RuntimeError::TimedOut { step, after: limit }),
     }
 }
@@ -85,7 +85,7 @@ fn refused(step: Step, subject: Subject<'_>, status: u16, message: String) -> Ru
             id: id.to_owned(),
             message,
         },
-        (_, Subject::Engine | Subject::Existing(_) | Subject::New { .. }) => {
+        (_, Subject::Daemon | Subject::Existing(_) | Subject::New { .. }) => {
             RuntimeError::Refused { step, message }
         }
     }

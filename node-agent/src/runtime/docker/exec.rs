@@ -23,8 +23,8 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 pub(super) const EXIT_CODE_POLL: Duration = Duration::from_millis(10);
 
 /// How many times to check for the PID of a command that must be killed. A busy daemon may start the command late.
-const LOOKS: usize = 30;
-const LOOK_PAUSE: Duration = Duration::from_secs(1);
+const KILL_CHECKS_MAX: usize = 30;
+const KILL_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs a command in a container. If it is still running when this returns or is cancelled, it is killed in the
 /// background.
@@ -51,7 +51,7 @@ pub(super) async fn exec(
         exec,
         container: id.clone(),
     };
-    let command = Unfinished(Some(command));
+    let command = KillOnDrop(Some(command));
     let start = docker.start_exec(command.id(), None);
     let started = within(Step::Exec, subject, limit, start).await?;
     let run = async {
@@ -71,7 +71,7 @@ pub(super) async fn exec(
         let inspect = docker.inspect_exec(command.id());
         let found = within(Step::Exec, subject, CALL_TIMEOUT, inspect).await?;
         if let (Some(code), Some(false)) = (found.exit_code, found.running) {
-            command.has_ended();
+            command.disarm();
             return Ok(ExecOutcome::Exited { code, output });
         }
         if Instant::now() >= deadline {
@@ -88,14 +88,14 @@ async fn collect(
     let mut kept = BytesMut::new();
     while let Some(chunk) = output.next().await {
         let chunk = chunk?.into_bytes();
-        let room = EXEC_OUTPUT_MAX.saturating_sub(kept.len()).min(chunk.len());
-        kept.extend_from_slice(&chunk.slice(..room));
+        let remaining = EXEC_OUTPUT_MAX.saturating_sub(kept.len()).min(chunk.len());
+        kept.extend_from_slice(&chunk.slice(..remaining));
     }
     Ok(kept.freeze())
 }
 
 /// Guard that kills the command when dropped, unless it is known to have exited.
-struct Unfinished(Option<Command>);
+struct KillOnDrop(Option<Command>);
 
 struct Command {
     docker: Docker,
@@ -104,28 +104,28 @@ struct Command {
     container: ContainerId,
 }
 
-impl Unfinished {
+impl KillOnDrop {
     fn id(&self) -> &str {
         self.0.as_ref().map_or("", |command| &command.exec)
     }
 
-    fn has_ended(mut self) {
+    fn disarm(mut self) {
         self.0 = None;
     }
 }
 
-impl Drop for Unfinished {
+impl Drop for KillOnDrop {
     fn drop(&mut self) {
         // Without a tokio runtime the agent is shutting down, and it leaves its containers untouched.
         if let (Some(command), Ok(tokio)) = (self.0.take(), Handle::try_current()) {
-            tokio.spawn(command.end());
+            tokio.spawn(command.terminate());
         }
     }
 }
 
 impl Command {
-    async fn end(self) {
-        for _ in 0..LOOKS {
+    async fn terminate(self) {
+        for _ in 0..KILL_CHECKS_MAX {
             let inspect = self.docker.inspect_exec(&self.exec);
             let subject = Subject::Existing(&self.container.0);
             let found = match within(Step::Exec, subject, CALL_TIMEOUT, inspect).await {
@@ -134,7 +134,7 @@ impl Command {
                 Err(RuntimeError::Gone { .. }) => return,
                 Err(error) => {
                     tracing::debug!(%error, "cannot check whether the command is still running");
-                    sleep(LOOK_PAUSE).await;
+                    sleep(KILL_CHECK_INTERVAL).await;
                     continue;
                 }
             };
@@ -143,7 +143,7 @@ impl Command {
                 (Some(true), _, Some(pid)) => return self.kill(pid).await,
                 (_, Some(_), _) => return,
                 // The command has not started yet.
-                _ => sleep(LOOK_PAUSE).await,
+                _ => sleep(KILL_CHECK_INTERVAL).await,
             }
         }
     }
@@ -151,8 +151,8 @@ impl Command {
     async fn kill(self, pid: u32) {
         let container = self.container;
         let id = container.clone();
-        let ended = tokio::task::spawn_blocking(move || family::end(pid, &id.0)).await;
-        match ended {
+        let killed = tokio::task::spawn_blocking(move || family::kill_tree(pid, &id.0)).await;
+        match killed {
             Ok(0) => tracing::debug!(
                 %container, pid, "cannot kill a timed-out command: its process is not visible to the agent"
             ),

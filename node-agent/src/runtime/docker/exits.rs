@@ -17,7 +17,7 @@ use crate::runtime::ContainerId;
 const WAITING_MAX: usize = 256;
 
 /// The task that watches one process. Dropping the handle stops it.
-pub(super) type Watched = AbortOnDropHandle<()>;
+pub(super) type ExitWatch = AbortOnDropHandle<()>;
 
 /// Broadcasts container exits.
 #[derive(Clone, Debug)]
@@ -32,7 +32,7 @@ impl Default for Exits {
 impl Exits {
     /// Watches a container's main process and broadcasts its exit. Returns `None` if the process does not exist or is
     /// not in the container: PIDs are reused, and Docker may be in another PID namespace.
-    pub(super) fn watch(&self, container: ContainerId, pid: i32) -> Option<Watched> {
+    pub(super) fn watch(&self, container: ContainerId, pid: i32) -> Option<ExitWatch> {
         let process = pidfd_open(Pid::from_raw(pid)?, PidfdFlags::empty()).ok()?;
         // Check the cgroup after opening the pidfd, so that a PID reused before the open is detected.
         let groups = std::fs::read_to_string(format!("/proc/{pid}/cgroup")).ok()?;
@@ -45,17 +45,17 @@ impl Exits {
         )]
         let process = AsyncFd::with_interest(process, Interest::READABLE).ok()?;
         let ends = self.0.clone();
-        Some(AbortOnDropHandle::new(tokio::spawn(tell(
+        Some(AbortOnDropHandle::new(tokio::spawn(report_exit(
             process, ends, container,
         ))))
     }
 
     /// A stream of the exits from now on.
-    pub(super) fn ends(&self) -> impl Stream<Item = ContainerId> + use<> {
+    pub(super) fn exit_stream(&self) -> impl Stream<Item = ContainerId> + use<> {
         stream::unfold(self.0.subscribe(), |mut ends| async move {
             loop {
                 match ends.recv().await {
-                    Ok(ended) => return Some((ended, ends)),
+                    Ok(exited) => return Some((exited, ends)),
                     Err(broadcast::error::RecvError::Lagged(_)) => {}
                     Err(broadcast::error::RecvError::Closed) => return None,
                 }
@@ -64,7 +64,7 @@ impl Exits {
     }
 }
 
-async fn tell(
+async fn report_exit(
     process: AsyncFd<OwnedFd>,
     ends: broadcast::Sender<ContainerId>,
     container: ContainerId,
@@ -100,7 +100,7 @@ mod tests {
     async fn an_end_is_told_once() {
         let (mut child, pid) = process();
         let exits = Exits::default();
-        let mut ends = Box::pin(exits.ends());
+        let mut ends = Box::pin(exits.exit_stream());
         let _watched = exits.watch(anybody(), pid).unwrap();
         let early = tokio::time::timeout(Duration::from_millis(20), ends.next()).await;
         assert!(early.is_err(), "it runs");
@@ -130,7 +130,7 @@ mod tests {
     async fn what_is_not_watched_any_more_is_not_told() {
         let (mut child, pid) = process();
         let exits = Exits::default();
-        let mut ends = Box::pin(exits.ends());
+        let mut ends = Box::pin(exits.exit_stream());
         drop(exits.watch(anybody(), pid).unwrap());
         child.kill().unwrap();
         child.wait().unwrap();

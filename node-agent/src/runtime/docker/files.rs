@@ -36,7 +36,7 @@ pub(super) async fn of_image(
     let subject = Subject::New { name: &name, image };
     let create = docker.create_container(Some(options), body);
     let created = within(Step::CreateContainer, subject, CREATE_TIMEOUT, create).await?;
-    let failed = |error| io::Error::other(classify(Step::InspectImage, Subject::Engine, error));
+    let failed = |error| io::Error::other(classify(Step::InspectImage, Subject::Daemon, error));
     let archive = docker.export_container(&created.id).map_err(failed);
     Ok((ContainerId(created.id.into()), archive.boxed()))
 }

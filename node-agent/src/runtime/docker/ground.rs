@@ -1,6 +1,6 @@
 //! Sets up what every pod on the node needs: the pod network and the pause image.
 //!
-//! Both are checked once and cached. [`Ground::forget`] makes the next sandbox check again, which is how the agent
+//! Both are checked once and cached. [`Prerequisites::invalidate`] makes the next sandbox check again, which is how the agent
 //! recovers if Docker has lost them.
 
 use std::sync::{Mutex, PoisonError};
@@ -17,21 +17,21 @@ use crate::runtime::{NetworkSpec, RuntimeError, Step};
 
 /// The desired network, and the cached state of the network and the pause image.
 #[derive(Debug, Default)]
-pub(super) struct Ground {
+pub(super) struct Prerequisites {
     // A std mutex: held only to copy a few strings, never across an await.
-    known: Mutex<Known>,
+    known: Mutex<CachedState>,
     /// Serializes the setup. Otherwise two sandboxes could each create a network.
     preparing: tokio::sync::Mutex<()>,
 }
 
 #[derive(Clone, Debug, Default)]
-struct Known {
+struct CachedState {
     wanted: Option<NetworkSpec>,
     network: Option<Ready>,
     has_image: bool,
 }
 
-impl Ground {
+impl Prerequisites {
     /// Sets the desired network, creates it, and loads the pause image concurrently.
     pub(super) async fn prepare(
         &self,
@@ -39,10 +39,10 @@ impl Ground {
         owner: &Owner,
         wanted: NetworkSpec,
     ) -> Result<Ready, RuntimeError> {
-        self.know(|known| {
-            *known = Known {
+        self.with_state(|known| {
+            *known = CachedState {
                 wanted: Some(wanted),
-                ..Known::default()
+                ..CachedState::default()
             };
         });
         self.network(docker, owner).await
@@ -55,14 +55,14 @@ impl Ground {
         owner: &Owner,
     ) -> Result<Ready, RuntimeError> {
         let _one_at_a_time = self.preparing.lock().await;
-        let known = self.know(|known| known.clone());
+        let known = self.with_state(|known| known.clone());
         let wanted = known.wanted.ok_or(RuntimeError::NoNetwork)?;
         if let (Some(ready), true) = (known.network, known.has_image) {
             return Ok(ready);
         }
         let image = load_pause_image(docker);
         let ((), ready) = tokio::try_join!(image, network::ensure(docker, owner, &wanted))?;
-        self.know(|known| {
+        self.with_state(|known| {
             known.has_image = true;
             // Cache the result only if the desired network has not changed meanwhile.
             if known.wanted == Some(wanted) {
@@ -75,23 +75,23 @@ impl Ground {
     /// Ensures that the pause image is loaded. A host-network pod needs nothing else.
     pub(super) async fn image(&self, docker: &Docker) -> Result<(), RuntimeError> {
         let _one_at_a_time = self.preparing.lock().await;
-        if self.know(|known| known.has_image) {
+        if self.with_state(|known| known.has_image) {
             return Ok(());
         }
         load_pause_image(docker).await?;
-        self.know(|known| known.has_image = true);
+        self.with_state(|known| known.has_image = true);
         Ok(())
     }
 
     /// Clears the cache, so that the next sandbox checks the network and the image again.
-    pub(super) fn forget(&self) {
-        self.know(|known| {
+    pub(super) fn invalidate(&self) {
+        self.with_state(|known| {
             known.network = None;
             known.has_image = false;
         });
     }
 
-    fn know<T>(&self, with: impl FnOnce(&mut Known) -> T) -> T {
+    fn with_state<T>(&self, with: impl FnOnce(&mut CachedState) -> T) -> T {
         with(&mut self.known.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
@@ -104,7 +104,7 @@ async fn load_pause_image(docker: &Docker) -> Result<(), RuntimeError> {
         }
         docker.version().await.map(Some)
     };
-    let Some(version) = within(step, Subject::Engine, PREPARE_TIMEOUT, call).await? else {
+    let Some(version) = within(step, Subject::Daemon, PREPARE_TIMEOUT, call).await? else {
         return Ok(());
     };
     let arch = version.arch.unwrap_or_default();
@@ -123,5 +123,5 @@ async fn load_pause_image(docker: &Docker) -> Result<(), RuntimeError> {
             None,
         )
         .try_for_each(|_progress| std::future::ready(Ok(())));
-    within(step, Subject::Engine, PREPARE_TIMEOUT, load).await
+    within(step, Subject::Daemon, PREPARE_TIMEOUT, load).await
 }

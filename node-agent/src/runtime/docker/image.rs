@@ -21,7 +21,7 @@ use crate::runtime::{Credentials, ImageInfo, ImageSummary, Progress, RuntimeErro
 /// Timeout for inspecting an image, which only reads Docker's memory.
 pub(super) const INSPECT_TIMEOUT: Duration = Duration::from_secs(30);
 /// A pull has no total timeout, only this one between progress messages. It must cover the unpacking of a large layer.
-const PULL_SILENCE_MAX: Duration = Duration::from_secs(300);
+const PULL_IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 /// Maximum length of an image name in bytes: the limit of the reference grammar plus a digest.
 const NAME_MAX: usize = 512;
 
@@ -42,7 +42,7 @@ pub(super) async fn inspect(
             other => other.map(Some),
         }
     };
-    let found = within(Step::InspectImage, Subject::Engine, INSPECT_TIMEOUT, call).await;
+    let found = within(Step::InspectImage, Subject::Daemon, INSPECT_TIMEOUT, call).await;
     match found {
         Ok(found) => Ok(found.map(info)),
         Err(RuntimeError::Refused { message, .. })
@@ -78,17 +78,17 @@ pub(super) async fn pull(
         Some(credentials) => with_credentials(docker, credentials)
             .map_err(|_| failed("cannot encode the registry credentials".to_owned()))?,
     };
-    let mut news = std::pin::pin!(docker.create_image(Some(options), None, None));
+    let mut updates = std::pin::pin!(docker.create_image(Some(options), None, None));
     let mut layers = Layers::default();
     loop {
-        match tokio::time::timeout(PULL_SILENCE_MAX, news.next()).await {
-            Ok(Some(Ok(news))) => {
-                layers.note(news);
+        match tokio::time::timeout(PULL_IDLE_TIMEOUT, updates.next()).await {
+            Ok(Some(Ok(updates))) => {
+                layers.record(updates);
                 let (done, total) = layers.sum();
                 progress.set(done, total);
             }
             Ok(Some(Err(err))) => {
-                let err = classify(Step::PullImage, Subject::Engine, err);
+                let err = classify(Step::PullImage, Subject::Daemon, err);
                 let RuntimeError::Refused { message, .. } = err else {
                     return Err(err);
                 };
@@ -96,7 +96,7 @@ pub(super) async fn pull(
             }
             Ok(None) => break,
             Err(_) => {
-                let (step, after) = (Step::PullImage, PULL_SILENCE_MAX);
+                let (step, after) = (Step::PullImage, PULL_IDLE_TIMEOUT);
                 return Err(RuntimeError::TimedOut { step, after });
             }
         }
@@ -110,15 +110,15 @@ pub(super) async fn pull(
 struct Layers(BTreeMap<String, (u64, u64)>);
 
 impl Layers {
-    fn note(&mut self, news: CreateImageInfo) {
-        let (Some(layer), Some(status)) = (news.id, news.status) else {
+    fn record(&mut self, updates: CreateImageInfo) {
+        let (Some(layer), Some(status)) = (updates.id, updates.status) else {
             return;
         };
         if status == "Download complete" {
             if let Some((done, total)) = self.0.get_mut(&layer) {
                 *done = *total;
             }
-        } else if let ("Downloading", Some(detail)) = (&*status, news.progress_detail) {
+        } else if let ("Downloading", Some(detail)) = (&*status, updates.progress_detail) {
             let bytes = |amount: Option<i64>| size(amount.unwrap_or_default());
             let known = (bytes(detail.current), bytes(detail.total));
             self.0.insert(layer, known);
@@ -236,7 +236,7 @@ mod tests {
     #[test]
     fn the_bytes_of_all_layers_are_counted() {
         let mut layers = Layers::default();
-        let news = [
+        let updates = [
             json!({"id": "1.2", "status": "Pulling from shop/web"}),
             json!({"id": "a", "status": "Pulling fs layer", "progressDetail": {}}),
             json!({"id": "a", "status": "Downloading", "progressDetail": {"current": 5, "total": 9}}),
@@ -245,8 +245,8 @@ mod tests {
             json!({"id": "b", "status": "Extracting", "progressDetail": {"current": 1, "total": 2}}),
             json!({"status": "Digest: sha256:12"}),
         ];
-        for one in news {
-            layers.note(serde_json::from_value(one).expect("news"));
+        for one in updates {
+            layers.record(serde_json::from_value(one).expect("news"));
         }
         assert_eq!(layers.sum(), (7, 11));
     }

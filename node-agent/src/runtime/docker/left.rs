@@ -14,10 +14,10 @@ use bollard::query_parameters::{
 use futures_util::{StreamExt as _, stream};
 
 use super::error::{Subject, within};
-use super::names::{Labels, Owner, UID, home, is_sandbox, whose};
-use super::{END_TIMEOUT, gone_is_fine, network, open};
-use crate::machine::Whose;
-use crate::machine::traces::{Made, What};
+use super::names::{Labels, Owner, UID, agent_of, home, is_sandbox};
+use super::{END_TIMEOUT, ignore_gone, network, open};
+use crate::machine::AgentId;
+use crate::machine::traces::{DockerObject, DockerObjectKind};
 use crate::runtime::{RuntimeError, Step};
 
 /// Grace period between the stop signal and SIGKILL, in seconds. It is short because the user is waiting. Pods that
@@ -25,7 +25,7 @@ use crate::runtime::{RuntimeError, Step};
 const GRACE_SECONDS: i32 = 2;
 
 /// Containers stopped concurrently. Most of the time is spent waiting for the grace period.
-const AT_ONCE: usize = 16;
+const CONCURRENCY: usize = 16;
 
 /// Maximum cleanup rounds. Docker may still be executing an agent's last requests, and refuses to remove a network
 /// until its last container is fully removed.
@@ -33,7 +33,7 @@ const ROUNDS: usize = 20;
 const ROUND_PAUSE: Duration = Duration::from_millis(200);
 
 /// A Docker client for cleanup, not tied to any agent.
-pub(crate) struct Left {
+pub(crate) struct DockerLeftovers {
     docker: Docker,
     host: String,
 }
@@ -41,12 +41,12 @@ pub(crate) struct Left {
 /// A container or network that an agent created.
 struct Found {
     id: String,
-    whose: Whose,
+    owner: AgentId,
     is_sandbox: bool,
-    what: What,
+    what: DockerObjectKind,
 }
 
-impl Left {
+impl DockerLeftovers {
     /// Creates the client.
     ///
     /// # Errors
@@ -60,12 +60,12 @@ impl Left {
     ///
     /// # Errors
     /// Docker does not respond.
-    pub(crate) async fn made(&self) -> Result<Vec<Made>, RuntimeError> {
+    pub(crate) async fn list_all(&self) -> Result<Vec<DockerObject>, RuntimeError> {
         let mut found = self.containers().await?;
         found.extend(self.networks().await?);
-        let made = found.into_iter().map(|found| Made {
-            whose: found.whose,
-            engine: self.host.clone(),
+        let made = found.into_iter().map(|found| DockerObject {
+            agent: found.owner,
+            docker_host: self.host.clone(),
             what: found.what,
         });
         Ok(made.collect())
@@ -95,8 +95,8 @@ impl Left {
     ///
     /// # Errors
     /// Docker does not respond, or a removal fails in every round.
-    pub(crate) async fn remove(&self, of: &[Whose]) -> Result<(), RuntimeError> {
-        let is_theirs = |found: &Found| of.contains(&found.whose);
+    pub(crate) async fn remove(&self, of: &[AgentId]) -> Result<(), RuntimeError> {
+        let is_theirs = |found: &Found| of.contains(&found.owner);
         let mut last = Ok(());
         for _ in 0..ROUNDS {
             let mut found = self.containers().await?;
@@ -109,10 +109,10 @@ impl Left {
             if sandboxes.is_empty() && others.is_empty() && networks.is_empty() {
                 return Ok(());
             }
-            last = self.end(&others).await;
-            last = last.and(self.end(&sandboxes).await);
+            last = self.remove_containers(&others).await;
+            last = last.and(self.remove_containers(&sandboxes).await);
             for network in networks {
-                last = last.and(gone_is_fine(
+                last = last.and(ignore_gone(
                     network::remove(&self.docker, &network.id).await,
                 ));
             }
@@ -124,14 +124,14 @@ impl Left {
     }
 
     /// Stops and removes all `containers`. Returns the last error, if any.
-    async fn end(&self, containers: &[Found]) -> Result<(), RuntimeError> {
-        let ended = stream::iter(containers)
-            .map(|found| self.end_one(found))
-            .buffer_unordered(AT_ONCE);
-        ended.fold(Ok(()), |all, one| ready(one.and(all))).await
+    async fn remove_containers(&self, containers: &[Found]) -> Result<(), RuntimeError> {
+        let results = stream::iter(containers)
+            .map(|found| self.remove_container(found))
+            .buffer_unordered(CONCURRENCY);
+        results.fold(Ok(()), |all, one| ready(one.and(all))).await
     }
 
-    async fn end_one(&self, found: &Found) -> Result<(), RuntimeError> {
+    async fn remove_container(&self, found: &Found) -> Result<(), RuntimeError> {
         let subject = Subject::Existing(&found.id);
         if !found.is_sandbox {
             let grace = StopContainerOptionsBuilder::default()
@@ -145,18 +145,18 @@ impl Left {
         }
         let force = RemoveContainerOptionsBuilder::default().force(true).v(true);
         let remove = self.docker.remove_container(&found.id, Some(force.build()));
-        gone_is_fine(within(Step::RemoveContainer, subject, END_TIMEOUT, remove).await)
+        ignore_gone(within(Step::RemoveContainer, subject, END_TIMEOUT, remove).await)
     }
 
     async fn containers(&self) -> Result<Vec<Found>, RuntimeError> {
         let options = ListContainersOptionsBuilder::default().all(true);
-        let options = options.filters(&Owner::anybody()).build();
+        let options = options.filters(&Owner::any_agent_filter()).build();
         let call = self.docker.list_containers(Some(options));
-        let all = within(Step::List, Subject::Engine, END_TIMEOUT, call).await?;
+        let all = within(Step::List, Subject::Daemon, END_TIMEOUT, call).await?;
         let read = |container: ContainerSummary| {
             let labels = container.labels.unwrap_or_default();
             let pod = labels.get(UID).cloned().unwrap_or_default();
-            found(container.id, &labels, What::Container(pod))
+            found(container.id, &labels, DockerObjectKind::Container(pod))
         };
         Ok(all.into_iter().filter_map(read).collect())
     }
@@ -164,9 +164,13 @@ impl Left {
     async fn networks(&self) -> Result<Vec<Found>, RuntimeError> {
         let read = |network: Network| {
             let labels = network.labels.unwrap_or_default();
-            found(network.id, &labels, What::Network(home(&labels)))
+            found(
+                network.id,
+                &labels,
+                DockerObjectKind::Network(home(&labels)),
+            )
         };
-        let all = self.list_networks(&Owner::anybody()).await?;
+        let all = self.list_networks(&Owner::any_agent_filter()).await?;
         Ok(all.into_iter().filter_map(read).collect())
     }
 
@@ -178,15 +182,15 @@ impl Left {
             .filters(filters)
             .build();
         let call = self.docker.list_networks(Some(options));
-        within(Step::List, Subject::Engine, END_TIMEOUT, call).await
+        within(Step::List, Subject::Daemon, END_TIMEOUT, call).await
     }
 }
 
 /// Builds a [`Found`] from labels. Returns `None` unless they identify an agent.
-fn found(id: Option<String>, labels: &Labels, what: What) -> Option<Found> {
+fn found(id: Option<String>, labels: &Labels, what: DockerObjectKind) -> Option<Found> {
     Some(Found {
         id: id?,
-        whose: whose(labels)?,
+        owner: agent_of(labels)?,
         is_sandbox: is_sandbox(labels),
         what,
     })

@@ -23,7 +23,7 @@ use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use skiff_api::Millis;
 
 use super::error::{Subject, within};
-use super::exits::{Exits, Watched};
+use super::exits::{ExitWatch, Exits};
 use super::names::{self, Identity, Owner};
 use crate::devices::Device;
 use crate::runtime::{
@@ -32,7 +32,7 @@ use crate::runtime::{
 };
 use read::{ip, network_mode, phase, state};
 use starting::Starting;
-use unread::Unread;
+use unread::InspectFailures;
 
 /// Timeout for the list call. Unless it is overloaded, Docker lists 1,000 containers in well under a second.
 const LIST_TIMEOUT: Duration = Duration::from_secs(30);
@@ -52,27 +52,27 @@ enum Phase {
 
 /// Cache of inspection results. An entry is dropped when its container is no longer listed.
 #[derive(Debug, Default)]
-pub(super) struct Details {
+pub(super) struct InspectionCache {
     // A std mutex: held only to read or replace the map, never across an await.
-    known: Mutex<HashMap<Arc<str>, Detail>>,
+    known: Mutex<HashMap<Arc<str>, Inspection>>,
     pub(super) starting: Starting,
-    unread: Unread,
+    failures: InspectFailures,
     exits: Exits,
 }
 
 /// The result of one inspection.
 #[derive(Clone, Debug)]
-struct Detail {
+struct Inspection {
     phase: Phase,
     state: ContainerState,
     resources: Resources,
     pid: Option<i32>,
     /// Keeps the watch on the container's process alive.
-    _watched: Option<Arc<Watched>>,
+    _watched: Option<Arc<ExitWatch>>,
 }
 
 /// The state to report for a container, and the inspection result to cache.
-type Seen = (ContainerState, Option<Detail>);
+type ResolvedState = (ContainerState, Option<Inspection>);
 
 /// A listed container whose detailed state is not known yet.
 struct Listed {
@@ -91,14 +91,14 @@ struct Listed {
 pub(super) async fn list(
     docker: &Docker,
     owner: &Owner,
-    details: &Details,
+    details: &InspectionCache,
 ) -> Result<Observed, RuntimeError> {
     let options = ListContainersOptionsBuilder::default()
         .all(true)
         .filters(&owner.filter())
         .build();
     let call = docker.list_containers(Some(options));
-    let summaries = within(Step::List, Subject::Engine, LIST_TIMEOUT, call).await?;
+    let summaries = within(Step::List, Subject::Daemon, LIST_TIMEOUT, call).await?;
     let mut sandboxes = Vec::new();
     let mut listed = Vec::new();
     for summary in summaries {
@@ -155,10 +155,10 @@ fn sort(summary: ContainerSummary, sandboxes: &mut Vec<ObservedSandbox>, listed:
     }
 }
 
-impl Details {
+impl InspectionCache {
     /// Drops a container's cached inspection after a resize. A concurrent list may restore the old limits to the cache,
     /// in which case the resize is simply repeated.
-    pub(super) fn forget(&self, id: &str) {
+    pub(super) fn invalidate(&self, id: &str) {
         self.lock().remove(id);
     }
 
@@ -168,8 +168,8 @@ impl Details {
     }
 
     /// A stream of the exits of containers that were listed as running.
-    pub(super) fn ends(&self) -> impl Stream<Item = ContainerId> + use<> {
-        self.exits.ends()
+    pub(super) fn exit_stream(&self) -> impl Stream<Item = ContainerId> + use<> {
+        self.exits.exit_stream()
     }
 
     async fn complete(
@@ -182,7 +182,9 @@ impl Details {
         let known = self.lock().clone();
         let found: Vec<_> = stream::iter(listed)
             .map(|listed| async {
-                let seen = self.look(docker, &listed, known.get(&listed.id)).await?;
+                let seen = self
+                    .resolve_state(docker, &listed, known.get(&listed.id))
+                    .await?;
                 Ok::<_, RuntimeError>(seen.map(|seen| (listed, seen)))
             })
             .buffered(INSPECTIONS)
@@ -194,41 +196,44 @@ impl Details {
             Some((Arc::clone(&listed.id), detail))
         });
         *self.lock() = known.collect();
-        self.unread.retain(&ids);
+        self.failures.retain(&ids);
         Ok(found
             .into_iter()
             .map(|(listed, seen)| listed.seen(seen))
             .collect())
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<Arc<str>, Detail>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<Arc<str>, Inspection>> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Determines a container's state. Returns `None` if it was removed after being listed. Fails only if Docker is
     /// unreachable, so that one bad container does not hide the others.
-    async fn look(
+    async fn resolve_state(
         &self,
         docker: &Docker,
         listed: &Listed,
-        known: Option<&Detail>,
-    ) -> Result<Option<Seen>, RuntimeError> {
+        known: Option<&Inspection>,
+    ) -> Result<Option<ResolvedState>, RuntimeError> {
         if let Some(known) = known.filter(|known| known.phase == listed.phase) {
             return Ok(Some((known.state.clone(), Some(known.clone()))));
         }
         if listed.phase == Phase::Created && self.starting.contains(&listed.id) {
             return Ok(Some((ContainerState::Created, None)));
         }
-        if self.unread.is_due(listed) {
+        if self.failures.is_due(listed) {
             match self.detail(docker, listed).await {
-                Ok(found) => return Ok(found.map(Detail::seen)),
+                Ok(found) => return Ok(found.map(Inspection::seen)),
                 Err(error @ RuntimeError::Unreachable { .. }) => return Err(error),
-                Err(error) => self.unread.note(listed, &error),
+                Err(error) => self.failures.record(listed, &error),
             }
         }
         // Keep the cached entry. It is still valid for the container's previous phase.
         let before = known.map(|known| &known.state);
-        Ok(Some((self.unread.stand_in(listed, before), known.cloned())))
+        Ok(Some((
+            self.failures.fallback_state(listed, before),
+            known.cloned(),
+        )))
     }
 
     /// Inspects a container and watches its process. Returns `None` if it was removed after being listed.
@@ -236,7 +241,7 @@ impl Details {
         &self,
         docker: &Docker,
         listed: &Listed,
-    ) -> Result<Option<Detail>, RuntimeError> {
+    ) -> Result<Option<Inspection>, RuntimeError> {
         let phase = listed.phase;
         let found = inspect(docker, &listed.id).await?;
         Ok(found.map(|found| {
@@ -248,7 +253,7 @@ impl Details {
             let watched = pid
                 .filter(|_| running)
                 .and_then(|pid| self.exits.watch(ContainerId(Arc::clone(&listed.id)), pid));
-            Detail {
+            Inspection {
                 phase,
                 state,
                 resources,
@@ -259,18 +264,18 @@ impl Details {
     }
 }
 
-impl Detail {
+impl Inspection {
     /// Returns the state and the entry to cache. `Created` is never cached, because a failed start does not change the
     /// listed phase.
-    fn seen(self) -> Seen {
+    fn seen(self) -> ResolvedState {
         let state = self.state.clone();
-        let lasts = state != ContainerState::Created;
-        (state, lasts.then_some(self))
+        let is_cacheable = state != ContainerState::Created;
+        (state, is_cacheable.then_some(self))
     }
 }
 
 impl Listed {
-    fn seen(self, (state, detail): Seen) -> ObservedContainer {
+    fn seen(self, (state, detail): ResolvedState) -> ObservedContainer {
         ObservedContainer {
             id: ContainerId(self.id),
             container: self.container,
@@ -298,7 +303,10 @@ pub(super) async fn sandbox_ip(
 
 /// Whether containers can join the sandbox's IPC namespace. Sandboxes created by older agents do not allow it, and
 /// their pods must keep working.
-pub(super) async fn lends_memory(docker: &Docker, id: &SandboxId) -> Result<bool, RuntimeError> {
+pub(super) async fn is_ipc_shareable(
+    docker: &Docker,
+    id: &SandboxId,
+) -> Result<bool, RuntimeError> {
     let found = inspect(docker, &id.0).await?;
     let mode = found
         .and_then(|found| found.host_config)

@@ -13,7 +13,7 @@ use futures_util::{StreamExt as _, stream};
 use tokio::sync::mpsc;
 
 use super::error::{Subject, classify};
-use crate::runtime::{Answers, ContainerId, LogChunk, LogOptions, RuntimeError, Step};
+use crate::runtime::{ContainerId, LogChunk, LogOptions, RuntimeError, RuntimeStream, Step};
 use files::Files;
 use lines::Lines;
 
@@ -21,15 +21,19 @@ use lines::Lines;
 const WAITING_MAX: usize = 4;
 
 /// Interval for polling the log files for new data.
-const PACE: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Delay before retrying a failed request to wait for the container's exit.
-const ENGINE_RETRY: Duration = Duration::from_secs(1);
+const DOCKER_RETRY: Duration = Duration::from_secs(1);
 
 type Out = mpsc::Sender<Result<LogChunk, RuntimeError>>;
 
 /// Streams a container's log as whole lines, each with at most one timestamp.
-pub(super) fn logs(docker: &Docker, id: &ContainerId, options: LogOptions) -> Answers<LogChunk> {
+pub(super) fn logs(
+    docker: &Docker,
+    id: &ContainerId,
+    options: LogOptions,
+) -> RuntimeStream<LogChunk> {
     let (out, mut chunks) = mpsc::channel(WAITING_MAX);
     let (docker, id) = (docker.clone(), id.clone());
     tokio::spawn(async move {
@@ -68,24 +72,24 @@ async fn read(
     }
     let mut lines = Lines::new(options.timestamps, options.since);
     let mut end = pin!(end(docker, id));
-    let mut has_ended = !options.follow;
+    let mut has_exited = !options.follow;
     loop {
         while let Some(records) = files.next().await.map_err(unreadable)? {
             for record in records.split_inclusive(|byte| *byte == b'\n') {
                 lines.push(record);
             }
-            for chunk in lines.ended() {
+            for chunk in lines.completed() {
                 send(out, chunk, &mut files).await.map_err(unreadable)?;
             }
         }
-        if has_ended {
+        if has_exited {
             break;
         }
         tokio::select! {
-            () = &mut end => has_ended = true,
-            () = tokio::time::sleep(PACE) => {}
+            () = &mut end => has_exited = true,
+            () = tokio::time::sleep(POLL_INTERVAL) => {}
         }
-        files.look().await.map_err(unreadable)?;
+        files.open_rotated().await.map_err(unreadable)?;
     }
     for chunk in lines.rest() {
         send(out, chunk, &mut files).await.map_err(unreadable)?;
@@ -97,14 +101,14 @@ async fn read(
 /// unread.
 async fn send(out: &Out, chunk: LogChunk, files: &mut Files) -> std::io::Result<()> {
     loop {
-        match tokio::time::timeout(PACE, out.reserve()).await {
-            Ok(Ok(room)) => {
-                room.send(Ok(chunk));
+        match tokio::time::timeout(POLL_INTERVAL, out.reserve()).await {
+            Ok(Ok(permit)) => {
+                permit.send(Ok(chunk));
                 return Ok(());
             }
             // The client has disconnected, and this task is about to be cancelled.
             Ok(Err(_)) => return Ok(()),
-            Err(_) => files.look().await?,
+            Err(_) => files.open_rotated().await?,
         }
     }
 }
@@ -123,6 +127,6 @@ async fn end(docker: &Docker, id: &ContainerId) {
             }
             None => {}
         }
-        tokio::time::sleep(ENGINE_RETRY).await;
+        tokio::time::sleep(DOCKER_RETRY).await;
     }
 }

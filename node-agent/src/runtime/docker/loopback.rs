@@ -29,9 +29,9 @@ pub(super) async fn dial(
         id.clone(),
     );
     let dialling = async {
-        let (made, sockets) = oneshot::channel();
+        let (sender, sockets) = oneshot::channel();
         // Use a dedicated thread: it stays in the pod's namespace, so it must not return to a pool.
-        std::thread::Builder::new().spawn(move || drop(made.send(sockets_in(pid, &id))))?;
+        std::thread::Builder::new().spawn(move || drop(sender.send(sockets_in(pid, &id))))?;
         let (v4, v6) = sockets.await.map_err(io::Error::other)??;
         match (v4.connect((Ipv4Addr::LOCALHOST, port).into()).await, v6) {
             (Err(err), Some(v6)) => v6

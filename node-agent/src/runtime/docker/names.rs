@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use crate::devices::Device;
-use crate::machine::Whose;
+use crate::machine::AgentId;
 use crate::runtime::{Container, PodRef, SandboxId};
 use crate::token::sha256_hex;
 
@@ -24,7 +24,7 @@ pub(super) struct Owner {
 const INSTANCE: &str = "io.skiff.instance";
 const NODE: &str = "io.skiff.node";
 /// The label with the agent's data directory. Only on networks.
-const HOME: &str = "io.skiff.data-dir";
+const DATA_DIR: &str = "io.skiff.data-dir";
 const NAMESPACE: &str = "io.skiff.namespace";
 const POD: &str = "io.skiff.pod";
 /// The label that carries a pod's uid.
@@ -89,14 +89,14 @@ impl Owner {
     }
 
     /// The Docker API filter for the labels of any agent.
-    pub(super) fn anybody() -> HashMap<&'static str, Vec<String>> {
+    pub(super) fn any_agent_filter() -> HashMap<&'static str, Vec<String>> {
         HashMap::from([("label", vec![INSTANCE.to_owned(), NODE.to_owned()])])
     }
 
     /// The labels of the node's network.
     pub(super) fn network_labels(&self) -> Labels {
         let home = self.home.as_ref().and_then(|home| home.to_str());
-        let home = home.map(|home| (HOME.to_owned(), home.to_owned()));
+        let home = home.map(|home| (DATA_DIR.to_owned(), home.to_owned()));
         self.labels().into_iter().chain(home).collect()
     }
 
@@ -202,8 +202,8 @@ pub(super) fn devices(labels: &Labels) -> Vec<Device> {
 }
 
 /// The agent that created the object with these labels.
-pub(super) fn whose(labels: &Labels) -> Option<Whose> {
-    Some(Whose {
+pub(super) fn agent_of(labels: &Labels) -> Option<AgentId> {
+    Some(AgentId {
         instance: labels.get(INSTANCE)?.clone(),
         node: labels.get(NODE)?.clone(),
     })
@@ -211,7 +211,7 @@ pub(super) fn whose(labels: &Labels) -> Option<Whose> {
 
 /// The data directory of the agent that created a network.
 pub(super) fn home(labels: &Labels) -> Option<PathBuf> {
-    labels.get(HOME).map(PathBuf::from)
+    labels.get(DATA_DIR).map(PathBuf::from)
 }
 
 /// Whether a container is the sandbox of a pod.
@@ -270,10 +270,10 @@ mod tests {
     #[test]
     fn a_network_says_whose_it_is_and_where_the_agent_lived() {
         let labels = owner().network_labels();
-        let made_by = whose(&labels).map(|whose| whose.to_string());
+        let made_by = agent_of(&labels).map(|whose| whose.to_string());
         assert_eq!(made_by.as_deref(), Some("skiff-n1"));
         assert_eq!(home(&labels), Some("/data/n1".into()));
-        assert_eq!(whose(&Labels::new()), None);
+        assert_eq!(agent_of(&Labels::new()), None);
     }
 
     #[test]

@@ -60,18 +60,19 @@ pub(super) async fn ensure(
     owner: &Owner,
     wanted: &NetworkSpec,
 ) -> Result<Ready, RuntimeError> {
-    let version = within(STEP, Subject::Engine, PREPARE_TIMEOUT, docker.version()).await?;
+    let version = within(STEP, Subject::Daemon, PREPARE_TIMEOUT, docker.version()).await?;
     let options = options(owner, wanted, &version.api_version.unwrap_or_default());
-    if let Some(ready) = settle(docker, owner, wanted, &options).await? {
+    if let Some(ready) = keep_best(docker, owner, wanted, &options).await? {
         return Ok(ready);
     }
     let create = docker.create_network(request(owner, wanted, &options));
-    within(STEP, Subject::Engine, PREPARE_TIMEOUT, create).await?;
+    within(STEP, Subject::Daemon, PREPARE_TIMEOUT, create).await?;
     let found = list(docker, owner).await?;
-    let made = found
+    let created = found
         .into_iter()
         .find(|network| fit(wanted, &options, network) == Fit::Same);
-    made.and_then(|network| ready(owner, wanted, network))
+    created
+        .and_then(|network| ready(owner, wanted, network))
         .ok_or_else(|| RuntimeError::Refused {
             step: STEP,
             message: format!(
@@ -83,7 +84,7 @@ pub(super) async fn ensure(
 
 /// Keeps the oldest matching network, so that all passes choose the same one, and removes the others. A `Usable`
 /// network is kept only if it cannot be removed.
-async fn settle(
+async fn keep_best(
     docker: &Docker,
     owner: &Owner,
     wanted: &NetworkSpec,
@@ -108,7 +109,7 @@ async fn settle(
                 }
             },
             Fit::Wrong => {
-                cut_off(docker, &id).await?;
+                disconnect_all(docker, &id).await?;
                 remove(docker, &id).await?;
             }
         }
@@ -121,7 +122,7 @@ async fn list(docker: &Docker, owner: &Owner) -> Result<Vec<Network>, RuntimeErr
         .filters(&owner.filter())
         .build();
     let call = docker.list_networks(Some(options));
-    let mut networks = within(STEP, Subject::Engine, PREPARE_TIMEOUT, call).await?;
+    let mut networks = within(STEP, Subject::Daemon, PREPARE_TIMEOUT, call).await?;
     networks.sort_by(|a, b| (&a.created, &a.id).cmp(&(&b.created, &b.id)));
     Ok(networks)
 }
@@ -133,7 +134,7 @@ pub(super) async fn remove(docker: &Docker, id: &str) -> Result<(), RuntimeError
 
 /// Disconnects all containers from a network. Only this node's pods use it, and their old addresses are unreachable
 /// anyway.
-async fn cut_off(docker: &Docker, id: &str) -> Result<(), RuntimeError> {
+async fn disconnect_all(docker: &Docker, id: &str) -> Result<(), RuntimeError> {
     let call = docker.inspect_network(id, None::<InspectNetworkOptions>);
     let found = within(STEP, Subject::Existing(id), PREPARE_TIMEOUT, call).await?;
     for container in found.containers.unwrap_or_default().into_keys() {
@@ -238,20 +239,20 @@ mod tests {
                 ..Network::default()
             }
         };
-        let made = |spec: &NetworkSpec| made_on(spec, "1.51");
+        let created = |spec: &NetworkSpec| made_on(spec, "1.51");
         let wanted = spec("10.42.3.0/24", 1500);
-        let mut foreign = made(&wanted);
+        let mut foreign = created(&wanted);
         foreign.options = None;
         let cases = [
-            ("the same", made(&wanted), Fit::Same),
+            ("the same", created(&wanted), Fit::Same),
             (
                 "other packets",
-                made(&spec("10.42.3.0/24", 1450)),
+                created(&spec("10.42.3.0/24", 1450)),
                 Fit::Usable,
             ),
             (
                 "another range",
-                made(&spec("10.42.4.0/24", 1500)),
+                created(&spec("10.42.4.0/24", 1500)),
                 Fit::Wrong,
             ),
             ("made on Docker 26", made_on(&wanted, "1.45"), Fit::Usable),

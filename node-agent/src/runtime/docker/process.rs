@@ -201,13 +201,13 @@ impl Handle {
 
     async fn call<T>(
         &self,
-        answer: impl Future<Output = Result<T, Error>>,
+        response: impl Future<Output = Result<T, Error>>,
     ) -> Result<T, RuntimeError> {
         within(
             Step::Exec,
             Subject::Existing(&self.container.0),
             CALL_TIMEOUT,
-            Box::pin(answer),
+            Box::pin(response),
         )
         .await
     }
@@ -228,12 +228,14 @@ async fn upgrade(socket: &Path, path: &str, body: String) -> Result<Upgraded, Er
         .header(CONNECTION, "Upgrade")
         .header(UPGRADE, "tcp")
         .header(CONTENT_TYPE, "application/json");
-    let answer = sender.send_request(request.body(body)?).await?;
-    if answer.status() == http::StatusCode::SWITCHING_PROTOCOLS {
-        return Ok(hyper::upgrade::on(answer).await?);
+    let response = sender.send_request(request.body(body)?).await?;
+    if response.status() == http::StatusCode::SWITCHING_PROTOCOLS {
+        return Ok(hyper::upgrade::on(response).await?);
     }
-    let status_code = answer.status().as_u16();
-    let body = Limited::new(answer.into_body(), PIECE_MAX).collect().await;
+    let status_code = response.status().as_u16();
+    let body = Limited::new(response.into_body(), PIECE_MAX)
+        .collect()
+        .await;
     let message = String::from_utf8_lossy(&body.unwrap_or_default().to_bytes()).into_owned();
     Err(Error::DockerResponseServerError {
         status_code,

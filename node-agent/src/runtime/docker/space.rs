@@ -6,10 +6,10 @@ use std::path::Path;
 use tokio::net::UnixStream;
 
 use super::PING_TIMEOUT;
-use crate::runtime::{MountSpace, RuntimeError, Step};
+use crate::runtime::{MountNamespace, RuntimeError, Step};
 
 /// Finds the mount namespace from the socket's peer credentials.
-pub(super) async fn of_engine(socket: &Path) -> Result<MountSpace, RuntimeError> {
+pub(super) async fn of_docker(socket: &Path) -> Result<MountNamespace, RuntimeError> {
     let step = Step::Connect;
     let connected = tokio::time::timeout(PING_TIMEOUT, UnixStream::connect(socket)).await;
     let stream = connected.map_err(|_| RuntimeError::TimedOut {
@@ -24,11 +24,11 @@ pub(super) async fn of_engine(socket: &Path) -> Result<MountSpace, RuntimeError>
     // The PID is zero if the peer is outside the agent's PID namespace.
     let process = peer.pid().and_then(|pid| u32::try_from(pid).ok());
     let Some(process) = process.filter(|pid| *pid != 0) else {
-        return Ok(MountSpace::own());
+        return Ok(MountNamespace::own());
     };
-    let space = MountSpace::of(process);
+    let space = MountNamespace::of(process);
     Ok(space.unwrap_or_else(|error| {
         tracing::debug!(process, %error, "cannot open Docker's mount namespace; using the agent's own");
-        MountSpace::own()
+        MountNamespace::own()
     }))
 }

@@ -13,7 +13,7 @@ use skiff_api::image::ImageName;
 
 use super::error::{Subject, within};
 use super::image::{INSPECT_TIMEOUT, size};
-use crate::runtime::{Disk, ImageSummary, MountSpace, RuntimeError, Step, Stock};
+use crate::runtime::{Disk, ImageInventory, ImageSummary, MountNamespace, RuntimeError, Step};
 
 /// Timeout for removing an image. It may delete many files on a busy disk.
 const REMOVE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -27,32 +27,32 @@ const CONTAINERD: &str = "/var/lib/containerd";
 
 /// Docker's image store.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Store {
+pub(super) struct ImageStore {
     /// Whether it is the containerd image store, the default of new Docker versions. It gives every image a digest,
     /// even a locally built one.
-    pub(super) is_containerds: bool,
+    pub(super) is_containerd: bool,
     /// The directories that hold the images.
     dirs: Vec<PathBuf>,
 }
 
-impl Store {
-    pub(super) fn of(engine: &SystemInfo) -> Self {
-        let mut about = engine.driver_status.iter().flatten().flatten();
-        let is_containerds = about.any(|word| word == "io.containerd.snapshotter.v1");
-        let root = engine.docker_root_dir.iter().map(PathBuf::from);
-        let other = is_containerds.then(|| PathBuf::from(CONTAINERD));
+impl ImageStore {
+    pub(super) fn of(info: &SystemInfo) -> Self {
+        let mut about = info.driver_status.iter().flatten().flatten();
+        let is_containerd = about.any(|word| word == "io.containerd.snapshotter.v1");
+        let root = info.docker_root_dir.iter().map(PathBuf::from);
+        let other = is_containerd.then(|| PathBuf::from(CONTAINERD));
         let dirs = root.chain(other).collect();
         Self {
-            is_containerds,
+            is_containerd,
             dirs,
         }
     }
 
     /// The fullest of the file systems that hold images.
-    pub(super) async fn disk(&self, space: MountSpace) -> Result<Disk, RuntimeError> {
+    pub(super) async fn disk(&self, space: MountNamespace) -> Result<Disk, RuntimeError> {
         let dirs = self.dirs.clone();
-        let look = move || space.enter(|| fullest(&dirs));
-        let found = tokio::task::spawn_blocking(look).await;
+        let measure = move || space.enter(|| fullest(&dirs));
+        let found = tokio::task::spawn_blocking(measure).await;
         let found = found.unwrap_or_else(|error| Err(io::Error::other(error)));
         found.map_err(|source| RuntimeError::Unreadable {
             step: Step::Disk,
@@ -63,7 +63,7 @@ impl Store {
     /// Converts Docker's summary of an image. Returns `None` if the image has no name.
     fn summary(&self, image: EngineSummary) -> Option<ImageSummary> {
         let is_fetched = |name: &String| ImageName::parse(name).name == FETCHED;
-        let has_origin = !self.is_containerds || image.repo_tags.iter().any(is_fetched);
+        let has_origin = !self.is_containerd || image.repo_tags.iter().any(is_fetched);
         let digests = image.repo_digests.into_iter().filter(|_| has_origin);
         let names = image.repo_tags.into_iter().chain(digests);
         let names: Vec<_> = names.filter(|name| !name.contains("<none>")).collect();
@@ -89,16 +89,19 @@ fn fullest(dirs: &[PathBuf]) -> io::Result<Disk> {
 }
 
 /// Lists all named images, and the IDs of those in use.
-pub(super) async fn list(docker: &Docker, store: &Store) -> Result<Stock, RuntimeError> {
+pub(super) async fn list(
+    docker: &Docker,
+    store: &ImageStore,
+) -> Result<ImageInventory, RuntimeError> {
     let options = ListImagesOptionsBuilder::default().digests(true).build();
     let call = docker.list_images(Some(options));
-    let images = within(Step::InspectImage, Subject::Engine, INSPECT_TIMEOUT, call).await?;
+    let images = within(Step::InspectImage, Subject::Daemon, INSPECT_TIMEOUT, call).await?;
     let options = ListContainersOptionsBuilder::default().all(true).build();
     // List containers after images, so that the image of a container created in between counts as in use.
     let call = docker.list_containers(Some(options));
-    let containers = within(Step::List, Subject::Engine, INSPECT_TIMEOUT, call).await?;
+    let containers = within(Step::List, Subject::Daemon, INSPECT_TIMEOUT, call).await?;
     let used = containers.into_iter().filter_map(|one| one.image_id);
-    Ok(Stock {
+    Ok(ImageInventory {
         images: images
             .into_iter()
             .filter_map(|one| store.summary(one))
@@ -111,7 +114,7 @@ pub(super) async fn list(docker: &Docker, store: &Store) -> Result<Stock, Runtim
 pub(super) async fn remove(docker: &Docker, image: &ImageSummary) -> Result<(), RuntimeError> {
     for name in &image.names {
         let call = docker.remove_image(name, None::<RemoveImageOptions>, None);
-        match within(Step::RemoveImage, Subject::Engine, REMOVE_TIMEOUT, call).await {
+        match within(Step::RemoveImage, Subject::Daemon, REMOVE_TIMEOUT, call).await {
             Ok(_) => {}
             // Removing a repository's last tag has already removed its digest.
             Err(RuntimeError::Refused { message, .. }) if message.contains("No such image") => {}
@@ -137,7 +140,7 @@ mod tests {
             driver_status: Some(vec![kind.map(str::to_owned).to_vec()]),
             ..classic.clone()
         };
-        let (classic, newer) = (Store::of(&classic), Store::of(&newer));
+        let (classic, newer) = (ImageStore::of(&classic), ImageStore::of(&newer));
         assert_eq!(classic.dirs, [PathBuf::from("/var/lib/docker")]);
         assert!(newer.dirs.contains(&PathBuf::from(CONTAINERD)));
         // name, tags, whether its digest counts: in a classic store, in a newer one

@@ -34,5 +34,5 @@ pub(super) async fn remove(docker: &Docker, name: &str) -> Result<(), RuntimeErr
             other => other,
         }
     };
-    within(Step::RemoveVolume, Subject::Engine, END_TIMEOUT, remove).await
+    within(Step::RemoveVolume, Subject::Daemon, END_TIMEOUT, remove).await
 }

@@ -5,7 +5,7 @@ use futures_util::stream;
 use skiff_api::Millis;
 use tokio::sync::watch;
 
-use crate::runtime::{Answers, LogChunk, LogOptions, LogStream};
+use crate::runtime::{LogChunk, LogOptions, LogStream, RuntimeStream};
 
 /// A container's log.
 #[derive(Clone, Debug, Default)]
@@ -32,7 +32,7 @@ pub(super) struct Line {
 }
 
 /// Streams the part of the log that `options` selects, one chunk per line.
-pub(super) fn read(log: watch::Receiver<Log>, options: &LogOptions) -> Answers<LogChunk> {
+pub(super) fn read(log: watch::Receiver<Log>, options: &LogOptions) -> RuntimeStream<LogChunk> {
     let LogOptions {
         follow,
         tail,

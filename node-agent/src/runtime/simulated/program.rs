@@ -8,7 +8,7 @@ pub enum Program {
     /// Run until SIGTERM or SIGKILL.
     Serve,
     /// Ignore SIGTERM and run until SIGKILL.
-    Deaf,
+    IgnoreSigterm,
     /// Write to the log, and exit after a fixed time.
     Exit {
         /// How long they run. With zero, they have exited when the start call returns.

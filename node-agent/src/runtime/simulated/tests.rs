@@ -72,7 +72,7 @@ async fn a_container_ends_as_its_program_says() {
         ),
         (
             "deaf",
-            Program::Deaf,
+            Program::IgnoreSigterm,
             running.clone(),
             running.clone(),
             exited(137, 71_000),
@@ -183,7 +183,7 @@ async fn a_stopped_engine_keeps_its_containers() {
     run(&sim).await;
     let before = sim.list().await.unwrap();
     let mut events = sim.events();
-    sim.stop_engine();
+    sim.stop_daemon();
     assert!(events.next().await.is_none(), "the events end");
     let err = sim.list().await.unwrap_err();
     assert!(
@@ -196,7 +196,7 @@ async fn a_stopped_engine_keeps_its_containers() {
         ),
         "{err:?}"
     );
-    sim.start_engine();
+    sim.start_daemon();
     assert_eq!(sim.list().await.unwrap(), before);
 }
 
@@ -294,7 +294,7 @@ async fn commands_find_what_the_test_says_in_running_containers() {
         ExecOutcome::TimedOut => None,
     };
     assert_eq!(code().await, Some(0));
-    sim.answer_exec("web", ExecOutcome::TimedOut);
+    sim.set_exec_outcome("web", ExecOutcome::TimedOut);
     assert_eq!(code().await, None);
     sim.exit(&id, 0, false);
     let gone = sim.exec(&id, &exec).await.unwrap_err();

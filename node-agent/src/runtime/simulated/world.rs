@@ -17,9 +17,9 @@ use super::images::{self, Images};
 use super::log::{Line, Log};
 use super::program::{Fault, Program};
 use crate::runtime::{
-    Answers, ContainerId, ContainerSpec, ContainerState, Disk, ExecOutcome, ImageSummary,
+    ContainerId, ContainerSpec, ContainerState, Disk, ExecOutcome, ImageInventory, ImageSummary,
     LogStream, NetworkSpec, NodeNetwork, Observed, ObservedContainer, ObservedSandbox, Resources,
-    RuntimeError, SandboxId, SandboxSpec, Step, Stock, Wake,
+    RuntimeError, RuntimeStream, SandboxId, SandboxSpec, Step, Wake,
 };
 
 /// How many wake-ups a subscriber may lag behind before its stream ends, as with Docker.
@@ -45,7 +45,7 @@ pub(super) struct World {
     /// The node's pod CIDR.
     subnet: Cidr,
     /// The number of IDs assigned so far.
-    given: u32,
+    ids_assigned: u32,
     /// Whether the simulated daemon is stopped.
     pub(super) down: bool,
     /// The behavior of each image's containers. The default is [`Program::Serve`].
@@ -80,7 +80,7 @@ impl World {
             sandboxes: BTreeMap::new(),
             containers: BTreeMap::new(),
             subnet: SUBNET,
-            given: 0,
+            ids_assigned: 0,
             down: false,
             programs: BTreeMap::new(),
             execs: BTreeMap::new(),
@@ -93,16 +93,16 @@ impl World {
     }
 
     /// The local images, and which of them containers use.
-    pub(super) fn stock(&self) -> Stock {
+    pub(super) fn image_inventory(&self) -> ImageInventory {
         let containers = self.containers.values();
-        Stock {
+        ImageInventory {
             images: self.images.list(),
             used: containers.map(|one| one.seen.image_id.clone()).collect(),
         }
     }
 
     pub(super) fn remove_image(&mut self, image: &ImageSummary) -> Result<(), RuntimeError> {
-        if self.stock().used.contains(&image.id) {
+        if self.image_inventory().used.contains(&image.id) {
             let message = "conflict: unable to remove repository reference".to_owned();
             let step = Step::RemoveImage;
             return Err(RuntimeError::Refused { step, message });
@@ -128,16 +128,16 @@ impl World {
 
     /// Fails if the daemon is stopped or a fault is queued for `step`.
     pub(super) fn admit(&mut self, step: Step) -> Result<(), RuntimeError> {
-        let away = || RuntimeError::Unreachable {
+        let unreachable = || RuntimeError::Unreachable {
             step,
             source: "the simulated Docker daemon is stopped".into(),
         };
         if self.down {
-            return Err(away());
+            return Err(unreachable());
         }
         match self.faults.get_mut(&step).and_then(VecDeque::pop_front) {
             None => Ok(()),
-            Some(Fault::Unreachable) => Err(away()),
+            Some(Fault::Unreachable) => Err(unreachable()),
             Some(Fault::TimedOut) => Err(RuntimeError::TimedOut {
                 step,
                 after: Duration::ZERO,
@@ -290,7 +290,7 @@ impl World {
             .programs
             .get(&*entry.seen.image)
             .unwrap_or(&Program::Serve);
-        let said = match program {
+        let output = match program {
             Program::Unstartable(reason) => {
                 let message = reason.clone();
                 entry.seen.state = ContainerState::Exited {
@@ -302,7 +302,7 @@ impl World {
                 };
                 return Err(RuntimeError::Refused { step, message });
             }
-            Program::Serve | Program::Deaf => String::new(),
+            Program::Serve | Program::IgnoreSigterm => String::new(),
             Program::Exit { after, code, log } => {
                 entry.due = Some((now.after(*after), *code));
                 log.clone()
@@ -311,7 +311,7 @@ impl World {
         entry.seen.state = ContainerState::Running { started_at: now };
         let uid = Arc::clone(&entry.seen.container.pod.uid);
         self.wake(&uid);
-        self.write(id, LogStream::Stderr, &said, now);
+        self.write(id, LogStream::Stderr, &output, now);
         self.tick(now);
         Ok(())
     }
@@ -341,10 +341,11 @@ impl World {
         if entry.seen.state == ContainerState::Created {
             return Ok(());
         }
-        let deaf = self.programs.get(&*entry.seen.image) == Some(&Program::Deaf);
+        let ignores_sigterm =
+            self.programs.get(&*entry.seen.image) == Some(&Program::IgnoreSigterm);
         match signal {
             "SIGKILL" => self.exit(id, EXIT_SIGKILL, false, now),
-            "SIGTERM" if !deaf => self.exit(id, EXIT_SIGTERM, false, now),
+            "SIGTERM" if !ignores_sigterm => self.exit(id, EXIT_SIGTERM, false, now),
             _ => {}
         }
         Ok(())
@@ -449,7 +450,7 @@ impl World {
         }))
     }
 
-    pub(super) fn events(&mut self) -> Answers<Wake> {
+    pub(super) fn events(&mut self) -> RuntimeStream<Wake> {
         let wakes = self
             .wakes
             .get_or_insert_with(|| broadcast::Sender::new(WAKES))
@@ -473,8 +474,8 @@ impl World {
 
     /// The next ID. IDs are zero-padded, so they sort in creation order.
     fn id(&mut self) -> Arc<str> {
-        self.given = self.given.saturating_add(1);
-        format!("{}-{:08}", self.node, self.given).into()
+        self.ids_assigned = self.ids_assigned.saturating_add(1);
+        format!("{}-{:08}", self.node, self.ids_assigned).into()
     }
 }
 

@@ -77,7 +77,7 @@ struct Heard {
 
 struct Rig {
     tunnel: Arc<Tunnel>,
-    known: watch::Sender<Arc<Known>>,
+    known: watch::Sender<Arc<KnownServers>>,
     task: tokio::task::JoinHandle<()>,
 }
 
@@ -122,13 +122,13 @@ async fn rig(ends: usize, given: usize) -> (Rig, Vec<End>) {
         view: watch::channel(View::default()).1,
         applied: watch::channel(skiff_api::Revision(0)).1,
         connected: watch::channel(std::collections::BTreeSet::new()).0,
-        news: Arc::default(),
+        servers_changed: Arc::default(),
         refused: watch::channel(None).0,
-        welcome: watch::channel(false).0,
+        accepted: watch::channel(false).0,
     });
     let servers = all.iter().take(given).map(End::server).collect();
-    let (known, told) = watch::channel(Arc::new(Known::new(servers, Vec::new())));
-    let task = tokio::spawn(Arc::clone(&tunnel).keep_all(told));
+    let (known, told) = watch::channel(Arc::new(KnownServers::new(servers, Vec::new())));
+    let task = tokio::spawn(Arc::clone(&tunnel).maintain_all(told));
     (
         Rig {
             tunnel,

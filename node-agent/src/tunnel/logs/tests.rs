@@ -7,7 +7,7 @@ use crate::runtime::{Container, ContainerState, ObservedContainer, PodRef, Sandb
 
 #[test]
 fn queries_are_read() {
-    let asked = |query: &str| Asked::parse("front", "u", query);
+    let asked = |query: &str| LogRequest::parse("front", "u", query);
     let all = asked(
         "container=web&follow=true&tailLines=5&sinceTime=2026-11-23T01%3A46%3A49Z&limitBytes=7",
     )
@@ -33,13 +33,13 @@ fn queries_are_read() {
 }
 
 /// Containers as `web0+` and `web0=1`.
-fn sight(words: &str) -> Sight {
+fn sight(words: &str) -> ObservedPod {
     let pod = PodRef {
         namespace: "shop".into(),
         name: "front".into(),
         uid: "u".into(),
     };
-    let mut sight = Sight::empty(pod.clone());
+    let mut sight = ObservedPod::empty(pod.clone());
     for word in words.split_whitespace() {
         let (id, state) = word.split_at(word.find(['+', '=', '.']).expect("a state"));
         let (name, attempt) = id.split_at(id.len() - 1);
@@ -135,7 +135,7 @@ fn the_container_that_is_meant_is_found() {
             "spec": {"containers": containers},
         });
         let pod = DesiredPod::read(serde_json::from_value(pod).expect("a pod")).expect("complete");
-        let asked = Asked::parse("front", "u", query).expect("known");
+        let asked = LogRequest::parse("front", "u", query).expect("known");
         let found = asked.choose(&pod, &sight(exists));
         let found = found
             .map(|id| id.to_string())

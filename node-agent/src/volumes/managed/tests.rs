@@ -6,9 +6,9 @@ use tar::EntryType::{Directory, Link, Regular, Symlink};
 use super::*;
 
 /// A volume `a`, and a file `secret` outside of it.
-fn node() -> (tempfile::TempDir, Managed) {
+fn node() -> (tempfile::TempDir, ManagedVolumes) {
     let dir = tempfile::tempdir().unwrap();
-    let managed = Managed::new(dir.path());
+    let managed = ManagedVolumes::new(dir.path());
     managed.create("a").unwrap();
     let (a, secret) = (managed.dir("a"), dir.path().join("secret"));
     fs::write(&secret, "hidden").unwrap();
@@ -199,7 +199,7 @@ fn sharing_and_removing_follow_no_link() {
     let mode = |path: PathBuf| path.metadata().unwrap().mode() & 0o060;
     crate::volumes::tree::share(&managed.dir("a"), rustix::process::getegid().as_raw()).unwrap();
     assert_eq!(mode(managed.dir("a").join("d/file")), 0o060);
-    managed.remove("a", &MountSpace::own()).unwrap();
+    managed.remove("a", &MountNamespace::own()).unwrap();
     assert!(managed.existing("a").is_err());
     assert_eq!(mode(dir.path().join("secret")), 0);
 }

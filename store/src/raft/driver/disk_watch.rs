@@ -13,7 +13,7 @@ const FULL_PAUSE: Duration = Duration::from_secs(60);
 
 /// What is wrong with the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Trouble {
+pub(super) enum DiskProblem {
     /// A write is not completing.
     Stuck,
     /// There is no space for more log segments.
@@ -28,18 +28,18 @@ pub(super) struct DiskWatch {
     /// Since when the disk has been full.
     full: Option<Instant>,
     /// The earliest time for the next leadership transfer due to a full disk.
-    rests_until: Option<Instant>,
+    cooldown_until: Option<Instant>,
 }
 
 impl DiskWatch {
     /// Records the number of the oldest pending write and whether the disk is full. Returns the problem, if it has
     /// lasted long enough.
-    pub(super) fn look(
+    pub(super) fn check(
         &mut self,
         oldest: Option<u64>,
         is_full: bool,
         now: Instant,
-    ) -> Option<Trouble> {
+    ) -> Option<DiskProblem> {
         let lasts = |since: Instant| now.saturating_duration_since(since);
         if self.oldest_write.map(|(number, _)| number) != oldest {
             self.oldest_write = oldest.map(|number| (number, now));
@@ -49,22 +49,22 @@ impl DiskWatch {
             .oldest_write
             .is_some_and(|(_, since)| lasts(since) >= STUCK)
         {
-            return Some(Trouble::Stuck);
+            return Some(DiskProblem::Stuck);
         }
-        let rests = self.rests_until.is_some_and(|until| now < until);
-        let is_due = !rests && self.full.is_some_and(|since| lasts(since) >= FULL);
-        is_due.then_some(Trouble::Full)
+        let cooling_down = self.cooldown_until.is_some_and(|until| now < until);
+        let is_due = !cooling_down && self.full.is_some_and(|since| lasts(since) >= FULL);
+        is_due.then_some(DiskProblem::Full)
     }
 
     /// Records that a leadership transfer was requested. If the transfer does not happen, it is retried later.
-    pub(super) fn left(&mut self, trouble: Trouble, now: Instant) {
-        match trouble {
-            Trouble::Stuck => {
+    pub(super) fn transfer_requested(&mut self, problem: DiskProblem, now: Instant) {
+        match problem {
+            DiskProblem::Stuck => {
                 if let Some((_, since)) = &mut self.oldest_write {
                     *since = now;
                 }
             }
-            Trouble::Full => self.rests_until = Some(now + FULL_PAUSE),
+            DiskProblem::Full => self.cooldown_until = Some(now + FULL_PAUSE),
         }
     }
 }
@@ -75,7 +75,7 @@ mod tests {
 
     #[test]
     fn a_leader_leaves_a_disk_that_hangs_or_is_full() {
-        use Trouble::{Full, Stuck};
+        use DiskProblem::{Full, Stuck};
         let begun = Instant::now();
         let mut watch = DiskWatch::default();
         // second, oldest write, whether the disk is full, what is wrong
@@ -99,10 +99,10 @@ mod tests {
         ];
         for (second, oldest, is_full, expected) in looks {
             let now = begun + Duration::from_secs(second);
-            let trouble = watch.look(oldest, is_full, now);
-            assert_eq!(trouble, expected, "after {second} s");
-            if let Some(trouble) = trouble {
-                watch.left(trouble, now);
+            let problem = watch.check(oldest, is_full, now);
+            assert_eq!(problem, expected, "after {second} s");
+            if let Some(problem) = problem {
+                watch.transfer_requested(problem, now);
             }
         }
     }

@@ -16,18 +16,18 @@ impl Node {
         let raft = &self.raw.raft;
         let is_check_due = raft.election_elapsed + 1 >= ELECTION_TICKS;
         if self.leads().is_some() && is_check_due {
-            let heard = raft.prs().iter().filter(|(_, one)| one.recent_active);
-            self.heard_before = heard.map(|(id, _)| *id).collect();
+            let active = raft.prs().iter().filter(|(_, one)| one.recent_active);
+            self.active_before_check = active.map(|(id, _)| *id).collect();
         }
         self.raw.tick();
         if self.leads().is_none() || self.raw.raft.election_elapsed >= GRACE_TICKS {
-            self.heard_before.clear();
+            self.active_before_check.clear();
         }
     }
 
     /// Whether a follower has responded recently: at most 1.5 election timeouts ago.
     pub(super) fn is_active(&self, id: u64, progress: &Progress) -> bool {
-        progress.recent_active || self.heard_before.contains(&id)
+        progress.recent_active || self.active_before_check.contains(&id)
     }
 }
 

@@ -49,12 +49,12 @@ impl Node {
         let raft = &self.raw.raft;
         let conf = raft.prs().conf().to_conf_state();
         let voter = |id: u64| conf.voters.contains(&id);
-        let made = match change {
+        let applied = match change {
             MemberChange::AddLearner(id) => voter(id) || conf.learners.contains(&id),
             MemberChange::Promote(id) => voter(id),
             MemberChange::Remove(id) => !voter(id) && !conf.learners.contains(&id),
         };
-        made && conf.voters_outgoing.is_empty() && !raft.has_pending_conf()
+        applied && conf.voters_outgoing.is_empty() && !raft.has_pending_conf()
     }
 
     /// Starts a leadership transfer to `to`, or by default to the most up-to-date voter.

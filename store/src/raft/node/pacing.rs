@@ -42,17 +42,17 @@ impl Node {
             self.groups.push_back(last);
         }
         // The append messages carry the commit index.
-        self.told_commit = committed;
+        self.sent_commit = committed;
     }
 
     /// Broadcasts the commit index if it has advanced and no append has carried it. Returns whether there are messages
     /// to send.
-    pub(in super::super) fn tell_commit(&mut self) -> bool {
+    pub(in super::super) fn broadcast_commit(&mut self) -> bool {
         let committed = self.raw.raft.raft_log.committed;
-        if self.leads().is_none() || committed <= self.told_commit {
+        if self.leads().is_none() || committed <= self.sent_commit {
             return false;
         }
-        self.told_commit = committed;
+        self.sent_commit = committed;
         self.raw.raft.bcast_append();
         true
     }

@@ -26,7 +26,7 @@ pub(crate) struct Write {
 
 /// An item for the applier. Items must be applied in order.
 #[derive(Debug)]
-pub(crate) enum Decided {
+pub(crate) enum ApplyItem {
     /// A committed entry.
     Entry(Committed),
     /// A snapshot that replaces the state.
@@ -47,10 +47,10 @@ pub(crate) struct Committed {
 
 /// The work from one raft-rs `Ready`.
 #[derive(Debug, Default)]
-pub(crate) struct Turn {
+pub(crate) struct ReadyWork {
     pub(in super::super) write: Option<Write>,
     pub(in super::super) messages: Vec<Message>,
-    pub(in super::super) decided: Vec<Decided>,
+    pub(in super::super) decided: Vec<ApplyItem>,
     pub(in super::super) reads: Vec<ReadState>,
     /// Whether the membership has changed.
     pub(in super::super) members_changed: bool,
@@ -59,16 +59,16 @@ pub(crate) struct Turn {
 impl Node {
     /// Takes Raft's pending work, if any. Writes must reach the disk in order, and `decided` must reach the applier in
     /// order; `messages` may be sent immediately.
-    pub(in super::super) fn turn(&mut self) -> Option<Turn> {
+    pub(in super::super) fn work(&mut self) -> Option<ReadyWork> {
         if !self.raw.has_ready() {
             return None;
         }
         let mut ready = self.raw.ready();
         let number = ready.number();
-        let mut turn = Turn {
+        let mut turn = ReadyWork {
             messages: ready.take_messages(),
             reads: ready.take_read_states(),
-            ..Turn::default()
+            ..ReadyWork::default()
         };
         let votes = self.note_hard_state(ready.hs());
         let base = self.replace_log(ready.snapshot(), &mut turn);
@@ -131,7 +131,7 @@ impl Node {
     }
 
     /// Replaces the log and the state with a snapshot that Raft has accepted.
-    fn replace_log(&mut self, snapshot: &Snapshot, turn: &mut Turn) -> Option<Base> {
+    fn replace_log(&mut self, snapshot: &Snapshot, turn: &mut ReadyWork) -> Option<Base> {
         if snapshot.is_empty() {
             return None;
         }
@@ -145,18 +145,18 @@ impl Node {
         let of_this = |at: &StateAt| (at.mark.index, at.mark.term) == (base.index, base.term);
         let accepted = self.incoming.drain(..).rfind(of_this);
         turn.decided
-            .extend(accepted.map(|at| Decided::Snapshot(Box::new(at))));
+            .extend(accepted.map(|at| ApplyItem::Snapshot(Box::new(at))));
         turn.members_changed = true;
         Some(base)
     }
 
-    fn hand_over(&mut self, committed: Vec<Entry>, turn: &mut Turn) {
+    fn hand_over(&mut self, committed: Vec<Entry>, turn: &mut ReadyWork) {
         for entry in committed {
             self.unapplied
                 .push_back((entry.index, entry.data.len() as u64));
             let entry = self.commit(entry);
             turn.members_changed |= entry.members.is_some();
-            turn.decided.push(Decided::Entry(entry));
+            turn.decided.push(ApplyItem::Entry(entry));
         }
     }
 

@@ -59,7 +59,7 @@ impl Wire {
             ..world.config()
         };
         let (brakes, own) = (Arc::clone(&self.brakes), usize::try_from(member).unwrap());
-        let brake = move |_: &State, _: News<'_>| {
+        let brake = move |_: &State, _: StateUpdate<'_>| {
             drop(
                 brakes
                     .get(own)

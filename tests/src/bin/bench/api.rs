@@ -42,7 +42,7 @@ pub(crate) fn rows() -> Vec<Row> {
             .collect();
         let name = format!("create ConfigMap 1 KB, concurrency {connections}");
         let goals = (connections == 64).then_some((6000.0, 0.3));
-        rows.extend(figures(&name, &rounds, goals));
+        rows.extend(result_rows(&name, &rounds, goals));
     }
     for connections in [1, 64] {
         let rounds: Vec<_> = (0..ROUNDS)
@@ -55,7 +55,7 @@ pub(crate) fn rows() -> Vec<Row> {
             .collect();
         let name = format!("get ConfigMap, concurrency {connections}");
         let goals = (connections == 64).then_some((10_000.0, f64::INFINITY));
-        rows.extend(figures(&name, &rounds, goals));
+        rows.extend(result_rows(&name, &rounds, goals));
     }
     rows.extend(lists(&cluster, &identity));
     rows
@@ -83,7 +83,7 @@ fn measured(server: Pid, round: impl FnOnce() -> Round) -> (Round, Duration) {
 }
 
 /// Rows for rate, latency and CPU per request. `goals` holds the minimum rate and the maximum CPU time in ms.
-fn figures(name: &str, rounds: &[(Round, Duration)], goals: Option<(f64, f64)>) -> Vec<Row> {
+fn result_rows(name: &str, rounds: &[(Round, Duration)], goals: Option<(f64, f64)>) -> Vec<Row> {
     let of = |figure: &dyn Fn(&Round) -> f64| -> Vec<f64> {
         rounds.iter().map(|(round, _)| figure(round)).collect()
     };
@@ -134,7 +134,7 @@ fn lists(cluster: &Cluster, identity: &[Identity]) -> Vec<Row> {
 
 fn listed(cluster: &Cluster, which: &str) -> Vec<Row> {
     let api = cluster.api();
-    quiet(cluster.server.pid());
+    wait_until_idle(cluster.server.pid());
 
     let mut rows = Vec::new();
     for (name, path, expected) in [
@@ -171,7 +171,7 @@ fn listed(cluster: &Cluster, which: &str) -> Vec<Row> {
 
 /// Waits until the server has finished its background work after the creates, so that it does not distort the CPU time
 /// of the lists.
-fn quiet(server: Pid) {
+fn wait_until_idle(server: Pid) {
     wait::until("the server is idle", Duration::from_secs(60), || {
         let before = machine::cpu(server);
         wait::pause(Duration::from_millis(500));

@@ -11,7 +11,7 @@ use crate::api::create;
 use crate::load::{self, Round, Until};
 use crate::machine;
 use crate::report::Row;
-use crate::servers::{bring_back, wait_until_caught_up};
+use crate::servers::{restart_and_catch_up, wait_until_caught_up};
 
 const SERVERS: usize = 3;
 const ROUNDS: usize = 7;
@@ -20,19 +20,19 @@ const WARM_UP: Until = Until::Elapsed(Duration::from_secs(2));
 /// The number of connections in the rounds with a failed follower.
 const CONNECTIONS: usize = 64;
 /// The goal for the rate of three servers, as a minimum fraction of one server's rate.
-const SHARE_LEAST: f64 = 0.5;
+const RATE_RATIO_MIN: f64 = 0.5;
 /// The goal for how much a failed follower may raise the leader's p99, in percent.
-const ILLNESS_MOST: f64 = 20.0;
+const P99_INCREASE_MAX: f64 = 20.0;
 
 /// Runs the benchmark and returns its result rows.
 pub(crate) fn rows() -> Vec<Row> {
     let mut rows: Vec<Row> = [64, 256].into_iter().flat_map(against_one).collect();
-    rows.extend(with_an_ill_follower());
+    rows.extend(with_failed_follower());
     rows
 }
 
 /// One load configuration: the servers that receive requests, and the processes whose CPU time is measured.
-struct Shape {
+struct LoadSetup {
     name: &'static str,
     asked: Vec<Identity>,
     leader: Pid,
@@ -40,7 +40,7 @@ struct Shape {
 }
 
 /// One round, with the CPU time used by the leader and by all servers.
-struct Taken {
+struct RoundSample {
     round: Round,
     leader: Duration,
     all: Duration,
@@ -55,19 +55,19 @@ fn against_one(connections: usize) -> Vec<Row> {
     let others = (0..SERVERS).filter(|at| *at != leader);
     let others: Vec<Pid> = others.map(|at| pids[at]).collect();
     let shapes = [
-        Shape {
+        LoadSetup {
             name: "one server",
             asked: vec![single.identity_of(0)],
             leader: single.server.pid(),
             others: Vec::new(),
         },
-        Shape {
+        LoadSetup {
             name: "three servers, all to the leader",
             asked: vec![three.identity_of(leader)],
             leader: pids[leader],
             others: others.clone(),
         },
-        Shape {
+        LoadSetup {
             name: "three servers, spread over them",
             asked: (0..SERVERS).map(|at| three.identity_of(at)).collect(),
             leader: pids[leader],
@@ -78,44 +78,44 @@ fn against_one(connections: usize) -> Vec<Row> {
         let call = create(&format!("warm-{at}"));
         load::drive(&shape.asked, connections, WARM_UP, 201, call);
     }
-    let mut taken: [Vec<Taken>; 3] = Default::default();
+    let mut taken: [Vec<RoundSample>; 3] = Default::default();
     for round in 0..ROUNDS {
         for (at, (shape, rounds)) in shapes.iter().zip(&mut taken).enumerate() {
             let prefix = format!("c{connections}-{round}-{at}");
-            rounds.push(take(shape, connections, &prefix));
+            rounds.push(measure(shape, connections, &prefix));
         }
     }
     assert_eq!(three.leader(), leader, "the leader did not change");
     let [one, rest @ ..] = &taken;
-    let mut rows = figures(connections, shapes[0].name, one);
+    let mut rows = result_rows(connections, shapes[0].name, one);
     for (shape, rounds) in shapes.iter().skip(1).zip(rest) {
-        rows.extend(figures(connections, shape.name, rounds));
+        rows.extend(result_rows(connections, shape.name, rounds));
         let ratios: Vec<f64> = rounds
             .iter()
             .zip(one)
             .map(|(three, one)| three.round.rate / one.round.rate)
             .collect();
         let name = format!("{}, concurrency {connections}: of one server's", shape.name);
-        rows.push(Row::new(&name, "×", &ratios).at_least(SHARE_LEAST));
+        rows.push(Row::new(&name, "×", &ratios).at_least(RATE_RATIO_MIN));
     }
     rows
 }
 
-fn take(shape: &Shape, connections: usize, prefix: &str) -> Taken {
+fn measure(shape: &LoadSetup, connections: usize, prefix: &str) -> RoundSample {
     let others = || shape.others.iter().map(|pid| machine::cpu(*pid)).sum();
     let (leader_before, others_before): (_, Duration) = (machine::cpu(shape.leader), others());
     let round = load::drive(&shape.asked, connections, ROUND, 201, create(prefix));
     let leader = machine::cpu(shape.leader).saturating_sub(leader_before);
     let others: Duration = others();
-    Taken {
+    RoundSample {
         round,
         leader,
         all: leader + others.saturating_sub(others_before),
     }
 }
 
-fn figures(connections: usize, shape: &str, taken: &[Taken]) -> Vec<Row> {
-    let row = |what: &str, unit, figure: &dyn Fn(&Taken) -> f64| {
+fn result_rows(connections: usize, shape: &str, taken: &[RoundSample]) -> Vec<Row> {
+    let row = |what: &str, unit, figure: &dyn Fn(&RoundSample) -> f64| {
         let name = format!("create, {shape}, concurrency {connections}{what}");
         Row::new(&name, unit, &taken.iter().map(figure).collect::<Vec<_>>())
     };
@@ -136,7 +136,7 @@ fn figures(connections: usize, shape: &str, taken: &[Taken]) -> Vec<Row> {
 }
 
 /// Measures the leader's p99 with three healthy servers, with one follower killed, and with one follower frozen.
-fn with_an_ill_follower() -> Vec<Row> {
+fn with_failed_follower() -> Vec<Row> {
     let mut three = Cluster::servers(SERVERS);
     let leader = three.leader();
     let follower = (leader + 1) % SERVERS;
@@ -151,7 +151,7 @@ fn with_an_ill_follower() -> Vec<Row> {
 
         three.process(follower).kill();
         dead.push(drive(ROUND, &format!("dead-{round}")));
-        bring_back(&mut three, follower);
+        restart_and_catch_up(&mut three, follower);
 
         three.process(follower).signal(Signal::STOP);
         still.push(drive(ROUND, &format!("still-{round}")));
@@ -168,7 +168,7 @@ fn with_an_ill_follower() -> Vec<Row> {
             .collect();
         rows.push(Row::new(&format!("leader's p99, {name}"), "ms", &ill));
         let name = format!("leader's p99, {name}: change");
-        rows.push(Row::new(&name, "%", &change).at_most(ILLNESS_MOST));
+        rows.push(Row::new(&name, "%", &change).at_most(P99_INCREASE_MAX));
     }
     rows
 }

@@ -5,22 +5,22 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 use skiff_tests::api::{Api, Call, Identity};
-use skiff_tests::cluster::{forget, free_address, free_range, instance_label};
-use skiff_tests::docker::Engine;
+use skiff_tests::cluster::{clean_up, free_address, free_range, instance_label};
+use skiff_tests::docker::DockerCli;
 use skiff_tests::skiff;
 use skiff_tests::wait;
 
 use crate::report::Row;
 
 const ROUNDS: usize = 5;
-const GIVE_UP: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// The polling interval, which is also the resolution of the results.
-const LOOK: Duration = Duration::from_millis(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 const IMAGE: &str = "skiff-bench/busybox:1";
 
 /// Runs the benchmark and returns its result rows.
 pub(crate) fn rows() -> Vec<Row> {
-    Engine::default().busybox_image(IMAGE);
+    DockerCli::default().busybox_image(IMAGE);
     // Discard the first boot, because it also builds the pause image.
     boot();
     let (mut api, mut pod) = (Vec::new(), Vec::new());
@@ -65,7 +65,7 @@ fn boot() -> (f64, f64) {
         .expect("skiff starts");
 
     let kubeconfig = data.join("admin.kubeconfig");
-    let api = look("the API responds", || {
+    let api = poll("the API responds", || {
         let api = kubeconfig
             .is_file()
             .then(|| Api::new(Identity::of(&kubeconfig)))?;
@@ -80,7 +80,7 @@ fn boot() -> (f64, f64) {
     let spec = json!({"terminationGracePeriodSeconds": 0, "containers": [container]});
     let first = json!({"metadata": {"name": "first"}, "spec": spec});
     api.create("/api/v1/namespaces/default/pods", &first);
-    look("the pod runs", || {
+    poll("the pod runs", || {
         let pod = api.get("/api/v1/namespaces/default/pods/first");
         (pod["status"]["phase"] == "Running").then_some(())
     });
@@ -88,20 +88,20 @@ fn boot() -> (f64, f64) {
 
     dev.kill().expect("kill skiff");
     dev.wait().expect("skiff exits");
-    forget(&Engine::default(), &instance_label(&data), &data, &pods);
+    clean_up(&DockerCli::default(), &instance_label(&data), &data, &pods);
     (api_ms, pod_ms)
 }
 
-fn look<T>(fact: &str, mut look: impl FnMut() -> Option<T>) -> T {
+fn poll<T>(fact: &str, mut look: impl FnMut() -> Option<T>) -> T {
     let began = Instant::now();
     loop {
         if let Some(found) = look() {
             return found;
         }
         assert!(
-            began.elapsed() < GIVE_UP,
-            "{fact}: timed out after {GIVE_UP:?}"
+            began.elapsed() < TIMEOUT,
+            "{fact}: timed out after {TIMEOUT:?}"
         );
-        wait::pause(LOOK);
+        wait::pause(POLL_INTERVAL);
     }
 }

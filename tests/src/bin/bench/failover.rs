@@ -16,14 +16,14 @@ use stream::Stream;
 use crate::report::Row;
 
 /// The timeout for electing a new leader.
-const GIVE_UP: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// How long writes run undisturbed before each kill.
 const UNDISTURBED_MS: u64 = 500;
 /// The range of an additional delay before each kill, so that kills land at varying points between two heartbeats.
-const STRIKE_WITHIN_MS: u64 = 250;
+const KILL_JITTER_MS: u64 = 250;
 
 /// The results of a series of leader kills.
-struct Found {
+struct FailoverResults {
     /// From each kill until the first client's write succeeded, in ms.
     first: Vec<f64>,
     /// From each kill until every client's write had succeeded, in ms.
@@ -35,14 +35,14 @@ struct Found {
 
 /// Runs the benchmark and returns its result rows.
 pub(crate) fn rows(kills: u32) -> Vec<Row> {
-    let ours = strike(skiff::Servers::start(), kills);
-    let mut rows = figures("skiff", &ours, true);
+    let ours = kill_leaders(skiff::Servers::start(), kills);
+    let mut rows = result_rows("skiff", &ours, true);
     let Some(etcd) = etcd::Members::start() else {
         rows.push(Row::absent("etcd, three members", "not installed"));
         return rows;
     };
-    let theirs = strike(etcd, kills);
-    rows.extend(figures("etcd", &theirs, false));
+    let theirs = kill_leaders(etcd, kills);
+    rows.extend(result_rows("etcd", &theirs, false));
     for (name, share) in [("p50", 50), ("p99", 99)] {
         let ratio = quantile(&ours.first, share) / quantile(&theirs.first, share);
         rows.push(Row::new(
@@ -54,7 +54,7 @@ pub(crate) fn rows(kills: u32) -> Vec<Row> {
     rows
 }
 
-fn figures(who: &str, found: &Found, judged: bool) -> Vec<Row> {
+fn result_rows(who: &str, found: &FailoverResults, judged: bool) -> Vec<Row> {
     let name = |what: &str| format!("{who}: {what}");
     let at = |times: &[f64], share| [quantile(times, share)];
     let kills = u32::try_from(found.first.len()).map_or(f64::NAN, f64::from);
@@ -93,13 +93,13 @@ fn figures(who: &str, found: &Found, judged: bool) -> Vec<Row> {
 
 /// Kills the leader repeatedly under a stream of writes. Each killed server restarts and catches up before the next
 /// kill.
-fn strike(mut group: impl Group, kills: u32) -> Found {
+fn kill_leaders(mut group: impl Group, kills: u32) -> FailoverResults {
     let stream = Stream::start(group.endpoints());
     let (mut first, mut all) = (Vec::new(), Vec::new());
     for kill in 0..kills {
         wait_for_all(&stream, Instant::now());
         wait::pause(Duration::from_millis(
-            UNDISTURBED_MS + u64::from(kill) * 37 % STRIKE_WITHIN_MS,
+            UNDISTURBED_MS + u64::from(kill) * 37 % KILL_JITTER_MS,
         ));
         let leader = group.leader();
         let killed = Instant::now();
@@ -113,7 +113,7 @@ fn strike(mut group: impl Group, kills: u32) -> Found {
             .collect();
         first.push(since.iter().copied().fold(f64::INFINITY, f64::min));
         all.push(since.iter().copied().fold(0.0, f64::max));
-        group.bring_back(leader);
+        group.restart(leader);
     }
     let acknowledged = stream.stop();
     let lost: BTreeSet<String> = (0..group.endpoints().len())
@@ -123,7 +123,7 @@ fn strike(mut group: impl Group, kills: u32) -> Found {
             missing.collect::<Vec<_>>()
         })
         .collect();
-    Found {
+    FailoverResults {
         first,
         all,
         acknowledged: acknowledged.len(),
@@ -133,8 +133,8 @@ fn strike(mut group: impl Group, kills: u32) -> Found {
 
 /// Waits until every client has completed a write that was sent after `since`. Returns the completion times.
 fn wait_for_all(stream: &Stream, since: Instant) -> Vec<Instant> {
-    wait::until("every client can write", GIVE_UP, || {
-        let times = stream.first_taken(since);
+    wait::until("every client can write", TIMEOUT, || {
+        let times = stream.first_acknowledged(since);
         let stuck = times.iter().filter(|time| time.is_none()).count();
         times
             .into_iter()

@@ -94,9 +94,9 @@ impl Round {
             latencies.get(at).copied().unwrap_or_default().as_secs_f64() * 1000.0
         };
         let count = latencies.len();
-        let answers = u32::try_from(count).map_or(f64::INFINITY, f64::from);
+        let responses = u32::try_from(count).map_or(f64::INFINITY, f64::from);
         Self {
-            rate: answers / elapsed.as_secs_f64(),
+            rate: responses / elapsed.as_secs_f64(),
             p50_ms: quantile(50),
             p99_ms: quantile(99),
             count,

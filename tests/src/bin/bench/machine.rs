@@ -70,7 +70,7 @@ fn megabytes(text: &str) -> f64 {
 }
 
 /// A process and all its descendants.
-pub(crate) fn family(pid: Pid) -> Vec<Pid> {
+pub(crate) fn process_tree(pid: Pid) -> Vec<Pid> {
     let parents = parents();
     let mut family = vec![pid];
     let mut at = 0;
@@ -150,7 +150,7 @@ mod tests {
         let own = getpid();
         let mut child = Command::new("sleep").arg("60").spawn().expect("a child");
         let pid = Pid::from_child(&child);
-        let family = family(own);
+        let family = process_tree(own);
         assert_eq!(family.first(), Some(&own));
         assert!(family.contains(&pid), "{family:?}");
         assert!(resident_mb_of(&family) > 0.0);

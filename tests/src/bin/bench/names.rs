@@ -8,10 +8,10 @@ use crate::load::Round;
 use crate::report::Row;
 
 /// The number of queries per client.
-const QUESTIONS: u16 = 20_000;
+const QUERIES: u16 = 20_000;
 /// The number of clients in the concurrent round.
 const CLIENTS: usize = 16;
-const ANSWER_MAX: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The DNS query type A and class IN.
 const ADDRESS: [u8; 4] = [0, 1, 0, 1];
 
@@ -54,11 +54,11 @@ fn client(resolver: Ipv4Addr, questions: &[Vec<u8>]) -> Vec<Duration> {
     let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).expect("a socket");
     socket.connect((resolver, 53)).expect("connect the socket");
     socket
-        .set_read_timeout(Some(ANSWER_MAX))
+        .set_read_timeout(Some(RESPONSE_TIMEOUT))
         .expect("set the read timeout");
-    let mut latencies = Vec::with_capacity(usize::from(QUESTIONS));
+    let mut latencies = Vec::with_capacity(usize::from(QUERIES));
     let mut answer = [0; 512];
-    for (id, question) in (0..QUESTIONS).zip(questions.iter().cycle()) {
+    for (id, question) in (0..QUERIES).zip(questions.iter().cycle()) {
         let id = id.to_be_bytes();
         let message = [&id[..], question].concat();
         let sent = Instant::now();

@@ -10,7 +10,7 @@ use bollard::query_parameters::{CreateContainerOptions, StartContainerOptions};
 use serde_json::json;
 use skiff_tests::api::Call;
 use skiff_tests::cluster::{Cluster, condition};
-use skiff_tests::docker::{Engine, INSTANCE_LABEL};
+use skiff_tests::docker::{DockerCli, INSTANCE_LABEL};
 use skiff_tests::wait;
 use tokio::sync::Semaphore;
 
@@ -20,23 +20,23 @@ use crate::report::Row;
 const ROUNDS: usize = 7;
 /// The Deployment is scaled from one pod to this many.
 const PODS: usize = 50;
-const GIVE_UP: Duration = Duration::from_secs(300);
+const TIMEOUT: Duration = Duration::from_secs(300);
 const IMAGE: &str = "skiff-bench/busybox:1";
 /// The instance label value for the direct Docker rounds, by which their containers are found and removed.
 const RAW: &str = "skiff-bench-raw";
 
 /// Runs the benchmark and returns its result rows.
 pub(crate) fn rows() -> Vec<Row> {
-    let engine = Engine::default();
-    engine.busybox_image(IMAGE);
+    let docker = DockerCli::default();
+    docker.busybox_image(IMAGE);
     // Remove the leftovers of an interrupted run.
-    engine.remove(&format!("{INSTANCE_LABEL}={RAW}"));
+    docker.remove(&format!("{INSTANCE_LABEL}={RAW}"));
     let (mut skiff, mut raw, mut ratio) = (Vec::new(), Vec::new(), Vec::new());
     for _ in 0..ROUNDS {
         // Alternate between the two, so that background noise affects both equally.
         let ours = PODS_STARTED / by_skiff().as_secs_f64();
-        let theirs = PODS_STARTED / by_engine().as_secs_f64();
-        engine.remove(&format!("{INSTANCE_LABEL}={RAW}"));
+        let theirs = PODS_STARTED / by_docker().as_secs_f64();
+        docker.remove(&format!("{INSTANCE_LABEL}={RAW}"));
         skiff.push(ours);
         raw.push(theirs);
         ratio.push(ours / theirs);
@@ -73,7 +73,7 @@ fn by_skiff() -> Duration {
     let scale = "/apis/apps/v1/namespaces/default/deployments/many/scale";
     let answer = api.send(&Call::merge(scale, &json!({"spec": {"replicas": PODS}})));
     assert_eq!(answer.status, 200, "{}", answer.text());
-    wait::until("50 pods are Ready", GIVE_UP, || {
+    wait::until("50 pods are Ready", TIMEOUT, || {
         let pods = cluster.pods("default", "app=many");
         let ready = pods
             .iter()
@@ -89,7 +89,7 @@ fn by_skiff() -> Duration {
 }
 
 /// Times the same creates and starts through Docker's API directly.
-fn by_engine() -> Duration {
+fn by_docker() -> Duration {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()

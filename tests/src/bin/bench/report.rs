@@ -59,14 +59,14 @@ impl Row {
     }
 
     /// Sets an upper limit as the goal.
-    pub(crate) fn at_most(mut self, bound: f64) -> Self {
-        self.target = Some(Target::AtMost(bound));
+    pub(crate) fn at_most(mut self, limit: f64) -> Self {
+        self.target = Some(Target::AtMost(limit));
         self
     }
 
     /// Sets a lower limit as the goal.
-    pub(crate) fn at_least(mut self, bound: f64) -> Self {
-        self.target = Some(Target::AtLeast(bound));
+    pub(crate) fn at_least(mut self, limit: f64) -> Self {
+        self.target = Some(Target::AtLeast(limit));
         self
     }
 }
@@ -112,11 +112,11 @@ impl fmt::Display for Report {
                 continue;
             }
             let target = match target {
-                Some(Target::AtMost(bound)) => {
-                    format!("≤ {bound}{}", if value <= bound { "" } else { " (missed)" })
+                Some(Target::AtMost(limit)) => {
+                    format!("≤ {limit}{}", if value <= limit { "" } else { " (missed)" })
                 }
-                Some(Target::AtLeast(bound)) => {
-                    format!("≥ {bound}{}", if value >= bound { "" } else { " (missed)" })
+                Some(Target::AtLeast(limit)) => {
+                    format!("≥ {limit}{}", if value >= limit { "" } else { " (missed)" })
                 }
                 None => String::new(),
             };

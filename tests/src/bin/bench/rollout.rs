@@ -6,39 +6,39 @@ use std::time::Duration;
 use skiff_tests::wait;
 
 use crate::report::Row;
-use crate::town::{Town, count, tell};
+use crate::town::{Testbed, count, log_failures};
 
 const REPLICAS: usize = 4;
 /// The request interval per client. It gives a few hundred requests per second in total, which leaves CPU time for the
 /// rollout.
-const PACE: Duration = Duration::from_millis(10);
+const REQUEST_INTERVAL: Duration = Duration::from_millis(10);
 /// The number of rolling updates under load.
 const UPDATES: usize = 20;
 /// The number of pods killed under load.
 const KILLS: usize = 10;
 /// The pause between two kills, long enough for the killed pod to restart.
-const CALM: Duration = Duration::from_secs(6);
+const PAUSE: Duration = Duration::from_secs(6);
 
 /// Runs the benchmark and returns its result rows.
 pub(crate) fn rows() -> Vec<Row> {
-    let town = Town::start(REPLICAS);
-    let mut rows = updates(&town);
-    rows.extend(kills(&town));
+    let testbed = Testbed::start(REPLICAS);
+    let mut rows = updates(&testbed);
+    rows.extend(kills(&testbed));
     rows
 }
 
-fn updates(town: &Town) -> Vec<Row> {
-    let load = town.load(PACE);
+fn updates(testbed: &Testbed) -> Vec<Row> {
+    let load = testbed.load(REQUEST_INTERVAL);
     let mut seconds = Vec::new();
     for number in 0..UPDATES {
         let began = std::time::Instant::now();
-        town.roll_out(number);
+        testbed.roll_out(number);
         seconds.push(began.elapsed().as_secs_f64());
     }
     let accounts = load.stop();
     let mut rows = vec![Row::new("a rolling update of 4 replicas", "s", &seconds)];
     for (name, account) in &accounts {
-        tell(name, account);
+        log_failures(name, account);
         let what = format!("{UPDATES} rolling updates, {name}");
         rows.push(Row::new(
             &format!("{what}: requests"),
@@ -53,16 +53,16 @@ fn updates(town: &Town) -> Vec<Row> {
     rows
 }
 
-fn kills(town: &Town) -> Vec<Row> {
-    let load = town.load(PACE);
+fn kills(testbed: &Testbed) -> Vec<Row> {
+    let load = testbed.load(REQUEST_INTERVAL);
     for _ in 0..KILLS {
-        town.kill_a_pod();
-        wait::pause(CALM);
-        town.wait_until_whole();
+        testbed.kill_a_pod();
+        wait::pause(PAUSE);
+        testbed.wait_until_rolled_out();
     }
     let accounts = load.stop();
     let rows = accounts.iter().map(|(name, account)| {
-        tell(name, account);
+        log_failures(name, account);
         let share = count(account.failed) * 100.0 / count(account.sent);
         Row::new(
             &format!("{KILLS} killed pods, {name}: failed"),

@@ -22,7 +22,7 @@ const PODS_PER_NODE: u32 = 10;
 const ROUNDS: usize = 3;
 const WAIT_MAX: Duration = Duration::from_secs(600);
 /// The polling interval. Each poll for a pending pod makes the server scan all bound pods.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/default/deployments";
 
 /// Runs the benchmark and returns its result rows.
@@ -85,7 +85,7 @@ fn durable(pods: u32, servers: usize, target: f64) -> Vec<Row> {
     let (began, before) = (Instant::now(), machine::cpu(pid));
     create_claim(&api);
     wait::until("all pods are bound", WAIT_MAX, || {
-        wait::pause(LOOK_EVERY);
+        wait::pause(POLL_INTERVAL);
         let waiting = api.get("/api/v1/pods?fieldSelector=spec.nodeName%3D&limit=1");
         items(&waiting)
             .next()

@@ -10,7 +10,7 @@ use skiff_tests::wait;
 const CATCH_UP_MAX: Duration = Duration::from_secs(120);
 
 /// Restarts a killed server, and waits until it has everything that was committed when it first responded.
-pub(crate) fn bring_back(cluster: &mut Cluster, number: usize) {
+pub(crate) fn restart_and_catch_up(cluster: &mut Cluster, number: usize) {
     cluster.start_server_again(number);
     cluster.wait_for_server(number);
     wait_until_caught_up(cluster, number);

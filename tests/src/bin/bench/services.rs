@@ -8,13 +8,13 @@ use serde_json::{Value, json};
 use skiff_tests::api::{Api, Call};
 use skiff_tests::cluster::{Cluster, items, text};
 use skiff_tests::given::{self, BUSYBOX};
-use skiff_tests::steady::{Account, Steady, Stream};
+use skiff_tests::steady::{Steady, Stream, StreamStats};
 use skiff_tests::wait;
 
 use crate::load::{self, Until};
 use crate::names;
 use crate::report::Row;
-use crate::viewpoint::{PODS, Viewpoint, wait_until_ready};
+use crate::viewpoint::{ClientPod, PODS, wait_until_ready};
 
 const NODES: usize = 3;
 /// The number of background Services, and the number of endpoints in each.
@@ -23,7 +23,7 @@ const ENDPOINTS: u64 = 10;
 /// The number of pods that become ready, and of pods that are removed, one at a time.
 const ROUNDS: usize = 20;
 /// The request interval on each node. Every request uses a new connection.
-const PACE: Duration = Duration::from_millis(5);
+const REQUEST_INTERVAL: Duration = Duration::from_millis(5);
 /// How long the load continues after a pod has become ready or was removed.
 const AFTER: Duration = Duration::from_secs(1);
 const READY_MAX: Duration = Duration::from_secs(60);
@@ -32,13 +32,13 @@ const SLICES: &str = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslice
 
 /// Runs the benchmark and returns its result rows.
 pub(crate) fn rows() -> Vec<Row> {
-    let town = Town::start();
+    let testbed = ServicesTestbed::start();
     let (mut ready, mut stale, mut asked) = (Vec::new(), 0, 0);
     for round in 0..ROUNDS {
-        ready.push(town.becomes_ready(round));
+        ready.push(testbed.becomes_ready(round));
     }
     for round in 0..ROUNDS {
-        let accounts = town.is_removed(round);
+        let accounts = testbed.is_removed(round);
         stale += accounts.iter().map(|account| account.failed).sum::<u64>();
         asked += accounts.iter().map(|account| account.sent).sum::<u64>();
     }
@@ -59,30 +59,30 @@ pub(crate) fn rows() -> Vec<Row> {
     let services: Vec<String> = (0..SERVICES)
         .map(|number| format!("other-{number}"))
         .collect();
-    rows.extend(names::rows(town.resolver(), &services));
+    rows.extend(names::rows(testbed.resolver(), &services));
     rows
 }
 
-struct Town {
+struct ServicesTestbed {
     cluster: Cluster,
     address: String,
     /// One client pod on each node.
-    viewpoints: Vec<Viewpoint>,
+    client_pods: Vec<ClientPod>,
 }
 
-impl Town {
+impl ServicesTestbed {
     fn start() -> Self {
         let cluster = Cluster::with_agents(NODES);
-        cluster.engine.busybox_image(BUSYBOX);
-        others(&cluster);
+        cluster.docker.busybox_image(BUSYBOX);
+        create_background_services(&cluster);
         let api = cluster.api();
         let service = json!({"metadata": {"name": "target"},
             "spec": {"selector": {"role": "target"}, "ports": [{"port": 80, "targetPort": 8080}]}});
         let service = api.create(SERVICES_PATH, &service);
-        let viewpoints = (1..=NODES).map(|number| Viewpoint::on(&cluster, number));
+        let client_pods = (1..=NODES).map(|number| ClientPod::on(&cluster, number));
         Self {
             address: format!("{}:80", text(&service["spec"]["clusterIP"])),
-            viewpoints: viewpoints.collect(),
+            client_pods: client_pods.collect(),
             cluster,
         }
     }
@@ -98,7 +98,7 @@ impl Town {
     }
 
     /// Starts a load on the Service from every node.
-    fn ask(&self) -> Vec<Steady> {
+    fn start_load(&self) -> Vec<Steady> {
         let stream = Stream {
             name: "node".to_owned(),
             keep: false,
@@ -106,22 +106,22 @@ impl Town {
             path: "/".to_owned(),
             host: None,
         };
-        let ask = |from: &Viewpoint| {
+        let ask = |from: &ClientPod| {
             let inside = |program: &std::path::Path| from.command(program);
-            Steady::start(inside, std::slice::from_ref(&stream), 1, PACE)
+            Steady::start(inside, std::slice::from_ref(&stream), 1, REQUEST_INTERVAL)
         };
-        self.viewpoints.iter().map(ask).collect()
+        self.client_pods.iter().map(ask).collect()
     }
 
     /// Creates the Service's only endpoint. Returns the time from its readiness until the last node reaches it, in ms.
     fn becomes_ready(&self, round: usize) -> f64 {
         let api = self.cluster.api();
-        let asking = self.ask();
+        let loads = self.start_load();
         let name = format!("young-{round}");
         api.create(PODS, &target(&name));
         let ready_ms = wait_until_ready(&api, &name);
         wait::pause(AFTER);
-        let accounts = stop(asking);
+        let accounts = stop(loads);
         let reached = accounts.iter().map(|account| {
             let late = account
                 .failures_since(0)
@@ -134,7 +134,7 @@ impl Town {
     }
 
     /// Removes one of two endpoints while every node sends requests.
-    fn is_removed(&self, round: usize) -> Vec<Account> {
+    fn is_removed(&self, round: usize) -> Vec<StreamStats> {
         let api = self.cluster.api();
         let (stays, goes) = ("stays".to_owned(), format!("goes-{round}"));
         if round == 0 {
@@ -144,23 +144,21 @@ impl Town {
         wait_until_ready(&api, &stays);
         wait_until_ready(&api, &goes);
         wait::pause(AFTER);
-        let asking = self.ask();
+        let loads = self.start_load();
         wait::pause(AFTER);
         remove(&api, &goes);
         wait::pause(AFTER);
-        stop(asking)
+        stop(loads)
     }
 }
 
-fn stop(asking: Vec<Steady>) -> Vec<Account> {
-    let accounts = asking
-        .into_iter()
-        .flat_map(|load| load.stop().into_values());
+fn stop(loads: Vec<Steady>) -> Vec<StreamStats> {
+    let accounts = loads.into_iter().flat_map(|load| load.stop().into_values());
     accounts.collect()
 }
 
 /// Creates the background Services, whose endpoints receive no traffic.
-fn others(cluster: &Cluster) {
+fn create_background_services(cluster: &Cluster) {
     let identity = [skiff_tests::api::Identity::of(&cluster.kubeconfig())];
     let service = |number: u64| {
         let value = json!({"metadata": {"name": format!("other-{number}")},

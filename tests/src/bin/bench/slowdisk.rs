@@ -11,7 +11,7 @@ use skiff_tests::slowdisk::SlowDisk;
 use crate::load::{self, Until};
 use crate::machine;
 use crate::report::Row;
-use crate::servers::{bring_back, term};
+use crate::servers::{restart_and_catch_up, term};
 
 const SERVERS: usize = 3;
 const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
@@ -30,7 +30,7 @@ const VALUE_BYTES: usize = 1000;
 /// Enough writes to fill the watch history (limited to 64 MB) and all buffers.
 const WARM_UP: Until = Until::Sent(100_000);
 /// The goal for the leader's memory growth while a follower is down.
-const GROWTH_MOST_MB: f64 = 64.0;
+const GROWTH_MAX_MB: f64 = 64.0;
 
 /// Runs the benchmark and returns its result rows.
 pub(crate) fn rows(minutes: u32) -> Vec<Row> {
@@ -44,7 +44,7 @@ fn slow_disks(minutes: u32) -> Vec<Row> {
     let disk = SlowDisk::new(DELAY);
     let cluster = Cluster::servers_on_slow_disk(disk, SERVERS);
     let leader = [cluster.identity_of(cluster.leader())];
-    make_objects(&leader, FEW);
+    create_objects(&leader, FEW);
     let before = term(&cluster);
     let writes = load::drive(
         &leader,
@@ -81,7 +81,7 @@ fn follower_away(minutes: u32) -> Vec<Row> {
     let follower = (leader + 1) % SERVERS;
     let asked = [cluster.identity_of(leader)];
     let pid = cluster.process(leader).pid();
-    make_objects(&asked, OBJECTS);
+    create_objects(&asked, OBJECTS);
     load::drive(&asked, STEADY, WARM_UP, 200, |at| update(at % OBJECTS, at));
     let before = machine::resident_mb(pid);
 
@@ -97,19 +97,19 @@ fn follower_away(minutes: u32) -> Vec<Row> {
     }
     let after = memory.last().copied().unwrap_or(f64::NAN);
     let began = Instant::now();
-    bring_back(&mut cluster, follower);
+    restart_and_catch_up(&mut cluster, follower);
     let back = began.elapsed().as_secs_f64();
     let name = format!("follower down for {minutes} min");
     vec![
         Row::new("leader's memory, all well", "MB", &[before]),
         Row::new(&format!("{name}: writes"), "/s", &rates),
         Row::new(&format!("{name}: leader's memory"), "MB", &memory),
-        Row::new(&format!("{name}: growth"), "MB", &[after - before]).at_most(GROWTH_MOST_MB),
+        Row::new(&format!("{name}: growth"), "MB", &[after - before]).at_most(GROWTH_MAX_MB),
         Row::new(&format!("{name}: start to caught up"), "s", &[back]),
     ]
 }
 
-fn make_objects(asked: &[Identity], count: u64) {
+fn create_objects(asked: &[Identity], count: u64) {
     load::drive(asked, 1, Until::Sent(count), 201, |at| {
         Call::post(CONFIG_MAPS, &object(at, u64::MAX))
     });

@@ -18,12 +18,12 @@ use crate::report::Row;
 /// The number of keystrokes whose echo is timed.
 const KEYS: usize = 2000;
 /// The pause between keystrokes, and between memory samples.
-const PACE: Duration = Duration::from_millis(5);
+const INTERVAL: Duration = Duration::from_millis(5);
 
 /// Runs the benchmark and returns its result rows.
 pub(crate) fn rows(megabytes: u32) -> Vec<Row> {
     let mut cluster = Cluster::with_agents(1);
-    cluster.engine.busybox_image(BUSYBOX);
+    cluster.docker.busybox_image(BUSYBOX);
     let pod = given::pod("host", "/bin/busybox --install -s /bin; exec sleep 86400");
     cluster
         .api()
@@ -36,13 +36,13 @@ pub(crate) fn rows(megabytes: u32) -> Vec<Row> {
     ];
     let shell = |line: &str| {
         let mut command = Command::new("sh");
-        command.args(["-c", line]).current_dir(cluster.folder());
+        command.args(["-c", line]).current_dir(cluster.temp_dir());
         command
             .env("K", installed("kubectl-1.37/bin/kubectl"))
             .env("ID", &id);
         command
             .env("KUBECONFIG", cluster.kubeconfig())
-            .env("HOME", cluster.folder());
+            .env("HOME", cluster.temp_dir());
         command
     };
     let [ours, dockers] =
@@ -95,7 +95,7 @@ fn seconds(mut command: Command, pids: [Pid; 2], peaks: &mut [f64; 2]) -> f64 {
     let copy = std::thread::spawn(move || run(&mut command).ok());
     while !copy.is_finished() {
         *peaks = [0, 1].map(|at| peaks[at].max(resident_mb(pids[at])));
-        wait::pause(PACE);
+        wait::pause(INTERVAL);
     }
     copy.join().expect("the copy works");
     began.elapsed().as_secs_f64()
@@ -109,7 +109,7 @@ fn echo_p99_ms(mut command: Command) -> f64 {
         .expect("the client starts");
     let (mut input, mut output) = child.stdin.take().zip(child.stdout.take()).expect("pipes");
     let echoes = (0..=KEYS).map(move |_| {
-        wait::pause(PACE);
+        wait::pause(INTERVAL);
         let began = Instant::now();
         input.write_all(b"x").expect("type a key");
         output.read_exact(&mut [0]).expect("read its echo");

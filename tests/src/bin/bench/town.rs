@@ -15,7 +15,7 @@ use skiff_tests::api::Call;
 use skiff_tests::cluster::{condition, text};
 use skiff_tests::given::SHOP;
 use skiff_tests::hosts::Hosts;
-use skiff_tests::steady::{Account, Steady, Stream};
+use skiff_tests::steady::{Steady, Stream, StreamStats};
 use skiff_tests::world::{Pod, World};
 use skiff_tests::{netns, wait};
 
@@ -27,13 +27,13 @@ const GATEWAY_PORT: u16 = 8090;
 const PATH: &str = "/users";
 /// The number of clients per load stream.
 const CLIENTS: usize = 2;
-const WHOLE_MAX: Duration = Duration::from_secs(120);
+const READY_TIMEOUT: Duration = Duration::from_secs(120);
 /// The timeout for a request to a replica, after which it is retried.
-const ANSWER_MAX: Duration = Duration::from_millis(100);
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(100);
 const DEPLOYMENT: &str = "/apis/apps/v1/namespaces/default/deployments/web";
 
 /// The running testbed.
-pub(crate) struct Town {
+pub(crate) struct Testbed {
     world: World,
     replicas: usize,
     gateway: String,
@@ -49,22 +49,22 @@ pub(crate) struct Load {
 
 impl Load {
     /// Stops the load and returns the results per stream.
-    pub(crate) fn stop(self) -> BTreeMap<String, Account> {
+    pub(crate) fn stop(self) -> BTreeMap<String, StreamStats> {
         let mut accounts = self.outside.stop();
         accounts.extend(self.inside.stop());
         accounts
     }
 }
 
-impl Town {
+impl Testbed {
     /// Builds the testbed with this many replicas, and waits until the Service is reachable on every path.
     pub(crate) fn start(replicas: usize) -> Self {
         let world = World::new(Hosts::new(NODES), NODES, &[GATEWAY]);
         let image = world.cluster.file("shop.tar", "");
         let save = ["save", "--output", &image, SHOP];
-        world.cluster.engine.docker(&save).ok();
+        world.cluster.docker.invoke(&save).ok();
         for node in 0..NODES {
-            world.engine(node).docker(&["load", "--input", &image]).ok();
+            world.docker(node).invoke(&["load", "--input", &image]).ok();
         }
         let api = world.cluster.api();
         api.create(
@@ -76,20 +76,20 @@ impl Town {
             "/apis/networking.k8s.io/v1/namespaces/default/ingresses",
             &ingress(),
         );
-        let town = Self {
+        let testbed = Self {
             gateway: format!("{}:{GATEWAY_PORT}", world.hosts().address(0)),
             service: format!("{}:80", text(&service["spec"]["clusterIP"])),
             inside: world.pod("default", "p0"),
             replicas,
             world,
         };
-        town.wait_until_whole();
-        town.wait_until_reached();
-        town
+        testbed.wait_until_rolled_out();
+        testbed.wait_until_reached();
+        testbed
     }
 
-    /// Starts the load: eight clients, each of which sends one request per `pace`.
-    pub(crate) fn load(&self, pace: Duration) -> Load {
+    /// Starts the load: eight clients, each of which sends one request per `interval`.
+    pub(crate) fn load(&self, interval: Duration) -> Load {
         let streams = |what: &str, address: &String| {
             [("kept", true), ("new", false)].map(|(how, keep)| Stream {
                 name: format!("{what} over {how} connections"),
@@ -103,34 +103,38 @@ impl Town {
         let outside = |program: &Path| Command::new(program);
         let inside = |program: &Path| self.inside.command(&program.display().to_string());
         Load {
-            outside: Steady::start(outside, &streams("gateway", gateway), CLIENTS, pace),
-            inside: Steady::start(inside, &streams("ClusterIP", service), CLIENTS, pace),
+            outside: Steady::start(outside, &streams("gateway", gateway), CLIENTS, interval),
+            inside: Steady::start(inside, &streams("ClusterIP", service), CLIENTS, interval),
         }
     }
 
     /// Waits until one second of load passes without a failure.
     fn wait_until_reached(&self) {
-        wait::until("the service is reachable on every path", WHOLE_MAX, || {
-            let load = self.load(Duration::from_millis(10));
-            wait::pause(Duration::from_secs(1));
-            let accounts = load.stop();
-            let failed: u64 = accounts.values().map(|account| account.failed).sum();
-            let why = || {
-                let mut all = accounts.iter().flat_map(|(name, account)| {
-                    let first = account.failures.first();
-                    first.map(|failure| format!("{name}: {}", failure.why))
-                });
-                all.next().unwrap_or_default()
-            };
-            if failed == 0 { Ok(()) } else { Err(why()) }
-        });
+        wait::until(
+            "the service is reachable on every path",
+            READY_TIMEOUT,
+            || {
+                let load = self.load(Duration::from_millis(10));
+                wait::pause(Duration::from_secs(1));
+                let accounts = load.stop();
+                let failed: u64 = accounts.values().map(|account| account.failed).sum();
+                let why = || {
+                    let mut all = accounts.iter().flat_map(|(name, account)| {
+                        let first = account.failures.first();
+                        first.map(|failure| format!("{name}: {}", failure.why))
+                    });
+                    all.next().unwrap_or_default()
+                };
+                if failed == 0 { Ok(()) } else { Err(why()) }
+            },
+        );
     }
 
     /// Triggers a rolling update and waits for it to complete.
     pub(crate) fn roll_out(&self, number: usize) {
         let annotations = json!({"bench.skiff.io/update": number.to_string()});
         self.patch(&json!({"template": {"metadata": {"annotations": annotations}}}));
-        self.wait_until_whole();
+        self.wait_until_rolled_out();
     }
 
     fn patch(&self, spec: &Value) {
@@ -140,9 +144,9 @@ impl Town {
     }
 
     /// Waits until all replicas are updated and ready, and no old pods remain.
-    pub(crate) fn wait_until_whole(&self) {
+    pub(crate) fn wait_until_rolled_out(&self) {
         let api = self.world.cluster.api();
-        wait::until("all replicas are new and ready", WHOLE_MAX, || {
+        wait::until("all replicas are new and ready", READY_TIMEOUT, || {
             let deployment = api.get(DEPLOYMENT);
             let status = &deployment["status"];
             let seen = status["observedGeneration"] == deployment["metadata"]["generation"];
@@ -175,7 +179,7 @@ impl Town {
         let pod = ready.min_by_key(restarts).expect("a pod is ready");
         let id = text(&pod["status"]["containerStatuses"][0]["containerID"]);
         let id = id.trim_start_matches("docker://").to_owned();
-        self.world.engine(node_of(pod)).kill(&[id]);
+        self.world.docker(node_of(pod)).kill(&[id]);
     }
 
     /// Simulates a power cut on the last node: its link goes down and its agent is killed without a shutdown notice.
@@ -194,7 +198,7 @@ impl Town {
     /// Waits until all replicas are ready on the remaining nodes, and each has responded through the cluster IP.
     pub(crate) fn wait_until_served_elsewhere(&self) {
         let namespace = self.inside.namespace();
-        let mut unheard = wait::until("all replicas are ready elsewhere", WHOLE_MAX, || {
+        let mut pending = wait::until("all replicas are ready elsewhere", READY_TIMEOUT, || {
             let pods = self.pods().into_iter();
             let ready =
                 pods.filter(|pod| condition(pod, "Ready") == "True" && node_of(pod) != LOST);
@@ -206,21 +210,21 @@ impl Town {
         });
         let service = &self.service;
         netns::inside(&namespace, || {
-            wait::closely("each replica has responded", WHOLE_MAX, || {
+            wait::closely("each replica has responded", READY_TIMEOUT, || {
                 for _ in 0..self.replicas {
-                    unheard.remove(&replica_behind(service).map_err(|why| why.to_string())?);
+                    pending.remove(&replica_behind(service).map_err(|why| why.to_string())?);
                 }
-                unheard
+                pending
                     .is_empty()
                     .then_some(())
-                    .ok_or(format!("no response from {unheard:?}"))
+                    .ok_or(format!("no response from {pending:?}"))
             });
         });
     }
 
     /// Restarts the failed node and recreates the replicas, so that it gets its share again.
     pub(crate) fn restore_the_node(&mut self) {
-        let engine = self.world.engine(LOST);
+        let engine = self.world.docker(LOST);
         engine.kill(&engine.containers(&[], false));
         self.patch(&json!({"replicas": 0}));
         self.world.hosts().plug(LOST, "up");
@@ -228,7 +232,7 @@ impl Town {
         self.world.cluster.wait_for_nodes(NODES);
         self.world.cluster.wait_for_pods("default", "app=web", 0);
         self.patch(&json!({"replicas": self.replicas}));
-        self.wait_until_whole();
+        self.wait_until_rolled_out();
     }
 }
 
@@ -241,8 +245,8 @@ fn node_of(pod: &Value) -> usize {
 
 /// The name of the replica that serves a new connection to `address`.
 fn replica_behind(address: &str) -> Result<String, Box<dyn Error>> {
-    let mut stream = TcpStream::connect_timeout(&address.parse()?, ANSWER_MAX)?;
-    stream.set_read_timeout(Some(ANSWER_MAX))?;
+    let mut stream = TcpStream::connect_timeout(&address.parse()?, RESPONSE_TIMEOUT)?;
+    stream.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
     stream.write_all(b"GET /version HTTP/1.1\r\nHost: web\r\nConnection: close\r\n\r\n")?;
     let mut answer = String::new();
     stream.read_to_string(&mut answer)?;
@@ -282,7 +286,7 @@ fn ingress() -> Value {
 }
 
 /// Logs the first few failed requests to stderr.
-pub(crate) fn tell(name: &str, account: &Account) {
+pub(crate) fn log_failures(name: &str, account: &StreamStats) {
     for failure in account.failures.iter().take(5) {
         eprintln!(
             "{name}: failed after {} ms: {}",

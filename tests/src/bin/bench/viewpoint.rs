@@ -14,11 +14,11 @@ pub(crate) const PODS: &str = "/api/v1/namespaces/default/pods";
 const READY_MAX: Duration = Duration::from_secs(60);
 
 /// An idle pod on a node, in whose network namespace local programs can run.
-pub(crate) struct Viewpoint {
+pub(crate) struct ClientPod {
     pid: String,
 }
 
-impl Viewpoint {
+impl ClientPod {
     /// Creates the pod on node `number` and waits until it is ready.
     pub(crate) fn on(cluster: &Cluster, number: usize) -> Self {
         let mut pod = given::pod(&format!("view-{number}"), given::FOREVER);
@@ -29,7 +29,7 @@ impl Viewpoint {
         let containers = cluster.containers_of(&pod);
         let container = containers.first().expect("the pod has a container");
         Self {
-            pid: cluster.engine.inspect(container, "{{.State.Pid}}"),
+            pid: cluster.docker.inspect(container, "{{.State.Pid}}"),
         }
     }
 

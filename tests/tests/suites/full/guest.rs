@@ -44,7 +44,7 @@ fn guests(count: usize, script: &str) -> Cluster {
             .then_some(())
             .ok_or(nodes)
     });
-    cluster.engine.busybox_image(BUSYBOX);
+    cluster.docker.busybox_image(BUSYBOX);
     cluster
 }
 

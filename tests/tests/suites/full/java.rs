@@ -12,7 +12,7 @@ fn fabric8_applies_watches_and_connects_to_pods() {
         jars.display()
     );
     let cluster = Cluster::dev(1);
-    cluster.engine.busybox_image(BUSYBOX);
+    cluster.docker.busybox_image(BUSYBOX);
     let rows = shell(&cluster, "spark", &line).ok();
     assert_section("Java", &Vec::from_iter(rows.lines().map(str::to_owned)));
 }

@@ -9,7 +9,7 @@ use skiff_tests::cluster::{Cluster, PODS_MAX, UP_MAX};
 use skiff_tests::dockerd::Version;
 use skiff_tests::hosts::Hosts;
 use skiff_tests::skiff::with_binary;
-use skiff_tests::world::{Asker, EVERYWHERE, PORT, World, echo};
+use skiff_tests::world::{EVERYWHERE, PORT, RequestSource, World, echo};
 use skiff_tests::writers::Writers;
 use skiff_tests::{given, wait};
 
@@ -22,7 +22,7 @@ fn a_live_cluster_is_upgraded_from_the_last_release() {
     let mut world = with_binary(&previous, old_cluster);
     let containers = running(&world);
     let servers: Vec<_> = (0..HOSTS).map(|at| world.cluster.identity_of(at)).collect();
-    let writers = Writers::start_over(&servers, 2, "upgrade");
+    let writers = Writers::start_with_failover(&servers, 2, "upgrade");
     assert_works(&world, &writers);
 
     let leader = world.cluster.leader();
@@ -56,7 +56,7 @@ fn a_live_cluster_is_upgraded_from_the_last_release() {
 fn old_cluster() -> World {
     let cluster = Cluster::servers_on(Hosts::new(HOSTS));
     // The last release has no pod network on Docker 28.
-    let mut world = World::with_engines(cluster, &[Version::V26; HOSTS]);
+    let mut world = World::with_daemons(cluster, &[Version::V26; HOSTS]);
     (0..HOSTS).for_each(|node| world.start_agent(node, &[]));
     world.cluster.wait_for_nodes(HOSTS);
     let (api, core) = (world.cluster.api(), "/api/v1/namespaces/default");
@@ -84,7 +84,7 @@ fn old_cluster() -> World {
 }
 
 fn running(world: &World) -> BTreeSet<String> {
-    let on_node = |node| world.engine(node).containers(&[], false);
+    let on_node = |node| world.docker(node).containers(&[], false);
     (0..HOSTS).flat_map(on_node).collect()
 }
 
@@ -102,7 +102,9 @@ fn assert_works(world: &World, writers: &Writers) {
         });
         for host in [to.address.as_str(), "echo"] {
             let url = format!("http://{host}:{PORT}/cgi-bin/name");
-            wait::until(&url, PODS_MAX, || world.curl(Asker::Pod(from), &url).said());
+            wait::until(&url, PODS_MAX, || {
+                world.curl(RequestSource::Pod(from), &url).output()
+            });
         }
     }
 }

@@ -3,7 +3,7 @@
 use tokio::sync::Semaphore;
 
 use super::*;
-use crate::http::HEAVY_AT_ONCE;
+use crate::http::HEAVY_CONCURRENCY;
 
 /// The answers that the webhook `held` may give.
 pub(super) static ANSWERS: Semaphore = Semaphore::const_new(0);
@@ -21,7 +21,10 @@ async fn until_asked(hooked: &Hooked, times: usize) {
 async fn reviewed_pods_are_written_at_once_and_only_into_an_open_namespace() {
     let hooked = Hooked::new().await;
     let (server, api) = (&hooked.server, &hooked.server.api);
-    let (heard, stop) = (crate::loops::Heard::default(), CancellationToken::new());
+    let (heard, stop) = (
+        crate::loops::LiveReports::default(),
+        CancellationToken::new(),
+    );
     let pki = crate::pki::Pki::open(tempfile::tempdir().unwrap().path(), &Default::default());
     tokio::spawn(crate::loops::run(
         api.store.clone(),
@@ -56,17 +59,17 @@ async fn large_writes_that_wait_for_a_webhook_hold_up_no_others() {
         object
     };
     let (began, mut waiting) = (std::time::Instant::now(), tokio::task::JoinSet::new());
-    for _ in 0..HEAVY_AT_ONCE {
+    for _ in 0..HEAVY_CONCURRENCY {
         let hooked = Arc::clone(&hooked);
         waiting.spawn(async move { hooked.server.post(PODS, large(pod("p"))).await.code });
     }
-    until_asked(&hooked, HEAVY_AT_ONCE).await;
+    until_asked(&hooked, HEAVY_CONCURRENCY).await;
     hooked
         .server
         .post(CONFIG_MAPS, large(config_map("a")))
         .await
         .is(201);
     let took = began.elapsed();
-    assert_eq!(waiting.join_all().await, [500; HEAVY_AT_ONCE]);
+    assert_eq!(waiting.join_all().await, [500; HEAVY_CONCURRENCY]);
     assert!(took.as_secs() < 4, "it waited for the webhook's time-out");
 }

@@ -99,9 +99,14 @@ fn who_is_silent_is_forgotten() {
     let (began, key) = (Instant::now(), Key::new(Kind::Ingress, "d", "web"));
     let mut windows = Windows::default();
     windows.take(("n1", "i"), &key, observed(10, 1), began);
-    windows.take(("n2", "j"), &key, observed(10, 1), began + SILENT / 2);
-    windows.drop_silent(began + SILENT);
+    windows.take(
+        ("n2", "j"),
+        &key,
+        observed(10, 1),
+        began + REPORT_EXPIRY / 2,
+    );
+    windows.drop_expired(began + REPORT_EXPIRY);
     assert_eq!(windows.0["u"].last.keys().collect::<Vec<_>>(), ["n2"]);
-    windows.drop_silent(began + SILENT * 2);
+    windows.drop_expired(began + REPORT_EXPIRY * 2);
     assert!(windows.0.is_empty());
 }

@@ -2,35 +2,35 @@ use super::*;
 use proptest::prelude::*;
 
 /// `3/2` is a set of 3 replicas of which 2 are available; `3/2@4` was sized for 4 at most.
-fn size(name: String, age: i64, text: &str) -> Size {
+fn size(name: String, age: i64, text: &str) -> SetSize {
     let (text, most) = text.split_once('@').unwrap_or((text, ""));
     let (replicas, available) = text.split_once('/').unwrap();
     let most: Option<i64> = most.parse().ok();
-    Size {
+    SetSize {
         name,
         created: Millis(-age),
         replicas: replicas.parse().unwrap(),
         available: available.parse().unwrap(),
         desired: most,
-        most,
-        ..Size::default()
+        max_total: most,
+        ..SetSize::default()
     }
 }
 
 /// The new set first, then the old ones, the oldest last.
-fn sizes(text: &str) -> Vec<Size> {
+fn sizes(text: &str) -> Vec<SetSize> {
     let texts = text.split(' ').enumerate();
     texts
         .map(|(n, text)| size(format!("s{n}"), i64::try_from(n).unwrap(), text))
         .collect()
 }
 
-fn split(all: &mut [Size]) -> (&mut Size, Vec<&mut Size>) {
+fn split(all: &mut [SetSize]) -> (&mut SetSize, Vec<&mut SetSize>) {
     let (new, old) = all.split_first_mut().unwrap();
     (new, old.iter_mut().collect())
 }
 
-fn shown(all: &[Size]) -> String {
+fn shown(all: &[SetSize]) -> String {
     let shown = all.iter().map(|size| size.replicas.to_string());
     shown.collect::<Vec<_>>().join(" ")
 }
@@ -102,7 +102,7 @@ const ROLLS: [Roll; 14] = [
 #[test]
 fn a_rolling_update_moves_as_far_as_its_bounds_allow() {
     for (name, (replicas, surge, unavailable), text, expected) in ROLLS {
-        let bounds = Bounds {
+        let bounds = RolloutLimits {
             replicas,
             surge,
             unavailable,
@@ -148,7 +148,7 @@ fn a_new_count_is_shared_out() {
         ),
     ];
     for (name, (replicas, surge), text, expected) in cases {
-        let bounds = Bounds {
+        let bounds = RolloutLimits {
             replicas,
             surge,
             unavailable: 0,
@@ -160,14 +160,14 @@ fn a_new_count_is_shared_out() {
     }
 }
 
-fn bounds() -> impl Strategy<Value = Bounds> {
+fn bounds() -> impl Strategy<Value = RolloutLimits> {
     (0..12i64, 0..4i64, 0..4i64).prop_map(|(replicas, surge, unavailable)| {
         let unavailable = if surge == 0 {
             unavailable.max(1)
         } else {
             unavailable
         };
-        Bounds {
+        RolloutLimits {
             replicas,
             surge,
             unavailable: unavailable.min(replicas),
@@ -175,7 +175,7 @@ fn bounds() -> impl Strategy<Value = Bounds> {
     })
 }
 
-fn sets() -> impl Strategy<Value = Vec<Size>> {
+fn sets() -> impl Strategy<Value = Vec<SetSize>> {
     let one = (0..10i64, 0..10i64, 1..20i64);
     proptest::collection::vec(one, 1..5).prop_map(|sets| {
         let sets = sets.into_iter().enumerate();
@@ -190,16 +190,16 @@ fn sets() -> impl Strategy<Value = Vec<Size>> {
 proptest! {
     #[test]
     fn rolling_never_leaves_its_bounds_by_its_own_doing(bounds in bounds(), mut all in sets()) {
-        let sum = |all: &[Size]| all.iter().map(|size| size.replicas).sum::<i64>();
-        let available = |all: &[Size]| all.iter().map(Size::available).sum::<i64>();
+        let sum = |all: &[SetSize]| all.iter().map(|size| size.replicas).sum::<i64>();
+        let available = |all: &[SetSize]| all.iter().map(SetSize::available).sum::<i64>();
         let (before, had) = (sum(&all), available(&all));
         let (new, mut old) = split(&mut all);
         // More of the new set than is wanted is the user's doing: it shrinks whatever it holds.
         let excess = (new.replicas - bounds.replicas).max(0);
         roll(&bounds, new, &mut old);
-        prop_assert!(sum(&all) <= before.max(bounds.most()), "no more than the surge");
+        prop_assert!(sum(&all) <= before.max(bounds.max_total()), "no more than the surge");
         // Whoever goes may be available: at worst all that went were.
-        prop_assert!(available(&all) >= (had - excess).min(bounds.fewest()), "enough stay available");
+        prop_assert!(available(&all) >= (had - excess).min(bounds.min_available()), "enough stay available");
         prop_assert!(all[0].replicas <= bounds.replicas);
         let again = all.clone();
         let (new, mut old) = split(&mut all);
@@ -215,7 +215,7 @@ proptest! {
         let saturated = new.is_saturated(&bounds);
         rescale(&bounds, Some(new), old, true);
         let sum: i64 = all.iter().map(|size| size.replicas).sum();
-        let whole = if bounds.replicas == 0 { 0 } else { bounds.most() };
+        let whole = if bounds.replicas == 0 { 0 } else { bounds.max_total() };
         prop_assert!(all.iter().all(|size| size.replicas >= 0));
         prop_assert!(saturated || sum >= whole, "{:?}", all);
         prop_assert!(!is_rescaled(&bounds, &all));

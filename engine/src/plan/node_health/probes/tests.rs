@@ -57,7 +57,7 @@ fn stopping(nodes: u8) -> World {
 fn heartbeats(silence: u64) -> Heartbeats {
     let silence = |n| Duration::from_secs(if n == 1 { silence } else { 0 });
     Heartbeats {
-        silent: (1..=9).map(|n| (format!("n{n}"), silence(n))).collect(),
+        without_heartbeat: (1..=9).map(|n| (format!("n{n}"), silence(n))).collect(),
         listening: Duration::ZERO,
     }
 }
@@ -66,7 +66,7 @@ fn heartbeats(silence: u64) -> Heartbeats {
 fn probe(world: &mut World, rounds: u32, network: Network) {
     let mut monitor = GraceMonitor::default();
     for _ in 0..rounds {
-        let (rounds, mut writes) = monitor.plan(&world.state, &heartbeats(0), world.now);
+        let (rounds, mut writes) = monitor.reconcile(&world.state, &heartbeats(0), world.now);
         for round in rounds {
             assert!(round.requests.len() <= WITNESSES);
             let reply = |(witness, asked): (&String, &BTreeSet<Ipv4Addr>)| {
@@ -179,7 +179,7 @@ fn witnesses_get_pods_replaced_but_not_stopped_and_shorten_no_lease() {
     assert_eq!(after(&mut world, 3), (false, false));
     probe(&mut world, FAILURE_THRESHOLD, POWER_OFF);
     assert_eq!(after(&mut world, 4), (true, false));
-    assert!(world.said("NodeNotReady")[0].contains("no longer respond"));
+    assert!(world.event_messages("NodeNotReady")[0].contains("no longer respond"));
     assert_eq!(after(&mut world, 200), (true, false));
     let node = world.state.get(&n1()).unwrap().node().unwrap();
     assert_eq!(node.back_within, Some(Duration::from_secs(300)));

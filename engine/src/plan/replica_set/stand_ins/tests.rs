@@ -118,7 +118,7 @@ fn a_lost_pod_is_replaced_and_stays_when_it_is_back() {
     town.lose(&lost);
     let others = town.others();
     assert_eq!(others.len(), 1);
-    let original = others[0].to_value()["metadata"]["annotations"][STANDS_IN_FOR].clone();
+    let original = others[0].to_value()["metadata"]["annotations"][REPLACES_ANNOTATION].clone();
     assert_eq!(original, *lost.name);
     assert_eq!(town.world.active().len(), 4, "nothing is deleted");
     town.find(&lost, true);
@@ -188,12 +188,12 @@ fn a_pod_and_its_stand_in_are_one_replica() {
         ),
     ];
     for (name, pairs, active, desired, expected) in cases {
-        let pair = |(original, stand_in): &(usize, usize)| Pair {
+        let pair = |(original, stand_in): &(usize, usize)| ReplacementPair {
             original: *original,
-            stand_in: *stand_in,
+            replacement: *stand_in,
             until: Millis(0),
         };
-        let pairs: Vec<Pair> = pairs.iter().map(pair).collect();
+        let pairs: Vec<ReplacementPair> = pairs.iter().map(pair).collect();
         let chosen = surplus(&pairs, active, desired);
         assert_eq!(chosen, expected.iter().copied().collect(), "{name}");
     }
@@ -296,9 +296,9 @@ fn a_stand_in_that_became_a_replica_outlives_the_next_silence() {
 #[test]
 fn a_lost_pod_and_its_lost_stand_in_are_one_vacancy() {
     let pod = |name: &str, original: Option<&str>| {
-        let metadata = json!({"name": name, "annotations": {STANDS_IN_FOR: original}});
+        let metadata = json!({"name": name, "annotations": {REPLACES_ANNOTATION: original}});
         Object::new(Kind::Pod, json!({"metadata": metadata}), None).unwrap()
     };
     let lost = [pod("a", None), pod("b", None), pod("c", Some("a"))];
-    assert_eq!(vacancies(&lost, &[]).join(" "), "c b a");
+    assert_eq!(unreplaced(&lost, &[]).join(" "), "c b a");
 }

@@ -14,7 +14,7 @@ const ROUNDS: usize = 16;
 
 /// Kills the process `root` and its descendants, and returns how many were killed. Processes outside `container` are
 /// never killed: PIDs are reused, and Docker may be in another PID namespace.
-pub(super) fn end(root: u32, container: &str) -> usize {
+pub(super) fn kill_tree(root: u32, container: &str) -> usize {
     let mut family: BTreeMap<u32, OwnedFd> = BTreeMap::new();
     for _ in 0..ROUNDS {
         let before = family.len();
@@ -91,14 +91,14 @@ mod tests {
         let mut line = String::new();
         BufReader::new(output).read_line(&mut line).unwrap();
         assert_eq!(
-            end(pid, "0123456789abcdef"),
+            kill_tree(pid, "0123456789abcdef"),
             0,
             "it is not that container's"
         );
         // Every process is in a group whose name has this in it.
-        assert_eq!(end(pid, "/"), 4);
+        assert_eq!(kill_tree(pid, "/"), 4);
         assert!(!command.wait().unwrap().success());
-        while end(pid, "/") > 0 {
+        while kill_tree(pid, "/") > 0 {
             std::thread::yield_now();
         }
     }

@@ -60,7 +60,7 @@ fn refused() -> (u16, Value) {
 }
 
 /// The states that a list shows, as `a running 1000, b exited 255 lost`.
-async fn shown(docker: &Docker, details: &Details) -> String {
+async fn shown(docker: &Docker, details: &InspectionCache) -> String {
     let found = list(docker, &owner(), details).await.unwrap();
     let show = |one: &ObservedContainer| {
         let name = &one.container.name;
@@ -77,7 +77,7 @@ async fn shown(docker: &Docker, details: &Details) -> String {
 /// Lets the time pass after which the Engine is asked again.
 async fn pause() {
     tokio::time::pause();
-    tokio::time::advance(unread::PAUSE).await;
+    tokio::time::advance(unread::RETRY_DELAY).await;
     tokio::time::resume();
 }
 
@@ -95,7 +95,7 @@ async fn a_container_that_cannot_be_inspected_hides_no_other() {
     let dir = tempfile::tempdir().unwrap();
     let answers = Answers::default();
     let (docker, _engine) = engine(dir.path(), &answers).await;
-    let details = Details::default();
+    let details = InspectionCache::default();
     let started = "1970-01-01T00:00:02Z";
     let runs = inspected(json!({"Running": true, "StartedAt": started}));
     let ended = inspected(json!({"StartedAt": started, "ExitCode": 3}));
@@ -130,7 +130,7 @@ async fn a_container_that_cannot_be_inspected_hides_no_other() {
     let lost = ("running", refused());
     *answers.lock().unwrap() = HashMap::from([("a", ("running", runs)), ("b", lost)]);
     let expected = "a running 2000, b running 1000";
-    assert_eq!(shown(&docker, &Details::default()).await, expected);
+    assert_eq!(shown(&docker, &InspectionCache::default()).await, expected);
 }
 
 #[test]

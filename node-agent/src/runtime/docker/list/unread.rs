@@ -12,7 +12,7 @@ use crate::chain::Chain;
 use crate::runtime::{ContainerState, RuntimeError};
 
 /// Delay before inspecting such a container again. Each attempt may take a full timeout.
-pub(super) const PAUSE: Duration = Duration::from_secs(15);
+pub(super) const RETRY_DELAY: Duration = Duration::from_secs(15);
 
 /// Failed inspections before an exited container is reported as exited. That report can end a pod permanently, and the
 /// first failure may only mean that Docker was busy.
@@ -24,7 +24,7 @@ const UNKNOWN: i64 = 255;
 /// The listed containers whose inspection failed, by ID.
 #[derive(Debug, Default)]
 // A std mutex: held only for a few map operations, never across an await.
-pub(super) struct Unread(Mutex<HashMap<Arc<str>, Failure>>);
+pub(super) struct InspectFailures(Mutex<HashMap<Arc<str>, Failure>>);
 
 /// The failed inspections of one container.
 #[derive(Debug)]
@@ -32,41 +32,41 @@ struct Failure {
     /// The phase in which the container was listed. The record does not apply once the phase changes.
     phase: Phase,
     tries: u32,
-    asked: Instant,
-    words: Arc<str>,
+    attempted_at: Instant,
+    message: Arc<str>,
 }
 
-impl Unread {
+impl InspectFailures {
     /// Whether the container may be inspected now.
     pub(super) fn is_due(&self, listed: &Listed) -> bool {
         let all = self.lock();
         let failure = all.get(&listed.id).filter(|one| one.phase == listed.phase);
-        failure.is_none_or(|failure| failure.asked.elapsed() >= PAUSE)
+        failure.is_none_or(|failure| failure.attempted_at.elapsed() >= RETRY_DELAY)
     }
 
     /// Records a failed inspection. Logs the first failure in each phase.
-    pub(super) fn note(&self, listed: &Listed, error: &RuntimeError) {
-        let words: Arc<str> = Chain(error).to_string().into();
+    pub(super) fn record(&self, listed: &Listed, error: &RuntimeError) {
+        let message: Arc<str> = Chain(error).to_string().into();
         let mut all = self.lock();
         let before = all.get(&listed.id).filter(|one| one.phase == listed.phase);
         if before.is_none() {
             let container = &listed.container;
             tracing::warn!(
-                pod = %container.pod, container = %container.name, id = %listed.id, error = %words,
+                pod = %container.pod, container = %container.name, id = %listed.id, error = %message,
                 "cannot inspect container"
             );
         }
         let failure = Failure {
             phase: listed.phase,
             tries: before.map_or(1, |failure| failure.tries.saturating_add(1)),
-            asked: Instant::now(),
-            words,
+            attempted_at: Instant::now(),
+            message,
         };
         all.insert(Arc::clone(&listed.id), failure);
     }
 
     /// The fallback state of a container that cannot be inspected. `before` is its last known state.
-    pub(super) fn stand_in(
+    pub(super) fn fallback_state(
         &self,
         listed: &Listed,
         before: Option<&ContainerState>,
@@ -82,7 +82,7 @@ impl Unread {
                 // Use the creation time, which is stable across passes and agent restarts.
                 started_at: created_at,
                 finished_at: created_at,
-                error: Arc::clone(&failure.words),
+                error: Arc::clone(&failure.message),
             },
             (Phase::Running | Phase::Exited, _) => before.cloned().unwrap_or({
                 ContainerState::Running {

@@ -10,8 +10,8 @@ use tokio::fs::File;
 use tokio::io::{AsyncReadExt as _, AsyncSeekExt as _};
 use tokio::time::Instant;
 
-use super::PACE;
-use super::lines::Begins;
+use super::POLL_INTERVAL;
+use super::lines::LineStarts;
 
 /// Maximum files kept open for a slow client, so that it can read them after Docker deletes them. They pin up to 160
 /// MB.
@@ -30,7 +30,7 @@ pub(super) struct Files {
     open: VecDeque<LogFile>,
     /// Whether to also open files that are created later.
     follow: bool,
-    looked: Instant,
+    checked_at: Instant,
 }
 
 #[derive(Debug)]
@@ -49,7 +49,7 @@ impl Files {
             path,
             open: VecDeque::new(),
             follow,
-            looked: Instant::now(),
+            checked_at: Instant::now(),
         };
         files.find().await?;
         if files.open.is_empty() {
@@ -59,8 +59,8 @@ impl Files {
     }
 
     /// When following, opens the files created since the last check, before Docker deletes them.
-    pub(super) async fn look(&mut self) -> io::Result<()> {
-        self.looked = Instant::now();
+    pub(super) async fn open_rotated(&mut self) -> io::Result<()> {
+        self.checked_at = Instant::now();
         if self.follow {
             self.find().await?;
         }
@@ -94,15 +94,15 @@ impl Files {
                 newer.push(LogFile { file, id, rest });
             }
         }
-        let room = HELD_MAX.saturating_sub(self.open.len());
-        self.open.extend(newer.into_iter().rev().take(room));
+        let capacity = HELD_MAX.saturating_sub(self.open.len());
+        self.open.extend(newer.into_iter().rev().take(capacity));
         Ok(())
     }
 
     /// The next complete records, or `None` if there are no more yet.
     pub(super) async fn next(&mut self) -> io::Result<Option<Vec<u8>>> {
-        if self.looked.elapsed() >= PACE {
-            self.look().await?;
+        if self.checked_at.elapsed() >= POLL_INTERVAL {
+            self.open_rotated().await?;
         }
         while let Some(first) = self.open.front_mut() {
             if let Some(records) = first.next().await? {
@@ -122,13 +122,13 @@ impl Files {
         let count = usize::try_from(count).unwrap_or(usize::MAX);
         // The starts of the last lines, as file index and byte offset.
         let mut begins = VecDeque::new();
-        let mut lines = Begins::default();
+        let mut lines = LineStarts::default();
         let mut end = (0, 0);
         for (number, file) in self.open.iter_mut().enumerate() {
             end = (number, 0);
             while let Some(records) = file.next().await? {
                 for record in records.split_inclusive(|byte| *byte == b'\n') {
-                    if lines.with(record) {
+                    if lines.starts_line(record) {
                         begins.push_back(end);
                     }
                     if begins.len() > count {

@@ -43,12 +43,12 @@ impl<'a> Record<'a> {
 
 /// One value each for stdout and stderr.
 #[derive(Debug, Default)]
-struct Both<T> {
+struct PerStream<T> {
     stdout: T,
     stderr: T,
 }
 
-impl<T> Both<T> {
+impl<T> PerStream<T> {
     fn of(&mut self, stream: LogStream) -> &mut T {
         match stream {
             LogStream::Stdout => &mut self.stdout,
@@ -59,14 +59,14 @@ impl<T> Both<T> {
 
 /// Detects which records start a new line.
 #[derive(Debug, Default)]
-pub(super) struct Begins {
+pub(super) struct LineStarts {
     /// Whether each stream is in the middle of a line.
-    open: Both<bool>,
+    open: PerStream<bool>,
 }
 
-impl Begins {
+impl LineStarts {
     /// Consumes the next record and returns whether it starts a line.
-    pub(super) fn with(&mut self, record: &[u8]) -> bool {
+    pub(super) fn starts_line(&mut self, record: &[u8]) -> bool {
         let Some(record) = Record::read(record) else {
             return false;
         };
@@ -80,13 +80,13 @@ impl Begins {
 pub(super) struct Lines {
     timestamps: bool,
     since: Option<Millis>,
-    open: Both<Open>,
-    ended: Vec<(LogStream, BytesMut)>,
+    open: PerStream<PartialLine>,
+    completed: Vec<(LogStream, BytesMut)>,
 }
 
 /// An incomplete line.
 #[derive(Debug, Default)]
-struct Open {
+struct PartialLine {
     text: BytesMut,
     /// Whether the line has started. Its first part may already have been emitted.
     begun: bool,
@@ -98,8 +98,8 @@ impl Lines {
         Self {
             timestamps,
             since,
-            open: Both::default(),
-            ended: Vec::new(),
+            open: PerStream::default(),
+            completed: Vec::new(),
         }
     }
 
@@ -123,16 +123,16 @@ impl Lines {
         open.begun = !record.ends_line();
         if !open.begun || open.text.len() >= LINE_MAX {
             let text = open.text.split();
-            match self.ended.last_mut() {
+            match self.completed.last_mut() {
                 Some((last, before)) if *last == stream => before.unsplit(text),
-                _ => self.ended.push((stream, text)),
+                _ => self.completed.push((stream, text)),
             }
         }
     }
 
     /// Takes the lines completed since the last call.
-    pub(super) fn ended(&mut self) -> impl Iterator<Item = LogChunk> + use<> {
-        std::mem::take(&mut self.ended).into_iter().map(chunk)
+    pub(super) fn completed(&mut self) -> impl Iterator<Item = LogChunk> + use<> {
+        std::mem::take(&mut self.completed).into_iter().map(chunk)
     }
 
     /// Takes the remaining text that has no final newline.

@@ -79,7 +79,7 @@ impl Members {
         Some(group)
     }
 
-    fn ask(&self, member: usize, path: &str, body: &Value) -> Result<Value, String> {
+    fn request(&self, member: usize, path: &str, body: &Value) -> Result<Value, String> {
         let address = &self.members[member].address;
         let answer = self.runtime.block_on(async {
             let mut connection = Connection::plain(address).await?;
@@ -93,7 +93,7 @@ impl Members {
     }
 
     fn status(&self, member: usize) -> Result<Value, String> {
-        self.ask(member, "/v3/maintenance/status", &json!({}))
+        self.request(member, "/v3/maintenance/status", &json!({}))
     }
 }
 
@@ -147,7 +147,7 @@ impl Group for Members {
         self.members[server].process.kill();
     }
 
-    fn bring_back(&mut self, server: usize) {
+    fn restart(&mut self, server: usize) {
         let process = run(server, &self.members[server].args, self.folder.path());
         self.members[server].process = process;
         let leader = self.leader();
@@ -169,7 +169,7 @@ impl Group for Members {
     fn stored(&self, server: usize) -> BTreeSet<String> {
         let [from, to] = KEYS.map(|key| STANDARD.encode(key));
         let range = json!({"key": from, "range_end": to, "keys_only": true});
-        let found = self.ask(server, "/v3/kv/range", &range);
+        let found = self.request(server, "/v3/kv/range", &range);
         let found = found.unwrap_or_else(|why| panic!("read from etcd: {why}"));
         let pairs = found["kvs"].as_array().into_iter().flatten();
         pairs

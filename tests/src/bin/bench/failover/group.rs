@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::json;
-use skiff_tests::api::{Answer, Call, Connection, Identity};
+use skiff_tests::api::{ApiResponse, Call, Connection, Identity};
 
 /// The API path that receives the writes to Skiff.
 pub(super) const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
@@ -24,7 +24,7 @@ pub(super) trait Group {
     fn kill(&mut self, server: usize);
 
     /// Restarts a server and waits until it has caught up with the committed writes.
-    fn bring_back(&mut self, server: usize);
+    fn restart(&mut self, server: usize);
 
     /// The names of all writes that a server currently stores.
     fn stored(&self, server: usize) -> BTreeSet<String>;
@@ -67,7 +67,7 @@ impl Endpoint {
     }
 
     /// Whether a response acknowledges a write.
-    pub(super) fn acknowledges(&self, answer: &Answer) -> bool {
+    pub(super) fn acknowledges(&self, answer: &ApiResponse) -> bool {
         match self {
             Self::Skiff(_) => answer.status == 201,
             Self::Etcd(_) => answer.status == 200,

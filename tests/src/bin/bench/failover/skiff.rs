@@ -34,8 +34,8 @@ impl Group for Servers {
         self.0.process(server).kill();
     }
 
-    fn bring_back(&mut self, server: usize) {
-        servers::bring_back(&mut self.0, server);
+    fn restart(&mut self, server: usize) {
+        servers::restart_and_catch_up(&mut self.0, server);
     }
 
     fn stored(&self, server: usize) -> BTreeSet<String> {

@@ -13,7 +13,7 @@ use super::group::Endpoint;
 
 const CLIENTS: usize = 4;
 /// The pause after each attempt, successful or not. Much shorter than an election.
-const PACE: Duration = Duration::from_millis(10);
+const WRITE_INTERVAL: Duration = Duration::from_millis(10);
 /// The timeout of one attempt. A server without a leader may hold a request for seconds, and waiting for that would
 /// distort the measured failover time.
 const ATTEMPT_MAX: Duration = Duration::from_millis(250);
@@ -23,7 +23,7 @@ struct Ack {
     client: usize,
     name: String,
     sent: Instant,
-    taken: Instant,
+    acknowledged_at: Instant,
 }
 
 /// The acknowledged writes and the last error, shared by all clients.
@@ -67,11 +67,15 @@ impl Stream {
     }
 
     /// For each client, when its first write sent after `since` was acknowledged.
-    pub(super) fn first_taken(&self, since: Instant) -> Vec<Option<Instant>> {
+    pub(super) fn first_acknowledged(&self, since: Instant) -> Vec<Option<Instant>> {
         let log = locked(&self.log);
         // Acknowledgments are in time order, so scan backwards only as far as `since`.
-        let young = log.acks.iter().rev().take_while(|ack| ack.taken > since);
-        first_taken(young, since)
+        let young = log
+            .acks
+            .iter()
+            .rev()
+            .take_while(|ack| ack.acknowledged_at > since);
+        first_acknowledged(young, since)
     }
 
     /// The error of the most recent failed attempt.
@@ -88,13 +92,16 @@ impl Stream {
     }
 }
 
-fn first_taken<'a>(acks: impl Iterator<Item = &'a Ack>, since: Instant) -> Vec<Option<Instant>> {
+fn first_acknowledged<'a>(
+    acks: impl Iterator<Item = &'a Ack>,
+    since: Instant,
+) -> Vec<Option<Instant>> {
     let mut first = vec![None; CLIENTS];
     for ack in acks.filter(|ack| ack.sent >= since) {
         if let Some(slot) = first.get_mut(ack.client) {
-            let earlier = slot.is_none_or(|known| ack.taken < known);
+            let earlier = slot.is_none_or(|known| ack.acknowledged_at < known);
             if earlier {
-                *slot = Some(ack.taken);
+                *slot = Some(ack.acknowledged_at);
             }
         }
     }
@@ -133,7 +140,7 @@ impl Client {
                     client: self.number,
                     name,
                     sent,
-                    taken: Instant::now(),
+                    acknowledged_at: Instant::now(),
                 }),
                 Err(why) => {
                     locked(&log).last_failure = why;
@@ -141,7 +148,7 @@ impl Client {
                     self.at = (self.at + 1) % self.endpoints.len().max(1);
                 }
             }
-            tokio::time::sleep(PACE).await;
+            tokio::time::sleep(WRITE_INTERVAL).await;
         }
     }
 
@@ -172,11 +179,11 @@ mod tests {
     fn only_writes_sent_after_the_kill_count_and_the_earliest_of_each_client() {
         let start = Instant::now();
         let at = |ms| start + Duration::from_millis(ms);
-        let ack = |client, sent, taken| Ack {
+        let ack = |client, sent, acknowledged_at| Ack {
             client,
             name: String::new(),
             sent: at(sent),
-            taken: at(taken),
+            acknowledged_at: at(acknowledged_at),
         };
         let acks = [
             ack(0, 90, 130), // before the kill: the old leader may have answered it
@@ -185,7 +192,7 @@ mod tests {
             ack(1, 100, 900),
         ];
         for seen in [acks.iter().collect::<Vec<_>>(), acks.iter().rev().collect()] {
-            let first = first_taken(seen.into_iter(), at(100));
+            let first = first_acknowledged(seen.into_iter(), at(100));
             assert_eq!(first, [Some(at(150)), Some(at(900)), None, None]);
         }
     }

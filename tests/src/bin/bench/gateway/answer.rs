@@ -10,11 +10,11 @@ pub(super) fn body(seen: &[u8]) -> Result<Option<&[u8]>, String> {
         return Ok(None);
     };
     let (head, rest) = seen.split_at(end + 4);
-    let told = || String::from_utf8_lossy(head).into_owned();
+    let head_text = || String::from_utf8_lossy(head).into_owned();
     if !head.starts_with(b"HTTP/1.1 200 ") {
-        return Err(told());
+        return Err(head_text());
     }
-    let length = length(head).ok_or_else(told)?;
+    let length = length(head).ok_or_else(head_text)?;
     Ok(rest.get(..length))
 }
 

@@ -34,7 +34,7 @@ impl Backends {
             .expect("a runtime");
         let host = own_address();
         let service = |name: &'static str| {
-            let servers = (0..BACKENDS_EACH).map(|_| listen(&runtime, host, answer(name)));
+            let servers = (0..BACKENDS_EACH).map(|_| listen(&runtime, host, response_body(name)));
             (name, servers.collect())
         };
         let services = SERVICES.into_iter().map(service).collect();
@@ -58,7 +58,7 @@ impl Backends {
 }
 
 /// A response body that starts with the service's name.
-fn answer(service: &str) -> Bytes {
+fn response_body(service: &str) -> Bytes {
     let mut body = format!("{service}\n").into_bytes();
     body.resize(BODY_BYTES, b'x');
     body.into()

@@ -14,10 +14,10 @@ use crate::load::Round;
 use crate::machine;
 
 /// The buffer size, larger than any proxy's response including headers.
-const ANSWER_MAX: usize = 4096;
+const RESPONSE_MAX: usize = 4096;
 
 /// A prebuilt request, and the service that must respond to it.
-struct Ask {
+struct PreparedRequest {
     request: Vec<u8>,
     service: &'static str,
 }
@@ -30,10 +30,10 @@ pub(super) struct Clients {
 
 struct Client {
     stream: TcpStream,
-    asks: Arc<[Ask]>,
+    requests: Arc<[PreparedRequest]>,
     /// The index of the next request.
     next: usize,
-    buffer: Box<[u8; ANSWER_MAX]>,
+    buffer: Box<[u8; RESPONSE_MAX]>,
 }
 
 impl Clients {
@@ -51,12 +51,13 @@ impl Clients {
             .enable_all()
             .build()
             .expect("a runtime");
-        let asks: Arc<[Ask]> = services.iter().map(|service| ask(service)).collect();
+        let requests: Arc<[PreparedRequest]> =
+            services.iter().map(|service| request(service)).collect();
         let open = runtime.block_on(async {
             let mut open = Vec::with_capacity(count);
             for number in 0..count {
-                let mut client = Client::connect(address, Arc::clone(&asks), number).await;
-                client.ask().await.expect("a response");
+                let mut client = Client::connect(address, Arc::clone(&requests), number).await;
+                client.request().await.expect("a response");
                 open.push(client);
             }
             open
@@ -74,7 +75,7 @@ impl Clients {
         let (back, latencies) = self.runtime.block_on(async move {
             let tasks: Vec<_> = open
                 .into_iter()
-                .map(|client| tokio::spawn(client.ask_until(began + time)))
+                .map(|client| tokio::spawn(client.request_until(began + time)))
                 .collect();
             let (mut back, mut latencies) = (Vec::new(), Vec::new());
             for task in tasks {
@@ -92,45 +93,45 @@ impl Clients {
     ///
     /// # Panics
     /// If any response is missing or wrong.
-    pub(super) fn ask_each(&mut self) {
+    pub(super) fn request_each(&mut self) {
         let open = &mut self.open;
         self.runtime.block_on(async {
             for client in open {
-                client.ask().await.expect("a response");
+                client.request().await.expect("a response");
             }
         });
     }
 }
 
-fn ask(service: &'static str) -> Ask {
+fn request(service: &'static str) -> PreparedRequest {
     let request = format!(
         "GET /{service}/42 HTTP/1.1\r\nHost: shop.test\r\nUser-Agent: bench\r\nAccept: */*\r\n\r\n"
     );
-    Ask {
+    PreparedRequest {
         request: request.into_bytes(),
         service,
     }
 }
 
 impl Client {
-    async fn connect(address: SocketAddr, asks: Arc<[Ask]>, next: usize) -> Self {
+    async fn connect(address: SocketAddr, requests: Arc<[PreparedRequest]>, next: usize) -> Self {
         let stream = TcpStream::connect(address)
             .await
             .expect("the proxy accepts the connection");
         stream.set_nodelay(true).expect("set TCP_NODELAY");
         Self {
             stream,
-            asks,
+            requests,
             next,
-            buffer: Box::new([0; ANSWER_MAX]),
+            buffer: Box::new([0; RESPONSE_MAX]),
         }
     }
 
-    async fn ask_until(mut self, end: Instant) -> (Self, Vec<Duration>) {
+    async fn request_until(mut self, end: Instant) -> (Self, Vec<Duration>) {
         let mut latencies = Vec::new();
         let mut now = Instant::now();
         while now < end {
-            self.ask().await.expect("a response");
+            self.request().await.expect("a response");
             let sent = std::mem::replace(&mut now, Instant::now());
             latencies.push(now - sent);
         }
@@ -138,8 +139,8 @@ impl Client {
     }
 
     /// Sends a request and reads its response.
-    async fn ask(&mut self) -> Result<(), String> {
-        let ask = &self.asks[self.next % self.asks.len()];
+    async fn request(&mut self) -> Result<(), String> {
+        let ask = &self.requests[self.next % self.requests.len()];
         self.next += 1;
         let sent = self.stream.write_all(&ask.request).await;
         sent.map_err(|err| format!("send: {err}"))?;

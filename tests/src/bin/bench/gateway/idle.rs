@@ -12,7 +12,7 @@ use crate::machine;
 use crate::report::Row;
 
 /// The memory goal for a whole Skiff server, including its gateway.
-const MOST_MB: f64 = 64.0;
+const GOAL_MB: f64 = 64.0;
 const ROUNDS: usize = 3;
 /// The time allowed for a proxy to release the buffers from startup or from the last requests.
 const SETTLE: Duration = Duration::from_secs(10);
@@ -22,7 +22,7 @@ pub(super) fn rows(backends: &Backends, count: usize) -> Vec<Row> {
     let all = PROXIES.into_iter();
     all.flat_map(|(name, start)| {
         let measured = (0..ROUNDS).filter_map(|_| Some(measure(&start(backends, count)?, count)));
-        figures(name, count, &measured.collect::<Vec<_>>())
+        result_rows(name, count, &measured.collect::<Vec<_>>())
     })
     .collect()
 }
@@ -35,11 +35,11 @@ fn measure(proxy: &Proxy, count: usize) -> [f64; 2] {
     wait::pause(SETTLE);
     let after = machine::resident_mb_of(&proxy.family());
     // Verify that all connections are still open. A proxy that closed some would have an unfair advantage.
-    clients.ask_each();
+    clients.request_each();
     [before, after]
 }
 
-fn figures(name: &str, count: usize, measured: &[[f64; 2]]) -> Vec<Row> {
+fn result_rows(name: &str, count: usize, measured: &[[f64; 2]]) -> Vec<Row> {
     if measured.is_empty() {
         return Vec::new();
     }
@@ -56,7 +56,7 @@ fn figures(name: &str, count: usize, measured: &[[f64; 2]]) -> Vec<Row> {
             &of(|[before, _]| *before),
         ),
         if name == "skiff" {
-            with.at_most(MOST_MB)
+            with.at_most(GOAL_MB)
         } else {
             with
         },
@@ -71,9 +71,9 @@ mod tests {
 
     #[test]
     fn the_growth_is_that_of_a_round_and_of_each_connection() {
-        let rows = figures("skiff", 1000, &[[20.0, 25.0], [10.0, 20.0], [21.0, 27.0]]);
+        let rows = result_rows("skiff", 1000, &[[20.0, 25.0], [10.0, 20.0], [21.0, 27.0]]);
         let values: Vec<f64> = rows.iter().map(|row| row.value).collect();
         assert_eq!(values, [20.0, 25.0, 6.0, 6.0]);
-        assert!(figures("nginx", 1000, &[]).is_empty());
+        assert!(result_rows("nginx", 1000, &[]).is_empty());
     }
 }

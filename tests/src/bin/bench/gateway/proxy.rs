@@ -108,7 +108,7 @@ impl Proxy {
 
     /// The proxy's main process and its descendants.
     pub(super) fn family(&self) -> Vec<Pid> {
-        machine::family(match &self.running {
+        machine::process_tree(match &self.running {
             Running::Skiff(cluster) => cluster.server.pid(),
             Running::Program(program) => program.process.pid(),
         })

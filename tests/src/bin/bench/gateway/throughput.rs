@@ -17,7 +17,7 @@ const ROUND: Duration = Duration::from_secs(5);
 /// The warm-up time for opening backend connections and growing buffers.
 const WARM_UP: Duration = Duration::from_secs(1);
 /// The goal for Skiff's rate, as a minimum fraction of nginx's rate with one worker per core.
-const OF_NGINX_LEAST: f64 = 0.7;
+const NGINX_RATIO_MIN: f64 = 0.7;
 /// The name of the baseline in which clients connect directly to a backend. It shows the cost of the load generator
 /// itself.
 const NO_PROXY: &str = "no proxy";
@@ -31,12 +31,12 @@ struct Target {
 }
 
 /// The measurements of one round against one target.
-struct Taken {
+struct RoundSample {
     round: Round,
     cpu: Duration,
 }
 
-impl Taken {
+impl RoundSample {
     /// The proxy's CPU time for a thousand requests, in ms.
     fn cpu_ms(&self) -> f64 {
         let count = u32::try_from(self.round.count).map_or(f64::NAN, f64::from);
@@ -70,7 +70,7 @@ pub(super) fn rows(backends: &Backends, most: usize, rounds: u32) -> Vec<Row> {
     for connections in CONNECTIONS {
         let taken = alternate(&targets, connections, rounds);
         for (target, taken) in targets.iter().zip(&taken) {
-            rows.extend(figures(target, connections, taken));
+            rows.extend(result_rows(target, connections, taken));
         }
         let [ours, others @ ..] = &*taken else {
             continue;
@@ -83,28 +83,29 @@ pub(super) fn rows(backends: &Backends, most: usize, rounds: u32) -> Vec<Row> {
 }
 
 /// Runs the rounds against all targets, rotating their order. Returns the samples per target.
-fn alternate(targets: &[Target], connections: usize, rounds: u32) -> Vec<Vec<Taken>> {
-    let mut taken: Vec<Vec<Taken>> = targets.iter().map(|_| Vec::new()).collect();
+fn alternate(targets: &[Target], connections: usize, rounds: u32) -> Vec<Vec<RoundSample>> {
+    let mut taken: Vec<Vec<RoundSample>> = targets.iter().map(|_| Vec::new()).collect();
     for round in 0..rounds as usize {
-        for turn in 0..targets.len() {
-            let at = (turn + round) % targets.len();
-            taken[at].push(take(&targets[at], connections));
+        for offset in 0..targets.len() {
+            let at = (offset + round) % targets.len();
+            taken[at].push(measure(&targets[at], connections));
         }
     }
     taken
 }
 
-fn take(target: &Target, connections: usize) -> Taken {
+fn measure(target: &Target, connections: usize) -> RoundSample {
     let mut clients = Clients::connect(target.address, target.services, connections);
     clients.drive(WARM_UP);
     let before = machine::cpu_of(&target.family);
     let round = clients.drive(ROUND);
     let cpu = machine::cpu_of(&target.family).saturating_sub(before);
-    Taken { round, cpu }
+    RoundSample { round, cpu }
 }
 
-fn figures(target: &Target, connections: usize, taken: &[Taken]) -> Vec<Row> {
-    let of = |figure: &dyn Fn(&Taken) -> f64| -> Vec<f64> { taken.iter().map(figure).collect() };
+fn result_rows(target: &Target, connections: usize, taken: &[RoundSample]) -> Vec<Row> {
+    let of =
+        |figure: &dyn Fn(&RoundSample) -> f64| -> Vec<f64> { taken.iter().map(figure).collect() };
     let name = |what: &str| format!("{}, {connections} connections{what}", target.name);
     let mut rows = vec![
         Row::new(&name(""), "/s", &of(&|taken| taken.round.rate)),
@@ -112,18 +113,23 @@ fn figures(target: &Target, connections: usize, taken: &[Taken]) -> Vec<Row> {
         Row::new(&name(": p99"), "ms", &of(&|taken| taken.round.p99_ms)),
     ];
     if !target.family.is_empty() {
-        let cpu = of(&Taken::cpu_ms);
+        let cpu = of(&RoundSample::cpu_ms);
         rows.push(Row::new(&name(": CPU of 1,000 requests"), "ms", &cpu));
     }
     rows
 }
 
 /// Skiff's results as ratios to another proxy's, compared round by round.
-fn ratios(other: &str, connections: usize, ours: &[Taken], theirs: &[Taken]) -> Vec<Row> {
+fn ratios(
+    other: &str,
+    connections: usize,
+    ours: &[RoundSample],
+    theirs: &[RoundSample],
+) -> Vec<Row> {
     if other == NO_PROXY {
         return Vec::new();
     }
-    let row = |what: &str, figure: &dyn Fn(&Taken) -> f64| {
+    let row = |what: &str, figure: &dyn Fn(&RoundSample) -> f64| {
         let pairs = ours.iter().zip(theirs);
         let shares: Vec<f64> = pairs
             .map(|(our, their)| figure(our) / figure(their))
@@ -134,12 +140,12 @@ fn ratios(other: &str, connections: usize, ours: &[Taken], theirs: &[Taken]) -> 
     let rate = row("requests/s", &|taken| taken.round.rate);
     vec![
         if other == "nginx" {
-            rate.at_least(OF_NGINX_LEAST)
+            rate.at_least(NGINX_RATIO_MIN)
         } else {
             rate
         },
         row("p99", &|taken| taken.round.p99_ms),
-        row("CPU", &Taken::cpu_ms),
+        row("CPU", &RoundSample::cpu_ms),
     ]
 }
 
@@ -147,8 +153,8 @@ fn ratios(other: &str, connections: usize, ours: &[Taken], theirs: &[Taken]) -> 
 mod tests {
     use super::*;
 
-    fn taken(rate: f64, p99_ms: f64, count: usize, cpu_ms: u64) -> Taken {
-        Taken {
+    fn taken(rate: f64, p99_ms: f64, count: usize, cpu_ms: u64) -> RoundSample {
+        RoundSample {
             round: Round {
                 rate,
                 p50_ms: 1.0,

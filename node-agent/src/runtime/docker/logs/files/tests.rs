@@ -74,7 +74,7 @@ async fn every_record_comes_once_and_in_order_over_many_files() {
         }
         // The reader is slower than the Engine removes files.
         log.rotate();
-        files.look().await.unwrap();
+        files.open_rotated().await.unwrap();
     }
     log.write(1);
     found.extend(numbers(&mut files).await);
@@ -88,7 +88,7 @@ async fn who_does_not_follow_reads_to_the_end_of_what_was_there() {
     let mut files = Files::open(log.path(0), false).await.unwrap();
     log.rotate();
     log.write(5);
-    files.look().await.unwrap();
+    files.open_rotated().await.unwrap();
     assert_eq!(numbers(&mut files).await, [0, 1, 2, 3, 4]);
 }
 

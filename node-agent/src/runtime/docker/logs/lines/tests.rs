@@ -28,7 +28,7 @@ fn records(words: &str) -> impl Iterator<Item = Vec<u8>> {
 fn joined(timestamps: bool, since: Option<Millis>, words: &str) -> String {
     let mut lines = Lines::new(timestamps, since);
     records(words).for_each(|record| lines.push(&record));
-    let chunks: Vec<_> = lines.ended().chain(lines.rest()).collect();
+    let chunks: Vec<_> = lines.completed().chain(lines.rest()).collect();
     let text = chunks
         .iter()
         .map(|chunk| String::from_utf8_lossy(&chunk.bytes));
@@ -97,7 +97,7 @@ fn a_line_without_an_end_is_passed_on_in_parts() {
     let mut passed = Vec::new();
     for _ in 0..40 {
         lines.push(&record("stdout", 1, &part));
-        passed.extend(lines.ended());
+        passed.extend(lines.completed());
     }
     assert_eq!(passed.len(), 2);
     assert!(passed[0].bytes.starts_with(b"2026"));
@@ -109,10 +109,10 @@ fn a_line_without_an_end_is_passed_on_in_parts() {
 
 #[test]
 fn a_line_begins_behind_the_end_of_another() {
-    let mut begins = Begins::default();
+    let mut begins = LineStarts::default();
     let found: Vec<bool> = records("1:o+ !2:err 1:ne 3:three !4:fo+ !4:ur")
-        .map(|record| begins.with(&record))
+        .map(|record| begins.starts_line(&record))
         .collect();
     assert_eq!(found, [true, true, false, true, true, false]);
-    assert!(!begins.with(b"\0\0\0\0"), "torn by a power cut");
+    assert!(!begins.starts_line(b"\0\0\0\0"), "torn by a power cut");
 }
