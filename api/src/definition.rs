@@ -1,7 +1,7 @@
 //! Kinds defined by a CustomResourceDefinition, in the form needed to serve requests. Names and versions are parsed
 //! with the definition; the schemas are parsed on first use.
 
-mod fit;
+mod prune;
 mod structure;
 
 use std::sync::OnceLock;

@@ -1,7 +1,7 @@
 //! The parsed summary kept next to an object's bytes: the fields that controllers and the scheduler read most often.
 //! All other fields are decoded on demand.
 
-mod takes;
+mod requests;
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::IpAddr;
@@ -21,7 +21,7 @@ use crate::taint::{NOT_READY, Taint, Toleration, UNREACHABLE, tolerated_or_defau
 use crate::time::Millis;
 use crate::webhook::Webhook;
 
-pub use takes::{HostPort, Requests};
+pub use requests::{HostPort, Requests};
 
 /// The Node annotation set by an agent that stops cleanly: how soon it expects to be back, such as `300s`. The node's
 /// pods are not replaced during that time. The agent removes the annotation on its next start.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use skiff_node_agent::images::Thresholds;
-use skiff_node_agent::machine::{AgentId, AgentRecord, note};
+use skiff_node_agent::machine::{AgentId, AgentRecord, record};
 use skiff_node_agent::runtime::RuntimeError;
 use skiff_node_agent::runtime::docker::{DockerConfig, DockerRuntime};
 use skiff_node_agent::{AgentConfig, AgentError, instance};
@@ -94,7 +94,7 @@ pub(crate) async fn run_node(
     match note.write() {
         Ok(()) => config.note = Some(note),
         Err(error) => {
-            tracing::info!(%error, "cannot write the agent's state file in {}", note::DIRECTORY)
+            tracing::info!(%error, "cannot write the agent's state file in {}", record::DIRECTORY)
         }
     }
     let found = match cleanup {

@@ -12,6 +12,7 @@ mod build;
 mod container;
 mod content;
 mod convert;
+mod diagnostic;
 mod down;
 mod files;
 mod item;
@@ -21,12 +22,11 @@ mod merge;
 mod networks;
 mod ports;
 mod project;
-mod remark;
 mod service;
 mod storage;
+mod text;
 mod up;
 mod variables;
-mod words;
 
 #[cfg(test)]
 mod tests;

@@ -1,6 +1,6 @@
 //! `skiff dev`: runs a server and one or more nodes in one process, on this machine's Docker daemon.
 
-mod leave;
+mod cleanup;
 
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -30,7 +30,7 @@ const PORTS_MAX: u16 = 100;
 pub(crate) async fn run(args: DevArgs) -> Result<(), CliError> {
     process::start_log(&args.log, LOG);
     let data_dir = connect::data_dir(args.data_dir.as_deref());
-    leave::remove_abandoned(&data_dir, &args.docker_host).await;
+    cleanup::remove_abandoned(&data_dir, &args.docker_host).await;
     let server = start_server(&args, &data_dir).await?;
     let gateway = match args.gateway.config("dev") {
         None => None,
@@ -66,7 +66,7 @@ pub(crate) async fn run(args: DevArgs) -> Result<(), CliError> {
         server.stop().await;
         match args.keep {
             true => Ok(()),
-            false => leave::remove_own(&data_dir, &args.docker_host).await,
+            false => cleanup::remove_own(&data_dir, &args.docker_host).await,
         }
     };
     let removed = tokio::select! {

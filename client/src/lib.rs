@@ -21,14 +21,14 @@ pub mod config;
 mod error;
 #[cfg(test)]
 mod fake;
-mod fleet;
+mod last_failure;
 mod options;
 pub mod proxy;
 pub mod request;
 mod retry;
+mod server_pool;
 pub mod tls;
 mod transport;
-mod trouble;
 mod warnings;
 pub mod watch;
 

@@ -22,7 +22,7 @@ use tokio_rustls::client::TlsStream;
 
 use crate::config::Server;
 use crate::error::{ClientError, TlsError};
-use crate::trouble::LastFailure;
+use crate::last_failure::LastFailure;
 
 /// Timeout for the TCP connect, and separately for the TLS handshake.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(5);

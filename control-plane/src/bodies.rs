@@ -1,7 +1,7 @@
 //! Reads request bodies into memory after authentication and before any handler runs. Each body has a size limit, a
 //! timeout and a share of a memory budget, so that no client can exhaust memory or starve other clients.
 
-mod room;
+mod budget;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +21,7 @@ use crate::auth::{AccessRequest, Identity, Requester, permit};
 use crate::handler::Gate;
 use crate::http::body::{self, BODY_MAX};
 use crate::http::reply::{self, Refused, retry_after};
-use room::{BodyBudget, BodyReservation};
+use budget::{BodyBudget, BodyReservation};
 
 /// Timeout for receiving a request body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(60);

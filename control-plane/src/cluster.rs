@@ -13,17 +13,17 @@ use skiff_store::raft::RaftStatus;
 use skiff_store::{ChangeError, ProposeError, Store, TransferError};
 use tokio::sync::Mutex;
 
-use crate::ask::{ServerRequest, ServerRequestError};
 use crate::auth::Identity;
 use crate::join::Failure;
 use crate::members::{List, Member, Members};
 use crate::pki::Pki;
+use crate::server_request::{ServerRequest, ServerRequestError};
 
+mod ca_rotation;
 mod change;
 mod join;
 mod reconcile;
 mod status;
-mod succession;
 mod users;
 
 pub(crate) use join::{ANNOUNCE, Announcement, JOIN, ServerJoinResponse, TOKENS, TokensRequest};
@@ -78,10 +78,10 @@ impl Cluster {
             .route(ANNOUNCE, post(join::announce))
             .route(TOKENS, post(join::tokens))
             .route(status::STATUS, get(status::status))
-            .route(succession::PROGRESS_PATH, get(succession::progress))
+            .route(ca_rotation::PROGRESS_PATH, get(ca_rotation::progress))
             .route(
-                succession::PATH,
-                get(succession::status).post(succession::change),
+                ca_rotation::PATH,
+                get(ca_rotation::status).post(ca_rotation::change),
             )
             .route("/skiff/v1/cluster/token", post(join::create_token))
             .route("/skiff/v1/users", post(users::add))

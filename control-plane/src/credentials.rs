@@ -2,7 +2,7 @@
 //! the certificate's key, so deleting a Node revokes its certificates. [`warden`] checks this for every request and
 //! every open connection.
 
-pub(crate) mod warden;
+pub(crate) mod revocation;
 
 use std::fmt;
 use std::sync::Arc;

@@ -19,23 +19,23 @@ mod change;
 mod create;
 mod discovery;
 mod encode;
+mod event_limiter;
 mod fields;
 mod filter;
 mod json;
-mod lapse;
 mod list;
 mod metrics;
 mod negotiate;
 mod openapi;
 mod options;
 mod owner;
-mod pace;
 mod pages;
 mod path;
 mod pod;
 mod proxy;
 pub(crate) mod query;
 mod read;
+mod reauthorize;
 mod remove;
 pub(crate) mod reply;
 mod request;
@@ -68,8 +68,8 @@ use crate::auth::{self, Requester};
 use crate::authn::Authenticator;
 use crate::nodes::Nodes;
 use crate::webhooks::Webhooks;
+use event_limiter::EventRateLimiter;
 use negotiate::BodyType;
-use pace::EventRateLimiter;
 use pages::Pages;
 use path::Route;
 use reply::{Refused, refuse};
@@ -155,7 +155,7 @@ impl Api {
         let call = Call::begin(self, target, parts).await?;
         if let Some((method, uri)) = line {
             let answer = Box::pin(connect(&call, method, &uri, body, upgrade)).await?;
-            return Ok(lapse::end_on_access_loss(call, talks, answer));
+            return Ok(reauthorize::end_on_access_loss(call, talks, answer));
         }
         let term = call.api.store.term();
         let result = if is_heavy(&body) {
@@ -174,7 +174,7 @@ impl Api {
         }) {
             answer = socket.serve_watch(answer);
         }
-        Ok(lapse::end_on_access_loss(call, talks, answer))
+        Ok(reauthorize::end_on_access_loss(call, talks, answer))
     }
 
     /// Resolves a path to a route. Before returning 404 it retries against the latest state, because clients give up on

@@ -21,7 +21,7 @@ use skiff_store::Store;
 
 use crate::auth::{self, Identity};
 use crate::credentials::KeyHash;
-use crate::credentials::warden::RevocationCheck;
+use crate::credentials::revocation::RevocationCheck;
 use crate::instance;
 use crate::pki::{self, Authorities, Ca, Pki, PkiError};
 

@@ -11,11 +11,11 @@ use std::time::Duration;
 use skiff_api::Status;
 use tokio::time::Instant;
 
-use crate::ask::{ServerRequest, ServerRequestError};
 use crate::cluster::{JOIN, ServerJoinResponse};
 use crate::members::admission::ServerJoinRequest;
 use crate::members::record::{Record, RecordError};
 use crate::pki::{self, Pki, PkiError};
+use crate::server_request::{ServerRequest, ServerRequestError};
 use crate::token::Token;
 
 pub(crate) use restart::check_restart;

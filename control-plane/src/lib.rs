@@ -22,13 +22,13 @@
 //! | [`bootstrap`], `instance` | a new cluster's initial objects and instance name |
 
 mod acme;
-pub(crate) mod ask;
 mod audit;
 pub mod auth;
 mod authn;
 pub mod backup;
 pub(crate) mod bodies;
 pub mod bootstrap;
+pub(crate) mod ca_rotation;
 pub mod cluster;
 pub(crate) mod credentials;
 pub mod forward;
@@ -41,6 +41,7 @@ pub mod join;
 pub mod joining;
 pub mod listener;
 pub mod loops;
+pub(crate) mod maintenance;
 pub mod members;
 pub mod network;
 pub mod nodes;
@@ -50,9 +51,8 @@ mod progress;
 pub mod recovery;
 mod s3;
 pub mod server;
+pub(crate) mod server_request;
 mod streams;
-pub(crate) mod succession;
 pub mod token;
-pub(crate) mod upkeep;
 mod volumes;
 mod webhooks;

@@ -20,7 +20,7 @@ use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 pub(crate) use client::UpgradeTasks;
 
 use crate::credentials::ClientCertificate;
-use crate::credentials::warden::{self, RevocationCheck};
+use crate::credentials::revocation::{self, RevocationCheck};
 use crate::handler::Handler;
 use crate::nodes::{self, Nodes, TunnelError};
 use crate::peers::{self, Peers};
@@ -149,7 +149,8 @@ impl Shared {
             self.server(stream, shown.as_ref());
             return Ok(());
         }
-        let refusing = expired.map(|who| warden::refusing(&who.identity.user, Refusal::Expired));
+        let refusing =
+            expired.map(|who| revocation::refusing(&who.identity.user, Refusal::Expired));
         let handler = refusing.as_ref().unwrap_or(&self.served.handler);
         let refusal = self.refusal(shown.as_ref());
         client::serve(stream, handler, shown.as_ref(), refusal, &slot, stop).await

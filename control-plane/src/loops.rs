@@ -139,7 +139,7 @@ fn start(
         Box::pin(autoscaling::run(store.clone(), reports.clone())),
         Box::pin(acme::run(store.clone(), reports.gateways.clone())),
     ];
-    let volume_tasks = crate::volumes::chores::run(store.clone(), reports.nodes.clone());
+    let volume_tasks = crate::volumes::tasks::run(store.clone(), reports.nodes.clone());
     for part in parts.into_iter().chain([Box::pin(volume_tasks) as _]) {
         let stop = stop.clone();
         loops.spawn(async move { stop.run_until_cancelled(part).await.unwrap_or(()) });

@@ -20,15 +20,15 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::watch;
 
 mod applied;
-mod attention;
 mod lease;
 mod link;
-mod places;
+mod pause_detector;
 mod requests;
+mod slots;
 mod usage;
 
-pub use attention::{INTERVAL as ATTENTION_PACE, PauseDetector};
 use link::{Incoming, Link};
+pub use pause_detector::{INTERVAL as ATTENTION_PACE, PauseDetector};
 pub(crate) use requests::{Caller, Pipe, refusal};
 
 /// The ALPN protocol name of a reverse connection.
@@ -330,7 +330,7 @@ impl Nodes {
     /// Detects pauses of this process for as long as the future is polled. Must run on followers too, since a server
     /// may be elected right after a pause.
     pub async fn detect_pauses(&self) {
-        let mut ticker = tokio::time::interval(attention::INTERVAL);
+        let mut ticker = tokio::time::interval(pause_detector::INTERVAL);
         ticker.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             ticker.tick().await;

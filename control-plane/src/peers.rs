@@ -38,12 +38,12 @@ use link::Link;
 
 mod accept;
 mod assemblies;
-mod book;
 mod dial;
+mod forwarding;
 mod frame;
 mod group;
-mod lane;
 mod link;
+mod membership;
 mod message;
 mod queue;
 mod snapshots;
@@ -256,7 +256,7 @@ impl Inner {
         let mut links = lock(&self.links);
         let dialled = links.iter();
         let dialled = dialled.map(|(member, link)| (*member, link.address.clone()));
-        let changes = book::changes(&dialled.collect(), listed, self.member);
+        let changes = membership::changes(&dialled.collect(), listed, self.member);
         for member in changes.hang_up {
             if let Some(link) = links.remove(&member) {
                 link.stop.cancel();
@@ -270,7 +270,7 @@ impl Inner {
                 tls: self.tls.clone(),
                 queue: Arc::default(),
                 bulk: dial::BulkConnection::default(),
-                forwarding: lane::Forwarding::default(),
+                forwarding: forwarding::Forwarding::default(),
                 stop: self.stop.child_token(),
             });
             links.insert(member, link.clone());

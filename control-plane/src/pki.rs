@@ -19,9 +19,9 @@ mod certificate;
 mod clients;
 mod error;
 mod files;
-mod kept;
 pub(crate) mod kubeconfig;
 mod pinned;
+mod rotation_state;
 #[cfg(test)]
 mod tests;
 mod tls;
@@ -35,9 +35,9 @@ pub use tls::CurrentCertificate;
 pub(crate) use tls::{bundle_tls, joining_tls, pod_tls};
 
 use crate::auth::{MASTERS, node_user};
-use crate::succession::CaRotation;
+use crate::ca_rotation::CaRotation;
 use certificate::{covers, is_fresh, is_issued_by};
-use kept::RotationState;
+use rotation_state::RotationState;
 
 /// File name of the admin kubeconfig in the data directory.
 const KUBECONFIG: &str = "admin.kubeconfig";

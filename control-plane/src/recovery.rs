@@ -24,23 +24,23 @@ use skiff_store::log::LogError;
 use crate::members::record::RecordError;
 use crate::pki::PkiError;
 
+mod credentials;
+mod data_dir;
 mod decide;
-mod doors;
+mod explanation;
 mod list;
-mod place;
 mod rebuild;
 mod report;
 mod restore;
 #[cfg(test)]
 mod tests;
-mod words;
 
+pub use data_dir::{DataDir, refuse_unfinished, restore_into};
 pub use decide::{JudgeError, Verdict, judge};
-pub use place::{DataDir, refuse_unfinished, restore_into};
+pub use explanation::explain;
 pub use rebuild::{Rebuilt, rebuild};
 pub use report::{ExaminedStore, Survivor, examine};
 pub use restore::{Restored, restore};
-pub use words::explain;
 
 /// Default amount by which the revision is advanced. A busy cluster needs several minutes for this many writes, so it
 /// exceeds the writes lost with missing members or since a recent backup. Revisions are `u64` and will not run out.

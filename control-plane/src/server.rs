@@ -17,23 +17,23 @@ use crate::cluster::{self, Cluster};
 use crate::joining;
 use crate::listener;
 use crate::loops::{self, LiveReports};
+use crate::maintenance::Maintenance;
 use crate::members::roster::Roster;
 use crate::members::urls;
 use crate::network::applied::Applied;
 use crate::peers::{self, Peers};
 use crate::token::Usage;
-use crate::upkeep::Maintenance;
 
 mod config;
 mod error;
+mod naming;
 mod opening;
-mod place;
 mod routes;
 
 pub use config::{AuditConfig, Level, OidcConfig, ServerConfig};
 pub use error::ServerError;
+pub(crate) use naming::host_name;
 pub(crate) use opening::lock_data_dir;
-pub(crate) use place::host_name;
 
 /// How long a stopping server waits for each of its parts.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -80,12 +80,12 @@ impl Server {
         let (listener, address) = opening::listen(config.listen)?;
         let url = format!("https://{}", local_name(address));
         let created_cluster = !joining::holds_cluster(dir) && config.join.servers.is_empty();
-        let (record, me) = place::resolve_identity(&config, address).await?;
-        let (roster, names) = (Roster::new(&record), place::names(&config, address));
+        let (record, me) = naming::resolve_identity(&config, address).await?;
+        let (roster, names) = (Roster::new(&record), naming::names(&config, address));
         let (pki, unopened) = opening::read_files(&config, &record, &names).await?;
         let tls = listener::tls_config(&pki)?;
         let dialling = Arc::new(peers::tls_config(&pki)?);
-        let local_url = place::kubeconfig_url(&config, address, &url).await;
+        let local_url = naming::kubeconfig_url(&config, address, &url).await;
         let kubeconfig = pki.write_admin_kubeconfig(dir, &local_url, &urls(&roster.members()))?;
         let peers = Peers::new(record.id, dialling.clone(), roster.watch());
         let (store, hub) = opening::open_store(unopened, &roster, &peers).await?;
@@ -120,7 +120,7 @@ impl Server {
             name: record.name,
             address,
             url,
-            advertised_url: format!("https://{}", place::advertised(&config, address)),
+            advertised_url: format!("https://{}", naming::advertised(&config, address)),
             created_cluster,
             kubeconfig,
             agent_token: dir.join(Usage::Agent.file()),

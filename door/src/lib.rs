@@ -7,13 +7,13 @@
 //! - `limiter`: accepts connections and enforces the limits;
 //! - `descriptors`: divides the process's file descriptor limit between files and listeners.
 
+mod client_key;
 mod descriptors;
-mod door;
-mod holder;
-mod place;
+mod limiter;
 mod pool;
+mod slot;
 
+pub use client_key::ClientKey;
 pub use descriptors::{DescriptorShare, raise_limit};
-pub use door::{ConnectionLimiter, IdleTimeouts, Limits, listen, listen_freebind};
-pub use holder::ClientKey;
-pub use place::{ConnectionSlot, InFlightRequest};
+pub use limiter::{ConnectionLimiter, IdleTimeouts, Limits, listen, listen_freebind};
+pub use slot::{ConnectionSlot, InFlightRequest};

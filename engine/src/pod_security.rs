@@ -7,7 +7,7 @@
 )]
 
 mod checks;
-mod look;
+mod inspect;
 #[cfg(test)]
 mod tests;
 
@@ -21,7 +21,7 @@ use crate::command::Write;
 use crate::draft::Draft;
 use crate::stamp::Stamper;
 use crate::state::State;
-use look::Pod;
+use inspect::Pod;
 
 /// Prefix of the Pod Security labels on a namespace.
 const PREFIX: &str = "pod-security.kubernetes.io/";

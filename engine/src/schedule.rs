@@ -10,6 +10,7 @@
 )]
 
 mod affinity;
+mod allocatable;
 mod choose;
 mod cluster;
 pub(crate) mod daemon;
@@ -17,7 +18,6 @@ mod demand;
 mod filter;
 mod gang;
 mod node;
-mod offer;
 mod pass;
 mod pool;
 mod preempt;

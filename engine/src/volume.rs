@@ -5,8 +5,8 @@
     reason = "JSON indexing: a missing field reads as null and is created on write"
 )]
 
-pub mod chores;
 pub mod copies;
+pub mod tasks;
 #[cfg(test)]
 mod tests;
 

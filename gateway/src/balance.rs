@@ -1,7 +1,7 @@
 //! Load-balancing decisions: endpoint selection, ejection, retries and rate limits. Pure: time and randomness are
 //! passed in.
 
-pub mod again;
+pub mod affinity;
 pub mod eject;
 pub mod limit;
 pub mod pick;

@@ -1,7 +1,7 @@
 //! Streams request and response bodies with backpressure, without buffering them. Enforces idle timeouts, and the size
 //! limit of request bodies.
 
-mod patience;
+mod idle_timer;
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::{Buf as _, Bytes};
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 
-use self::patience::IdleTimer;
+use self::idle_timer::IdleTimer;
 use crate::proxy::RequestRecord;
 use crate::upstream::{Http1Body, Http2Body, Lease};
 

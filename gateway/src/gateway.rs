@@ -21,10 +21,11 @@ use tokio_util::sync::CancellationToken;
 
 use crate::access_log::AccessLog;
 use crate::config::Config;
-use crate::keep::{self, NOTES_QUEUE, Objects, Sources};
 use crate::serve::{HttpListener, Shared, Workers, listen, reject};
+use crate::sync::sync_routes;
+use crate::sync::{self, NOTES_QUEUE, Objects, Sources};
 use crate::tls::{self, Resolver};
-use crate::{admin, keep::sync_routes, report};
+use crate::{admin, report};
 
 /// Why a gateway failed to start.
 #[derive(Debug, thiserror::Error)]
@@ -138,7 +139,7 @@ impl Gateway {
         let (notes, note_receiver) = mpsc::channel(NOTES_QUEUE);
         let (reports, reported) = watch::channel(Arc::new(self.config.report()));
         let mut tasks = JoinSet::new();
-        tasks.spawn(keep::follow(client.clone(), published));
+        tasks.spawn(sync::follow(client.clone(), published));
         let (challenge_sender, challenges) = watch::channel(Vec::new());
         let (assigned, duties) = watch::channel(Duties::new());
         tasks.spawn(report::send(
@@ -147,7 +148,7 @@ impl Gateway {
             challenge_sender,
             assigned,
         ));
-        tasks.spawn(keep::send_events(
+        tasks.spawn(sync::send_events(
             client,
             self.config.name.clone(),
             note_receiver,

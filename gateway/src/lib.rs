@@ -11,7 +11,7 @@
 //! | `canary_stats` | statistics for automatic canary analysis |
 //! | `proxy` | forwards one request and its response |
 //! | `serve` | client connections and worker threads |
-//! | `syncer` | watches the API and updates routes, endpoints and certificates |
+//! | `sync` | watches the API and updates routes, endpoints and certificates |
 //! | [`tls`] | certificate selection by SNI |
 //! | `report` | periodic status reports to the servers |
 //! | `admin`, `metrics`, `access_log` | status, metrics and logs for operators |
@@ -20,27 +20,27 @@
 //! serving the last known state.
 
 mod access_log;
+mod acme;
 mod admin;
 pub mod balance;
 mod body;
+mod canary_stats;
 mod clock;
 pub mod config;
 mod gateway;
-mod keep;
 mod limiter;
 mod live;
 mod login;
 mod metrics;
-mod proof;
 mod proxy;
 mod report;
 pub mod route;
 mod serve;
+mod sync;
 pub mod tls;
-mod trial;
 mod upstream;
 
 pub use config::{Config, Listen};
 pub use gateway::{Gateway, GatewayError};
-pub use keep::{Objects, Pair, Sources};
+pub use sync::{Objects, Pair, Sources};
 pub use upstream::{BackendError, Protocol, Resolved, resolve};

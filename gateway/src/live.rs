@@ -8,11 +8,11 @@ use skiff_api::usage::Duties;
 use skiff_network::Catalog;
 
 use crate::balance::Tick;
-use crate::balance::again::Affinity;
+use crate::balance::affinity::Affinity;
+use crate::canary_stats::CanaryStats;
 use crate::limiter::Limiter;
 use crate::metrics::{RouteStats, Version};
 use crate::route::{Ambiguous, Backend, IngressRef, Rate, Route, RouteId, Table};
-use crate::trial::CanaryStats;
 use crate::upstream::Upstream;
 
 /// A route and its runtime state.

@@ -1,11 +1,11 @@
 //! Proxies one request: finds its route, picks an endpoint, forwards the request and returns the response. The
 //! decisions are made in `route` and `balance`.
 
-mod account;
-mod answer;
 mod attempt;
 mod headers;
-mod spare;
+mod local_response;
+mod record;
+mod retry_copy;
 mod special;
 mod upgrade;
 
@@ -21,7 +21,7 @@ use hyper::body::{Body as _, Incoming};
 use skiff_door::ClientKey;
 
 use crate::balance::Tick;
-use crate::balance::again::Affinity;
+use crate::balance::affinity::Affinity;
 use crate::body::{Payload, Reply};
 use crate::live::LiveRoute;
 use crate::metrics;
@@ -29,9 +29,9 @@ use crate::route::{Ambiguous, Canary, without_dots};
 use crate::serve::{Activity, Worker};
 use crate::upstream::{BackendError, Protocol, Upstream};
 
-pub(crate) use account::RequestRecord;
-pub(crate) use answer::LocalResponse;
 use headers::Via;
+pub(crate) use local_response::LocalResponse;
+pub(crate) use record::RequestRecord;
 pub(crate) use upgrade::{Tunnel, run_tunnel};
 
 /// State shared by all requests on a client connection.

@@ -12,8 +12,8 @@ use skiff_client::{Client, Request};
 use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval};
 
+use crate::canary_stats;
 use crate::serve::Shared;
-use crate::trial;
 
 /// Interval between reports. Also the maximum delay before the servers see a failing canary.
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -62,7 +62,7 @@ pub(crate) async fn publish(shared: Arc<Shared>, published: watch::Sender<Arc<Re
         published.send_replace(Arc::new(Report {
             instance: instance.clone(),
             gateway,
-            canaries: trial::observed(&shared.live()),
+            canaries: canary_stats::observed(&shared.live()),
             traffic,
         }));
         tokio::time::sleep(INTERVAL_MIN).await;

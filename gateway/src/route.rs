@@ -5,9 +5,9 @@ mod annotations;
 mod build;
 mod class;
 mod extras;
+mod normalize;
 mod path;
 mod pattern;
-mod spelling;
 mod table;
 #[cfg(test)]
 mod tests;

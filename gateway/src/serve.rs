@@ -5,7 +5,7 @@ mod accept;
 mod activity;
 mod http1;
 mod http2;
-mod presence;
+mod reporter;
 mod tracked;
 mod unavailable;
 
@@ -22,10 +22,10 @@ use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 
 use crate::access_log::AccessLog;
+use crate::acme::{self, AcmeChallenges};
 use crate::clock::Clock;
 use crate::live::LiveTable;
 use crate::login::Logins;
-use crate::proof::{self, AcmeChallenges};
 use crate::proxy::{Connection, run_tunnel};
 use crate::report::Totals;
 use crate::upstream::UpstreamSlots;
@@ -243,7 +243,7 @@ async fn handshake(connection: &Arc<Connection>, stream: TcpStream) -> Option<(I
         () = worker.stop.cancelled() => return None,
     };
     let protocol = stream.get_ref().1.alpn_protocol();
-    if protocol == Some(proof::ALPN) {
+    if protocol == Some(acme::ALPN) {
         // A TLS-ALPN-01 challenge is complete after the handshake.
         return None;
     }

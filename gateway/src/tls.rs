@@ -13,7 +13,7 @@ use skiff_api::gateway::Challenge;
 use tokio_rustls::TlsAcceptor;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
-use crate::proof;
+use crate::acme;
 
 /// Why a TLS Secret is unusable.
 #[derive(Debug, thiserror::Error)]
@@ -145,7 +145,7 @@ impl Resolver {
     pub(crate) fn set_challenges(&self, challenges: &[Challenge]) {
         let mut challenge_certificates = Certificates::default();
         for challenge in challenges {
-            if let Some(key) = proof::certificate(challenge) {
+            if let Some(key) = acme::certificate(challenge) {
                 challenge_certificates.add(Some(&challenge.host), &key);
             }
         }
@@ -159,7 +159,7 @@ impl Resolver {
 impl ResolvesServerCert for Resolver {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let mut protocols = hello.alpn().into_iter().flatten();
-        if protocols.next() == Some(proof::ALPN) && protocols.next().is_none() {
+        if protocols.next() == Some(acme::ALPN) && protocols.next().is_none() {
             let challenge_certificates = self
                 .challenge_certificates
                 .read()
@@ -179,7 +179,7 @@ pub(crate) fn acceptor(resolver: Arc<Resolver>) -> Result<TlsAcceptor, rustls::E
             .with_safe_default_protocol_versions()?
             .with_no_client_auth()
             .with_cert_resolver(resolver);
-    config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec(), proof::ALPN.to_vec()];
+    config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec(), acme::ALPN.to_vec()];
     config.ticketer = rustls::crypto::ring::Ticketer::new()?;
     Ok(TlsAcceptor::from(Arc::new(config)))
 }

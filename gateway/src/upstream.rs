@@ -4,7 +4,7 @@
 mod demand;
 mod endpoint;
 mod h2;
-mod link;
+mod http1;
 mod resolve;
 mod socket;
 #[cfg(test)]
@@ -18,7 +18,7 @@ use skiff_api::usage::Traffic;
 use skiff_network::Catalog;
 
 use crate::balance::Tick;
-use crate::balance::again::Affinity;
+use crate::balance::affinity::Affinity;
 use crate::balance::eject::Outcome;
 use crate::balance::pick::{self, Load};
 use crate::balance::retry::Budget;
@@ -26,7 +26,7 @@ use crate::route::Backend;
 
 pub(crate) use endpoint::Endpoint;
 pub(crate) use h2::{Http2Body, Http2Connection, Stream};
-pub(crate) use link::{Http1Body, Http1Connection, Unsent};
+pub(crate) use http1::{Http1Body, Http1Connection, Unsent};
 pub use resolve::{BackendError, Protocol, Resolved, resolve};
 pub(crate) use socket::{Socket, UpstreamSlots};
 

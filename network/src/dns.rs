@@ -21,10 +21,10 @@ pub mod process;
 pub mod records;
 pub mod resolv_conf;
 pub mod server;
+mod slots;
 mod sockets;
 #[cfg(test)]
 mod tests;
-mod turns;
 pub mod upstream;
 pub mod wire;
 mod zone;

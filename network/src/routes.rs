@@ -4,10 +4,10 @@
 //! applies the changes through netlink. Only routes with [`PROTOCOL`] and the cluster's mark, and the cluster's own
 //! VXLAN device, are ever changed. Agents on the same machine compute the same routes, so they do not conflict.
 
+pub mod desired;
 pub mod diff;
-mod keep;
 mod netlink;
-pub mod plan;
+mod syncer;
 #[cfg(test)]
 mod tests;
 
@@ -15,8 +15,8 @@ use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
 
-pub use keep::{RouteStatus, RouteSyncer, remove};
 pub use netlink::{Kernel, KernelError, Step as KernelStep};
+pub use syncer::{RouteStatus, RouteSyncer, remove};
 
 use crate::catalog::Cidr;
 

@@ -22,12 +22,12 @@
 mod base;
 mod conntrack;
 mod events;
-mod keeper;
+mod hairpin;
 mod netlink;
 mod nft;
 mod policies;
-mod ports;
 mod services;
+mod syncer;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -38,9 +38,9 @@ use std::sync::Arc;
 
 use crate::catalog::{Catalog, Cidr};
 
-pub use self::keeper::{RuleSyncer, remove, tables};
 pub use self::nft::NftError;
 pub use self::policies::{OwnPod, OwnPods, Policies, follow_policies};
+pub use self::syncer::{RuleSyncer, remove, tables};
 pub use self::table::{Change, Table, diff};
 pub use self::text::{replace_table, transaction};
 

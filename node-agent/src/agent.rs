@@ -18,11 +18,11 @@
 //! while the servers are unreachable. A Docker outage stops only the work on pods. When the machine's IP address
 //! changes, all tasks restart except the catalog, the renewal and the gateway.
 
-mod farewell;
 mod gateway;
 mod images;
 mod removed;
 mod renew;
+mod shutdown_notice;
 mod tasks;
 
 use std::path::Path;
@@ -40,7 +40,7 @@ use tokio_util::sync::CancellationToken;
 use self::tasks::Agent;
 use crate::chain::Chain;
 use crate::config::AgentConfig;
-use crate::directory::KnownServers;
+use crate::discovery::KnownServers;
 use crate::identity::{Identity, IdentityError, IdentityStore, USER};
 use crate::join::{self, JoinError};
 use crate::last_state::LastState;

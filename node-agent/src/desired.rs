@@ -72,7 +72,9 @@ fn apply(desired: &mut Desired, event: Event) {
 pub(crate) fn read(value: Value) -> Option<(Arc<str>, Arc<DesiredPod>)> {
     match skiff_api::typed::<Pod>(&value) {
         Ok(mut pod) => {
-            pod.spec.iter_mut().for_each(crate::account::automount);
+            pod.spec
+                .iter_mut()
+                .for_each(crate::service_account::automount);
             let mut pod = DesiredPod::read(pod)?;
             let spec = value.get("spec").unwrap_or(&Value::Null);
             pod.unmet = skiff_api::unmet(spec, "spec");

@@ -10,7 +10,7 @@ use skiff_api::k8s_openapi::api::core::v1::{Container, EnvVar, EnvVarSource};
 
 pub use services::services;
 
-use crate::fields::{self, FieldError, NodeContext};
+use crate::downward_api::{self, FieldError, NodeContext};
 use crate::pod::DesiredPod;
 use crate::refs::{Ref, RefKind, RefSet, Refs};
 
@@ -307,12 +307,12 @@ impl Builder<'_> {
             source,
         };
         if let Some(field) = &source.field_ref {
-            return fields::field(&field.field_path, self.pod, self.node)
+            return downward_api::field(&field.field_path, self.pod, self.node)
                 .map(Some)
                 .map_err(wrong);
         }
         if let Some(resource) = &source.resource_field_ref {
-            return fields::resource(resource, Some(self.container), self.pod, self.node)
+            return downward_api::resource(resource, Some(self.container), self.pod, self.node)
                 .map(Some)
                 .map_err(wrong);
         }

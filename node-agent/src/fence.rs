@@ -173,11 +173,11 @@ fn kill(
     id: &ContainerId,
     is_first_attempt: bool,
 ) {
-    let Some(observed) = view
-        .observed_pods
-        .get(pod)
-        .filter(|observed| observed.by_id(id).is_some_and(crate::sight::is_running))
-    else {
+    let Some(observed) = view.observed_pods.get(pod).filter(|observed| {
+        observed
+            .by_id(id)
+            .is_some_and(crate::observed_pod::is_running)
+    }) else {
         return;
     };
     let message = "Killing the pod's containers: no leader has renewed its lease";

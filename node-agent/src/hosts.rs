@@ -4,9 +4,9 @@ use std::net::IpAddr;
 
 use skiff_api::k8s_openapi::api::core::v1::PodSpec;
 
+use crate::dns_server::ClusterDns;
 use crate::pod::DesiredPod;
 use crate::resolv_conf::NoDnsServer;
-use crate::resolver::ClusterDns;
 
 /// Maximum length of one label of a host name.
 const HOSTNAME_MAX: usize = 63;

@@ -1,18 +1,18 @@
 //! Image management: pull policy, registry credentials, pull concurrency and garbage collection.
 
 mod collect;
-mod keeper;
 mod loader;
 mod logins;
+mod manager;
 mod pulls;
 
 use skiff_api::image::ImageName;
 use skiff_api::k8s_openapi::api::core::v1::Container;
 
 pub use collect::{LOADED, Thresholds};
-pub use keeper::{ImageManager, ImageManagerDeps, SpaceReclaimer};
 pub use loader::Loader;
 pub use logins::{Login, logins, pull_error_message};
+pub use manager::{ImageManager, ImageManagerDeps, SpaceReclaimer};
 pub use pulls::Pulls;
 
 /// `imagePullPolicy`.

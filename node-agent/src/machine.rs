@@ -12,17 +12,17 @@
 //! An exiting agent leaves everything in place, because its pods keep running. Resources are removed when `skiff dev`
 //! exits, and by `skiff node clean`.
 
-mod look;
-pub mod note;
 pub(crate) mod process;
 pub mod ranges;
+pub mod record;
 mod remove;
-pub mod traces;
+pub mod resources;
+mod scan;
 
-pub use look::{ScanError, check_all_agents_recorded, scan};
-pub use note::AgentRecord;
+pub use record::AgentRecord;
 pub use remove::remove;
-pub use traces::{AgentResources, AgentStatus};
+pub use resources::{AgentResources, AgentStatus};
+pub use scan::{ScanError, check_all_agents_recorded, scan};
 
 /// Uniquely identifies an agent by its cluster's instance name and its node name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]

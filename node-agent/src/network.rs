@@ -26,7 +26,7 @@ use std::sync::Arc;
 use skiff_api::Revision;
 use skiff_client::{Client, Server};
 use skiff_network::Catalog;
-use skiff_network::routes::{self, Mac, Mode, Overlay, plan};
+use skiff_network::routes::{self, Mac, Mode, Overlay, desired};
 use skiff_network::rules::follow_policies;
 use tokio::sync::{Notify, watch};
 
@@ -87,8 +87,8 @@ impl Network {
         tokio::join!(bridge::maintain(&self), firewall::watch(&self), rest);
     }
 
-    fn me(&self, address: IpAddr, settings: &Settings) -> plan::LocalNode {
-        plan::LocalNode {
+    fn me(&self, address: IpAddr, settings: &Settings) -> desired::LocalNode {
+        desired::LocalNode {
             name: Arc::clone(&self.node),
             address,
             mode: self.mode,
@@ -139,7 +139,7 @@ pub fn annotations(mode: Mode, address: Option<IpAddr>) -> BTreeMap<String, Opti
     // In direct mode, publish no VTEP address, so that other nodes do not send VXLAN traffic.
     let mac = address.filter(|_| mode != Mode::Direct).map(Mac::of);
     BTreeMap::from([
-        (key(plan::MODE), Some(mode.as_str().to_owned())),
-        (key(plan::VTEP), mac.map(|mac| mac.to_string())),
+        (key(desired::MODE), Some(mode.as_str().to_owned())),
+        (key(desired::VTEP), mac.map(|mac| mac.to_string())),
     ])
 }

@@ -1,7 +1,7 @@
 //! Schedules probes and evaluates their results. One task per container runs its probes and writes the results to
 //! shared state that the reconciler reads. The threshold counting is pure.
 
-mod board;
+mod results;
 mod tally;
 
 use std::sync::Arc;
@@ -12,14 +12,14 @@ use skiff_api::k8s_openapi::api::core::v1::{Container, Probe};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-pub use board::{ExitRecorder, HookGuard, Hooks, Probes};
+pub use results::{ExitRecorder, HookGuard, Hooks, Probes};
 pub use tally::{ProbeThresholds, Tally};
 
 use crate::events::{EventType, Events};
 use crate::handler::{Handler, HandlerError, HandlerSuccess, Target};
-use crate::memory::{ProbeFailure, ProbeResults};
 use crate::pod::{DesiredPod, seconds};
-use board::ProbeResultStore;
+use crate::transient::{ProbeFailure, ProbeResults};
+use results::ProbeResultStore;
 
 /// Retry delays after the first failures of a new container's readiness probe. Most programs start listening within
 /// moments and should not wait a full period. Kubernetes also probes unready containers early.

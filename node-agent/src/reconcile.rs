@@ -1,12 +1,12 @@
 //! The reconcile loop: lists containers, computes actions, executes them and reports statuses. Wake-ups carry no data:
 //! each pass starts from the runtime's list, and the next pass retries anything that failed.
 
-mod flights;
 mod outage;
+mod pod_tasks;
 mod repeats;
+mod termination;
 #[cfg(test)]
 mod tests;
-mod words;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,23 +17,23 @@ use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use crate::actions::{Action, ActionInputs, is_terminated, next_actions, orphan_grace};
 use crate::chain::Chain;
 use crate::desired::Desired;
 use crate::events::EventType;
-use crate::plan::{Action, ActionInputs, is_terminated, next_actions, orphan_grace};
+use crate::observed_pod::{ObservedPod, ObservedPods, group_by_pod};
 use crate::pod::DesiredPod;
 use crate::probe::Probes;
 use crate::report::{self, DEADLINE_EXCEEDED, OVERDUE, StatusInputs};
 use crate::resize;
 use crate::runtime::RuntimeError;
-use crate::sight::{ObservedPod, ObservedPods, group_by_pod};
 use crate::statuses::Statuses;
 use crate::work::{Outcome, PodServices, PodWorker};
-use flights::PodTasks;
 use outage::Outage;
 pub(crate) use outage::listen;
+use pod_tasks::PodTasks;
 use repeats::RepeatBackoff;
-use words::TerminationCache;
+use termination::TerminationCache;
 
 /// Maximum interval between passes. Limits the delay after a lost wake-up.
 const RESYNC: Duration = Duration::from_secs(10);
@@ -403,7 +403,7 @@ impl LoopState {
     }
 
     /// Records the outcomes of finished pod tasks.
-    fn record_finished(&mut self, finished: Vec<flights::FinishedTask>) {
+    fn record_finished(&mut self, finished: Vec<pod_tasks::FinishedTask>) {
         let now = Instant::now();
         for ended in &finished {
             self.repeats.ended(&ended.uid, now);

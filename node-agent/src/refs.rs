@@ -7,7 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
 use skiff_api::Kind;
 
-use crate::account::TokenSpec;
+use crate::service_account::TokenSpec;
 
 /// A reference to a ConfigMap or Secret in the pod's namespace.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

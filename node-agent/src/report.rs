@@ -16,9 +16,9 @@ use skiff_api::Millis;
 use skiff_api::k8s_openapi::api::core::v1::{HostIP, PodIP, PodStatus};
 use skiff_api::k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
-use crate::memory::{Failures, Health, TerminationMessages};
+use crate::observed_pod::ObservedPod;
 use crate::pod::{DesiredPod, Role};
-use crate::sight::ObservedPod;
+use crate::transient::{Failures, Health, TerminationMessages};
 use conditions::{PERMANENT_TYPES, PodProgress, RESIZE_TYPES};
 
 /// The status and Event reason for a pod that exceeded its `activeDeadlineSeconds`.

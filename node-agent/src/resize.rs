@@ -11,11 +11,11 @@ use serde_json::json;
 use skiff_api::Requests;
 use skiff_api::k8s_openapi::api::core::v1::PodSpec;
 
-use crate::blueprint::resources;
-use crate::fields::NodeContext;
+use crate::container_config::resources;
+use crate::downward_api::NodeContext;
+use crate::observed_pod::is_running;
 use crate::pod::{ContainerSummary, DesiredPod, Pods};
 use crate::runtime::{ObservedContainer, Resources};
-use crate::sight::is_running;
 
 /// The key under which resize failures are stored. It is not a valid container name.
 pub const RESIZE: &str = "/resize";

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use skiff_api::k8s_openapi::api::core::v1::PodSpec;
 use skiff_network::dns::resolv_conf::ResolvConf;
 
-use crate::resolver::ClusterDns;
+use crate::dns_server::ClusterDns;
 
 /// Maximum number of name servers, as in Kubernetes. Resolvers ignore further ones.
 const SERVERS_MAX: usize = 3;

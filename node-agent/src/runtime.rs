@@ -7,11 +7,11 @@
 mod disk;
 pub mod docker;
 mod error;
+mod mount_namespace;
 mod observed;
 mod process;
 mod progress;
 pub mod simulated;
-mod space;
 mod spec;
 
 use std::net::IpAddr;
@@ -29,13 +29,13 @@ use crate::usage::Counters;
 
 pub use disk::Disk;
 pub use error::{RuntimeError, Step};
+pub use mount_namespace::MountNamespace;
 pub use observed::{
     ContainerState, ImageInfo, ImageInventory, ImageSummary, NodeNetwork, Observed,
     ObservedContainer, ObservedSandbox, RuntimeInfo,
 };
 pub use process::{Process, Resize};
 pub use progress::Progress;
-pub use space::MountNamespace;
 pub use spec::{
     Container, ContainerId, ContainerSpec, Credentials, Driver, Mount, NetworkSpec, PodRef,
     PortMapping, Profile, Propagation, Protocol, Resources, SandboxId, SandboxSpec, Security,

@@ -9,9 +9,9 @@ use serde_json::{Value, json};
 use skiff_api::{Key, Kind, Reason, Revision, Subresource};
 use skiff_client::{Client, ClientError, DeleteOptions, Patch, Request, WriteOptions};
 
-use crate::account::TokenSpec;
 use crate::pod::DesiredPod;
 use crate::runtime::PodRef;
+use crate::service_account::TokenSpec;
 
 /// The agent's field manager name.
 pub const MANAGER: &str = "skiff-agent";

@@ -1,8 +1,8 @@
 //! Evicts pods that exceed `emptyDir.sizeLimit` or their `ephemeral-storage` limits, as the kubelet does. [`StorageMonitor`]
 //! measures usage and [`eviction_message`] decides.
 
-mod walk;
-mod watch;
+mod monitor;
+mod scan;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -10,9 +10,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use skiff_api::k8s_openapi::api::core::v1::Volume;
 use skiff_api::quantity;
 
-pub use walk::DiskUsageScan;
-pub use watch::StorageMonitor;
-pub(crate) use watch::directory_size;
+pub use monitor::StorageMonitor;
+pub(crate) use monitor::directory_size;
+pub use scan::DiskUsageScan;
 
 use crate::pod::{DesiredPod, Pods, Role};
 use crate::pod_limit::{PodLimit, limit};

@@ -2,16 +2,16 @@
 //! agent therefore listens on no port and works behind NAT and firewalls. Heartbeats use this connection too, timed by
 //! the monotonic clock.
 
-mod answer;
-mod beats;
+mod admission;
 mod connect;
-mod fleet;
+mod connections;
+mod heartbeats;
 mod logs;
+mod router;
 mod session;
 #[cfg(test)]
 mod tests;
 mod volumes;
-mod word;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
-use self::word::Admission;
+use self::admission::Admission;
 use crate::chain::Chain;
 use crate::https::{self, HttpsError};
 use crate::identity::Identity;

@@ -14,8 +14,8 @@ use skiff_api::usage::{NodeUsage, Usage};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
+use crate::observed_pod::{ObservedPod, ObservedPods, is_running};
 use crate::runtime::{ContainerId, ContainerState, Runtime};
-use crate::sight::{ObservedPod, ObservedPods, is_running};
 
 /// Minimum interval between samples, however frequent the requests. The first request waits this long for its second
 /// sample.

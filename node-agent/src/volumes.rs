@@ -4,7 +4,6 @@
 
 mod archive;
 mod atomic;
-mod below;
 mod claim;
 mod content;
 mod empty_dir;
@@ -16,6 +15,7 @@ mod mounted;
 mod mounts;
 mod nfs;
 mod stage;
+mod subpath;
 #[cfg(test)]
 mod tests;
 mod tree;
@@ -33,7 +33,7 @@ pub use managed::ManagedVolumes;
 pub use mounts::{ContainerStart, Mounts};
 pub use stage::StagingDir;
 
-use crate::fields::NodeContext;
+use crate::downward_api::NodeContext;
 use crate::pod::DesiredPod;
 use crate::refs::Refs;
 use crate::runtime::MountNamespace;

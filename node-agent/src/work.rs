@@ -2,14 +2,14 @@
 //! on it are skipped; the next pass recomputes what to do.
 
 mod claims;
+mod config_cache;
+mod drain;
 mod ephemeral;
-mod grant;
 mod image;
 mod image_volume;
 mod isolate;
-mod last_read;
-mod leave;
-mod names;
+mod name_resolution;
+mod node_resources;
 mod resize;
 mod start;
 mod stop;
@@ -22,26 +22,26 @@ use skiff_api::Millis;
 use skiff_network::Catalog;
 use tokio::sync::{Semaphore, watch};
 
+pub use config_cache::ConfigCache;
 pub(crate) use image_volume::BlockingArchiveReader;
-pub use last_read::ConfigCache;
-pub use names::NameResolution;
+pub use name_resolution::NameResolution;
 pub use tokens::Tokens;
 
-use crate::allowance::NodePolicy;
+use crate::actions::Action;
 use crate::chain::Chain;
+use crate::downward_api::NodeContext;
 use crate::events::{EventType, Events};
-use crate::fields::NodeContext;
 use crate::images::{Pulls, SpaceReclaimer};
-use crate::memory::{Failure, FailureKind, Failures, PendingRestarts, WHOLE_POD};
 use crate::network::{Isolation, NetworkState};
-use crate::plan::Action;
+use crate::node_policy::NodePolicy;
+use crate::observed_pod::ObservedPod;
 use crate::pod::{DesiredPod, Role};
 use crate::probe::Hooks;
 use crate::refs::{RefSet, Refs};
 use crate::runtime::{PodRef, Runtime, RuntimeError};
 use crate::servers::Servers;
-use crate::sight::ObservedPod;
 use crate::storage::Evicted;
+use crate::transient::{Failure, FailureKind, Failures, PendingRestarts, WHOLE_POD};
 use crate::volumes::{VolumeError, VolumeInputs, Volumes};
 
 /// A shared function that returns the current time.
@@ -114,7 +114,7 @@ impl PodServices {
     async fn fetch(&self, namespace: &str, wanted: RefSet) -> Result<Refs, ActionError> {
         let mut refs = Refs::default();
         for name in wanted {
-            let key = last_read::key(namespace, &name);
+            let key = config_cache::key(namespace, &name);
             let read = self.servers.read(&key).await;
             let object = self.config_cache.update(key, read).map_err(|error| {
                 let word = name.kind.label();

@@ -2,7 +2,7 @@
 //! Where the real agent awaits servers or containers, this one proceeds in steps at random times.
 
 mod fence;
-mod keeper;
+mod node_syncer;
 mod start;
 mod statuses;
 mod work;
@@ -15,23 +15,23 @@ use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use skiff_api::{Key, Kind, Millis, Object};
-use skiff_node_agent::memory::{Failures, Health, TerminationMessages};
+use skiff_node_agent::actions::{self, next_actions};
 use skiff_node_agent::node::NodeFacts;
-use skiff_node_agent::plan::{self, next_actions};
+use skiff_node_agent::observed_pod::{ObservedPod, ObservedPods, group_by_pod, is_running};
 use skiff_node_agent::pod::{DesiredPod, Pods};
 use skiff_node_agent::report;
 use skiff_node_agent::runtime::Runtime as _;
 use skiff_node_agent::runtime::simulated::SimRuntime;
-use skiff_node_agent::sight::{ObservedPod, ObservedPods, group_by_pod, is_running};
+use skiff_node_agent::transient::{Failures, Health, TerminationMessages};
 use skiff_store::watch::Interest;
 
 use crate::context::Context;
 use crate::event::{Event, Task};
-use crate::follow::{self, WatchUpdate, Watcher};
 use crate::message::{Call, CallError, Message, Peer};
 use crate::time::{Time, millis};
+use crate::watcher::{self, WatchUpdate, Watcher};
 use fence::{Leases, Watchdog};
-use keeper::NodeSyncer;
+use node_syncer::NodeSyncer;
 use statuses::Statuses;
 use work::PodWork;
 
@@ -156,7 +156,7 @@ impl Agent {
         let Some(mut turn) = self.running() else {
             return;
         };
-        let message = match follow::of_watch(message) {
+        let message = match watcher::of_watch(message) {
             Ok((id, item)) if turn.process.follow.id() == Some(id) => {
                 let news = turn.process.follow.item(context, id, item);
                 turn.on_pod_event(context, news);
@@ -293,7 +293,7 @@ impl AgentStep<'_> {
 
     /// Reconciles all pods and starts the actions of those with no work in progress. Returns the next wake-up time.
     fn work(&mut self, context: &mut Context, sights: &ObservedPods) -> Option<Millis> {
-        let plans = next_actions(&plan::ActionInputs {
+        let plans = next_actions(&actions::ActionInputs {
             desired: &self.process.pods,
             killed: &BTreeSet::new(),
             observed_pods: sights,

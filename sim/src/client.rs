@@ -8,11 +8,11 @@ use skiff_store::watch::Interest;
 
 use crate::context::Context;
 use crate::event::{ClientTask, Event};
-use crate::follow::{self, WatchUpdate, Watcher};
 use crate::history::{KeyOperation, Operation, Outcome};
 use crate::message::{Call, CallError, CallOutput, Message, Peer};
 use crate::options::Workload;
 use crate::time::millis;
+use crate::watcher::{self, WatchUpdate, Watcher};
 use crate::workload::{self, stack};
 
 /// Request timeout in milliseconds.
@@ -95,7 +95,7 @@ impl Client {
 
     /// Handles a message from the network.
     pub(crate) fn receive(&mut self, context: &mut Context, message: Message) {
-        let message = match follow::of_watch(message) {
+        let message = match watcher::of_watch(message) {
             Ok((id, item)) => {
                 let news = self.follow.item(context, id, item);
                 self.follow_on(context, news);

@@ -8,6 +8,7 @@ pub mod budget;
 pub mod claims;
 pub mod fenced;
 pub mod healed;
+pub mod heartbeat_gaps;
 pub mod indexes;
 pub mod leaders;
 pub mod linearizable;
@@ -17,7 +18,6 @@ pub mod placement;
 pub mod priorities;
 pub mod revisions;
 pub mod schedule;
-pub mod silence;
 pub mod single_writer;
 pub mod watches;
 
@@ -27,11 +27,11 @@ use skiff_engine::{Change, State};
 use crate::history::Operation;
 use crate::time::Time;
 use agreement::Agreement;
+use heartbeat_gaps::HeartbeatGaps;
 use leaders::Leaders;
 pub use objects::Objects;
 use placement::Placement;
 use revisions::Revisions;
-use silence::HeartbeatGaps;
 
 /// A violated invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -153,7 +153,10 @@ impl InvariantChecker {
         let objects = &self.objects;
         let judgements = [
             (placement::SENTENCE, self.placement.bound(change)),
-            (silence::SENTENCE, self.silence.changed(state, change, now)),
+            (
+                heartbeat_gaps::SENTENCE,
+                self.silence.changed(state, change, now),
+            ),
             (budget::SENTENCE, self.budget.changed(objects, change)),
             (claims::SENTENCE, self.claims.changed(objects, change)),
             (indexes::SENTENCE, self.indexes.changed(change)),

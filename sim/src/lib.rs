@@ -18,7 +18,6 @@ pub mod client;
 pub mod context;
 pub mod event;
 pub mod faults;
-pub mod follow;
 pub mod history;
 pub mod invariants;
 pub mod linear;
@@ -31,6 +30,7 @@ pub mod rng;
 pub mod server;
 pub mod time;
 pub mod trace;
+pub mod watcher;
 pub mod workload;
 pub mod world;
 

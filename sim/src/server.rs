@@ -2,12 +2,12 @@
 //! a simplified request handler. The work of each real thread runs in steps at random times.
 
 mod decide;
-mod desk;
 mod disk;
 mod fencing;
 mod loops;
 mod open;
 mod peers;
+mod requests;
 mod watching;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,10 +24,10 @@ use crate::context::Context;
 use crate::event::{Event, ServerThread};
 use crate::message::{Call, CallError, Message, Peer, Request};
 use crate::time::{Time, micros, millis};
-use desk::PendingRequests;
 use loops::Loops;
 use open::{Feed, Outbox};
 use peers::Installs;
+use requests::PendingRequests;
 use watching::OpenWatches;
 
 /// Interval of Raft ticks, as in the real driver.
@@ -399,7 +399,7 @@ impl ServerStep<'_> {
 
     /// Completes the pending requests and snapshot installs that are ready.
     fn poll(&mut self, context: &mut Context) {
-        let env = desk::RequestEnv {
+        let env = requests::RequestEnv {
             index: self.index,
             member: &self.running.member,
             wall: self.wall,
@@ -421,7 +421,7 @@ impl ServerStep<'_> {
             self.running.watching.begin(context, env, reader, wanted);
             return;
         }
-        let env = desk::RequestEnv {
+        let env = requests::RequestEnv {
             index: self.index,
             member: &self.running.member,
             wall: self.wall,

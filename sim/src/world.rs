@@ -9,13 +9,13 @@ use crate::client::Client;
 use crate::context::Context;
 use crate::event::{ClientTask, Event, Task};
 use crate::faults::{self, FaultAction, ScheduledFault};
-use crate::follow::Watcher;
 use crate::invariants::healed::{self, ObservedNode, ObservedServer};
 use crate::message::{Message, Peer};
 use crate::operator::Operator;
 use crate::options::{Options, Workload};
 use crate::server::Server;
 use crate::time::{Time, millis};
+use crate::watcher::Watcher;
 
 /// Number of simulated clients.
 pub const CLIENTS: usize = 4;

@@ -14,7 +14,7 @@ use raft::eraftpb::ConfState;
 use crate::seal::WrongKey;
 
 mod chunk;
-mod cover;
+mod cipher;
 mod generation;
 pub(crate) mod mark;
 pub(crate) mod sled_store;

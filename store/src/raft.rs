@@ -20,9 +20,9 @@ use ::raft::eraftpb::Message;
 
 mod admission;
 mod applier;
+mod checkpointer;
 mod driver;
 mod inbox;
-mod keeper;
 mod logger;
 pub mod member;
 mod node;
@@ -37,9 +37,9 @@ pub use vital::OnFatal;
 
 pub(crate) use admission::{Admission, Permit};
 pub(crate) use applier::Applier;
+pub(crate) use checkpointer::{CheckpointStatus, CheckpointTask, Checkpointer, Install};
 pub(crate) use driver::Driver;
 pub(crate) use inbox::{ChangeRequest, Inbox, Proposal, Report, TransferRequest};
-pub(crate) use keeper::{CheckpointStatus, CheckpointTask, Checkpointer, Install};
 pub(crate) use node::Node;
 pub(crate) use packing::{PACK_OVERHEAD, unpack};
 pub(crate) use shared::Shared;

@@ -16,11 +16,11 @@ use crate::skiff::{self, CommandOutput};
 use crate::slowdisk::SlowDisk;
 use crate::wait;
 
-mod ground;
+mod network;
 mod resolvers;
 mod servers;
 
-pub use ground::{free_address, free_range};
+pub use network::{free_address, free_range};
 pub use servers::{JoinedServer, members};
 
 /// The timeout for a server to start on a loaded machine. The half-second startup goal is checked by the benchmarks
@@ -158,9 +158,9 @@ impl Cluster {
             data.display().to_string(),
         ];
         args.extend(["--listen".to_owned(), address.clone()]);
-        let pods = ground::free_range();
+        let pods = network::free_range();
         args.extend(["--pod-cidr".to_owned(), pods.clone()]);
-        args.extend(["--service-cidr", ground::SERVICES].map(str::to_owned));
+        args.extend(["--service-cidr", network::SERVICES].map(str::to_owned));
         args.extend(more.iter().map(|arg| (*arg).to_owned()));
         let server = Process::start("server", environment.command(0).args(&args), folder.path());
         let mut cluster = Self {
@@ -413,7 +413,7 @@ pub fn clean_up(docker: &DockerCli, instance: &str, data: &Path, pods: &str) {
     resolvers::kill_all(data);
     docker.remove(instance);
     let name = instance.rsplit('=').next().unwrap_or_default();
-    ground::clean_up_network(name, pods);
+    network::clean_up_network(name, pods);
 }
 
 /// Derives a cluster's instance label from its server's data directory. Valid only before any CA rotation.

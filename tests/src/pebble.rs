@@ -1,7 +1,7 @@
 //! Pebble, Let's Encrypt's ACME server for tests, in strict mode and on loopback. Its DNS server resolves every name
 //! to 127.0.0.1. Skiff reaches it through a proxy that records requests and injects faults.
 
-mod front;
+mod proxy;
 
 use std::fs;
 use std::net::{SocketAddr, TcpStream};
@@ -9,7 +9,7 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
-pub use self::front::{Fault, PebbleProxy, RecordedRequest};
+pub use self::proxy::{Fault, PebbleProxy, RecordedRequest};
 use crate::clients::installed;
 use crate::cluster::{UP_MAX, free_address};
 use crate::process::Process;

@@ -2,10 +2,10 @@
 //! only requests that were certainly not sent. It runs as a separate process (`steady`), so that it can run on any
 //! simulated host.
 
-mod account;
 mod client;
 mod process;
+mod stats;
 
-pub use account::{Failure, StreamStats};
 pub use client::Stream;
 pub use process::{Steady, run};
+pub use stats::{Failure, StreamStats};

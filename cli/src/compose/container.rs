@@ -9,8 +9,8 @@ use super::build::ObjectBuilder;
 use super::convert::Context;
 use super::item::{Fields, Item};
 use super::load::{self, Source};
+use super::text;
 use super::variables::{self, Variables};
-use super::words;
 
 /// Consumes the container-level fields of a service, except ports, volumes and resources.
 pub(super) fn take(name: &str, service: &mut Fields<'_>, context: &Context<'_>) -> ObjectBuilder {
@@ -27,7 +27,7 @@ pub(super) fn take(name: &str, service: &mut Fields<'_>, context: &Context<'_>) 
             if words.is_empty() {
                 spot.warn("an empty value is not supported; the image's default is used");
             }
-            let words = words.into_iter().map(words::literal);
+            let words = words.into_iter().map(text::literal);
             container.set(name, words.collect::<Vec<_>>());
         }
     }
@@ -104,7 +104,7 @@ fn environment(service: &mut Fields<'_>, context: &Context<'_>) -> Vec<Value> {
         set.extend(value.map(|value| (name, value)));
     }
     set.into_iter()
-        .map(|(name, value)| json!({"name": name, "value": words::literal(value)}))
+        .map(|(name, value)| json!({"name": name, "value": text::literal(value)}))
         .collect()
 }
 

@@ -14,7 +14,7 @@ use super::convert::Context;
 use super::files::{PathEntry, PathReader};
 use super::item::{Fields, Item};
 use super::storage::VOLUMES;
-use super::words;
+use super::text;
 
 /// Maximum number of bytes copied from one path. `apply` stores the whole object in an annotation, and an object's
 /// annotations are limited to 256 KiB.
@@ -177,7 +177,7 @@ impl<'r> Contents<'r> {
                 "a {what} with this name and the key {name} must already exist"
             ));
         });
-        let object = words::name(&own_name.unwrap_or_else(|| name.to_owned()));
+        let object = text::name(&own_name.unwrap_or_else(|| name.to_owned()));
         let (file, variable) = (fields.take("file"), fields.take("environment"));
         let content = fields.take("content");
         fields.ignore(&["labels"]);

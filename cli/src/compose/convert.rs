@@ -6,13 +6,13 @@ use std::path::Path;
 use serde_json::Value;
 
 use super::content::Contents;
+use super::diagnostic::{Diagnostics, KeyPath};
 use super::files::PathReader;
 use super::item::{Fields, Item};
 use super::networks::Networks;
-use super::remark::{Diagnostics, KeyPath};
 use super::service::{self, ConvertedService};
+use super::text;
 use super::variables::Variables;
-use super::words;
 use crate::json;
 
 /// The inputs of a conversion other than the Compose file.
@@ -137,7 +137,7 @@ fn drafts<'r>(
         if !profiles.is_empty() && !profiles.iter().any(|p| context.profiles.contains(p)) {
             continue;
         }
-        let name = words::name(&own_name);
+        let name = text::name(&own_name);
         if name != own_name {
             spot.warn(format!(
                 "renamed to {name}; update any addresses that use the old name"
@@ -149,7 +149,7 @@ fn drafts<'r>(
         networks.take(&name, &mut fields);
         for link in fields.take_texts("links") {
             let (target, alias) = link.split_once(':').unwrap_or((&link, &link));
-            links.push((words::name(target), alias.to_owned()));
+            links.push((text::name(target), alias.to_owned()));
         }
         let after = dependencies(&mut fields, context);
         drafts.push(Draft {
@@ -207,7 +207,7 @@ fn dependencies(service: &mut Fields<'_>, context: &Context<'_>) -> Vec<Dependen
                      `skiff compose up` waits instead",
             );
         }
-        let name = words::name(&name);
+        let name = text::name(&name);
         after.push(Dependency {
             name,
             until,

@@ -4,8 +4,8 @@
 use serde_json::{Map, Value};
 use skiff_api::quantity;
 
-use super::remark::{Diagnostics, KeyPath};
-use super::words;
+use super::diagnostic::{Diagnostics, KeyPath};
+use super::text;
 
 /// A value and its key path in the Compose file.
 #[derive(Clone, Debug)]
@@ -122,7 +122,7 @@ impl<'r> Item<'r> {
 
     /// The value as an amount of memory, formatted as a Kubernetes quantity.
     pub(super) fn bytes(&self) -> Option<String> {
-        self.read("an amount of memory such as 512m or 1gb", words::bytes)
+        self.read("an amount of memory such as 512m or 1gb", text::bytes)
             .map(quantity::format_bytes)
     }
 
@@ -131,7 +131,7 @@ impl<'r> Item<'r> {
         if self.value.is_array() {
             return self.texts();
         }
-        self.read("a valid command: a quote is not closed", words::split)
+        self.read("a valid command: a quote is not closed", text::split)
             .unwrap_or_default()
     }
 

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use serde_json::{Map, Value};
 use skiff_api::manifest;
 
+use super::diagnostic::{Diagnostics, KeyPath};
 use super::files::{PathEntry, PathReader};
 use super::merge;
-use super::remark::{Diagnostics, KeyPath};
 use super::variables::{self, Variables};
 use crate::error::CliError;
 

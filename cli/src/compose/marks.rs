@@ -5,8 +5,8 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use serde_json::Value;
 use skiff_api::{Key, Kind};
 
+use super::diagnostic::KeyPath;
 use super::project::Project;
-use super::remark::KeyPath;
 use crate::input::Manifest;
 use crate::json;
 

@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 use super::build::ObjectBuilder;
 use super::item::Fields;
 use super::ports::{self, Port};
-use super::words;
+use super::text;
 
 /// Prefix of the pod labels that record network membership.
 const LABEL: &str = "network/";
@@ -53,7 +53,7 @@ impl Networks {
     /// The aliases of a service, converted to valid object names.
     pub(super) fn aliases(&self, name: &str) -> BTreeSet<String> {
         let aliases = self.aliases.get(name).into_iter().flatten();
-        let mut names: BTreeSet<String> = aliases.map(|alias| words::name(alias)).collect();
+        let mut names: BTreeSet<String> = aliases.map(|alias| text::name(alias)).collect();
         names.remove(name);
         names
     }
@@ -79,7 +79,7 @@ impl Networks {
         let networks: BTreeSet<&String> = self.members.values().flatten().collect();
         let policy = |network: &String| {
             let members = json!({"matchLabels": {format!("{LABEL}{network}"): "member"}});
-            let name = words::name(&format!("network-{network}"));
+            let name = text::name(&format!("network-{network}"));
             let from = json!([{"from": [{"podSelector": members.clone()}]}]);
             named_policy(&name, &members, &from)
         };

@@ -7,9 +7,9 @@ use serde_json::Value;
 use skiff_api::manifest::Place;
 
 use super::convert::{self, Context, Conversion};
+use super::diagnostic::{Diagnostic, Diagnostics, KeyPath, Severity, line_of};
 use super::files::{self, PathEntry};
 use super::load::{self, Loader, Source};
-use super::remark::{Diagnostic, Diagnostics, KeyPath, Severity, line_of};
 use super::variables::{self, Variables};
 use crate::args::ProjectArgs;
 use crate::error::CliError;

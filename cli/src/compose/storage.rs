@@ -12,7 +12,7 @@ use super::content::{self, Contents};
 use super::convert::Context;
 use super::files::{PathEntry, expand_home};
 use super::item::{Fields, Item};
-use super::words;
+use super::text;
 use crate::json;
 
 /// The directory on a node that holds the named volumes.
@@ -65,7 +65,7 @@ impl Storage {
         for text in service.take_texts("tmpfs") {
             let (target, options) = text.split_once(':').unwrap_or((&text, ""));
             let size = options.split(',').find_map(|o| o.strip_prefix("size="));
-            let size = size.and_then(words::bytes);
+            let size = size.and_then(text::bytes);
             storage.memory(target, size.map(skiff_api::quantity::format_bytes));
         }
         if let Some(size) = service.take("shm_size") {
@@ -148,7 +148,7 @@ impl Storage {
             if !is_read_only {
                 item.warn("the container gets a read-only copy");
             }
-            let object = words::name(&format!("{service}-{name}"));
+            let object = text::name(&format!("{service}-{name}"));
             let (object, source) = contents.copy(&object, &files);
             let key = files.first().map(|file| file.key.as_str());
             return self.add(&object, source, target, key.filter(|_| !is_dir));
@@ -190,7 +190,7 @@ impl Storage {
 
     /// Adds a volume with a unique name derived from `hint`, and its mount.
     fn add(&mut self, hint: &str, source: Value, target: &str, key: Option<&str>) {
-        let name = words::name(if hint.is_empty() { target } else { hint });
+        let name = text::name(if hint.is_empty() { target } else { hint });
         let is_taken = |name: &str| self.volumes.iter().any(|v| json::text(v, "/name") == name);
         let numbered = (2..).map(|number| format!("{name}-{number}"));
         let mut names = std::iter::once(name.clone()).chain(numbered);

@@ -7,10 +7,10 @@ use serde_json::{Value, json};
 use snapbox::{assert_data_eq, str};
 
 use super::convert::{self, Context, Conversion};
+use super::diagnostic::{Diagnostics, Severity};
 use super::files::PathEntry;
 use super::files_of;
 use super::load::{Loader, Source};
-use super::remark::{Diagnostics, Severity};
 use super::variables::Variables;
 
 /// Files by their names.

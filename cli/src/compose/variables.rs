@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use super::remark::{Diagnostics, KeyPath};
+use super::diagnostic::{Diagnostics, KeyPath};
 
 /// The variables available for interpolation, by name.
 pub(super) type Variables = BTreeMap<String, String>;

@@ -3,7 +3,7 @@
 //! Nodes are untrusted. A node may write its own Node (created by the servers when it joined), the status of its own
 //! pods, and Events about them. It may read the objects that its pods reference, and those that pod networking needs.
 
-mod own;
+mod restriction;
 
 #[cfg(test)]
 mod tests;
@@ -15,7 +15,7 @@ use skiff_engine::network::{CONFIG_NAME, CONFIG_NAMESPACE};
 use skiff_engine::{State, service_account, volume};
 
 use super::{Attributes, Change, Origin, gateway};
-use crate::succession;
+use crate::ca_rotation;
 
 /// Whether a node may make a resource request, judging by the request's attributes alone.
 pub(super) fn allows_request(node: &str, what: &Attributes<'_>, state: &State) -> bool {
@@ -63,24 +63,23 @@ pub(super) fn denial_reason(
     state: &State,
 ) -> Option<String> {
     let allowed = match (change.key().kind, change) {
-        (Kind::Node, Change::Update(old, new)) => {
-            own::node(node, old, new).and_then(|()| own::address(node, origin, old, new, state))
-        }
-        (Kind::Event, Change::Create(new)) => own::event(node, None, new, state),
-        (Kind::Event, Change::Update(old, new)) => own::event(node, Some(old), new, state),
-        (Kind::Pod, Change::Update(old, new)) => own::pod(node, old)
-            .and_then(|()| own::pod_metadata(node, old, new))
-            .and_then(|()| own::pod_reason(node, old, new))
-            .and_then(|()| own::pod_address(node, old, new, state)),
+        (Kind::Node, Change::Update(old, new)) => restriction::node(node, old, new)
+            .and_then(|()| restriction::address(node, origin, old, new, state)),
+        (Kind::Event, Change::Create(new)) => restriction::event(node, None, new, state),
+        (Kind::Event, Change::Update(old, new)) => restriction::event(node, Some(old), new, state),
+        (Kind::Pod, Change::Update(old, new)) => restriction::pod(node, old)
+            .and_then(|()| restriction::pod_metadata(node, old, new))
+            .and_then(|()| restriction::pod_reason(node, old, new))
+            .and_then(|()| restriction::pod_address(node, old, new, state)),
         (Kind::Pod, Change::Delete(pod)) => {
-            own::pod(node, pod).and_then(|()| own::pod_deletion(node, pod))
+            restriction::pod(node, pod).and_then(|()| restriction::pod_deletion(node, pod))
         }
         (_, Change::Create(_) | Change::Update(..) | Change::Delete(_)) => {
             Err(format!("node {node:?} is not allowed to write this object"))
         }
     };
     let written = match change {
-        Change::Create(new) | Change::Update(_, new) => own::size(node, new),
+        Change::Create(new) | Change::Update(_, new) => restriction::size(node, new),
         Change::Delete(_) => Ok(()),
     };
     allowed.and(written).err()
@@ -149,7 +148,7 @@ fn needs(node: &str, what: &Attributes<'_>, state: &State) -> bool {
     if what.kind == Kind::ConfigMap {
         return (namespace, name) == (CONFIG_NAMESPACE, CONFIG_NAME) || for_pods();
     }
-    if succession::is_rotation_secret(namespace, name) {
+    if ca_rotation::is_rotation_secret(namespace, name) {
         return false;
     }
     for_pods() || (gateway::is_approved(node, state) && gateway::is_served(namespace, name, state))

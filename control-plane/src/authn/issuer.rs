@@ -48,7 +48,7 @@ async fn follow(store: &Store, hub: &WatchHub, authorities: &Authorities) -> Opt
         .chain(state.list(Kind::Secret, None));
     let mut writes = reconcile(all, &state, authorities);
     // Skip the sweep if this new leader has not yet loaded the latest CA rotation step.
-    if crate::succession::CaRotation::read(&state)
+    if crate::ca_rotation::CaRotation::read(&state)
         .is_none_or(|told| told.step <= authorities.step())
     {
         writes.extend(users::sweep(&state, &authorities.hashes(), now()));

@@ -11,8 +11,8 @@ use skiff_api::{Key, Kind};
 use skiff_engine::network::{API_SERVICE, CONFIG_NAME, CONFIG_NAMESPACE, Range, Settings};
 use skiff_engine::{Draft, Stamper, State, Write};
 
-use crate::ask::host_of;
 use crate::members::{Members, write_format};
+use crate::server_request::host_of;
 
 /// Port of the `kubernetes` Service.
 const PORT: u16 = 443;

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use skiff_api::{Reason, Status};
 use skiff_store::MemberChange;
 
-use super::succession::pki_error_status;
+use super::ca_rotation::pki_error_status;
 use super::{Cluster, change_error_status, now, ok_response, refuse, stamper};
 use crate::bootstrap::{self, Tokens};
 use crate::join::{Failure, check_name, read};

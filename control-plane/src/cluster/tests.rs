@@ -16,12 +16,12 @@ use skiff_engine::Stamper;
 use skiff_store::Store;
 use tempfile::TempDir;
 
-use crate::ask::{ServerRequest, ServerRequestError};
 use crate::joining::JoinOptions;
 use crate::members::record::Record;
 use crate::members::{FORMAT, Member, of, write_format};
 use crate::pki::joining_tls;
 use crate::server::{Server, ServerConfig, ServerError};
+use crate::server_request::{ServerRequest, ServerRequestError};
 use crate::token::{Token, TokenTerms, Usage};
 
 /// What takes longer on a loaded machine than this will not happen at all.

@@ -8,9 +8,9 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use super::{JoinError, JoinOptions, address_of};
-use crate::ask::{ServerRequest, ServerRequestError};
 use crate::members::record::Record;
 use crate::pki::{Pki, joining_tls};
+use crate::server_request::{ServerRequest, ServerRequestError};
 
 /// Timeout for probing a `--join` server at startup.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);

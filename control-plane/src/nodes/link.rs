@@ -12,7 +12,7 @@ use h2::{RecvStream, SendStream};
 use http::{Method, Request, Response};
 use tokio::io::{AsyncRead, AsyncWrite};
 
-use super::places::{RequestSlot, RequestSlots};
+use super::slots::{RequestSlot, RequestSlots};
 
 /// Flow-control window: the maximum unread bytes of one response.
 const STREAM_WINDOW: u32 = 256 << 10;

@@ -104,7 +104,7 @@ async fn logs_that_nobody_reads_on_do_not_stop_the_heartbeats() {
     });
     until(|| nodes.heartbeats().without_heartbeat.contains_key("n1")).await;
     let mut unread = Vec::new();
-    for user in 0..places::CLIENTS_MAX {
+    for user in 0..slots::CLIENTS_MAX {
         let mut answer = nodes
             .get("n1", Caller::Client(&user.to_string()), "/endless")
             .await

@@ -16,10 +16,10 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::Instant;
 
 use super::assemblies::{SnapshotAssembler, SnapshotId};
-use super::book;
 use super::group::Group;
+use super::membership;
 use super::message::Decoder;
-use super::{Inner, MEMBER, MESSAGES_PATH, SNAPSHOT_PATH, chain, lane};
+use super::{Inner, MEMBER, MESSAGES_PATH, SNAPSHOT_PATH, chain, forwarding};
 use crate::forward::headers;
 use crate::handler::Handler;
 use crate::http::reply;
@@ -99,8 +99,8 @@ impl Inner {
         if forwarded {
             return forward(request.map(Body::new), handler).await;
         }
-        if (request.method(), request.uri().path()) == (&Method::POST, lane::PATH) {
-            return lane::serve::serve(self, from, request.into_body(), handler);
+        if (request.method(), request.uri().path()) == (&Method::POST, forwarding::PATH) {
+            return forwarding::serve::serve(self, from, request.into_body(), handler);
         }
         let answered = match (request.method(), request.uri().path()) {
             (&Method::POST, MESSAGES_PATH) => {
@@ -116,7 +116,7 @@ impl Inner {
     /// The reason for rejecting a server, if any.
     pub(super) fn refusal(&self, from: u64, group: &dyn Group) -> Option<String> {
         let listed: Arc<Members> = self.members.borrow().clone();
-        let is_rejected = book::is_non_member(from, self.member, &listed, &group.status());
+        let is_rejected = membership::is_non_member(from, self.member, &listed, &group.status());
         is_rejected.then(|| {
             if from == self.member {
                 format!(

@@ -17,8 +17,8 @@ use tokio_rustls::TlsConnector;
 use tokio_util::sync::CancellationToken;
 
 use super::dial::{self, BulkConnection, DialError};
+use super::forwarding::Forwarding;
 use super::group::Group;
-use super::lane::Forwarding;
 use super::queue::Queue;
 use super::{MEMBER, MESSAGES_PATH, chain};
 

@@ -1,5 +1,5 @@
 //! A server's CAs: one, or two during a CA rotation. Derives the serving, signing and trusted CAs from the stage of the
-//! [`succession`](crate::succession).
+//! [`succession`](crate::ca_rotation).
 
 use std::path::Path;
 use std::sync::Arc;
@@ -9,9 +9,9 @@ use rustls::pki_types::CertificateDer;
 
 use super::ca::Ca;
 use super::files::Pair;
-use super::kept::RotationState;
+use super::rotation_state::RotationState;
 use super::{PkiError, certificate, sha256_hex};
-use crate::succession::{CaRotation, Stage};
+use crate::ca_rotation::{CaRotation, Stage};
 
 /// An immutable snapshot of a server's CAs.
 #[derive(Debug)]

@@ -74,8 +74,8 @@ fn of_kubeconfig(pki: &Path) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ca_rotation::{CaRotation, Stage};
     use crate::pki::{Ca, Pki, ServerNames};
-    use crate::succession::{CaRotation, Stage};
 
     fn open(dir: &Path) -> Result<Pki, PkiError> {
         let dns = vec!["localhost".into()];

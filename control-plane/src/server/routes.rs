@@ -11,7 +11,7 @@ use crate::authn::{Authenticator, oidc::Oidc};
 use crate::backup;
 use crate::bodies::BodyReader;
 use crate::cluster::Cluster;
-use crate::credentials::warden::RevocationCheck;
+use crate::credentials::revocation::RevocationCheck;
 use crate::forward::Forwarder;
 use crate::handler::Handler;
 use crate::http::{self, Api};

@@ -16,7 +16,7 @@ use serde_json::Value;
 use skiff_api::json::{self, annotation, text};
 use skiff_api::volume::{TAKEN, trailer::Trailer};
 use skiff_api::{Key, Kind, Millis, Status};
-use skiff_engine::volume::chores::DataLocation;
+use skiff_engine::volume::tasks::DataLocation;
 use skiff_store::Store;
 use tokio::time::timeout;
 

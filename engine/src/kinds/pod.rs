@@ -3,7 +3,7 @@
 mod container;
 mod defaults;
 mod dns;
-mod doubles;
+mod duplicates;
 mod ephemeral;
 pub(crate) mod limits;
 mod probe;

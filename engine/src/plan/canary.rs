@@ -4,9 +4,10 @@
 //! Ingress annotations: `canary-status`, and `canary-weight` while the analysis runs. A concurrent manual change wins,
 //! because the write is guarded by the Ingress's revision.
 
+mod messages;
+
 #[cfg(test)]
 mod tests;
-mod words;
 
 use std::time::Duration;
 
@@ -158,7 +159,7 @@ fn begin(state: &State, ingress: &Object, auto: &Auto) -> Option<CanaryDecision>
         }),
         severity: Severity::Normal,
         reason: "CanaryStarted",
-        message: words::started(auto, weight_percent),
+        message: messages::started(auto, weight_percent),
     })
 }
 
@@ -193,18 +194,18 @@ fn decide_step(auto: &Auto, memory: &CanaryStepStats) -> Option<CanaryDecision> 
             if memory.age < auto.settings.interval * 2 {
                 return None;
             }
-            return Some(CanaryDecision::waits(words::waits(auto, pending)));
+            return Some(CanaryDecision::waits(messages::waits(auto, pending)));
         }
         Verdict::Advance(weight) => (
             "CanaryAdvanced",
             Severity::Normal,
-            words::advanced(service, weight, memory),
+            messages::advanced(service, weight, memory),
             (weight, Phase::Progressing, String::new()),
         ),
         Verdict::Promote => (
             "CanaryPromoted",
             Severity::Normal,
-            words::promoted(service, memory),
+            messages::promoted(service, memory),
             (100, Phase::Promoted, String::new()),
         ),
         Verdict::RollBack(fault) => (

@@ -4,9 +4,9 @@
 //! follow Kubernetes, but one pass does the work of several passes there, so a second pass writes nothing.
 
 mod blocked;
-mod bounds;
 mod failure;
 mod history;
+mod limits;
 mod progress;
 mod rollback;
 mod rollout;

@@ -3,8 +3,8 @@
 //! A terminating pod stays listed, marked as terminating, until it is removed, so that nodes and gateways can drain it.
 //! A slice may be emptied but is never deleted while its Service exists, so that its last change always has a revision.
 
+mod assignment;
 mod members;
-mod place;
 #[cfg(test)]
 mod tests;
 
@@ -13,8 +13,8 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 use skiff_api::{Key, Kind, Object};
 
+pub(super) use assignment::SLICE_MAX;
 pub(super) use members::{Group, Member, Port, groups};
-pub(super) use place::SLICE_MAX;
 
 use super::{Controller, Reconciliation, accepts_new_objects, all};
 use crate::apply::Change;
@@ -114,7 +114,7 @@ fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation 
     let groups = groups(state, service, &value["spec"]);
     let drafts: Vec<Draft> = slices.iter().map(|slice| Draft::of(slice)).collect();
     let mut names: BTreeSet<String> = BTreeSet::new();
-    for (slice, content) in place::assign(&drafts, groups) {
+    for (slice, content) in assignment::assign(&drafts, groups) {
         let draft = match slice.and_then(|index| drafts.get(index)) {
             Some(draft) => draft.clone(),
             None if accepts_new_objects(state, &key.namespace) => {
@@ -163,7 +163,12 @@ pub(super) fn name(state: &State, owner: &Object, generated: &mut BTreeSet<Strin
 }
 
 /// Sets the labels, owner, endpoints and ports of a slice's draft.
-fn write(draft: Draft, service: &Object, value: &Value, content: &place::SliceContent) -> Draft {
+fn write(
+    draft: Draft,
+    service: &Object,
+    value: &Value,
+    content: &assignment::SliceContent,
+) -> Draft {
     let mut labels = value["metadata"]["labels"].clone();
     if !labels.is_object() {
         labels = json!({});

@@ -7,11 +7,11 @@
 //! The controller owns the `Ready` condition of unreachable nodes, the taints that reflect a node's conditions or
 //! cordon, and the marking and eviction of lost pods. The agent corrects the rest when it reconnects.
 
-mod away;
-mod brake;
 mod eviction;
 mod lost;
+mod mass_failure;
 mod probes;
+mod restart_grace;
 mod taints;
 #[cfg(test)]
 mod tests;
@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use skiff_api::{Kind, Millis, Object, json};
 
-use self::brake::NodeFailures;
+use self::mass_failure::NodeFailures;
 use super::Reconciliation;
 use super::condition::{self, Condition};
 use crate::draft::Draft;
@@ -92,10 +92,10 @@ enum Health {
 
 impl Health {
     fn of(node: &Draft, silence: Duration, grace: Option<Millis>) -> Self {
-        if let Some(until) = grace.filter(|_| !away::has_failed(node)) {
+        if let Some(until) = grace.filter(|_| !restart_grace::has_failed(node)) {
             return Self::Restarting(until);
         }
-        if silence >= UNREACHABLE_AFTER || away::is_shutting_down(node) {
+        if silence >= UNREACHABLE_AFTER || restart_grace::is_shutting_down(node) {
             return Self::Unreachable;
         }
         let ready = condition::find(&node.value["status"], "Ready");
@@ -175,12 +175,12 @@ fn update_node(
 ) -> UpdatedNode {
     let now = stamper.at();
     let mut draft = Draft::of(node);
-    let grace = away::until(&draft, silence, now);
+    let grace = restart_grace::until(&draft, silence, now);
     let health = Health::of(&draft, silence, grace);
     let name = &node.key().name;
     let notice = match health {
         Health::Unreachable => without_heartbeat(state, &draft, silence, grace, now),
-        Health::Restarting(until) => away::notice(&draft, until),
+        Health::Restarting(until) => restart_grace::notice(&draft, until),
         Health::Ready | Health::Unready | Health::Reconnected => None,
     };
     if let Some(NodeNotice {
@@ -255,7 +255,7 @@ fn without_heartbeat(
         let at = grace.map_or(at, |grace| grace.max(at)).rfc3339();
         format!(" Its pods will be deleted if it is not back by {at}.")
     });
-    let (reason, cause) = if away::is_shutting_down(node) {
+    let (reason, cause) = if restart_grace::is_shutting_down(node) {
         (SHUTDOWN, "The host is shutting down.".to_owned())
     } else if grace.is_some() {
         let cause = "The agent was stopped, and its pods no longer respond.";

@@ -5,12 +5,12 @@
 //! as surplus, and are kept if they come back. A terminating or lost pod that may still be writing exclusive data does
 //! count; see the `exclusive` module.
 
-mod stand_ins;
+mod replacements;
 mod surplus;
 
 use skiff_api::{Kind, Labels, Object};
 
-use self::stand_ins::REPLACES_ANNOTATION;
+use self::replacements::REPLACES_ANNOTATION;
 use super::workload::{self, BURST, Workload, has_ended, is_deleted, is_lost, is_ready};
 use super::{Controller, all, deletion};
 
@@ -72,12 +72,12 @@ fn prune_terminated(set: &mut Workload<'_>, mut finished: Vec<Object>) {
 /// Creates the missing pods. The first ones are annotated as replacements for lost pods.
 fn grow(set: &mut Workload<'_>, active: &mut Vec<Object>, lost: &[Object], desired: usize) {
     if lost.is_empty() {
-        set.result.writes.extend(stand_ins::promote(active));
+        set.result.writes.extend(replacements::promote(active));
     }
     if active.len() >= desired {
         return;
     }
-    let mut vacancies = stand_ins::unreplaced(lost, active).into_iter();
+    let mut vacancies = replacements::unreplaced(lost, active).into_iter();
     while active.len() < desired {
         let mut pod = set.next_pod("");
         if let Some(original) = vacancies.next() {
@@ -91,7 +91,7 @@ fn grow(set: &mut Workload<'_>, active: &mut Vec<Object>, lost: &[Object], desir
 /// Deletes surplus pods in Kubernetes' order, and removes them from `active`.
 fn shrink(set: &mut Workload<'_>, active: &mut Vec<Object>, lost: &[Object], desired: usize) {
     surplus::sort(set.state, set.owner, active, lost);
-    let mut pairs = stand_ins::undecided(set.state, active, set.now());
+    let mut pairs = replacements::undecided(set.state, active, set.now());
     // Older versions of Skiff also created replacements for writers of exclusive data. Delete those without waiting.
     let holds = |index: usize| {
         active
@@ -102,7 +102,7 @@ fn shrink(set: &mut Workload<'_>, active: &mut Vec<Object>, lost: &[Object], des
     if let Some(until) = pairs.iter().map(|pair| pair.until).min() {
         set.result.requeue(until);
     }
-    let surplus = stand_ins::surplus(&pairs, active.len(), desired);
+    let surplus = replacements::surplus(&pairs, active.len(), desired);
     if surplus.len() > BURST {
         set.result.requeue(set.now());
     }

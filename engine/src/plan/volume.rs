@@ -8,8 +8,8 @@ use skiff_api::{Key, Kind, Object};
 
 use super::deletion::{self, DeletionMode};
 use super::{Controller, Reconciliation, all, remove_finalizer};
-use crate::volume::chores::{is_disposable, removal};
 use crate::volume::copies::is_abandoned;
+use crate::volume::tasks::{is_disposable, removal};
 use crate::volume::{VOLUME_PROTECTION, bound_claim, protect};
 use crate::{Change, Draft, Stamper, State, Write};
 

@@ -7,7 +7,7 @@ use std::fmt;
 use std::ops::RangeInclusive;
 
 use super::Level;
-use super::look::{Found, Pod};
+use super::inspect::{Found, Pod};
 
 /// One way in which a pod violates its level.
 #[derive(Clone, Debug, PartialEq, Eq)]

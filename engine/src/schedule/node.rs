@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use skiff_api::{Effect, HostPort, Key, Labels, NOT_READY, Object, Taint, UNREACHABLE};
 
+use super::allocatable::read_allocatable;
 use super::demand::{Amounts, Pod};
-use super::offer::read_allocatable;
 
 /// A node's index in the cluster's node table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

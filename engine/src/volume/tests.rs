@@ -3,7 +3,7 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 use skiff_api::volume::{Purpose, Step};
 
-use super::chores::VolumeTask;
+use super::tasks::VolumeTask;
 use super::*;
 use crate::admit::field::{At, Errors};
 use crate::plan::mentions;
@@ -78,7 +78,7 @@ fn delete(world: &mut World, key: &Key) {
 fn removals(world: &mut World) -> Vec<String> {
     world.settle();
     let volumes = world.state.list(Kind::PersistentVolume, None);
-    let due = volumes.flat_map(|volume| chores::due(&world.state, volume, world.now));
+    let due = volumes.flat_map(|volume| tasks::due(&world.state, volume, world.now));
     due.filter_map(|chore| match chore {
         VolumeTask::Remove(data) => Some(data.node),
         VolumeTask::Measure(_) | VolumeTask::Backup(..) => None,

@@ -13,9 +13,9 @@ use hyper::body::Body as _;
 use tokio::time::{Instant, sleep};
 
 use self::failed::{Failed, client_error, endpoint_removed, failed, not_connected};
-use super::spare::RetryCopy;
+use super::retry_copy::RetryCopy;
 use super::{LocalResponse, RequestRecord, Tunnel, headers, is_failure, times};
-use crate::balance::again::Affinity;
+use crate::balance::affinity::Affinity;
 use crate::balance::eject::Outcome;
 use crate::balance::retry::{self, Failure, RetryContext};
 use crate::body::{Payload, Progress, Reply, Source};

@@ -10,7 +10,7 @@ use hyper::body::Incoming;
 
 use super::attempt::ProxiedResponse;
 use super::{Connection, LocalResponse, RequestRecord, Routed, clean_path, forward};
-use crate::balance::again::Affinity;
+use crate::balance::affinity::Affinity;
 use crate::live::LiveRoute;
 use crate::login::Denied;
 use crate::route::{Extras, PathKind};

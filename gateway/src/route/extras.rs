@@ -2,7 +2,7 @@
 //! Ingresses that do not use them. Pure.
 
 mod cors;
-mod grouping;
+mod hash_by;
 mod session;
 mod sources;
 
@@ -11,7 +11,7 @@ use std::sync::Arc;
 use http::{HeaderValue, StatusCode};
 
 pub use cors::Cors;
-pub use grouping::HashBy;
+pub use hash_by::HashBy;
 pub use session::Session;
 pub use sources::AddressRules;
 

@@ -3,7 +3,7 @@
 
 use regex::{Regex, RegexBuilder};
 
-use super::spelling;
+use super::normalize;
 
 /// Memory limit for a compiled expression. Realistic expressions need far less.
 const BYTES_MAX: usize = 256 * 1024;
@@ -119,7 +119,7 @@ impl Rewrite {
     /// The rewritten, percent-encoded path and query. Returns `None` if the path does not match.
     #[must_use]
     pub fn of(&self, path: &str, query: Option<&str>) -> Option<String> {
-        let plain = spelling::normalized(path);
+        let plain = normalize::normalized(path);
         let found = self.pattern.regex.captures(&plain)?;
         let mut rewritten = [String::new(), String::new()];
         let begin = self.target.query.unwrap_or(usize::MAX);
@@ -137,7 +137,7 @@ impl Rewrite {
             .filter(|part| !part.is_empty())
             .map(encode_query)
             .collect();
-        let path = spelling::percent_encode(&path);
+        let path = normalize::percent_encode(&path);
         Some(if query.is_empty() {
             path
         } else {
@@ -148,7 +148,7 @@ impl Rewrite {
 
 /// Percent-encodes a query. Unlike a path, a query may contain `?`.
 fn encode_query(text: &str) -> String {
-    let parts: Vec<String> = text.split('?').map(spelling::percent_encode).collect();
+    let parts: Vec<String> = text.split('?').map(normalize::percent_encode).collect();
     parts.join("?")
 }
 

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::collections::HashMap;
 
-use super::{Ambiguous, PathKind, Pattern, Route, RouteId, spelling};
+use super::{Ambiguous, PathKind, Pattern, Route, RouteId, normalize};
 
 /// The routes of one host, keyed by normalized path.
 #[derive(Clone, Debug, Default)]
@@ -38,13 +38,13 @@ impl Table {
     pub fn find(&self, host: &str, path: &str) -> Result<Option<RouteId>, Ambiguous> {
         let (mut host, path) = (
             Cow::Borrowed(without_port(host)),
-            spelling::normalized(path),
+            normalize::normalized(path),
         );
         if host.bytes().any(|byte| byte.is_ascii_uppercase()) {
             host = host.to_ascii_lowercase().into();
         }
         let found = self.find_lower(&host, &path);
-        match spelling::lenient(&path) {
+        match normalize::lenient(&path) {
             Some(other) if self.find_lower(&host, &other) != found => Err(Ambiguous),
             Some(_) | None => Ok(found),
         }
@@ -74,7 +74,7 @@ impl Table {
         };
         match pattern {
             Some(pattern) => paths.add_pattern(pattern, id)?,
-            None => paths.add(route.kind, &spelling::normalized(&route.path), id)?,
+            None => paths.add(route.kind, &normalize::normalized(&route.path), id)?,
         }
         self.routes.push(route);
         Ok(())

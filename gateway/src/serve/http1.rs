@@ -13,7 +13,7 @@ use tokio::io::AsyncReadExt as _;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::activity::{CheckState, ConnectionState};
-use super::presence::ActivityReporter;
+use super::reporter::ActivityReporter;
 use super::{CHECK_INTERVAL, Connection, HEAD_MAX, Io, Served, Tracked, run_tunnel};
 use crate::proxy;
 

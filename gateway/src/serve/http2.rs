@@ -12,7 +12,7 @@ use skiff_door::ConnectionSlot;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 
 use super::activity::{CheckState, ConnectionState, Stuck};
-use super::presence::ActivityReporter;
+use super::reporter::ActivityReporter;
 use super::{CHECK_INTERVAL, Connection, HEAD_MAX, HEAD_TIME_MAX, IDLE_MAX, Io, Tracked};
 use crate::proxy;
 

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::h2::{Http2Connection, Stream};
-use super::link::Http1Connection;
+use super::http1::Http1Connection;
 use crate::balance::Tick;
 use crate::balance::eject::{self, History, Outcome};
 use crate::balance::pick::Load;

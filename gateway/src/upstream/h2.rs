@@ -17,7 +17,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use rustix::net::sockopt;
 
 use super::Socket;
-use super::link::Unsent;
+use super::http1::Unsent;
 use crate::body::{BodyError, Payload};
 
 /// TCP keepalive idle time and probe interval. If the probes get no reply, `TCP_USER_TIMEOUT` closes the connection.

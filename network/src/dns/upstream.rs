@@ -16,7 +16,7 @@ use tokio::time::timeout;
 
 use super::answer::Answer;
 use super::cache::{Cache, Question};
-use super::turns::QuerySlots;
+use super::slots::QuerySlots;
 use super::wire::{DnsRequest, UDP_MAX};
 
 const PORT: u16 = 53;

@@ -5,7 +5,7 @@ use std::fmt;
 use std::net::IpAddr;
 
 use super::Mac;
-use super::plan::{DesiredRoutes, Device, Hop};
+use super::desired::{DesiredRoutes, Device, Hop};
 use crate::catalog::Cidr;
 
 /// The cluster's routes and VXLAN state, as found in the kernel.

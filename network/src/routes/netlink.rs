@@ -15,8 +15,8 @@ use rtnetlink::{
     new_multicast_connection,
 };
 
+use super::desired::{Device, Hop};
 use super::diff::{Change, Observed};
-use super::plan::{Device, Hop};
 use super::{Claim, Link, Mac, Overlay, PROTOCOL, VXLAN_PORT};
 use crate::catalog::Cidr;
 

@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 use skiff_api::Kind;
 use skiff_client::Event;
 
+use super::desired::{DesiredRoutes, Hop, LocalNode, desired};
 use super::diff::{Change, Observed, diff};
-use super::plan::{DesiredRoutes, Hop, LocalNode, desired};
 use super::{Link, Mac, Mode, Overlay, pods_mtu};
 use crate::catalog::{Catalog, Cidr};
 
@@ -241,7 +241,7 @@ fn nobody_is_sent_packets_that_belong_to_others() {
         assert!(why.contains(expected), "{case}: {why}");
     }
     let within = format!("{good}, c 10.0.0.3 10.42.2.0/24 auto, x 10.0.0.9 10.42.1.128/25 auto");
-    let plan = |nodes: &Catalog| super::plan::desired(nodes, &me(Mode::Auto), &links());
+    let plan = |nodes: &Catalog| super::desired::desired(nodes, &me(Mode::Auto), &links());
     assert_eq!(
         short(&plan(&catalog(&within))),
         "10.42.2.0/24>10.0.0.3 !b !x"

@@ -8,7 +8,7 @@ use super::tasks::Agent;
 use crate::desired::Desired;
 use crate::identity::wall_clock;
 use crate::images::{ImageManager, ImageManagerDeps, Loader, SpaceReclaimer};
-use crate::memory::Failures;
+use crate::transient::Failures;
 
 /// Handles to the node's image management.
 pub(super) struct ImageHandles {

@@ -11,20 +11,25 @@ use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use super::{farewell, images::ImageHandles, removed::ReconcilerHandle};
+use super::images::ImageHandles;
+use super::removed::ReconcilerHandle;
+use super::shutdown_notice;
 use crate::config::AgentConfig;
 use crate::desired::{self, Desired};
-use crate::directory::{KnownServers, ServerDiscovery};
-use crate::fields::NodeContext;
+use crate::discovery::{KnownServers, ServerDiscovery};
+use crate::downward_api::NodeContext;
+use crate::fence::Fence;
 use crate::identity::{Identity, IdentityStore, wall_clock};
 use crate::images::Pulls;
 use crate::network::{Isolation, Network, NetworkState};
 use crate::node::{NodeFacts, NodeSyncer};
+use crate::node_policy::NodePolicy;
 use crate::probe::Probes;
 use crate::reconcile::{DockerState, Reconciler, View, listen};
 use crate::refusal::Refused;
+use crate::transient::PendingRestarts;
 use crate::work::{ConfigCache, NameResolution, PodServices, Tokens};
-use crate::{allowance::NodePolicy, events, fence::Fence, memory::PendingRestarts, resolver};
+use crate::{dns_server, events};
 use crate::{
     runtime::Runtime, servers::Servers, statuses::Statuses, tunnel::Tunnel, volumes::Volumes,
 };
@@ -277,20 +282,20 @@ impl Agent {
             return;
         }
         let (client, node, within) = (&self.client, &self.facts.name, self.config.restart_grace);
-        if farewell::is_host_shutting_down().await {
+        if shutdown_notice::is_host_shutting_down().await {
             // Stop the tasks first: a late write of a node or pod status would undo the notice.
             self.tasks.shutdown().await;
-            farewell::announce_shutdown(client, node).await;
+            shutdown_notice::announce_shutdown(client, node).await;
         } else if !within.is_zero() {
             // Heartbeats continue during this wait.
-            let is_probed = farewell::await_baseline(client, node).await;
+            let is_probed = shutdown_notice::await_baseline(client, node).await;
             self.tasks.shutdown().await;
-            if farewell::announce_restart(client, node, within).await {
+            if shutdown_notice::announce_restart(client, node, within).await {
                 self.fence
                     .extend(Duration::from_secs(within.as_secs()))
                     .await;
                 // The first attempt may have hit a leader election, if a server on this host is stopping too.
-                if !is_probed && !farewell::await_baseline(client, node).await {
+                if !is_probed && !shutdown_notice::await_baseline(client, node).await {
                     tracing::warn!("the servers did not confirm that they probe this node's pods");
                 }
             }
@@ -301,13 +306,13 @@ impl Agent {
     fn start_dns_server(&mut self) -> NameResolution {
         let (shown, cluster) = watch::channel(None);
         let data_dir = &self.config.data_dir;
-        let manager = resolver::DnsServerManager {
+        let manager = dns_server::DnsServerManager {
             client: self.client.clone(),
             node: self.facts.name.clone(),
             program: self.config.program.clone(),
             dir: std::path::absolute(data_dir)
                 .unwrap_or_else(|_| data_dir.clone())
-                .join(resolver::DIRECTORY),
+                .join(dns_server::DIRECTORY),
             resolv_conf: self.config.resolv_conf.clone(),
             catalog: self.catalog.clone(),
             shown,

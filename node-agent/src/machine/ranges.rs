@@ -3,7 +3,7 @@
 use skiff_network::catalog::Cidr;
 use skiff_network::routes::Kernel;
 
-use super::note;
+use super::record;
 use crate::runtime::docker::DockerLeftovers;
 
 /// The ranges of this machine's interfaces and routes, of Docker's networks, and of clusters with an agent record here.
@@ -21,7 +21,7 @@ pub async fn used(docker_host: Option<&str>) -> Vec<Cidr> {
         tracing::warn!(%error, "cannot list the address ranges in use on this machine");
         Vec::new()
     });
-    let notes = note::all().into_iter().filter_map(|note| note.ranges);
+    let notes = record::all().into_iter().filter_map(|note| note.ranges);
     let notes = notes.flat_map(|ranges| [ranges.pods, ranges.services]);
     let words = docker.into_iter().chain(notes);
     let named = words.filter_map(|range| range.parse().ok());

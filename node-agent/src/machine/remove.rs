@@ -108,7 +108,7 @@ async fn shared(gone: &[AgentResources], others: &[AgentResources]) -> Vec<Strin
 
 /// Stops an agent's DNS server. If its directory was deleted, the server exits by itself.
 async fn stop_dns_server(data_dir: &Path) {
-    let dir = data_dir.join(crate::resolver::DIRECTORY);
+    let dir = data_dir.join(crate::dns_server::DIRECTORY);
     let Some(pid) = resolver(&dir) else { return };
     let until = Instant::now() + DNS_STOP_TIMEOUT;
     let mut signal = Signal::TERM;

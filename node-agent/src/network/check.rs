@@ -11,7 +11,7 @@ use skiff_network::check::{
     diagnose_peer, probe_address,
 };
 use skiff_network::routes::Kernel;
-use skiff_network::routes::plan::{Hop, desired};
+use skiff_network::routes::desired::{Hop, desired};
 use skiff_network::rules::OwnPods;
 use tokio::time::{Instant, sleep, sleep_until};
 

@@ -12,8 +12,8 @@ use skiff_network::rules::{OwnPod, OwnPods, Policies};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
+use crate::observed_pod::ObservedPods;
 use crate::pod::{DesiredPod, Pods, Role};
-use crate::sight::ObservedPods;
 
 /// How long a start waits for the rules. A failure to install rules must not block pods: the node's condition reports
 /// it, and the pod gets an Event.

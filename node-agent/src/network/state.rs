@@ -8,8 +8,8 @@ use skiff_network::catalog::Cidr;
 use skiff_network::check::Verdict;
 use tokio::sync::watch;
 
+use crate::observed_pod::ObservedPods;
 use crate::runtime::NodeNetwork;
-use crate::sight::ObservedPods;
 
 /// A network component that can fail independently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -7,8 +7,8 @@ use skiff_network::catalog::Cidr;
 use tokio::sync::watch;
 
 use super::state::{NetworkComponent, NetworkState, set_error};
+use crate::observed_pod::group_by_pod;
 use crate::runtime::{NodeNetwork, Observed, ObservedSandbox, PodRef, SandboxId};
-use crate::sight::group_by_pod;
 
 fn range(text: &str) -> Cidr {
     text.parse().unwrap()

@@ -14,10 +14,11 @@ use tokio::{sync::Notify, time::timeout};
 
 use super::{DOCKER_RETRY, LoopState, Reconciler};
 use crate::chain::Chain;
+use crate::observed_pod::ObservedPod;
 use crate::pod::{ContainerSummary, DesiredPod, RestartPolicy, Role};
 use crate::probe::ExitRecorder;
 use crate::runtime::{Observed, Runtime, RuntimeError};
-use crate::{memory::Health, sight::ObservedPod};
+use crate::transient::Health;
 
 /// Interval between checks for container exits while a list request is pending. Also the ping timeout.
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);

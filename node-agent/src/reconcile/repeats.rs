@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::plan::Action;
+use crate::actions::Action;
 
 /// Delay before the first repeat. Doubles with each further repeat.
 const WAIT_MIN: Duration = Duration::from_millis(250);

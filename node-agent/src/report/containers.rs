@@ -8,11 +8,11 @@ use skiff_api::k8s_openapi::api::core::v1::{
 };
 
 use super::{StatusInputs, time};
-use crate::memory::WHOLE_POD;
-use crate::plan::{self, init_is_done, is_finished, is_terminated, restart_due};
+use crate::actions::{self, init_is_done, is_finished, is_terminated, restart_due};
 use crate::pod::{ContainerSummary, Role};
 use crate::resize;
 use crate::runtime::{ContainerState, ObservedContainer};
+use crate::transient::WHOLE_POD;
 
 /// A container's status together with its role.
 #[derive(Clone, Debug)]
@@ -94,7 +94,7 @@ fn one(inputs: &StatusInputs<'_>, part: &ContainerSummary) -> ContainerReport {
     };
     let verdict = inputs.health.of(part, &latest.id);
     let running = matches!(latest.state, ContainerState::Running { .. });
-    let awaits_restart = plan::awaits_restart(inputs.pod, inputs.observed, part, latest)
+    let awaits_restart = actions::awaits_restart(inputs.pod, inputs.observed, part, latest)
         && inputs.pod.deletion.is_none()
         && !is_terminated(inputs.pod, inputs.observed, inputs.now);
     let waiting = if awaits_restart {

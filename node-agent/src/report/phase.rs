@@ -2,7 +2,7 @@
 
 use super::containers::ContainerReport;
 use super::{DEADLINE_EXCEEDED, OVERDUE, StatusInputs};
-use crate::plan::{EVICTED, has_failed_init};
+use crate::actions::{EVICTED, has_failed_init};
 use crate::pod::Role;
 
 /// The pod-level reason and message, set when the pod is terminated by eviction or a deadline.

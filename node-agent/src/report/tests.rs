@@ -4,10 +4,10 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::*;
-use crate::memory::{Failure, FailureKind, TerminationMessage, TerminationMessages};
 use crate::runtime::{
     Container, ContainerId, ContainerState, ObservedContainer, ObservedSandbox, PodRef, SandboxId,
 };
+use crate::transient::{Failure, FailureKind, TerminationMessage, TerminationMessages};
 
 const NOW: Millis = Millis(1_000_000_000);
 

@@ -2,7 +2,7 @@ use serde_json::{Value, json};
 use skiff_network::dns::resolv_conf::ResolvConf;
 
 use super::of_pod;
-use crate::resolver::ClusterDns;
+use crate::dns_server::ClusterDns;
 
 const CLUSTER: &str = "search shop.svc.cluster.local svc.cluster.local cluster.local corp.example\n\
     nameserver 10.42.0.1\noptions ndots:5\n";

@@ -12,19 +12,19 @@ mod events;
 mod exec;
 mod exits;
 mod files;
-mod ground;
 mod image;
+mod image_store;
 mod incomplete;
-mod left;
+mod leftovers;
 mod list;
 mod logs;
 mod loopback;
+mod mount_namespace;
 mod names;
 mod network;
 mod pause;
+mod prerequisites;
 mod process;
-mod space;
-mod stock;
 mod update;
 mod volume;
 
@@ -49,9 +49,9 @@ use super::{
 };
 pub use archive::save;
 use error::{Subject, classify, within};
-pub(crate) use left::DockerLeftovers;
+use image_store::ImageStore;
+pub(crate) use leftovers::DockerLeftovers;
 use names::Owner;
-use stock::ImageStore;
 
 /// Timeout for `/_ping`, which normally takes 0.1 ms. A slower daemon counts as unreachable.
 const PING_TIMEOUT: Duration = Duration::from_secs(5);
@@ -100,7 +100,7 @@ pub struct DockerRuntime {
     /// The path of the Docker socket.
     socket: PathBuf,
     owner: Owner,
-    prerequisites: ground::Prerequisites,
+    prerequisites: prerequisites::Prerequisites,
     details: list::InspectionCache,
 }
 
@@ -125,7 +125,7 @@ impl DockerRuntime {
                 node,
                 home: data_dir,
             },
-            prerequisites: ground::Prerequisites::default(),
+            prerequisites: prerequisites::Prerequisites::default(),
             details: list::InspectionCache::default(),
         })
     }
@@ -228,7 +228,7 @@ impl Runtime for DockerRuntime {
     }
 
     fn mount_space(&self) -> RuntimeFuture<'_, MountNamespace> {
-        Box::pin(space::of_docker(&self.socket))
+        Box::pin(mount_namespace::of_docker(&self.socket))
     }
 
     fn prepare<'a>(&'a self, network: &'a NetworkSpec) -> RuntimeFuture<'a, NodeNetwork> {
@@ -357,11 +357,11 @@ impl Runtime for DockerRuntime {
     }
 
     fn images(&self) -> RuntimeFuture<'_, ImageInventory> {
-        Box::pin(async { stock::list(&self.docker, &self.store().await?).await })
+        Box::pin(async { image_store::list(&self.docker, &self.store().await?).await })
     }
 
     fn remove_image<'a>(&'a self, image: &'a ImageSummary) -> RuntimeFuture<'a, ()> {
-        Box::pin(stock::remove(&self.docker, image))
+        Box::pin(image_store::remove(&self.docker, image))
     }
 
     fn disk(&self) -> RuntimeFuture<'_, Disk> {
@@ -377,7 +377,7 @@ impl Runtime for DockerRuntime {
         Box::pin(async move {
             let pulled = image::pull(&self.docker, image, credentials, progress).await?;
             if self.store().await?.is_containerd {
-                archive::mark(&self.docker, &pulled, stock::FETCHED).await?;
+                archive::mark(&self.docker, &pulled, image_store::FETCHED).await?;
             }
             Ok(pulled)
         })

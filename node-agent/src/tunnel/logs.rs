@@ -8,13 +8,13 @@ use hyper::body::Frame;
 use skiff_api::{Kind, Millis, Reason, Status};
 
 use super::Tunnel;
-use super::answer::{TunnelResponse, set_type};
+use super::router::{TunnelResponse, set_type};
+use crate::actions::awaits_restart;
 use crate::identity::wall_clock;
+use crate::observed_pod::ObservedPod;
 use crate::percent::decode;
-use crate::plan::awaits_restart;
 use crate::pod::DesiredPod;
 use crate::runtime::{ContainerId, LogOptions, RuntimeError};
-use crate::sight::ObservedPod;
 
 /// The parameters of a log request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

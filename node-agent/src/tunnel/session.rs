@@ -15,11 +15,11 @@ use tokio::time::timeout;
 use tokio_util::io::StreamReader;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::answer::TunnelResponse;
+use super::router::TunnelResponse;
 use super::{Tunnel, connect};
 use crate::chain::Chain;
+use crate::observed_pod::is_running;
 use crate::runtime::{ContainerId, Process, RuntimeError};
-use crate::sight::is_running;
 
 /// Output records buffered for the server. A full queue applies backpressure to the process.
 const QUEUE: usize = 4;

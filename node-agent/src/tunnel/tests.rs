@@ -54,7 +54,7 @@ async fn agent_of(
     sim.start_container(&id).await.unwrap();
     sim.write(&id, LogStream::Stdout, "one\ntwo\n");
     let pods = [(Arc::clone(&pod.pod.uid), Arc::new(pod))].into();
-    let sights = Arc::new(crate::sight::group_by_pod(sim.list().await.unwrap()));
+    let sights = Arc::new(crate::observed_pod::group_by_pod(sim.list().await.unwrap()));
     let view = View {
         desired: Desired {
             synced: true,

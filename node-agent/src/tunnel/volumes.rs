@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 
 use super::Tunnel;
-use super::answer::{TunnelResponse, full_response};
+use super::router::{TunnelResponse, full_response};
 use crate::chain::Chain;
 use crate::identity::wall_clock;
 use crate::runtime::{RuntimeError, Step};
@@ -149,5 +149,5 @@ fn may_run(view: &crate::reconcile::View, uid: &str) -> bool {
         || view
             .observed_pods
             .get(uid)
-            .is_some_and(|observed| observed.all().any(crate::sight::is_running))
+            .is_some_and(|observed| observed.all().any(crate::observed_pod::is_running))
 }

@@ -9,10 +9,10 @@ use skiff_api::k8s_openapi::api::core::v1::{
     DownwardAPIVolumeFile, KeyToPath, ProjectedVolumeSource, Volume,
 };
 
-use crate::account::TokenSpec;
-use crate::fields::{self, FieldError, NodeContext};
+use crate::downward_api::{self, FieldError, NodeContext};
 use crate::pod::DesiredPod;
 use crate::refs::{Ref, RefKind, RefSet, Refs};
+use crate::service_account::TokenSpec;
 
 /// Kubernetes' default file mode.
 const MODE_DEFAULT: i32 = 0o644;
@@ -104,7 +104,7 @@ pub fn wanted(pod: &DesiredPod) -> RefSet {
     let spec = pod.spec();
     let mut wanted = RefSet::new();
     // Fetch the root CA too, because tokens are renewed when the cluster's CAs change.
-    if !crate::account::wanted(pod).is_empty() {
+    if !crate::service_account::wanted(pod).is_empty() {
         wanted.insert(Ref {
             kind: RefKind::ConfigMap,
             name: ROOT_CA.to_owned(),
@@ -292,8 +292,10 @@ fn add_fields<'a>(
             source,
         };
         let value = match (&file.field_ref, &file.resource_field_ref) {
-            (Some(field), _) => fields::field(&field.field_path, pod, node).map_err(wrong)?,
-            (None, Some(resource)) => fields::resource(resource, None, pod, node).map_err(wrong)?,
+            (Some(field), _) => downward_api::field(&field.field_path, pod, node).map_err(wrong)?,
+            (None, Some(resource)) => {
+                downward_api::resource(resource, None, pod, node).map_err(wrong)?
+            }
             (None, None) => String::new(),
         };
         add(

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use skiff_api::k8s_openapi::api::core::v1::{Container, Volume, VolumeMount};
 
 use super::atomic::{self, DATA};
-use super::below::{self, IfMissing};
 use super::entries::{MountPoint, MountPointType};
+use super::subpath::{self, IfMissing};
 use super::{StagingDir, VolumeError, Volumes, content, create_message_file};
 use crate::env;
 use crate::pod::DesiredPod;
@@ -188,7 +188,7 @@ impl Volumes {
 /// Creates the token volume's directory. A pod started by an older agent lacks it, and gets its token at the next
 /// refresh.
 fn create_token_dir(volume: &Volume, dir: &Path) -> Result<(), VolumeError> {
-    if volume.name != crate::account::VOLUME {
+    if volume.name != crate::service_account::VOLUME {
         return Ok(());
     }
     fs::create_dir_all(dir).map_err(super::claim::failed(volume, "create", dir))
@@ -222,7 +222,7 @@ fn stage_sub_path(
 ) -> Result<(PathBuf, MountPointType), VolumeError> {
     let failed = |source| {
         let volume = volume.name.clone();
-        if below::is_escape(&source) {
+        if subpath::is_escape(&source) {
             let path = path.to_owned();
             return VolumeError::Outside { volume, path };
         }

@@ -18,9 +18,9 @@ use rustix::mount::{
 };
 
 use super::ContainerStart;
-use super::below::{self, IfMissing};
 use super::entries::MountPointType;
 use super::mounted::{detach, make_read_only};
+use super::subpath::{self, IfMissing};
 use crate::runtime::MountNamespace;
 
 /// The parent of the staging directories. Outside the data directory, because deleting that recursively would also
@@ -73,7 +73,7 @@ impl StagingDir {
             let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
             let volume = rustix::fs::open(volume, flags, Mode::empty())?;
             attach(
-                &below::open(volume, path, missing)?,
+                &subpath::open(volume, path, missing)?,
                 &mount_point,
                 NestedMounts::Hidden,
             )

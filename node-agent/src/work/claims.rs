@@ -12,8 +12,8 @@ use tokio::time::{Instant, sleep};
 use super::{ActionError, PodServices, on_disk};
 use crate::chain::Chain;
 use crate::events::EventType;
-use crate::memory::FailureKind;
 use crate::pod::DesiredPod;
+use crate::transient::FailureKind;
 use crate::volumes::{ResolvedVolume, claim_name};
 
 /// How long to wait for a claim before reporting an error. A new claim is bound shortly after its pod is scheduled.

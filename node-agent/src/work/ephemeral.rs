@@ -4,10 +4,10 @@
 use skiff_api::k8s_openapi::api::core::v1::{Container, PodSpec};
 
 use super::{ActionError, PodWorker};
-use crate::memory::FailureKind;
+use crate::observed_pod::is_running;
 use crate::pod::DesiredPod;
 use crate::runtime::{ContainerSpec, Shared};
-use crate::sight::is_running;
+use crate::transient::FailureKind;
 
 /// The field path of a pod's ephemeral containers.
 pub(super) const FIELD: &str = "spec.ephemeralContainers";

@@ -9,10 +9,10 @@ use super::start::classify_error;
 use super::{ActionError, PodWorker};
 use crate::events::EventType;
 use crate::images::{Login, PullPolicy, logins, policy, pull_error_message};
-use crate::memory::FailureKind;
 use crate::pod::DesiredPod;
 use crate::refs::{Ref, RefKind};
 use crate::runtime::{ImageInfo, Progress, RuntimeError};
+use crate::transient::FailureKind;
 
 /// Delay before a pull's first progress Event. The delay doubles each time, so even the slowest pull creates only a few
 /// Events.

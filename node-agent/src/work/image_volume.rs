@@ -11,9 +11,9 @@ use tokio::runtime::Handle;
 
 use super::start::classify_error;
 use super::{ActionError, PodWorker, on_disk};
-use crate::memory::FailureKind;
 use crate::pod::DesiredPod;
 use crate::runtime::{Archive, Container};
+use crate::transient::FailureKind;
 
 impl PodWorker {
     /// Creates the image volumes that do not exist yet. They never change during the pod's lifetime.

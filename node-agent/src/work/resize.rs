@@ -3,9 +3,9 @@
 use super::PodWorker;
 use crate::chain::Chain;
 use crate::events::EventType;
-use crate::memory::FailureKind;
 use crate::resize::RESIZE;
 use crate::runtime::{ContainerId, Resources};
+use crate::transient::FailureKind;
 
 impl PodWorker {
     /// Resizes a container. A failure is recorded for the pod's status and the back-off, but does not block other

@@ -6,17 +6,17 @@ use std::time::Duration;
 
 use skiff_api::k8s_openapi::api::core::v1::{Container, LifecycleHandler};
 
-use super::names::IfExists;
+use super::name_resolution::IfExists;
 use super::{ActionError, PodWorker, ephemeral, on_disk};
-use crate::blueprint::{self, ContainerInputs};
 use crate::chain::Chain;
+use crate::container_config::{self, ContainerInputs};
 use crate::env;
 use crate::events::EventType;
 use crate::handler::{Handler, Target};
-use crate::memory::{FailureKind, WHOLE_POD};
 use crate::pod::DesiredPod;
 use crate::probe::HookGuard;
 use crate::runtime::{ContainerId, RuntimeError};
+use crate::transient::{FailureKind, WHOLE_POD};
 use crate::volumes::{ContainerStart, Mounts};
 
 /// Timeout of a `postStart` hook. Kubernetes has none, but a hung hook would block its pod forever.
@@ -46,7 +46,7 @@ impl PodWorker {
         self.tools.attach_claims(&pod).await?;
         self.image_volumes(&pod).await?;
         self.tools.prepare_volumes(&pod).await?;
-        let mut spec = blueprint::sandbox(&pod, attempt);
+        let mut spec = container_config::sandbox(&pod, attempt);
         if !spec.host_network {
             self.network().await?;
             spec.hostname = self.tools.hostname(&pod)?;
@@ -174,7 +174,7 @@ impl PodWorker {
         attempt: u32,
         found: ContainerInputs<'_>,
     ) -> Result<(ContainerId, Option<HookGuard>), ActionError> {
-        let mut spec = blueprint::container(pod, wire, attempt, found)
+        let mut spec = container_config::container(pod, wire, attempt, found)
             .map_err(|error| ActionError::Failed(FailureKind::Config, error.to_string()))?;
         self.complete_ephemeral(pod, wire, &mut spec)?;
         let name = wire.name.as_str();

@@ -9,9 +9,9 @@ use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 
 use super::{ActionError, PodWorker};
+use crate::actions::{Stop, StopReason};
 use crate::events::EventType;
 use crate::handler::{Handler, Target};
-use crate::plan::{Stop, StopReason};
 use crate::pod::RestartPolicy;
 use crate::runtime::ContainerId;
 

@@ -7,11 +7,11 @@ use skiff_api::Millis;
 use skiff_api::identity::ROOT_CA;
 
 use super::{ActionError, PodServices};
-use crate::account::{self, TokenSpec};
 use crate::chain::Chain;
-use crate::memory::FailureKind;
 use crate::pod::{DesiredPod, Pods};
 use crate::refs::{Data, RefKind, Refs};
+use crate::service_account::{self, TokenSpec};
+use crate::transient::FailureKind;
 
 /// The cached tokens of the node's pods, by pod uid and token parameters.
 #[derive(Default)]
@@ -43,7 +43,7 @@ impl PodServices {
         pod: &DesiredPod,
         refs: &mut Refs,
     ) -> Result<(), ActionError> {
-        for token_spec in account::wanted(pod) {
+        for token_spec in service_account::wanted(pod) {
             let trust = refs.get(RefKind::ConfigMap, ROOT_CA).cloned();
             let (key, at) = (
                 (Arc::clone(&pod.pod.uid), token_spec.clone()),

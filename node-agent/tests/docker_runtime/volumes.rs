@@ -11,7 +11,7 @@ use std::path::Path;
 use futures_util::TryStreamExt as _;
 use rustix::mount::mount_bind;
 use serde_json::{Value, json};
-use skiff_node_agent::fields::NodeContext;
+use skiff_node_agent::downward_api::NodeContext;
 use skiff_node_agent::pod::DesiredPod;
 use skiff_node_agent::refs::{Ref, RefKind, Refs};
 use skiff_node_agent::runtime::{Container, ContainerId, MountNamespace, Runtime};

@@ -7,7 +7,7 @@ use std::time::Duration;
 use skiff_api::fence::LEASE;
 pub(super) use skiff_node_agent::fence::Leases;
 use skiff_node_agent::fence::is_fenced;
-use skiff_node_agent::sight::is_running;
+use skiff_node_agent::observed_pod::is_running;
 
 use super::start::KILLED;
 use super::{Agent, AgentStep, PASS_GAP};

@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use serde_json::json;
 use skiff_api::{BACK_WITHIN, Key, Kind, Millis};
-use skiff_node_agent::memory::Failures;
 use skiff_node_agent::node::NodeFacts;
+use skiff_node_agent::observed_pod::is_running;
 use skiff_node_agent::pod::Pods;
 use skiff_node_agent::runtime::simulated::{Images, Program, SimRuntime};
-use skiff_node_agent::sight::is_running;
+use skiff_node_agent::transient::Failures;
 use skiff_store::watch::Interest;
 
 use super::{
@@ -21,9 +21,9 @@ use super::{
 };
 use crate::context::Context;
 use crate::event::Task;
-use crate::follow::Watcher;
 use crate::message::{Call, Peer};
 use crate::time::Time;
+use crate::watcher::Watcher;
 use crate::workload::stack::{BATCH, BATCH_RUNS};
 
 /// CPUs of a node. Its capacity lets a few nodes hold all pods of a simulation.

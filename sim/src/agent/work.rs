@@ -6,17 +6,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use skiff_api::{Key, Kind};
-use skiff_node_agent::allowance::NodePolicy;
-use skiff_node_agent::blueprint::{self, ContainerInputs};
+use skiff_node_agent::actions::Action;
+use skiff_node_agent::container_config::{self, ContainerInputs};
+use skiff_node_agent::downward_api::NodeContext;
 use skiff_node_agent::env;
 use skiff_node_agent::fence::is_fenced;
-use skiff_node_agent::fields::NodeContext;
-use skiff_node_agent::memory::{Failure, FailureKind, WHOLE_POD};
-use skiff_node_agent::plan::Action;
+use skiff_node_agent::node_policy::NodePolicy;
+use skiff_node_agent::observed_pod::ObservedPod;
 use skiff_node_agent::pod::DesiredPod;
 use skiff_node_agent::refs::Refs;
 use skiff_node_agent::runtime::{Runtime as _, RuntimeError, SandboxId};
-use skiff_node_agent::sight::ObservedPod;
+use skiff_node_agent::transient::{Failure, FailureKind, WHOLE_POD};
 
 use super::{AgentStep, PASS_GAP, PendingCall, now};
 use crate::context::Context;
@@ -134,7 +134,7 @@ impl AgentStep<'_> {
             }
             Action::StartSandbox { attempt } => {
                 let pod = work.pod.as_ref().ok_or(ActionError::Runtime)?;
-                let spec = blueprint::sandbox(pod, *attempt);
+                let spec = container_config::sandbox(pod, *attempt);
                 let id = now(runtime.run_sandbox(&spec)).ok_or(ActionError::Runtime)??;
                 work.sandbox = Some(id);
                 self.process.failures.clear(&pod.pod.uid, WHOLE_POD);
@@ -191,7 +191,8 @@ impl AgentStep<'_> {
             seccomp: None,
             devices: Vec::new(),
         };
-        let spec = blueprint::container(pod, wire, attempt, found).map_err(|err| config(&err))?;
+        let spec =
+            container_config::container(pod, wire, attempt, found).map_err(|err| config(&err))?;
         let id = now(self.runtime.create_container(&spec)).ok_or(ActionError::Runtime)??;
         if is_fenced(pod) && !self.admit(context, &pod.pod.uid) {
             return Err(ActionError::Runtime);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use skiff_node_agent::sight::is_running;
+use skiff_node_agent::observed_pod::is_running;
 
 use super::CheckResult;
 use super::healed::ObservedNode;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde_json::Value;
 use skiff_api::{Kind, Object, Uid, json};
 use skiff_engine::State;
-use skiff_node_agent::sight::{ObservedPods, is_running};
+use skiff_node_agent::observed_pod::{ObservedPods, is_running};
 
 use super::CheckResult;
 

@@ -1,6 +1,6 @@
 //! Checks that a one-replica Deployment with a ReadWriteOnce claim never has two containers running at once.
 
-use skiff_node_agent::sight::is_running;
+use skiff_node_agent::observed_pod::is_running;
 
 use super::CheckResult;
 use super::healed::ObservedNode;

@@ -15,8 +15,8 @@ use skiff_store::seal::StorageKey;
 use skiff_store::watch::WatchHub;
 use skiff_store::{MemberChange, StateUpdate, StoreConfig};
 
-use super::desk::PendingRequests;
 use super::peers::Installs;
+use super::requests::PendingRequests;
 use super::watching::OpenWatches;
 use super::{Server, ServerProcess, ServerStep, disk};
 use crate::context::Context;

@@ -8,7 +8,7 @@ use std::thread;
 use std::time::Duration;
 
 use super::chunk::{self, Joiner};
-use super::cover::CheckpointCipher;
+use super::cipher::CheckpointCipher;
 use super::generation::{Generations, sync_tree};
 use super::mark::{self, Summary};
 use super::{Checkpoint, CheckpointError, Checkpoints, Mark, Record};

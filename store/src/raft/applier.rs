@@ -10,8 +10,8 @@ use std::thread::JoinHandle;
 use skiff_engine::{Change, Command, Outcome};
 use tokio::sync::oneshot;
 
+use super::checkpointer::{CheckpointStatus, CheckpointTask};
 use super::inbox::Proposal;
-use super::keeper::{CheckpointStatus, CheckpointTask};
 use super::node::{ApplyItem, Committed};
 use super::{Inbox, OnFatal, Permit, Shared, spawn_vital, unpack};
 use crate::snapshot::StateAt;

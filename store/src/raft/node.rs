@@ -19,10 +19,10 @@ mod activity;
 mod members;
 mod pacing;
 mod pinned;
-mod turn;
+mod ready;
 
 pub use pinned::ElectionSeed;
-pub(crate) use turn::{ApplyItem, Committed, ReadyWork, Write};
+pub(crate) use ready::{ApplyItem, Committed, ReadyWork, Write};
 
 /// Commands are merged into entries of about this size: large enough to amortize the per-entry cost, small enough to
 /// keep messages to peers short.

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use super::account::StreamStats;
 use super::client::{Stream, drive};
+use super::stats::StreamStats;
 
 /// A running load generator.
 pub struct Steady {

@@ -1,6 +1,6 @@
 use std::path::Path;
 
-use skiff_node_agent::machine::traces::{DataDirOwner, MachineScan, group_by_agent};
+use skiff_node_agent::machine::resources::{DataDirOwner, MachineScan, group_by_agent};
 use skiff_node_agent::machine::{AgentId, AgentRecord};
 
 use super::*;

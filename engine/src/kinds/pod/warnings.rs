@@ -3,7 +3,7 @@
 use serde_json::json;
 use skiff_api::{OLD_LABELS, unmet};
 
-use super::doubles;
+use super::duplicates;
 use crate::admit::field::At;
 use crate::kinds::warnings::{IGNORED_HERE, Warnings};
 
@@ -28,7 +28,7 @@ pub(in crate::kinds) fn warn(pod: &At<'_, '_>, found: &mut Warnings) {
         let all = unmet(value, &spec.to_string());
         all.iter().for_each(|unmet| found.push(unmet.to_string()));
     }
-    doubles::find(&spec, found);
+    duplicates::find(&spec, found);
 }
 
 /// Warns about deprecated node labels, in Kubernetes' wording.

@@ -4,8 +4,8 @@
 use serde_json::{Value, json};
 use skiff_api::{Key, Kind, Millis, Object, Phase};
 
-use super::bounds::{RolloutLimits, is_recreate};
 use super::history::{self, DESIRED, MAX_REPLICAS};
+use super::limits::{RolloutLimits, is_recreate};
 use super::sizes::{self, SetSize};
 use super::{SOURCE, progress, selector};
 use crate::draft::Draft;

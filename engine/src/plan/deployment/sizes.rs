@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 
 use skiff_api::Millis;
 
-use super::bounds::RolloutLimits;
+use super::limits::RolloutLimits;
 
 /// The replica counts of one ReplicaSet.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -2,7 +2,7 @@ use std::collections::BTreeMap;
 
 use proptest::prelude::*;
 
-use super::place::SLICE_MAX;
+use super::assignment::SLICE_MAX;
 use super::*;
 use crate::plan::world::World;
 

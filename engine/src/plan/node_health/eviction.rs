@@ -9,7 +9,7 @@ use skiff_api::{
     Effect, Key, Millis, NOT_READY, Object, Taint, Toleration, UNREACHABLE, tolerated,
 };
 
-use super::brake::{FailureGroup, NodeFailures};
+use super::mass_failure::{FailureGroup, NodeFailures};
 use super::{Health, SOURCE, UpdatedNode};
 
 use crate::event::{self, Note, Severity};

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use skiff_api::{Key, Millis, NODE_LOST, Object};
 
-use super::brake::{FailureGroup, NodeFailures};
 use super::eviction::is_running;
+use super::mass_failure::{FailureGroup, NodeFailures};
 use super::{Health, STRANDED_TIMEOUT, UNREADY_TIMEOUT, UpdatedNode};
 use crate::command::Write;
 use crate::draft::whole;

@@ -17,7 +17,7 @@ use skiff_api::json::annotation;
 use skiff_api::{Kind, Millis, Object};
 
 use super::eviction::is_running;
-use super::{Heartbeats, UNREACHABLE_AFTER, away};
+use super::{Heartbeats, UNREACHABLE_AFTER, restart_grace};
 use crate::network::Range;
 use crate::plan::mentions;
 use crate::stamp::digest;
@@ -104,7 +104,8 @@ impl GraceMonitor {
             let mut draft = Draft::of(node);
             let is_stopping = !annotation(&draft.value, STOPPING).is_empty();
             let in_grace =
-                away::until(&draft, heartbeats.heartbeat_age(&node.key().name), now).is_some();
+                restart_grace::until(&draft, heartbeats.heartbeat_age(&node.key().name), now)
+                    .is_some();
             let probes = Probes::of(&draft.value);
             let failed = probes.as_ref().is_some_and(|probes| probes.failed);
             if !is_stopped && (!is_stopping || failed) {

@@ -8,7 +8,7 @@ use serde_json::Value;
 use skiff_api::{Kind, Millis, Object, Phase};
 
 use super::super::controller_key;
-use super::stand_ins::ReplacementChain;
+use super::replacements::ReplacementChain;
 use crate::state::State;
 
 /// A pod's sort key for deletion; the smallest is deleted first.

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::Violation;
-use crate::pod_security::look::{Pod, items, named, other_than, plural, quote, strings};
+use crate::pod_security::inspect::{Pod, items, named, other_than, plural, quote, strings};
 
 pub(super) fn app_armor(pod: &Pod<'_>) -> Option<Violation> {
     const ANNOTATION: &str = "container.apparmor.security.beta.kubernetes.io/";

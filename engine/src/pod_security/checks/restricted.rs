@@ -2,7 +2,7 @@
 
 use super::Violation;
 use super::baseline::{self, is};
-use crate::pod_security::look::{Found, Pod, items, named, plural, quote, strings};
+use crate::pod_security::inspect::{Found, Pod, items, named, plural, quote, strings};
 
 pub(super) fn privilege_escalation(pod: &Pod<'_>) -> Option<Violation> {
     let found = pod.containers(|container| {

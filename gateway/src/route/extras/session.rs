@@ -4,10 +4,10 @@ use std::net::SocketAddr;
 
 use http::header::{HeaderMap, HeaderValue};
 
-use super::grouping::cookie;
-use crate::balance::again::{endpoint_id, hash};
+use super::hash_by::cookie;
+use crate::balance::affinity::{endpoint_id, hash};
 use crate::route::annotations::{UNKNOWN, number, parse_bool};
-use crate::route::spelling::{normalized, percent_encode};
+use crate::route::normalize::{normalized, percent_encode};
 
 /// Maximum cookie lifetime in seconds. Browsers cap it at 400 days.
 const AGE_MAX_SECONDS: u32 = 400 * 24 * 3600;

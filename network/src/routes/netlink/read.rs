@@ -22,7 +22,7 @@ use rtnetlink::packet_route::route::{
 
 use super::mark;
 use crate::catalog::Cidr;
-use crate::routes::plan::{Device, Hop};
+use crate::routes::desired::{Device, Hop};
 use crate::routes::{Claim, Link, Mac, PROTOCOL, Unmarked, VXLAN_PORT};
 
 pub(super) fn name(link: &LinkMessage) -> Option<&str> {

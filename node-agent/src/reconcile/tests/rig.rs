@@ -13,21 +13,21 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::allowance::NodePolicy;
 use crate::desired::{self, Desired};
-use crate::fields::NodeContext;
+use crate::dns_server::ClusterDns;
+use crate::downward_api::NodeContext;
 use crate::images::{ImageManager, ImageManagerDeps, Loader, Pulls, Thresholds};
-use crate::memory::{Failures, PendingRestarts};
 use crate::network::{Enforcement, Isolation, NetworkState};
+use crate::node_policy::NodePolicy;
+use crate::observed_pod::is_running;
 use crate::probe::{ExitRecorder, Probes};
 use crate::reconcile::{DockerState, Reconciler, View};
-use crate::resolver::ClusterDns;
 use crate::runtime::simulated::{Images, SimRuntime};
 use crate::runtime::{NodeNetwork, PodRef, Runtime};
 use crate::servers::{ApiFuture, Presence, Servers};
-use crate::sight::is_running;
 use crate::statuses::Statuses;
 use crate::storage::{self, Evicted};
+use crate::transient::{Failures, PendingRestarts};
 use crate::volumes::Volumes;
 use crate::work::{ConfigCache, PodServices, Tokens};
 
@@ -126,7 +126,7 @@ impl Servers for FakeServers {
     fn token<'a>(
         &'a self,
         _: &'a crate::pod::DesiredPod,
-        _: &'a crate::account::TokenSpec,
+        _: &'a crate::service_account::TokenSpec,
     ) -> ApiFuture<'a, String> {
         Box::pin(async move { self.check().map(|()| format!("{:?}", Instant::now())) })
     }

@@ -1,7 +1,7 @@
 //! Runs commands in containers. Docker has no call to kill an exec, so a command that times out or is abandoned is
 //! killed with signals, along with its descendants.
 
-pub(super) mod family;
+pub(super) mod process_tree;
 
 use std::time::Duration;
 
@@ -151,7 +151,7 @@ impl Command {
     async fn kill(self, pid: u32) {
         let container = self.container;
         let id = container.clone();
-        let killed = tokio::task::spawn_blocking(move || family::kill_tree(pid, &id.0)).await;
+        let killed = tokio::task::spawn_blocking(move || process_tree::kill_tree(pid, &id.0)).await;
         match killed {
             Ok(0) => tracing::debug!(
                 %container, pid, "cannot kill a timed-out command: its process is not visible to the agent"

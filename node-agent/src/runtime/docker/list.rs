@@ -4,11 +4,11 @@
 //! from created to running to exited, so inspections are cached per container and phase, and a stable node needs one
 //! call per pass. Created containers are inspected on every pass, because their start may have failed.
 
+mod failures;
 mod read;
 mod starting;
 #[cfg(test)]
 mod tests;
-mod unread;
 
 use std::collections::{HashMap, HashSet};
 use std::net::IpAddr;
@@ -30,9 +30,9 @@ use crate::runtime::{
     Container, ContainerId, ContainerState, Observed, ObservedContainer, ObservedSandbox,
     Resources, RuntimeError, SandboxId, Step,
 };
+use failures::InspectFailures;
 use read::{ip, network_mode, phase, state};
 use starting::Starting;
-use unread::InspectFailures;
 
 /// Timeout for the list call. Unless it is overloaded, Docker lists 1,000 containers in well under a second.
 const LIST_TIMEOUT: Duration = Duration::from_secs(30);

@@ -19,7 +19,7 @@ use skiff_streams::{End, Output, PIECE_MAX, Size, Stdio, channel, read_piece, re
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader, ReadHalf};
 
 use super::error::{Subject, within};
-use super::exec::{EXIT_CODE_POLL, family};
+use super::exec::{EXIT_CODE_POLL, process_tree};
 use crate::runtime::{ContainerId, Process, Resize, RuntimeError, Step};
 
 /// Timeout for Docker calls. Docker starts a container's execs one at a time, and hundreds may be queued.
@@ -195,7 +195,7 @@ impl Handle {
             && found.running == Some(true)
             && let Some(pid) = found.pid.and_then(|pid| pid.try_into().ok())
         {
-            tokio::task::spawn_blocking(move || family::hang_up(pid, &self.container.0));
+            tokio::task::spawn_blocking(move || process_tree::hang_up(pid, &self.container.0));
         }
     }
 

@@ -1,6 +1,6 @@
 //! The state of one simulated node and its transitions. Synchronous: each call is one in-memory update.
 
-mod look;
+mod queries;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::{IpAddr, Ipv4Addr};

@@ -5,13 +5,13 @@
 //! forwarding headers. The load generator and the backends run in this process and share the cores with the proxy, so
 //! the proxy's CPU time is reported along with its rate.
 
-mod answer;
 mod backends;
 mod clients;
 mod haproxy;
 mod idle;
 mod nginx;
 mod proxy;
+mod response;
 mod skiff;
 mod throughput;
 

@@ -5,12 +5,13 @@
 mod api;
 mod api3;
 mod boot;
+mod client_pod;
+mod dns;
 mod failover;
 mod gateway;
 mod load;
 mod machine;
 mod memory;
-mod names;
 mod options;
 mod outage;
 mod pods;
@@ -22,8 +23,7 @@ mod servers;
 mod services;
 mod slowdisk;
 mod streams;
-mod town;
-mod viewpoint;
+mod testbed;
 
 use std::process::ExitCode;
 

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant, SystemTime};
 use skiff_tests::wait;
 
 use crate::report::Row;
-use crate::town::{Testbed, count, log_failures};
+use crate::testbed::{Testbed, count, log_failures};
 
 /// The replica counts to measure. The remaining hosts must start a third of them, on CPUs that all hosts share.
 const REPLICAS: [usize; 2] = [9, 30];

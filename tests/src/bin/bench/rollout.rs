@@ -6,7 +6,7 @@ use std::time::Duration;
 use skiff_tests::wait;
 
 use crate::report::Row;
-use crate::town::{Testbed, count, log_failures};
+use crate::testbed::{Testbed, count, log_failures};
 
 const REPLICAS: usize = 4;
 /// The request interval per client. It gives a few hundred requests per second in total, which leaves CPU time for the

@@ -11,10 +11,10 @@ use skiff_tests::given::{self, BUSYBOX};
 use skiff_tests::steady::{Steady, Stream, StreamStats};
 use skiff_tests::wait;
 
+use crate::client_pod::{ClientPod, PODS, wait_until_ready};
+use crate::dns;
 use crate::load::{self, Until};
-use crate::names;
 use crate::report::Row;
-use crate::viewpoint::{ClientPod, PODS, wait_until_ready};
 
 const NODES: usize = 3;
 /// The number of background Services, and the number of endpoints in each.
@@ -59,7 +59,7 @@ pub(crate) fn rows() -> Vec<Row> {
     let services: Vec<String> = (0..SERVICES)
         .map(|number| format!("other-{number}"))
         .collect();
-    rows.extend(names::rows(testbed.resolver(), &services));
+    rows.extend(dns::rows(testbed.resolver(), &services));
     rows
 }
 

@@ -77,7 +77,7 @@ async fn shown(docker: &Docker, details: &InspectionCache) -> String {
 /// Lets the time pass after which the Engine is asked again.
 async fn pause() {
     tokio::time::pause();
-    tokio::time::advance(unread::RETRY_DELAY).await;
+    tokio::time::advance(failures::RETRY_DELAY).await;
     tokio::time::resume();
 }
 

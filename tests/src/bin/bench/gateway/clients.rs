@@ -9,7 +9,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::runtime::Runtime;
 
-use super::answer;
+use super::response;
 use crate::load::Round;
 use crate::machine;
 
@@ -151,7 +151,7 @@ impl Client {
                 0 => return Err("the connection was closed".to_owned()),
                 count => filled += count,
             }
-            let Some(body) = answer::body(&self.buffer[..filled])? else {
+            let Some(body) = response::body(&self.buffer[..filled])? else {
                 continue;
             };
             return if body.starts_with(ask.service.as_bytes()) {

@@ -1,0 +1,212 @@
+//! Keeps the kernel's routes in sync with the desired ones. Runs when nodes change, and on netlink notifications,
+//! because the kernel removes the routes of a link that goes down.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::StreamExt as _;
+use tokio::sync::watch;
+
+use super::desired::{DesiredRoutes, LocalNode, desired};
+use super::diff::diff;
+use super::{Claim, Kernel, KernelError, Overlay, Unmarked};
+use crate::catalog::{Catalog, Cidr, Node};
+
+/// Interval of the periodic resync. Limits the delay after a lost wake-up.
+const RESYNC: Duration = Duration::from_secs(30);
+
+/// Delay before retrying after a kernel error.
+const RETRY: Duration = Duration::from_secs(1);
+
+/// Minimum time between passes. Batches the link notifications that arrive while many pods start.
+const PASS_GAP: Duration = Duration::from_millis(100);
+
+/// The status of the routes, for reporting.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RouteStatus {
+    /// Whether the routes have been fully applied at least once.
+    pub done: bool,
+    /// The error of the last pass, if it failed.
+    pub error: Option<String>,
+    /// Nodes whose pods cannot be reached from this node, each with the reason.
+    pub unreachable: BTreeMap<Arc<str>, String>,
+}
+
+/// Keeps the routes of one machine in sync.
+#[derive(Clone, Debug)]
+pub struct RouteSyncer {
+    /// This node.
+    pub me: LocalNode,
+}
+
+/// The result of one pass.
+#[derive(Debug)]
+struct PassResult {
+    /// Nodes whose pods cannot be reached, each with the reason.
+    unreachable: BTreeMap<Arc<str>, String>,
+    /// The changes that the kernel rejected. All others were applied.
+    refused: Vec<KernelError>,
+}
+
+impl RouteSyncer {
+    /// Runs until the catalog's sender is dropped. Leaves the routes in place, because the pods keep running.
+    pub async fn run(
+        self,
+        mut catalog: watch::Receiver<Arc<Catalog>>,
+        status: watch::Sender<RouteStatus>,
+    ) {
+        // Wait for the initial sync: an empty catalog would remove all routes.
+        if catalog.wait_for(|catalog| catalog.synced).await.is_err() {
+            return;
+        }
+        loop {
+            let ended = self.connected(&mut catalog, &status).await;
+            let Err(error) = ended else { return };
+            publish_status(&status, Err(error));
+            tokio::time::sleep(RETRY).await;
+        }
+    }
+
+    /// Syncs the routes until netlink cannot be opened or the catalog's sender is dropped.
+    async fn connected(
+        &self,
+        catalog: &mut watch::Receiver<Arc<Catalog>>,
+        status: &watch::Sender<RouteStatus>,
+    ) -> Result<(), KernelError> {
+        // Subscribe before reading the routes, so that no change is missed.
+        let mut changes = Kernel::changes()?;
+        let kernel = Kernel::open()?;
+        // Remove all unmarked routes only in the first pass. An older agent of another cluster would recreate its own,
+        // and the two agents would loop.
+        let mut unmarked = Unmarked::All;
+        loop {
+            let current = Arc::clone(&catalog.borrow_and_update());
+            let result = self.pass(&kernel, &current, unmarked).await;
+            let is_done = result
+                .as_ref()
+                .is_ok_and(|result| result.refused.is_empty());
+            let wait = if is_done { RESYNC } else { RETRY };
+            if result.is_ok() {
+                unmarked = Unmarked::ToPods;
+            }
+            publish_status(status, result);
+            tokio::time::sleep(PASS_GAP).await;
+            tokio::select! {
+                gone = nodes_changed(catalog, &current) => if gone.is_err() { return Ok(()) },
+                Some(()) = changes.next() => {}
+                () = tokio::time::sleep(wait) => {}
+            }
+            // Discard the queued notifications: the next pass covers them all.
+            while let Some(Some(())) = futures_util::FutureExt::now_or_never(changes.next()) {}
+        }
+    }
+
+    /// Applies the desired routes. On any error it tries once more, because another agent on this machine may have made
+    /// the same change concurrently.
+    async fn pass(
+        &self,
+        kernel: &Kernel,
+        catalog: &Catalog,
+        unmarked: Unmarked,
+    ) -> Result<PassResult, KernelError> {
+        match self.attempt(kernel, catalog, unmarked).await {
+            Ok(result) if result.refused.is_empty() => Ok(result),
+            Ok(_) | Err(_) => self.attempt(kernel, catalog, unmarked).await,
+        }
+    }
+
+    async fn attempt(
+        &self,
+        kernel: &Kernel,
+        catalog: &Catalog,
+        unmarked: Unmarked,
+    ) -> Result<PassResult, KernelError> {
+        let LocalNode { overlay, pods, .. } = self.me;
+        let links = kernel.links().await?;
+        let desired = desired(catalog, &self.me, &links);
+        let claim = Claim {
+            overlay,
+            pods,
+            unmarked,
+        };
+        let observed = kernel.observe(&claim).await?;
+        let mut refused = Vec::new();
+        for change in diff(&desired, &observed) {
+            tracing::debug!(%change, "route");
+            // A rejected change does not stop the others.
+            refused.extend(kernel.change(&change, overlay).await.err());
+        }
+        Ok(PassResult {
+            unreachable: desired.unreachable,
+            refused,
+        })
+    }
+}
+
+/// Removes a cluster's routes and VXLAN device. Call it only when no agent of the cluster is left on this machine.
+///
+/// # Errors
+/// The [`KernelError`] of the first step that fails.
+pub async fn remove(pods: Cidr, overlay: Overlay) -> Result<(), KernelError> {
+    let kernel = Kernel::open()?;
+    let claim = Claim {
+        overlay,
+        pods,
+        unmarked: Unmarked::ToPods,
+    };
+    let observed = kernel.observe(&claim).await?;
+    for change in diff(&DesiredRoutes::default(), &observed) {
+        kernel.change(&change, overlay).await?;
+    }
+    Ok(())
+}
+
+/// Waits until the nodes differ from those in `current`. Ignores service changes, which are far more frequent.
+async fn nodes_changed(
+    catalog: &mut watch::Receiver<Arc<Catalog>>,
+    current: &Catalog,
+) -> Result<(), watch::error::RecvError> {
+    let nodes = |catalog: &Catalog| -> Vec<Arc<Node>> { catalog.nodes().cloned().collect() };
+    let before = nodes(current);
+    catalog
+        .wait_for(|catalog| nodes(catalog) != before)
+        .await
+        .map(drop)
+}
+
+fn publish_status(status: &watch::Sender<RouteStatus>, result: Result<PassResult, KernelError>) {
+    let latest = match result {
+        Ok(result) => {
+            let refused: Vec<String> = result.refused.iter().map(ToString::to_string).collect();
+            let is_done = refused.is_empty();
+            RouteStatus {
+                done: is_done || status.borrow().done,
+                error: (!is_done).then(|| refused.join("; ")),
+                unreachable: result.unreachable,
+            }
+        }
+        Err(error) => RouteStatus {
+            error: Some(error.to_string()),
+            ..status.borrow().clone()
+        },
+    };
+    status.send_if_modified(|known| {
+        let changed = *known != latest;
+        if changed && known.error != latest.error {
+            match &latest.error {
+                Some(error) => {
+                    tracing::warn!(error, "cannot apply the routes to other nodes; will retry")
+                }
+                None => tracing::info!("routes to other nodes are in sync again"),
+            }
+        }
+        for (node, why) in &latest.unreachable {
+            if known.unreachable.get(node) != Some(why) {
+                tracing::warn!(%node, why, "no route to the pods of this node");
+            }
+        }
+        *known = latest;
+        changed
+    });
+}

@@ -1,0 +1,259 @@
+//! Keeps the kernel's nftables table in sync with the catalog and the network policies. Batches rapid updates, and
+//! restores the table if another program changes it. The rules stay in place when the agent stops.
+
+use std::error::Error as _;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use skiff_api::Revision;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::conntrack::{self, Pending};
+use super::events::{self, Stamp};
+use super::{NftError, NodeView, Policies, Table, diff, hairpin, nft, text};
+use crate::catalog::Catalog;
+
+/// Delay before retrying a failed update.
+const RETRY: Duration = Duration::from_secs(2);
+
+/// Minimum time between restores, so that a program that keeps removing the table cannot cause a busy loop.
+const RESTORE_EVERY: Duration = Duration::from_secs(1);
+
+/// The status message for when policies cannot be fully enforced.
+const BYPASSED: &str = "network policies do not apply to traffic between pods on this node: run `modprobe br_netfilter`";
+
+/// Keeps a node's nftables rules in sync.
+pub struct RuleSyncer {
+    /// The node that the rules are for.
+    pub node: NodeView,
+    /// The services and endpoints.
+    pub catalog: watch::Receiver<Arc<Catalog>>,
+    /// The network policies.
+    pub policies: watch::Receiver<Arc<Policies>>,
+    /// Output: the revision of the catalog whose rules are in the kernel.
+    pub applied: watch::Sender<Revision>,
+    /// Output: the policies whose rules are in the kernel.
+    pub enforced: watch::Sender<Option<Arc<Policies>>>,
+    /// Output: an error message while the rules are out of sync or not fully effective.
+    pub state: watch::Sender<Result<(), String>>,
+}
+
+impl RuleSyncer {
+    /// Syncs the rules until the future is dropped. Changes nothing until services and policies are loaded, so the
+    /// rules of an earlier agent stay in effect until then.
+    pub async fn run(self) {
+        let epoch = epoch();
+        let (tell, external_changes) = watch::channel(0);
+        let table = text::bare_name(&self.node.table);
+        let mut listening = JoinSet::new();
+        listening.spawn(events::watch(table, epoch, tell));
+        listening.spawn(hairpin::enable_hairpin(self.node.bridge.clone()));
+        let mut work = SyncLoop {
+            syncer: self,
+            held: None,
+            stamp: Stamp { epoch, number: 0 },
+            pending: Pending::default(),
+            external_changes,
+        };
+        work.run().await;
+    }
+}
+
+/// Removes a node's table ([`NodeView::table`]). Succeeds if it does not exist.
+///
+/// # Errors
+/// [`NftError`] if `nft` fails.
+pub async fn remove(table: &str) -> Result<(), NftError> {
+    nft::apply(&text::removal(table)).await
+}
+
+/// The names of all tables of the `ip` family. Empty if `nft` is not installed.
+///
+/// # Errors
+/// [`NftError`] if `nft` fails.
+pub async fn tables() -> Result<Vec<String>, NftError> {
+    let listed = match nft::query(&["list", "tables", "ip"]).await {
+        Err(NftError::Missing) => return Ok(Vec::new()),
+        listed => listed?,
+    };
+    let names = listed
+        .lines()
+        .filter_map(|line| line.strip_prefix("table ip "));
+    Ok(names.map(|name| name.trim().to_owned()).collect())
+}
+
+/// The table that was applied last, and the inputs from which it was built.
+struct AppliedTable {
+    table: Table,
+    catalog: Arc<Catalog>,
+    policies: Arc<Policies>,
+}
+
+struct SyncLoop {
+    syncer: RuleSyncer,
+    /// `None` if the state of the kernel's table is unknown.
+    held: Option<AppliedTable>,
+    stamp: Stamp,
+    /// Ports with stale conntrack entries that are not deleted yet.
+    pending: Pending,
+    /// Counts changes to the table by other programs.
+    external_changes: watch::Receiver<u64>,
+}
+
+impl SyncLoop {
+    async fn run(&mut self) {
+        let mut restored = None;
+        loop {
+            let passed = self.pass().await;
+            let retry = passed.is_err() || !self.pending.is_empty();
+            if passed.as_ref().is_ok_and(|knows| !knows) {
+                tracing::debug!(
+                    "waiting for services and policies before applying the nftables rules"
+                );
+            } else {
+                self.report(passed.map(drop));
+            }
+            tokio::select! {
+                changed = self.syncer.catalog.changed() => if changed.is_err() { return },
+                Ok(()) = self.syncer.policies.changed() => {}
+                Ok(()) = self.external_changes.changed() => self.invalidate(&mut restored).await,
+                () = sleep(RETRY), if retry => {}
+            }
+        }
+    }
+
+    /// Handles an external change: discards the cached table, so that the next pass replaces the whole table.
+    async fn invalidate(&mut self, restored: &mut Option<Instant>) {
+        if self.held.take().is_none() {
+            return;
+        }
+        tracing::warn!("another program changed Skiff's nftables rules; restoring them");
+        if let Some(last) = *restored {
+            sleep_until(last + RESTORE_EVERY).await;
+        }
+        *restored = Some(Instant::now());
+        self.external_changes.mark_unchanged();
+    }
+
+    /// Applies the current catalog and policies. Returns `false` if they are not loaded yet.
+    async fn pass(&mut self) -> Result<bool, NftError> {
+        let catalog = self.syncer.catalog.borrow_and_update().clone();
+        let policies = self.syncer.policies.borrow_and_update().clone();
+        if !catalog.synced || !policies.known {
+            return Ok(false);
+        }
+        // Take `held`, so that the kernel's state counts as unknown if the update fails.
+        match self.held.take() {
+            Some(held) => {
+                self.change(held, catalog.clone(), policies.clone()).await?;
+            }
+            None => self.replace(catalog.clone(), policies.clone()).await?,
+        }
+        self.syncer.enforced.send_replace(Some(policies));
+        let revision = catalog.revision;
+        self.syncer
+            .applied
+            .send_if_modified(|applied| std::mem::replace(applied, revision) != revision);
+        Ok(true)
+    }
+
+    async fn change(
+        &mut self,
+        held: AppliedTable,
+        catalog: Arc<Catalog>,
+        policies: Arc<Policies>,
+    ) -> Result<(), NftError> {
+        let mut wanted = held.table.clone();
+        let changed = catalog.changed_since(&held.catalog);
+        for key in &changed {
+            wanted.put_service(&catalog, key);
+        }
+        if !Arc::ptr_eq(&policies, &held.policies) {
+            wanted.put_policies(&policies);
+        }
+        let changes = diff(&held.table, &wanted);
+        if !changes.is_empty() {
+            let table = Arc::clone(&self.syncer.node.table);
+            self.apply(text::transaction(&table, &changes)).await?;
+        }
+        let ports = conntrack::changed_ports(Some(&held.catalog), &catalog, changed.iter());
+        self.pending.add(ports);
+        self.pending.delete_stale(&self.syncer.node).await;
+        self.hold(wanted, catalog, policies);
+        Ok(())
+    }
+
+    async fn replace(
+        &mut self,
+        catalog: Arc<Catalog>,
+        policies: Arc<Policies>,
+    ) -> Result<(), NftError> {
+        let table = super::table(&catalog, &self.syncer.node, &policies);
+        self.apply(text::replace_table(&table)).await?;
+        let all = catalog.services().map(|service| &service.key);
+        let ports = conntrack::changed_ports(None, &catalog, all);
+        self.pending.add(ports);
+        self.pending.delete_stale(&self.syncer.node).await;
+        self.hold(table, catalog, policies);
+        Ok(())
+    }
+
+    fn hold(&mut self, table: Table, catalog: Arc<Catalog>, policies: Arc<Policies>) {
+        self.held = Some(AppliedTable {
+            table,
+            catalog,
+            policies,
+        });
+    }
+
+    async fn apply(&mut self, mut text: String) -> Result<(), NftError> {
+        self.stamp.number += 1;
+        text.push_str(&text::stamp(&self.syncer.node.table, self.stamp));
+        nft::apply(&text).await
+    }
+
+    /// Whether policies exist and traffic within the bridge bypasses them.
+    fn is_bypassed(&self) -> bool {
+        let node = &self.syncer.node;
+        node.same_bridge_masquerade && !self.syncer.policies.borrow().is_empty()
+    }
+
+    /// Publishes the result of a pass, and logs it if it changed.
+    fn report(&self, passed: Result<(), NftError>) {
+        let now = match passed {
+            Err(error) => Err(with_source(&error)),
+            Ok(()) if self.is_bypassed() => Err(BYPASSED.to_owned()),
+            Ok(()) => Ok(()),
+        };
+        self.syncer.state.send_if_modified(|state| {
+            if *state == now {
+                return false;
+            }
+            match &now {
+                Ok(()) => tracing::info!("the nftables rules are in sync"),
+                Err(error) => {
+                    tracing::error!(%error, "the nftables rules are not fully in effect")
+                }
+            }
+            *state = now;
+            true
+        });
+    }
+}
+
+/// Formats an error with its source.
+fn with_source(error: &NftError) -> String {
+    match error.source() {
+        Some(source) => format!("{error}: {source}"),
+        None => error.to_string(),
+    }
+}
+
+/// A number that almost certainly differs from that of every earlier run on this machine.
+fn epoch() -> u32 {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH);
+    let nanos = now.map(|now| now.subsec_nanos()).unwrap_or_default();
+    nanos ^ std::process::id().rotate_left(16)
+}

@@ -1,0 +1,197 @@
+//! Finds and removes the containers and networks that agents of any cluster have created, by their labels. Agents
+//! themselves use [`DockerRuntime`](super::DockerRuntime), which sees only its own node's.
+
+use std::collections::HashMap;
+use std::future::ready;
+use std::time::Duration;
+
+use bollard::Docker;
+use bollard::models::{ContainerSummary, Network};
+use bollard::query_parameters::{
+    ListContainersOptionsBuilder, ListNetworksOptionsBuilder, RemoveContainerOptionsBuilder,
+    StopContainerOptionsBuilder,
+};
+use futures_util::{StreamExt as _, stream};
+
+use super::error::{Subject, within};
+use super::names::{Labels, Owner, UID, agent_of, home, is_sandbox};
+use super::{END_TIMEOUT, ignore_gone, network, open};
+use crate::machine::AgentId;
+use crate::machine::resources::{DockerObject, DockerObjectKind};
+use crate::runtime::{RuntimeError, Step};
+
+/// Grace period between the stop signal and SIGKILL, in seconds. It is short because the user is waiting. Pods that
+/// need longer should be drained first.
+const GRACE_SECONDS: i32 = 2;
+
+/// Containers stopped concurrently. Most of the time is spent waiting for the grace period.
+const CONCURRENCY: usize = 16;
+
+/// Maximum cleanup rounds. Docker may still be executing an agent's last requests, and refuses to remove a network
+/// until its last container is fully removed.
+const ROUNDS: usize = 20;
+const ROUND_PAUSE: Duration = Duration::from_millis(200);
+
+/// A Docker client for cleanup, not tied to any agent.
+pub(crate) struct DockerLeftovers {
+    docker: Docker,
+    host: String,
+}
+
+/// A container or network that an agent created.
+struct Found {
+    id: String,
+    owner: AgentId,
+    is_sandbox: bool,
+    what: DockerObjectKind,
+}
+
+impl DockerLeftovers {
+    /// Creates the client.
+    ///
+    /// # Errors
+    /// The socket does not exist, or `host` is not a Unix socket address.
+    pub(crate) fn connect(host: &str) -> Result<Self, RuntimeError> {
+        let (docker, host) = (open(host)?, host.to_owned());
+        Ok(Self { docker, host })
+    }
+
+    /// Lists all containers and networks that agents have created.
+    ///
+    /// # Errors
+    /// Docker does not respond.
+    pub(crate) async fn list_all(&self) -> Result<Vec<DockerObject>, RuntimeError> {
+        let mut found = self.containers().await?;
+        found.extend(self.networks().await?);
+        let made = found.into_iter().map(|found| DockerObject {
+            agent: found.owner,
+            docker_host: self.host.clone(),
+            what: found.what,
+        });
+        Ok(made.collect())
+    }
+
+    /// The subnets of all Docker networks, including those that Skiff did not create.
+    ///
+    /// # Errors
+    /// Docker does not respond.
+    pub(crate) async fn ranges(&self) -> Result<Vec<String>, RuntimeError> {
+        let ranges = |network: Network| {
+            let config = network.ipam.and_then(|ipam| ipam.config);
+            config
+                .into_iter()
+                .flatten()
+                .filter_map(|range| range.subnet)
+        };
+        Ok(self
+            .list_networks(&HashMap::new())
+            .await?
+            .into_iter()
+            .flat_map(ranges)
+            .collect())
+    }
+
+    /// Stops and removes the containers of the given agents, then their networks.
+    ///
+    /// # Errors
+    /// Docker does not respond, or a removal fails in every round.
+    pub(crate) async fn remove(&self, of: &[AgentId]) -> Result<(), RuntimeError> {
+        let is_theirs = |found: &Found| of.contains(&found.owner);
+        let mut last = Ok(());
+        for _ in 0..ROUNDS {
+            let mut found = self.containers().await?;
+            found.retain(is_theirs);
+            // Remove sandboxes last, so that the other containers keep their network while they shut down.
+            let (sandboxes, others): (Vec<_>, Vec<_>) =
+                found.into_iter().partition(|found| found.is_sandbox);
+            let mut networks = self.networks().await?;
+            networks.retain(is_theirs);
+            if sandboxes.is_empty() && others.is_empty() && networks.is_empty() {
+                return Ok(());
+            }
+            last = self.remove_containers(&others).await;
+            last = last.and(self.remove_containers(&sandboxes).await);
+            for network in networks {
+                last = last.and(ignore_gone(
+                    network::remove(&self.docker, &network.id).await,
+                ));
+            }
+            if last.is_err() {
+                tokio::time::sleep(ROUND_PAUSE).await;
+            }
+        }
+        last
+    }
+
+    /// Stops and removes all `containers`. Returns the last error, if any.
+    async fn remove_containers(&self, containers: &[Found]) -> Result<(), RuntimeError> {
+        let results = stream::iter(containers)
+            .map(|found| self.remove_container(found))
+            .buffer_unordered(CONCURRENCY);
+        results.fold(Ok(()), |all, one| ready(one.and(all))).await
+    }
+
+    async fn remove_container(&self, found: &Found) -> Result<(), RuntimeError> {
+        let subject = Subject::Existing(&found.id);
+        if !found.is_sandbox {
+            let grace = StopContainerOptionsBuilder::default()
+                .t(GRACE_SECONDS)
+                .build();
+            let stop = self.docker.stop_container(&found.id, Some(grace));
+            // If stopping fails, the forced removal below kills the container.
+            if let Err(error) = within(Step::StopContainer, subject, END_TIMEOUT, stop).await {
+                tracing::debug!(%error, id = found.id, "cannot stop container; removing it by force");
+            }
+        }
+        let force = RemoveContainerOptionsBuilder::default().force(true).v(true);
+        let remove = self.docker.remove_container(&found.id, Some(force.build()));
+        ignore_gone(within(Step::RemoveContainer, subject, END_TIMEOUT, remove).await)
+    }
+
+    async fn containers(&self) -> Result<Vec<Found>, RuntimeError> {
+        let options = ListContainersOptionsBuilder::default().all(true);
+        let options = options.filters(&Owner::any_agent_filter()).build();
+        let call = self.docker.list_containers(Some(options));
+        let all = within(Step::List, Subject::Daemon, END_TIMEOUT, call).await?;
+        let read = |container: ContainerSummary| {
+            let labels = container.labels.unwrap_or_default();
+            let pod = labels.get(UID).cloned().unwrap_or_default();
+            found(container.id, &labels, DockerObjectKind::Container(pod))
+        };
+        Ok(all.into_iter().filter_map(read).collect())
+    }
+
+    async fn networks(&self) -> Result<Vec<Found>, RuntimeError> {
+        let read = |network: Network| {
+            let labels = network.labels.unwrap_or_default();
+            found(
+                network.id,
+                &labels,
+                DockerObjectKind::Network(home(&labels)),
+            )
+        };
+        let all = self.list_networks(&Owner::any_agent_filter()).await?;
+        Ok(all.into_iter().filter_map(read).collect())
+    }
+
+    async fn list_networks(
+        &self,
+        filters: &HashMap<&'static str, Vec<String>>,
+    ) -> Result<Vec<Network>, RuntimeError> {
+        let options = ListNetworksOptionsBuilder::default()
+            .filters(filters)
+            .build();
+        let call = self.docker.list_networks(Some(options));
+        within(Step::List, Subject::Daemon, END_TIMEOUT, call).await
+    }
+}
+
+/// Builds a [`Found`] from labels. Returns `None` unless they identify an agent.
+fn found(id: Option<String>, labels: &Labels, what: DockerObjectKind) -> Option<Found> {
+    Some(Found {
+        id: id?,
+        owner: agent_of(labels)?,
+        is_sandbox: is_sandbox(labels),
+        what,
+    })
+}

@@ -1,0 +1,188 @@
+//! Routes the requests that arrive on a reverse connection to their handlers.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::{StreamExt as _, TryStreamExt as _};
+use http::{Request, Response, StatusCode, header};
+use http_body_util::combinators::UnsyncBoxBody;
+use http_body_util::{BodyExt, Full, StreamBody};
+use hyper::body::Incoming;
+use serde_json::json;
+use skiff_api::grace::{PING_MAX, PING_TIMEOUT};
+use skiff_api::identity::Refusal;
+use skiff_api::{Reason, Status};
+use tokio::time::Instant;
+
+use super::admission::Admission;
+use super::{Tunnel, heartbeats, logs};
+use crate::chain::Chain;
+use crate::runtime::RuntimeError;
+
+/// Older servers send no explicit acceptance. The agent counts as accepted once heartbeats have run this long, since a
+/// rejection arrives sooner.
+const IMPLICIT_ACCEPT_AFTER: Duration = Duration::from_secs(2);
+
+/// An HTTP response on the reverse connection.
+pub(super) type TunnelResponse = Response<UnsyncBoxBody<Bytes, RuntimeError>>;
+
+impl Tunnel {
+    /// Handles one request. A streaming response continues for as long as the server reads it.
+    pub(super) async fn respond(
+        self: &Arc<Self>,
+        request: Request<Incoming>,
+        admission: &Admission,
+    ) -> TunnelResponse {
+        let (method, uri) = (request.method().clone(), request.uri().clone());
+        let path: Vec<&str> = uri.path().split('/').skip(1).collect();
+        let ok = || {
+            Ok(full_response(
+                StatusCode::OK,
+                "text/plain",
+                Bytes::from_static(b"ok"),
+            ))
+        };
+        let result = match (method.as_str(), path.as_slice()) {
+            ("GET", ["heartbeats"]) => {
+                admission.accept();
+                Ok(self.heartbeats())
+            }
+            ("GET", ["refused", why]) => {
+                // Ignore an unknown reason from a newer server, and keep reconnecting.
+                Refusal::parse(why)
+                    .into_iter()
+                    .for_each(|why| admission.refuse(why));
+                ok()
+            }
+            ("GET", ["welcome"]) => {
+                self.mark_accepted();
+                ok()
+            }
+            ("GET", ["lease", sent, pods @ ..]) => {
+                self.renew_leases(sent, pods);
+                ok()
+            }
+            ("GET", ["news"]) => {
+                self.servers_changed.notify_one();
+                ok()
+            }
+            ("GET", ["healthz"]) => ok(),
+            ("GET", ["ping", addresses @ ..]) => ping(addresses).await,
+            ("GET", ["usage"]) => Ok(self.usage().await),
+            ("GET", ["pods", _, name, uid, "log"]) => {
+                let log_request = logs::LogRequest::parse(name, uid, uri.query().unwrap_or(""));
+                log_request.and_then(|log_request| self.open_log(&log_request))
+            }
+            ("POST", ["pods", uid, "session"]) => self.session(uid, request.into_body()).await,
+            ("POST", ["images"]) => Ok(self.load_images(request.into_body()).await),
+            (_, ["volumes" | "docker-volumes", ..]) => self.volume(&path, request).await,
+            ("CONNECT", _) => self
+                .connect(request)
+                .await
+                .map(|()| TunnelResponse::default()),
+            ("GET", _) => Err(Status::failure(
+                Reason::NotFound,
+                format!("the agent has no endpoint {}", uri.path()),
+            )),
+            _ => Err(Status::failure(
+                Reason::MethodNotAllowed,
+                format!("the agent does not support the method {method}"),
+            )),
+        };
+        result.unwrap_or_else(|status| error_response(&status))
+    }
+
+    fn renew_leases(&self, sent_millis: &str, pods: &[&str]) {
+        if let Ok(sent) = sent_millis.parse().map(Duration::from_millis) {
+            let pods = pods.iter().map(|uid| (*uid).into()).collect();
+            self.fence.renew(&skiff_api::fence::Grant { sent, pods });
+        }
+    }
+
+    fn mark_accepted(&self) {
+        self.accepted
+            .send_if_modified(|welcome| !std::mem::replace(welcome, true));
+    }
+
+    async fn usage(&self) -> TunnelResponse {
+        let observed_pods = Arc::clone(&self.view.borrow().observed_pods);
+        let usage = self.meter.measure(&self.runtime, &observed_pods).await;
+        let body = serde_json::to_vec(&usage.unwrap_or_default()).unwrap_or_default();
+        full_response(StatusCode::OK, "application/json", body.into())
+    }
+
+    /// Imports an image archive and responds with the image names.
+    async fn load_images(&self, archive: Incoming) -> TunnelResponse {
+        let pieces = archive.into_data_stream();
+        let loaded = self.images.load(pieces.map_err(io::Error::other).boxed());
+        match loaded.await {
+            Ok(names) => {
+                let body = json!({ "images": names }).to_string();
+                full_response(StatusCode::OK, "application/json", body.into())
+            }
+            Err(error) => {
+                let message = Chain(&error).to_string();
+                error_response(&Status::failure(Reason::InternalError, message))
+            }
+        }
+    }
+
+    fn heartbeats(self: &Arc<Self>) -> TunnelResponse {
+        let beats = heartbeats::stream(self.agent_id.clone(), self.heartbeat, self.applied.clone());
+        let (this, begun) = (Arc::clone(self), Instant::now());
+        let beats = beats.inspect(move |_| {
+            if begun.elapsed() > IMPLICIT_ACCEPT_AFTER {
+                this.mark_accepted();
+            }
+        });
+        let mut answer = Response::new(BodyExt::boxed_unsync(StreamBody::new(beats.boxed())));
+        set_type(&mut answer, "application/json");
+        answer
+    }
+}
+
+/// Pings addresses on behalf of the leader, and responds with those that replied.
+async fn ping(addresses: &[&str]) -> Result<TunnelResponse, Status> {
+    let parsed: Option<_> = addresses.iter().map(|one| one.parse().ok()).collect();
+    let addresses = parsed
+        .filter(|_| addresses.len() <= PING_MAX)
+        .ok_or_else(|| {
+            let message = format!("expected at most {PING_MAX} IPv4 addresses");
+            Status::failure(Reason::BadRequest, message)
+        })?;
+    let replied = skiff_network::ping::ping(&addresses, PING_TIMEOUT).await;
+    let replied = replied
+        .map_err(|error| Status::failure(Reason::InternalError, format!("cannot ping: {error}")))?;
+    let body = json!(replied).to_string();
+    Ok(full_response(
+        StatusCode::OK,
+        "application/json",
+        body.into(),
+    ))
+}
+
+/// Builds an error response from a `Status`.
+fn error_response(status: &Status) -> TunnelResponse {
+    let code = StatusCode::from_u16(status.code).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+    let body = serde_json::to_vec(status).unwrap_or_default();
+    full_response(code, "application/json", body.into())
+}
+
+pub(super) fn full_response(
+    code: StatusCode,
+    content_type: &'static str,
+    body: Bytes,
+) -> TunnelResponse {
+    let body = Full::new(body).map_err(|never| match never {});
+    let mut answer = Response::new(BodyExt::boxed_unsync(body));
+    *answer.status_mut() = code;
+    set_type(&mut answer, content_type);
+    answer
+}
+
+pub(super) fn set_type(answer: &mut TunnelResponse, content_type: &'static str) {
+    let value = header::HeaderValue::from_static(content_type);
+    answer.headers_mut().insert(header::CONTENT_TYPE, value);
+}
