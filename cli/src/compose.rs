@@ -38,8 +38,9 @@ use serde_json::Value;
 use skiff_api::manifest;
 
 use crate::args::{ComposeCommand, Connection, ConvertArgs};
-use crate::error::CliError;
-use crate::{connect, print};
+use crate::client::connect;
+use crate::output::error::CliError;
+use crate::output::print;
 use convert::Conversion;
 use project::{ConvertOptions, Project};
 

@@ -8,8 +8,8 @@ use tokio::signal::unix::{SignalKind, signal};
 use tracing_subscriber::EnvFilter;
 
 use crate::args::LogArgs;
-use crate::error::CliError;
-use crate::print;
+use crate::output::error::CliError;
+use crate::output::print;
 
 /// Sets up logging to standard error, as text or JSON.
 pub(crate) fn start_log(args: &LogArgs, default: &str) {
@@ -42,7 +42,7 @@ pub(crate) async fn watchdog() -> Result<(), CliError> {
     detach("skiff-watchdog");
     // Exempt the watchdog from the OOM killer. This works only as root.
     fs::write("/proc/self/oom_score_adj", "-1000").ok();
-    let watched = skiff_node_agent::fence::watchdog::run(until_stopped()).await;
+    let watched = skiff_node_agent::sync::fence::watchdog::run(until_stopped()).await;
     watched.map_err(|source| process("cannot watch fenced pods", source))
 }
 

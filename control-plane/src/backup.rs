@@ -19,11 +19,12 @@ use skiff_store::Store;
 use skiff_store::snapshot::StateAt;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::auth::Identity;
-use crate::http::reply::{Refused, refuse, retry_after, status, with_body};
-use crate::pki::Pki;
+use crate::http::response::{Refused, refuse, retry_after, status, with_body};
+use crate::identity::auth::Identity;
+use crate::identity::pki::Pki;
 
 pub mod file;
+pub mod recovery;
 mod sealed;
 
 pub use file::{Backup, BackupError, Header, Keys, Reader, Sealed};

@@ -13,16 +13,23 @@ use skiff_store::raft::RaftStatus;
 use skiff_store::{ChangeError, ProposeError, Store, TransferError};
 use tokio::sync::Mutex;
 
-use crate::auth::Identity;
-use crate::join::Failure;
-use crate::members::{List, Member, Members};
-use crate::pki::Pki;
-use crate::server_request::{ServerRequest, ServerRequestError};
+use crate::cluster::members::{List, Member, Members};
+use crate::cluster::request::{ServerRequest, ServerRequestError};
+use crate::http::failure::Failure;
+use crate::identity::auth::Identity;
+use crate::identity::pki::Pki;
 
+pub(crate) mod audit_history;
+pub mod bootstrap;
 mod ca_rotation;
 mod change;
+pub mod forward;
 mod join;
+pub mod joining;
+pub mod members;
+pub mod peers;
 mod reconcile;
+pub(crate) mod request;
 mod status;
 mod users;
 
@@ -112,7 +119,7 @@ impl Cluster {
     /// The current leader, as far as this server knows.
     fn leader(&self) -> Option<Member> {
         let leader = self.0.store.status().leader?;
-        crate::members::of(&self.0.store.state()).remove(&leader)
+        crate::cluster::members::of(&self.0.store.state()).remove(&leader)
     }
 
     /// The up-to-date member list and the Raft status. Meant for the leader.
@@ -236,7 +243,7 @@ fn request_error_status(err: ServerRequestError) -> Status {
 }
 
 fn ok_response(body: &impl Serialize) -> Result<axum::response::Response, Failure> {
-    Ok(crate::join::json(StatusCode::OK, body))
+    Ok(crate::http::failure::json(StatusCode::OK, body))
 }
 
 #[cfg(test)]

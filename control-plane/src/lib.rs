@@ -21,38 +21,11 @@
 //! | [`backup`], [`recovery`] | backups and disaster recovery |
 //! | [`bootstrap`], `instance` | a new cluster's initial objects and instance name |
 
-mod acme;
-mod audit;
-pub mod auth;
-mod authn;
+pub mod api;
 pub mod backup;
-pub(crate) mod bodies;
-pub mod bootstrap;
-pub(crate) mod ca_rotation;
 pub mod cluster;
-pub(crate) mod credentials;
-pub mod forward;
-pub(crate) mod handler;
-pub mod http;
-mod https;
-pub(crate) mod images;
-pub(crate) mod instance;
-pub mod join;
-pub mod joining;
-pub mod listener;
-pub mod loops;
-pub(crate) mod maintenance;
-pub mod members;
-pub mod network;
+mod http;
+pub mod identity;
+pub mod leader;
 pub mod nodes;
-pub mod peers;
-pub mod pki;
-mod progress;
-pub mod recovery;
-mod s3;
 pub mod server;
-pub(crate) mod server_request;
-mod streams;
-pub mod token;
-mod volumes;
-mod webhooks;

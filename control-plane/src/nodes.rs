@@ -15,17 +15,22 @@ use skiff_api::fence::Grant;
 use skiff_api::identity::Refusal;
 use skiff_api::{Key, Kind, Millis, Object, Revision};
 use skiff_engine::State;
-use skiff_engine::plan::Heartbeats;
+use skiff_engine::controllers::Heartbeats;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::watch;
 
 mod applied;
+pub(crate) mod images;
 mod lease;
 mod link;
+pub mod network;
 mod pause_detector;
 mod requests;
+pub(crate) mod s3;
 mod slots;
+pub(crate) mod streams;
 mod usage;
+pub(crate) mod volumes;
 
 use link::{Incoming, Link};
 pub use pause_detector::{INTERVAL as ATTENTION_PACE, PauseDetector};

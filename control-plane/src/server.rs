@@ -12,28 +12,26 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-use crate::audit::Audit;
-use crate::cluster::{self, Cluster};
-use crate::joining;
-use crate::listener;
-use crate::loops::{self, LiveReports};
-use crate::maintenance::Maintenance;
-use crate::members::roster::Roster;
-use crate::members::urls;
-use crate::network::applied::Applied;
-use crate::peers::{self, Peers};
-use crate::token::Usage;
+use crate::api::listener;
+use crate::cluster::members::roster::Roster;
+use crate::cluster::members::urls;
+use crate::cluster::peers::{self, Peers};
+use crate::cluster::{self, Cluster, joining};
+use crate::identity::audit::Audit;
+use crate::identity::token::Usage;
+use crate::leader::{self, LiveReports};
+use crate::nodes::network::applied::Applied;
+use crate::server::maintenance::Maintenance;
 
 mod config;
 mod error;
+pub(crate) mod maintenance;
 mod naming;
 mod opening;
 mod routes;
 
 pub use config::{AuditConfig, Level, OidcConfig, ServerConfig};
 pub use error::ServerError;
-pub(crate) use naming::host_name;
-pub(crate) use opening::lock_data_dir;
 
 /// How long a stopping server waits for each of its parts.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -111,7 +109,7 @@ impl Server {
 
         let tasks = vec![
             tokio::spawn(listener::serve(listener, tls, served, stop.clone())),
-            tokio::spawn(loops::run(store.clone(), hub, heard, pki, stop.clone())),
+            tokio::spawn(leader::run(store.clone(), hub, heard, pki, stop.clone())),
             tokio::spawn(cluster::run(cluster.clone(), stop.clone())),
             tokio::spawn(maintenance.run(stop.clone())),
         ];
@@ -157,7 +155,7 @@ impl Server {
                 tracing::warn!("a part of the server did not stop in time");
             }
         }
-        drop(tokio::time::timeout(STOP_TIMEOUT, crate::s3::uploads_ended()).await);
+        drop(tokio::time::timeout(STOP_TIMEOUT, crate::nodes::s3::uploads_ended()).await);
         self.store.shutdown().await;
         self.peers.stop().await;
         let flushing = tokio::task::spawn_blocking(move || self.audit.flush());

@@ -18,6 +18,7 @@
 //! while the servers are unreachable. A Docker outage stops only the work on pods. When the machine's IP address
 //! changes, all tasks restart except the catalog, the renewal and the gateway.
 
+pub mod cleanup;
 mod gateway;
 mod images;
 mod removed;
@@ -40,16 +41,15 @@ use tokio_util::sync::CancellationToken;
 use self::tasks::Agent;
 use crate::chain::Chain;
 use crate::config::AgentConfig;
-use crate::discovery::KnownServers;
-use crate::identity::{Identity, IdentityError, IdentityStore, USER};
-use crate::join::{self, JoinError};
-use crate::last_state::LastState;
-use crate::machine::AgentId;
+use crate::host::AgentId;
+use crate::identity::join::{self, JoinError};
+use crate::identity::token::JoinToken;
+use crate::identity::{Identity, IdentityError, IdentityStore, USER, refusal};
 use crate::network::forward;
+use crate::network::last_state::LastState;
 use crate::node::{self, NodeFacts};
-use crate::refusal;
 use crate::runtime::{Runtime, RuntimeInfo};
-use crate::token::JoinToken;
+use crate::servers::discovery::KnownServers;
 
 /// Interval between attempts to reach Docker at startup.
 const DOCKER_RETRY: Duration = Duration::from_secs(1);
@@ -158,7 +158,7 @@ pub async fn run(
     let gateway = gateway::start(gateway, &client, &catalog, &last_state);
     let mut agent = Agent {
         process: format!("{:032x}", rand::random::<u128>()),
-        fence: Arc::new(crate::fence::Fence::take_over(&config).await),
+        fence: Arc::new(crate::sync::fence::Fence::take_over(&config).await),
         config,
         runtime,
         client,

@@ -11,9 +11,9 @@ use std::time::Duration;
 use skiff_client::Server;
 use skiff_network::routes::Mode;
 
-use crate::devices::Device;
-use crate::images::Thresholds;
-use crate::machine::AgentRecord;
+use crate::host::devices::Device;
+
+use crate::host::record::AgentRecord;
 
 /// Default interval between heartbeats.
 pub const HEARTBEAT: Duration = Duration::from_secs(1);
@@ -260,6 +260,29 @@ fn is_dns_name(name: &str) -> bool {
                 .all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-')
     };
     name.len() <= 253 && name.split('.').all(label)
+}
+
+/// Disk usage thresholds, in percent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Thresholds {
+    /// Usage at which removal of unused images starts; 100 disables it.
+    pub high: u64,
+    /// Usage at which removal stops.
+    pub low: u64,
+    /// Free space below which the node reports disk pressure and gets no new pods; 0 disables it.
+    pub free_min: u64,
+}
+
+/// `high` and `low` match Kubernetes. `free_min` is lower than its 15%, because many machines with large disks run with
+/// less free space for years.
+impl Default for Thresholds {
+    fn default() -> Self {
+        Self {
+            high: 85,
+            low: 80,
+            free_min: 5,
+        }
+    }
 }
 
 #[cfg(test)]

@@ -3,6 +3,10 @@
 //! with the directory. Files are readable only by their owner and are replaced atomically, so a crash leaves either the
 //! old identity or the new one.
 
+pub mod join;
+pub mod refusal;
+pub mod token;
+
 use std::fs::{self, OpenOptions, Permissions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
@@ -16,7 +20,7 @@ use skiff_api::identity::instance_of_ca;
 use skiff_client::{Server, TlsError, tls};
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
-use crate::token::sha256_hex;
+use crate::identity::token::sha256_hex;
 
 /// The certificate followed by its key, in one file so that both are replaced together. Before the first join, it holds
 /// only the key.

@@ -9,7 +9,8 @@ mod pulls;
 use skiff_api::image::ImageName;
 use skiff_api::k8s_openapi::api::core::v1::Container;
 
-pub use collect::{LOADED, Thresholds};
+pub use crate::config::Thresholds;
+pub use crate::runtime::LOADED;
 pub use loader::Loader;
 pub use logins::{Login, logins, pull_error_message};
 pub use manager::{ImageManager, ImageManagerDeps, SpaceReclaimer};

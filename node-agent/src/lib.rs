@@ -21,54 +21,21 @@
 //! The code that decides (actions, statuses, probe counters) never blocks or reads a clock. The code that executes
 //! actions makes no decisions. Container state is never cached: each pass lists it from the runtime.
 
-pub mod actions;
 pub mod agent;
 mod chain;
 pub mod config;
-pub mod container_config;
-pub mod desired;
-pub mod devices;
-pub mod discovery;
-pub mod dns_server;
-pub mod downward_api;
-pub mod env;
-pub mod events;
-#[cfg(test)]
-mod fake;
-pub mod fence;
-pub mod handler;
-pub mod hosts;
-mod https;
+pub mod host;
 pub mod identity;
 pub mod images;
-pub mod join;
-mod last_state;
-pub mod machine;
 pub mod network;
 pub mod node;
-pub mod node_policy;
-pub mod observed_pod;
 mod percent;
 pub mod pod;
-pub mod pod_limit;
-pub mod probe;
-pub mod reconcile;
-pub mod refs;
-pub mod refusal;
-pub mod report;
-pub mod resize;
-pub mod resolv_conf;
 pub mod runtime;
 pub mod servers;
-pub mod service_account;
-pub mod statuses;
-pub mod storage;
-pub mod token;
-pub mod transient;
+pub mod sync;
 pub mod tunnel;
-pub mod usage;
 pub mod volumes;
-pub mod work;
 
 pub use agent::{AgentError, instance, run};
 pub use config::AgentConfig;

@@ -8,9 +8,11 @@
 mod accept;
 mod bridge;
 mod check;
+pub mod dns_server;
 mod firewall;
 pub(crate) mod forward;
 mod isolation;
+pub(crate) mod last_state;
 mod program;
 mod rules;
 pub(crate) mod settings;
@@ -34,7 +36,7 @@ pub use isolation::{Enforcement, Isolation};
 pub use settings::Settings;
 pub use state::{NetworkComponent, NetworkState};
 
-use crate::machine::AgentRecord;
+use crate::host::record::AgentRecord;
 use crate::runtime::Runtime;
 
 /// The task that sets up and maintains the node's networking.
@@ -75,7 +77,7 @@ impl Network {
         let rest = async {
             let settings = settings.await;
             if let Some(note) = &self.note {
-                note.record_ranges(&settings);
+                note.record_ranges(settings.pod_cidr, settings.service_cidr);
             }
             let forward = forward::maintain(&settings, &self.state);
             let Enforcement { own, policies, .. } = &self.enforcement;

@@ -28,8 +28,8 @@ pub use object::{changes, status};
 use crate::chain::Chain;
 use crate::identity::wall_clock;
 use crate::network::NetworkState;
-use crate::reconcile::DockerState;
 use crate::servers::MANAGER;
+use crate::sync::reconcile::DockerState;
 
 /// Maximum interval between checks of the Node object, even without watch events.
 const RESYNC: Duration = Duration::from_secs(60);

@@ -1,6 +1,20 @@
 //! The agent's parsed view of a Pod, with the fields needed to compute actions. Parsing does not validate: unsupported
 //! features are rejected when the pod starts.
 
+pub mod container_config;
+pub mod downward_api;
+pub mod env;
+pub mod hosts;
+pub mod limits;
+pub mod node_policy;
+pub mod observed;
+pub mod qos;
+pub mod refs;
+pub mod resize;
+pub mod resolv_conf;
+pub mod service_account;
+pub mod transient;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +23,7 @@ use ring::digest;
 use skiff_api::k8s_openapi::api::core::v1::{Container, ContainerStatus, Pod, PodSpec, PodStatus};
 use skiff_api::{Millis, Unmet};
 
-use crate::resize::PendingResize;
+use crate::pod::resize::PendingResize;
 use crate::runtime::PodRef;
 
 /// Kubernetes' default for `terminationGracePeriodSeconds`.

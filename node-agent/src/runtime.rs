@@ -25,7 +25,7 @@ use skiff_api::Millis;
 use skiff_streams::Stdio;
 use tokio::net::TcpStream;
 
-use crate::usage::Counters;
+use crate::host::counters::Counters;
 
 pub use disk::Disk;
 pub use error::{RuntimeError, Step};
@@ -275,3 +275,6 @@ pub enum ExecOutcome {
     /// The timeout expired. The command and its descendants are being killed.
     TimedOut,
 }
+
+/// An additional repository name, with a numeric tag, that marks images imported by `skiff image load`.
+pub const LOADED: &str = "skiff.io/loaded";

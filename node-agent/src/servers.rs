@@ -1,17 +1,26 @@
 //! The narrow interface to the API servers that running pods requires. The real implementation uses the client crate;
 //! tests use an in-memory fake.
 
+pub mod desired;
+pub mod discovery;
+pub mod events;
+#[cfg(test)]
+pub(crate) mod fake;
+pub(crate) mod https;
+pub mod statuses;
+
 use std::collections::BTreeSet;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use skiff_api::{Key, Kind, Reason, Revision, Subresource};
+use skiff_api::{Key, Kind, Millis, Reason, Revision, Subresource};
 use skiff_client::{Client, ClientError, DeleteOptions, Patch, Request, WriteOptions};
 
 use crate::pod::DesiredPod;
+use crate::pod::service_account::TokenSpec;
 use crate::runtime::PodRef;
-use crate::service_account::TokenSpec;
 
 /// The agent's field manager name.
 pub const MANAGER: &str = "skiff-agent";
@@ -185,3 +194,6 @@ fn presence(result: Result<Value, ClientError>) -> Result<Presence, ClientError>
         Err(error) => Err(error),
     }
 }
+
+/// A shared function that returns the current time.
+pub type Clock = Arc<dyn Fn() -> Millis + Send + Sync>;

@@ -11,6 +11,7 @@ mod router;
 mod session;
 #[cfg(test)]
 mod tests;
+pub mod usage;
 mod volumes;
 
 use std::collections::BTreeSet;
@@ -28,13 +29,13 @@ use tokio::time::Instant;
 
 use self::admission::Admission;
 use crate::chain::Chain;
-use crate::https::{self, HttpsError};
 use crate::identity::Identity;
+use crate::identity::refusal::Refused;
 use crate::images::Loader;
-use crate::reconcile::View;
-use crate::refusal::Refused;
 use crate::runtime::Runtime;
-use crate::usage::Meter;
+use crate::servers::https::{self, HttpsError};
+use crate::sync::reconcile::View;
+use crate::tunnel::usage::Meter;
 
 /// The ALPN protocol name of a reverse connection.
 pub const ALPN: &[u8] = b"skiff-agent/1";
@@ -63,7 +64,7 @@ const FRAME_MAX: u32 = 64 << 10;
 /// Maintains the reverse connections and holds the state needed to serve their requests.
 pub struct Tunnel {
     /// Receives the fencing leases that the leader grants.
-    pub fence: Arc<crate::fence::Fence>,
+    pub fence: Arc<crate::sync::fence::Fence>,
     /// The id of this process. It distinguishes this agent from another one with the same key.
     pub agent_id: String,
     /// The agent's identity, which changes on certificate renewal.

@@ -33,9 +33,9 @@ pub use managed::ManagedVolumes;
 pub use mounts::{ContainerStart, Mounts};
 pub use stage::StagingDir;
 
-use crate::downward_api::NodeContext;
 use crate::pod::DesiredPod;
-use crate::refs::Refs;
+use crate::pod::downward_api::NodeContext;
+use crate::pod::refs::Refs;
 use crate::runtime::MountNamespace;
 use empty_dir::{is_memory, memory_dir};
 

@@ -16,7 +16,7 @@ const IMPORTS_MAX: usize = 25;
 const SLEEPERS: [&str; 3] = [
     "xtask/src/shell.rs",
     "tests/src/wait.rs",
-    "store/src/checkpoint/sled_store.rs",
+    "control-plane/store/src/checkpoint/sled_store.rs",
 ];
 
 #[test]
@@ -102,23 +102,28 @@ fn dependencies_between_crates_only_go_down() {
         ("skiff-api", &[]),
         ("skiff-engine", &["skiff-api"]),
         ("skiff-store", &["skiff-api", "skiff-engine"]),
-        ("skiff-door", &[]),
+        ("skiff-conn-limit", &[]),
         ("skiff-streams", &[]),
         ("skiff-client", &["skiff-api"]),
         (
             "skiff-network",
-            &["skiff-api", "skiff-client", "skiff-door"],
+            &["skiff-api", "skiff-client", "skiff-conn-limit"],
         ),
         (
             "skiff-gateway",
-            &["skiff-api", "skiff-client", "skiff-door", "skiff-network"],
+            &[
+                "skiff-api",
+                "skiff-client",
+                "skiff-conn-limit",
+                "skiff-network",
+            ],
         ),
         (
             "skiff-node-agent",
             &[
                 "skiff-api",
                 "skiff-client",
-                "skiff-door",
+                "skiff-conn-limit",
                 "skiff-network",
                 "skiff-gateway",
                 "skiff-streams",
@@ -129,7 +134,7 @@ fn dependencies_between_crates_only_go_down() {
             &[
                 "skiff-api",
                 "skiff-client",
-                "skiff-door",
+                "skiff-conn-limit",
                 "skiff-engine",
                 "skiff-store",
                 "skiff-streams",
@@ -140,7 +145,7 @@ fn dependencies_between_crates_only_go_down() {
             &[
                 "skiff-api",
                 "skiff-client",
-                "skiff-door",
+                "skiff-conn-limit",
                 "skiff-engine",
                 "skiff-store",
                 "skiff-streams",

@@ -42,7 +42,7 @@ usage: cargo xtask COMMAND
                    --dist measures the binary as it is shipped (smaller, slow to build);
                    api includes api3; failover measures etcd too where Debian's is installed
   sim [ARGS…]      simulate 1000 clusters; --seeds N, --from N, or arguments of `skiff sim`
-  schema [VERSION] regenerate api/schema.txt from the Kubernetes sources (1.37)
+  schema [VERSION] regenerate lib/api/schema.txt from the Kubernetes sources (1.37)
   hot              regenerate cli/hot.txt (functions run while idle); use it when `bench memory` grows
   clients          install the clients and servers that the tests need into target/clients
   image            build the demo shop's images skiff/shop:v1 and :v2";

@@ -1,4 +1,4 @@
-"""Prints the types of Kubernetes as `api/schema.txt` has them. Called by `cargo xtask schema` with a folder
+"""Prints the types of Kubernetes as `lib/api/schema.txt` has them. Called by `cargo xtask schema` with a folder
 that holds `api`, `apimachinery` and `apiextensions-apiserver`, the Go modules in which they are defined."""
 
 import re

@@ -1,4 +1,4 @@
-//! `cargo xtask schema`: generates `api/schema.txt`, a compact table of Kubernetes' types, from their Go modules.
+//! `cargo xtask schema`: generates `lib/api/schema.txt`, a compact table of Kubernetes' types, from their Go modules.
 
 use crate::shell::{self, Done, Failure, command};
 
@@ -33,5 +33,5 @@ pub(crate) fn schema(args: &[String]) -> Done {
     }
     let mut print = command("python3", ["xtask/src/schema.py", version]);
     let table = shell::read(print.arg(dir))?;
-    shell::write("api/schema.txt", &table)
+    shell::write("lib/api/schema.txt", &table)
 }

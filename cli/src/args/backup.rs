@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use skiff_control_plane::recovery::REVISION_MARGIN;
+use skiff_control_plane::backup::recovery::REVISION_MARGIN;
 
 /// Arguments of `skiff cluster backup`.
 #[derive(Clone, Debug, Args)]

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use skiff_node_agent::config::{Grants, PidsLimit};
-use skiff_node_agent::devices::Device;
+use skiff_node_agent::host::devices::Device;
 
 /// Flags shared by `dev` and `agent`.
 #[derive(Clone, Debug, Args)]

@@ -6,11 +6,10 @@ use std::time::Duration;
 
 use clap::Args;
 use skiff_client::Server;
-use skiff_control_plane::network::Range;
+use skiff_control_plane::nodes::network::Range;
 use skiff_control_plane::server::Level;
 use skiff_network::catalog::Cidr;
-use skiff_node_agent::config::RESOLV_CONF;
-use skiff_node_agent::images::Thresholds;
+use skiff_node_agent::config::{RESOLV_CONF, Thresholds};
 
 use super::{AccessArgs, GatewayArgs, GrantArgs, LogArgs, parse_duration};
 use skiff_network::routes::Mode;

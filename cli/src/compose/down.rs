@@ -10,9 +10,12 @@ use tokio::time::Instant;
 
 use super::marks::LABEL;
 use super::storage::VOLUMES;
-use crate::connect::Cluster;
-use crate::error::CliError;
-use crate::{delete, json, print, resource};
+use crate::client::connect::Cluster;
+use crate::client::resource;
+use crate::json;
+use crate::output::error::CliError;
+use crate::output::print;
+use crate::verbs::delete;
 
 /// The kinds that `up` creates, in deletion order. Workloads come first, so that their pods still have Services and
 /// configuration while they terminate.

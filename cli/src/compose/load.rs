@@ -10,7 +10,7 @@ use super::diagnostic::{Diagnostics, KeyPath};
 use super::files::{PathEntry, PathReader};
 use super::merge;
 use super::variables::{self, Variables};
-use crate::error::CliError;
+use crate::output::error::CliError;
 
 /// Maximum depth of `include` and `extends`. It is far above real use, and stops cycles.
 const DEPTH_MAX: usize = 32;

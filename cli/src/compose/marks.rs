@@ -7,7 +7,7 @@ use skiff_api::{Key, Kind};
 
 use super::diagnostic::KeyPath;
 use super::project::Project;
-use crate::input::Manifest;
+use crate::client::input::Manifest;
 use crate::json;
 
 /// Label on every object that `up` creates. Its value is the project name.

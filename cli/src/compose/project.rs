@@ -12,8 +12,8 @@ use super::files::{self, PathEntry};
 use super::load::{self, Loader, Source};
 use super::variables::{self, Variables};
 use crate::args::ProjectArgs;
-use crate::error::CliError;
-use crate::print;
+use crate::output::error::CliError;
+use crate::output::print;
 
 /// Default names of a Compose file, in order of preference.
 const NAMES: [&str; 4] = [

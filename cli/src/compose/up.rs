@@ -12,11 +12,14 @@ use super::convert::{DependencyCondition, Step};
 use super::marks::{self, LABEL};
 use super::project::{ConvertOptions, Project};
 use crate::args::{DryRun, UpArgs};
-use crate::connect::Cluster;
-use crate::error::{CliError, EXIT_TIMEOUT};
-use crate::input::Manifest;
-use crate::rollout::POLL_INTERVAL;
-use crate::{apply, delete, json, merge, print, resource};
+use crate::client::connect::Cluster;
+use crate::client::input::Manifest;
+use crate::client::{merge, resource};
+use crate::json;
+use crate::output::error::{CliError, EXIT_TIMEOUT};
+use crate::output::print;
+use crate::verbs::rollout::POLL_INTERVAL;
+use crate::verbs::{apply, delete};
 
 /// The node label that holds the node's hostname.
 const HOSTNAME: &str = "kubernetes.io/hostname";

@@ -4,8 +4,7 @@
 //! A section is `length u32 | crc32 u32 | JSON`, little-endian. Every byte is checksummed or has only one valid value,
 //! and the last frame holds the object count, so a truncated or altered file is rejected as a whole.
 
-use std::fmt;
-use std::io;
+use std::{fmt, io};
 
 use bytes::Bytes;
 use hex::FromHex as _;

@@ -13,8 +13,8 @@ use skiff_store::disk::MemoryDisk;
 use skiff_store::seal::StorageKey;
 
 use super::*;
-use crate::auth::guard;
-use crate::pki::ServerNames;
+use crate::identity::auth::guard;
+use crate::identity::pki::ServerNames;
 
 fn config_map(name: &str, len: usize) -> Write {
     let value = serde_json::json!({"apiVersion": "v1", "kind": "ConfigMap",

@@ -1,6 +1,6 @@
 //! Routes behind `skiff cluster rotate-ca`. The leader introduces a new CA, switches the servers' certificates to it,
 //! and retires the old CA once all servers have switched. The stages are described in
-//! [`succession`](crate::ca_rotation).
+//! [`succession`](crate::identity::ca_rotation).
 
 use std::time::Duration;
 
@@ -14,11 +14,11 @@ use skiff_engine::Write;
 use tokio::time::timeout;
 
 use super::{Cluster, ok_response, refuse, retry, stamper};
-use crate::ca_rotation::{CA_ROTATION_SINCE, CaRotation, Stage, nodes_on_other_ca};
-use crate::join::{Failure, read};
-use crate::members::{Member, Members, write_format};
-use crate::pki::{Ca, PkiError};
-use crate::{instance, token};
+use crate::cluster::members::{Member, Members, write_format};
+use crate::http::failure::{Failure, read};
+use crate::identity::ca_rotation::{CA_ROTATION_SINCE, CaRotation, Stage, nodes_on_other_ca};
+use crate::identity::pki::{Ca, PkiError};
+use crate::identity::{instance, token};
 
 /// Route at which administrators view and advance the CA rotation.
 pub(super) const PATH: &str = "/skiff/v1/cluster/ca";
@@ -114,7 +114,7 @@ impl Cluster {
     /// Updates this server's CAs to the rotation step in the state. Returns whether anything changed.
     ///
     /// # Errors
-    /// As for [`Pki::apply_rotation`](crate::pki::Pki::follow).
+    /// As for [`Pki::apply_rotation`](crate::identity::pki::Pki::follow).
     pub(crate) fn apply_ca_rotation(&self) -> Result<bool, PkiError> {
         let Some(to) = CaRotation::read(&self.store().state()) else {
             return Ok(false);
@@ -140,7 +140,7 @@ impl Cluster {
             return Ok(());
         };
         if !self
-            .lagging_servers(&crate::members::of(&state), step)
+            .lagging_servers(&crate::cluster::members::of(&state), step)
             .await
             .is_empty()
         {
@@ -271,7 +271,7 @@ impl Cluster {
         let state = self.store().state();
         let found = CaRotation::read(&state);
         let own = self.0.pki.authorities();
-        let members = crate::members::of(&state);
+        let members = crate::cluster::members::of(&state);
         let late = match &found {
             Some(found) => self.lagging_servers(&members, found.step).await,
             None => Vec::new(),
@@ -282,7 +282,7 @@ impl Cluster {
             true => nodes_on_other_ca(&state, &newest.hash()),
             false => Vec::new(),
         };
-        let nodes = crate::ca_rotation::certified(&state);
+        let nodes = crate::identity::ca_rotation::certified(&state);
         CaRotationView {
             stage: found.map_or("settled", |found| found.stage.name()),
             ca: newest.hash(),

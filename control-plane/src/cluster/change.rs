@@ -14,8 +14,8 @@ use super::{
     Cluster, change_error_status, not_leader, ok_response, refuse, request_error_status,
     transfer_error_status,
 };
-use crate::join::{Failure, read};
-use crate::members::{Members, Role, agreement, removal, role};
+use crate::cluster::members::{Members, Role, agreement, removal, role};
+use crate::http::failure::{Failure, read};
 
 /// Route for removing a server.
 pub(super) const REMOVE: &str = "/skiff/v1/cluster/remove";
@@ -130,7 +130,7 @@ impl Cluster {
     async fn remove_myself(&self, id: u64, force: bool) -> Result<Changed, Status> {
         let moved = self.store().transfer_leadership(None).await;
         let leader = moved.map_err(|err| transfer_error_status(&err))?;
-        let members = crate::members::of(&self.store().state());
+        let members = crate::cluster::members::of(&self.store().state());
         let target = Target {
             name: None,
             id: Some(id),
@@ -259,7 +259,7 @@ fn check_transfer(members: &Members, status: &RaftStatus, to: Option<u64>) -> Re
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::members::tests::{group, members};
+    use crate::cluster::members::tests::{group, members};
 
     #[test]
     fn servers_are_found_by_name_and_by_id() {

@@ -12,11 +12,12 @@ use skiff_store::MemberChange;
 
 use super::ca_rotation::pki_error_status;
 use super::{Cluster, change_error_status, now, ok_response, refuse, stamper};
-use crate::bootstrap::{self, Tokens};
-use crate::join::{Failure, check_name, read};
-use crate::members::admission::{self, Admission, ServerJoinRequest};
-use crate::members::{Formats, Member, role, urls};
-use crate::token::{self, Token, TokenTerms, Usage};
+use crate::cluster::bootstrap::{self, Tokens};
+use crate::cluster::members::admission::{self, Admission, ServerJoinRequest};
+use crate::cluster::members::{Formats, Member, role, urls};
+use crate::http::failure::{Failure, read};
+use crate::identity::join::check_name;
+use crate::identity::token::{self, Token, TokenTerms, Usage};
 
 /// Route at which a new server joins.
 pub(crate) const JOIN: &str = "/skiff/v1/servers/join";
@@ -183,7 +184,7 @@ pub(super) async fn create_token(
     ok_response(&CreatedToken {
         token: token.text(),
         expires: terms.expires.map(skiff_api::Millis::rfc3339),
-        servers: urls(&crate::members::of(&cluster.store().state())),
+        servers: urls(&crate::cluster::members::of(&cluster.store().state())),
     })
 }
 
@@ -235,7 +236,7 @@ impl Cluster {
             if role(status, member.id).is_none() {
                 return Err(removed_error());
             }
-            crate::members::format::check(&members, *formats).map_err(refuse)?;
+            crate::cluster::members::format::check(&members, *formats).map_err(refuse)?;
             let taken = members.values().find(|one| one.name == member.name);
             // An entry that is no longer in the Raft group does not reserve its name.
             if let Some(other) = taken.filter(|one| role(status, one.id).is_some()) {

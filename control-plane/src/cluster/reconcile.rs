@@ -8,8 +8,8 @@ use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
 use super::Cluster;
-use crate::members::agreement::{ConditionTimers, Step, next_step};
-use crate::members::of;
+use crate::cluster::members::agreement::{ConditionTimers, Step, next_step};
+use crate::cluster::members::of;
 
 /// Interval between passes. The timeouts that it checks are measured in seconds.
 const INTERVAL: Duration = Duration::from_millis(250);

@@ -12,8 +12,8 @@ use skiff_store::raft::RaftStatus;
 use tokio::time::timeout;
 
 use super::{Cluster, OptionalIdentity, ok_response};
-use crate::join::Failure;
-use crate::members::{Members, Role, agreement, is_active, role, write_format};
+use crate::cluster::members::{Members, Role, agreement, is_active, role, write_format};
+use crate::http::failure::Failure;
 
 /// Route of the cluster status, for administrators.
 pub(super) const STATUS: &str = "/skiff/v1/cluster/status";
@@ -81,7 +81,7 @@ struct MemberView {
 
 /// Lists the servers. Agents connect to all of them.
 pub(super) async fn servers(Shared(cluster): Shared<Cluster>) -> Result<Response, Failure> {
-    let members = crate::members::of(&cluster.store().state());
+    let members = crate::cluster::members::of(&cluster.store().state());
     let servers = members.values().map(|member| ServerAddress {
         id: member.id,
         name: &member.name,
@@ -101,7 +101,7 @@ pub(super) async fn status(
     RawQuery(query): RawQuery,
 ) -> Result<Response, Failure> {
     let own = || {
-        let members = crate::members::of(&cluster.store().state());
+        let members = crate::cluster::members::of(&cluster.store().state());
         let end = cluster.0.pki.authorities().signing().expires_at();
         ClusterView {
             ca_expires: end.map(Millis::rfc3339),
@@ -197,7 +197,7 @@ fn follower(status: &RaftStatus, id: u64, leads: bool) -> MemberView {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::members::tests::{group, members};
+    use crate::cluster::members::tests::{group, members};
 
     #[test]
     fn the_leader_knows_more_than_others() {

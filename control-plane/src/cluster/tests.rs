@@ -16,13 +16,13 @@ use skiff_engine::Stamper;
 use skiff_store::Store;
 use tempfile::TempDir;
 
-use crate::joining::JoinOptions;
-use crate::members::record::Record;
-use crate::members::{FORMAT, Member, of, write_format};
-use crate::pki::joining_tls;
+use crate::cluster::joining::JoinOptions;
+use crate::cluster::members::record::Record;
+use crate::cluster::members::{FORMAT, Member, of, write_format};
+use crate::cluster::request::{ServerRequest, ServerRequestError};
+use crate::identity::pki::joining_tls;
+use crate::identity::token::{Token, TokenTerms, Usage};
 use crate::server::{Server, ServerConfig, ServerError};
-use crate::server_request::{ServerRequest, ServerRequestError};
-use crate::token::{Token, TokenTerms, Usage};
 
 /// What takes longer on a loaded machine than this will not happen at all.
 const PATIENCE: Duration = Duration::from_secs(30);

@@ -13,12 +13,12 @@ use skiff_api::{Kind, Reason, Status};
 use skiff_engine::Write;
 
 use super::{Cluster, ok_response, stamper};
-use crate::audit::Entry;
-use crate::auth::MASTERS;
-use crate::authn::users;
-use crate::join::{Failure, read};
-use crate::members::{self, urls, write_format};
-use crate::pki::kubeconfig;
+use crate::cluster::members::{self, urls, write_format};
+use crate::http::failure::{Failure, read};
+use crate::identity::audit::Entry;
+use crate::identity::auth::MASTERS;
+use crate::identity::authn::users;
+use crate::identity::pki::kubeconfig;
 
 /// Maximum certificate lifetime. No CA is valid for longer.
 const LIFETIME_MAX: Duration = Duration::from_secs(10 * 365 * 24 * 3600);

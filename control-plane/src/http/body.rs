@@ -14,7 +14,7 @@ use skiff_api::{Object, Reason, Resource, manifest, protobuf};
 
 use super::negotiate::{self, BodyType};
 use super::query::Query;
-use super::reply::{Refused, refuse};
+use super::response::{Refused, refuse};
 
 /// Maximum body size in bytes, as in Kubernetes. Larger objects would strain the store.
 pub(crate) const BODY_MAX: usize = 3 << 20;
@@ -227,7 +227,7 @@ fn check_by<'s>(
 ///
 /// # Errors
 /// 400 for the first new defect.
-pub(super) fn check_defects(
+pub(crate) fn check_defects(
     of: &Resource,
     stored: Option<&Object>,
     value: &Value,

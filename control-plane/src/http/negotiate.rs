@@ -4,7 +4,7 @@ use http::HeaderMap;
 use http::header::{ACCEPT, CONTENT_TYPE};
 use skiff_api::Reason;
 
-use super::reply::{Refused, refuse};
+use super::response::{Refused, refuse};
 
 /// How objects are represented in a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use skiff_api::{Reason, Status};
 
-use super::reply::Refused;
+use super::response::Refused;
 
 /// The parameters of a query, in order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

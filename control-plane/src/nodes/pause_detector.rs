@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use skiff_engine::plan::Heartbeats;
+use skiff_engine::controllers::Heartbeats;
 
 /// Interval between clock checks.
 pub const INTERVAL: Duration = Duration::from_millis(250);
@@ -51,10 +51,10 @@ impl PauseDetector {
 
 #[cfg(test)]
 mod tests {
-    use skiff_engine::plan::UNREACHABLE_AFTER;
+    use skiff_engine::controllers::UNREACHABLE_AFTER;
 
     use super::*;
-    use crate::loops::{RECONNECT_GRACE, heartbeats_since};
+    use crate::leader::{RECONNECT_GRACE, heartbeats_since};
 
     const fn millis(millis: u64) -> Duration {
         Duration::from_millis(millis)

@@ -10,7 +10,7 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use http::Method;
 use skiff_api::usage::NodeUsage;
-use skiff_engine::usage::Measured;
+use skiff_engine::controllers::workloads::usage::Measured;
 use tokio::time::{Instant, timeout_at};
 
 use super::{Caller, Nodes};

@@ -5,16 +5,16 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use skiff_engine::network::{Range, Settings};
-pub use skiff_engine::pod_security::Level;
+use skiff_engine::policy::network::{Range, Settings};
+pub use skiff_engine::policy::pod_security::Level;
 
 use super::ServerError;
-use crate::audit::Audit;
-pub use crate::audit::AuditConfig;
-use crate::authn::oidc::Oidc;
-pub use crate::authn::oidc::OidcConfig;
-use crate::joining::JoinOptions;
-use crate::pki;
+use crate::cluster::joining::JoinOptions;
+use crate::identity::audit::Audit;
+pub use crate::identity::audit::AuditConfig;
+use crate::identity::authn::oidc::Oidc;
+pub use crate::identity::authn::oidc::OidcConfig;
+use crate::identity::pki;
 
 /// The settings that a server is started with.
 #[derive(Clone, Debug)]

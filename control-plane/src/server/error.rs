@@ -4,14 +4,14 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use skiff_engine::network::SettingsError;
+use skiff_engine::policy::network::SettingsError;
 use skiff_store::OpenError;
 
-use crate::bootstrap::BootstrapError;
-use crate::joining::JoinError;
-use crate::listener::TlsError;
-use crate::pki::PkiError;
-use crate::recovery::RecoveryError;
+use crate::backup::recovery::RecoveryError;
+use crate::cluster::bootstrap::BootstrapError;
+use crate::cluster::joining::JoinError;
+use crate::cluster::peers::tls::TlsError;
+use crate::identity::pki::PkiError;
 
 /// Why a server did not start.
 #[derive(Debug, thiserror::Error)]

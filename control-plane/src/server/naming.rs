@@ -8,16 +8,13 @@ use tokio::net::lookup_host;
 use tokio::time::timeout;
 
 use super::{ServerConfig, ServerError};
-use crate::join;
-use crate::joining;
-use crate::members::admission::{self, ServerJoinRequest};
-use crate::members::record::Record;
-use crate::members::{FORMAT, Formats, Member};
-use crate::pki::ServerNames;
-use crate::server_request::host_of;
-
-/// Fallback server name, used if the host name is not a valid server name.
-const FALLBACK_NAME: &str = "server";
+use crate::cluster::joining;
+use crate::cluster::members::admission::{self, ServerJoinRequest};
+use crate::cluster::members::record::Record;
+use crate::cluster::members::{FORMAT, Formats, Member, host_name};
+use crate::cluster::request::host_of;
+use crate::identity::join;
+use crate::identity::pki::ServerNames;
 
 /// Timeout for resolving the advertised host name. Startup waits for it.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
@@ -47,14 +44,6 @@ pub(super) async fn resolve_identity(
     record.members.retain(|member| member.id != me.id);
     record.members.push(me.clone());
     Ok((record, me))
-}
-
-/// This machine's host name in lower case, or the fallback if that is not a valid server name.
-pub(crate) fn host_name() -> String {
-    let uname = rustix::system::uname();
-    let name = uname.nodename().to_str().unwrap_or_default().to_lowercase();
-    let good = join::check_name("server", &name).is_ok();
-    if good { name } else { FALLBACK_NAME.to_owned() }
 }
 
 /// `HOST:PORT` at which others reach this server.

@@ -7,20 +7,20 @@ use std::sync::Arc;
 
 use skiff_api::Revision;
 use skiff_engine::State;
-use skiff_engine::network::Settings;
+use skiff_engine::policy::network::Settings;
 use skiff_store::open::{self, Stopped};
-use skiff_store::private;
 use skiff_store::watch::WatchHub;
-use skiff_store::{OpenError, StateUpdate, Store, StoreConfig};
+use skiff_store::{OpenError, StateUpdate, Store, StoreConfig, private};
 use tokio::net::TcpListener;
 
 use super::{ServerConfig, ServerError};
-use crate::members::Member;
-use crate::members::record::Record;
-use crate::members::roster::Roster;
-use crate::peers::Peers;
-use crate::pki::{Pki, ServerNames};
-use crate::{bootstrap, joining, recovery};
+use crate::backup::recovery;
+use crate::cluster::members::Member;
+use crate::cluster::members::record::Record;
+use crate::cluster::members::roster::Roster;
+use crate::cluster::peers::Peers;
+use crate::cluster::{bootstrap, joining};
+use crate::identity::pki::{Pki, ServerNames};
 
 /// File that identifies an agent's data directory.
 const AGENT_KEY: &str = "agent.pem";
@@ -104,7 +104,7 @@ pub(super) fn listen(wanted: SocketAddr) -> Result<(TcpListener, SocketAddr), Se
         address: wanted,
         source,
     };
-    let listener = skiff_door::listen(wanted).map_err(failed)?;
+    let listener = skiff_conn_limit::listen(wanted).map_err(failed)?;
     let address = listener.local_addr().map_err(failed)?;
     Ok((listener, address))
 }
@@ -116,29 +116,15 @@ pub(super) fn take_data_dir(dir: &Path) -> Result<File, ServerError> {
         let path = dir.to_owned();
         return Err(ServerError::AgentDir { path });
     }
-    let lock = lock_data_dir(dir)?;
+    let path = || dir.to_owned();
+    let lock = private::lock_dir(dir)
+        .map_err(|source| ServerError::DataDir {
+            path: path(),
+            source,
+        })?
+        .ok_or_else(|| ServerError::Locked { path: path() })?;
     recovery::refuse_unfinished(dir)?;
     Ok(lock)
-}
-
-/// Makes a data directory private and locks it, because two servers would corrupt it. The lock is released when the
-/// process exits.
-pub(crate) fn lock_data_dir(dir: &Path) -> Result<File, ServerError> {
-    let data_dir = |source| ServerError::DataDir {
-        path: dir.to_owned(),
-        source,
-    };
-    private::make_dir(dir).map_err(data_dir)?;
-    let mut options = private::open_options();
-    let options = options.write(true).create(true).truncate(true);
-    let lock = options.open(dir.join("lock")).map_err(data_dir)?;
-    match lock.try_lock() {
-        Ok(()) => Ok(lock),
-        Err(std::fs::TryLockError::WouldBlock) => Err(ServerError::Locked {
-            path: dir.to_owned(),
-        }),
-        Err(std::fs::TryLockError::Error(source)) => Err(data_dir(source)),
-    }
 }
 
 #[cfg(test)]

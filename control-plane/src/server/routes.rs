@@ -5,23 +5,23 @@ use std::sync::Arc;
 use axum::extract::Request;
 use skiff_store::watch::WatchHub;
 
-use crate::audit::{Audit, history};
-use crate::auth;
-use crate::authn::{Authenticator, oidc::Oidc};
+use crate::api::bodies::BodyReader;
+use crate::api::listener::ConnectionHandlers;
+use crate::api::{self, Api};
 use crate::backup;
-use crate::bodies::BodyReader;
-use crate::cluster::Cluster;
-use crate::credentials::revocation::RevocationCheck;
-use crate::forward::Forwarder;
-use crate::handler::Handler;
-use crate::http::{self, Api};
-use crate::images;
-use crate::join::{self, Join};
-use crate::listener::ConnectionHandlers;
-use crate::loops::LiveReports;
-use crate::network::{self, applied::Applied};
-use crate::peers::Peers;
-use crate::volumes;
+use crate::cluster::forward::Forwarder;
+use crate::cluster::peers::Peers;
+use crate::cluster::{Cluster, audit_history};
+use crate::http::handler::Handler;
+use crate::identity::audit::Audit;
+use crate::identity::auth;
+use crate::identity::authn::Authenticator;
+use crate::identity::authn::oidc::Oidc;
+use crate::identity::credentials::revocation::RevocationCheck;
+use crate::identity::join::{self, Join};
+use crate::leader::LiveReports;
+use crate::nodes::network::applied::Applied;
+use crate::nodes::{images, network, volumes};
 
 /// Builds the handlers for the Kubernetes API and Skiff's own routes under `/skiff/v1`. Writes are forwarded to the
 /// leader.
@@ -53,14 +53,14 @@ pub(super) fn all(
     let ours = join::router(join)
         .merge(cluster.router())
         .merge(backup)
-        .merge(history::router(cluster.clone(), Arc::clone(&audit)))
+        .merge(audit_history::router(cluster.clone(), Arc::clone(&audit)))
         .merge(network)
         .merge(volumes::steps(store.clone()))
         .merge(images::router(store.clone()));
     // Only Skiff's routes get the path guard. The Kubernetes API authorizes requests itself, because that depends on
     // the objects.
     let api = Arc::new(api);
-    let ours = auth::guard(ours, store.clone()).merge(http::router(Arc::clone(&api)));
+    let ours = auth::guard(ours, store.clone()).merge(api::router(Arc::clone(&api)));
     let is_ours = |request: &Request| request.uri().path().starts_with("/skiff/");
     let forwarder = Forwarder {
         store: store.clone(),
@@ -72,7 +72,7 @@ pub(super) fn all(
         .merge(volumes::data(store.clone(), nodes.clone()));
     let is_archive =
         |request: &Request| [images::load::PATH, volumes::DATA].contains(&request.uri().path());
-    let handler = Handler::new(move |request| http::serve(Arc::clone(&api), request))
+    let handler = Handler::new(move |request| api::serve(Arc::clone(&api), request))
         .or(is_ours, ours.into())
         .behind(forwarder)
         .behind(BodyReader::new(store.clone()))

@@ -14,7 +14,7 @@ use super::AgentError;
 use super::tasks::Agent;
 use crate::chain::Chain;
 use crate::config::AgentConfig;
-use crate::last_state::{LastState, SERVERS_WAIT};
+use crate::network::last_state::{LastState, SERVERS_WAIT};
 
 /// Handle to the running gateway.
 pub(super) struct GatewayHandle {

@@ -5,10 +5,10 @@ use std::sync::{Arc, Mutex};
 use tokio::sync::{Notify, watch};
 
 use super::tasks::Agent;
-use crate::desired::Desired;
 use crate::identity::wall_clock;
 use crate::images::{ImageManager, ImageManagerDeps, Loader, SpaceReclaimer};
-use crate::transient::Failures;
+use crate::pod::transient::Failures;
+use crate::servers::desired::Desired;
 
 /// Handles to the node's image management.
 pub(super) struct ImageHandles {

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use crate::desired::Desired;
-use crate::reconcile::View;
+use crate::servers::desired::Desired;
+use crate::sync::reconcile::View;
 
 /// How long to wait for the pods to stop. Containers that remain after that keep running.
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);

@@ -12,10 +12,10 @@ use tokio::sync::watch;
 use super::AgentError;
 use crate::chain::Chain;
 use crate::config::AgentConfig;
+use crate::identity::join::{self, JoinError};
+use crate::identity::refusal::{Refused, RejectionContext, Remedy, remedy};
+use crate::identity::token::JoinToken;
 use crate::identity::{Identity, IdentityError, IdentityStore, validity, wall_clock};
-use crate::join::{self, JoinError};
-use crate::refusal::{Refused, RejectionContext, Remedy, remedy};
-use crate::token::JoinToken;
 
 /// Delay before a failed renewal is retried. A third of the certificate's lifetime remains for retries.
 const RETRY: Duration = Duration::from_secs(60);

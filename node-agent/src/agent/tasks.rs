@@ -1,7 +1,8 @@
 //! Starts the agent's tasks and creates the channels between them.
 
 use std::collections::BTreeSet;
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
+use std::time::Duration;
 
 use skiff_api::Revision;
 use skiff_client::{Client, Server};
@@ -15,24 +16,25 @@ use super::images::ImageHandles;
 use super::removed::ReconcilerHandle;
 use super::shutdown_notice;
 use crate::config::AgentConfig;
-use crate::desired::{self, Desired};
-use crate::discovery::{KnownServers, ServerDiscovery};
-use crate::downward_api::NodeContext;
-use crate::fence::Fence;
+use crate::identity::refusal::Refused;
 use crate::identity::{Identity, IdentityStore, wall_clock};
 use crate::images::Pulls;
-use crate::network::{Isolation, Network, NetworkState};
+use crate::network::{Isolation, Network, NetworkState, dns_server};
 use crate::node::{NodeFacts, NodeSyncer};
-use crate::node_policy::NodePolicy;
-use crate::probe::Probes;
-use crate::reconcile::{DockerState, Reconciler, View, listen};
-use crate::refusal::Refused;
-use crate::transient::PendingRestarts;
-use crate::work::{ConfigCache, NameResolution, PodServices, Tokens};
-use crate::{dns_server, events};
-use crate::{
-    runtime::Runtime, servers::Servers, statuses::Statuses, tunnel::Tunnel, volumes::Volumes,
-};
+use crate::pod::downward_api::NodeContext;
+use crate::pod::node_policy::NodePolicy;
+use crate::pod::transient::PendingRestarts;
+use crate::runtime::Runtime;
+use crate::servers::desired::{self, Desired};
+use crate::servers::discovery::{KnownServers, ServerDiscovery};
+use crate::servers::statuses::Statuses;
+use crate::servers::{Servers, events};
+use crate::sync::fence::Fence;
+use crate::sync::probe::Probes;
+use crate::sync::reconcile::{DockerState, Reconciler, View, listen};
+use crate::sync::work::{ConfigCache, NameResolution, PodServices, Tokens};
+use crate::tunnel::Tunnel;
+use crate::volumes::Volumes;
 
 /// The state of an agent that has loaded its identity.
 pub(super) struct Agent {
@@ -57,7 +59,7 @@ pub(super) struct Agent {
     /// The current nodes, services and endpoints.
     pub(super) catalog: watch::Receiver<Arc<Catalog>>,
     /// Saved state that the gateway and the DNS server use until a server responds.
-    pub(super) last_state: crate::last_state::LastState,
+    pub(super) last_state: crate::network::last_state::LastState,
     /// The endpoint revision that the gateway has applied; `None` without a gateway.
     pub(super) gateway: Option<watch::Receiver<Revision>>,
     /// Handle to the reconciler; `None` until the tasks have started.
@@ -227,7 +229,7 @@ impl Agent {
             node: self.node_context(),
             policy: NodePolicy::of(&self.config, &self.facts.docker),
             failures: inputs.images.loader.failures,
-            evicted: crate::storage::Evicted::default(),
+            evicted: crate::sync::storage::Evicted::default(),
             hooks: probes.hooks(),
             pending_restarts: PendingRestarts::default(),
             names: self.start_dns_server(),
@@ -237,7 +239,7 @@ impl Agent {
             isolation: inputs.isolation,
         };
         let tools = Arc::new(tools);
-        let storage = crate::storage::StorageMonitor {
+        let storage = crate::sync::storage::StorageMonitor {
             tools: Arc::clone(&tools),
             view: view.subscribe(),
             wake: Arc::clone(&inputs.wake),
@@ -323,7 +325,7 @@ impl Agent {
         NameResolution {
             cluster,
             host_file: self.config.resolv_conf.clone(),
-            hosts: crate::hosts::MACHINE.into(),
+            hosts: crate::pod::hosts::MACHINE.into(),
         }
     }
 }

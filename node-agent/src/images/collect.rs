@@ -7,7 +7,8 @@ use std::time::Duration;
 use skiff_api::Millis;
 use skiff_api::image::ImageName;
 
-use crate::runtime::{Disk, ImageSummary};
+use crate::config::Thresholds;
+use crate::runtime::{Disk, ImageSummary, LOADED};
 
 /// Minimum age of an image before removal, as in Kubernetes. Another program may have just pulled it for a new
 /// container.
@@ -16,32 +17,6 @@ const AGE_MIN: Duration = Duration::from_secs(120);
 /// Before a pull, the high threshold is lowered by at most this many percentage points.
 const MARGIN_MAX: u64 = 10;
 
-/// An additional repository name, with a numeric tag, that marks images imported by `skiff image load`.
-pub const LOADED: &str = "skiff.io/loaded";
-
-/// Disk usage thresholds, in percent.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Thresholds {
-    /// Usage at which removal of unused images starts; 100 disables it.
-    pub high: u64,
-    /// Usage at which removal stops.
-    pub low: u64,
-    /// Free space below which the node reports disk pressure and gets no new pods; 0 disables it.
-    pub free_min: u64,
-}
-
-/// `high` and `low` match Kubernetes. `free_min` is lower than its 15%, because many machines with large disks run with
-/// less free space for years.
-impl Default for Thresholds {
-    fn default() -> Self {
-        Self {
-            high: 85,
-            low: 80,
-            free_min: 5,
-        }
-    }
-}
-
 /// What triggered a garbage collection check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GcTrigger {
@@ -49,45 +24,6 @@ pub enum GcTrigger {
     Routine,
     /// An image is about to be pulled and needs space.
     Pull,
-}
-
-impl Thresholds {
-    /// Disables image removal and disk pressure. Meant for a developer's own machine.
-    pub const OFF: Self = Self {
-        high: 100,
-        low: 100,
-        free_min: 0,
-    };
-
-    /// Lowers the thresholds to leave space for one more image of average size. The size counts twice, because Docker
-    /// stores both the download and the unpacked layers.
-    pub(super) fn for_one_more(self, disk: &Disk, images: &[ImageSummary]) -> Self {
-        let sizes: u64 = images.iter().map(|image| image.size_bytes).sum();
-        let mean = sizes.checked_div(images.len() as u64).unwrap_or_default();
-        let percent = mean.saturating_mul(200).checked_div(disk.total_bytes);
-        let low = self.high.saturating_sub(percent.unwrap_or_default() + 1);
-        // Clamp, so that a few very large images do not cause everything to be removed.
-        let low = low.clamp(self.low / 2, self.low);
-        // Also lower `high`, so that even preferred images are removed if the pull would exceed the high threshold.
-        let high = match self.high {
-            100 => 100,
-            high => high
-                .saturating_sub(percent.unwrap_or_default().min(MARGIN_MAX))
-                .max(low + 1),
-        };
-        Self { high, low, ..self }
-    }
-
-    /// Whether disk usage is high enough to remove images.
-    #[must_use]
-    pub fn is_due(&self, disk: &Disk, trigger: GcTrigger) -> bool {
-        let most = match trigger {
-            GcTrigger::Routine => self.high,
-            // Before a pull, start at the low threshold, so that the new image does not exceed the high one.
-            GcTrigger::Pull => self.low + 1,
-        };
-        self.high < 100 && disk.used_percent() >= most
-    }
 }
 
 /// A local image with its usage history.
@@ -181,6 +117,45 @@ pub(super) fn next<'a>(
         )
     };
     images.iter().filter(is_removable).min_by_key(order)
+}
+
+impl Thresholds {
+    /// Disables image removal and disk pressure. Meant for a developer's own machine.
+    pub const OFF: Self = Self {
+        high: 100,
+        low: 100,
+        free_min: 0,
+    };
+
+    /// Lowers the thresholds to leave space for one more image of average size. The size counts twice, because Docker
+    /// stores both the download and the unpacked layers.
+    pub(super) fn for_one_more(self, disk: &Disk, images: &[ImageSummary]) -> Self {
+        let sizes: u64 = images.iter().map(|image| image.size_bytes).sum();
+        let mean = sizes.checked_div(images.len() as u64).unwrap_or_default();
+        let percent = mean.saturating_mul(200).checked_div(disk.total_bytes);
+        let low = self.high.saturating_sub(percent.unwrap_or_default() + 1);
+        // Clamp, so that a few very large images do not cause everything to be removed.
+        let low = low.clamp(self.low / 2, self.low);
+        // Also lower `high`, so that even preferred images are removed if the pull would exceed the high threshold.
+        let high = match self.high {
+            100 => 100,
+            high => high
+                .saturating_sub(percent.unwrap_or_default().min(MARGIN_MAX))
+                .max(low + 1),
+        };
+        Self { high, low, ..self }
+    }
+
+    /// Whether disk usage is high enough to remove images.
+    #[must_use]
+    pub fn is_due(&self, disk: &Disk, trigger: GcTrigger) -> bool {
+        let most = match trigger {
+            GcTrigger::Routine => self.high,
+            // Before a pull, start at the low threshold, so that the new image does not exceed the high one.
+            GcTrigger::Pull => self.low + 1,
+        };
+        self.high < 100 && disk.used_percent() >= most
+    }
 }
 
 #[cfg(test)]

@@ -4,8 +4,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use tokio::sync::Notify;
 
+use crate::pod::transient::Failures;
 use crate::runtime::{Archive, Runtime, RuntimeError};
-use crate::transient::Failures;
 
 /// Imports image archives.
 #[derive(Clone)]

@@ -4,13 +4,12 @@
 use std::cmp::Reverse;
 use std::fmt;
 
-use base64::Engine as _;
-use base64::alphabet;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
+use base64::{Engine as _, alphabet};
 use serde_json::Value;
 use skiff_api::image::{self, ImageName};
 
-use crate::refs::Data;
+use crate::pod::refs::Data;
 use crate::runtime::Credentials;
 
 /// Maximum number of logins to try for one pull, since each attempt can be slow.

@@ -10,12 +10,12 @@ use skiff_api::image::ImageName;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
-use super::collect::{GcTrigger, ImageReferences, LocalImage, Thresholds, next};
+use super::collect::{GcTrigger, ImageReferences, LocalImage, next};
 use crate::chain::Chain;
-use crate::desired::Desired;
+use crate::config::Thresholds;
 use crate::runtime::{Disk, ImageInventory, Runtime, RuntimeError};
-use crate::servers::Servers;
-use crate::work::Clock;
+use crate::servers::desired::Desired;
+use crate::servers::{Clock, Servers};
 
 /// Interval between checks of disk usage and image use.
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);

@@ -6,9 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use skiff_network::Catalog;
+use skiff_network::catalog::probe_address;
 use skiff_network::check::{
     Context, Monitor, PeerFault, PeerReplies, Probe, Route, Target, Verdict, diagnose_dns,
-    diagnose_peer, probe_address,
+    diagnose_peer,
 };
 use skiff_network::routes::Kernel;
 use skiff_network::routes::desired::{Hop, desired};

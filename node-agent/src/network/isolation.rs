@@ -12,7 +12,7 @@ use skiff_network::rules::{OwnPod, OwnPods, Policies};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use crate::observed_pod::ObservedPods;
+use crate::pod::observed::ObservedPods;
 use crate::pod::{DesiredPod, Pods, Role};
 
 /// How long a start waits for the rules. A failure to install rules must not block pods: the node's condition reports

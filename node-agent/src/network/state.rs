@@ -8,7 +8,7 @@ use skiff_network::catalog::Cidr;
 use skiff_network::check::Verdict;
 use tokio::sync::watch;
 
-use crate::observed_pod::ObservedPods;
+use crate::pod::observed::ObservedPods;
 use crate::runtime::NodeNetwork;
 
 /// A network component that can fail independently.

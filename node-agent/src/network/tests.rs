@@ -7,7 +7,7 @@ use skiff_network::catalog::Cidr;
 use tokio::sync::watch;
 
 use super::state::{NetworkComponent, NetworkState, set_error};
-use crate::observed_pod::group_by_pod;
+use crate::pod::observed::group_by_pod;
 use crate::runtime::{NodeNetwork, Observed, ObservedSandbox, PodRef, SandboxId};
 
 fn range(text: &str) -> Cidr {

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use crate::config::AgentConfig;
-use crate::discovery::KnownServers;
+use crate::servers::discovery::KnownServers;
 
 /// Interval between checks for an address change.
 const POLL_INTERVAL: Duration = Duration::from_secs(3);

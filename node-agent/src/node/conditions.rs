@@ -5,7 +5,7 @@ use skiff_api::Millis;
 
 use super::{Pressure, network_check};
 use crate::network::NetworkState;
-use crate::reconcile::DockerState;
+use crate::sync::reconcile::DockerState;
 
 /// The inputs of the node's conditions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -6,7 +6,7 @@ use std::fs;
 use std::net::IpAddr;
 
 use crate::config::{AgentConfig, PODS_MAX};
-use crate::devices;
+use crate::host::devices;
 use crate::runtime::{Disk, RuntimeInfo};
 
 /// Available memory, in bytes, below which the node reports pressure. Kubernetes' eviction threshold.

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value, json};
 use skiff_api::{BACK_WITHIN, Millis, quantity};
-use skiff_network::check;
 
 use super::NodeFacts;
 use super::conditions::{NodeHealth, conditions};
@@ -110,7 +109,8 @@ fn addresses(facts: &NodeFacts, health: &NodeHealth) -> Value {
         .map(|ip| json!({"type": "InternalIP", "address": ip.to_string()}));
     let hostname = json!({"type": "Hostname", "address": facts.name});
     let probe = health.network.probe;
-    let probe = probe.map(|ip| json!({"type": check::ADDRESS_TYPE, "address": ip.to_string()}));
+    let probe = probe
+        .map(|ip| json!({"type": skiff_network::catalog::ADDRESS_TYPE, "address": ip.to_string()}));
     Value::Array(ip.into_iter().chain([hostname]).chain(probe).collect())
 }
 

@@ -403,8 +403,8 @@ impl Runtime for DockerRuntime {
         Box::pin(disk::used(&self.docker, id))
     }
 
-    fn counters(&self, id: &ContainerId) -> Option<crate::usage::Counters> {
-        crate::usage::kernel::container(&id.0, self.details.pid(&id.0)?)
+    fn counters(&self, id: &ContainerId) -> Option<crate::host::counters::Counters> {
+        crate::host::counters::container(&id.0, self.details.pid(&id.0)?)
     }
 
     fn logs(&self, id: &ContainerId, options: LogOptions) -> RuntimeStream<LogChunk> {

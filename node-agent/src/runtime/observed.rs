@@ -8,7 +8,7 @@ use skiff_api::Millis;
 use skiff_network::catalog::Cidr;
 
 use super::{Container, ContainerId, PodRef, Resources, SandboxId};
-use crate::devices::Device;
+use crate::host::devices::Device;
 
 /// All sandboxes and containers of this node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

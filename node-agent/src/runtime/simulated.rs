@@ -335,7 +335,7 @@ impl Runtime for SimRuntime {
         self.call(Step::List, |world, _| Ok(world.disk_use(id)))
     }
 
-    fn counters(&self, _: &ContainerId) -> Option<crate::usage::Counters> {
+    fn counters(&self, _: &ContainerId) -> Option<crate::host::counters::Counters> {
         None
     }
 

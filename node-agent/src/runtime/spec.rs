@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use skiff_network::catalog::Cidr;
 
-use crate::devices::Device;
+use crate::host::devices::Device;
 
 /// Identifies a pod. The UID distinguishes it from earlier pods with the same name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

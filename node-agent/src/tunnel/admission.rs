@@ -8,7 +8,7 @@ use skiff_client::Server;
 use tokio::time::Instant;
 
 use super::Redial;
-use crate::refusal::Refused;
+use crate::identity::refusal::Refused;
 
 /// How long to tolerate the rejection "another process is this node's agent". That process may be the previous agent,
 /// whose exit the server has not noticed yet.

@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
 
 use super::Tunnel;
-use crate::discovery::KnownServers;
+use crate::servers::discovery::KnownServers;
 
 impl Tunnel {
     /// Maintains the connections until dropped. Returns if a connection's task exits unexpectedly.

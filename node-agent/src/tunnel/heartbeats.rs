@@ -62,7 +62,7 @@ impl Heartbeats {
             () = revision_changed(&mut self.applied, self.last + EXTRA_BEAT_GAP) => {}
         }
         let Revision(applied) = *self.applied.borrow_and_update();
-        let sent = crate::fence::watchdog::now().as_millis();
+        let sent = crate::sync::fence::watchdog::now().as_millis();
         let mut line = json!({"agentId": self.agent_id, "seq": self.seq, "sentMillis": sent});
         if let (true, Some(fields)) = (applied > 0, line.as_object_mut()) {
             fields.insert("applied".into(), applied.into());

@@ -9,12 +9,12 @@ use skiff_api::{Kind, Millis, Reason, Status};
 
 use super::Tunnel;
 use super::router::{TunnelResponse, set_type};
-use crate::actions::awaits_restart;
 use crate::identity::wall_clock;
-use crate::observed_pod::ObservedPod;
 use crate::percent::decode;
 use crate::pod::DesiredPod;
+use crate::pod::observed::ObservedPod;
 use crate::runtime::{ContainerId, LogOptions, RuntimeError};
+use crate::sync::actions::awaits_restart;
 
 /// The parameters of a log request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

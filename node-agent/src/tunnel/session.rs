@@ -18,7 +18,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::router::TunnelResponse;
 use super::{Tunnel, connect};
 use crate::chain::Chain;
-use crate::observed_pod::is_running;
+use crate::pod::observed::is_running;
 use crate::runtime::{ContainerId, Process, RuntimeError};
 
 /// Output records buffered for the server. A full queue applies backpressure to the process.

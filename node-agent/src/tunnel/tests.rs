@@ -8,10 +8,10 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::*;
-use crate::desired::Desired;
 use crate::pod::DesiredPod;
 use crate::runtime::simulated::{Images, SimRuntime};
 use crate::runtime::{Container, ContainerSpec, LogStream, SandboxSpec};
+use crate::servers::desired::Desired;
 
 /// An agent behind a pipe, with one pod that has written two lines.
 async fn agent() -> SendRequest<Empty<Bytes>> {
@@ -54,7 +54,9 @@ async fn agent_of(
     sim.start_container(&id).await.unwrap();
     sim.write(&id, LogStream::Stdout, "one\ntwo\n");
     let pods = [(Arc::clone(&pod.pod.uid), Arc::new(pod))].into();
-    let sights = Arc::new(crate::observed_pod::group_by_pod(sim.list().await.unwrap()));
+    let sights = Arc::new(crate::pod::observed::group_by_pod(
+        sim.list().await.unwrap(),
+    ));
     let view = View {
         desired: Desired {
             synced: true,

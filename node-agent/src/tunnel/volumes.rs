@@ -18,7 +18,7 @@ use super::router::{TunnelResponse, full_response};
 use crate::chain::Chain;
 use crate::identity::wall_clock;
 use crate::runtime::{RuntimeError, Step};
-use crate::work::BlockingArchiveReader;
+use crate::sync::work::BlockingArchiveReader;
 
 /// Size of an archive chunk, in bytes.
 const CHUNK_BYTES: usize = 64 << 10;
@@ -57,7 +57,7 @@ impl Tunnel {
         let volumes = self.volumes.clone();
         let result = match operation {
             "measure" => {
-                json!({"bytes": crate::storage::directory_size(volumes.managed().existing(&name)?).await?})
+                json!({"bytes": crate::sync::storage::directory_size(volumes.managed().existing(&name)?).await?})
             }
             "estimate" => {
                 json!({"bytes": spawn_blocking(move || volumes.managed().estimate(&name)).await??})
@@ -139,7 +139,7 @@ impl Write for ChunkWriter {
 
 /// Whether a pod may still be running. Only a terminal pod without running containers is known to have stopped; a
 /// force-deleted one may still run.
-fn may_run(view: &crate::reconcile::View, uid: &str) -> bool {
+fn may_run(view: &crate::sync::reconcile::View, uid: &str) -> bool {
     let phase = view
         .desired
         .pods
@@ -149,5 +149,5 @@ fn may_run(view: &crate::reconcile::View, uid: &str) -> bool {
         || view
             .observed_pods
             .get(uid)
-            .is_some_and(|observed| observed.all().any(crate::observed_pod::is_running))
+            .is_some_and(|observed| observed.all().any(crate::pod::observed::is_running))
 }

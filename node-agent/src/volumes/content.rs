@@ -9,10 +9,10 @@ use skiff_api::k8s_openapi::api::core::v1::{
     DownwardAPIVolumeFile, KeyToPath, ProjectedVolumeSource, Volume,
 };
 
-use crate::downward_api::{self, FieldError, NodeContext};
 use crate::pod::DesiredPod;
-use crate::refs::{Ref, RefKind, RefSet, Refs};
-use crate::service_account::TokenSpec;
+use crate::pod::downward_api::{self, FieldError, NodeContext};
+use crate::pod::refs::{Ref, RefKind, RefSet, Refs};
+use crate::pod::service_account::TokenSpec;
 
 /// Kubernetes' default file mode.
 const MODE_DEFAULT: i32 = 0o644;
@@ -104,7 +104,7 @@ pub fn wanted(pod: &DesiredPod) -> RefSet {
     let spec = pod.spec();
     let mut wanted = RefSet::new();
     // Fetch the root CA too, because tokens are renewed when the cluster's CAs change.
-    if !crate::service_account::wanted(pod).is_empty() {
+    if !crate::pod::service_account::wanted(pod).is_empty() {
         wanted.insert(Ref {
             kind: RefKind::ConfigMap,
             name: ROOT_CA.to_owned(),

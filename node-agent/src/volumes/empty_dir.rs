@@ -12,7 +12,7 @@ use skiff_api::quantity;
 
 use super::VolumeInputs;
 use crate::pod::DesiredPod;
-use crate::pod_limit::PodLimit;
+use crate::pod::limits::PodLimit;
 
 /// The parent directory of memory-backed volumes.
 const MEMORY: &str = "/dev/shm";

@@ -1,9 +1,8 @@
 //! Computes a container's mounts: its pod's volumes and the files that the agent adds. Also creates the mount points
 //! for mounts nested inside volumes of generated files.
 
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use skiff_api::k8s_openapi::api::core::v1::{Container, Volume, VolumeMount};
 
@@ -11,8 +10,7 @@ use super::atomic::{self, DATA};
 use super::entries::{MountPoint, MountPointType};
 use super::subpath::{self, IfMissing};
 use super::{StagingDir, VolumeError, Volumes, content, create_message_file};
-use crate::env;
-use crate::pod::DesiredPod;
+use crate::pod::{DesiredPod, env};
 use crate::runtime::{Mount, MountNamespace, Propagation};
 
 /// The default `terminationMessagePath`.
@@ -188,7 +186,7 @@ impl Volumes {
 /// Creates the token volume's directory. A pod started by an older agent lacks it, and gets its token at the next
 /// refresh.
 fn create_token_dir(volume: &Volume, dir: &Path) -> Result<(), VolumeError> {
-    if volume.name != crate::service_account::VOLUME {
+    if volume.name != crate::pod::service_account::VOLUME {
         return Ok(());
     }
     fs::create_dir_all(dir).map_err(super::claim::failed(volume, "create", dir))

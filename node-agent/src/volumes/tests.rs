@@ -6,7 +6,7 @@ use std::os::unix::fs::MetadataExt as _;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::refs::{Ref, RefKind};
+use crate::pod::refs::{Ref, RefKind};
 
 fn pod(volumes: Value) -> DesiredPod {
     let wire = json!({

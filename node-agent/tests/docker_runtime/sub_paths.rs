@@ -15,9 +15,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use serde_json::json;
-use skiff_node_agent::downward_api::NodeContext;
 use skiff_node_agent::pod::DesiredPod;
-use skiff_node_agent::refs::Refs;
+use skiff_node_agent::pod::downward_api::NodeContext;
+use skiff_node_agent::pod::refs::Refs;
 use skiff_node_agent::runtime::{LogOptions, MountNamespace, Runtime};
 use skiff_node_agent::volumes::{ContainerStart, Mounts, VolumeError, VolumeInputs, Volumes};
 

@@ -11,9 +11,9 @@ use std::path::Path;
 use futures_util::TryStreamExt as _;
 use rustix::mount::mount_bind;
 use serde_json::{Value, json};
-use skiff_node_agent::downward_api::NodeContext;
 use skiff_node_agent::pod::DesiredPod;
-use skiff_node_agent::refs::{Ref, RefKind, Refs};
+use skiff_node_agent::pod::downward_api::NodeContext;
+use skiff_node_agent::pod::refs::{Ref, RefKind, Refs};
 use skiff_node_agent::runtime::{Container, ContainerId, MountNamespace, Runtime};
 use skiff_node_agent::volumes::{ContainerStart, Mounts, VolumeInputs, Volumes};
 

@@ -9,11 +9,10 @@ use std::time::Duration;
 use skiff_tests::api::{Call, Identity};
 use skiff_tests::cluster::{Cluster, UP_MAX, free_address};
 use skiff_tests::disk::Disk;
-use skiff_tests::given;
 use skiff_tests::process::Process;
 use skiff_tests::skiff::binary;
-use skiff_tests::wait;
 use skiff_tests::writers::{self, CONFIG_MAPS, Writers};
+use skiff_tests::{given, wait};
 
 const KILLS: u64 = 100;
 const WRITERS: usize = 8;

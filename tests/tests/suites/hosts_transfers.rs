@@ -9,9 +9,11 @@ use serde_json::json;
 use skiff_tests::api::Call;
 use skiff_tests::bucket::{self, Fault, Minio, Proxy, Request};
 use skiff_tests::cluster::{Cluster, PODS_MAX, text};
+use skiff_tests::hosts::Hosts;
 use skiff_tests::process::Process;
 use skiff_tests::skiff::{self, CommandOutput, run};
-use skiff_tests::{hosts::Hosts, wait, world::World};
+use skiff_tests::wait;
+use skiff_tests::world::World;
 
 const CLAIMS: &str = "/api/v1/namespaces/default/persistentvolumeclaims";
 const SECRETS: &str = "/api/v1/namespaces/kube-system/secrets";

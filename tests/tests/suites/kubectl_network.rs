@@ -3,10 +3,9 @@
 
 use serde_json::{Value, json};
 use skiff_tests::cluster::{Cluster, PODS_MAX};
-use skiff_tests::given;
 use skiff_tests::given::{BUSYBOX, FOREVER};
 use skiff_tests::kubectl::Kubectl;
-use skiff_tests::wait;
+use skiff_tests::{given, wait};
 
 /// From this version on, kubectl sends the bodies of its `create TYPE` verbs as protobuf.
 const PROTOBUF_BODIES_SINCE: u32 = 32;

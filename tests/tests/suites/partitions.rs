@@ -5,10 +5,9 @@ use std::time::Duration;
 
 use skiff_tests::api::Call;
 use skiff_tests::cluster::{Cluster, items, text};
-use skiff_tests::given;
 use skiff_tests::hosts::Hosts;
-use skiff_tests::wait;
 use skiff_tests::writers::{self, CONFIG_MAPS, Writers};
+use skiff_tests::{given, wait};
 
 const ELECTION_MAX: Duration = Duration::from_secs(15);
 

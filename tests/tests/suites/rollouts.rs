@@ -8,11 +8,10 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 use skiff_tests::api::{Api, Call};
 use skiff_tests::cluster::text;
-use skiff_tests::given;
 use skiff_tests::hosts::Hosts;
 use skiff_tests::steady::{Steady, Stream};
-use skiff_tests::wait;
 use skiff_tests::world::{PORT, RequestSource, World};
+use skiff_tests::{given, wait};
 
 const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/default/deployments";
 const INGRESSES: &str = "/apis/networking.k8s.io/v1/namespaces/default/ingresses";

@@ -5,7 +5,9 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use skiff_tests::api::{Api, Call};
 use skiff_tests::cluster::{Cluster, condition, text};
-use skiff_tests::{given, hosts::Hosts, wait, world::World};
+use skiff_tests::hosts::Hosts;
+use skiff_tests::world::World;
+use skiff_tests::{given, wait};
 
 const PODS: &str = "/api/v1/namespaces/default/pods";
 const EVENTS: &str = "/api/v1/namespaces/default/events";

@@ -8,10 +8,9 @@ use rustix::process::Signal;
 use skiff_tests::api::{Call, Identity};
 use skiff_tests::cluster::{Cluster, UP_MAX, items, members, text};
 use skiff_tests::docker::DockerCli;
-use skiff_tests::given;
 use skiff_tests::slowdisk::SlowDisk;
-use skiff_tests::wait;
 use skiff_tests::writers::{self, CONFIG_MAPS, Writers};
+use skiff_tests::{given, wait};
 
 const WRITERS: usize = 6;
 /// Longer than any election takes, on a machine that does other things as well.

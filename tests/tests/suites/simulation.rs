@@ -5,7 +5,7 @@ use std::process::Command;
 
 use skiff_tests::skiff::{CommandOutput, binary, root, run};
 
-// The sentences of `sim/src/invariants/`, by words that only they have.
+// The sentences of `lib/sim/src/invariants/`, by words that only they have.
 const ACKNOWLEDGED: &str = "no acknowledged write is lost";
 const AGREEMENT: &str = "all servers have the same state";
 const ALIVE: &str = "a server does not stop by itself";

@@ -7,8 +7,11 @@ use serde_json::{Value, json};
 use skiff_tests::api::Call;
 use skiff_tests::bucket::{self, Fault, Minio, Proxy};
 use skiff_tests::cluster::{Cluster, PODS_MAX, UP_MAX, text};
+use skiff_tests::docker::DockerCli;
 use skiff_tests::given::{self, FOREVER};
-use skiff_tests::{docker::DockerCli, hosts::Hosts, wait, world::World};
+use skiff_tests::hosts::Hosts;
+use skiff_tests::wait;
+use skiff_tests::world::World;
 
 const PODS: &str = "/api/v1/namespaces/default/pods";
 const CLAIMS: &str = "/api/v1/namespaces/default/persistentvolumeclaims";

@@ -10,8 +10,7 @@ use futures_util::{StreamExt as _, TryStreamExt as _};
 use super::error::{Subject, classify, within};
 use super::image::{self, INSPECT_TIMEOUT};
 use super::open;
-use crate::images::LOADED;
-use crate::runtime::{Archive, ImageInfo, RuntimeError, Step};
+use crate::runtime::{Archive, ImageInfo, LOADED, RuntimeError, Step};
 
 /// The prefixes in Docker's load output: before an image's name, and before the ID of an unnamed image.
 const LOADED_PREFIXES: [&str; 2] = ["Loaded image: ", "Loaded image ID: "];

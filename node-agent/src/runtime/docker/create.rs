@@ -10,7 +10,7 @@ use bollard::models::{
 
 use super::names::{Owner, devices_label};
 use super::pause::PAUSE_IMAGE;
-use crate::devices::{Device, HostDevice};
+use crate::host::devices::{Device, HostDevice};
 use crate::runtime::{
     ContainerSpec, Profile, Propagation, Resources, RuntimeError, SandboxSpec, Security, Shared,
     Stdin, Step,

@@ -7,8 +7,8 @@ use bollard::Docker;
 use bollard::query_parameters::InspectContainerOptions;
 
 use super::error::{Subject, within};
+use crate::host::disk_usage::DiskUsageScan;
 use crate::runtime::{ContainerId, RuntimeError, Step};
-use crate::storage::DiskUsageScan;
 
 /// Timeout for the size query. Docker visits every file that the container has written.
 const TIME_MAX: Duration = Duration::from_secs(120);

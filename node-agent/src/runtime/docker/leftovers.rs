@@ -16,8 +16,8 @@ use futures_util::{StreamExt as _, stream};
 use super::error::{Subject, within};
 use super::names::{Labels, Owner, UID, agent_of, home, is_sandbox};
 use super::{END_TIMEOUT, ignore_gone, network, open};
-use crate::machine::AgentId;
-use crate::machine::resources::{DockerObject, DockerObjectKind};
+use crate::host::AgentId;
+use crate::host::resources::{DockerObject, DockerObjectKind};
 use crate::runtime::{RuntimeError, Step};
 
 /// Grace period between the stop signal and SIGKILL, in seconds. It is short because the user is waiting. Pods that

@@ -25,7 +25,7 @@ use skiff_api::Millis;
 use super::error::{Subject, within};
 use super::exits::{ExitWatch, Exits};
 use super::names::{self, Identity, Owner};
-use crate::devices::Device;
+use crate::host::devices::Device;
 use crate::runtime::{
     Container, ContainerId, ContainerState, Observed, ObservedContainer, ObservedSandbox,
     Resources, RuntimeError, SandboxId, Step,

@@ -5,10 +5,10 @@ use std::collections::HashMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use crate::devices::Device;
-use crate::machine::AgentId;
+use crate::host::AgentId;
+use crate::host::devices::Device;
+use crate::identity::token::sha256_hex;
 use crate::runtime::{Container, PodRef, SandboxId};
-use crate::token::sha256_hex;
 
 /// Identifies one node's containers on a Docker daemon that several agents may share.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -13,9 +13,9 @@ use tokio_rustls::server::TlsStream;
 
 use super::*;
 use crate::identity::Identity;
-use crate::reconcile::View;
 use crate::runtime::Runtime;
 use crate::runtime::simulated::{Images, SimRuntime};
+use crate::sync::reconcile::View;
 use crate::tunnel::ALPN;
 
 /// What is waited for takes no longer; a redial's longest wait is a third of this.

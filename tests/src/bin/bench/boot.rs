@@ -7,8 +7,7 @@ use serde_json::json;
 use skiff_tests::api::{Api, Call, Identity};
 use skiff_tests::cluster::{clean_up, free_address, free_range, instance_label};
 use skiff_tests::docker::DockerCli;
-use skiff_tests::skiff;
-use skiff_tests::wait;
+use skiff_tests::{skiff, wait};
 
 use crate::report::Row;
 

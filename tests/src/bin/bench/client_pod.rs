@@ -6,8 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use skiff_tests::api::Api;
 use skiff_tests::cluster::{Cluster, condition, summary, text};
-use skiff_tests::given;
-use skiff_tests::wait;
+use skiff_tests::{given, wait};
 
 /// The API path of the pods in namespace `default`.
 pub(crate) const PODS: &str = "/api/v1/namespaces/default/pods";

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use skiff_tests::clients::{fixture, installed, run_table, shell};
 use skiff_tests::cluster::Cluster;
-use skiff_tests::{given::BUSYBOX, hosts::Hosts, skiff, wait};
+use skiff_tests::given::BUSYBOX;
+use skiff_tests::hosts::Hosts;
+use skiff_tests::{skiff, wait};
 
 const KUBECTL: &str = "kubectl-1.37";
 const BOOT_MAX: Duration = Duration::from_secs(300);

@@ -6,7 +6,7 @@ use std::os::fd::OwnedFd;
 
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 
-use crate::machine::process::{Stat, all};
+use crate::host::process::{Stat, all};
 
 /// Maximum scans of `/proc`. Each process found is stopped so that it cannot fork, so the second scan usually finds
 /// nothing new.

@@ -7,8 +7,8 @@ use bollard::models::ContainerState as EngineState;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::fake;
 use crate::runtime::PodRef;
+use crate::servers::fake;
 
 /// The words of an Engine that has lost a container's files.
 const LOST: &str = "RWLayer of container is unexpectedly nil";

@@ -1,0 +1,9 @@
+//! The commands that operate the cluster itself: servers, tokens, users, nodes, volumes, images and gateways.
+
+pub(crate) mod cluster;
+pub(crate) mod gateway;
+pub(crate) mod image;
+pub(crate) mod node;
+pub(crate) mod token;
+pub(crate) mod user;
+pub(crate) mod volume;

@@ -1,0 +1,156 @@
+//! `skiff cluster backup`: downloads a backup. It is written to a temporary file, which is renamed only after it has
+//! been synced, read back and verified.
+
+use std::fs::File;
+use std::io::{self, IsTerminal as _, Read as _, Write as _};
+use std::path::Path;
+use std::time::Duration;
+
+use skiff_client::{ByteStream, ClientError, Request};
+use skiff_control_plane::backup::{Backup, BackupError, Keys, PATH, Reader};
+
+use crate::args::BackupArgs;
+use crate::client::connect::Cluster;
+use crate::output::error::CliError;
+use crate::output::print;
+use crate::output::progress::Meter;
+use crate::process;
+
+/// Maximum time to wait for the next chunk of the download.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+/// Buffer size for reading a backup file.
+const CHUNK_BYTES: usize = 1 << 20;
+
+/// Runs `skiff cluster backup`.
+pub(crate) async fn run(cluster: &Cluster, args: &BackupArgs) -> Result<(), CliError> {
+    let to_stdout = args.file == Path::new("-");
+    if to_stdout && io::stdout().is_terminal() {
+        let message = "refusing to write a binary backup to a terminal; specify a file or redirect the output";
+        return Err(CliError::Usage(message.into()));
+    }
+    let mut request = Request::get(PATH).accept("application/octet-stream");
+    if args.with_keys {
+        request = request.query("keys", "true");
+    }
+    let stream = cluster.client.stream(request).await?;
+    if to_stdout {
+        let backup = stream_to_stdout(stream).await?;
+        summary(&backup, "standard output")
+            .into_iter()
+            .for_each(|line| print::note(&line));
+        return Ok(());
+    }
+    let backup = save(stream, &args.file).await?;
+    let lines = summary(&backup, &args.file.display().to_string());
+    lines.into_iter().try_for_each(|line| print::line(&line))
+}
+
+/// Streams a backup to standard output. Corruption may be detected only after all of it was written.
+async fn stream_to_stdout(mut stream: ByteStream) -> Result<Backup, CliError> {
+    let (mut reader, mut meter) = (Reader::default(), Meter::new(None));
+    while let Some(piece) = next(&mut stream).await? {
+        meter.add(piece.len());
+        reader.push(&piece).map_err(unusable)?;
+        print::bytes(&piece)?;
+    }
+    reader.finish().map_err(unusable)
+}
+
+async fn save(mut stream: ByteStream, path: &Path) -> Result<Backup, CliError> {
+    let parent_dir = path
+        .parent()
+        .filter(|parent_dir| !parent_dir.as_os_str().is_empty());
+    let parent_dir = parent_dir.unwrap_or(Path::new("."));
+    let failed = |source| CliError::File {
+        doing: "write",
+        path: path.to_owned(),
+        source,
+    };
+    // The temporary file has mode 0600 and is deleted unless `persist` renames it.
+    let mut file = tempfile::Builder::new()
+        .prefix(".skiff-backup-")
+        .tempfile_in(parent_dir)
+        .map_err(failed)?;
+    let mut meter = Meter::new(None);
+    while let Some(piece) = next(&mut stream).await? {
+        meter.add(piece.len());
+        file.write_all(&piece).map_err(failed)?;
+    }
+    file.as_file().sync_all().map_err(failed)?;
+    let backup = read(file.path(), None)?;
+    let named = file.persist(path).map_err(|err| failed(err.error))?;
+    drop(named);
+    let synced = File::open(parent_dir).and_then(|parent_dir| parent_dir.sync_all());
+    synced.map_err(failed)?;
+    Ok(backup)
+}
+
+async fn next(stream: &mut ByteStream) -> Result<Option<bytes::Bytes>, CliError> {
+    let waited = tokio::time::timeout(IDLE_TIMEOUT, stream.next()).await;
+    Ok(waited.map_err(|_| ClientError::BodyStalled(IDLE_TIMEOUT))??)
+}
+
+/// Reads and verifies a backup; `-` is standard input. Without the CA `keys`, an encrypted backup is returned without
+/// its state.
+pub(super) fn read(path: &Path, keys: Option<&Keys>) -> Result<Backup, CliError> {
+    let failed = |source| CliError::File {
+        doing: "read",
+        path: path.to_owned(),
+        source,
+    };
+    let mut input: Box<dyn io::Read> = if path == Path::new("-") {
+        Box::new(io::stdin().lock())
+    } else {
+        Box::new(File::open(path).map_err(failed)?)
+    };
+    let mut reader = Reader::with(keys);
+    let mut piece = vec![0; CHUNK_BYTES];
+    loop {
+        let len = match input.read(&mut piece) {
+            Ok(0) => break,
+            Ok(len) => len,
+            Err(err) if err.kind() == io::ErrorKind::Interrupted => continue,
+            Err(err) => return Err(failed(err)),
+        };
+        let piece = piece.get(..len).unwrap_or_default();
+        reader.push(piece).map_err(unusable)?;
+    }
+    reader.finish().map_err(unusable)
+}
+
+fn unusable(err: BackupError) -> CliError {
+    process::process("cannot use the backup", err)
+}
+
+fn summary(backup: &Backup, destination: &str) -> Vec<String> {
+    let sealed = backup.header.sealed.as_ref();
+    let state = backup.at.as_ref();
+    let counted = sealed.map(|sealed| (sealed.revision, sealed.objects));
+    let counted = counted.or(state.map(|at| (at.mark.revision, at.state.len() as u64)));
+    let (revision, objects) = counted.unwrap_or_default();
+    let what = match (sealed.is_some(), backup.keys.is_some()) {
+        (_, true) => {
+            "The backup contains the cluster's CA certificate and key: anyone with this file has full \
+                 admin access and can read every Secret. Store it securely. It can also decrypt backups that \
+                 were made without keys."
+        }
+        (true, false) => {
+            "The backup is encrypted and cannot be restored without the cluster's CA key. Store the key \
+                 separately: either pki/ca.crt and pki/ca.key from any server's data directory, or one backup \
+                 made with --with-keys."
+        }
+        (false, false) => {
+            "The backup comes from an older server: it is not encrypted and contains every Secret. Store \
+                 it securely, together with pki/ca.crt and pki/ca.key from a server's data directory."
+        }
+    };
+    vec![
+        format!(
+            "Backed up revision {revision}: {objects} objects, {} bytes in {destination}",
+            backup.bytes
+        ),
+        what.to_owned(),
+        "It does not contain logs, images or volume data, which are stored on the nodes."
+            .to_owned(),
+    ]
+}

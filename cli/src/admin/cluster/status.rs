@@ -1,0 +1,221 @@
+//! `skiff cluster status`: prints a table of the servers and how many failures the cluster tolerates.
+
+use serde_json::Value;
+use skiff_api::Millis;
+use skiff_client::Request;
+
+use crate::args::{ClusterStatusArgs, VersionFormat};
+use crate::client::connect::Cluster;
+use crate::json;
+use crate::output::error::CliError;
+use crate::output::table::Table;
+use crate::output::{age, print};
+use crate::verbs::get::pretty_json;
+
+/// Runs `skiff cluster status`.
+pub(crate) async fn run(cluster: &Cluster, args: &ClusterStatusArgs) -> Result<(), CliError> {
+    let request = Request::get("/skiff/v1/cluster/status");
+    let status: Value = cluster.client.json(request).await?;
+    match args.output {
+        Some(VersionFormat::Json) => print::text(&pretty_json(&status)),
+        Some(VersionFormat::Yaml) => print::text(&skiff_api::manifest::to_yaml(&status)),
+        None => {
+            print::text(&table(&status).text(true))?;
+            print::line(&quorum_summary(&status))?;
+            let more = [full_disks(&status), ca_expiry_warning(&status, age::now())];
+            let mut more = more.into_iter().flatten();
+            more.try_for_each(|words| print::line(&words))
+        }
+    }
+}
+
+fn table(status: &Value) -> Table {
+    let mut table = Table::new(&["NAME", "ID", "ROLE", "ADDRESS", "LAG", "HEALTH"]);
+    for member in json::items(status, "/members") {
+        let lag = member.pointer("/lag").and_then(Value::as_u64);
+        table.row(vec![
+            shown(json::text(member, "/name")),
+            json::int(member, "/id").to_string(),
+            shown(json::text(member, "/role")),
+            shown(json::text(member, "/address")),
+            lag.map_or("<unknown>".to_owned(), |lag| lag.to_string()),
+            health(member).to_owned(),
+        ]);
+    }
+    table
+}
+
+fn shown(text: &str) -> String {
+    if text.is_empty() { "<none>" } else { text }.to_owned()
+}
+
+/// The value of the HEALTH column.
+fn health(member: &Value) -> &'static str {
+    let active = member.pointer("/active").and_then(Value::as_bool);
+    match (json::text(member, "/role"), active) {
+        (_, None) => "unknown",
+        ("", Some(_)) => "not in the group",
+        (_, Some(false)) => "silent",
+        (_, Some(true)) if json::flag(member, "/inSnapshot") => "receiving a snapshot",
+        (_, Some(true)) if json::flag(member, "/diskFull") => "disk full",
+        ("learner", Some(true)) => "catching up",
+        (_, Some(true)) => "ok",
+    }
+}
+
+/// A warning that names the servers with a full disk, if there are any.
+fn full_disks(status: &Value) -> Option<String> {
+    let members = json::items(status, "/members").iter();
+    let full = members.filter(|member| json::flag(member, "/diskFull"));
+    let names: Vec<&str> = full.map(|member| json::text(member, "/name")).collect();
+    (!names.is_empty()).then(|| {
+        format!(
+            "The disk of {} is full: large writes are rejected until you free space on the file system of its data directory.",
+            names.join(", ")
+        )
+    })
+}
+
+/// A warning if the cluster's CA expires within a year.
+fn ca_expiry_warning(status: &Value, now: Millis) -> Option<String> {
+    /// One year in seconds. The warning starts early because a CA rotation must be scheduled.
+    const YEAR: u64 = 365 * 24 * 3600;
+    let expires = json::text(status, "/caExpires");
+    let left = Millis::parse(expires)?.since(now);
+    (left.as_secs() < YEAR).then(|| {
+        format!(
+            "The cluster's CA and all its certificates expire on {expires}; rotate it with: skiff cluster rotate-ca"
+        )
+    })
+}
+
+/// A summary of how many voters are up and how many more failures the cluster tolerates.
+fn quorum_summary(status: &Value) -> String {
+    let members = json::items(status, "/members");
+    let voters = members
+        .iter()
+        .filter(|member| matches!(json::text(member, "/role"), "leader" | "voter"));
+    let (voters, alive) = voters.fold((0, 0), |(voters, alive), member| {
+        (
+            voters + 1,
+            alive + usize::from(json::flag(member, "/active")),
+        )
+    });
+    let leader = json::int(status, "/leader");
+    if leader == 0 {
+        let needed = voters / 2 + 1;
+        return format!("There is no leader: {needed} of {voters} voting servers must be up.");
+    }
+    if members
+        .iter()
+        .all(|member| member.pointer("/active").is_none_or(Value::is_null))
+    {
+        return "Could not get the health of the servers from the leader.".to_owned();
+    }
+    let spare = alive.saturating_sub(voters / 2 + 1);
+    let may = match spare {
+        0 => "One more failure stops the API".to_owned(),
+        1 => "The cluster tolerates one failure".to_owned(),
+        more => format!("The cluster tolerates {more} failures"),
+    };
+    format!("{alive} of {voters} voting servers are up. {may}.")
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn member(name: &str, role: &str, active: bool, lag: u64) -> Value {
+        json!({"id": 1, "name": name, "role": role, "address": "h:1", "active": active,
+            "lag": lag, "inSnapshot": false})
+    }
+
+    #[test]
+    fn the_table_says_who_leads_and_who_lags() {
+        let mut full = member("f", "voter", true, 0);
+        full["diskFull"] = true.into();
+        let mut snapshot = member("d", "learner", true, 900);
+        snapshot["inSnapshot"] = true.into();
+        let members = json!([
+            member("a", "leader", true, 0),
+            member("b", "voter", false, 12),
+            member("c", "learner", true, 3),
+            snapshot,
+            full,
+            {"id": 9, "name": "e", "role": null, "address": "h:9", "active": false},
+        ]);
+        let status = json!({"leader": 1, "members": members});
+        let expected = "\
+NAME   ID   ROLE      ADDRESS   LAG         HEALTH
+a      1    leader    h:1       0           ok
+b      1    voter     h:1       12          silent
+c      1    learner   h:1       3           catching up
+d      1    learner   h:1       900         receiving a snapshot
+f      1    voter     h:1       0           disk full
+e      9    <none>    h:9       <unknown>   not in the group
+";
+        assert_eq!(table(&status).text(true), expected);
+        let words = full_disks(&status).unwrap_or_default();
+        assert!(words.starts_with("The disk of f is full"), "{words}");
+    }
+
+    #[test]
+    fn the_end_of_the_ca_is_told_in_its_last_year() {
+        let status = json!({"caExpires": "1971-06-01T00:00:00Z"});
+        let day = 24 * 3600 * 1000;
+        assert_eq!(ca_expiry_warning(&status, Millis(0)), None);
+        let words = ca_expiry_warning(&status, Millis(200 * day)).unwrap_or_default();
+        assert!(words.contains("expire on 1971-06-01"), "{words}");
+        assert_eq!(
+            ca_expiry_warning(&json!({}), Millis(0)),
+            None,
+            "of an older server"
+        );
+    }
+
+    #[test]
+    fn the_sentence_says_what_may_be_lost() {
+        let group = |alive: &[bool]| {
+            let roles = ["leader"].into_iter().chain(std::iter::repeat("voter"));
+            let members = roles
+                .zip(alive)
+                .map(|(role, alive)| member("x", role, *alive, 0));
+            json!({"leader": 1, "members": members.collect::<Vec<_>>()})
+        };
+        let follower = json!({"leader": 1, "members": [
+            {"role": "leader", "active": null}, {"role": "voter", "active": null}]});
+        let orphaned = json!({"leader": null, "members": [
+            {"role": "voter", "active": null}, {"role": "voter", "active": null}]});
+        let cases = [
+            (
+                group(&[true]),
+                "1 of 1 voting servers are up. One more failure stops the API.",
+            ),
+            (
+                group(&[true; 3]),
+                "3 of 3 voting servers are up. The cluster tolerates one failure.",
+            ),
+            (
+                group(&[true, true, false]),
+                "2 of 3 voting servers are up. One more failure stops the API.",
+            ),
+            (
+                group(&[true; 5]),
+                "5 of 5 voting servers are up. The cluster tolerates 2 failures.",
+            ),
+            (
+                follower,
+                "Could not get the health of the servers from the leader.",
+            ),
+            (
+                orphaned,
+                "There is no leader: 2 of 2 voting servers must be up.",
+            ),
+        ];
+        for (status, expected) in cases {
+            assert_eq!(quorum_summary(&status), expected);
+        }
+    }
+}

@@ -1,0 +1,160 @@
+//! `skiff image load`: streams a local image to the nodes through a server. The image is never held in memory as a
+//! whole.
+
+use std::io;
+use std::path::Path;
+use std::pin::Pin;
+
+use bytes::{Bytes, BytesMut};
+use futures_util::{Stream, StreamExt as _, stream};
+use http::Method;
+use serde_json::Value;
+use skiff_api::Kind;
+use skiff_api::image::ImageName;
+use skiff_client::{ListOptions, Request};
+use skiff_node_agent::runtime::docker;
+use tokio::fs::File;
+use tokio::io::AsyncReadExt as _;
+
+use crate::args::{Connection, ImageCommand, LoadArgs};
+use crate::client::connect;
+use crate::output::error::CliError;
+use crate::output::{print, progress};
+use crate::{json, process};
+
+/// Size of each read from a file.
+const CHUNK_BYTES: usize = 64 << 10;
+
+type Archive = Pin<Box<dyn Stream<Item = io::Result<Bytes>> + Send>>;
+
+/// Runs a `skiff image` subcommand.
+pub(crate) async fn run(connection: &Connection, command: ImageCommand) -> Result<(), CliError> {
+    match command {
+        ImageCommand::Load(args) => load(connection, &args).await,
+    }
+}
+
+async fn load(connection: &Connection, args: &LoadArgs) -> Result<(), CliError> {
+    let cluster = connect::connect(connection)?;
+    let mut archive = open(args).await?;
+    // Docker can be slow to produce the first bytes of a large image. Wait for them before opening the request.
+    let first = archive.next().await.transpose();
+    let first = first.map_err(|source| process::process("cannot read the image", source))?;
+    let archive = stream::iter(first.map(Ok)).chain(archive);
+    // Fail over to a reachable server now, because the upload cannot be retried.
+    let options = ListOptions::default();
+    cluster
+        .client
+        .list::<Value>(Kind::Node, None, &options)
+        .await?;
+    let mut request = Request::new(Method::POST, "/skiff/v1/images");
+    for node in &args.nodes {
+        request = request.query("node", node);
+    }
+    let size = std::fs::metadata(&args.image).ok().map(|file| file.len());
+    let response = progress::upload(&cluster.client, request, archive.boxed(), size).await?;
+    let response: Value = serde_json::from_slice(&response)
+        .map_err(|source| process::process("cannot parse the server's response", source))?;
+    report(&response)
+}
+
+/// Opens the image archive: standard input, a file, or an export from Docker.
+async fn open(args: &LoadArgs) -> Result<Archive, CliError> {
+    let path = match &*args.image {
+        "-" => Path::new("/dev/stdin"),
+        name => Path::new(name),
+    };
+    if args.image == "-" || path.is_file() {
+        let file = File::open(path).await;
+        return file.map(pieces).map_err(|source| CliError::File {
+            doing: "read",
+            path: path.to_owned(),
+            source,
+        });
+    }
+    let saved = docker::save(&args.docker_host, &args.image).await;
+    saved.map_err(|source| {
+        let image = &args.image;
+        let doing =
+            format!("{image} is not a file, and Docker cannot export an image with that name");
+        process::process(doing, source)
+    })
+}
+
+/// Streams a file in chunks, for use as a request body.
+pub(crate) fn pieces(file: File) -> Archive {
+    let pieces = stream::try_unfold(file, async |mut file| {
+        let mut piece = BytesMut::with_capacity(CHUNK_BYTES);
+        let read = file.read_buf(&mut piece).await?;
+        Ok::<_, io::Error>((read > 0).then(|| (piece.freeze(), file)))
+    });
+    pieces.boxed()
+}
+
+/// Prints the result of the load for each node.
+fn report(response: &Value) -> Result<(), CliError> {
+    let nodes = response.get("nodes").and_then(Value::as_array);
+    let nodes: Vec<&Value> = nodes.into_iter().flatten().collect();
+    let (mut failed, mut latest) = (0, None);
+    for node in &nodes {
+        let name = json::text(node, "/node");
+        let images = node.get("images").and_then(Value::as_array);
+        let Some(images) = images else {
+            failed += 1;
+            print::line(&format!("{name}: failed: {}", json::text(node, "/error")))?;
+            continue;
+        };
+        let images: Vec<&str> = images.iter().filter_map(Value::as_str).collect();
+        print::line(&format!("{name}: loaded {}", images.join(", ")))?;
+        latest = latest.or_else(|| images.into_iter().find(|image| is_pulled(image)));
+    }
+    if let Some(image) = latest {
+        print::warning(&format!(
+            "pods will still pull {image} from a registry, because its tag is \"latest\". Set \
+                 `imagePullPolicy: IfNotPresent` on the container, or use another tag."
+        ));
+    }
+    match failed {
+        0 => Ok(()),
+        _ => Err(CliError::Failed(format!(
+            "{failed} of {} nodes failed to load the image",
+            nodes.len()
+        ))),
+    }
+}
+
+/// Whether the default pull policy pulls this image even if the node already has it.
+fn is_pulled(image: &str) -> bool {
+    !image.starts_with("sha256:") && ImageName::parse(image).is_latest()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_node_without_the_image_makes_the_verb_fail() {
+        let good = json!({"node": "a", "images": ["web:1"]});
+        let bad = json!({"node": "b", "error": "no space left on device"});
+        assert!(report(&json!({"nodes": [good]})).is_ok());
+        let failed = report(&json!({"nodes": [good, bad]})).unwrap_err();
+        assert_eq!(failed.to_string(), "1 of 2 nodes failed to load the image");
+    }
+
+    #[tokio::test]
+    async fn a_file_is_read_in_pieces() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("web.tar");
+        std::fs::write(&path, vec![7; CHUNK_BYTES + 1]).unwrap();
+        let args = LoadArgs {
+            image: path.display().to_string(),
+            nodes: Vec::new(),
+            docker_host: String::new(),
+        };
+        let pieces: Vec<_> = open(&args).await.unwrap().collect().await;
+        let sizes = pieces.iter().map(|piece| piece.as_ref().unwrap().len());
+        assert!(pieces.len() > 1 && sizes.sum::<usize>() == CHUNK_BYTES + 1);
+    }
+}

@@ -1,0 +1,130 @@
+//! `skiff user`: manages users with client certificates. A server signs each certificate and records it in
+//! `kube-system`, so listing and revoking use the plain API.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use skiff_api::identity::USER_RECORD;
+use skiff_api::{Key, Kind};
+use skiff_client::{DeleteOptions, ListOptions};
+
+use crate::admin::cluster::post;
+use crate::args::{Connection, UserCommand};
+use crate::client::connect::{self, Cluster};
+use crate::json;
+use crate::output::error::CliError;
+use crate::output::print;
+use crate::output::table::Table;
+
+const NAMESPACE: &str = "kube-system";
+
+/// Runs a `skiff user` subcommand.
+pub(crate) async fn run(connection: &Connection, command: UserCommand) -> Result<(), CliError> {
+    let cluster = connect::connect(connection)?;
+    match command {
+        UserCommand::Add { name, groups, ttl } => add(&cluster, &name, &groups, ttl).await,
+        UserCommand::List => list(&cluster).await,
+        UserCommand::Revoke { names } => revoke(&cluster, &names).await,
+    }
+}
+
+/// Creates a user certificate. Only the kubeconfig goes to standard output, so that it can be redirected to a file.
+async fn add(
+    cluster: &Cluster,
+    name: &str,
+    groups: &[String],
+    ttl: Duration,
+) -> Result<(), CliError> {
+    let server = cluster.client.servers().first().map(ToString::to_string);
+    let wanted =
+        json!({"name": name, "groups": groups, "ttlSeconds": ttl.as_secs(), "server": server});
+    let made = post(cluster, "/skiff/v1/users", &wanted).await?;
+    let mut kubeconfig = json::text(&made, "/kubeconfig").to_owned();
+    if cluster.namespace_named {
+        // The client adds the namespace, so that this works with older servers too. A JSON string is also valid YAML.
+        let context = format!(
+            "\n  context:\n    namespace: {}\n",
+            json!(cluster.namespace)
+        );
+        kubeconfig = kubeconfig.replacen("\n  context:\n", &context, 1);
+    }
+    print::text(&kubeconfig)?;
+    print::note(&format!(
+        "The certificate is valid until {}. Grant permissions with a role binding, for example:\n  \
+             kubectl create rolebinding {name} --user {name} --clusterrole edit --namespace {}",
+        json::text(&made, "/expires"),
+        cluster.namespace
+    ));
+    Ok(())
+}
+
+async fn records(cluster: &Cluster) -> Result<Vec<Value>, CliError> {
+    let options = ListOptions::labels(USER_RECORD);
+    let mut records = cluster
+        .client
+        .list::<Value>(Kind::ConfigMap, Some(NAMESPACE), &options)
+        .await?
+        .items;
+    records.retain(|record| json::name(record).starts_with("skiff-user-"));
+    records.sort_by(|a, b| user(a).cmp(user(b)));
+    Ok(records)
+}
+
+fn user(record: &Value) -> &str {
+    json::text(record, "/data/user")
+}
+
+/// The certificate ID, which is the last part of the record's name.
+fn id(record: &Value) -> &str {
+    json::name(record).rsplit('-').next().unwrap_or_default()
+}
+
+async fn list(cluster: &Cluster) -> Result<(), CliError> {
+    let mut table = Table::new(&["NAME", "GROUPS", "ISSUED", "EXPIRES", "ID"]);
+    for record in &records(cluster).await? {
+        let groups = json::text(record, "/data/groups").replace('\n', ",");
+        let groups = if groups.is_empty() { "<none>" } else { &groups };
+        let [issued, expires] =
+            ["/metadata/creationTimestamp", "/data/expires"].map(|at| json::text(record, at));
+        table.row(
+            [user(record), groups, issued, expires, id(record)]
+                .map(str::to_owned)
+                .into(),
+        );
+    }
+    if table.is_empty() {
+        print::note("No users found");
+        return Ok(());
+    }
+    print::text(&table.text(true))
+}
+
+/// Revokes certificates by user name or ID. An unknown name is reported after the others are revoked.
+async fn revoke(cluster: &Cluster, names: &[String]) -> Result<(), CliError> {
+    let records = records(cluster).await?;
+    let is_of = |record: &Value, name: &str| user(record) == name || id(record) == name;
+    for record in records
+        .iter()
+        .filter(|record| names.iter().any(|name| is_of(record, name)))
+    {
+        let key = Key::new(Kind::ConfigMap, NAMESPACE, json::name(record));
+        cluster
+            .client
+            .delete(&key, &DeleteOptions::default())
+            .await?;
+        print::line(&format!(
+            "certificate {} of user {} revoked",
+            id(record),
+            user(record)
+        ))?;
+    }
+    match names
+        .iter()
+        .find(|name| !records.iter().any(|record| is_of(record, name)))
+    {
+        Some(name) => Err(CliError::Failed(format!(
+            "user {name:?} not found; see `skiff user list`"
+        ))),
+        None => Ok(()),
+    }
+}

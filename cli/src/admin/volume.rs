@@ -1,0 +1,298 @@
+//! `skiff volume`: backs up, restores and moves volume data. It reserves a copy, has a server fill it, and only then
+//! switches the claim to it. A failed or interrupted command leaves the claim's data unchanged.
+
+mod data;
+mod list;
+
+use http::Method;
+use serde_json::{Value, json};
+use skiff_api::json::{self, annotation, text};
+use skiff_api::volume::{
+    self, BACKUP_EVERY, BACKUP_TO, BACKUP_WARNING, LAST_BACKUP, Purpose, Step, TAKEN,
+};
+use skiff_api::{Key, Kind};
+use skiff_client::{Client, DeleteOptions, Patch, Request, WriteOptions};
+
+use crate::args::{Connection, VolumeCommand};
+use crate::client::connect::{self, Cluster};
+use crate::output::error::CliError;
+use crate::output::{age, print};
+use data::Copied;
+
+/// Runs a `skiff volume` subcommand.
+pub(crate) async fn run(connection: &Connection, command: VolumeCommand) -> Result<(), CliError> {
+    let cluster = &connect::connect(connection)?;
+    match command {
+        VolumeCommand::Ls { all_namespaces } => {
+            list::run(cluster, cluster.scope(all_namespaces)).await
+        }
+        VolumeCommand::Backup {
+            claim, to, every, ..
+        } => {
+            let claim = Claim::read(cluster, &claim).await?;
+            match to {
+                Some(to) => claim.back_up(&to, every.as_deref()).await,
+                None => claim.schedule(None).await,
+            }
+        }
+        VolumeCommand::Restore { claim, from, node } => {
+            Claim::read(cluster, &claim)
+                .await?
+                .restore(from, node)
+                .await
+        }
+        VolumeCommand::Move { claim, node } => {
+            Claim::read(cluster, &claim).await?.move_to(&node).await
+        }
+    }
+}
+
+struct Claim<'a> {
+    client: &'a Client,
+    key: Key,
+    /// The bound PersistentVolume; null if the claim is not bound.
+    volume: Value,
+}
+
+fn volume_key(name: &str) -> Key {
+    Key::cluster(Kind::PersistentVolume, name)
+}
+
+impl<'a> Claim<'a> {
+    async fn read(cluster: &'a Cluster, name: &str) -> Result<Self, CliError> {
+        let (client, key) = (
+            &cluster.client,
+            Key::new(Kind::PersistentVolumeClaim, &cluster.namespace, name),
+        );
+        let claim: Value = client.get(&key).await?;
+        let named = match volume::volume_ref(&claim) {
+            Some(key) => client.get_opt(&key).await?,
+            None => None,
+        };
+        let volume = named
+            .filter(|named| volume::are_bound(&claim, named))
+            .unwrap_or_default();
+        Ok(Self {
+            client,
+            key,
+            volume,
+        })
+    }
+
+    fn volume_name(&self) -> Result<&str, CliError> {
+        let name = Some(json::name(&self.volume)).filter(|name| !name.is_empty());
+        name.ok_or_else(|| {
+            CliError::Failed(format!(
+                "claim {} is not bound, so it has no data",
+                self.key.name
+            ))
+        })
+    }
+
+    async fn back_up(&self, to: &str, every: Option<&str>) -> Result<(), CliError> {
+        if let Some(Err(why)) = every.map(skiff_api::duration::parse) {
+            return Err(CliError::Usage(format!("--every {why}")));
+        }
+        let (from, taken) = (format!("pv/{}", self.volume_name()?), age::now().rfc3339());
+        let warning = if let Some(node) = to.strip_prefix("node/") {
+            let (copy, copied) = self.copy(&from, Some(node.into()), Purpose::Backup).await?;
+            if let Some(warning) = &copied.warning {
+                self.annotate(&copy, json!({BACKUP_WARNING: warning}))
+                    .await?;
+            }
+            let place = format!("pv/{copy}");
+            self.step(Step::Record { place, taken }).await?;
+            copied.warning
+        } else if to.starts_with("s3://") {
+            let copied = data::copy(self.client, &from, to).await?;
+            let place = to.into();
+            self.step(Step::Record { place, taken }).await?;
+            copied.warning
+        } else if every.is_some() {
+            return Err(CliError::Usage(
+                "--every needs --to node/NAME or s3://BUCKET/KEY".into(),
+            ));
+        } else if to == "-" {
+            return Err(CliError::Usage(
+                "--to takes a file, not standard output".into(),
+            ));
+        } else {
+            let size = volume::used(&self.volume).map(i64::unsigned_abs);
+            // On a signal, dropping the download removes its temporary file.
+            tokio::select! {
+                done = data::download(self.client, &from, to.as_ref(), size) => done?,
+                Ok(()) = crate::process::until_stopped() => return Err(CliError::Failed("interrupted".into())),
+            }
+        };
+        print::line(&format!("{} is backed up to {to}", self.key.name))?;
+        if let Some(warning) = warning {
+            print::warning(&format!(
+                "the backup is incomplete: {warning}; stop the writer and back up again"
+            ));
+        }
+        self.warn_of_leftovers().await;
+        print::note(
+            "Files are copied one by one, so the backup of a running database may be inconsistent; use a dump instead.",
+        );
+        match every {
+            Some(every) => self.schedule(Some((to, every))).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Warns about the claim's incomplete copies. The backup has already succeeded, so a failure to list them is
+    /// ignored.
+    async fn warn_of_leftovers(&self) {
+        let all = skiff_client::ListOptions::default();
+        let volumes = self
+            .client
+            .list::<Value>(Kind::PersistentVolume, None, &all)
+            .await;
+        for copy in volumes.iter().flat_map(|volumes| &volumes.items) {
+            if let Some(warning) = volume::leftover_warning(copy, &self.key) {
+                print::warning(&warning);
+            }
+        }
+    }
+
+    async fn annotate(&self, volume: &str, annotations: Value) -> Result<(), CliError> {
+        let patch = Patch::Merge(json!({"metadata": {"annotations": annotations}}));
+        self.client
+            .patch::<Value>(&volume_key(volume), None, &patch, &WriteOptions::default())
+            .await?;
+        Ok(())
+    }
+
+    async fn schedule(&self, target_and_interval: Option<(&str, &str)>) -> Result<(), CliError> {
+        let (to, every) = target_and_interval.unzip();
+        let annotations = json!({BACKUP_TO: to, BACKUP_EVERY: every});
+        self.annotate(self.volume_name()?, annotations).await?;
+        print::line(&every.map_or_else(
+            || "The backup schedule is removed".into(),
+            |every| format!("The backup will repeat every {every}"),
+        ))
+    }
+
+    async fn restore(&self, from: Option<String>, node: Option<String>) -> Result<(), CliError> {
+        let name = &self.key.name;
+        let from = from
+            .as_deref()
+            .unwrap_or(annotation(&self.volume, LAST_BACKUP));
+        if from.is_empty() {
+            return Err(CliError::Failed(format!(
+                "no backup of {name} is recorded; specify one with --from"
+            )));
+        }
+        let source: Value = match from.strip_prefix("pv/") {
+            Some(source) => self.client.get(&volume_key(source)).await?,
+            None => Value::Null,
+        };
+        if volume::is_incomplete(&source) {
+            print::warning(&format!(
+                "{from} is marked incomplete: it was interrupted, or is still being written"
+            ));
+        }
+        let (copy, copied) = self.copy(from, node, Purpose::Restore).await?;
+        let filled: Value = self.client.get(&volume_key(&copy)).await?;
+        self.switch(&copy).await?;
+        let age = match if source.is_null() {
+            &copied.taken
+        } else {
+            annotation(&source, TAKEN)
+        } {
+            "" => "has no timestamp".into(),
+            taken => format!("is {} old ({taken})", age::since(taken, age::now())),
+        };
+        let node = volume::node(&filled).unwrap_or_default();
+        print::line(&format!(
+            "{name} is restored on node {node} from {from}; the backup {age}"
+        ))?;
+        match copied
+            .warning
+            .as_deref()
+            .unwrap_or(annotation(&source, BACKUP_WARNING))
+        {
+            "" => {}
+            warning => print::warning(&format!("the backup is incomplete: {warning}")),
+        }
+        if annotation(&self.volume, BACKUP_TO).strip_prefix("node/") == Some(node) {
+            print::warning(
+                "scheduled backups target this same node and will fail; schedule them to another destination",
+            );
+        }
+        volume::node(&self.volume).map_or(Ok(()), |old| {
+            print::line(&format!(
+                "The previous data on node {old} is kept until you run `skiff delete pv {copy}`"
+            ))
+        })
+    }
+
+    async fn move_to(&self, node: &str) -> Result<(), CliError> {
+        let node = node.strip_prefix("node/").unwrap_or(node);
+        let from = format!("pv/{}", self.volume_name()?);
+        let (copy, _) = self.copy(&from, Some(node.into()), Purpose::Move).await?;
+        self.switch(&copy).await?;
+        print::line(&format!("{} is on node {node}", self.key.name))?;
+        self.step(Step::Discard(copy)).await.map(drop)
+    }
+
+    /// Switches the claim to the data of `copy`. On failure the copy is kept, because the switch may have happened
+    /// anyway.
+    async fn switch(&self, copy: &str) -> Result<(), CliError> {
+        let switched = self.step(Step::Switch(copy.into())).await;
+        if switched.is_err() {
+            print::warning(&format!(
+                "the copy is kept until you run `skiff delete pv {copy}`"
+            ));
+        }
+        switched.map(drop)
+    }
+
+    /// Reserves a new copy and fills it from `from`. Returns its name and the archive's metadata.
+    async fn copy(
+        &self,
+        from: &str,
+        node: Option<String>,
+        purpose: Purpose,
+    ) -> Result<(String, Copied), CliError> {
+        let copy = self.step(Step::Reserve { node, purpose }).await?;
+        let to = format!("pv/{copy}");
+        let copied = tokio::select! {
+            copied = Box::pin(data::copy(self.client, from, &to)) => copied,
+            never = self.renew(&copy) => match never {},
+        };
+        if copied.is_err()
+            && self
+                .client
+                .delete(&volume_key(&copy), &DeleteOptions::default())
+                .await
+                .is_err()
+        {
+            print::warning(&format!(
+                "the incomplete copy pv/{copy} is kept until you delete it"
+            ));
+        }
+        Ok((copy, copied?))
+    }
+
+    /// Periodically renews a copy's timestamp, so that it does not expire while it is being written.
+    async fn renew(&self, copy: &str) -> std::convert::Infallible {
+        loop {
+            tokio::time::sleep(volume::RENEW_COPY_EVERY).await;
+            let now = json!({(volume::COPYING_AT): age::now().rfc3339()});
+            // Ignore a failure; the next renewal retries.
+            drop(self.annotate(copy, now).await);
+        }
+    }
+
+    async fn step(&self, step: Step) -> Result<String, CliError> {
+        let request = Request::new(Method::POST, "/skiff/v1/volumes/step")
+            .query("namespace", &*self.key.namespace)
+            .query("claim", &*self.key.name);
+        let answer: Value = self
+            .client
+            .json(request.json("application/json", &step)?)
+            .await?;
+        Ok(text(&answer, "/copy").into())
+    }
+}

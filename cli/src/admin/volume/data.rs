@@ -1,0 +1,136 @@
+//! Transfers volume archives. Data passes through this machine only if the source or destination is a local file.
+
+use std::fs::File;
+use std::io::{self, Write as _};
+use std::path::Path;
+use std::time::Duration;
+
+use http::Method;
+use serde_json::Value;
+use skiff_api::json::{at, text};
+use skiff_api::volume::trailer::Trailer;
+use skiff_client::{Client, ClientError, Request};
+use tokio::time::timeout;
+
+use crate::output::error::CliError;
+use crate::output::progress::{self, Meter};
+
+/// Timeout for the start of a response. An older server responds only when the copy is done, or gives up within this
+/// time.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
+/// Maximum time between chunks once a response has started.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(90);
+
+/// Metadata of a copied archive.
+pub(super) struct Copied {
+    /// When the backup was taken; empty if unknown.
+    pub(super) taken: String,
+    /// Why the archive is incomplete, for example because a file shrank while it was read.
+    pub(super) warning: Option<String>,
+}
+
+fn request() -> Request {
+    Request {
+        timeout: RESPONSE_TIMEOUT,
+        ..Request::new(Method::POST, "/skiff/v1/volumes/data")
+    }
+}
+
+/// Copies from a local file, `pv/NAME` or `s3://…` to `pv/NAME` or `s3://…`.
+pub(super) async fn copy(client: &Client, from: &str, to: &str) -> Result<Copied, CliError> {
+    let request = request().query("to", to);
+    let response = if from.starts_with("pv/") || from.starts_with("s3://") {
+        follow(client, request.query("from", from)).await?
+    } else {
+        let file = File::open(from).map_err(|source| CliError::File {
+            doing: "read",
+            path: from.into(),
+            source,
+        })?;
+        let size = file.metadata().ok().map(|file| file.len());
+        let pieces = crate::admin::image::pieces(file.into());
+        let response = progress::upload(client, request, pieces, size).await?;
+        serde_json::from_slice(&response).map_err(ClientError::Decode)?
+    };
+    Ok(Copied {
+        taken: text(&response, "/taken").into(),
+        warning: at(&response, "/warning").as_str().map(str::to_owned),
+    })
+}
+
+/// Shows the progress of a server-side copy and returns its result. An older server sends only the result.
+async fn follow(client: &Client, request: Request) -> Result<Value, CliError> {
+    let mut lines = client
+        .stream(request.query("progress", "true"))
+        .await?
+        .lines();
+    let mut meter = Meter::new(None);
+    while let Some(line) = unless_stalled(lines.next()).await? {
+        let line: Value = serde_json::from_slice(&line).map_err(ClientError::Decode)?;
+        if line.get("taken").is_some() {
+            return Ok(line);
+        }
+        if let Some(status) = line.get("error") {
+            let status = serde_json::from_value(status.clone()).map_err(ClientError::Decode)?;
+            return Err(ClientError::Status(status).into());
+        }
+        meter.total = at(&line, "/total").as_u64();
+        meter.set(
+            at(&line, "/bytes").as_u64().unwrap_or(0),
+            text(&line, "/retrying"),
+        );
+    }
+    Err(CliError::Failed(
+        "the server stopped before the copy was complete; run the command again".into(),
+    ))
+}
+
+async fn unless_stalled<T>(
+    next: impl Future<Output = Result<T, ClientError>>,
+) -> Result<T, ClientError> {
+    timeout(IDLE_TIMEOUT, next)
+        .await
+        .map_err(|_| ClientError::BodyStalled(IDLE_TIMEOUT))?
+}
+
+/// Downloads an archive of about `size` bytes and returns its warning, if any. The file is renamed to `path` only after
+/// it is complete and synced.
+pub(super) async fn download(
+    client: &Client,
+    from: &str,
+    path: &Path,
+    size: Option<u64>,
+) -> Result<Option<String>, CliError> {
+    let failed = |source| CliError::File {
+        doing: "write",
+        path: path.into(),
+        source,
+    };
+    if path.exists() && !path.is_file() {
+        return Err(failed(io::Error::other("it is not a regular file")));
+    }
+    let parent_dir = path
+        .parent()
+        .filter(|parent_dir| !parent_dir.as_os_str().is_empty())
+        .unwrap_or(Path::new("."));
+    let mut file = tempfile::Builder::new()
+        .prefix(".skiff-volume-")
+        .tempfile_in(parent_dir)
+        .map_err(failed)?;
+    let mut stream = client.stream(request().query("from", from)).await?;
+    let (mut meter, mut trailer) = (Meter::new(size), Trailer::default());
+    while let Some(piece) = unless_stalled(stream.next()).await? {
+        file.write_all(&piece).map_err(failed)?;
+        trailer.push(&piece);
+        meter.add(piece.len());
+    }
+    if !trailer.is_whole() {
+        return Err(failed(io::Error::other("the archive is truncated")));
+    }
+    file.as_file().sync_all().map_err(failed)?;
+    file.persist(path).map_err(|error| failed(error.error))?;
+    File::open(parent_dir)
+        .and_then(|parent_dir| parent_dir.sync_all())
+        .map_err(failed)?;
+    Ok(trailer.warning())
+}

@@ -1,0 +1,257 @@
+//! Finds the cluster to connect to. In order of priority: flags, $KUBECONFIG, ~/.kube/config, a running `skiff dev`.
+
+use std::collections::BTreeSet;
+use std::env;
+use std::ffi::OsStr;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
+
+use skiff_client::proxy::Environment;
+use skiff_client::{
+    Client, ClientConfig, ConfigError, Identity, Kubeconfig, OnWarning, Server, Trust,
+};
+use skiff_node_agent::identity::{validity_of as validity, wall_clock};
+
+use crate::args::Connection;
+use crate::output::error::CliError;
+use crate::output::print;
+
+/// The cluster and namespace that a command operates on.
+pub(crate) struct Cluster {
+    /// The API client.
+    pub client: Client,
+    /// The default namespace.
+    pub namespace: String,
+    /// Whether the namespace was given with `--namespace`.
+    pub namespace_named: bool,
+}
+
+/// Name of the admin kubeconfig that `skiff dev` and `skiff server` write to their data directory.
+const ADMIN: &str = "admin.kubeconfig";
+
+/// The server data directory used throughout the documentation.
+const SERVER_DIR: &str = "/var/lib/skiff";
+
+/// Creates a client from the flags and kubeconfig. As with kubectl, the proxy environment variables apply unless the
+/// kubeconfig has a `proxy-url`.
+pub(crate) fn connect(connection: &Connection) -> Result<Cluster, CliError> {
+    let mut config = config(connection)?;
+    let environment = Environment::read();
+    for server in config.servers.iter_mut().filter(|s| s.proxy().is_none()) {
+        let proxy = environment.proxy_for(server.tls(), server.host(), server.port());
+        let proxy = proxy.map_err(|why| CliError::Usage(why.to_string()))?;
+        *server = server.clone().with_proxy(proxy);
+    }
+    open(connection, config)
+}
+
+/// Like [`connect`], but ignores the proxy environment variables. Used for a server in this process.
+pub(crate) fn connect_locally(connection: &Connection) -> Result<Cluster, CliError> {
+    open(connection, config(connection)?)
+}
+
+fn open(connection: &Connection, mut config: ClientConfig) -> Result<Cluster, CliError> {
+    if let Some(expired) = config.identity.as_ref().and_then(expired) {
+        print::warning(&expired);
+    }
+    config.on_warning = Some(warnings_shown_once());
+    let namespace = config.namespace.clone();
+    let namespace_named = connection.namespace.is_some();
+    Ok(Cluster {
+        client: Client::new(config)?,
+        namespace,
+        namespace_named,
+    })
+}
+
+/// Builds the client config from the kubeconfig, overridden by the flags.
+pub(crate) fn config(connection: &Connection) -> Result<ClientConfig, CliError> {
+    let list = env::var_os("KUBECONFIG").filter(|list| !list.is_empty());
+    let files = match (&connection.kubeconfig, &list) {
+        (Some(file), _) => vec![file.clone()],
+        // Never fall back to the default file, even if no listed file exists: it may point to another cluster.
+        (None, Some(list)) => listed_files(list),
+        (None, None) => default_file().into_iter().collect(),
+    };
+    let found = Kubeconfig::read(&files)?.client_config(connection.context.as_deref());
+    let bare = || ClientConfig::new(Vec::new(), Trust::System);
+    let mut config = match found {
+        Ok(config) => config,
+        Err(_) if files.is_empty() && connection.server.is_empty() => {
+            let unconfigured = || unconfigured(Path::new(SERVER_DIR));
+            return Err(CliError::Usage(
+                list.as_deref().map_or_else(unconfigured, none_exists),
+            ));
+        }
+        Err(_) if files.is_empty() => bare(),
+        Err(ConfigError::NoContext) if !connection.server.is_empty() => bare(),
+        Err(error @ (ConfigError::NoContext | ConfigError::Missing { .. })) => {
+            return Err(CliError::Usage(format!("{error} (read {})", names(&files))));
+        }
+        Err(error) => return Err(error.into()),
+    };
+    if !connection.server.is_empty() {
+        override_servers(&mut config, &connection.server);
+    }
+    if let Some(namespace) = &connection.namespace {
+        config.namespace.clone_from(namespace);
+    }
+    Ok(config)
+}
+
+/// A handler that prints each distinct server warning once, as kubectl does.
+fn warnings_shown_once() -> OnWarning {
+    let shown = Mutex::new(BTreeSet::new());
+    OnWarning::new(move |text| {
+        let mut shown = shown.lock().unwrap_or_else(PoisonError::into_inner);
+        if shown.insert(text.to_owned()) {
+            print::warning(text);
+        }
+    })
+}
+
+/// The error message when there is no kubeconfig. On a server's machine, it suggests that server's admin kubeconfig.
+fn unconfigured(server_dir: &Path) -> String {
+    let admin = server_dir.join(ADMIN);
+    let start = "no cluster is configured; ";
+    match admin.is_file() {
+        true => format!(
+            "{start}for the server on this machine, export KUBECONFIG={}",
+            admin.display()
+        ),
+        false => {
+            format!("{start}start one with `skiff dev`, or specify a kubeconfig with --kubeconfig")
+        }
+    }
+}
+
+/// A warning if the client certificate has expired. The server would only close the connection, without a useful error.
+fn expired(identity: &Identity) -> Option<String> {
+    let until = validity(identity.chain().first()?).ok()?.until;
+    (until < wall_clock()).then(|| {
+        format!(
+            "the client certificate of this kubeconfig expired on {} and will be rejected; copy a new \
+                 {ADMIN} from a server's data directory",
+            until.rfc3339()
+        )
+    })
+}
+
+/// Replaces the kubeconfig's servers with those from `--server`. As with kubectl, its proxy and TLS server name still
+/// apply.
+fn override_servers(config: &mut ClientConfig, servers: &[Server]) {
+    let expected = config.servers.first();
+    let proxy = expected.and_then(Server::proxy).cloned();
+    let expected = expected.filter(|server| server.tls_name() != server.host());
+    let name = expected.map(|server| server.tls_name().to_owned());
+    let named = servers.iter().map(|s| s.clone().with_proxy(proxy.clone()));
+    config.servers = named.map(|s| s.with_tls_name(name.clone())).collect();
+}
+
+/// The files in `$KUBECONFIG`, without duplicates. As with kubectl, only missing files are skipped: a pipe is read, and
+/// a directory or unreadable file is an error.
+fn listed_files(list: &OsStr) -> Vec<PathBuf> {
+    let mut seen = BTreeSet::new();
+    env::split_paths(list)
+        .filter(|path| path.try_exists().unwrap_or(true) && seen.insert(path.clone()))
+        .collect()
+}
+
+fn none_exists(list: &OsStr) -> String {
+    format!(
+        "none of the files in KUBECONFIG exists: {}; correct the variable, or unset it to use ~/.kube/config",
+        list.display()
+    )
+}
+
+fn names(files: &[PathBuf]) -> String {
+    let names: Vec<_> = files.iter().map(|file| file.to_string_lossy()).collect();
+    names.join(", ")
+}
+
+/// `~/.kube/config` if it exists, otherwise the kubeconfig of `skiff dev`.
+fn default_file() -> Option<PathBuf> {
+    let home = env::home_dir().map(|home| home.join(".kube").join("config"));
+    let dev = data_dirs().into_iter().map(|dir| dir.join(ADMIN));
+    home.into_iter().chain(dev).find(|path| path.exists())
+}
+
+/// The data directory of `skiff dev`: `named` if given, otherwise ./.skiff if it exists, otherwise ~/.skiff.
+pub(crate) fn data_dir(named: Option<&Path>) -> PathBuf {
+    let local = PathBuf::from(".skiff");
+    match (named, env::home_dir()) {
+        (Some(dir), _) => dir.to_owned(),
+        (None, Some(home)) if !local.is_dir() => home.join(".skiff"),
+        (None, _) => local,
+    }
+}
+
+/// The possible data directories of a running `skiff dev`.
+fn data_dirs() -> Vec<PathBuf> {
+    let named = env::var_os("SKIFF_DATA_DIR")
+        .filter(|dir| !dir.is_empty())
+        .map(PathBuf::from);
+    let home = env::home_dir().map(|home| home.join(".skiff"));
+    named
+        .into_iter()
+        .chain([PathBuf::from(".skiff")])
+        .chain(home)
+        .collect()
+}
+
+impl Cluster {
+    /// The namespace to list, or `None` for all namespaces.
+    pub(crate) fn scope(&self, all_namespaces: bool) -> Option<&str> {
+        (!all_namespaces).then_some(self.namespace.as_str())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn on_a_servers_machine_its_kubeconfig_is_named() {
+        let dir = tempfile::tempdir().unwrap();
+        assert!(unconfigured(dir.path()).contains("skiff dev"));
+        let admin = dir.path().join(ADMIN);
+        std::fs::write(&admin, "").unwrap();
+        let said = unconfigured(dir.path());
+        assert!(
+            said.ends_with(&format!("KUBECONFIG={}", admin.display())),
+            "{said}"
+        );
+    }
+
+    #[test]
+    fn an_expired_certificate_is_named() {
+        for (year, is_named) in [(2001, true), (4000, false)] {
+            let mut params = rcgen::CertificateParams::default();
+            params.not_after = rcgen::date_time_ymd(year, 2, 3);
+            let key = rcgen::KeyPair::generate().unwrap();
+            let pem = params.self_signed(&key).unwrap().pem();
+            let key = key.serialize_pem();
+            let identity = Identity::from_pem(pem.as_bytes(), key.as_bytes()).unwrap();
+            let said = expired(&identity);
+            assert_eq!(said.is_some(), is_named, "{said:?}");
+            assert!(said.is_none_or(|said| said.contains("expired on 2001-02-03")));
+        }
+    }
+
+    #[test]
+    fn servers_of_the_command_line_replace_those_of_the_file() {
+        let given: Vec<Server> = ["https://a:1", "https://b:2"]
+            .map(|s| s.parse().unwrap())
+            .into();
+        let cases = [(None, ["a", "b"]), (Some("skiff"), ["skiff", "skiff"])];
+        for (expected, names) in cases {
+            let file = Server::at("old", 6443).with_tls_name(expected.map(str::to_owned));
+            let mut config = ClientConfig::new(vec![file], Trust::System);
+            override_servers(&mut config, &given);
+            let hosts: Vec<_> = config.servers.iter().map(Server::host).collect();
+            assert_eq!(hosts, ["a", "b"]);
+            let found: Vec<_> = config.servers.iter().map(Server::tls_name).collect();
+            assert_eq!(found, names, "{expected:?}");
+        }
+    }
+}

@@ -1,0 +1,28 @@
+//! `skiff dns`: runs a node's DNS server as a separate process. The agent starts it.
+
+use skiff_network::dns::process::{ProcessConfig, run as answer};
+
+use crate::args::DnsArgs;
+use crate::output::error::CliError;
+use crate::process;
+
+/// The process name.
+const NAME: &str = "skiff-dns";
+
+/// Serves DNS until no client is left or a stop signal arrives.
+pub(crate) async fn run(args: DnsArgs) -> Result<(), CliError> {
+    process::detach(NAME);
+    process::start_log(&args.log, "info");
+    let config = ProcessConfig {
+        listen: args.listen,
+        dir: args.dir,
+        domain: args.cluster_domain,
+        ranges: args.range,
+        resolv_conf: args.resolv_conf,
+    };
+    let doing = format!("cannot serve DNS at {}", config.listen);
+    tokio::select! {
+        ended = answer(config) => ended.map_err(|source| process::process(doing, source)),
+        stopped = process::until_stopped() => stopped,
+    }
+}

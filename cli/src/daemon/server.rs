@@ -1,0 +1,84 @@
+//! `skiff server`: runs a control plane server on this machine.
+
+use std::path::Path;
+
+use skiff_control_plane::cluster::joining::JoinOptions;
+use skiff_control_plane::server::{Server, ServerConfig};
+use skiff_node_agent::AgentConfig;
+
+use crate::admin::gateway;
+use crate::args::ServerArgs;
+use crate::daemon::ranges;
+use crate::output::error::CliError;
+use crate::output::print;
+use crate::output::print::quote;
+use crate::process;
+
+/// Runs the server until a stop signal arrives.
+pub(crate) async fn run(args: ServerArgs) -> Result<(), CliError> {
+    process::start_log(&args.log, "info");
+    let name = args.name.clone().unwrap_or_else(AgentConfig::default_name);
+    let gateway = args.gateway.config(&name);
+    // A joining server uses the cluster's existing IP ranges.
+    let taken = match args.join.is_empty() {
+        true => ranges::taken(&args.data_dir, None).await,
+        false => Vec::new(),
+    };
+    let mut config = ServerConfig {
+        advertise: args.advertise,
+        name: args.name,
+        join: JoinOptions {
+            servers: args.join,
+            token: args.token.token,
+            token_file: args.token.token_file,
+        },
+        pod_cidr: args.pod_cidr,
+        service_cidr: args.service_cidr,
+        storage_key: args.storage_key_file,
+        taken,
+        pod_security: args.pod_security,
+        oidc: args.access.oidc(),
+        audit: args.access.audit(),
+        ..ServerConfig::new(args.data_dir, args.listen)
+    };
+    if let Some(life) = args.node_certificate_life {
+        config.node_life = life;
+    }
+    let server = Server::start(config)
+        .await
+        .map_err(|source| process::process("cannot start the server", source))?;
+    print::text(&banner(&server))?;
+    let gateway = match gateway {
+        None => None,
+        Some(gateway) => Some(gateway::start(gateway, &server).await?),
+    };
+    process::until_stopped().await?;
+    if let Some(gateway) = gateway {
+        gateway.stop().await;
+    }
+    server.stop().await;
+    Ok(())
+}
+
+/// The startup banner. Scripts wait for its first line, so do not change that line.
+fn banner(server: &Server) -> String {
+    let absolute = |path: &Path| {
+        let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+        path.display().to_string()
+    };
+    let created = match server.created_cluster {
+        true => {
+            "This server created a NEW cluster. To join an existing one instead, stop it, move its data \
+                 directory away, and start it with --join and a token.\n"
+        }
+        false => "",
+    };
+    format!(
+        "The API is at {}\n  agent join token:  {}\n  server join token: {}\n{created}To use skiff and \
+             kubectl on this machine:\n  export KUBECONFIG={}\n",
+        server.advertised_url,
+        absolute(&server.agent_token),
+        absolute(&server.server_token),
+        quote(&absolute(&server.kubeconfig)),
+    )
+}

@@ -1,0 +1,7 @@
+//! Everything that the commands print: tables, ages, progress and errors.
+
+pub(crate) mod age;
+pub(crate) mod error;
+pub(crate) mod print;
+pub(crate) mod progress;
+pub(crate) mod table;

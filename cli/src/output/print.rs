@@ -1,0 +1,222 @@
+//! The only module that writes to standard output and standard error. A closed pipe (`| head`) ends the command without
+//! an error.
+
+use std::borrow::Cow;
+use std::io::{self, IsTerminal, Write};
+use std::process::ExitCode;
+
+use crate::output::error::CliError;
+
+/// Writes a line to standard output.
+pub(crate) fn line(text: &str) -> Result<(), CliError> {
+    let mut out = io::stdout().lock();
+    write(&mut out, escape_controls(text).as_bytes()).and_then(|()| write(&mut out, b"\n"))
+}
+
+/// Writes text to standard output without adding a newline.
+pub(crate) fn text(text: &str) -> Result<(), CliError> {
+    bytes(escape_controls(text).as_bytes())
+}
+
+/// Escapes control characters, as kubectl does, so that objects and logs cannot inject terminal escape sequences.
+fn escape_controls(text: &str) -> Cow<'_, str> {
+    let commands = |character: char| character.is_control() && !matches!(character, '\n' | '\t');
+    if !text.contains(commands) {
+        return Cow::Borrowed(text);
+    }
+    let mut shown = String::with_capacity(text.len());
+    for character in text.chars() {
+        match character {
+            '\x1b' => shown.push_str("^["),
+            _ if commands(character) => shown.extend(character.escape_default()),
+            _ => shown.push(character),
+        }
+    }
+    Cow::Owned(shown)
+}
+
+/// Writes bytes to standard output unescaped and flushes them, for streams and machine-readable data.
+pub(crate) fn bytes(bytes: &[u8]) -> Result<(), CliError> {
+    let mut out = io::stdout().lock();
+    write(&mut out, bytes)?;
+    out.flush().map_err(failed)
+}
+
+fn write(out: &mut impl Write, bytes: &[u8]) -> Result<(), CliError> {
+    out.write_all(bytes).map_err(failed)
+}
+
+/// Converts a write error. A broken pipe becomes [`CliError::Closed`].
+pub(crate) fn failed(error: io::Error) -> CliError {
+    if error.kind() == io::ErrorKind::BrokenPipe {
+        CliError::Closed
+    } else {
+        CliError::Output(error)
+    }
+}
+
+/// Prints an informational message to standard error.
+#[expect(
+    clippy::let_underscore_must_use,
+    reason = "a failed write to stderr cannot be reported"
+)]
+pub(crate) fn note(text: &str) {
+    let _ = writeln!(io::stderr().lock(), "{}", escape_controls(text));
+}
+
+/// Prints a warning to standard error.
+#[expect(
+    clippy::let_underscore_must_use,
+    reason = "a failed write to stderr cannot be reported"
+)]
+pub(crate) fn warning(text: &str) {
+    let (on, off) = if coloured() {
+        ("\x1b[33m", "\x1b[0m")
+    } else {
+        ("", "")
+    };
+    let _ = writeln!(
+        io::stderr().lock(),
+        "{on}Warning:{off} {}",
+        escape_controls(text)
+    );
+}
+
+/// Prints a command's error to standard error.
+pub(crate) fn error(error: &CliError) {
+    if !error.is_quiet() {
+        note(&error.line());
+    }
+}
+
+/// Handles a clap error: prints the requested help or version, or a one-line usage error.
+pub(crate) fn usage(error: &clap::Error) -> ExitCode {
+    if !error.use_stderr() {
+        return match text(&error.render().to_string()) {
+            Ok(()) | Err(CliError::Closed) => ExitCode::SUCCESS,
+            Err(_) => ExitCode::FAILURE,
+        };
+    }
+    note(&usage_line(&error.render().to_string()));
+    // Exit with 1 instead of clap's 2, because 2 means a failed rollout.
+    ExitCode::FAILURE
+}
+
+/// Condenses clap's error message to one line, dropping everything from `Usage:` on.
+fn usage_line(text: &str) -> String {
+    let told = text
+        .lines()
+        .map(str::trim)
+        .take_while(|line| !line.starts_with("Usage:"));
+    let told: Vec<&str> = told.filter(|line| !line.is_empty()).collect();
+    let line = told.join(" ");
+    let line = line.replace("For more information, try '--help'.", "");
+    format!("{}; see --help", line.trim_end())
+}
+
+/// Whether standard error is a terminal.
+pub(crate) fn stderr_is_terminal() -> bool {
+    io::stderr().is_terminal()
+}
+
+fn coloured() -> bool {
+    stderr_is_terminal() && std::env::var_os("NO_COLOR").is_none()
+}
+
+/// A progress line on standard error that is updated in place.
+#[derive(Default)]
+pub(crate) struct Progress {
+    shown: String,
+}
+
+impl Progress {
+    /// Shows `text`: in place on a terminal, otherwise as a new line whenever it changes.
+    #[expect(
+        clippy::let_underscore_must_use,
+        reason = "a failed write to stderr cannot be reported"
+    )]
+    pub(crate) fn show(&mut self, text: &str) {
+        if text == self.shown {
+            return;
+        }
+        if stderr_is_terminal() {
+            let _ = write!(io::stderr().lock(), "\r\x1b[2K{}", escape_controls(text));
+        } else {
+            note(text);
+        }
+        text.clone_into(&mut self.shown);
+    }
+
+    /// Erases the progress line from the terminal.
+    #[expect(
+        clippy::let_underscore_must_use,
+        reason = "a failed write to stderr cannot be reported"
+    )]
+    pub(crate) fn clear(&mut self) {
+        if stderr_is_terminal() && !self.shown.is_empty() {
+            let _ = write!(io::stderr().lock(), "\r\x1b[2K");
+        }
+        self.shown.clear();
+    }
+}
+
+impl Drop for Progress {
+    fn drop(&mut self) {
+        self.clear();
+    }
+}
+
+/// Quotes `word` for a POSIX shell if necessary.
+pub(crate) fn quote(word: &str) -> String {
+    let plain = |c: char| c.is_ascii_alphanumeric() || "/.:,-_@+=%".contains(c);
+    if !word.is_empty() && word.chars().all(plain) {
+        return word.to_owned();
+    }
+    format!("'{}'", word.replace('\'', r"'\''"))
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+    use crate::args::Cli;
+
+    #[test]
+    fn nobody_commands_the_terminal_of_a_reader() {
+        for (text, shown) in [
+            ("a\tb\nc\u{e9}", "a\tb\nc\u{e9}"),
+            ("\x1b[2J\x1b]0;mine\x07", "^[[2J^[]0;mine\\u{7}"),
+            ("good\rbad\u{9b}31m", "good\\rbad\\u{9b}31m"),
+        ] {
+            assert_eq!(escape_controls(text), shown);
+        }
+    }
+
+    #[test]
+    fn a_wrong_command_line_is_answered_in_one_line() {
+        let cases = [
+            (
+                "apply",
+                "error: the following required arguments were not provided: \
+                --filename <FILE>; see --help",
+            ),
+            (
+                "gett",
+                "error: unrecognized subcommand 'gett' tip: some similar subcommands exist: 'set', \
+                'agent', 'get'; see --help",
+            ),
+            (
+                "get pods -o table",
+                "error: invalid value 'table' for '--output <FORMAT>': unknown output \
+                format \"table\"; use json, yaml, wide, name, jsonpath=TEMPLATE, go-template=TEMPLATE or \
+                custom-columns=HEADING:PATH; see --help",
+            ),
+        ];
+        for (words, expected) in cases {
+            let words = ["skiff"].into_iter().chain(words.split(' '));
+            let error = Cli::try_parse_from(words).unwrap_err();
+            assert_eq!(usage_line(&error.render().to_string()), expected);
+        }
+    }
+}

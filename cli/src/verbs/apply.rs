@@ -1,0 +1,163 @@
+//! `skiff apply`: applies each object with a three-way merge and optionally waits for the workloads.
+
+mod wait;
+
+pub(crate) use wait::{follow, until_ready};
+
+use serde_json::Value;
+use skiff_api::Key;
+use skiff_client::{ClientError, Patch, WriteOptions};
+
+use crate::args::{ApplyArgs, DryRun};
+use crate::client::connect::Cluster;
+use crate::client::input::{self, Manifest};
+use crate::client::{merge, resource};
+use crate::json;
+use crate::output::error::CliError;
+use crate::output::print;
+
+/// The field manager name of `kubectl apply`. Skiff uses it too, so both tools own the same fields.
+const MANAGER: &str = "kubectl-client-side-apply";
+
+/// Maximum number of attempts for an object that is being modified concurrently.
+const CONFLICTS_MAX: usize = 5;
+
+/// Runs `skiff apply`.
+pub(crate) async fn run(cluster: &Cluster, args: &ApplyArgs) -> Result<(), CliError> {
+    let manifests = input::read(cluster, &args.files.files).await?;
+    manifests.iter().try_for_each(Manifest::named)?;
+    let applied = all(cluster, &manifests, args.dry_run).await?;
+    if args.wait && args.dry_run == DryRun::None {
+        until_ready(cluster, &applied, args.timeout).await?;
+    }
+    Ok(())
+}
+
+/// Applies the manifests and prints the result for each.
+///
+/// # Errors
+/// [`CliError::Reported`] if an object cannot be applied; the other objects are still applied.
+pub(crate) async fn all(
+    cluster: &Cluster,
+    manifests: &[Manifest],
+    dry_run: DryRun,
+) -> Result<Vec<Key>, CliError> {
+    let mut outcome = Ok(());
+    let mut applied = Vec::new();
+    for manifest in manifests {
+        match apply(cluster, manifest, dry_run).await {
+            Ok(change) => {
+                let name = resource::display(manifest.key.kind, &manifest.key.name);
+                print::line(&format!("{name} {}{}", change.word(), dry_run.suffix()))?;
+                applied.push(manifest.key.clone());
+            }
+            // Like kubectl, continue with the other objects after an invalid one.
+            Err(error @ (CliError::At { .. } | CliError::Document { .. })) => {
+                print::error(&error);
+                outcome = Err(CliError::Reported);
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    outcome.map(|()| applied)
+}
+
+/// The result of applying one object.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Change {
+    Created,
+    Configured,
+    Unchanged,
+}
+
+impl Change {
+    fn word(self) -> &'static str {
+        match self {
+            Self::Created => "created",
+            Self::Configured => "configured",
+            Self::Unchanged => "unchanged",
+        }
+    }
+}
+
+fn options(dry_run: DryRun) -> WriteOptions {
+    WriteOptions {
+        field_manager: Some(MANAGER),
+        dry_run: dry_run == DryRun::Server,
+        field_validation: Some("Strict"),
+    }
+}
+
+async fn apply(
+    cluster: &Cluster,
+    manifest: &Manifest,
+    dry_run: DryRun,
+) -> Result<Change, CliError> {
+    for attempt in 1.. {
+        match attempt_apply(cluster, manifest, dry_run).await {
+            Err(error) if attempt < CONFLICTS_MAX && is_race(&error) => {}
+            result => return result.map_err(|error| manifest.failed(error)),
+        }
+    }
+    Ok(Change::Unchanged)
+}
+
+/// Whether the object was modified or created between our read and our write.
+fn is_race(error: &ClientError) -> bool {
+    use skiff_api::Reason::{AlreadyExists, Conflict};
+    error.is(Conflict) || error.is(AlreadyExists)
+}
+
+async fn attempt_apply(
+    cluster: &Cluster,
+    manifest: &Manifest,
+    dry_run: DryRun,
+) -> Result<Change, ClientError> {
+    let client = &cluster.client;
+    let key = &manifest.key;
+    let Some(current) = client.get_opt::<Value>(key).await? else {
+        if dry_run != DryRun::Client {
+            let namespace = Some(&*key.namespace);
+            let desired = merge::with_last_applied(&manifest.value, "");
+            let _: Value = client
+                .create(key.kind, namespace, &desired, &options(dry_run))
+                .await?;
+        }
+        return Ok(Change::Created);
+    };
+    let last = json::annotation(&current, merge::LAST_APPLIED);
+    if last.is_empty() {
+        print::warning(&format!(
+            "resource {} is missing the {} annotation that apply requires; it will be added",
+            resource::display(key.kind, &key.name),
+            merge::LAST_APPLIED,
+        ));
+    }
+    let desired = merge::with_last_applied(&manifest.value, last);
+    let original: Option<Value> = serde_json::from_str(last).ok();
+    let mut patch = merge::patch(key.kind.schema(), original.as_ref(), &desired, &current);
+    if patch.as_object().is_none_or(serde_json::Map::is_empty) {
+        return Ok(Change::Unchanged);
+    }
+    if dry_run == DryRun::Client {
+        return Ok(Change::Configured);
+    }
+    // The patch replaces some lists entirely, so it is valid only for the revision that it was computed from.
+    let revision = json::text(&current, "/metadata/resourceVersion");
+    if let Some(meta) = json::map_at(&mut patch, "metadata") {
+        meta.insert("resourceVersion".into(), revision.into());
+    }
+    // Only built-in kinds support strategic merge patches.
+    let patch = if key.kind.is_custom() {
+        Patch::Merge(patch)
+    } else {
+        Patch::Strategic(patch)
+    };
+    let after: Value = client.patch(key, None, &patch, &options(dry_run)).await?;
+    let same = json::text(&after, "/metadata/resourceVersion") == revision;
+    Ok(if same && dry_run == DryRun::None {
+        Change::Unchanged
+    } else {
+        Change::Configured
+    })
+}

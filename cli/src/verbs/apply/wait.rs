@@ -1,0 +1,183 @@
+//! `apply --wait`: polls the applied objects until all are ready, one fails, or the timeout expires.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde_json::Value;
+use skiff_api::{Key, Kind};
+use skiff_client::{Event, ListOptions, Watcher};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::client::connect::Cluster;
+use crate::client::resource;
+use crate::json;
+use crate::output::error::{CliError, EXIT_TIMEOUT};
+use crate::output::print::{self, Progress};
+use crate::verbs::rollout::state::{self, State};
+use crate::verbs::rollout::{POLL_INTERVAL, blocking};
+
+/// Waits until all workloads and pods in `applied` are ready, then prints a line for each.
+pub(crate) async fn until_ready(
+    cluster: &Cluster,
+    applied: &[Key],
+    timeout: Duration,
+) -> Result<(), CliError> {
+    follow(cluster, applied, timeout).await?;
+    let mut keys = applied.iter().filter(|key| has_readiness(key.kind));
+    keys.try_for_each(|key| {
+        print::line(&format!("{} ready", resource::display(key.kind, &key.name)))
+    })
+}
+
+/// Waits until all workloads and pods in `applied` are ready in the same poll. An object that was ready only briefly
+/// does not count.
+pub(crate) async fn follow(
+    cluster: &Cluster,
+    applied: &[Key],
+    timeout: Duration,
+) -> Result<(), CliError> {
+    let deadline = Instant::now() + timeout;
+    let keys: Vec<&Key> = applied
+        .iter()
+        .filter(|key| has_readiness(key.kind))
+        .collect();
+    let (mut progress, mut jobs) = (Progress::default(), Jobs::new());
+    loop {
+        let Some(unready) = poll(cluster, &keys, &mut jobs).await? else {
+            return Ok(());
+        };
+        if Instant::now() >= deadline {
+            progress.clear();
+            let (name, cause) = (unready.name(), unready.with_cause(cluster).await);
+            let message = format!("{name} is not ready after {}s: {cause}", timeout.as_secs());
+            return Err(CliError::Timeout {
+                message,
+                code: EXIT_TIMEOUT,
+            });
+        }
+        progress.show(&unready.progress());
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// The first object that is not ready, and the number of other unready objects.
+struct Unready<'a> {
+    key: &'a Key,
+    object: Value,
+    why: String,
+    more: usize,
+}
+
+/// Reads all objects and returns the first unready one. A failed object is an error.
+async fn poll<'a>(
+    cluster: &Cluster,
+    keys: &[&'a Key],
+    jobs: &mut Jobs,
+) -> Result<Option<Unready<'a>>, CliError> {
+    let mut first: Option<Unready<'a>> = None;
+    for key in keys {
+        let object = read(cluster, key, jobs).await?;
+        match state::evaluate(key.kind, &object) {
+            State::Done(_) => {}
+            State::Failed(why) => {
+                let failed = Unready {
+                    key,
+                    object,
+                    why,
+                    more: 0,
+                };
+                return Err(CliError::Failed(failed.with_cause(cluster).await));
+            }
+            State::Waiting(why) => match &mut first {
+                Some(first) => first.more += 1,
+                None => {
+                    first = Some(Unready {
+                        key,
+                        object,
+                        why,
+                        more: 0,
+                    })
+                }
+            },
+        }
+    }
+    Ok(first)
+}
+
+/// The last version read of each Job.
+type Jobs = BTreeMap<Key, Value>;
+
+/// Reads an object. A Job can be deleted as soon as it finishes; in that case, returns its final state.
+async fn read(cluster: &Cluster, key: &Key, jobs: &mut Jobs) -> Result<Value, CliError> {
+    let object = match (cluster.client.get::<Value>(key).await, jobs.get(key)) {
+        (Err(gone), Some(seen)) if gone.is_not_found() => {
+            final_state(cluster, key, seen).await.ok_or(gone)?
+        }
+        (found, _) => found?,
+    };
+    if key.kind == Kind::Job {
+        jobs.insert(key.clone(), object.clone());
+    }
+    Ok(object)
+}
+
+/// Recovers the final state of a deleted Job by watching from the `seen` version. `None` if it never finished.
+async fn final_state(cluster: &Cluster, key: &Key, seen: &Value) -> Option<Value> {
+    /// Timeout for each watch event. It is short because the server only replays past changes.
+    const EVENT_TIMEOUT: Duration = Duration::from_secs(5);
+    let options = ListOptions::field(format!("metadata.name={}", key.name));
+    let mut watcher = Watcher::new(
+        cluster.client.clone(),
+        key.kind,
+        Some(key.namespace.to_string()),
+        options,
+    )
+    .from_revision(json::text(seen, "/metadata/resourceVersion"));
+    let mut job = seen.clone();
+    while matches!(state::evaluate(key.kind, &job), State::Waiting(_)) {
+        job = match Box::pin(timeout(EVENT_TIMEOUT, watcher.next()))
+            .await
+            .ok()?
+            .ok()?
+        {
+            Event::Applied(job) => job,
+            Event::Deleted(_) | Event::Restarted(_) => return None,
+        };
+    }
+    Some(job)
+}
+
+impl Unready<'_> {
+    fn name(&self) -> String {
+        resource::display(self.key.kind, &self.key.name)
+    }
+
+    fn progress(&self) -> String {
+        match self.more {
+            0 => self.why.clone(),
+            more => format!("{} (and {more} more)", self.why),
+        }
+    }
+
+    /// Why the object is not ready, followed by the first pod that blocks it.
+    async fn with_cause(&self, cluster: &Cluster) -> String {
+        match blocking::first(cluster, self.key.kind, &self.object).await {
+            Ok(Some(blocker)) => format!("{}; {blocker}", self.why),
+            // The reason is still useful without a blocking pod.
+            Ok(None) | Err(_) => self.why.clone(),
+        }
+    }
+}
+
+fn has_readiness(kind: Kind) -> bool {
+    matches!(
+        kind,
+        Kind::Deployment
+            | Kind::ReplicaSet
+            | Kind::ReplicationController
+            | Kind::StatefulSet
+            | Kind::DaemonSet
+            | Kind::Job
+            | Kind::Pod
+    )
+}

@@ -1,0 +1,96 @@
+//! `skiff create -f` and `skiff replace -f`.
+
+use serde_json::Value;
+use skiff_client::WriteOptions;
+
+use crate::args::{CreateArgs, DryRun};
+use crate::client::connect::Cluster;
+use crate::client::input::{self, Manifest};
+use crate::client::resource;
+use crate::output::error::CliError;
+use crate::output::print;
+
+/// Runs `skiff create`. The objects must not exist yet.
+pub(crate) async fn create(cluster: &Cluster, args: &CreateArgs) -> Result<(), CliError> {
+    let mut outcome = Ok(());
+    for manifest in input::read(cluster, &args.files.files).await? {
+        let result = create_one(cluster, &manifest, args.dry_run).await;
+        print_result(result, "created", args.dry_run, &mut outcome)?;
+    }
+    outcome
+}
+
+/// Runs `skiff replace`. The objects must already exist.
+pub(crate) async fn replace(cluster: &Cluster, args: &CreateArgs) -> Result<(), CliError> {
+    let manifests = input::read(cluster, &args.files.files).await?;
+    manifests.iter().try_for_each(Manifest::named)?;
+    let mut outcome = Ok(());
+    for manifest in manifests {
+        let result = replace_one(cluster, &manifest, args.dry_run).await;
+        print_result(result, "replaced", args.dry_run, &mut outcome)?;
+    }
+    outcome
+}
+
+/// Prints the result for one object. A failure is recorded in `outcome`, so that the other objects are still processed.
+fn print_result(
+    result: Result<String, CliError>,
+    word: &str,
+    dry_run: DryRun,
+    outcome: &mut Result<(), CliError>,
+) -> Result<(), CliError> {
+    match result {
+        Ok(name) => print::line(&format!("{name} {word}{}", dry_run.suffix())),
+        Err(error @ CliError::At { .. }) => {
+            print::error(&error);
+            *outcome = Err(CliError::Reported);
+            Ok(())
+        }
+        Err(error) => Err(error),
+    }
+}
+
+fn options(manager: &'static str, dry_run: DryRun) -> WriteOptions {
+    WriteOptions {
+        field_manager: Some(manager),
+        dry_run: dry_run == DryRun::Server,
+        field_validation: Some("Strict"),
+    }
+}
+
+async fn create_one(
+    cluster: &Cluster,
+    manifest: &Manifest,
+    dry_run: DryRun,
+) -> Result<String, CliError> {
+    let key = &manifest.key;
+    if dry_run == DryRun::Client {
+        return Ok(resource::display(key.kind, &key.name));
+    }
+    let options = options("kubectl-create", dry_run);
+    let namespace = Some(&*key.namespace);
+    let created: Result<Value, _> = cluster
+        .client
+        .create(key.kind, namespace, &manifest.value, &options)
+        .await;
+    let created = created.map_err(|error| manifest.failed(error))?;
+    Ok(resource::display_object(key.kind, &created))
+}
+
+async fn replace_one(
+    cluster: &Cluster,
+    manifest: &Manifest,
+    dry_run: DryRun,
+) -> Result<String, CliError> {
+    let key = &manifest.key;
+    let client = &cluster.client;
+    // If the manifest has no resourceVersion, the server replaces the object unconditionally and retries on conflicts.
+    let done: Result<Value, _> = if dry_run == DryRun::Client {
+        client.get(key).await
+    } else {
+        let options = options("kubectl-replace", dry_run);
+        client.replace(key, None, &manifest.value, &options).await
+    };
+    done.map_err(|error| manifest.failed(error))?;
+    Ok(resource::display(key.kind, &key.name))
+}

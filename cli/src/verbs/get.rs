@@ -1,0 +1,308 @@
+//! `skiff get`: prints server-side tables or the objects themselves.
+
+mod columns;
+mod go_template;
+mod sort;
+mod watch;
+
+use serde_json::{Value, json};
+use skiff_api::{Key, Kind, Scope};
+use skiff_client::request::{collection_path, object_path};
+use skiff_client::{ClientError, Request};
+
+use crate::args::{GetArgs, OutputFormat};
+use crate::client::connect::Cluster;
+use crate::client::resource::{self, Filter, Target};
+use crate::json;
+use crate::output::error::CliError;
+use crate::output::print;
+use crate::output::table::{Columns, Extra, Table};
+use columns::CustomColumns;
+use skiff_api::jsonpath::Template;
+
+/// `Accept` value that requests a server-side table.
+pub(crate) const TABLE: &str = "application/json;as=Table;v=v1;g=meta.k8s.io,application/json";
+
+/// Rows per request.
+const PAGE: &str = "500";
+
+/// Runs `skiff get`.
+pub(crate) async fn run(cluster: &Cluster, args: &GetArgs) -> Result<(), CliError> {
+    let targets = resource::resolve(cluster, &args.selection.resources).await?;
+    let filter = Filter {
+        labels: args.selection.selector.as_deref(),
+        fields: args.field_selector.as_deref(),
+        all_namespaces: args.all_namespaces,
+    };
+    let view = View {
+        cluster,
+        args,
+        filter,
+    };
+    if args.watch {
+        if args.sort_by.is_some() {
+            print::warning("--watch requested, --sort-by will be ignored");
+        }
+        return watch::run(&view, &targets).await;
+    }
+    match &args.output {
+        None | Some(OutputFormat::Wide) => view.tables(&targets).await,
+        Some(format) => view.objects(&targets, format).await,
+    }
+}
+
+/// The state of one `skiff get`: the cluster, the arguments and the filter.
+struct View<'a> {
+    cluster: &'a Cluster,
+    args: &'a GetArgs,
+    filter: Filter<'a>,
+}
+
+impl View<'_> {
+    async fn tables(&self, targets: &[Target]) -> Result<(), CliError> {
+        let several = targets.len() > 1;
+        let mut outcome = Ok(());
+        let mut printed = false;
+        for target in targets {
+            let mut table = match self.table(target, &mut outcome).await? {
+                Some(table) if !json::items(&table, "/rows").is_empty() => table,
+                _ => continue,
+            };
+            self.sort(&mut table)?;
+            if printed {
+                print::line("")?;
+            }
+            let table = self.read(target.kind, &table, several);
+            print::text(&table.text(!self.args.no_headers))?;
+            printed = true;
+        }
+        let named = targets.iter().any(|target| !target.names.is_empty());
+        if !printed && !named {
+            print::note(&resource::nothing_found(
+                self.cluster,
+                targets,
+                self.args.all_namespaces,
+            ));
+        }
+        outcome
+    }
+
+    /// Sorts a table's rows by the `--sort-by` field of their objects, if one was given.
+    fn sort(&self, table: &mut Value) -> Result<(), CliError> {
+        let rows = table.get_mut("rows").and_then(Value::as_array_mut);
+        match (&self.args.sort_by, rows) {
+            (Some(path), Some(rows)) => sort::by(path, rows, |row| row.get("object")),
+            (Some(_) | None, _) => Ok(()),
+        }
+    }
+
+    /// Builds a request for a table. With `--sort-by`, the rows must include the full objects.
+    fn table_request(&self, path: String) -> Request {
+        let objects = self.args.sort_by.as_ref().map(|_| "Object");
+        Request::get(path)
+            .accept(TABLE)
+            .query_opt("includeObject", objects)
+    }
+
+    /// Fetches the server-side table for a target. Prints an error for each name that does not exist.
+    async fn table(
+        &self,
+        target: &Target,
+        outcome: &mut Result<(), CliError>,
+    ) -> Result<Option<Value>, CliError> {
+        if target.names.is_empty() {
+            return self.collection(target.kind).await.map(Some);
+        }
+        if self.filter.labels.is_some() || self.filter.fields.is_some() {
+            return Err(CliError::Usage(
+                "names cannot be combined with a selector".into(),
+            ));
+        }
+        let mut merged = None;
+        for name in &target.names {
+            let key = Key::new(target.kind, &self.cluster.namespace, name);
+            let request = self.table_request(object_path(&key, None));
+            match self.cluster.client.json::<Value>(request).await {
+                Ok(table) => append(&mut merged, table),
+                Err(error) => self.report_not_found(error, outcome)?,
+            }
+        }
+        Ok(merged)
+    }
+
+    /// Prints a NotFound error and records it in `outcome`, so that the command continues. Returns any other error.
+    fn report_not_found(
+        &self,
+        error: ClientError,
+        outcome: &mut Result<(), CliError>,
+    ) -> Result<(), CliError> {
+        if !error.is_not_found() {
+            return Err(error.into());
+        }
+        if !self.args.ignore_not_found {
+            print::error(&error.into());
+            *outcome = Err(CliError::Reported);
+        }
+        Ok(())
+    }
+
+    /// Fetches all pages of a collection and merges them into one table.
+    async fn collection(&self, kind: Kind) -> Result<Value, CliError> {
+        let scope = self.cluster.scope(self.args.all_namespaces);
+        let mut merged = None;
+        let mut next = String::new();
+        loop {
+            let request = self.table_request(collection_path(kind, scope));
+            let request = self.filter.options().select(request.query("limit", PAGE));
+            let more = Some(next).filter(|next| !next.is_empty());
+            let table: Value = self
+                .cluster
+                .client
+                .json(request.query_opt("continue", more))
+                .await?;
+            next = json::text(&table, "/metadata/continue").to_owned();
+            append(&mut merged, table);
+            if next.is_empty() {
+                return Ok(merged.unwrap_or_default());
+            }
+        }
+    }
+
+    fn read(&self, kind: Kind, table: &Value, several: bool) -> Table {
+        let wide = self.args.output == Some(OutputFormat::Wide);
+        let prefix = if several {
+            format!("{}/", resource::qualified(kind))
+        } else {
+            String::new()
+        };
+        let extra = Extra {
+            namespace: self.args.all_namespaces && kind.info().scope == Scope::Namespaced,
+            prefix: &prefix,
+            labels: self.args.show_labels,
+        };
+        Table::from_server(
+            table,
+            if wide { Columns::Wide } else { Columns::Usual },
+            &extra,
+        )
+    }
+
+    async fn objects(&self, targets: &[Target], format: &OutputFormat) -> Result<(), CliError> {
+        let mut outcome = Ok(());
+        let mut found = Vec::new();
+        for target in targets {
+            if target.names.is_empty() {
+                let one = std::slice::from_ref(target);
+                found.extend(resource::fetch(self.cluster, one, &self.filter).await?);
+            }
+            for name in &target.names {
+                let one = Target {
+                    kind: target.kind,
+                    names: vec![name.clone()],
+                };
+                match resource::fetch(self.cluster, &[one], &self.filter).await {
+                    Ok(objects) => found.extend(objects),
+                    Err(CliError::Client(error)) => self.report_not_found(error, &mut outcome)?,
+                    Err(error) => return Err(error),
+                }
+            }
+        }
+        if let Some(path) = &self.args.sort_by {
+            sort::by(path, &mut found, |(_, object)| Some(object))?;
+        }
+        let single = matches!(targets, [target] if target.names.len() == 1);
+        if let OutputFormat::Columns(columns) = format {
+            let columns = CustomColumns::parse(columns)?;
+            if !found.is_empty() || outcome.is_ok() {
+                let objects: Vec<Value> = found.into_iter().map(|(_, o)| self.plain(o)).collect();
+                print::text(&columns.table(&objects).text(!self.args.no_headers))?;
+            }
+            return outcome;
+        }
+        self.show(found, single, format)?;
+        outcome
+    }
+
+    /// Prints objects in a format other than a table.
+    fn show(
+        &self,
+        found: Vec<(Kind, Value)>,
+        single: bool,
+        format: &OutputFormat,
+    ) -> Result<(), CliError> {
+        if *format == OutputFormat::Name {
+            return found.iter().try_for_each(|(kind, object)| {
+                print::line(&resource::display_object(*kind, object))
+            });
+        }
+        let mut objects: Vec<Value> = found
+            .into_iter()
+            .map(|(_, object)| self.plain(object))
+            .collect();
+        let value = if single {
+            let Some(object) = objects.pop() else {
+                return Ok(());
+            };
+            object
+        } else {
+            json!({"apiVersion": "v1", "kind": "List", "items": objects,
+                "metadata": {"resourceVersion": ""}})
+        };
+        print::bytes(formatted(&value, format)?.as_bytes())
+    }
+
+    /// Removes `managedFields` unless `--show-managed-fields` is set.
+    fn plain(&self, mut object: Value) -> Value {
+        if self.args.show_managed_fields {
+            return object;
+        }
+        if let Some(meta) = object
+            .pointer_mut("/metadata")
+            .and_then(Value::as_object_mut)
+        {
+            meta.remove("managedFields");
+        }
+        object
+    }
+}
+
+/// Appends the rows of `table` to `merged`.
+fn append(merged: &mut Option<Value>, mut table: Value) {
+    let Some(before) = merged else {
+        *merged = Some(table);
+        return;
+    };
+    let rows = table
+        .pointer_mut("/rows")
+        .and_then(Value::as_array_mut)
+        .map(std::mem::take);
+    if let Some(all) = before.pointer_mut("/rows").and_then(Value::as_array_mut) {
+        all.extend(rows.unwrap_or_default());
+    }
+}
+
+fn formatted(value: &Value, format: &OutputFormat) -> Result<String, CliError> {
+    match format {
+        OutputFormat::Yaml => Ok(skiff_api::manifest::to_yaml(value)),
+        OutputFormat::GoTemplate(template) => go_template::render(template, value),
+        OutputFormat::JsonPath(template) => Ok(Template::parse(template)?.render(value)),
+        OutputFormat::Json | OutputFormat::Columns(_) | OutputFormat::Wide | OutputFormat::Name => {
+            Ok(pretty_json(value))
+        }
+    }
+}
+
+/// Formats JSON with a four-space indent, as kubectl does.
+pub(crate) fn pretty_json(value: &Value) -> String {
+    let mut out = Vec::new();
+    let formatter = serde_json::ser::PrettyFormatter::with_indent(b"    ");
+    let mut serializer = serde_json::Serializer::with_formatter(&mut out, formatter);
+    match serde::Serialize::serialize(value, &mut serializer) {
+        Ok(()) => {
+            out.push(b'\n');
+            String::from_utf8_lossy(&out).into_owned()
+        }
+        // Serializing a `Value` cannot fail; fall back to compact JSON instead of panicking.
+        Err(_) => format!("{value}\n"),
+    }
+}

@@ -1,0 +1,125 @@
+//! `skiff get -w`: prints the current objects, then each change.
+
+use serde_json::Value;
+use skiff_api::Kind;
+use skiff_client::{Event, ListOptions, Watcher};
+
+use super::{TABLE, View, formatted};
+use crate::args::OutputFormat;
+use crate::client::resource::{self, Target};
+use crate::json;
+use crate::output::error::CliError;
+use crate::output::print;
+
+pub(super) async fn run(view: &View<'_>, targets: &[Target]) -> Result<(), CliError> {
+    let [target] = targets else {
+        return Err(CliError::Usage(
+            "only one type can be watched at a time".into(),
+        ));
+    };
+    let mut options = view.filter.options();
+    match target.names.as_slice() {
+        [] => {}
+        [name] => options.field_selector = Some(format!("metadata.name={name}")),
+        _ => {
+            return Err(CliError::Usage(
+                "only one name can be watched at a time".into(),
+            ));
+        }
+    }
+    match &view.args.output {
+        None | Some(OutputFormat::Wide) => rows(view, target, options).await,
+        Some(OutputFormat::Columns(_)) => {
+            let why = "custom-columns cannot be watched; use -o jsonpath=TEMPLATE";
+            Err(CliError::Usage(why.into()))
+        }
+        Some(format) => objects(view, target.kind, options, format).await,
+    }
+}
+
+fn watcher(view: &View<'_>, kind: Kind, options: ListOptions) -> Watcher {
+    let scope = view
+        .cluster
+        .scope(view.args.all_namespaces)
+        .map(str::to_owned);
+    Watcher::new(view.cluster.client.clone(), kind, scope, options)
+}
+
+/// Prints changes as table rows, with the headings only once.
+async fn rows(view: &View<'_>, target: &Target, options: ListOptions) -> Result<(), CliError> {
+    let mut widths = Vec::new();
+    let mut headings = !view.args.no_headers;
+    let mut show = |table: &Value| {
+        let table = view.read(target.kind, table, false);
+        if table.is_empty() {
+            return Ok(());
+        }
+        let text = table.text_at_least(headings, &mut widths);
+        headings = false;
+        print::text(&text)
+    };
+    let mut outcome = Ok(());
+    let Some(table) = view.table(target, &mut outcome).await? else {
+        return outcome;
+    };
+    show(&table)?;
+    let revision = json::text(&table, "/metadata/resourceVersion").to_owned();
+    let mut watcher = watcher(view, target.kind, options)
+        .accept(TABLE)
+        .from_revision(revision);
+    loop {
+        match next(&mut watcher).await {
+            Event::Applied(table) | Event::Deleted(table) => show(&table)?,
+            // The watch restarted and may have missed events, so print the current state.
+            Event::Restarted(_) => {
+                if let Some(table) = view.table(target, &mut outcome).await? {
+                    show(&table)?;
+                }
+            }
+        }
+    }
+}
+
+/// Prints changes as whole objects.
+async fn objects(
+    view: &View<'_>,
+    kind: Kind,
+    options: ListOptions,
+    format: &OutputFormat,
+) -> Result<(), CliError> {
+    let mut watcher = watcher(view, kind, options);
+    loop {
+        let found = match next(&mut watcher).await {
+            Event::Restarted(objects) => objects,
+            Event::Applied(object) | Event::Deleted(object) => vec![object],
+        };
+        for mut object in found {
+            resource::stamp(kind, &mut object);
+            match format {
+                OutputFormat::Name => print::line(&resource::display_object(kind, &object))?,
+                OutputFormat::Yaml => {
+                    print::bytes(
+                        format!("---\n{}", formatted(&view.plain(object), format)?).as_bytes(),
+                    )?;
+                }
+                OutputFormat::Json
+                | OutputFormat::JsonPath(_)
+                | OutputFormat::GoTemplate(_)
+                | OutputFormat::Columns(_)
+                | OutputFormat::Wide => {
+                    print::bytes(formatted(&view.plain(object), format)?.as_bytes())?;
+                }
+            }
+        }
+    }
+}
+
+/// The next watch event. Errors are printed as warnings and retried.
+async fn next(watcher: &mut Watcher) -> Event {
+    loop {
+        match watcher.next().await {
+            Ok(event) => return event,
+            Err(error) => print::warning(&format!("{}; retrying", CliError::from(error).line())),
+        }
+    }
+}

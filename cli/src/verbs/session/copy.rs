@@ -1,0 +1,111 @@
+//! `skiff cp`: copies files to and from a container by streaming an archive through the container's `tar`.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use skiff_api::{Key, Kind};
+use tokio::task::spawn_blocking;
+
+use super::unpack::unpack;
+use super::{Container, failed, pick, relay_streams};
+use crate::args::CopyArgs;
+use crate::client::connect::Cluster;
+use crate::output::error::CliError;
+use crate::output::progress::Metered;
+
+/// Runs `skiff cp`.
+pub(crate) async fn run(cluster: &Cluster, args: &CopyArgs) -> Result<(), CliError> {
+    let (from, to) = (in_pod(&args.from), in_pod(&args.to));
+    let Some((pod, path)) = from
+        .xor(to)
+        .filter(|(pod, path)| !pod.is_empty() && !path.is_empty())
+    else {
+        return Err(CliError::Usage(
+            "specify one local path and one POD:PATH".into(),
+        ));
+    };
+    let (namespace, name) = pod.split_once('/').unwrap_or((&cluster.namespace, pod));
+    let pod = cluster
+        .client
+        .get(&Key::new(Kind::Pod, namespace, name))
+        .await?;
+    let container = pick::container(cluster, &pod, args.container.as_deref(), false)?;
+    match from {
+        Some(_) => download(&container, path, args.to.clone().into()).await,
+        None => upload(&container, args, path).await,
+    }
+}
+
+fn in_pod(location: &str) -> Option<(&str, &str)> {
+    location
+        .split_once(':')
+        .filter(|_| !location.starts_with(['/', '.']))
+}
+
+/// Splits a path into its directory and file name. The name is `.` for paths such as `/` or `a/..`.
+fn split(path: &str) -> (&str, &str) {
+    match path
+        .trim_end_matches('/')
+        .rsplit_once('/')
+        .unwrap_or((".", path.trim_end_matches('/')))
+    {
+        (_, "" | "..") => (path, "."),
+        ("", name) => ("/", name),
+        parts => parts,
+    }
+}
+
+async fn upload(container: &Container<'_>, args: &CopyArgs, to: &str) -> Result<(), CliError> {
+    let unreadable = |source| CliError::File {
+        doing: "read",
+        path: args.from.clone().into(),
+        source,
+    };
+    let from = Path::new(&args.from).canonicalize().map_err(unreadable)?;
+    let test = container.open(&["test", "-d", to], false, false).await?;
+    let (dir, name) = match to.ends_with('/') || relay_streams(test, None, None).await.is_ok() {
+        true => (to, split(&args.from).1),
+        false => split(to),
+    };
+    let mut command = vec!["tar", "-xmf", "-", "-C", dir];
+    if args.no_preserve {
+        command.extend(["--no-same-permissions", "--no-same-owner"]);
+    }
+    let server = container.open(&command, true, false).await?;
+    let ((reader, writer), name) = (io::pipe().map_err(unreadable)?, name.to_owned());
+    let packing = spawn_blocking(move || {
+        let mut archive = tar::Builder::new(writer);
+        archive.follow_symlinks(false);
+        // BusyBox tar cannot read sparse files.
+        archive.sparse(false);
+        match from.is_dir() {
+            true => archive.append_dir_all(name, from),
+            false => archive.append_path_with_name(from, name),
+        }
+    });
+    relay_streams(server, Some(Box::new(Metered::new(reader))), None).await?;
+    packing
+        .await
+        .unwrap_or_else(|panic| Err(panic.into()))
+        .map_err(unreadable)
+}
+
+async fn download(container: &Container<'_>, from: &str, mut to: PathBuf) -> Result<(), CliError> {
+    let broken = |why: io::Error| failed(format!("cannot copy {from}"), why);
+    let (dir, name) = split(from);
+    if to.is_dir() {
+        to.push(name);
+    }
+    let name = format!("./{name}");
+    let server = container
+        .open(&["tar", "-cf", "-", "-C", dir, &name], false, false)
+        .await?;
+    let (reader, writer) = io::pipe().map_err(broken)?;
+    let unpacking = spawn_blocking(move || unpack(Metered::new(reader), Path::new(&name), &to));
+    let carried = relay_streams(server, None, Some(writer.into())).await;
+    let unpacked = unpacking.await.unwrap_or_else(|panic| Err(panic.into()));
+    match carried {
+        Ok(()) | Err(CliError::Closed) => unpacked.map_err(broken),
+        Err(error) => Err(error),
+    }
+}

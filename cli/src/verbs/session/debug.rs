@@ -1,0 +1,248 @@
+//! `skiff debug`: starts a debug container in a running pod, in a copy of a pod, or on a node.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use skiff_api::json::{self as field, at, items, text};
+use skiff_api::{Kind, Subresource};
+use skiff_client::request::object_path;
+use skiff_client::{DeleteOptions, Patch, Request, WriteOptions};
+
+use super::{Container, exec, failed, pick};
+use crate::args::{DebugArgs, Profile};
+use crate::client::connect::Cluster;
+use crate::output::error::CliError;
+use crate::output::print;
+
+/// Timeout for the container's start, which may include an image pull.
+const START_TIMEOUT: Duration = Duration::from_secs(900);
+
+/// Runs `skiff debug`.
+pub(crate) async fn run(cluster: &Cluster, args: &DebugArgs) -> Result<(), CliError> {
+    let (client, options) = (&cluster.client, WriteOptions::by("skiff-debug"));
+    let create = async |pod: Value| {
+        client
+            .create(Kind::Pod, Some(&cluster.namespace), &pod, &options)
+            .await
+    };
+    let named = pick::named(cluster, &args.pod).await?;
+    let old = match named.0 {
+        Kind::Node => Value::Null,
+        _ => pick::pod(cluster, &args.pod, &named).await?,
+    };
+    let free = (1..u16::MAX)
+        .map(|number| format!("debugger-{number}"))
+        .find(|name| pick::entry(&old, "/spec", name).is_null());
+    let name = args.stdio.container.clone().or(free).unwrap_or_default();
+    let (key, debugger) = (field::key(Kind::Pod, &old), debugger(args, &name));
+    let pod: Value = match (named.0, &args.copy_to) {
+        (Kind::Node, None) if args.target.is_none() => {
+            create(on_node(field::name(&named.1), args.profile, debugger)).await?
+        }
+        (Kind::Node, _) => return Err(CliError::Usage("--copy-to and --target need a pod".into())),
+        (_, Some(_)) => create(copy(&old, args, debugger)?).await?,
+        (_, None) => {
+            let patch = Patch::Strategic(json!({"spec": {"ephemeralContainers": [debugger]}}));
+            client
+                .patch(
+                    &key,
+                    Some(Subresource::EphemeralContainers),
+                    &patch,
+                    &options,
+                )
+                .await?
+        }
+    };
+    if args.replace {
+        client.delete(&key, &DeleteOptions::default()).await?;
+    }
+    let name = Some(name.as_str()).filter(|name| !pick::entry(&pod, "/spec", name).is_null());
+    let container = pick::container(cluster, &pod, name, true)?;
+    if !args.stdio.quiet {
+        print::note(&format!(
+            "Debugging in container {} of pod/{}.",
+            container.name, container.pod.name
+        ));
+    }
+    match args.attach.unwrap_or(args.stdio.stdin) {
+        true => attach(&container, &pod, args).await,
+        false => Ok(()),
+    }
+}
+
+/// Builds the spec of the debug container from the flags.
+fn debugger(args: &DebugArgs, name: &str) -> Value {
+    let rights = match args.profile {
+        Profile::General => json!({"capabilities": {"add": ["SYS_PTRACE"]}}),
+        Profile::Baseline => Value::Null,
+        Profile::Restricted => json!({"runAsNonRoot": true, "allowPrivilegeEscalation": false,
+            "capabilities": {"drop": ["ALL"]}, "seccompProfile": {"type": "RuntimeDefault"}}),
+        Profile::Netadmin => json!({"capabilities": {"add": ["NET_ADMIN", "NET_RAW"]}}),
+        Profile::Sysadmin => json!({"privileged": true}),
+    };
+    let env = Value::from_iter(
+        args.env
+            .iter()
+            .map(|(name, value)| json!({"name": name, "value": value})),
+    );
+    let words = if args.arguments_only {
+        "args"
+    } else {
+        "command"
+    };
+    let mut container = json!({});
+    overlay(
+        &mut container,
+        json!({
+            "name": name, "image": args.image, "imagePullPolicy": args.image_pull_policy, words: args.command,
+            "env": env, "stdin": args.stdio.stdin, "tty": args.stdio.tty, "securityContext": rights,
+            "stdinOnce": args.stdio.stdin && !args.stdio.tty, "targetContainerName": args.target,
+        }),
+    );
+    container
+}
+
+/// Builds a debug pod for a node. Except with the baseline and restricted profiles, it shares the node's namespaces and
+/// mounts its root at `/host`.
+fn on_node(node: &str, profile: Profile, mut debugger: Value) -> Value {
+    let on_host = !matches!(profile, Profile::Baseline | Profile::Restricted);
+    let mut spec = json!({"nodeName": node, "restartPolicy": "Never", "tolerations": [{"operator": "Exists"}],
+        "hostNetwork": on_host, "hostPID": on_host, "hostIPC": on_host});
+    if on_host {
+        overlay(
+            &mut spec,
+            json!({"volumes": [{"name": "host-root", "hostPath": {"path": "/"}}]}),
+        );
+        overlay(
+            &mut debugger,
+            json!({"volumeMounts": [{"name": "host-root", "mountPath": "/host"}]}),
+        );
+    }
+    overlay(&mut spec, json!({"containers": [debugger]}));
+    let metadata = json!({"generateName": format!("node-debugger-{node}-")});
+    json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec})
+}
+
+/// Builds a copy of a pod. `debugger` is merged into the container of the same name, or else added.
+fn copy(pod: &Value, args: &DebugArgs, debugger: Value) -> Result<Value, CliError> {
+    let mut containers = items(pod, "/spec/containers").to_vec();
+    for (name, image) in &args.set_image {
+        let mut named = containers
+            .iter_mut()
+            .filter(|one| name == "*" || text(one, "/name") == name)
+            .peekable();
+        named
+            .peek()
+            .ok_or_else(|| CliError::Usage(format!("the pod has no container {name:?}")))?;
+        named.for_each(|one| overlay(one, json!({"image": image})));
+    }
+    for one in &mut containers {
+        remove(one, &["livenessProbe", "readinessProbe", "startupProbe"]);
+    }
+    let is_described =
+        !args.command.is_empty() || !args.env.is_empty() || args.stdio.container.is_some();
+    match containers
+        .iter_mut()
+        .find(|one| one.get("name") == debugger.get("name"))
+    {
+        Some(one) => {
+            remove(
+                one,
+                match (args.command.is_empty(), args.arguments_only) {
+                    (true, _) => &[],
+                    (false, true) => &["args"],
+                    (false, false) => &["command", "args"],
+                },
+            );
+            overlay(one, debugger);
+        }
+        None if args.image.is_some() => containers.push(debugger),
+        None if is_described => {
+            return Err(CliError::Usage(
+                "specify --image, or an existing container of the pod with --container".into(),
+            ));
+        }
+        None => {}
+    }
+    let mut spec = at(pod, "/spec").clone();
+    let node = args.same_node.then(|| at(pod, "/spec/nodeName"));
+    let shares = args.share_processes && !field::flag(&spec, "/hostPID");
+    remove(
+        &mut spec,
+        &["containers", "ephemeralContainers", "nodeName"],
+    );
+    overlay(
+        &mut spec,
+        json!({"containers": containers, "nodeName": node, "shareProcessNamespace": shares}),
+    );
+    Ok(json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": args.copy_to}, "spec": spec}))
+}
+
+/// Merges `more` into `base`: objects recursively, lists by appending. Null fields are skipped.
+fn overlay(base: &mut Value, more: Value) {
+    match (base, more) {
+        (Value::Object(base), Value::Object(more)) => {
+            for (name, value) in more.into_iter().filter(|(_, value)| !value.is_null()) {
+                overlay(base.entry(name).or_insert(Value::Null), value);
+            }
+        }
+        (Value::Array(base), Value::Array(more)) => base.extend(more),
+        (base, more) => *base = more,
+    }
+}
+
+fn remove(from: &mut Value, names: &[&str]) {
+    if let Some(fields) = from.as_object_mut() {
+        fields.retain(|name, _| !names.contains(&name.as_str()));
+    }
+}
+
+/// Attaches once the container is running. Without `-i`, or if the container has already exited, prints its log
+/// instead, which includes the earliest output.
+async fn attach(container: &Container<'_>, pod: &Value, args: &DebugArgs) -> Result<(), CliError> {
+    let runs = tokio::time::timeout(START_TIMEOUT, started(container)).await;
+    if runs.map_err(|late| failed("the container did not start", late))?? && args.stdio.stdin {
+        match exec::join(container, pod, &args.stdio, &[]).await {
+            Err(CliError::Client(error)) => {
+                print::warning(&format!("cannot attach, showing the log: {error}"))
+            }
+            ended => return ended,
+        }
+    }
+    let log = Request::get(object_path(&container.pod, Some(Subresource::Log)));
+    let mut log = container
+        .client
+        .stream(
+            log.query("container", &container.name)
+                .query("follow", "true"),
+        )
+        .await?;
+    while let Some(piece) = log.next().await? {
+        print::bytes(&piece)?;
+    }
+    Ok(())
+}
+
+/// Waits for the container to start and prints the reasons for any delay. Returns whether it is still running.
+async fn started(container: &Container<'_>) -> Result<bool, CliError> {
+    let mut told = String::new();
+    loop {
+        let pod: Value = container.client.get(&container.pod).await?;
+        let status = pick::entry(&pod, "/status", &container.name);
+        if !text(status, "/containerID").is_empty() {
+            return Ok(!at(status, "/state/running").is_null());
+        }
+        if matches!(text(&pod, "/status/phase"), "Succeeded" | "Failed") {
+            return Err(failed(
+                "the container did not start",
+                "its pod has terminated; use --copy-to",
+            ));
+        }
+        let why = text(status, "/state/waiting/message");
+        if !why.is_empty() && why != told {
+            print::warning(why);
+            why.clone_into(&mut told);
+        }
+        tokio::time::sleep(pick::POLL_INTERVAL).await;
+    }
+}

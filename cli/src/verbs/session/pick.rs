@@ -1,0 +1,139 @@
+//! Resolves command-line arguments to a pod and a container.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use skiff_api::{Key, Kind, LabelSelector};
+use skiff_client::ListOptions;
+use tokio::time::{Instant, sleep};
+
+use super::{Container, failed};
+use crate::args::PodArgs;
+use crate::client::connect::Cluster;
+use crate::client::resource;
+use crate::output::error::CliError;
+use crate::verbs::logs;
+use skiff_api::json::{self as field, at, text};
+
+/// Interval between polls while waiting for a pod.
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Fetches the object named in the arguments.
+pub(super) async fn named(cluster: &Cluster, args: &PodArgs) -> Result<(Kind, Value), CliError> {
+    let (kind, name) = args.pod.split_once('/').unwrap_or(("pod", &args.pod));
+    let kind = resource::kind(kind)?;
+    Ok((
+        kind,
+        cluster
+            .client
+            .get(&Key::new(kind, &cluster.namespace, name))
+            .await?,
+    ))
+}
+
+/// The named pod, or the running pod of a workload or Service that has been ready the longest. Waits for one if
+/// necessary.
+pub(super) async fn pod(
+    cluster: &Cluster,
+    args: &PodArgs,
+    (kind, object): &(Kind, Value),
+) -> Result<Value, CliError> {
+    let selector = match (*kind, at(object, "/spec/selector")) {
+        (Kind::Pod, _) => return Ok(object.clone()),
+        (Kind::Service | Kind::ReplicationController, labels) => json!({"matchLabels": labels}),
+        (_, selector) => selector.clone(),
+    };
+    let selector = LabelSelector::from_json(&selector)
+        .ok()
+        .filter(|selector| !selector.is_empty());
+    let selector =
+        selector.ok_or_else(|| CliError::Usage(format!("{} selects no pods", args.pod)))?;
+    let (options, began) = (ListOptions::labels(selector.to_string()), Instant::now());
+    loop {
+        let pods = cluster
+            .client
+            .list(Kind::Pod, Some(&cluster.namespace), &options)
+            .await?;
+        if let Some(pod) = best(&pods.items) {
+            return Ok(pod.clone());
+        }
+        // A finished Job creates no more pods, so return its last one. Callers that need a running pod check for that.
+        let has_ended = ["Complete", "Failed"]
+            .iter()
+            .any(|end| field::condition(object, end).is_some());
+        if let Some(pod) = pods.items.last().filter(|_| has_ended) {
+            return Ok(Value::clone(pod));
+        }
+        if began.elapsed() >= args.pod_running_timeout {
+            return Err(failed(
+                format!("cannot connect to {}", args.pod),
+                "it has no running pod",
+            ));
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// The running pod that has been ready the longest, preferring pods that are not terminating.
+pub(crate) fn best(pods: &[Value]) -> Option<&Value> {
+    let running = pods
+        .iter()
+        .filter(|pod| text(pod, "/status/phase") == "Running");
+    running.min_by_key(|pod| {
+        let ready = field::condition(pod, "Ready").filter(|ready| text(ready, "/status") == "True");
+        let is_leaving = !at(pod, "/metadata/deletionTimestamp").is_null();
+        (
+            is_leaving,
+            ready.is_none(),
+            ready.map(|ready| text(ready, "/lastTransitionTime")),
+        )
+    })
+}
+
+/// The named container of a pod, or its default one.
+pub(super) fn container<'a>(
+    cluster: &'a Cluster,
+    pod: &Value,
+    name: Option<&str>,
+    is_quiet: bool,
+) -> Result<Container<'a>, CliError> {
+    let name = name.or_else(|| logs::default_container(pod).filter(|_| is_quiet));
+    let name = logs::containers(pod, name, false)?.concat();
+    Ok(Container {
+        client: &cluster.client,
+        pod: field::key(Kind::Pod, pod),
+        name,
+    })
+}
+
+/// Finds the container `name` in any container list under `part` (`/spec` or `/status`); null if absent.
+pub(super) fn entry<'a>(pod: &'a Value, part: &str, name: &str) -> &'a Value {
+    let lists =
+        field::entries(pod, part).filter(|(list, _)| list.to_lowercase().contains("container"));
+    let mut all = lists.flat_map(|(_, list)| field::items(list, ""));
+    all.find(|one| text(one, "/name") == name)
+        .unwrap_or(&Value::Null)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_pod_that_has_been_ready_for_longest_is_taken() {
+        let worst_first = [
+            ("Pending", "True", "1"),
+            ("Running", "False", "1"),
+            ("Running", "True", "3"),
+            ("Running", "True", "2"),
+        ];
+        let pods = worst_first.map(|(phase, ready, since)| {
+            let ready = json!({"type": "Ready", "status": ready, "lastTransitionTime": since});
+            json!({"status": {"phase": phase, "conditions": [ready]}})
+        });
+        assert_eq!(best(&pods[..1]), None);
+        for last in 1..pods.len() {
+            assert_eq!(best(&pods[..=last]), Some(&pods[last]));
+        }
+    }
+}

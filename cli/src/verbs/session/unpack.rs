@@ -1,0 +1,141 @@
+//! Unpacks an untrusted archive from a container. Creates only regular files and directories, only inside the
+//! destination, and never follows a symlink there.
+
+use std::cell::Cell;
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Component, Path, PathBuf};
+
+use crate::output::print;
+
+/// Maximum number of header bytes between two files' contents, because the `tar` crate buffers long names in memory.
+const HEADERS_MAX: u64 = 1 << 20;
+
+/// Unpacks the file or directory `name`, which starts with `./`, to the path `to`.
+///
+/// # Errors
+/// If the archive is corrupt or has entries outside `name`, or if a file cannot be written.
+pub(super) fn unpack(from: impl Read, name: &Path, to: &Path) -> io::Result<()> {
+    let left = &Cell::new(HEADERS_MAX);
+    let mut archive = tar::Archive::new(LimitedReader { from, left });
+    for entry in archive.entries()? {
+        let mut entry = entry?;
+        let (kind, size) = (entry.header().entry_type(), entry.size());
+        let path = local_path(&Path::new(".").join(entry.path()?), name, to)?;
+        if kind.is_dir() {
+            fs::create_dir_all(path)?;
+        } else if kind.is_file() {
+            let mode = entry.header().mode()? & 0o777;
+            let mut file = File::options()
+                .write(true)
+                .create(true)
+                .truncate(true)
+                .mode(mode)
+                .open(path)?;
+            left.set(u64::MAX);
+            if io::copy(&mut entry, &mut file)? != size {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            }
+        } else {
+            print::note(&format!(
+                "skipping {path:?}: links and special files are not copied"
+            ));
+        }
+        left.set(HEADERS_MAX);
+    }
+    // Read the trailing padding, because tar's exit code arrives only after it.
+    io::copy(&mut archive.into_inner(), &mut io::sink()).map(drop)
+}
+
+/// The local path for an archive entry. Fails if it would escape `to`.
+fn local_path(entry: &Path, name: &Path, to: &Path) -> io::Result<PathBuf> {
+    let refused = || {
+        io::Error::other(format!(
+            "the container sent {entry:?}, which is outside {to:?}"
+        ))
+    };
+    let mut path = to.to_owned();
+    for part in entry
+        .strip_prefix(name)
+        .map_err(|_| refused())?
+        .components()
+    {
+        path.push(part);
+        if !matches!(part, Component::Normal(_)) || path.is_symlink() {
+            return Err(refused());
+        }
+    }
+    Ok(path)
+}
+
+/// A reader that fails after `left` bytes.
+struct LimitedReader<'a, R> {
+    from: R,
+    left: &'a Cell<u64>,
+}
+
+impl<R: Read> Read for LimitedReader<'_, R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let length = self.from.read(buffer)?;
+        let left = self.left.get().checked_sub(length as u64);
+        self.left
+            .set(left.ok_or_else(|| io::Error::other("the archive's headers are too long"))?);
+        Ok(length)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::{MetadataExt as _, symlink};
+
+    use tar::EntryType::{self, GNULongName, Link, Regular, Symlink};
+
+    use super::*;
+
+    fn entry(kind: EntryType, name: &str, size: u64) -> Vec<u8> {
+        let mut header = tar::Header::new_gnu();
+        header.as_old_mut().name[..name.len()].copy_from_slice(name.as_bytes());
+        header.set_entry_type(kind);
+        header.set_link_name("..").unwrap();
+        header.set_mode(0o4755);
+        header.set_size(size);
+        header.set_cksum();
+        header.as_bytes().to_vec()
+    }
+
+    #[test]
+    fn a_hostile_archive_stays_below_the_destination() {
+        let file = |name| entry(Regular, name, 0);
+        let cases = [
+            (file("d/plain"), "Ok"),
+            (entry(Link, "d/hard", 0), "Ok"),
+            (file("d/../x"), "is outside"),
+            (file("/d/x"), "is outside"),
+            (file("x"), "is outside"),
+            (file("d/old/x"), "is outside"),
+            (
+                [entry(Symlink, "d/new", 0), file("d/new/x")].concat(),
+                "NotFound",
+            ),
+            (entry(Regular, "d/plain", 9), "UnexpectedEof"),
+            (
+                [entry(GNULongName, "d", 1 << 40), vec![1; 2 << 20]].concat(),
+                "too long",
+            ),
+        ];
+        let outside = tempfile::tempdir().unwrap();
+        let to = outside.path().join("to");
+        fs::create_dir(&to).unwrap();
+        symlink("..", to.join("old")).unwrap();
+        for (archive, expected) in cases {
+            let found = format!("{:?}", unpack(&*archive, Path::new("./d"), &to));
+            assert!(found.contains(expected), "{expected}: {found}");
+        }
+        assert_eq!(
+            [outside.path(), &to].map(|folder| folder.read_dir().unwrap().count()),
+            [1, 2]
+        );
+        assert_eq!(to.join("plain").metadata().unwrap().mode() & 0o7700, 0o700);
+    }
+}

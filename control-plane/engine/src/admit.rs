@@ -1,0 +1,346 @@
+//! Admission: applies defaults, validates and stamps objects. Each function takes the request body and the stored
+//! state, and returns the object to store or a `Status` that lists all invalid fields in Kubernetes' wording.
+//!
+//! This module never writes, reads a clock or generates random names: time, UID and name suffix come from a [`Stamp`].
+//! Field types were already checked by `skiff_api::schema`; a value that still has the wrong type is treated as
+//! missing.
+
+mod bind;
+pub mod budget;
+mod delete;
+pub(crate) mod deletion;
+mod identity;
+pub mod ownership;
+mod pod_spec;
+mod scale;
+mod security;
+pub mod webhook;
+
+#[cfg(test)]
+mod tests;
+
+use serde_json::Value;
+use skiff_api::{Kind, Object, Reason, Resource, Scope, Status, Subresource};
+
+use crate::State;
+use crate::admit::ownership::{Scope as Written, Writer};
+use crate::kinds::{custom, limits, metadata, rules};
+use crate::policy::{defects, ingress_class, priority, service_account};
+
+pub use bind::bind;
+pub use delete::{DeleteOptions, Deletion, Propagation, delete, is_removable};
+pub use pod_spec::{ephemeral_containers, resize};
+pub use scale::{read_scale, scale};
+pub use security::{SecurityFindings, security_findings};
+
+use crate::object::edit::{entry, fill, map};
+use crate::object::field::{At, Errors};
+use crate::state::stamp::Stamp;
+use identity::{check_identity, check_namespace, check_same};
+
+/// Size limit of an object written by a request, in bytes. Leaves space for what the cluster adds later, because an
+/// object that is too large to update would block its controllers.
+const OBJECT_MAX: usize = 4 << 20;
+/// Size limit for status updates. Higher, so that even the largest pod can report its status.
+const WITH_STATUS_MAX: usize = OBJECT_MAX + (512 << 10);
+
+/// Maximum nesting depth of a stored object. The JSON parser allows 127 levels, and lists, watch events and admission
+/// reviews wrap the object in a few more.
+const DEPTH_MAX: usize = 120;
+
+/// The inputs of admission other than the object itself.
+#[derive(Clone, Debug)]
+pub struct Request<'a> {
+    /// The state that the request is checked against.
+    pub state: &'a State,
+    /// The timestamp and random values.
+    pub stamp: Stamp,
+    /// The authenticated user name.
+    pub user: &'a str,
+    /// The field manager that will own the written fields.
+    pub writer: Writer<'a>,
+    /// The custom resource version that the request uses; `None` for built-in kinds.
+    pub custom: Option<&'a Resource>,
+}
+
+impl Request<'_> {
+    /// The API version of `kind` that the request uses.
+    fn version_of(&self, kind: Kind) -> Resource {
+        self.custom.cloned().unwrap_or_else(|| kind.into())
+    }
+
+    /// Removes `managedFields` from `new` and returns their updated value as JSON.
+    fn record(
+        &self,
+        of: &Resource,
+        part: Option<Subresource>,
+        old: Option<&Value>,
+        new: &mut Value,
+    ) -> Option<String> {
+        let at = self.stamp.at;
+        ownership::record(self.writer, &Written { of, part, at }, old, new)
+    }
+}
+
+/// Admits a new object into a namespace (empty for cluster-scoped kinds).
+///
+/// # Errors
+/// 400 if the body has a different kind or namespace. 404 if the namespace does not exist. 403 if the namespace is
+/// terminating or does not allow the pod, or if the pod's ServiceAccount does not exist. 422 with all invalid fields.
+pub fn create(
+    kind: Kind,
+    namespace: &str,
+    mut value: Value,
+    request: &Request<'_>,
+) -> Result<Object, Status> {
+    let of = request.version_of(kind);
+    check_identity(&of, namespace, &value)?;
+    let meta = entry(&mut value, "metadata");
+    metadata::stamp_new(kind, namespace, meta, &request.stamp);
+    let name = text(&value, "metadata", "name").to_owned();
+    if kind.info().scope == Scope::Namespaced {
+        check_namespace(kind, namespace, &name, request.state)?;
+    }
+    if kind.is_custom() && of.has(Subresource::Status) {
+        map(&mut value).remove("status");
+    }
+    complete(&of, &mut value);
+    let rules = rules(kind);
+    let owners = request.record(&of, None, None, &mut value);
+    if kind == Kind::Pod {
+        limits::complete(request.state, namespace, &mut value);
+    }
+    if let Some(status) = (rules.first_status)(&value) {
+        map(&mut value).insert("status".into(), status);
+    }
+    if kind == Kind::PersistentVolumeClaim {
+        crate::policy::volume::complete_claim(request.state, &mut value);
+    }
+    if kind == Kind::Ingress {
+        ingress_class::assign_default(request.state, &mut value);
+    }
+    if kind == Kind::Pod {
+        let refusal = service_account::refusal(request.state, namespace, &value);
+        if let Some(why) = refusal.or_else(|| priority::refusal(request.state, &value)) {
+            return Err(Status::forbidden(kind, &name, &why));
+        }
+        service_account::complete(request.state, namespace, &mut value);
+        priority::complete(request.state, &mut value);
+    }
+    let mut errors = Errors::default();
+    let at = At::root(&value);
+    metadata::validate(kind, &at, &mut errors);
+    (rules.validate)(&at, &mut errors);
+    custom::validate(&of, None, &at, &mut errors);
+    (rules.validate_among)(request.state, None, &at, &mut errors);
+    security::validate_labels(kind, None, &at, &mut errors);
+    errors.into_result(kind, &name)?;
+    if kind == Kind::Pod {
+        limits::admit(request.state, namespace, &name, &value)?;
+    } else if kind == Kind::PersistentVolumeClaim {
+        limits::admit_claim(request.state, namespace, &name, &value)?;
+    }
+    let object = finish_within(OBJECT_MAX, kind, None, value, owners)?;
+    security::admit_pod(request.state, None, &object)?;
+    Ok(object)
+}
+
+/// Admits an update of the main resource. `status` and server-owned fields are preserved. A no-op update returns an
+/// object with the same content.
+///
+/// # Errors
+/// 400 if the body is for a different object. 409 if its UID or resourceVersion does not match. 422 with all invalid
+/// fields and changed immutable fields. 403 if the namespace's Pod Security level does not allow the pod's new images.
+pub fn update(old: &Object, mut value: Value, request: &Request<'_>) -> Result<Object, Status> {
+    let kind = old.kind();
+    let of = request.version_of(kind);
+    check_same(&of, old, &value)?;
+    let before = normalized(&of, old);
+    if let Some(owned) = before.get("metadata").and_then(Value::as_object) {
+        metadata::restore_owned(owned, entry(&mut value, "metadata"));
+    }
+    let rules = rules(kind);
+    if of.has(Subresource::Status) {
+        keep(&before, &mut value, "status");
+    }
+    (rules.keep)(&before, &mut value);
+    complete(&of, &mut value);
+    let owners = request.record(&of, None, Some(&before), &mut value);
+    let mut errors = Errors::default();
+    let at = At::root(&value);
+    metadata::validate_update(old, &at, &mut errors);
+    metadata::validate(kind, &at, &mut errors);
+    (rules.validate)(&at, &mut errors);
+    custom::validate(&of, Some(&before), &at, &mut errors);
+    let repaired = defects::as_repaired(kind, &before, &value);
+    (rules.validate_update)(&At::root(&repaired), &at, &mut errors);
+    (rules.validate_among)(request.state, Some(old), &at, &mut errors);
+    security::validate_labels(kind, Some(&before), &at, &mut errors);
+    errors.into_result(kind, &old.key().name)?;
+    let size = "/spec/resources";
+    if kind == Kind::PersistentVolumeClaim && before.pointer(size) != value.pointer(size) {
+        limits::admit_claim(request.state, &old.key().namespace, &old.key().name, &value)?;
+    }
+    metadata::count_generation(&of, old, &before, &mut value);
+    let object = finish_within(OBJECT_MAX, kind, Some(old), value, owners)?;
+    security::admit_pod(request.state, Some(old), &object)?;
+    Ok(object)
+}
+
+/// Admits a status update. As in Kubernetes, it may also change labels, annotations and finalizers; all other fields
+/// are preserved.
+///
+/// # Errors
+/// 400 if the body is for a different object, 409 if its UID or resourceVersion does not match, 422 if the status is
+/// invalid.
+pub fn update_status(
+    old: &Object,
+    mut value: Value,
+    request: &Request<'_>,
+) -> Result<Object, Status> {
+    let kind = old.kind();
+    let of = request.version_of(kind);
+    check_same(&of, old, &value)?;
+    let rules = rules(kind);
+    let before = old.to_value();
+    let mut new = before.clone();
+    let status = value.get_mut("status").map(Value::take);
+    replace_status(rules.lasting_status, &mut new, status);
+    let brought = value.get_mut("metadata").and_then(Value::as_object_mut);
+    let meta = entry(&mut new, "metadata");
+    match brought {
+        // A custom resource's status update changes no metadata except `managedFields`.
+        Some(brought) if kind.is_custom() => meta.extend(brought.remove_entry("managedFields")),
+        Some(brought) => {
+            metadata::restore_beside_status(kind, meta, brought);
+            *meta = std::mem::take(brought);
+        }
+        None => {}
+    }
+    if kind.is_custom() {
+        complete(&of, &mut new);
+    }
+    let part = Some(Subresource::Status);
+    let brings_metadata = new.get("metadata") != before.get("metadata");
+    let owners = request.record(&of, part, Some(&before), &mut new);
+    let mut errors = Errors::default();
+    let at = At::root(&new);
+    if brings_metadata {
+        metadata::validate_update(old, &at, &mut errors);
+        metadata::validate(kind, &at, &mut errors);
+        security::validate_labels(kind, Some(&before), &at, &mut errors);
+    }
+    (rules.validate_status)(&at, &mut errors);
+    custom::validate(&of, Some(&before), &at, &mut errors);
+    (rules.validate_among)(request.state, Some(old), &at, &mut errors);
+    errors.into_result(kind, &old.key().name)?;
+    finish_within(WITH_STATUS_MAX, kind, Some(old), new, owners)
+}
+
+/// The stored object normalized to the current storage form (as Go would serialize it), so that normalization does not
+/// count as a change by the request.
+fn normalized(of: &Resource, old: &Object) -> Value {
+    if old.kind().is_custom() {
+        let mut value = of.read(old);
+        complete(of, &mut value);
+        return value;
+    }
+    let mut value = old.to_value();
+    // Ignore errors: the types were checked when the object was written.
+    drop(old.kind().schema().conform(&mut value));
+    value
+}
+
+/// Restores a top-level field of `value` to its state in `before`.
+fn keep(before: &Value, value: &mut Value, name: &str) {
+    match before.get(name) {
+        Some(kept) => drop(map(value).insert(name.into(), kept.clone())),
+        None => drop(map(value).remove(name)),
+    }
+}
+
+/// Replaces or removes the status. When replacing, the fields in `lasting` keep their old values.
+fn replace_status(lasting: &[&str], object: &mut Value, status: Option<Value>) {
+    let old = map(object).remove("status");
+    let Some(status) = status else { return };
+    map(object).insert("status".into(), status);
+    for name in lasting {
+        if let Some(kept) = old.as_ref().and_then(|old| old.get(name)) {
+            entry(object, "status").insert((*name).into(), kept.clone());
+        }
+    }
+}
+
+fn finish(kind: Kind, value: Value) -> Result<Object, Status> {
+    finish_with(kind, value, None)
+}
+
+/// Builds the object from a value and its `managedFields`.
+fn finish_with(kind: Kind, value: Value, owners: Option<String>) -> Result<Object, Status> {
+    let made = Object::new(kind, value, owners.as_deref());
+    let object = made.map_err(|err| Status::failure(Reason::BadRequest, err.to_string()))?;
+    if skiff_api::json::is_deeper(object.body(), DEPTH_MAX) {
+        let why =
+            format!("the object and its managedFields would nest deeper than {DEPTH_MAX} levels");
+        return Err(Status::failure(Reason::RequestEntityTooLarge, why));
+    }
+    if let Some(key) = skiff_api::json::reserved_key(object.body()) {
+        let why = format!("the key {key} is reserved and may not be used in any map");
+        return Err(Status::failure(Reason::BadRequest, why));
+    }
+    Ok(object)
+}
+
+/// Builds the object and rejects it if it exceeds `bytes_max` bytes, unless it is no larger than `old`.
+fn finish_within(
+    bytes_max: usize,
+    kind: Kind,
+    old: Option<&Object>,
+    value: Value,
+    owners: Option<String>,
+) -> Result<Object, Status> {
+    let object = finish_with(kind, value, owners)?;
+    let bytes = object.body().len();
+    if bytes <= bytes_max || old.is_some_and(|old| bytes <= old.body().len()) {
+        return Ok(object);
+    }
+    let message = format!("the object would be {bytes} bytes, more than the limit of {bytes_max}");
+    Err(Status::failure(Reason::RequestEntityTooLarge, message))
+}
+
+/// Prepares a request body for mutating webhooks: adds its type, namespace, defaults and server-owned metadata. `old`
+/// is null for a new object.
+pub fn prepare(of: &Resource, namespace: &str, old: &Value, value: &mut Value) {
+    complete(of, value);
+    map(value).insert("apiVersion".into(), of.api_version().into());
+    let meta = entry(value, "metadata");
+    if !namespace.is_empty() {
+        fill(meta, "namespace", namespace);
+    }
+    for name in metadata::SERVER_OWNED {
+        if let Some(known) = old.get("metadata").and_then(|old| old.get(name)) {
+            fill(meta, name, known.clone());
+        }
+    }
+}
+
+/// Sets the storage `apiVersion` and the `kind`, and applies defaults.
+fn complete(of: &Resource, value: &mut Value) {
+    let fields = map(value);
+    fields.insert("apiVersion".into(), of.stored_api_version().into());
+    fields.insert("kind".into(), of.kind().info().name.into());
+    (rules(of.kind()).default)(value);
+    if let Some(custom) = of.custom() {
+        custom.structure.complete(value);
+    }
+}
+
+/// The string value of a field; empty if it is missing.
+fn text_field<'a>(value: &'a Value, name: &str) -> &'a str {
+    value.get(name).and_then(Value::as_str).unwrap_or("")
+}
+
+/// The string value of `outer.name`; empty if it is missing.
+fn text<'a>(value: &'a Value, outer: &str, name: &str) -> &'a str {
+    value.get(outer).map_or("", |inner| text_field(inner, name))
+}

@@ -1,0 +1,152 @@
+//! The controllers. Each computes, for one key, the writes that bring the cluster closer to the desired state.
+//!
+//! A controller reads a snapshot and returns writes, each guarded by the revision that it read. It keeps no state,
+//! never waits, and writes only the fields that it owns. Repeated passes must converge to no writes.
+
+#![expect(
+    clippy::indexing_slicing,
+    reason = "indexing JSON does not panic here: a missing field reads as null and is created on write"
+)]
+
+pub(crate) mod cluster;
+pub mod network;
+pub(crate) mod nodes;
+pub mod storage;
+pub mod workloads;
+#[cfg(test)]
+pub(crate) mod world;
+
+use skiff_api::{Key, Kind, Millis, Object};
+
+pub use self::network::canary::{CanaryStepStats, CanaryUpdate, auto, canary};
+pub use self::network::certificates::{
+    Certificates, IssuedCertificate, NeededCertificate, StoredCertificate, certificate,
+    certificates,
+};
+pub use self::network::ingress_status::{GatewayAddresses, ingress_statuses};
+pub use self::nodes::fencing::{FencingPass, LeaseGrantor};
+pub use self::nodes::node_health::{
+    GraceMonitor, Heartbeats, Pings, ProbeRound, UNREACHABLE_AFTER, node_health,
+};
+pub use self::workloads::workload::{is_claimed_by, workload};
+
+use crate::object::event::{self, Note};
+use crate::state::State;
+use crate::state::apply::Change;
+use crate::state::command::Write;
+use crate::state::draft::Draft;
+use crate::state::stamp::Stamper;
+
+/// The result of one controller pass over one key.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Reconciliation {
+    /// The writes, to be proposed together as one command.
+    pub writes: Vec<Write>,
+    /// When to reconcile this key again, because the result depends on time. A time not later than now means that work
+    /// remains. In every other case, a second pass after these writes are applied writes nothing.
+    pub requeue_at: Option<Millis>,
+}
+
+impl Reconciliation {
+    /// Adds the write for a draft, if the draft changed anything.
+    fn change(&mut self, draft: Draft) {
+        self.writes.extend(draft.write());
+    }
+
+    /// Adds a write that records an Event.
+    fn note(&mut self, state: &State, note: &Note<'_>, stamper: &mut Stamper) {
+        self.writes.push(event::record(state, note, stamper));
+    }
+
+    /// Requeues the key immediately if there are writes, because more work may follow from them.
+    fn requeue_if_written(&mut self, now: Millis) {
+        if !self.writes.is_empty() {
+            self.requeue(now);
+        }
+    }
+
+    /// Requeues the key at `at`, unless an earlier time is already set.
+    fn requeue(&mut self, at: Millis) {
+        self.requeue_at = Some(self.requeue_at.map_or(at, |sooner| sooner.min(at)));
+    }
+}
+
+/// A controller, described as data for the loop that runs it on the leader.
+///
+/// The loop keeps a queue of keys: those that [`wakes`](Self::wakes) returns for each change, those whose requeue time
+/// has come, and periodically all keys from [`resync`](Self::resync). For each key it takes a snapshot, reconciles, and
+/// proposes the writes. It waits for their outcome before it reconciles the same key again.
+#[derive(Clone, Copy, Debug)]
+pub struct Controller {
+    /// The name used in logs and metrics.
+    pub name: &'static str,
+    /// Returns the keys to reconcile after a change. The state already includes the change.
+    pub wakes: fn(&State, &Change) -> Vec<Key>,
+    /// Returns all keys that the controller is responsible for.
+    pub resync: fn(&State) -> Vec<Key>,
+    /// Computes the writes for a key. The object may no longer exist.
+    pub reconcile: fn(&State, &Key, &mut Stamper) -> Reconciliation,
+}
+
+/// All controllers whose only input is the state.
+#[must_use]
+pub fn controllers() -> Vec<Controller> {
+    vec![
+        workloads::deployment::CONTROLLER,
+        workloads::replica_set::CONTROLLER,
+        workloads::stateful_set::CONTROLLER,
+        workloads::daemon_set::CONTROLLER,
+        workloads::job::CONTROLLER,
+        workloads::cron_job::CONTROLLER,
+        workloads::disruption::CONTROLLER,
+        cluster::resource_quota::CONTROLLER,
+        cluster::garbage::CONTROLLER,
+        cluster::namespace::CONTROLLER,
+        cluster::definition::CONTROLLER,
+        nodes::pod_gc::CONTROLLER,
+        cluster::events::CONTROLLER,
+        network::node_cidr::CONTROLLER,
+        nodes::rebalance::CONTROLLER,
+        storage::volume::CONTROLLER,
+        storage::volume_claim::CONTROLLER,
+        storage::ephemeral_volume::CONTROLLER,
+        network::endpoint_slice::CONTROLLER,
+        network::endpoints::CONTROLLER,
+        network::endpoint_mirror::CONTROLLER,
+        cluster::aggregation::CONTROLLER,
+    ]
+}
+
+/// The keys of all objects of a kind.
+fn all(state: &State, kind: Kind) -> Vec<Key> {
+    let objects = state.list(kind, None);
+    objects.map(|object| object.key().clone()).collect()
+}
+
+/// The key of the object's controlling owner, if that owner is of the built-in kind `kind`.
+pub(crate) fn controller_key(object: &Object, kind: Kind) -> Option<Key> {
+    let owner = object.meta().controller()?;
+    let is_match = owner.served_kind() == Some(kind);
+    is_match.then(|| Key::new(kind, &object.key().namespace, &owner.name))
+}
+
+/// The keys of the changed object's controlling owner of kind `kind`, before and after the change.
+fn controllers_of(change: &Change, kind: Kind) -> impl Iterator<Item = Key> {
+    let sides = [&change.was, &change.now].into_iter().flatten();
+    sides.filter_map(move |object| controller_key(object, kind))
+}
+
+/// The objects of `kind` that `owner` owns in its own namespace.
+fn dependents<'a>(
+    state: &'a State,
+    owner: &'a Object,
+    kind: Kind,
+) -> impl Iterator<Item = &'a Object> {
+    let owned = state.owned_by(&owner.meta().uid);
+    owned.filter(move |object| {
+        object.kind() == kind && object.key().namespace == owner.key().namespace
+    })
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,8 @@
+//! Controllers for garbage collection, namespaces, quotas, aggregated roles and custom resource definitions.
+
+pub(crate) mod aggregation;
+pub(crate) mod definition;
+pub(crate) mod events;
+pub(crate) mod garbage;
+pub(crate) mod namespace;
+pub(crate) mod resource_quota;

@@ -1,0 +1,267 @@
+//! The garbage collector: deletes objects whose owners are gone, and removes the finalizers of owners that wait for
+//! their dependents. Its keys are objects of any kind.
+//!
+//! - Background: the owner is removed first, and dependents without another owner follow.
+//! - Foreground: the owner stays, marked as deleted, until its blocking dependents are gone.
+//! - Orphan: the owner stays until its dependents no longer refer to it.
+
+use std::collections::BTreeSet;
+
+use skiff_api::{Key, Kind, Object, Owner, Scope, Uid};
+
+use crate::admit::Propagation;
+use crate::admit::deletion::{self, DeletionMode, remove_finalizer};
+use crate::controllers::{Controller, Reconciliation};
+use crate::state::apply::Change;
+
+use crate::state::State;
+use crate::state::draft::Draft;
+use crate::state::stamp::Stamper;
+
+const FOREGROUND: &str = "foregroundDeletion";
+const ORPHAN: &str = "orphan";
+
+/// The maximum number of dependents deleted or released by one command. The next pass continues.
+const BURST: usize = 500;
+
+pub(crate) const CONTROLLER: Controller = Controller {
+    name: "garbage",
+    wakes,
+    resync,
+    reconcile,
+};
+
+fn wakes(state: &State, change: &Change) -> Vec<Key> {
+    let mut keys = Vec::new();
+    match (&change.was, &change.now) {
+        (Some(was), None) => {
+            keys.extend(
+                state
+                    .owned_by(&was.meta().uid)
+                    .map(|object| object.key().clone()),
+            );
+        }
+        (was, Some(now)) => {
+            let owners = |object: &Object| object.meta().owners.clone();
+            let new_owners = was.as_ref().map(owners) != Some(owners(now));
+            if pending_propagation(now).is_some() || (new_owners && !now.meta().owners.is_empty()) {
+                keys.push(now.key().clone());
+            }
+        }
+        (None, None) => {}
+    }
+    for object in [&change.was, &change.now].into_iter().flatten() {
+        let owners = object
+            .meta()
+            .owners
+            .iter()
+            .filter_map(|owner| state.owner_key(object, owner));
+        keys.extend(owners.filter(|key| {
+            state
+                .get(key)
+                .is_some_and(|o| pending_propagation(o).is_some())
+        }));
+    }
+    keys
+}
+
+fn resync(state: &State) -> Vec<Key> {
+    let concerned = |object: &&Object| {
+        let mut owners = object.meta().owners.iter();
+        pending_propagation(object).is_some()
+            || owners.any(|owner| owner_state(state, object, owner) == OwnerState::Gone)
+    };
+    state
+        .objects()
+        .filter(concerned)
+        .map(|object| object.key().clone())
+        .collect()
+}
+
+fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation {
+    let mut result = Reconciliation::default();
+    let Some(object) = state.get(key) else {
+        return result;
+    };
+    match pending_propagation(object) {
+        Some(Propagation::Orphan) => orphan(state, object, stamper, &mut result),
+        Some(Propagation::Foreground) => foreground(state, object, stamper, &mut result),
+        Some(Propagation::Background) => {}
+        None if object.meta().deletion.is_none() => collect(state, object, stamper, &mut result),
+        None => {}
+    }
+    result
+}
+
+/// Garbage-collects the dependents of deleted owners of `kind`.
+pub(crate) fn dependents_of(state: &State, kind: Kind, stamper: &mut Stamper) -> Reconciliation {
+    let mut result = Reconciliation::default();
+    for object in state
+        .objects()
+        .filter(|object| object.meta().deletion.is_none())
+    {
+        let mut owners = object
+            .meta()
+            .owners
+            .iter()
+            .filter_map(|owner| state.owner_key(object, owner));
+        if result.writes.len() < BURST && owners.any(|owner| owner.kind == kind) {
+            collect(state, object, stamper, &mut result);
+        }
+    }
+    result
+}
+
+/// The propagation policy that an object being deleted is waiting for, according to its finalizers.
+fn pending_propagation(object: &Object) -> Option<Propagation> {
+    object.meta().deletion?;
+    object
+        .meta()
+        .finalizers
+        .iter()
+        .find_map(|finalizer| match finalizer.as_ref() {
+            ORPHAN => Some(Propagation::Orphan),
+            FOREGROUND => Some(Propagation::Foreground),
+            _ => None,
+        })
+}
+
+/// The state of an owner, as it affects a dependent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum OwnerState {
+    /// The owner exists, or its existence cannot be checked.
+    Live,
+    /// The owner is being deleted in the foreground and waits for its dependents.
+    Waiting,
+    /// The owner no longer exists.
+    Gone,
+}
+
+fn owner_state(state: &State, object: &Object, owner: &Owner) -> OwnerState {
+    let Some(key) = state.owner_key(object, owner) else {
+        return OwnerState::Live;
+    };
+    let unreachable =
+        key.kind.info().scope == Scope::Namespaced && object.key().namespace.is_empty();
+    match state
+        .get(&key)
+        .filter(|found| found.meta().uid == owner.uid)
+    {
+        Some(found) if pending_propagation(found) == Some(Propagation::Foreground) => {
+            OwnerState::Waiting
+        }
+        Some(_) => OwnerState::Live,
+        None if unreachable => OwnerState::Live,
+        None => OwnerState::Gone,
+    }
+}
+
+/// Deletes an object whose owners are all gone. If a live owner remains, only removes the dangling owner references.
+fn collect(state: &State, object: &Object, stamper: &mut Stamper, result: &mut Reconciliation) {
+    let owners = &object.meta().owners;
+    let count = |wanted| {
+        owners
+            .iter()
+            .filter(|o| owner_state(state, object, o) == wanted)
+            .count()
+    };
+    let gone = count(OwnerState::Gone);
+    if gone == 0 {
+        return;
+    }
+    if gone == owners.len() {
+        result.writes.extend(deletion::delete(
+            state,
+            object,
+            DeletionMode::Graceful,
+            None,
+            stamper,
+        ));
+    } else if count(OwnerState::Live) > 0 {
+        let lost = owners
+            .iter()
+            .filter(|o| owner_state(state, object, o) == OwnerState::Gone);
+        let draft = lost.fold(Draft::of(object), |draft, owner| {
+            draft.released_by(&owner.uid)
+        });
+        result.change(draft);
+    }
+}
+
+/// Removes the owner's references from its dependents, and then removes its `orphan` finalizer.
+fn orphan(state: &State, owner: &Object, stamper: &Stamper, result: &mut Reconciliation) {
+    let uid = &owner.meta().uid;
+    for dependent in state.owned_by(uid).take(BURST) {
+        result.change(Draft::of(dependent).released_by(uid));
+    }
+    result.requeue_if_written(stamper.at());
+    if result.writes.is_empty() {
+        result.writes.push(remove_finalizer(owner, ORPHAN));
+    }
+}
+
+/// Deletes the owner's dependents, and removes its finalizer once no blocking dependent remains.
+fn foreground(state: &State, owner: &Object, stamper: &mut Stamper, result: &mut Reconciliation) {
+    let uid = &owner.meta().uid;
+    // Ignore objects in other namespaces: they cannot have this owner, even if they name its uid.
+    let namespace = &owner.key().namespace;
+    let in_scope = |one: &&Object| namespace.is_empty() || one.key().namespace == *namespace;
+    let dependents: Vec<&Object> = state.owned_by(uid).filter(in_scope).collect();
+    for dependent in dependents
+        .iter()
+        .filter(|object| object.meta().deletion.is_none())
+    {
+        if result.writes.len() == BURST {
+            break;
+        }
+        let mut others = dependent
+            .meta()
+            .owners
+            .iter()
+            .filter(|other| other.uid != *uid);
+        if others.any(|other| owner_state(state, dependent, other) == OwnerState::Live) {
+            result.change(Draft::of(dependent).released_by(uid));
+            continue;
+        }
+        let has_own = state.owned_by(&dependent.meta().uid).next().is_some();
+        let propagation = has_own.then_some(Propagation::Foreground);
+        result.writes.extend(deletion::delete(
+            state,
+            dependent,
+            DeletionMode::Graceful,
+            propagation,
+            stamper,
+        ));
+    }
+    result.requeue_if_written(stamper.at());
+    let blocks = |dependent: &&Object| blocks(dependent, uid) && !waits_for(state, dependent, uid);
+    if !dependents.iter().any(blocks) {
+        result.writes.push(remove_finalizer(owner, FOREGROUND));
+    }
+}
+
+fn blocks(dependent: &Object, owner: &Uid) -> bool {
+    let mut owners = dependent.meta().owners.iter();
+    owners.any(|entry| entry.uid == *owner && entry.blocks)
+}
+
+/// Whether the deletion of `object` transitively waits for `owner`. Detects ownership cycles, in which the deletions
+/// would otherwise deadlock.
+fn waits_for(state: &State, object: &Object, owner: &Uid) -> bool {
+    let mut seen = BTreeSet::new();
+    let mut ahead = vec![object];
+    while let Some(object) = ahead.pop() {
+        let uid = &object.meta().uid;
+        if uid == owner {
+            return true;
+        }
+        if pending_propagation(object) == Some(Propagation::Foreground) && seen.insert(uid.clone())
+        {
+            ahead.extend(state.owned_by(uid).filter(|next| blocks(next, uid)));
+        }
+    }
+    false
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,10 @@
+//! Controllers for Service endpoints, Ingresses, certificates and node address ranges.
+
+pub(crate) mod canary;
+pub mod canary_verdict;
+pub(crate) mod certificates;
+pub(crate) mod endpoint_mirror;
+pub(crate) mod endpoint_slice;
+pub(crate) mod endpoints;
+pub(crate) mod ingress_status;
+pub(crate) mod node_cidr;

@@ -1,0 +1,195 @@
+//! The EndpointSlice controller: lists the addresses and readiness of the pods behind each Service with a selector.
+//!
+//! A terminating pod stays listed, marked as terminating, until it is removed, so that nodes and gateways can drain it.
+//! A slice may be emptied but is never deleted while its Service exists, so that its last change always has a revision.
+
+mod assignment;
+mod members;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+use skiff_api::{Key, Kind, Object};
+
+pub(crate) use assignment::SLICE_MAX;
+pub(crate) use members::{Group, Member, Port, groups};
+
+use crate::controllers::{Controller, Reconciliation, all};
+use crate::state::apply::Change;
+use crate::state::draft::Draft;
+use crate::state::stamp::{Stamper, digest, letters};
+use crate::state::{State, accepts_new_objects};
+
+/// The label that names a slice's Service.
+pub(crate) const SERVICE_NAME: &str = "kubernetes.io/service-name";
+/// The label that names the controller that manages a slice.
+pub(crate) const MANAGED_BY: &str = "endpointslice.kubernetes.io/managed-by";
+/// This controller's `managed-by` label value. Same as in Kubernetes, because other tools recognize it.
+const MANAGER: &str = "endpointslice-controller.k8s.io";
+/// The label on the slices and Endpoints of headless Services.
+pub(crate) const HEADLESS: &str = "service.kubernetes.io/headless";
+
+/// The maximum length of the Service name prefix in a slice's name.
+const NAME_PREFIX_MAX: usize = 240;
+
+pub(crate) const CONTROLLER: Controller = Controller {
+    name: "endpoint_slice",
+    wakes,
+    resync: |state| all(state, Kind::Service),
+    reconcile,
+};
+
+fn wakes(state: &State, change: &Change) -> Vec<Key> {
+    let mut keys = affected_services(state, change);
+    if change.key().kind == Kind::EndpointSlice {
+        let sides = [&change.was, &change.now].into_iter().flatten();
+        keys.extend(sides.filter(|slice| is_ours(slice)).filter_map(service_of));
+    }
+    keys
+}
+
+/// The Services whose endpoints or ports may be affected by a change.
+pub(crate) fn affected_services(state: &State, change: &Change) -> Vec<Key> {
+    match change.key().kind {
+        Kind::Service => vec![change.key().clone()],
+        Kind::Pod => {
+            let sides = [change.was.as_ref(), change.now.as_ref()];
+            if change.was.as_ref().map(endpoint_fields) == change.now.as_ref().map(endpoint_fields)
+            {
+                return Vec::new();
+            }
+            let services = state.list(Kind::Service, Some(&change.key().namespace));
+            services
+                .filter(|service| sides.iter().any(|side| selects(service, *side)))
+                .map(|service| service.key().clone())
+                .collect()
+        }
+        _ => Vec::new(),
+    }
+}
+
+/// The pod fields that affect its endpoint. Changes to other fields are ignored.
+fn endpoint_fields(pod: &Object) -> impl PartialEq + '_ {
+    let meta = pod.meta();
+    let view = pod.pod().map(|view| {
+        let ended = view.phase.is_terminal();
+        (view.ip, view.ready, ended, view.node.as_deref())
+    });
+    (&meta.uid, &meta.labels, meta.deletion.is_some(), view)
+}
+
+fn selects(service: &Object, pod: Option<&Object>) -> bool {
+    let labels = pod.map(|pod| &pod.meta().labels);
+    service
+        .service()
+        .zip(labels)
+        .is_some_and(|(view, labels)| view.selects(labels))
+}
+
+fn is_ours(slice: &Object) -> bool {
+    slice.meta().labels.get(MANAGED_BY) == Some(MANAGER)
+}
+
+fn service_of(slice: &Object) -> Option<Key> {
+    let name = slice.meta().labels.get(SERVICE_NAME)?;
+    Some(Key::new(Kind::Service, &slice.key().namespace, name))
+}
+
+fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation {
+    let mut result = Reconciliation::default();
+    let Some(service) = state.get(key) else {
+        // The garbage collector deletes the slices of a deleted Service.
+        return result;
+    };
+    let slices = slices(state, service);
+    let selected = service
+        .service()
+        .is_some_and(|view| !view.selector.is_empty());
+    if !selected && slices.is_empty() {
+        return result;
+    }
+    let value = service.to_value();
+    let groups = groups(state, service, &value["spec"]);
+    let drafts: Vec<Draft> = slices.iter().map(|slice| Draft::of(slice)).collect();
+    let mut names: BTreeSet<String> = BTreeSet::new();
+    for (slice, content) in assignment::assign(&drafts, groups) {
+        let draft = match slice.and_then(|index| drafts.get(index)) {
+            Some(draft) => draft.clone(),
+            None if accepts_new_objects(state, &key.namespace) => {
+                let name = name(state, service, &mut names);
+                Draft::new(Kind::EndpointSlice, &key.namespace, &name, stamper)
+                    .with_meta("generateName", format!("{}-", key.name).into())
+            }
+            None => continue,
+        };
+        result.change(write(draft, service, &value, &content));
+    }
+    result
+}
+
+/// The slices that this controller manages for a Service, sorted by name. Includes slices that lost either their owner
+/// reference or their labels in a manual edit.
+fn slices<'a>(state: &'a State, service: &Object) -> Vec<&'a Object> {
+    let (key, uid) = (service.key(), &service.meta().uid);
+    let all = state.list(Kind::EndpointSlice, Some(&key.namespace));
+    let ours = all.filter(|slice| match slice.meta().controller() {
+        Some(owner) => owner.uid == *uid,
+        None => is_ours(slice) && service_of(slice).as_ref() == Some(key),
+    });
+    ours.collect()
+}
+
+/// Generates an unused slice name, deterministically from the owner's uid and the existing names. Two passes over the
+/// same state, on any server, therefore cannot create duplicate slices.
+pub(crate) fn name(state: &State, owner: &Object, generated: &mut BTreeSet<String>) -> String {
+    let key = owner.key();
+    let prefix = key.name.get(..NAME_PREFIX_MAX).unwrap_or(&key.name);
+    let uid = owner.meta().uid.as_str().as_bytes();
+    let draw = |n: u64| {
+        let seed = digest([uid, &n.to_le_bytes()]);
+        format!("{prefix}-{}", letters(seed, 5))
+    };
+    let mut n = 0;
+    loop {
+        let name = draw(n);
+        let taken = Key::new(Kind::EndpointSlice, &key.namespace, &name);
+        if state.get(&taken).is_none() && generated.insert(name.clone()) {
+            return name;
+        }
+        n += 1;
+    }
+}
+
+/// Sets the labels, owner, endpoints and ports of a slice's draft.
+fn write(
+    draft: Draft,
+    service: &Object,
+    value: &Value,
+    content: &assignment::SliceContent,
+) -> Draft {
+    let mut labels = value["metadata"]["labels"].clone();
+    if !labels.is_object() {
+        labels = json!({});
+    }
+    labels[SERVICE_NAME] = service.key().name.as_ref().into();
+    labels[MANAGED_BY] = MANAGER.into();
+    if value["spec"]["clusterIP"] == "None" {
+        labels[HEADLESS] = "".into();
+    }
+    let owners = draft.value["metadata"]["ownerReferences"].as_array();
+    let mut owners = owners.into_iter().flatten();
+    let owned = owners.any(|owner| owner["controller"] == true);
+    let draft = if owned {
+        draft
+    } else {
+        draft.owned_by(service)
+    };
+    let ports: Vec<Value> = content.ports.iter().map(Port::wire).collect();
+    draft
+        .with_meta("labels", labels)
+        .with("addressType", "IPv4".into())
+        .with("endpoints", content.endpoints.clone().into())
+        .with("ports", ports.into())
+}

@@ -1,0 +1,148 @@
+//! Selects the pods behind a Service and resolves their ports. Pods that resolve a named port to different numbers go
+//! into different groups.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use serde_json::{Value, json};
+use skiff_api::{Kind, Object, PodView, ServiceView};
+
+use crate::state::State;
+
+/// A port of an EndpointSlice or Endpoints object.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Port {
+    /// The name of the Service port.
+    pub(crate) name: String,
+    /// The target port number on the pods.
+    pub(crate) number: u16,
+    pub(crate) protocol: String,
+    pub(crate) app_protocol: Option<String>,
+}
+
+impl Port {
+    /// The port's JSON, which is the same in EndpointSlices and Endpoints.
+    pub(crate) fn wire(&self) -> Value {
+        let mut wire = json!({"name": self.name, "port": self.number, "protocol": self.protocol});
+        if let Some(word) = &self.app_protocol {
+            wire["appProtocol"] = word.as_str().into();
+        }
+        wire
+    }
+
+    /// Parses the ports of an EndpointSlice or of an Endpoints subset.
+    pub(crate) fn all(wire: &Value) -> Vec<Self> {
+        let ports = wire.as_array().into_iter().flatten();
+        ports
+            .map(|port| Self {
+                name: port["name"].as_str().unwrap_or("").to_owned(),
+                number: u16::try_from(port["port"].as_u64().unwrap_or(0)).unwrap_or(0),
+                protocol: port["protocol"].as_str().unwrap_or("TCP").to_owned(),
+                app_protocol: port["appProtocol"].as_str().map(str::to_owned),
+            })
+            .collect()
+    }
+}
+
+/// A pod that a Service selects.
+#[derive(Clone, Debug)]
+pub(crate) struct Member<'a> {
+    pub(crate) pod: &'a Object,
+    pub(crate) ip: IpAddr,
+    pub(crate) node: Option<&'a str>,
+    /// The pod's host name, if its subdomain is this Service.
+    pub(crate) hostname: Option<&'a str>,
+    pub(crate) ready: bool,
+    pub(crate) serving: bool,
+    pub(crate) terminating: bool,
+}
+
+/// The pods of a Service that share the same resolved ports.
+pub(crate) type Group<'a> = (Vec<Port>, Vec<Member<'a>>);
+
+/// Groups a Service's pods by their resolved ports, each group sorted by name. A Service without pods has one empty
+/// group.
+pub(crate) fn groups<'a>(state: &'a State, service: &'a Object, spec: &Value) -> Vec<Group<'a>> {
+    let mut groups: BTreeMap<Vec<Port>, Vec<Member<'a>>> = BTreeMap::new();
+    let publish = spec["publishNotReadyAddresses"] == true;
+    if let Some(view) = service.service() {
+        for (pod, seen, ip) in selected(state, service, view) {
+            let member = member(service, pod, seen, ip, publish);
+            groups
+                .entry(ports(spec, Some(seen)))
+                .or_default()
+                .push(member);
+        }
+    }
+    if groups.is_empty() {
+        groups.insert(ports(spec, None), Vec::new());
+    }
+    groups.into_iter().collect()
+}
+
+fn selected<'a>(
+    state: &'a State,
+    service: &Object,
+    view: &'a ServiceView,
+) -> impl Iterator<Item = (&'a Object, &'a PodView, IpAddr)> {
+    let has_no_selector = view.selector.is_empty();
+    let pods = (!has_no_selector).then(|| state.list(Kind::Pod, Some(&service.key().namespace)));
+    let chosen = pods
+        .into_iter()
+        .flatten()
+        .filter(|pod| view.selects(&pod.meta().labels));
+    chosen.filter_map(|pod| {
+        let seen = pod.pod().filter(|seen| !seen.phase.is_terminal())?;
+        // The cluster network is IPv4 only.
+        let ip = seen.ip.filter(IpAddr::is_ipv4)?;
+        Some((pod, seen, ip))
+    })
+}
+
+fn member<'a>(
+    service: &Object,
+    pod: &'a Object,
+    seen: &'a PodView,
+    ip: IpAddr,
+    publish: bool,
+) -> Member<'a> {
+    let terminating = pod.meta().deletion.is_some();
+    let named = seen
+        .own_name
+        .as_ref()
+        .filter(|(_, subdomain)| **subdomain == *service.key().name);
+    Member {
+        pod,
+        ip,
+        node: seen.node.as_deref(),
+        hostname: named.map(|(hostname, _)| &**hostname),
+        ready: publish || (seen.ready && !terminating),
+        serving: seen.ready,
+        terminating,
+    }
+}
+
+/// Resolves a Service's ports for one pod. Named ports that the pod does not declare are skipped.
+fn ports(spec: &Value, pod: Option<&PodView>) -> Vec<Port> {
+    let ports = spec["ports"].as_array().into_iter().flatten();
+    ports.filter_map(|port| resolve(port, pod)).collect()
+}
+
+fn resolve(port: &Value, pod: Option<&PodView>) -> Option<Port> {
+    let protocol = port["protocol"].as_str().unwrap_or("TCP");
+    let number = |value: &Value| u16::try_from(value.as_u64()?).ok().filter(|n| *n != 0);
+    let number = match port["targetPort"].as_str() {
+        Some(name) if !name.is_empty() => {
+            let named = pod.into_iter().flat_map(|pod| &pod.named_ports);
+            let mut found = named.filter(|one| *one.0 == *name && *one.2 == *protocol);
+            Some(found.next()?.1)
+        }
+        Some(_) | None => number(&port["targetPort"]).or_else(|| number(&port["port"])),
+    };
+    Some(Port {
+        name: port["name"].as_str().unwrap_or("").to_owned(),
+        number: number?,
+        protocol: protocol.to_owned(),
+        app_protocol: port["appProtocol"].as_str().map(str::to_owned),
+    })
+}

@@ -1,0 +1,222 @@
+//! Publishes the gateways' addresses in the status of the Ingresses that Skiff serves, and removes them from Ingresses
+//! that it no longer serves.
+//!
+//! Skiff's entries list their ports and those of other controllers do not. This distinguishes a stale Skiff entry from
+//! a status that another controller wrote.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+use serde_json::{Value, json};
+use skiff_api::gateway::{Elsewhere, elsewhere};
+use skiff_api::{Kind, Object};
+
+use crate::object::event::{self, Note, Severity};
+use crate::policy::ingress_class;
+use crate::state::State;
+use crate::state::command::Write;
+use crate::state::draft::Draft;
+use crate::state::stamp::Stamper;
+
+/// The addresses or host names at which clients reach gateways, each with its ports.
+pub type GatewayAddresses = BTreeMap<String, BTreeSet<u16>>;
+
+/// The Event message for an Ingress without an address. It mentions approval because unapproved gateways do not report.
+const NO_GATEWAY: &str = "No gateway is available for this Ingress. Start an agent with --gateway, and approve it: `skiff label \
+     node NAME node-restriction.kubernetes.io/gateway=true`. `skiff gateway status` lists the gateways.";
+
+/// The writes that publish these addresses on every Ingress that Skiff serves, and remove them from all others. Records
+/// an Event on an Ingress that moved to another class, has no existing class, or has no gateway.
+#[must_use]
+pub fn ingress_statuses(
+    state: &State,
+    reached: &GatewayAddresses,
+    stamper: &mut Stamper,
+) -> Vec<Write> {
+    let here: Vec<Value> = reached.iter().map(entry).collect();
+    let listed = ingress_class::list(state);
+    let classes = ingress_class::read(&listed);
+    let mut writes = Vec::new();
+    for ingress in state.list(Kind::Ingress, None) {
+        let mut draft = Draft::of(ingress);
+        let why = elsewhere(ingress_class::named(&draft.value), &classes);
+        let has_no_controller = matches!(why, Some(Elsewhere::Unknown(_) | Elsewhere::NoDefault));
+        let why = why.map(|why| format!("Skiff's gateways do not serve this Ingress: {why}"));
+        let note = why.as_deref().map(|why| not_served(ingress, why));
+        let known = draft.value["status"]["loadBalancer"]["ingress"].as_array();
+        let known = known.map_or(&[][..], Vec::as_slice);
+        let wanted = if why.is_none() { &here[..] } else { &[] };
+        if let Some(note) = note.filter(|_| has_no_controller && known.is_empty())
+            && crate::state::accepts_new_objects(state, &ingress.key().namespace)
+            && event::last_recorded(state, &note).is_none()
+        {
+            writes.push(event::record(state, &note, stamper));
+        }
+        if why.is_none()
+            && here.is_empty()
+            && crate::state::accepts_new_objects(state, &ingress.key().namespace)
+        {
+            let note = Note {
+                reason: "NoGateway",
+                ..not_served(ingress, NO_GATEWAY)
+            };
+            if !known.is_empty() || event::last_recorded(state, &note).is_none() {
+                writes.push(event::record(state, &note, stamper));
+            }
+        }
+        if known == wanted || (why.is_some() && !known.iter().all(is_skiffs)) {
+            continue;
+        }
+        draft.value["status"]["loadBalancer"] = if wanted.is_empty() {
+            json!({})
+        } else {
+            json!({ "ingress": wanted })
+        };
+        writes.extend(note.map(|note| event::record(state, &note, stamper)));
+        writes.extend(draft.write());
+    }
+    writes
+}
+
+fn not_served<'a>(about: &'a Object, message: &'a str) -> Note<'a> {
+    Note {
+        about,
+        severity: Severity::Warning,
+        reason: "NotServed",
+        message,
+        source: "ingress-controller",
+    }
+}
+
+fn entry((address, ports): (&String, &BTreeSet<u16>)) -> Value {
+    let ports = ports
+        .iter()
+        .map(|port| json!({"port": port, "protocol": "TCP"}));
+    let ports: Vec<Value> = ports.collect();
+    match address.parse::<IpAddr>() {
+        Ok(ip) => json!({"ip": ip.to_string(), "ports": ports}),
+        Err(_) => json!({"hostname": address, "ports": ports}),
+    }
+}
+
+fn is_skiffs(entry: &Value) -> bool {
+    let ports = entry["ports"].as_array();
+    ports.is_some_and(|ports| !ports.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::controllers::world::World;
+
+    fn ingress(name: &str, class: Option<&str>, at: &str) -> Value {
+        let status = match at {
+            "" => json!({}),
+            at => json!({"ingress": [{"ip": at}]}),
+        };
+        json!({"apiVersion": "networking.k8s.io/v1", "kind": "Ingress",
+            "metadata": {"name": name, "namespace": "d"},
+            "spec": {"ingressClassName": class}, "status": {"loadBalancer": status}})
+    }
+
+    fn statuses(world: &World) -> String {
+        let spell = |object: &Object| {
+            let value = object.to_value();
+            let all = value["status"]["loadBalancer"]["ingress"].as_array();
+            let all = all.into_iter().flatten().map(|one| {
+                let place = one["ip"].as_str().or_else(|| one["hostname"].as_str());
+                let ports = one["ports"].as_array().into_iter().flatten();
+                let ports = ports.map(|port| format!(":{}", port["port"]));
+                place.unwrap().to_owned() + &ports.collect::<String>()
+            });
+            let all: Vec<String> = all.collect();
+            format!("{}={}", object.key().name, all.join(","))
+        };
+        let all: Vec<String> = world.list(Kind::Ingress).iter().map(spell).collect();
+        all.join(" ")
+    }
+
+    /// Lets the plan do what it likes, and nothing more the second time.
+    fn settle(world: &mut World, reached: &[(&str, u16)]) {
+        let mut wanted = GatewayAddresses::new();
+        for (address, port) in reached {
+            let ports = wanted.entry((*address).to_owned()).or_default();
+            ports.insert(*port);
+        }
+        let mut stamper = world.stamper();
+        let writes = ingress_statuses(&world.state, &wanted, &mut stamper);
+        world.apply(writes);
+        assert_eq!(ingress_statuses(&world.state, &wanted, &mut stamper), []);
+    }
+
+    #[test]
+    fn our_ingresses_name_the_gateways() {
+        let mut world = World::new(1);
+        world.put(ingress("a", Some("skiff"), ""));
+        world.put(ingress("b", Some("nginx"), "10.0.0.1"));
+        world.put(ingress("c", None, "10.9.9.9"));
+        let steps: [(&[(&str, u16)], &str); 4] = [
+            (&[], "a= b=10.0.0.1 c="),
+            (
+                &[("10.0.0.2", 80), ("10.0.0.1", 80), ("10.0.0.1", 443)],
+                "a=10.0.0.1:80:443,10.0.0.2:80 b=10.0.0.1 c=10.0.0.1:80:443,10.0.0.2:80",
+            ),
+            (
+                &[("edge.example", 80)],
+                "a=edge.example:80 b=10.0.0.1 c=edge.example:80",
+            ),
+            (&[], "a= b=10.0.0.1 c="),
+        ];
+        for (reached, expected) in steps {
+            settle(&mut world, reached);
+            assert_eq!(statuses(&world), expected);
+        }
+        assert!(world.event_messages("NotServed").is_empty());
+        assert_eq!(world.event_messages("NoGateway"), [NO_GATEWAY; 2]);
+    }
+
+    #[test]
+    fn an_ingress_that_names_another_class_loses_its_address_and_is_told() {
+        for before in [Some("skiff"), None, Some("other")] {
+            let mut world = World::new(1);
+            world.put(ingress("a", before, ""));
+            settle(&mut world, &[("10.0.0.1", 80)]);
+            let mut moved = world
+                .state
+                .list(Kind::Ingress, None)
+                .next()
+                .unwrap()
+                .to_value();
+            moved["spec"]["ingressClassName"] = "other".into();
+            world.put(moved);
+            settle(&mut world, &[("10.0.0.1", 80)]);
+            assert_eq!(
+                (
+                    statuses(&world).as_str(),
+                    world.event_messages("NotServed").len()
+                ),
+                ("a=", 1)
+            );
+        }
+    }
+
+    #[test]
+    fn an_ingress_that_a_class_takes_away_loses_its_address_and_is_told() {
+        let mut world = World::new(1);
+        world.put(ingress("a", Some("skiff"), ""));
+        world.put(ingress("b", None, ""));
+        settle(&mut world, &[("10.0.0.1", 80)]);
+        assert_eq!(statuses(&world), "a=10.0.0.1:80 b=10.0.0.1:80");
+        world.put(
+            json!({"apiVersion": "networking.k8s.io/v1", "kind": "IngressClass",
+            "metadata": {"name": "other"}, "spec": {"controller": "example.com/other"}}),
+        );
+        // The gateway's address may have changed at the same time.
+        settle(&mut world, &[("10.0.0.7", 80)]);
+        assert_eq!(statuses(&world), "a=10.0.0.7:80 b=");
+        let said = world.event_messages("NotServed");
+        assert_eq!(said.len(), 1, "{said:?}");
+        let why = "it names no class, and no IngressClass is the default";
+        assert!(said[0].contains(why), "{said:?}");
+    }
+}

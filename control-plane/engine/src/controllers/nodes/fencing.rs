@@ -1,0 +1,140 @@
+//! The leader's side of fencing: renews the leases of fenced pods, and deletes pods whose lease has expired.
+//!
+//! A node measures a lease from when it sent a heartbeat, and the leader from after it received that heartbeat. So the
+//! node always kills a pod before the leader deletes it, and their clocks are never compared.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use skiff_api::fence::{Grant, LEASE, MARGIN};
+use skiff_api::{Key, Kind, Millis, NOT_READY, NodeView, Object, Uid};
+
+use super::node_health::UNREADY_TIMEOUT;
+use crate::admit::deletion::{self, DeletionMode};
+use crate::controllers::workloads::workload::may_run;
+use crate::object::event::{self, Note, Severity};
+use crate::{Stamper, State, Write};
+
+pub(crate) fn is_fenced(pod: &Object) -> bool {
+    pod.pod().is_some_and(|view| view.fenced)
+}
+
+/// The leases granted in one leader term. A pod seen for the first time counts as just renewed, which covers any lease
+/// granted by an earlier leader.
+#[derive(Debug, Default)]
+pub struct LeaseGrantor(BTreeMap<Uid, Lease>);
+
+#[derive(Debug)]
+struct Lease {
+    /// The send time of the last heartbeat that renewed the lease.
+    answered: Option<Duration>,
+    renewed: Duration,
+    /// The restart grace period by which a cleanly stopped agent has extended the lease.
+    extension: Duration,
+}
+
+/// The result of one fencing pass.
+#[derive(Debug, Default)]
+pub struct FencingPass {
+    /// The lease grants to send, by node name.
+    pub grants: BTreeMap<Arc<str>, Grant>,
+    /// The writes, which must be proposed in this term and before the next pass.
+    pub writes: Vec<Write>,
+}
+
+impl LeaseGrantor {
+    /// Runs one pass. `sent` holds the send time of each node's last heartbeat, on that node's clock. `state` must come
+    /// from a linearizable read that began after those heartbeats arrived. `now` is the leader's monotonic clock.
+    pub fn reconcile(
+        &mut self,
+        state: &State,
+        sent: &BTreeMap<String, Duration>,
+        now: Duration,
+        stamper: &mut Stamper,
+    ) -> FencingPass {
+        let (mut before, mut fencing) = (std::mem::take(&mut self.0), FencingPass::default());
+        for pod in state.fenced_pods().filter(|pod| may_run(pod)) {
+            let Some((name, node)) = node_of(state, pod) else {
+                continue;
+            };
+            let (uid, extension) = (&pod.meta().uid, node.back_within.unwrap_or_default());
+            // If the extension was reduced, restart the lease. The agent then has one more lease period to shorten its
+            // own deadline.
+            let known = before
+                .remove(uid)
+                .filter(|lease| lease.extension <= extension);
+            let mut lease = known.unwrap_or(Lease {
+                answered: None,
+                renewed: now,
+                extension,
+            });
+            lease.extension = extension;
+            let new_heartbeat = sent
+                .get(&**name)
+                .filter(|sent| lease.answered != Some(**sent));
+            let is_stranded = !node.ready
+                && pod.meta().controller().is_some()
+                && pod.pod().is_some_and(|view| view.stranded);
+            let should_leave =
+                (is_stranded || is_broken(node, stamper.at())) && has_ready_node(state);
+            if let Some(sent) = new_heartbeat.filter(|_| !should_leave) {
+                (lease.answered, lease.renewed) = (Some(*sent), now);
+                let grant = fencing.grants.entry(Arc::clone(name)).or_default();
+                grant.sent = *sent;
+                grant.pods.push(uid.clone());
+            } else if !node.ready
+                && now >= lease.renewed + LEASE + MARGIN + extension
+                && has_ready_node(state)
+            {
+                fencing.writes.extend(remove(state, pod, name, stamper));
+            }
+            self.0.insert(uid.clone(), lease);
+        }
+        fencing
+    }
+}
+
+fn node_of<'a>(state: &'a State, pod: &'a Object) -> Option<(&'a Arc<str>, &'a NodeView)> {
+    let name = pod.pod()?.node.as_ref()?;
+    Some((name, state.get(&Key::cluster(Kind::Node, name))?.node()?))
+}
+
+fn has_ready_node(state: &State) -> bool {
+    state
+        .list(Kind::Node, None)
+        .filter_map(Object::node)
+        .any(|node| node.ready)
+}
+
+/// Whether a node has reported not ready for so long that its pods should move to another node.
+fn is_broken(node: &NodeView, now: Millis) -> bool {
+    let mut since = node
+        .taints
+        .iter()
+        .filter(|taint| &*taint.key == NOT_READY)
+        .filter_map(|taint| taint.added);
+    !node.ready && since.any(|since| since.after(UNREADY_TIMEOUT) <= now)
+}
+
+fn remove(state: &State, pod: &Object, node: &str, stamper: &mut Stamper) -> Option<Write> {
+    let (reason, message) = (
+        "Fenced",
+        &format!("The pod's fencing lease has expired, so node {node} no longer runs it"),
+    );
+    let write = deletion::delete(state, pod, DeletionMode::Immediate, None, stamper)?;
+    let note = Note {
+        about: pod,
+        severity: Severity::Warning,
+        reason,
+        message,
+        source: "node-controller",
+    };
+    Some(
+        deletion::disrupted(write, reason, message, stamper.at())
+            .and(event::record(state, &note, stamper)),
+    )
+}

@@ -1,0 +1,69 @@
+use serde_json::json;
+
+use super::*;
+use crate::controllers::world::with;
+
+/// Plays a story of one letter a second: `b` a heartbeat, `a` a farewell for five seconds, `r` its retraction,
+/// `l` a new leader, `s` the pod is stranded. Returns `g` for each grant and `X` for the pod's removal.
+fn play(story: &str) -> String {
+    let fenced = json!({"template": {"metadata": {"annotations": {"skiff.io/fenced": "true"}}}});
+    let (mut world, _) = with(Kind::StatefulSet, fenced);
+    world.put(
+        json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n2"},
+        "status": {"conditions": [{"type": "Ready", "status": "True"}]}}),
+    );
+    world.run_agent();
+    let (mut grantor, mut sent) = (LeaseGrantor::default(), BTreeMap::new());
+    let seconds = (0..).map(Duration::from_secs).zip(story.chars());
+    seconds
+        .map(|(now, letter)| {
+            match letter {
+                'b' => drop(sent.insert("n1".to_owned(), now)),
+                'l' => (grantor, sent) = Default::default(),
+                'a' | 'r' => {
+                    let word = json!({skiff_api::BACK_WITHIN: (letter == 'a').then_some("5s")});
+                    world.patch(
+                        &Key::cluster(Kind::Node, "n1"),
+                        json!({"metadata": {"annotations": word}}),
+                    );
+                }
+                's' => {
+                    let pod = world
+                        .state
+                        .list(Kind::Pod, None)
+                        .next()
+                        .unwrap()
+                        .key()
+                        .clone();
+                    let ready =
+                        json!({"type": "Ready", "status": "False", "reason": skiff_api::STRANDED});
+                    world.patch(&pod, json!({"status": {"conditions": [ready]}}));
+                }
+                _ => {}
+            }
+            let mut stamper = world.stamper();
+            let FencingPass { grants, writes } =
+                grantor.reconcile(&world.state, &sent, now, &mut stamper);
+            let done = [(writes.len(), 'X'), (grants.len(), 'g')]
+                .into_iter()
+                .find(|(count, _)| *count > 0);
+            world.apply(writes);
+            done.map_or('.', |(_, letter)| letter)
+        })
+        .collect()
+}
+
+#[test]
+fn a_pod_is_removed_only_after_every_lease_that_it_may_have() {
+    let rows = [
+        ("bb.......b", "gg......X."),
+        ("b.....b...", "g.....g..."),
+        ("bsbbbbbbb", "g......X."),
+        ("b..l.......", "g.........X"),
+        ("ba...........", "g...........X"),
+        ("ba.......r.......", "g........g......X"),
+    ];
+    for (story, outcome) in rows {
+        assert_eq!(play(story), outcome, "{story}");
+    }
+}

@@ -1,0 +1,223 @@
+//! Evicts pods from nodes with `NoExecute` taints, immediately or when their toleration expires.
+//!
+//! An eviction is a graceful deletion. The pods' owners create the replacements.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use skiff_api::{
+    Effect, Key, Millis, NOT_READY, Object, Taint, Toleration, UNREACHABLE, tolerated,
+};
+
+use super::mass_failure::{FailureGroup, NodeFailures};
+use super::{Health, SOURCE, UpdatedNode};
+
+use crate::controllers::Reconciliation;
+use crate::object::event::{self, Note, Severity};
+
+use crate::admit::deletion;
+use crate::state::State;
+use crate::state::stamp::Stamper;
+
+/// The maximum number of evictions per second across all nodes, so that a mistake cannot empty a large cluster at once.
+const RATE: usize = 200;
+const SECOND: Duration = Duration::from_secs(1);
+
+/// Evicts the pods that are due from the given nodes, whose taints are already updated. Returns the evicted pods.
+pub(super) fn reconcile(
+    state: &State,
+    nodes: &[UpdatedNode],
+    failures: &NodeFailures,
+    stamper: &mut Stamper,
+    result: &mut Reconciliation,
+) -> BTreeSet<Key> {
+    let mut evicted = BTreeSet::new();
+    let mut budget = EvictionBudget {
+        state,
+        nodes,
+        left: None,
+    };
+    for updated in nodes {
+        let name = &updated.node.key().name;
+        let suspicion = failures
+            .failure_group(name)
+            .filter(FailureGroup::is_suspicious);
+        // Report paused evictions only if there is something to evict. Nodes that are joining have no pods, and agents
+        // that have just restarted have no `NoExecute` taint.
+        if let Some(group) = suspicion.filter(FailureGroup::is_certain)
+            && !no_execute_taints(&updated.node, false).is_empty()
+            && state.pods_on(name).any(is_running)
+        {
+            report_paused(state, &updated.node, group, stamper, result);
+        }
+        // Probes by other nodes can end a grace period early, but must never cause an eviction.
+        let doubt =
+            suspicion.is_some() || updated.health == Health::Reconnected || updated.grace.is_some();
+        let taints = no_execute_taints(&updated.node, doubt);
+        if taints.is_empty() {
+            continue;
+        }
+        for pod in state.pods_on(name).filter(|pod| is_running(pod)) {
+            match due(pod, &taints, updated.heartbeat_age, stamper.at()) {
+                Some(at) if at > stamper.at() => result.requeue(at),
+                Some(_) if !budget.take(stamper.at()) => {
+                    result.requeue(stamper.at().after(SECOND));
+                }
+                Some(_) => {
+                    evict(state, pod, stamper, result);
+                    evicted.insert(pod.key().clone());
+                }
+                None => {}
+            }
+        }
+    }
+    evicted
+}
+
+/// When the first pod would be evicted if the node became unreachable now; `None` if all pods tolerate that forever.
+pub(super) fn first_deadline(state: &State, node: &str, now: Millis) -> Option<Millis> {
+    let taint = Taint {
+        key: UNREACHABLE.into(),
+        value: "".into(),
+        effect: Effect::NoExecute,
+        added: Some(now),
+    };
+    let pods = state.pods_on(node).filter(|pod| is_running(pod));
+    let ends = pods.filter_map(|pod| due(pod, std::slice::from_ref(&taint), Duration::MAX, now));
+    ends.min()
+}
+
+/// The remaining evictions in the current second, computed on first use.
+struct EvictionBudget<'a> {
+    state: &'a State,
+    nodes: &'a [UpdatedNode],
+    left: Option<usize>,
+}
+
+impl EvictionBudget<'_> {
+    /// Consumes one eviction. Returns `false` if none is left.
+    fn take(&mut self, now: Millis) -> bool {
+        let left = self
+            .left
+            .unwrap_or_else(|| RATE.saturating_sub(recent(self.state, self.nodes, now)));
+        self.left = Some(left.saturating_sub(1));
+        left > 0
+    }
+}
+
+/// The node's `NoExecute` taints. If `doubt` is set, the not-ready and unreachable taints are left out.
+fn no_execute_taints(node: &Object, doubt: bool) -> Vec<Taint> {
+    let taints = node
+        .node()
+        .map(|view| view.taints.as_slice())
+        .unwrap_or_default();
+    let drives = taints
+        .iter()
+        .filter(|taint| taint.effect == Effect::NoExecute);
+    let doubtful = |taint: &Taint| [NOT_READY, UNREACHABLE].contains(&&*taint.key);
+    drives
+        .filter(|taint| !(doubt && doubtful(taint)))
+        .cloned()
+        .collect()
+}
+
+pub(super) fn is_running(pod: &Object) -> bool {
+    pod.pod().is_some_and(|view| !view.phase.is_terminal())
+}
+
+/// When a pod must be evicted: the earliest time at which it no longer tolerates one of the taints. `None` if it
+/// tolerates them forever or is already terminating.
+fn due(pod: &Object, taints: &[Taint], heartbeat_age: Duration, now: Millis) -> Option<Millis> {
+    let view = pod.pod().filter(|_| pod.meta().deletion.is_none())?;
+    let due = |taint: &Taint| {
+        let (tolerated, by_heartbeat) = match &*taint.key {
+            NOT_READY => (view.stays_unready?, now),
+            // The toleration must also have expired on the leader's monotonic clock, so that a jump of the wall clock
+            // cannot shorten it.
+            UNREACHABLE => {
+                let tolerated = view.stays_unheard?;
+                (
+                    tolerated,
+                    now.after(tolerated.saturating_sub(heartbeat_age)),
+                )
+            }
+            _ => (tolerated(&tolerations(pod), taint)?, now),
+        };
+        let added = taint.added.unwrap_or(Millis(i64::MIN));
+        Some(added.after(tolerated).max(by_heartbeat))
+    };
+    taints.iter().filter_map(due).min()
+}
+
+fn tolerations(pod: &Object) -> Vec<Toleration> {
+    let value = pod.to_value();
+    let list = value["spec"]["tolerations"].as_array();
+    list.into_iter().flatten().map(Toleration::read).collect()
+}
+
+fn evict(state: &State, pod: &Object, stamper: &mut Stamper, result: &mut Reconciliation) {
+    let Some(write) = deletion::delete_pod(state, pod, stamper) else {
+        return;
+    };
+    let message = format!(
+        "Marking for deletion Pod {}/{}",
+        pod.key().namespace,
+        pod.key().name
+    );
+    let note = Note {
+        about: pod,
+        severity: Severity::Normal,
+        reason: "TaintManagerEviction",
+        message: &message,
+        source: "taint-eviction-controller",
+    };
+    let why = "Taint manager: deleting due to NoExecute taint";
+    result.writes.push(deletion::disrupted(
+        write,
+        "DeletionByTaintManager",
+        why,
+        stamper.at(),
+    ));
+    result.note(state, &note, stamper);
+}
+
+/// How many pods on these nodes were marked for deletion within the last second.
+fn recent(state: &State, nodes: &[UpdatedNode], now: Millis) -> usize {
+    let pods = nodes
+        .iter()
+        .flat_map(|updated| state.pods_on(&updated.node.key().name));
+    let marked = pods.filter_map(|pod| pod.meta().deletion);
+    marked
+        .filter(|deletion| now.after(deletion.grace).since(deletion.due) < SECOND)
+        .count()
+}
+
+/// Records an Event, once per outage, that explains why evictions are paused.
+fn report_paused(
+    state: &State,
+    node: &Object,
+    group: FailureGroup,
+    stamper: &mut Stamper,
+    result: &mut Reconciliation,
+) {
+    let FailureGroup {
+        failed: fell,
+        healthy_before: stood,
+        since,
+        late: _,
+    } = group;
+    let message = format!(
+        "{fell} of {stood} nodes became not ready together: their pods are not evicted, because the fault \
+             may be in the network or the servers"
+    );
+    let note = Note {
+        about: node,
+        severity: Severity::Warning,
+        reason: "EvictionsStopped",
+        message: &message,
+        source: SOURCE,
+    };
+    if event::last_recorded(state, &note).is_none_or(|last| last < since) {
+        result.note(state, &note, stamper);
+    }
+}

@@ -1,0 +1,159 @@
+//! Manages the taints that reflect a node's conditions or cordon. Never changes taints set by users.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use skiff_api::{DISK_PRESSURE, Effect, Key, Kind, Millis, NOT_READY, UNREACHABLE};
+
+use super::{Health, STRANDED_TIMEOUT, UNREADY_TIMEOUT};
+use crate::object::condition;
+use crate::state::State;
+use crate::state::draft::Draft;
+
+const CORDONED: &str = "node.kubernetes.io/unschedulable";
+
+/// The Node annotation that records when the node last recovered from being not ready or unreachable.
+const HEALTHY_SINCE: &str = "skiff.io/well-since";
+
+/// How long a recovered node must stay healthy before the replacements of its pods are deleted. The connection may be
+/// flapping, and the original pods may need time to become ready again.
+const SETTLED_AFTER: Duration = Duration::from_secs(20);
+
+/// The requeue delay for a node that is back but still has its taints.
+const RECHECK_DELAY: Duration = Duration::from_secs(1);
+
+/// If the node has only just recovered, the time until which it is not yet considered stable.
+pub(crate) fn unsettled_until(state: &State, node: &str, now: Millis) -> Option<Millis> {
+    let node = state.get(&Key::cluster(Kind::Node, node))?;
+    let taints = &node.node()?.taints;
+    if taints
+        .iter()
+        .any(|taint| [NOT_READY, UNREACHABLE].contains(&&*taint.key))
+    {
+        return Some(now.after(RECHECK_DELAY));
+    }
+    let value = node.to_value();
+    let since = value["metadata"]["annotations"][HEALTHY_SINCE].as_str();
+    let since = Millis::parse(since?)?;
+    // Ignore a timestamp in the future: it was written by a wrong clock.
+    let until = since.after(SETTLED_AFTER);
+    (since <= now && now < until).then_some(until)
+}
+
+/// When the node got the taint with this key. The time comes from a leader's clock, because the agent's may be wrong.
+pub(super) fn added(node: &Draft, key: &str) -> Option<Millis> {
+    let taints = node.value["spec"]["taints"].as_array()?;
+    let found = taints
+        .iter()
+        .find(|taint| is(taint, key, Effect::NoSchedule))?;
+    Millis::parse(found["timeAdded"].as_str()?)
+}
+
+/// Updates the node's taints to match its health and cordon. Returns since when it has been not ready; `None` if it is
+/// ready or in its restart grace period.
+pub(super) fn set(node: &mut Draft, health: Health, now: Millis) -> Option<Millis> {
+    let old = node.value["spec"]["taints"]
+        .as_array()
+        .cloned()
+        .unwrap_or_default();
+    let has = |key: &str, effect| old.iter().any(|taint| is(taint, key, effect));
+    let both = [Effect::NoSchedule, Effect::NoExecute];
+    let since = match health {
+        Health::Ready | Health::Restarting(_) => None,
+        Health::Unready => Some(added(node, NOT_READY).unwrap_or(now)),
+        Health::Unreachable | Health::Reconnected => Some(added(node, UNREACHABLE).unwrap_or(now)),
+    };
+    let (key, effects) = match health {
+        Health::Ready => (UNREACHABLE, Vec::new()),
+        Health::Unready if since.is_some_and(|since| now < since.after(UNREADY_TIMEOUT)) => {
+            (NOT_READY, vec![Effect::NoSchedule])
+        }
+        Health::Unready => (NOT_READY, both.to_vec()),
+        Health::Restarting(_) => (UNREACHABLE, vec![Effect::NoSchedule]),
+        Health::Unreachable => (UNREACHABLE, both.to_vec()),
+        Health::Reconnected => {
+            let there = both.into_iter().filter(|effect| has(UNREACHABLE, *effect));
+            (UNREACHABLE, there.collect())
+        }
+    };
+    // An outage may also end in the not-ready state, because an agent that has just started is briefly not ready.
+    let outage_ends = has(UNREACHABLE, Effect::NoExecute)
+        && !matches!(health, Health::Unreachable | Health::Reconnected);
+    let stranding_ends = health == Health::Ready
+        && added(node, NOT_READY).is_some_and(|since| since.after(STRANDED_TIMEOUT) <= now);
+    if outage_ends || stranding_ends {
+        node.annotate(HEALTHY_SINCE, Some(&now.rfc3339()));
+    }
+    let mut wanted: Vec<(&str, Effect)> = effects.iter().map(|effect| (key, *effect)).collect();
+    wanted.extend(cordon_and_disk_taints(node));
+    let ours = |taint: &Value| {
+        [NOT_READY, UNREACHABLE, CORDONED, DISK_PRESSURE]
+            .iter()
+            .any(|key| taint["key"] == *key)
+    };
+    let wants = |taint: &Value| wanted.iter().any(|(key, effect)| is(taint, key, *effect));
+    let kept = old
+        .iter()
+        .filter(|taint| !ours(taint) || wants(taint))
+        .cloned();
+    let missing = wanted.iter().filter(|(key, effect)| !has(key, *effect));
+    let added = missing.map(
+        |(key, effect)| json!({"key": key, "effect": effect.word(), "timeAdded": now.rfc3339()}),
+    );
+    let new: Vec<Value> = kept.chain(added).collect();
+    if new.is_empty() {
+        if let Some(spec) = node.value.get_mut("spec").and_then(Value::as_object_mut) {
+            spec.remove("taints");
+        }
+    } else if new != old {
+        node.value["spec"]["taints"] = new.into();
+    }
+    since
+}
+
+/// The taints for a cordon and for disk pressure, where they apply.
+fn cordon_and_disk_taints(node: &Draft) -> impl Iterator<Item = (&'static str, Effect)> {
+    let disk = condition::find(&node.value["status"], "DiskPressure");
+    let known = [
+        (CORDONED, node.value["spec"]["unschedulable"] == true),
+        (
+            DISK_PRESSURE,
+            disk.is_some_and(|disk| disk["status"] == "True"),
+        ),
+    ];
+    let held = known.into_iter().filter(|(_, holds)| *holds);
+    held.map(|(key, _)| (key, Effect::NoSchedule))
+}
+
+fn is(taint: &Value, key: &str, effect: Effect) -> bool {
+    taint["key"] == key && taint["effect"] == effect.word()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::controllers::world::World;
+
+    #[test]
+    fn a_node_has_to_settle_after_a_silence_and_not_after_a_restart() {
+        use Health::{Ready, Reconnected, Restarting, Unreachable, Unready};
+        let away = Restarting(Millis(i64::MAX));
+        let cases: [(&[Health], bool); 6] = [
+            (&[Unreachable, Ready], true),
+            (&[Unreachable, Reconnected, Ready], true),
+            (&[Unreachable, Reconnected, Unready, Ready], true),
+            (&[Unreachable, away, Ready], true),
+            (&[Unready, Ready], false),
+            (&[away, Unready, Ready], false),
+        ];
+        for (course, has_to_settle) in cases {
+            let node = json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n"}});
+            let mut node = Draft::of(&World::new(1).put(node));
+            for health in course {
+                set(&mut node, *health, Millis(1_000_000));
+            }
+            let since = &node.value["metadata"]["annotations"][HEALTHY_SINCE];
+            assert_eq!(since.is_string(), has_to_settle, "{course:?}");
+        }
+    }
+}

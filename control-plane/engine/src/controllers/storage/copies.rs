@@ -1,0 +1,331 @@
+//! Builds the writes for volume backups, restores and moves. Data is only ever copied into a new directory, which has
+//! its own PersistentVolume (the "copy"). One atomic group of writes then swaps the directories of the copy and of the
+//! claim's volume.
+
+use std::time::Duration;
+
+use serde_json::Value;
+use skiff_api::json::{self, annotation, text};
+use skiff_api::volume::{
+    self, COPY_OF, COPYING_AT, LAST_BACKUP, LAST_BACKUP_AT, Purpose, Step, TAKEN, USED,
+};
+use skiff_api::{Key, Kind, Millis, Object};
+
+use crate::admit::deletion::{self, DeletionMode};
+use crate::controllers::controller_key;
+use crate::policy::volume::{
+    SELECTED_NODE, active_users, any_node, bind, bound_volume, class_of, draft_for, is_lost,
+    is_ready, local_source, managed_location,
+};
+use crate::{Draft, Stamper, State, Write};
+
+/// An incomplete copy expires this long after its last recorded activity.
+pub const COPY_MAX: Duration = Duration::from_secs(24 * 3600);
+/// Claim annotation with the name of the copy that it is being moved to. The claim controller removes it when a pod
+/// uses the claim.
+pub(crate) const MOVING: &str = "skiff.io/moving-to";
+/// Annotation with a copy's purpose: `Backup`, `Restore` or `Move`.
+const PURPOSE: &str = "skiff.io/copied-for";
+
+/// The claim whose data is being copied, with its bound volume.
+struct CopiedClaim<'a> {
+    state: &'a State,
+    claim: &'a Object,
+    volume: Option<&'a Object>,
+}
+
+/// Builds the atomic group of writes for one step. The group's key is that of the copy, if the step has one.
+///
+/// # Errors
+/// A message that says why the step is not possible and how to fix that.
+pub fn decide(
+    state: &State,
+    claim: &Key,
+    step: &Step,
+    stamper: &mut Stamper,
+) -> Result<Write, String> {
+    let claim = state
+        .get(claim)
+        .ok_or_else(|| format!("claim {} does not exist", claim.name))?;
+    let volume = bound_volume(state, &claim.to_value());
+    if volume.is_some_and(|volume| managed_location(&volume.to_value()).is_none()) {
+        return Err("the claim's volume is not a local volume provisioned by Skiff".into());
+    }
+    let subject = CopiedClaim {
+        state,
+        claim,
+        volume,
+    };
+    let writes = match step {
+        Step::Reserve { node, purpose } => subject.reserve(node.as_deref(), *purpose, stamper)?,
+        Step::Record {
+            place: destination,
+            taken,
+        } => subject.record(destination, taken, stamper)?,
+        Step::Switch(copy) => subject.switch(copy, stamper)?,
+        Step::Discard(copy) => subject.discard(copy, stamper)?,
+    };
+    Ok(writes
+        .into_iter()
+        .reduce(Write::and)
+        .unwrap_or_else(|| Write::unchanged(claim)))
+}
+
+/// Deletes a copy, which also deletes its directory.
+pub fn delete(state: &State, copy: &Object, stamper: &mut Stamper) -> Option<Write> {
+    deletion::delete(state, copy, DeletionMode::Graceful, None, stamper)
+}
+
+fn is_incomplete(copy: &Object, purpose: Purpose) -> bool {
+    let value = copy.to_value();
+    annotation(&value, PURPOSE) == format!("{purpose:?}") && annotation(&value, TAKEN).is_empty()
+}
+
+fn has_expired(copy: &Object, now: Millis) -> bool {
+    let is_old = |time| now.since(time) > COPY_MAX;
+    is_old(copy.meta().created)
+        && Millis::parse(annotation(&copy.to_value(), COPYING_AT)).is_none_or(is_old)
+}
+
+/// Whether a volume is an expired, incomplete backup. Copies for a move or restore are never treated as abandoned:
+/// after a cluster restore, they may hold the claim's data.
+pub(crate) fn is_abandoned(copy: &Object, now: Millis) -> bool {
+    has_expired(copy, now) && is_incomplete(copy, Purpose::Backup)
+}
+
+/// If a volume's last backup was deleted, updates its annotations to refer to the newest remaining backup.
+pub(crate) fn follow_backups(state: &State, claim: &Value, volume: &mut Draft) {
+    let Some(last) = annotation(&volume.value, LAST_BACKUP).strip_prefix("pv/") else {
+        return;
+    };
+    let is_kept = |copy: &&Object| copy.meta().deletion.is_none();
+    if state
+        .get(&Key::cluster(Kind::PersistentVolume, last))
+        .filter(is_kept)
+        .is_some()
+    {
+        return;
+    }
+    let (of, born) = (
+        format!("{}/{}", json::namespace(claim), json::name(claim)),
+        text(claim, "/metadata/creationTimestamp"),
+    );
+    let copies = state
+        .list(Kind::PersistentVolume, None)
+        .filter(is_kept)
+        .map(Object::to_value);
+    let backups = copies
+        .filter(|copy| annotation(copy, COPY_OF) == of && annotation(copy, PURPOSE) == "Backup");
+    let newest = backups
+        .map(|copy| {
+            (
+                annotation(&copy, TAKEN).to_owned(),
+                format!("pv/{}", json::name(&copy)),
+            )
+        })
+        .max();
+    let (taken, destination) = newest.filter(|(taken, _)| taken.as_str() >= born).unzip();
+    volume.annotate(LAST_BACKUP, destination.as_deref());
+    volume.annotate(LAST_BACKUP_AT, taken.as_deref());
+}
+
+/// Advice on how to stop a pod without losing its claims.
+fn how_to_stop(state: &State, pod: &Object) -> &'static str {
+    let set = controller_key(pod, Kind::StatefulSet).and_then(|key| state.get(&key));
+    let policy = "/spec/persistentVolumeClaimRetentionPolicy/whenScaled";
+    if set.is_some_and(|set| text(&set.to_value(), policy) == "Delete") {
+        "scaling its StatefulSet down DELETES the claim, so set `whenScaled: Retain` before you stop it"
+    } else {
+        "stop it first, for example with `skiff scale KIND/NAME --replicas 0`, or wait if it is already terminating"
+    }
+}
+
+impl CopiedClaim<'_> {
+    /// Whether a restore may be reading one of the claim's backups.
+    fn is_restoring(&self, now: Millis) -> bool {
+        self.state.list(Kind::PersistentVolume, None).any(|copy| {
+            !has_expired(copy, now)
+                && self.copy(&copy.key().name).is_ok()
+                && is_incomplete(copy, Purpose::Restore)
+        })
+    }
+
+    fn name(&self) -> String {
+        format!("{}/{}", self.claim.key().namespace, self.claim.key().name)
+    }
+
+    fn copy(&self, name: &str) -> Result<&Object, String> {
+        let found = self.state.get(&Key::cluster(Kind::PersistentVolume, name));
+        let is_its = |copy: &&Object| {
+            copy.meta().deletion.is_none() && annotation(&copy.to_value(), COPY_OF) == self.name()
+        };
+        found
+            .filter(is_its)
+            .ok_or_else(|| format!("the claim has no copy {name}"))
+    }
+
+    /// Fails if a pod uses the claim. Pods on lost nodes do not block a restore, because their directory is kept.
+    fn check_unused(&self, purpose: Purpose) -> Result<(), String> {
+        let mut users = active_users(self.state, self.claim.key());
+        match users.find(|(_, node)| purpose == Purpose::Move || !is_lost(self.state, node)) {
+            Some((pod, _)) => Err(format!(
+                "pod {} uses the claim; {}",
+                pod.key().name,
+                how_to_stop(self.state, pod)
+            )),
+            None => Ok(()),
+        }
+    }
+
+    fn reserve(
+        &self,
+        node: Option<&str>,
+        purpose: Purpose,
+        stamper: &mut Stamper,
+    ) -> Result<Vec<Write>, String> {
+        if purpose != Purpose::Backup {
+            self.check_unused(purpose)?;
+        }
+        let volume = self.volume.map(Object::to_value).unwrap_or_default();
+        let own = volume::node(&volume).filter(|node| is_ready(self.state, node));
+        let node = node
+            .or(own)
+            .or_else(|| any_node(self.state))
+            .ok_or("no node is ready")?;
+        if !is_ready(self.state, node) {
+            return Err(format!("node {node} does not exist or is not ready"));
+        }
+        if purpose != Purpose::Restore && own == Some(node) {
+            return Err(format!(
+                "the claim's data is on node {node}; choose a different node"
+            ));
+        }
+        let name = format!("pvc-{}", stamper.uid());
+        let mut claim = Draft::of(self.claim);
+        let mut copy = draft_for(&claim.value, &name, Some(node), stamper);
+        copy.value["spec"]["local"] = local_source(&name);
+        // No StorageClass has this name, so the scheduler never matches the copy to a claim.
+        copy.value["spec"]["storageClassName"] = "copy.skiff.io".into();
+        copy.annotate(COPY_OF, Some(&self.name()));
+        copy.annotate(PURPOSE, Some(&format!("{purpose:?}")));
+        if purpose == Purpose::Move {
+            claim.annotate(MOVING, Some(&name));
+        }
+        Ok(writes([copy, claim]))
+    }
+
+    /// Records a finished backup. A backup on a node replaces the claim's previous backup on that node.
+    fn record(
+        &self,
+        destination: &str,
+        taken: &str,
+        stamper: &mut Stamper,
+    ) -> Result<Vec<Write>, String> {
+        let mut volume = Draft::of(self.volume.ok_or("the claim is not bound")?);
+        volume.annotate(LAST_BACKUP, Some(destination));
+        volume.annotate(LAST_BACKUP_AT, Some(taken));
+        mark_existing(&mut volume);
+        let Some(name) = destination.strip_prefix("pv/") else {
+            return Ok(writes([volume]));
+        };
+        let mut copy = Draft::of(self.copy(name)?);
+        copy.annotate(TAKEN, Some(taken));
+        let is_replaced = |old: &Value| {
+            [COPY_OF, PURPOSE]
+                .iter()
+                .all(|key| annotation(old, key) == annotation(&copy.value, key))
+                && volume::node(old) == volume::node(&copy.value)
+                && !annotation(old, TAKEN).is_empty()
+        };
+        // Copies older than the claim belong to an earlier claim of the same name.
+        let others = self.state.list(Kind::PersistentVolume, None).filter(|old| {
+            &*old.key().name != name && old.meta().created >= self.claim.meta().created
+        });
+        let is_read = self.is_restoring(stamper.at());
+        let replaced = others.filter(|old| !is_read && is_replaced(&old.to_value()));
+        let deletions = replaced
+            .filter_map(|old| delete(self.state, old, stamper))
+            .collect();
+        Ok([writes([copy, volume]), deletions].concat())
+    }
+
+    fn switch(&self, name: &str, stamper: &mut Stamper) -> Result<Vec<Write>, String> {
+        let (mut copy, mut claim) = (Draft::of(self.copy(name)?), Draft::of(self.claim));
+        if !annotation(&copy.value, TAKEN).is_empty() {
+            return Err(format!("copy {name} is already complete"));
+        }
+        let is_move = annotation(&copy.value, PURPOSE) == "Move";
+        self.check_unused(if is_move {
+            Purpose::Move
+        } else {
+            Purpose::Restore
+        })?;
+        if is_move && annotation(&claim.value, MOVING) != name {
+            return Err("a pod used the claim during the copy, so the move was cancelled".into());
+        }
+        claim.annotate(MOVING, None);
+        claim.annotate(SELECTED_NODE, volume::node(&copy.value));
+        let mut volume = self.volume.map(Draft::of);
+        if let Some(volume) = &mut volume {
+            for field in ["local", "nodeAffinity"] {
+                std::mem::swap(
+                    &mut volume.value["spec"][field],
+                    &mut copy.value["spec"][field],
+                );
+            }
+            mark_existing(volume);
+            copy.annotate(TAKEN, Some(&stamper.at().rfc3339()));
+        } else {
+            self.adopt(&mut claim.value, &mut copy);
+        }
+        let mut writes = writes([copy, claim].into_iter().chain(volume));
+        let lost = active_users(self.state, self.claim.key());
+        // Force-delete pods on lost nodes: their node cannot confirm termination, and they would keep their
+        // replacements from using the claim.
+        writes.extend(lost.filter_map(|(pod, _)| {
+            deletion::delete(self.state, pod, DeletionMode::Immediate, None, stamper)
+        }));
+        Ok(writes)
+    }
+
+    /// Turns a copy into the volume of an unbound claim.
+    fn adopt(&self, claim: &mut Value, copy: &mut Draft) {
+        copy.annotate(COPY_OF, None);
+        copy.annotate(PURPOSE, None);
+        mark_existing(copy);
+        let class = class_of(self.state, claim).unwrap_or_default();
+        let spec = &mut copy.value["spec"];
+        spec["persistentVolumeReclaimPolicy"] =
+            class["reclaimPolicy"].as_str().unwrap_or("Retain").into();
+        spec["storageClassName"] = claim["spec"]["storageClassName"]
+            .as_str()
+            .unwrap_or_default()
+            .into();
+        bind(claim, &mut copy.value);
+    }
+
+    fn discard(&self, name: &str, stamper: &mut Stamper) -> Result<Vec<Write>, String> {
+        let copy = self.copy(name)?;
+        let value = copy.to_value();
+        let mut users = active_users(self.state, self.claim.key());
+        match users.find(|(_, node)| volume::node(&value) == Some(node)) {
+            Some((pod, node)) => Err(format!(
+                "pod {} started on node {node} during the move; the data there is kept as pv/{name}",
+                pod.key().name
+            )),
+            None => Ok(delete(self.state, copy, stamper).into_iter().collect()),
+        }
+    }
+}
+
+/// Marks the volume as having data, so that a node without its directory reports an error instead of creating an empty
+/// one.
+fn mark_existing(volume: &mut Draft) {
+    if volume::used(&volume.value).is_none() {
+        volume.annotate(USED, Some("0"));
+    }
+}
+
+fn writes(drafts: impl IntoIterator<Item = Draft>) -> Vec<Write> {
+    drafts.into_iter().filter_map(Draft::write).collect()
+}

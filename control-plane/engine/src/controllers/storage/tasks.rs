@@ -1,0 +1,140 @@
+//! Volume tasks: the work that the leader requests from nodes for a volume, and the writes that record the results.
+
+use serde_json::Value;
+use skiff_api::json::{self, annotation, text};
+use skiff_api::volume::{self, BACKUP_EVERY, BACKUP_TO, DOCKER, LAST_BACKUP_AT, USED};
+use skiff_api::{Key, Kind, Millis, Object, duration};
+
+use crate::admit::deletion::remove_finalizer;
+use crate::object::references::mentions;
+use crate::policy::volume::{
+    VOLUME_PROTECTION, any_node, bound_claim, find_node, is_ready, managed_location,
+};
+use crate::{Draft, State, Write};
+
+/// A new size is only recorded if it differs from the old one by more than 1/`PRECISION`.
+const PRECISION: u64 = 20;
+
+/// The location of a volume's data on a node.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct DataLocation {
+    /// The node that handles requests for the data.
+    pub node: String,
+    /// The request path on the node's agent: `/volumes/DIRECTORY` or `/docker-volumes/NAME`.
+    pub path: String,
+}
+
+impl DataLocation {
+    /// The location of a managed volume's directory; `None` for other volumes.
+    #[must_use]
+    pub fn of(volume: &Value) -> Option<Self> {
+        let (node, directory) = managed_location(volume)?;
+        Some(Self {
+            node: node.into(),
+            path: format!("/volumes/{directory}"),
+        })
+    }
+}
+
+/// A task for one volume.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum VolumeTask {
+    /// Delete the data permanently.
+    Remove(DataLocation),
+    /// Measure the data's size.
+    Measure(DataLocation),
+    /// Back up this claim to `node/NAME` or `s3://BUCKET/KEY`.
+    Backup(DataLocation, Key, String),
+}
+
+/// The tasks that are due for a volume. The caller must rate-limit the recurring ones.
+#[must_use]
+pub fn due(state: &State, volume: &Object, now: Millis) -> Vec<VolumeTask> {
+    let volume = volume.to_value();
+    let is_up = |data: &DataLocation| is_ready(state, &data.node);
+    let (Some(claim), Some(data)) = (
+        bound_claim(state, &volume),
+        DataLocation::of(&volume).filter(is_up),
+    ) else {
+        return removal(state, &volume)
+            .filter(is_up)
+            .map(VolumeTask::Remove)
+            .into_iter()
+            .collect();
+    };
+    let last = Millis::parse(annotation(&volume, LAST_BACKUP_AT));
+    let every = duration::parse(annotation(&volume, BACKUP_EVERY));
+    let is_due = every.is_ok_and(|every| last.is_none_or(|last| last.after(every) <= now));
+    let backup = is_due.then(|| {
+        VolumeTask::Backup(
+            data.clone(),
+            claim.key().clone(),
+            annotation(&volume, BACKUP_TO).into(),
+        )
+    });
+    backup
+        .into_iter()
+        .chain([VolumeTask::Measure(data)])
+        .collect()
+}
+
+/// Whether a volume's data is deleted with the volume. Skiff never deletes data under a user-specified path.
+pub(crate) fn is_disposable(volume: &Value) -> bool {
+    volume["spec"]["persistentVolumeReclaimPolicy"] == "Delete"
+        && (managed_location(volume).is_some() || volume["spec"]["csi"]["driver"] == DOCKER)
+}
+
+/// The data that must be deleted before a terminating volume can be removed. Data on a node that has left the cluster
+/// is left there.
+pub(crate) fn removal(state: &State, volume: &Value) -> Option<DataLocation> {
+    let is_deleted = volume["metadata"]["deletionTimestamp"].is_string()
+        && json::texts(volume, "/metadata/finalizers").any(|one| one == VOLUME_PROTECTION);
+    if !is_deleted || !is_disposable(volume) || bound_claim(state, volume).is_some() {
+        return None;
+    }
+    let handle = text(volume, "/spec/csi/volumeHandle");
+    let name = volume::directory(volume).unwrap_or(handle);
+    let others = state
+        .list(Kind::PersistentVolume, None)
+        .filter(|other| *other.key().name != *json::name(volume));
+    let mut others = others
+        .filter(|other| mentions(other, name))
+        .map(Object::to_value);
+    if others.any(|other| {
+        managed_location(&other) == managed_location(volume)
+            && text(&other, "/spec/csi/volumeHandle") == handle
+    }) {
+        return None;
+    }
+    let node = match volume::node(volume) {
+        Some(node) => &*find_node(state, node)?.key().name,
+        // If no node is ready, the name is empty and the deletion waits.
+        None if volume["spec"]["nodeAffinity"].is_null() => any_node(state).unwrap_or_default(),
+        None => return None,
+    };
+    DataLocation::of(volume).or_else(|| {
+        Some(DataLocation {
+            node: node.into(),
+            path: format!("/docker-volumes/{handle}"),
+        })
+    })
+}
+
+/// Removes the protection finalizer from a volume whose data has been deleted.
+#[must_use]
+pub fn removed(volume: &Object) -> Write {
+    remove_finalizer(volume, VOLUME_PROTECTION)
+}
+
+/// Records a volume's size if it changed significantly or crossed the volume's capacity.
+#[must_use]
+pub fn measured(volume: &Object, bytes: i64) -> Option<Write> {
+    let mut draft = Draft::of(volume);
+    let capacity = volume::capacity(&draft.value);
+    let has_changed = volume::used(&draft.value).is_none_or(|old| {
+        (old > capacity) != (bytes > capacity)
+            || old.abs_diff(bytes) > old.unsigned_abs() / PRECISION
+    });
+    draft.annotate(USED, Some(&bytes.to_string()));
+    draft.write().filter(|_| has_changed)
+}

@@ -1,0 +1,92 @@
+//! The PersistentVolume controller: sets the phase of volumes without a claim, and deletes reclaimed volumes. Data is
+//! removed only after the claim or the volume is explicitly deleted, never because a claim is merely missing.
+
+use serde_json::{Value, json};
+use skiff_api::json::{annotation, text};
+use skiff_api::volume::{self, COPY_OF, TAKEN};
+use skiff_api::{Key, Kind, Object};
+
+use crate::admit::deletion::{self, DeletionMode, remove_finalizer};
+use crate::controllers::storage::copies::is_abandoned;
+use crate::controllers::storage::tasks::{is_disposable, removal};
+use crate::controllers::{Controller, Reconciliation, all};
+use crate::policy::volume::{VOLUME_PROTECTION, bound_claim, protect};
+use crate::{Change, Draft, Stamper, State, Write};
+
+pub(crate) const CONTROLLER: Controller = Controller {
+    name: "volume",
+    wakes,
+    resync: |state| all(state, Kind::PersistentVolume),
+    reconcile,
+};
+
+fn wakes(state: &State, change: &Change) -> Vec<Key> {
+    match (change.key().kind, &change.was, &change.now) {
+        (Kind::PersistentVolume, ..) => vec![change.key().clone()],
+        (Kind::PersistentVolumeClaim, Some(claim), None) => {
+            volume::volume_ref(&claim.to_value()).into_iter().collect()
+        }
+        (Kind::Node, _, None) => all(state, Kind::PersistentVolume),
+        _ => Vec::new(),
+    }
+}
+
+fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation {
+    let mut result = Reconciliation::default();
+    let Some(object) = state.get(key) else {
+        return result;
+    };
+    let mut draft = Draft::of(object);
+    let (meta, volume) = (object.meta(), &mut draft.value);
+    if bound_claim(state, volume).is_some() {
+        // The claim controller updates volumes that have a claim.
+        return result;
+    }
+    let is_protected = meta
+        .finalizers
+        .iter()
+        .any(|one| &**one == VOLUME_PROTECTION);
+    if meta.deletion.is_some() && is_protected && removal(state, volume).is_none() {
+        result
+            .writes
+            .push(remove_finalizer(object, VOLUME_PROTECTION));
+    } else if meta.deletion.is_none() && is_abandoned(object, stamper.at()) {
+        result.writes.extend(reclaim(state, object, stamper));
+    } else {
+        protect(volume, VOLUME_PROTECTION);
+        volume["status"] = status(volume);
+        result.change(draft);
+    }
+    result.requeue_if_written(stamper.at());
+    result
+}
+
+/// The status of a volume without a claim.
+fn status(volume: &Value) -> Value {
+    let (reason, message) = match annotation(volume, COPY_OF) {
+        _ if volume["metadata"]["deletionTimestamp"].is_string() && is_disposable(volume) => {
+            ("Removing", "waiting for its node to remove the data".into())
+        }
+        "" if text(volume, "/spec/claimRef/uid").is_empty() => return json!({"phase": "Available"}),
+        "" => (
+            "DataKept",
+            "its claim was deleted; remove spec.claimRef.uid to keep the data for a new claim of that \
+                 name, or delete the volume"
+                .into(),
+        ),
+        claim if annotation(volume, TAKEN).is_empty() => {
+            ("Copying", format!("an incomplete copy of {claim}"))
+        }
+        claim => (
+            "Copy",
+            format!("{claim} as of {}", annotation(volume, TAKEN)),
+        ),
+    };
+    json!({"phase": "Released", "reason": reason, "message": message})
+}
+
+/// Deletes a volume if its reclaim policy is `Delete` and Skiff can remove its data.
+pub(crate) fn reclaim(state: &State, volume: &Object, stamper: &mut Stamper) -> Option<Write> {
+    is_disposable(&volume.to_value())
+        .then(|| deletion::delete(state, volume, DeletionMode::Graceful, None, stamper))?
+}

@@ -1,0 +1,226 @@
+//! The claim controller: binds each claim to a volume, delays its deletion while pods use it, and reports its problems.
+//! A claim and its volume are written atomically, so no volume is ever bound twice.
+
+mod choose;
+
+use serde_json::Value;
+use skiff_api::json::{self, annotation, text};
+use skiff_api::volume::{self, COPY_OF, LAST_BACKUP_AT};
+use skiff_api::{Key, Kind, Object};
+
+use crate::controllers::storage::copies::{MOVING, follow_backups};
+use crate::controllers::{Controller, Reconciliation, all};
+use crate::object::condition::{self, Condition};
+use crate::object::event::{self, Note, Severity};
+use crate::object::references::mentions;
+use crate::policy::volume::{
+    CLAIM_PROTECTION, active_users, bind, bound_volume, claims_of, complete_claim, find_node,
+    has_failed, is_lost, users,
+};
+use crate::{Change, Draft, Stamper, State, Write};
+
+/// The condition of a claim that is waiting or has a problem. Its reason gives the cause.
+const ATTENTION: &str = "NeedsAttention";
+/// The only reason that is reported as a normal Event rather than a warning.
+const FIRST_CONSUMER: &str = "WaitForFirstConsumer";
+
+/// A claim's problem, as a condition reason and message.
+type ClaimProblem = (&'static str, String);
+
+pub(crate) const CONTROLLER: Controller = Controller {
+    name: "volume_claim",
+    wakes,
+    resync: |state| all(state, Kind::PersistentVolumeClaim),
+    reconcile,
+};
+
+fn wakes(state: &State, change: &Change) -> Vec<Key> {
+    let (was, now) = (change.was.as_ref(), change.now.as_ref());
+    let unbound = || {
+        let claims = state.list(Kind::PersistentVolumeClaim, None);
+        claims
+            .filter(|claim| !mentions(claim, r#""phase":"Bound""#))
+            .map(|claim| claim.key().clone())
+    };
+    let is_placed = |pod: Option<&Object>| {
+        pod.and_then(Object::pod)
+            .is_some_and(|pod| pod.node.is_some())
+    };
+    let failed = |node: Option<&Object>| node.and_then(Object::node).map(has_failed);
+    match change.key().kind {
+        Kind::PersistentVolumeClaim => vec![change.key().clone()],
+        Kind::Pod if is_placed(was) != is_placed(now) => {
+            now.or(was).map(claims_of).unwrap_or_default()
+        }
+        Kind::Node if failed(was) != failed(now) => all(state, Kind::PersistentVolumeClaim),
+        Kind::StorageClass => unbound().collect(),
+        Kind::PersistentVolume if mentions(change.object(), COPY_OF) => {
+            let copy = change.object().to_value();
+            let claim = annotation(&copy, COPY_OF).split_once('/');
+            claim
+                .map(|(namespace, name)| Key::new(Kind::PersistentVolumeClaim, namespace, name))
+                .into_iter()
+                .collect()
+        }
+        Kind::PersistentVolume => {
+            let sides = was.into_iter().chain(now);
+            let claims = sides.map(|side| volume::claim_ref(&side.to_value()));
+            claims
+                .flat_map(|claim| claim.map_or_else(|| unbound().collect(), |claim| vec![claim]))
+                .collect()
+        }
+        _ => Vec::new(),
+    }
+}
+
+fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation {
+    let mut result = Reconciliation::default();
+    let Some(claim) = state.get(key) else {
+        return result;
+    };
+    let mut draft = Draft::of(claim);
+    if !annotation(&draft.value, MOVING).is_empty() && active_users(state, key).next().is_some() {
+        draft.annotate(MOVING, None);
+    }
+    let (other, problem) = if claim.meta().deletion.is_none() {
+        complete_claim(state, &mut draft.value);
+        sync_binding(state, &mut draft, stamper)
+    } else if let Some((pod, _)) = users(state, key).next() {
+        (
+            None,
+            Some((
+                "InUse",
+                format!(
+                    "the claim will be deleted once pod {} is gone",
+                    pod.key().name
+                ),
+            )),
+        )
+    } else {
+        result.writes.extend(release(state, claim, stamper));
+        return result;
+    };
+    let event = report(state, claim, &mut draft.value, problem, stamper);
+    let own = draft
+        .write()
+        .or_else(|| other.is_some().then(|| Write::unchanged(claim)));
+    result
+        .writes
+        .extend(own.into_iter().chain(other).chain(event).reduce(Write::and));
+    result
+}
+
+/// Binds a claim, or updates an existing binding. Returns the write for the volume and the claim's problem, if any.
+fn sync_binding(
+    state: &State,
+    claim: &mut Draft,
+    stamper: &mut Stamper,
+) -> (Option<Write>, Option<ClaimProblem>) {
+    let bound = bound_volume(state, &claim.value).map(Draft::of);
+    let mut found = match bound.map_or_else(|| choose::volume(state, claim, stamper), Ok) {
+        Ok(found) => found,
+        Err(problem) => {
+            let was_bound = matches!(text(&claim.value, "/status/phase"), "Bound" | "Lost");
+            claim.value["status"]["phase"] = if was_bound { "Lost" } else { "Pending" }.into();
+            return (None, Some(problem));
+        }
+    };
+    follow_backups(state, &claim.value, &mut found);
+    let (claim, volume) = (&mut claim.value, &mut found.value);
+    // Expand a managed directory by raising its recorded capacity. Admission has checked that the class allows
+    // expansion.
+    if volume::directory(volume).is_some() && volume::request(claim) > volume::capacity(volume) {
+        volume["spec"]["capacity"]["storage"] =
+            claim["spec"]["resources"]["requests"]["storage"].clone();
+    }
+    bind(claim, volume);
+    let problem = lost_node(state, claim, volume).or_else(|| overfull(volume));
+    (found.write(), problem)
+}
+
+fn lost_node(state: &State, claim: &Value, volume: &Value) -> Option<ClaimProblem> {
+    let node = volume::node(volume).filter(|node| is_lost(state, node))?;
+    let (reason, is) = match find_node(state, node) {
+        Some(_) => ("NodeNotReady", "is not ready"),
+        None => ("NodeGone", "is not in the cluster"),
+    };
+    let restore = format!(
+        "skiff volume restore {} -n {}",
+        json::name(claim),
+        json::namespace(claim)
+    );
+    let help = match annotation(volume, LAST_BACKUP_AT) {
+        _ if volume::directory(volume).is_none() => String::new(),
+        "" => format!("run `{restore} --from FILE` if you have a backup, or "),
+        at => format!("run `{restore}` for the backup of {at}, or "),
+    };
+    Some((
+        reason,
+        format!(
+            "the data is on node {node}, which {is}. It is available again when the node returns. Only if \
+                 the node is permanently lost, {help}delete the claim to start with an empty volume"
+        ),
+    ))
+}
+
+fn overfull(volume: &Value) -> Option<ClaimProblem> {
+    let size = text(volume, "/spec/capacity/storage");
+    (volume::used(volume)? > volume::capacity(volume)).then(|| {
+        ("OverCapacity", format!("the volume holds more than its {size} and can fill the node's disk; remove data or request more"))
+    })
+}
+
+/// Sets or removes the claim's `NeedsAttention` condition. Returns an Event if the message has changed.
+fn report(
+    state: &State,
+    about: &Object,
+    claim: &mut Value,
+    problem: Option<ClaimProblem>,
+    stamper: &mut Stamper,
+) -> Option<Write> {
+    let status = &mut claim["status"];
+    let Some((reason, message)) = &problem else {
+        condition::remove(status, ATTENTION);
+        return None;
+    };
+    let has_changed =
+        condition::find(status, ATTENTION).is_none_or(|old| old["message"] != *message);
+    let (severity, word) = if *reason == FIRST_CONSUMER {
+        (Severity::Normal, "False")
+    } else {
+        (Severity::Warning, "True")
+    };
+    condition::set(
+        status,
+        &Condition {
+            kind: ATTENTION,
+            status: word,
+            reason,
+            message,
+        },
+        stamper.at(),
+    );
+    let note = Note {
+        about,
+        severity,
+        reason,
+        message,
+        source: "persistentvolume-controller",
+    };
+    has_changed.then(|| event::record(state, &note, stamper))
+}
+
+/// Removes a deleted claim that has no other finalizers, and reclaims its volume in the same atomic write.
+fn release(state: &State, claim: &Object, stamper: &mut Stamper) -> Option<Write> {
+    if claim
+        .meta()
+        .finalizers
+        .iter()
+        .any(|one| &**one != CLAIM_PROTECTION)
+    {
+        return None;
+    }
+    let volume = bound_volume(state, &claim.to_value());
+    let reclaimed = volume.and_then(|volume| super::volume::reclaim(state, volume, stamper));
+    Some(reclaimed.into_iter().fold(Write::remove(claim), Write::and))
+}

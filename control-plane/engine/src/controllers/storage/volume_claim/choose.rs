@@ -1,0 +1,223 @@
+//! Chooses a volume for an unbound claim, in this order: the volume that the claim names, one reserved for it, the
+//! smallest that fits, or a new one.
+
+use serde_json::{Value, json};
+use skiff_api::json::{self, annotation, items, text};
+use skiff_api::volume::{self, COPY_OF, DOCKER};
+use skiff_api::{Key, Kind, LabelSelector, Object};
+
+use super::{ClaimProblem, FIRST_CONSUMER};
+use crate::object::references::mentions;
+use crate::policy::volume::{
+    LOCAL, SELECTED_NODE, active_users, any_node, class_of, draft_for, find_node, local_source,
+};
+use crate::{Draft, Stamper, State};
+
+/// Claim annotation: the provisioner that should create its volume. External provisioners watch for it.
+const PROVISIONER: &str = "volume.kubernetes.io/storage-provisioner";
+
+pub(super) fn volume(
+    state: &State,
+    draft: &mut Draft,
+    stamper: &mut Stamper,
+) -> Result<Draft, ClaimProblem> {
+    let spec = &draft.value["spec"];
+    // Check here too, because claims created from templates bypass admission.
+    if spec["volumeMode"] != "Filesystem"
+        || !spec["dataSource"].is_null()
+        || !spec["dataSourceRef"].is_null()
+    {
+        return Err((
+            "Unsupported",
+            "block volumes and data sources are not supported".into(),
+        ));
+    }
+    if let Some(key) = volume::volume_ref(&draft.value) {
+        return named(state, &draft.value, &key);
+    }
+    let class = class_of(state, &draft.value);
+    let node = select_node(state, draft);
+    let waits = node.is_none()
+        && class
+            .as_ref()
+            .is_some_and(|class| class["volumeBindingMode"] == FIRST_CONSUMER);
+    match existing(state, &draft.value, node) {
+        Some((found, is_reserved)) if is_reserved || !waits => return Ok(Draft::of(found)),
+        _ if waits => {
+            return Err((
+                FIRST_CONSUMER,
+                "waiting for first consumer to be created before binding".into(),
+            ));
+        }
+        _ => {}
+    }
+    let class = class.ok_or_else(|| match text(&draft.value, "/spec/storageClassName") {
+        "" => (
+            "FailedBinding",
+            "no persistent volume fits, and the claim has no storage class".into(),
+        ),
+        name => (
+            "ProvisioningFailed",
+            format!("no persistent volume fits, and there is no storage class {name:?}"),
+        ),
+    })?;
+    draft.annotate(PROVISIONER, Some(text(&class, "/provisioner")));
+    provision(
+        state,
+        &draft.value,
+        &class,
+        node.map(|node| &*node.key().name),
+        stamper,
+    )
+}
+
+fn named(state: &State, claim: &Value, key: &Key) -> Result<Draft, ClaimProblem> {
+    let refuse = |why| ("FailedBinding", format!("volume {} {why}", key.name));
+    let found = Draft::of(state.get(key).ok_or_else(|| refuse("does not exist"))?);
+    mismatch(claim, &found.value).map_or(Ok(found), |why| Err(refuse(why)))
+}
+
+/// The node of a pod that uses the claim, or else the node that the scheduler selected.
+fn select_node<'a>(state: &'a State, claim: &mut Draft) -> Option<&'a Object> {
+    let key = json::key(Kind::PersistentVolumeClaim, &claim.value);
+    let selected = annotation(&claim.value, SELECTED_NODE);
+    let mut names = active_users(state, &key)
+        .map(|(_, node)| node)
+        .chain([selected]);
+    let node = names.find_map(|name| find_node(state, name));
+    drop(names);
+    if node.is_some() || !selected.is_empty() {
+        claim.annotate(SELECTED_NODE, node.map(|node| &*node.key().name));
+    }
+    node
+}
+
+/// The best existing volume, and whether it is reserved for the claim.
+fn existing<'a>(
+    state: &'a State,
+    claim: &Value,
+    node: Option<&Object>,
+) -> Option<(&'a Object, bool)> {
+    let selector = claim["spec"]
+        .get("selector")
+        .map(LabelSelector::from_json)
+        .transpose()
+        .ok()?;
+    let volumes = state.list(Kind::PersistentVolume, None);
+    let open =
+        volumes.filter(|one| !mentions(one, r#""claimRef":{"#) || mentions(one, json::name(claim)));
+    let fitting = open.filter_map(|one| {
+        let value = one.to_value();
+        let is_reserved = volume::claim_ref(&value).is_some();
+        let matches = text(&value, "/spec/storageClassName")
+            == text(claim, "/spec/storageClassName")
+            && selector
+                .as_ref()
+                .is_none_or(|selector| selector.matches(&one.meta().labels))
+            && node.is_none_or(|node| {
+                volume::is_reachable(&value, &node.key().name, &node.meta().labels)
+            });
+        let fits = (is_reserved || matches) && mismatch(claim, &value).is_none();
+        fits.then(|| (one, is_reserved, volume::capacity(&value)))
+    });
+    let best = fitting.min_by_key(|(_, is_reserved, size)| (!is_reserved, *size));
+    best.map(|(one, is_reserved, _)| (one, is_reserved))
+}
+
+/// Why a claim cannot be bound to a volume; `None` if it can.
+fn mismatch(claim: &Value, volume: &Value) -> Option<&'static str> {
+    let (reserved, uid) = (
+        volume::claim_ref(volume),
+        text(volume, "/spec/claimRef/uid"),
+    );
+    let is_taken = reserved
+        .as_ref()
+        .is_some_and(|key| *key != json::key(Kind::PersistentVolumeClaim, claim))
+        || !(uid.is_empty() || claim["metadata"]["uid"] == uid);
+    let class = claim["spec"]["storageClassName"]
+        .as_str()
+        .filter(|_| reserved.is_none());
+    let modes = items(volume, "/spec/accessModes");
+    let checks = [
+        (is_taken, "belongs to another claim"),
+        (!annotation(volume, COPY_OF).is_empty(), "is a copy"),
+        (
+            volume["metadata"]["deletionTimestamp"].is_string(),
+            "is being deleted",
+        ),
+        (
+            class.is_some_and(|class| class != text(volume, "/spec/storageClassName")),
+            "has a different storage class",
+        ),
+        (
+            volume::capacity(volume) < volume::request(claim),
+            "is too small",
+        ),
+        (
+            !items(claim, "/spec/accessModes")
+                .iter()
+                .all(|mode| modes.contains(mode)),
+            "lacks a requested access mode",
+        ),
+    ];
+    checks
+        .into_iter()
+        .find_map(|(fails, why)| fails.then_some(why))
+}
+
+/// Creates the object of a new volume. The node creates the directory or Docker volume when the first pod starts.
+fn provision(
+    state: &State,
+    claim: &Value,
+    class: &Value,
+    node: Option<&str>,
+    stamper: &mut Stamper,
+) -> Result<Draft, ClaimProblem> {
+    let failed = |why: &str| ("ProvisioningFailed", why.to_owned());
+    let name = format!("pvc-{}", text(claim, "/metadata/uid"));
+    let mut options = class["parameters"].as_object().cloned().unwrap_or_default();
+    let is_global = options
+        .remove("scope")
+        .is_some_and(|scope| scope == "global");
+    let provisioner = text(class, "/provisioner");
+    let (field, source) = match provisioner {
+        LOCAL => ("local", local_source(&name)),
+        DOCKER => (
+            "csi",
+            json!({"driver": DOCKER, "volumeHandle": name, "volumeAttributes": options}),
+        ),
+        other => {
+            let location = node
+                .map(|node| format!(" on node {node}"))
+                .unwrap_or_default();
+            let why = format!(
+                "no persistent volume fits{location}; waiting for an administrator or {other} to create one"
+            );
+            return Err(("ExternalProvisioning", why));
+        }
+    };
+    if !claim["spec"]["selector"].is_null() {
+        return Err(failed(
+            "no persistent volume fits, and claims with a selector are not provisioned dynamically",
+        ));
+    }
+    if state
+        .get(&Key::cluster(Kind::PersistentVolume, &name))
+        .is_some()
+    {
+        return Err(failed(&format!("volume {name} exists and does not fit")));
+    }
+    let node = if is_global && provisioner == DOCKER {
+        None
+    } else {
+        Some(
+            node.or_else(|| any_node(state))
+                .ok_or_else(|| failed("no node is ready"))?,
+        )
+    };
+    let mut draft = draft_for(claim, &name, node, stamper);
+    draft.annotate("pv.kubernetes.io/provisioned-by", Some(provisioner));
+    draft.value["spec"][field] = source;
+    draft.value["spec"]["persistentVolumeReclaimPolicy"] = class["reclaimPolicy"].clone();
+    Ok(draft)
+}

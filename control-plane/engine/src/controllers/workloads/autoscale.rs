@@ -1,0 +1,143 @@
+//! Computes replica counts for HorizontalPodAutoscalers. Metrics, history and time are passed in as arguments.
+//!
+//! `target` finds the workload, `metric` reads the metrics, `ratio` turns each metric into a recommendation, `behavior`
+//! stabilizes and rate-limits it, and `decision` combines these steps.
+#![expect(
+    clippy::indexing_slicing,
+    reason = "JSON indexing: a missing field reads as null and is created on write"
+)]
+
+mod behavior;
+mod decision;
+mod metric;
+mod ratio;
+mod target;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde_json::Value;
+use skiff_api::json::{annotation, items};
+use skiff_api::usage::{Duties, Duty, Traffics, ZERO_AFTER};
+use skiff_api::{Kind, Uid, duration};
+
+use self::behavior::History;
+use self::decision::Decision;
+use self::target::Target;
+use crate::controllers::workloads::usage::Measured;
+use crate::{Stamper, State, Write};
+
+/// The metrics for one autoscaling pass.
+#[derive(Clone, Debug, Default)]
+pub struct AutoscaleMetrics {
+    /// Resource usage reported by agents.
+    pub usage: Measured,
+    /// Request metrics, summed over all gateways.
+    pub traffic: Traffics,
+    /// The leader's monotonic clock.
+    pub clock: Duration,
+}
+
+/// The history of each autoscaler, kept in the leader's memory. A new leader starts without any.
+#[derive(Debug, Default)]
+pub struct AutoscalerHistories(BTreeMap<Uid, History>);
+
+/// The reason and the message of a condition.
+type ReasonMessage = (&'static str, String);
+
+/// What the autoscalers need: the nodes that must report usage, and the Services for which gateways must count or hold
+/// requests.
+#[must_use]
+pub fn needs(state: &State) -> (BTreeSet<Arc<str>>, Duties) {
+    let (mut nodes, mut duties) = (BTreeSet::new(), Duties::new());
+    for autoscaler in state.list(Kind::HorizontalPodAutoscaler, None) {
+        let value = autoscaler.to_value();
+        let duty = zero_after(&value).map_or(Duty::Count, |_| Duty::Hold);
+        for service in services(&value) {
+            let known = duties.entry(service).or_insert(duty);
+            *known = duty.max(*known);
+        }
+        if items(&value, "/spec/metrics")
+            .iter()
+            .any(|metric| metric["type"] != "Object")
+        {
+            let pods = Target::find(state, &value).and_then(|target| target.pods(state));
+            nodes.extend(
+                pods.iter()
+                    .flatten()
+                    .filter_map(|pod| pod.pod()?.node.clone()),
+            );
+        }
+    }
+    (nodes, duties)
+}
+
+/// Evaluates every autoscaler once. If several have the same target, only the oldest scales it.
+pub fn pass(
+    state: &State,
+    measured: &AutoscaleMetrics,
+    memory: &mut AutoscalerHistories,
+    stamper: &mut Stamper,
+) -> Vec<Write> {
+    let mut autoscalers: Vec<_> = state.list(Kind::HorizontalPodAutoscaler, None).collect();
+    autoscalers.sort_by_key(|autoscaler| autoscaler.meta().created);
+    let mut before = std::mem::take(&mut memory.0);
+    let (mut writes, mut scaled_by) = (Vec::new(), BTreeMap::new());
+    for autoscaler in autoscalers {
+        let mut decision = Decision::new(state, autoscaler, stamper);
+        if let Some(target) = decision.target() {
+            let (name, uid) = (&autoscaler.key().name, &autoscaler.meta().uid);
+            let first = *scaled_by.entry(target.object.key()).or_insert(name);
+            if first != name {
+                decision.yield_to(first);
+            } else if target.replicas == 0 {
+                decision.at_zero(&target, &measured.traffic);
+            } else {
+                let known = before
+                    .remove(uid)
+                    .filter(|known| known.target == target.object.meta().uid);
+                let mut history =
+                    known.unwrap_or_else(|| decision.new_history(&target, measured.clock));
+                decision.running(&target, measured, &mut history);
+                memory.0.insert(uid.clone(), history);
+            }
+        }
+        writes.extend(decision.writes());
+    }
+    writes
+}
+
+/// Scales up targets at zero replicas for which a gateway is holding requests. Needs no usage metrics, so it can run
+/// between passes.
+pub fn wake(state: &State, traffic: &Traffics, stamper: &mut Stamper) -> Vec<Write> {
+    let held = traffic.0.iter().filter(|(_, traffic)| traffic.is_held);
+    let namespaces: BTreeSet<_> = held
+        .filter_map(|(service, _)| service.split('/').next())
+        .collect();
+    let mut writes = Vec::new();
+    for namespace in namespaces {
+        for autoscaler in state.list(Kind::HorizontalPodAutoscaler, Some(namespace)) {
+            let mut decision = Decision::new(state, autoscaler, stamper);
+            if decision.is_scaled_to_zero()
+                && let Some(target) = decision.target().filter(|target| target.replicas == 0)
+            {
+                decision.at_zero(&target, traffic);
+                writes.extend(decision.writes());
+            }
+        }
+    }
+    writes
+}
+
+/// The Services referenced by an autoscaler's `Object` metrics.
+fn services(autoscaler: &Value) -> impl Iterator<Item = String> {
+    let metrics = items(autoscaler, "/spec/metrics").iter();
+    metrics.filter_map(|metric| Some(metric::service(autoscaler, metric.get("object")?)))
+}
+
+fn zero_after(autoscaler: &Value) -> Option<Duration> {
+    duration::parse(annotation(autoscaler, ZERO_AFTER)).ok()
+}

@@ -1,0 +1,158 @@
+//! `spec.behavior`: stabilization windows and scaling rate limits, and the history that both need.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use serde_json::Value;
+use skiff_api::Uid;
+use skiff_api::json::{int, items, text};
+
+use super::metric::milli;
+use super::ratio::Baseline;
+use crate::kinds::autoscaler::complete_behavior;
+
+/// No scale-down happens until a history is this old, so that every gateway has had time to report.
+pub(super) const WARM_UP: Duration = Duration::from_secs(8);
+
+/// The recent history of one autoscaler. Times are on the leader's monotonic clock.
+#[derive(Debug, Default)]
+pub(super) struct History {
+    pub(super) target: Uid,
+    pub(super) began: Duration,
+    /// How long before `began` the target was last scaled.
+    pub(super) scaled_before: Option<Duration>,
+    /// The last time the target was busy. The idle time for scale-to-zero is measured from here.
+    pub(super) needed: Duration,
+    /// When `status.currentMetrics` is next refreshed.
+    pub(super) metrics_due: Duration,
+    /// Recent passes, oldest first.
+    pub(super) passes: VecDeque<Pass>,
+}
+
+#[derive(Debug)]
+pub(super) struct Pass {
+    at: Duration,
+    /// The target's replica count at this pass.
+    replicas: i64,
+    recommended: i64,
+}
+
+impl History {
+    /// The passes within `time` before `now`, oldest first. Always includes the current pass.
+    fn within(&self, time: Duration, now: Duration) -> impl Iterator<Item = &Pass> {
+        self.passes
+            .iter()
+            .filter(move |pass| pass.at == now || now.saturating_sub(pass.at) < time)
+    }
+}
+
+/// `spec.behavior` with defaults applied.
+pub(super) struct Behavior {
+    up: Value,
+    down: Value,
+}
+
+impl Behavior {
+    pub(super) fn of(autoscaler: &Value) -> Self {
+        let mut behavior = autoscaler["spec"]["behavior"].clone();
+        complete_behavior(&mut behavior);
+        Self {
+            up: behavior["scaleUp"].take(),
+            down: behavior["scaleDown"].take(),
+        }
+    }
+
+    pub(super) fn baseline(&self, replicas: i64) -> Baseline {
+        let tolerance = |rules: &Value| milli(&rules["tolerance"]).unwrap_or(100.0) / 1000.0;
+        Baseline {
+            replicas,
+            tolerance_down: tolerance(&self.down),
+            tolerance_up: tolerance(&self.up),
+        }
+    }
+
+    pub(super) fn may_scale_down(&self) -> bool {
+        self.down["selectPolicy"] != "Disabled"
+    }
+
+    /// Records a recommendation and returns the stabilized count: the smallest change that all recommendations in the
+    /// window support. Any part of the window before the history began counts as "no change".
+    pub(super) fn stabilize(
+        &self,
+        history: &mut History,
+        now: Duration,
+        replicas: i64,
+        recommended: i64,
+    ) -> i64 {
+        let (up, down) = (window(&self.up), window(&self.down));
+        let policies = items(&self.up, "/policies")
+            .iter()
+            .chain(items(&self.down, "/policies"));
+        let kept = policies.map(period).fold(up.max(down), Duration::max);
+        history
+            .passes
+            .retain(|pass| now.saturating_sub(pass.at) < kept);
+        history.passes.push_back(Pass {
+            at: now,
+            replicas,
+            recommended,
+        });
+        let age = now.saturating_sub(history.began);
+        let all = |time| history.within(time, now).map(|pass| pass.recommended);
+        let least = all(up).min().filter(|_| age >= up);
+        let most = all(down).max().filter(|_| age >= down.max(WARM_UP));
+        match recommended > replicas {
+            true => least.unwrap_or(replicas).max(replicas),
+            false => most.unwrap_or(replicas).min(replicas),
+        }
+    }
+
+    /// The count nearest to `wanted` that the policies allow.
+    pub(super) fn limit(
+        &self,
+        history: &History,
+        now: Duration,
+        replicas: i64,
+        wanted: i64,
+    ) -> i64 {
+        let (rules, sign) = if wanted > replicas {
+            (&self.up, 1)
+        } else {
+            (&self.down, -1)
+        };
+        let steps = items(rules, "/policies").iter().map(|policy| {
+            let age = now.saturating_sub(history.began);
+            // A previous leader scaled within this period and may have used up its allowance.
+            if history
+                .scaled_before
+                .is_some_and(|before| before.saturating_add(age) < period(policy))
+                && sign < 0
+            {
+                return 0;
+            }
+            let start = history
+                .within(period(policy), now)
+                .next()
+                .map_or(replicas, |pass| pass.replicas);
+            let allowed = match text(policy, "/type") {
+                "Percent" => (start * int(policy, "/value") + 99) / 100,
+                _ => int(policy, "/value"),
+            };
+            allowed - sign * (replicas - start)
+        });
+        let step = match text(rules, "/selectPolicy") {
+            "Max" => steps.max(),
+            "Min" => steps.min(),
+            _ => None,
+        };
+        replicas + sign * step.unwrap_or(0).clamp(0, (wanted - replicas).abs())
+    }
+}
+
+fn window(rules: &Value) -> Duration {
+    Duration::from_secs(int(rules, "/stabilizationWindowSeconds").unsigned_abs())
+}
+
+fn period(policy: &Value) -> Duration {
+    Duration::from_secs(int(policy, "/periodSeconds").unsigned_abs())
+}

@@ -1,0 +1,351 @@
+//! One evaluation of one autoscaler: the new replica count, and the conditions and Events that explain it.
+
+use std::cmp::Ordering;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use skiff_api::json::{int, items, text};
+use skiff_api::usage::Traffics;
+use skiff_api::{Millis, Object};
+
+use super::behavior::{Behavior, History, WARM_UP};
+use super::metric::Inputs;
+use super::target::Target;
+use super::{AutoscaleMetrics, ReasonMessage, services, zero_after};
+use crate::object::condition::{self, Condition};
+use crate::object::event::{self, Note, Severity};
+use crate::{Draft, Stamper, State, Write};
+
+const ABLE: &str = "AbleToScale";
+const ACTIVE: &str = "ScalingActive";
+const LIMITED: &str = "ScalingLimited";
+/// Condition that is true if the autoscaler itself scaled to zero. A target that a user scaled to zero is not scaled up
+/// again.
+const SCALED_TO_ZERO: &str = "ScaledToZero";
+
+/// Minimum interval between status writes that only update `currentMetrics`.
+const METRICS_WRITE_INTERVAL: Duration = Duration::from_secs(14);
+
+/// An evaluation in progress, collecting its writes.
+pub(super) struct Decision<'a, 's> {
+    state: &'a State,
+    autoscaler: &'a Object,
+    stamper: &'s mut Stamper,
+    /// The stored autoscaler.
+    value: Value,
+    /// The autoscaler's new status.
+    status: Value,
+    scaling: Option<Write>,
+    events: Vec<Write>,
+}
+
+impl<'a, 's> Decision<'a, 's> {
+    pub(super) fn new(state: &'a State, autoscaler: &'a Object, stamper: &'s mut Stamper) -> Self {
+        let value = autoscaler.to_value();
+        let mut status = value["status"].clone();
+        status["observedGeneration"] = autoscaler.meta().generation.into();
+        Self {
+            state,
+            autoscaler,
+            stamper,
+            value,
+            status,
+            scaling: None,
+            events: Vec::new(),
+        }
+    }
+
+    pub(super) fn target(&mut self) -> Option<Target<'a>> {
+        let target = Target::find(self.state, &self.value)
+            .map_err(|why| self.fail(ABLE, &why))
+            .ok()?;
+        self.status["currentReplicas"] = target.replicas.into();
+        self.status["desiredReplicas"] = target.replicas.into();
+        self.set_condition(ABLE, true, "ReadyForNewScale", "the target can be scaled");
+        Some(target)
+    }
+
+    pub(super) fn new_history(&self, target: &Target<'_>, clock: Duration) -> History {
+        let scaled = Millis::parse(text(&self.status, "/lastScaleTime"));
+        History {
+            target: target.object.meta().uid.clone(),
+            began: clock,
+            needed: clock,
+            scaled_before: scaled.map(|at| self.stamper.at().since(at)),
+            ..History::default()
+        }
+    }
+
+    pub(super) fn is_scaled_to_zero(&self) -> bool {
+        condition::find(&self.status, SCALED_TO_ZERO)
+            .is_some_and(|asleep| asleep["status"] == "True")
+    }
+
+    pub(super) fn yield_to(&mut self, other: &str) {
+        self.fail(
+            ACTIVE,
+            &(
+                "AmbiguousSelector",
+                format!("the autoscaler {other} scales the same target"),
+            ),
+        );
+    }
+
+    /// Evaluates a target that has zero replicas.
+    pub(super) fn at_zero(&mut self, target: &Target<'_>, traffic: &Traffics) {
+        if !self.is_scaled_to_zero() {
+            return self.set_condition(
+                ACTIVE,
+                false,
+                "ScalingDisabled",
+                "the target was scaled to zero manually",
+            );
+        }
+        let is_held = |service| {
+            traffic
+                .0
+                .get::<String>(&service)
+                .is_some_and(|traffic| traffic.is_held)
+        };
+        let why = match zero_after(&self.value) {
+            None => "scaling to zero was disabled",
+            Some(_) if services(&self.value).any(is_held) => "a request is waiting",
+            Some(_) => return,
+        };
+        if self.scale(target, self.bounds().0, why) {
+            condition::remove(&mut self.status, SCALED_TO_ZERO);
+        }
+    }
+
+    /// Evaluates a target that has at least one replica.
+    pub(super) fn running(
+        &mut self,
+        target: &Target<'a>,
+        measured: &AutoscaleMetrics,
+        history: &mut History,
+    ) {
+        condition::remove(&mut self.status, SCALED_TO_ZERO);
+        let ((min, max), replicas, now) = (self.bounds(), target.replicas, measured.clock);
+        if !(min..=max).contains(&replicas) {
+            self.scale(
+                target,
+                replicas.clamp(min, max),
+                "outside of minReplicas and maxReplicas",
+            );
+            return;
+        }
+        let pods = match target.pods(self.state) {
+            Ok(pods) => pods,
+            Err(why) => return self.fail(ACTIVE, &why),
+        };
+        let behavior = Behavior::of(&self.value);
+        let inputs = Inputs {
+            autoscaler: &self.value.clone(),
+            pods: &pods,
+            measured,
+            baseline: behavior.baseline(replicas),
+            now: self.stamper.at(),
+        };
+        let (found, current) = self.recommend(&inputs);
+        let (recommended, metric) = found.unwrap_or((replicas, String::new()));
+        let desired = self.damp(&behavior, history, now, replicas, recommended);
+        let is_needed = recommended > min || inputs.ready_pods() == 0 || !behavior.may_scale_down();
+        if self.is_idle(measured, history, is_needed) {
+            if self.scale(target, 0, "no requests") {
+                self.set_condition(
+                    SCALED_TO_ZERO,
+                    true,
+                    "NoRequests",
+                    "the next request through a gateway will start the pods",
+                );
+            }
+        } else if desired > replicas {
+            self.scale(target, desired, &format!("{metric} above target"));
+        } else if desired < replicas {
+            self.scale(target, desired, "All metrics below target");
+        }
+        if self.status != self.value["status"] || now >= history.metrics_due {
+            self.status["currentMetrics"] = current;
+            history.metrics_due = now.saturating_add(METRICS_WRITE_INTERVAL);
+        }
+    }
+
+    /// Returns the highest recommendation with its metric's name, and the new `currentMetrics`. If any metric is
+    /// unavailable, only scaling up is allowed.
+    fn recommend(&mut self, inputs: &Inputs<'_>) -> (Option<(i64, String)>, Value) {
+        let (mut highest, mut failure, mut current) = (None, None, Vec::new());
+        for metric in items(inputs.autoscaler, "/spec/metrics") {
+            match inputs.recommend(metric) {
+                Ok(found) => {
+                    highest = highest.max(Some((found.replicas, found.name)));
+                    current.push(found.status);
+                }
+                Err(why) => {
+                    failure.get_or_insert(why);
+                    current.push(json!({"type": ""}));
+                }
+            }
+        }
+        let highest =
+            highest.filter(|(count, _)| failure.is_none() || *count > inputs.baseline.replicas);
+        if let Some((_, name)) = &highest {
+            self.set_condition(
+                ACTIVE,
+                true,
+                "ValidMetricFound",
+                &format!("the replica count was calculated from {name}"),
+            );
+        } else if let Some(why) = failure {
+            self.fail(ACTIVE, &why);
+        }
+        (highest, current.into())
+    }
+
+    /// Applies the stabilization windows, `minReplicas`/`maxReplicas` and the scaling policies to a recommendation.
+    fn damp(
+        &mut self,
+        behavior: &Behavior,
+        history: &mut History,
+        now: Duration,
+        replicas: i64,
+        recommended: i64,
+    ) -> i64 {
+        let stable = behavior.stabilize(history, now, replicas, recommended);
+        match stable.cmp(&recommended) {
+            Ordering::Greater => self.set_condition(
+                ABLE,
+                true,
+                "ScaleDownStabilized",
+                "recent recommendations were higher",
+            ),
+            Ordering::Less => self.set_condition(
+                ABLE,
+                true,
+                "ScaleUpStabilized",
+                "recent recommendations were lower",
+            ),
+            Ordering::Equal => {}
+        }
+        let (min, max) = self.bounds();
+        let bounded = stable.clamp(min, max);
+        let desired = behavior.limit(history, now, replicas, bounded);
+        let (reason, message) = match (desired.cmp(&bounded), bounded.cmp(&stable)) {
+            (Ordering::Less, _) => (
+                "ScaleUpLimit",
+                "scaling up is rate-limited by behavior.scaleUp",
+            ),
+            (Ordering::Greater, _) => (
+                "ScaleDownLimit",
+                "scaling down is rate-limited by behavior.scaleDown",
+            ),
+            (_, Ordering::Less) => (
+                "TooManyReplicas",
+                "the desired replica count is more than maxReplicas",
+            ),
+            (_, Ordering::Greater) => (
+                "TooFewReplicas",
+                "the desired replica count is less than minReplicas",
+            ),
+            (_, Ordering::Equal) => (
+                "DesiredWithinRange",
+                "the desired count is within the acceptable range",
+            ),
+        };
+        self.set_condition(LIMITED, desired != stable, reason, message);
+        desired
+    }
+
+    /// Whether the target has been idle long enough to scale to zero. A Service that no gateway reports on counts as
+    /// busy.
+    fn is_idle(&self, measured: &AutoscaleMetrics, history: &mut History, is_needed: bool) -> bool {
+        let idle = |service| {
+            measured
+                .traffic
+                .0
+                .get::<String>(&service)
+                .map_or(0, |traffic| traffic.idle_millis)
+        };
+        let idle = services(&self.value).map(idle).min().filter(|_| !is_needed);
+        let since = |time| measured.clock.saturating_sub(time);
+        history.needed = history
+            .needed
+            .max(since(Duration::from_millis(idle.unwrap_or(0))));
+        zero_after(&self.value)
+            .is_some_and(|after| since(history.needed) >= after && since(history.began) >= WARM_UP)
+    }
+
+    fn bounds(&self) -> (i64, i64) {
+        let min = int(&self.value, "/spec/minReplicas");
+        (min, int(&self.value, "/spec/maxReplicas").max(min))
+    }
+
+    /// Scales the target to `replicas`. Returns false if admission rejects the new count.
+    fn scale(&mut self, target: &Target<'_>, replicas: i64, why: &str) -> bool {
+        self.status["desiredReplicas"] = replicas.into();
+        match target.scale(self.state, replicas, self.stamper) {
+            Ok(write) => {
+                self.status["lastScaleTime"] = self.stamper.at().rfc3339().into();
+                let message = format!("New size: {replicas}; reason: {why}");
+                self.set_condition(ABLE, true, "SucceededRescale", &message);
+                self.record_event(Severity::Normal, "SuccessfulRescale", &message);
+                self.scaling = Some(write);
+            }
+            Err(why) => self.fail(ABLE, &why),
+        }
+        self.scaling.is_some()
+    }
+
+    /// Sets a condition. If called repeatedly for one type, only the last call takes effect.
+    fn set_condition(&mut self, kind: &str, holds: bool, reason: &str, message: &str) {
+        let stored = condition::find(&self.value["status"], kind);
+        if let Some((entry, stored)) = condition::find_mut(&mut self.status, kind).zip(stored) {
+            entry.clone_from(stored);
+        }
+        let status = if holds { "True" } else { "False" };
+        condition::set(
+            &mut self.status,
+            &Condition {
+                kind,
+                status,
+                reason,
+                message,
+            },
+            self.stamper.at(),
+        );
+    }
+
+    /// Sets a condition to false, and records a warning Event if its reason changed.
+    fn fail(&mut self, kind: &str, (reason, message): &ReasonMessage) {
+        if condition::find(&self.value["status"], kind)
+            .is_none_or(|stored| stored["reason"] != *reason)
+        {
+            self.record_event(Severity::Warning, reason, message);
+        }
+        self.set_condition(kind, false, reason, message);
+    }
+
+    fn record_event(&mut self, severity: Severity, reason: &str, message: &str) {
+        let note = Note {
+            about: self.autoscaler,
+            severity,
+            reason,
+            message,
+            source: "horizontal-pod-autoscaler",
+        };
+        self.events
+            .push(event::record(self.state, &note, self.stamper));
+    }
+
+    /// Groups the scale, status and Event writes atomically, so that the autoscaler never scales to zero without
+    /// setting [`SCALED_TO_ZERO`].
+    pub(super) fn writes(self) -> Option<Write> {
+        let status = Draft::of(self.autoscaler)
+            .with("status", self.status)
+            .write();
+        self.scaling
+            .into_iter()
+            .chain(status)
+            .chain(self.events)
+            .reduce(Write::and)
+    }
+}

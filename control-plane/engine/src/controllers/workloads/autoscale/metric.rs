@@ -1,0 +1,213 @@
+//! Computes the replica recommendation for one metric. Quantities are in thousandths of their unit.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use skiff_api::json::{items, namespace, text};
+use skiff_api::usage::{REQUESTS, Usage};
+use skiff_api::{Millis, Object, Phase, PodView, quantity};
+
+use super::ratio::{Baseline, Load, Reading, Sample, whole};
+use super::{AutoscaleMetrics, ReasonMessage};
+use crate::kinds::autoscaler::source_field;
+
+/// For this long after a pod starts, its CPU usage counts only if it was ready for the whole measurement window.
+const INITIALIZATION: Duration = Duration::from_secs(300);
+/// A pod that became unready within this time of its start is treated as never having been ready.
+const READINESS_DELAY: Duration = Duration::from_secs(30);
+
+/// The Service of an `object` source, as `NAMESPACE/NAME`.
+pub(super) fn service(autoscaler: &Value, source: &Value) -> String {
+    format!(
+        "{}/{}",
+        namespace(autoscaler),
+        text(source, "/describedObject/name")
+    )
+}
+
+/// The result of evaluating one metric.
+pub(super) struct Recommendation {
+    pub(super) replicas: i64,
+    /// The metric's name.
+    pub(super) name: String,
+    /// The entry of `status.currentMetrics`.
+    pub(super) status: Value,
+}
+
+/// The inputs for evaluating an autoscaler's metrics.
+pub(super) struct Inputs<'a> {
+    pub(super) autoscaler: &'a Value,
+    pub(super) pods: &'a [&'a Object],
+    pub(super) measured: &'a AutoscaleMetrics,
+    pub(super) baseline: Baseline,
+    pub(super) now: Millis,
+}
+
+impl Inputs<'_> {
+    pub(super) fn recommend(&self, metric: &Value) -> Result<Recommendation, ReasonMessage> {
+        let field = source_field(text(metric, "/type")).unwrap_or_default();
+        let source = &metric[field];
+        let (reason, found) = match field {
+            "object" => ("FailedGetObjectMetric", self.of_service(source)),
+            "resource" => ("FailedGetResourceMetric", self.of_pods(source)),
+            _ => ("FailedGetContainerResourceMetric", self.of_pods(source)),
+        };
+        let name = text(source.get("metric").unwrap_or(source), "/name").to_owned();
+        let (replicas, current) = found.map_err(|why| (reason, format!("{name}: {why}")))?;
+        let mut status = metric.clone();
+        if let Some(source) = status[field].as_object_mut() {
+            source.remove("target");
+            source.insert("current".into(), current);
+        }
+        Ok(Recommendation {
+            replicas,
+            name,
+            status,
+        })
+    }
+
+    pub(super) fn ready_pods(&self) -> usize {
+        self.pods
+            .iter()
+            .filter(|pod| pod.pod().is_some_and(|view| view.ready))
+            .count()
+    }
+
+    fn of_service(&self, source: &Value) -> Result<(i64, Value), String> {
+        let service = service(self.autoscaler, source);
+        let Some(traffic) = self.measured.traffic.0.get(&service) else {
+            return Err(format!(
+                "no gateway has reported metrics for Service {service} yet; check that an Ingress routes to it"
+            ));
+        };
+        let (field, load, shown) = if source["metric"]["name"] == REQUESTS {
+            let (used, pods) = (traffic.requests as f64, self.baseline.replicas as f64);
+            let target = milli(&source["target"]["averageValue"]).unwrap_or(0.0) * pods;
+            ("averageValue", Load { used, target, pods }, used / pods)
+        } else {
+            let used = traffic
+                .latency_micros
+                .checked_div(traffic.answers)
+                .unwrap_or(0) as f64
+                / 1000.0;
+            let target = milli(&source["target"]["value"]).unwrap_or(0.0);
+            let pods = self.ready_pods() as f64;
+            if pods == 0.0 || (traffic.requests > 0 && traffic.answers == 0) {
+                return Err(format!("no pod of Service {service} is responding"));
+            }
+            ("value", Load { used, target, pods }, used)
+        };
+        Ok((
+            self.baseline.for_load(load),
+            json!({field: quantity::format_millicores(whole(shown))}),
+        ))
+    }
+
+    fn of_pods(&self, source: &Value) -> Result<(i64, Value), String> {
+        let samples = self.pods.iter().map(|pod| self.sample(source, pod));
+        let samples = samples.collect::<Result<Vec<_>, _>>()?;
+        let (replicas, load) = self
+            .baseline
+            .for_pods(&samples)
+            .ok_or("no metrics are available for any ready pod")?;
+        let mean = whole(load.used / load.pods);
+        let mut current = match source["name"] == "cpu" {
+            true => json!({"averageValue": quantity::format_millicores(mean)}),
+            false => json!({"averageValue": quantity::format_bytes(mean / 1000)}),
+        };
+        if let Some(percent) = source["target"]["averageUtilization"].as_f64() {
+            current["averageUtilization"] = whole(load.used * percent / load.target)
+                .min(i32::MAX.into())
+                .into();
+        }
+        Ok((replicas, current))
+    }
+
+    fn sample(&self, source: &Value, pod: &Object) -> Result<Sample, String> {
+        let (value, resource) = (pod.to_value(), text(source, "/name"));
+        let sidecars = items(&value, "/spec/initContainers")
+            .iter()
+            .filter(|one| one["restartPolicy"] == "Always");
+        let containers = items(&value, "/spec/containers").iter().chain(sidecars);
+        let is_meant = |one: &&Value| {
+            source
+                .get("container")
+                .is_none_or(|name| one["name"] == *name)
+        };
+        let containers: Vec<_> = containers.filter(is_meant).collect();
+        if containers.is_empty() {
+            return Err(format!(
+                "Pod {} has no container {}",
+                pod.key().name,
+                source["container"]
+            ));
+        }
+        let reading = self
+            .reading(resource == "cpu", pod, &value, &containers)
+            .unwrap_or(Reading::Missing);
+        if let Some(target) = milli(&source["target"]["averageValue"]) {
+            return Ok(Sample {
+                reading,
+                target,
+                assumed: target,
+            });
+        }
+        let requests = containers.iter().map(|container| {
+            milli(&container["resources"]["requests"][resource]).ok_or_else(|| {
+                let (name, pod) = (text(container, "/name"), &pod.key().name);
+                format!("missing request for {resource} in container {name} of Pod {pod}")
+            })
+        });
+        let request = requests.sum::<Result<f64, _>>()?;
+        let target = request
+            * source["target"]["averageUtilization"]
+                .as_f64()
+                .unwrap_or(0.0)
+            / 100.0;
+        Ok(Sample {
+            reading,
+            target,
+            assumed: request.max(target),
+        })
+    }
+
+    fn reading(
+        &self,
+        is_cpu: bool,
+        pod: &Object,
+        value: &Value,
+        containers: &[&Value],
+    ) -> Option<Reading> {
+        let view = pod.pod()?;
+        if view.phase == Phase::Pending {
+            return Some(Reading::Unready);
+        }
+        let (usage, window) = self.measured.usage.pod(pod)?;
+        let amount = |usage: &Usage| match is_cpu {
+            true => usage.cpu_nanocores as f64 / 1e6,
+            false => usage.memory_bytes as f64 * 1e3,
+        };
+        let used = containers
+            .iter()
+            .map(|one| usage.get(text(one, "/name")).map(amount));
+        let used = used.sum::<Option<f64>>()?;
+        let started = Millis::parse(text(value, "/status/startTime")).unwrap_or(pod.meta().created);
+        Some(match is_cpu && self.is_starting(view, started, window) {
+            true => Reading::Unready,
+            false => Reading::Used(used),
+        })
+    }
+
+    fn is_starting(&self, pod: &PodView, started: Millis, window: Duration) -> bool {
+        let changed = pod.ready_since.unwrap_or(started);
+        if self.now.since(started) < INITIALIZATION {
+            return !pod.ready || self.now.since(changed) < window;
+        }
+        !pod.ready && changed.since(started) < READINESS_DELAY
+    }
+}
+
+/// Parses a quantity into thousandths of its unit.
+pub(super) fn milli(quantity: &Value) -> Option<f64> {
+    Some(quantity::millicores(quantity.as_str()?).ok()? as f64)
+}

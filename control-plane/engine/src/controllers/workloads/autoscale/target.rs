@@ -1,0 +1,95 @@
+//! An autoscaler's target workload, accessed through its `scale` subresource.
+
+use serde_json::{Value, json};
+use skiff_api::json::{int, namespace, text};
+use skiff_api::{Key, Kind, LabelSelector, Object, Resource, Scope, Status, Subresource};
+
+use super::ReasonMessage;
+use crate::admit::ownership::Writer;
+use crate::admit::{self, Request};
+use crate::state::stamp::Stamp;
+use crate::{Stamper, State, Write};
+
+/// An object that can be scaled.
+pub(super) struct Target<'a> {
+    pub(super) object: &'a Object,
+    /// The desired replica count.
+    pub(super) replicas: i64,
+    of: Resource,
+    selector: String,
+}
+
+impl<'a> Target<'a> {
+    /// Resolves `scaleTargetRef`, only within the autoscaler's namespace.
+    pub(super) fn find(state: &'a State, autoscaler: &Value) -> Result<Self, ReasonMessage> {
+        let reference = &autoscaler["spec"]["scaleTargetRef"];
+        let [version, kind, name] =
+            ["/apiVersion", "/kind", "/name"].map(|field| text(reference, field));
+        let group = version.split_once('/').map_or("", |(group, _)| group);
+        let failed = |message| ("FailedGetScale", message);
+        let found = state.resources().find(|of| {
+            let info = of.kind().info();
+            (info.group, info.name, info.scope) == (group, kind, Scope::Namespaced)
+                && of.has(Subresource::Scale)
+        });
+        let of = found.ok_or_else(|| {
+            failed(format!(
+                "{kind} in {version:?} is not a namespaced kind with a scale subresource"
+            ))
+        })?;
+        let object = state.get(&Key::new(of.kind(), namespace(autoscaler), name));
+        let object = object.ok_or_else(|| failed(Status::not_found(of.kind(), name).message))?;
+        let scale = admit::read_scale(&of, object);
+        Ok(Self {
+            object,
+            replicas: int(&scale, "/spec/replicas").clamp(0, i32::MAX.into()),
+            of,
+            selector: text(&scale, "/status/selector").to_owned(),
+        })
+    }
+
+    /// The target's pods, excluding those that have terminated, are being deleted, or were replaced because their node
+    /// is unreachable.
+    pub(super) fn pods(&self, state: &'a State) -> Result<Vec<&'a Object>, ReasonMessage> {
+        let key = self.object.key();
+        let selector = LabelSelector::parse(&self.selector)
+            .ok()
+            .filter(|selector| !selector.is_empty());
+        let selector = selector.ok_or_else(|| {
+            (
+                "InvalidSelector",
+                format!("the scale subresource of {key} has no valid selector"),
+            )
+        })?;
+        let pods = state.list(Kind::Pod, Some(&key.namespace)).filter(|pod| {
+            selector.matches(&pod.meta().labels)
+                && pod.meta().deletion.is_none()
+                && pod
+                    .pod()
+                    .is_some_and(|view| !view.phase.is_terminal() && !view.lost)
+        });
+        Ok(pods.collect())
+    }
+
+    /// Builds the write that sets the replica count. A custom resource's schema may reject it.
+    pub(super) fn scale(
+        &self,
+        state: &State,
+        replicas: i64,
+        stamper: &mut Stamper,
+    ) -> Result<Write, ReasonMessage> {
+        let request = Request {
+            state,
+            stamp: Stamp::draw(stamper),
+            user: "",
+            writer: Writer::Skiff,
+            custom: self.of.kind().is_custom().then_some(&self.of),
+        };
+        let key = self.object.key();
+        let scale = json!({"metadata": {"name": key.name, "namespace": key.namespace}, "spec": {"replicas": replicas}});
+        match admit::scale(self.object, scale, &request) {
+            Ok(scaled) => Ok(Write::replace(self.object, scaled)),
+            Err(refusal) => Err(("FailedUpdateScale", refusal.message)),
+        }
+    }
+}

@@ -1,0 +1,223 @@
+//! The CronJob controller: starts Jobs on schedule and deletes old ones. If several runs were missed, only the latest
+//! is started. The Job and `status.lastScheduleTime` are written atomically, so no run starts twice.
+
+#[cfg(test)]
+mod tests;
+
+use serde_json::{Value, json};
+use skiff_api::json::{annotation, flag, text};
+use skiff_api::{Key, Kind, Millis, Object};
+
+use super::job;
+use super::workload::is_deleted;
+use crate::admit::Propagation;
+use crate::admit::deletion::{self, DeletionMode};
+use crate::controllers::{Controller, Reconciliation, all, controllers_of, dependents};
+use crate::object::cron::{Schedule, zone};
+use crate::object::edit::entry;
+use crate::object::event::{self, Note, Severity};
+use crate::state::accepts_new_objects;
+use crate::{Draft, Stamper, State, Write, kinds};
+
+/// The Job annotation that holds its scheduled time.
+const SCHEDULED: &str = "batch.kubernetes.io/cronjob-scheduled-timestamp";
+
+pub(crate) const CONTROLLER: Controller = Controller {
+    name: "cron_job",
+    wakes: |_, change| match change.key().kind {
+        Kind::CronJob => vec![change.key().clone()],
+        Kind::Job => controllers_of(change, Kind::CronJob).collect(),
+        _ => Vec::new(),
+    },
+    resync: |state| all(state, Kind::CronJob),
+    reconcile,
+};
+
+/// The working state of one pass over a CronJob.
+struct CronJobPass<'a> {
+    state: &'a State,
+    owner: &'a Object,
+    draft: Draft,
+    stamper: &'a mut Stamper,
+    result: Reconciliation,
+}
+
+fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation {
+    let Some(owner) = state
+        .get(key)
+        .filter(|owner| !is_deleted(owner) && accepts_new_objects(state, &key.namespace))
+    else {
+        return Reconciliation::default();
+    };
+    let mut pass = CronJobPass {
+        state,
+        owner,
+        draft: Draft::of(owner),
+        stamper,
+        result: Reconciliation::default(),
+    };
+    let active = pass.review();
+    let started = pass
+        .due()
+        .map(|at| pass.start(at, &active))
+        .unwrap_or_default();
+    let CronJobPass {
+        draft, mut result, ..
+    } = pass;
+    result
+        .writes
+        .extend(draft.write().into_iter().chain(started).reduce(Write::and));
+    result.requeue_if_written(stamper.at());
+    result
+}
+
+impl<'a> CronJobPass<'a> {
+    /// Updates the status from the Jobs, and deletes Jobs beyond the history limits. Returns the unfinished scheduled
+    /// Jobs.
+    fn review(&mut self) -> Vec<&'a Object> {
+        let mut jobs: Vec<&Object> = dependents(self.state, self.owner, Kind::Job).collect();
+        jobs.sort_by_key(|job| job.meta().created);
+        let limit = |field| self.draft.value["spec"][field].as_i64().unwrap_or(i64::MAX);
+        let (mut successes, mut failures) = (
+            limit("successfulJobsHistoryLimit"),
+            limit("failedJobsHistoryLimit"),
+        );
+        let mut active = Vec::new();
+        for job in jobs.into_iter().rev() {
+            let value = job.to_value();
+            let Some(end) = job::end(&value) else {
+                // A manually started Job does not count as active, so `concurrencyPolicy` ignores it.
+                active.extend(Some(job).filter(|_| !annotation(&value, SCHEDULED).is_empty()));
+                continue;
+            };
+            let done = text(&value, "/status/completionTime");
+            if Millis::parse(done) > self.time("/status/lastSuccessfulTime") {
+                self.draft.value["status"]["lastSuccessfulTime"] = done.into();
+            }
+            let left = if end["type"] == "Complete" {
+                &mut successes
+            } else {
+                &mut failures
+            };
+            *left -= 1;
+            if *left < 0 {
+                let write = self.delete(job);
+                self.result.writes.extend(write);
+            }
+        }
+        let status = entry(&mut self.draft.value, "status");
+        status.remove("active");
+        if !active.is_empty() {
+            status.insert(
+                "active".into(),
+                active.iter().map(|job| reference(job)).collect(),
+            );
+        }
+        active
+    }
+
+    /// The scheduled time of the run that should start now, if any.
+    fn due(&mut self) -> Option<Millis> {
+        let spec = Some(&self.draft.value["spec"]).filter(|spec| !flag(spec, "/suspend"))?;
+        let schedule =
+            Schedule::parse(text(spec, "/schedule"), zone(text(spec, "/timeZone"))).ok()?;
+        let since = self
+            .time("/status/lastScheduleTime")
+            .unwrap_or(self.owner.meta().created);
+        let (last, next) = schedule.around(since, self.stamper.at());
+        self.result.requeue_at = next;
+        let (at, deadline) = (last?, spec["startingDeadlineSeconds"].as_u64());
+        let late = self.stamper.at().since(at).as_secs();
+        if deadline.is_some_and(|deadline| late > deadline) {
+            let message = format!("Missed scheduled time to start a job: {}", at.rfc3339());
+            self.record_once(at, Severity::Warning, "MissSchedule", &message);
+            return None;
+        }
+        Some(at)
+    }
+
+    /// The writes that start the Job scheduled for `at`, subject to `concurrencyPolicy`.
+    fn start(&mut self, at: Millis, active: &[&Object]) -> Vec<Write> {
+        let Key {
+            namespace, name, ..
+        } = self.owner.key();
+        let (name, spec) = (
+            format!("{name}-{}", at.0 / 60_000),
+            self.draft.value["spec"].clone(),
+        );
+        if spec["concurrencyPolicy"] == "Forbid" && !active.is_empty() {
+            let message = "Not starting job because prior execution is running and concurrency policy is Forbid";
+            self.record_once(at, Severity::Normal, "JobAlreadyActive", message);
+            return Vec::new();
+        }
+        self.draft.value["status"]["lastScheduleTime"] = at.rfc3339().into();
+        if self
+            .state
+            .get(&Key::new(Kind::Job, namespace, &name))
+            .is_some()
+        {
+            self.record_once(
+                at,
+                Severity::Warning,
+                "FailedCreate",
+                &format!("Job {name} already exists"),
+            );
+            return Vec::new();
+        }
+        let mut job = Draft::new(Kind::Job, namespace, &name, self.stamper)
+            .owned_by(self.owner)
+            .with_template(&spec["jobTemplate"])
+            .with_meta("generation", 1.into())
+            .with("status", json!({}));
+        job.annotate(SCHEDULED, Some(&at.rfc3339()));
+        (kinds::rules(Kind::Job).default)(&mut job.value);
+        self.record_once(
+            at,
+            Severity::Normal,
+            "SuccessfulCreate",
+            &format!("Created job {name}"),
+        );
+        let replaced = active
+            .iter()
+            .filter(|_| spec["concurrencyPolicy"] == "Replace");
+        replaced
+            .filter_map(|job| self.delete(job))
+            .chain([job.create()])
+            .collect()
+    }
+
+    fn delete(&mut self, job: &Object) -> Option<Write> {
+        deletion::delete(
+            self.state,
+            job,
+            DeletionMode::Graceful,
+            Some(Propagation::Background),
+            self.stamper,
+        )
+    }
+
+    fn time(&self, pointer: &str) -> Option<Millis> {
+        Millis::parse(text(&self.draft.value, pointer))
+    }
+
+    /// Records an Event, unless an identical one was recorded at or after `since`.
+    fn record_once(&mut self, since: Millis, severity: Severity, reason: &str, message: &str) {
+        let note = Note {
+            about: self.owner,
+            severity,
+            reason,
+            message,
+            source: "cronjob-controller",
+        };
+        if event::last_recorded(self.state, &note) < Some(since) {
+            self.result.note(self.state, &note, self.stamper);
+        }
+    }
+}
+
+fn reference(job: &Object) -> Value {
+    let Key {
+        namespace, name, ..
+    } = job.key();
+    json!({"apiVersion": "batch/v1", "kind": "Job", "namespace": &**namespace, "name": &**name, "uid": job.meta().uid.as_str()})
+}

@@ -1,0 +1,87 @@
+//! The Deployment controller: decides which ReplicaSets a Deployment has and how many replicas each gets.
+//!
+//! Owns the ReplicaSets' size and revision, and the Deployment's status. Never creates pods. Rules, limits and messages
+//! follow Kubernetes, but one pass does the work of several passes there, so a second pass writes nothing.
+
+mod blocked;
+mod failure;
+mod history;
+mod limits;
+mod progress;
+mod rollback;
+mod rollout;
+mod sizes;
+
+use skiff_api::{Key, Kind, Object};
+
+use self::rollout::Rollout;
+use super::workload::{adopters, reload, selector};
+use crate::controllers::{Controller, Reconciliation, all, controller_key, controllers_of};
+use crate::state::apply::Change;
+use crate::state::stamp::Stamper;
+use crate::state::{State, accepts_new_objects};
+
+/// The controller's name in events, as in Kubernetes.
+const SOURCE: &str = "deployment-controller";
+
+pub(crate) const CONTROLLER: Controller = Controller {
+    name: "deployment",
+    wakes,
+    resync: |state| all(state, Kind::Deployment),
+    reconcile,
+};
+
+fn wakes(state: &State, change: &Change) -> Vec<Key> {
+    let object = change.object();
+    match object.kind() {
+        Kind::Deployment => vec![object.key().clone()],
+        Kind::ReplicaSet if object.meta().controller().is_none() => {
+            adopters(state, Kind::Deployment, object)
+        }
+        Kind::ConfigMap | Kind::Secret => reload::wakes(state, change, Kind::Deployment),
+        Kind::ReplicaSet => controllers_of(change, Kind::Deployment).collect(),
+        Kind::Pod => of_pod(state, change),
+        _ => Vec::new(),
+    }
+}
+
+/// The Deployment to reconcile after a pod change. Only pods that are unready (and may block a rollout) or removed
+/// matter; other changes show up in the ReplicaSet's status.
+fn of_pod(state: &State, change: &Change) -> Vec<Key> {
+    let ready = |pod: &Object| pod.pod().is_some_and(|view| view.ready);
+    if change.now.as_ref().is_some_and(ready) {
+        return Vec::new();
+    }
+    controllers_of(change, Kind::ReplicaSet)
+        .filter_map(|set| controller_key(state.get(&set)?, Kind::Deployment))
+        .collect()
+}
+
+fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation {
+    let mut result = Reconciliation::default();
+    let Some(deployment) = state.get(key) else {
+        return result;
+    };
+    result
+        .writes
+        .extend(reload::reconcile(state, deployment, stamper));
+    let Some(mut rollout) = Rollout::read(state, deployment, &mut result) else {
+        result.requeue_if_written(stamper.at());
+        return result;
+    };
+    let deciding =
+        deployment.meta().deletion.is_none() && accepts_new_objects(state, &key.namespace);
+    if deciding && !rollout.decide(stamper) {
+        rollout.report_collision(stamper.at(), &mut result);
+        return result;
+    }
+    rollout.report(deciding, stamper.at(), &mut result);
+    if deciding && !rollout.is_paused() {
+        rollback::decide(&mut rollout, stamper, &mut result);
+    }
+    rollout.write(stamper, &mut result);
+    result
+}
+
+#[cfg(test)]
+mod tests;

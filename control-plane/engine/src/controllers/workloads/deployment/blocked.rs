@@ -1,0 +1,107 @@
+//! Explains why a rollout is stuck, by finding the first pod of the new ReplicaSet that cannot become available.
+
+use serde_json::Value;
+use skiff_api::{Object, Phase};
+
+use crate::object::condition::{self, REPLICA_FAILURE};
+use crate::state::State;
+
+/// Which unready pods count as blocking the rollout.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum DeadlineState {
+    /// Before the progress deadline: pods that are merely starting do not count.
+    NotReached,
+    /// After the progress deadline: every unready pod counts.
+    Exceeded,
+}
+
+/// Waiting reasons that are a normal part of pod startup.
+const STARTING: [&str; 2] = ["ContainerCreating", "PodInitializing"];
+
+/// The first cause that blocks the ReplicaSet, such as `pod web-x2k4f: container app: ImagePullBackOff: Back-off
+/// pulling image "nope"`.
+pub(super) fn first(state: &State, set: &Object, deadline: DeadlineState) -> Option<String> {
+    let value = set.to_value();
+    if let Some(refused) = condition::find(&value["status"], REPLICA_FAILURE) {
+        return Some(reason_and_message(refused));
+    }
+    let pods = state.owned_by(&set.meta().uid).filter(|pod| {
+        let view = pod.pod();
+        pod.meta().deletion.is_none()
+            && view.is_some_and(|view| !view.ready && !view.lost && view.phase != Phase::Succeeded)
+    });
+    let mut causes = pods.filter_map(|pod| Some((pod, cause(&pod.to_value(), deadline)?)));
+    causes
+        .next()
+        .map(|(pod, cause)| format!("pod {}: {cause}", pod.key().name))
+}
+
+fn cause(pod: &Value, deadline: DeadlineState) -> Option<String> {
+    let status = &pod["status"];
+    let scheduled = condition::find(status, "PodScheduled");
+    if let Some(unscheduled) = scheduled.filter(|found| found["status"] == "False") {
+        return Some(reason_and_message(unscheduled));
+    }
+    let containers = ["initContainerStatuses", "containerStatuses"]
+        .into_iter()
+        .flat_map(|list| status[list].as_array().into_iter().flatten());
+    let failing = containers.filter_map(|container| {
+        let name = container["name"].as_str().unwrap_or("");
+        Some(format!("container {name}: {}", failure(container)?))
+    });
+    failing
+        .into_iter()
+        .next()
+        .or_else(|| unready(status, deadline))
+}
+
+/// Describes a container's failure; `None` if it is running or starting normally.
+fn failure(container: &Value) -> Option<String> {
+    let (now, last) = (&container["state"], &container["lastState"]["terminated"]);
+    let waiting = &now["waiting"];
+    let reason = waiting["reason"].as_str().unwrap_or("");
+    if !reason.is_empty() && !STARTING.contains(&reason) {
+        let exit = exit(last)
+            .map(|exit| format!(" ({exit})"))
+            .unwrap_or_default();
+        return Some(reason_and_message(waiting) + &exit);
+    }
+    exit(&now["terminated"])
+}
+
+/// Describes a container's exit, if the exit code is not zero.
+fn exit(terminated: &Value) -> Option<String> {
+    let code = terminated["exitCode"].as_i64().filter(|code| *code != 0)?;
+    let detail = reason_and_message(terminated);
+    let detail = if detail.is_empty() {
+        detail
+    } else {
+        format!(": {detail}")
+    };
+    Some(format!("exit code {code}{detail}"))
+}
+
+/// Joins the `reason` and `message` fields, skipping empty ones.
+fn reason_and_message(of: &Value) -> String {
+    let texts = [&of["reason"], &of["message"]].map(|text| text.as_str().unwrap_or("").trim());
+    texts
+        .into_iter()
+        .filter(|text| !text.is_empty())
+        .collect::<Vec<_>>()
+        .join(": ")
+}
+
+/// The reason and message of the pod's `Ready` condition, reported only after the progress deadline.
+fn unready(status: &Value, deadline: DeadlineState) -> Option<String> {
+    if deadline == DeadlineState::NotReached {
+        return None;
+    }
+    let detail = condition::find(status, "Ready")
+        .map(reason_and_message)
+        .unwrap_or_default();
+    Some(if detail.is_empty() {
+        "not ready".to_owned()
+    } else {
+        detail
+    })
+}

@@ -1,0 +1,43 @@
+//! Sets a Deployment's `ReplicaFailure` and `ReplacementWaiting` conditions, which explain why its ReplicaSets are not
+//! creating pods.
+
+use super::rollout::Rollout;
+use crate::controllers::workloads::exclusive::REPLACEMENT_WAITING;
+use crate::object::condition::{self, Condition, REPLICA_FAILURE};
+use skiff_api::Millis;
+
+pub(super) fn report(rollout: &mut Rollout<'_>, now: Millis) {
+    copy(rollout, REPLICA_FAILURE, now);
+    let size = rollout.new.as_ref().map_or(0, |new| new.size.replicas);
+    let old = rollout.old.iter().filter(|set| set.size.writers > 0);
+    let pods = old.flat_map(|set| set.pods(rollout.state));
+    let wait = rollout.exclusive.wait(pods);
+    match wait.filter(|_| size < rollout.bounds.replicas) {
+        Some(wait) => condition::set(&mut rollout.draft.value["status"], &wait.condition(), now),
+        None => copy(rollout, REPLACEMENT_WAITING, now),
+    }
+}
+
+/// Copies a condition from the ReplicaSets to the Deployment, or removes it if no ReplicaSet has it.
+fn copy(rollout: &mut Rollout<'_>, kind: &str, now: Millis) {
+    let sets = rollout.new.iter().chain(&rollout.old);
+    let mut failures = sets.filter_map(|set| condition::find(&set.draft.value["status"], kind));
+    let failure = failures.next().cloned();
+    let status = &mut rollout.draft.value["status"];
+    let Some(failure) = failure else {
+        condition::remove(status, kind);
+        return;
+    };
+    let text = |field: &str| failure[field].as_str().unwrap_or("");
+    let condition = Condition {
+        kind,
+        status: text("status"),
+        reason: text("reason"),
+        message: text("message"),
+    };
+    condition::set(status, &condition, now);
+    if let Some(copy) = condition::find_mut(status, kind) {
+        copy["lastTransitionTime"] = failure["lastTransitionTime"].clone();
+        copy["lastUpdateTime"] = failure["lastTransitionTime"].clone();
+    }
+}

@@ -1,0 +1,103 @@
+//! Automatic rollback: returns a Deployment with the [`AUTO_ROLLBACK`] annotation to its last good revision when its
+//! rollout exceeds `progressDeadlineSeconds`.
+
+use skiff_api::{Labels, json};
+
+use super::rollout::{OwnedReplicaSet, Rollout};
+use super::{SOURCE, history, progress};
+use crate::Stamper;
+use crate::controllers::Reconciliation;
+use crate::controllers::workloads::workload::template::HASH_LABEL;
+use crate::kinds::AUTO_ROLLBACK;
+use crate::object::condition::{self, Condition};
+use crate::object::edit::entry;
+use crate::object::event::{Note, Severity};
+
+/// The annotation that marks a ReplicaSet whose rollout once completed.
+pub(super) const GOOD: &str = "skiff.io/rolled-out";
+/// The condition that a Deployment has from a rollback until its spec changes again.
+const ROLLED_BACK: &str = "RolledBack";
+/// The annotation that identifies the result of a rollback: the new revision on a ReplicaSet, and the new generation on
+/// a Deployment.
+pub(super) const RESTORED: &str = "skiff.io/restored-as";
+
+pub(super) fn decide(rollout: &mut Rollout<'_>, stamper: &mut Stamper, plan: &mut Reconciliation) {
+    let is_complete = progress::is_complete(rollout) && rollout.bounds.replicas > 0;
+    let generation = rollout.deployment.meta().generation;
+    if history::number(&rollout.draft.value, RESTORED) != Some(generation) {
+        condition::remove(&mut rollout.draft.value["status"], ROLLED_BACK);
+    }
+    let Some(new) = &mut rollout.new else { return };
+    let failed = history::revision(new);
+    // Never roll back from a revision that a rollback produced, or two bad revisions would alternate forever.
+    if history::number(&new.draft.value, RESTORED) == Some(failed) {
+        return;
+    }
+    let deployment = &mut rollout.draft.value;
+    if json::annotation(deployment, AUTO_ROLLBACK) != "true" {
+        return;
+    }
+    if is_complete {
+        new.draft.annotate(GOOD, Some("true"));
+    }
+    let is_good = |set: &OwnedReplicaSet| !json::annotation(&set.draft.value, GOOD).is_empty();
+    // Skip adopted ReplicaSets whose template does not match the Deployment's selector.
+    let selector = super::selector(deployment);
+    let fits = |set: &OwnedReplicaSet| {
+        let labels = Labels::from_json(set.draft.value.pointer("/spec/template/metadata/labels"));
+        selector
+            .as_ref()
+            .is_some_and(|selector| selector.matches(&labels))
+    };
+    let serving = rollout
+        .old
+        .iter_mut()
+        .filter(|set| (is_good(set) || set.size.available > 0) && fits(set));
+    let good = serving.max_by_key(|set| (is_good(set), history::revision(set)));
+    let (Some(good), Some(why)) = (good, progress::failure(deployment)) else {
+        return;
+    };
+    let message = format!(
+        "Rolled back from revision {failed} to {}: {why}",
+        history::revision(good)
+    );
+    good.draft.annotate(GOOD, Some("true"));
+    good.draft
+        .annotate(RESTORED, Some(&failed.saturating_add(1).to_string()));
+    let mut template = good.draft.value["spec"]["template"].clone();
+    entry(&mut template["metadata"], "labels").remove(HASH_LABEL);
+    deployment["spec"]["template"] = template;
+    announce(rollout, &message, stamper, plan);
+}
+
+fn announce(
+    rollout: &mut Rollout<'_>,
+    message: &str,
+    stamper: &mut Stamper,
+    plan: &mut Reconciliation,
+) {
+    let rolled_back = Condition {
+        kind: ROLLED_BACK,
+        status: "True",
+        reason: "RolloutFailed",
+        message,
+    };
+    condition::set(
+        &mut rollout.draft.value["status"],
+        &rolled_back,
+        stamper.at(),
+    );
+    let note = Note {
+        about: rollout.deployment,
+        severity: Severity::Warning,
+        reason: ROLLED_BACK,
+        message,
+        source: SOURCE,
+    };
+    plan.note(rollout.state, &note, stamper);
+    rollout.draft.annotate(
+        RESTORED,
+        Some(&(rollout.deployment.meta().generation + 1).to_string()),
+    );
+    plan.requeue(stamper.at());
+}

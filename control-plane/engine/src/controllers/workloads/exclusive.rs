@@ -1,0 +1,171 @@
+//! Exclusive data, which a pod and its replacement must never write at the same time: claims without `ReadWriteMany`,
+//! and host paths. A pod that may still be writing such data is not replaced, even if it is terminating or its node is
+//! unreachable.
+
+#[cfg(test)]
+mod tests;
+
+use std::path::Path;
+
+use serde_json::Value;
+use skiff_api::exclusive::{Data, EXCLUSIVE_VOLUMES, is_listed, written};
+use skiff_api::json::{text, texts};
+use skiff_api::{Key, Kind, Object};
+
+use super::workload::{is_deleted, is_lost, may_run};
+use crate::object::condition::Condition;
+use crate::object::event::Severity;
+use crate::{Draft, State};
+
+/// The condition of a workload that creates no replacement because the old pod may still be writing.
+pub(crate) const REPLACEMENT_WAITING: &str = "ReplacementWaiting";
+
+/// Host paths that hold no application data. Pods often mount them without `readOnly`.
+const SYSTEM_PATHS: [&str; 15] = [
+    "/dev",
+    "/etc/hosts",
+    "/etc/localtime",
+    "/etc/machine-id",
+    "/etc/pki",
+    "/etc/resolv.conf",
+    "/etc/ssl",
+    "/etc/timezone",
+    "/lib/modules",
+    "/proc",
+    "/run",
+    "/sys",
+    "/usr/share/zoneinfo",
+    "/var/log",
+    "/var/run",
+];
+
+/// The exclusive data of a pod template, by volume name.
+#[derive(Clone, Debug)]
+pub(crate) struct ExclusiveData(Vec<(String, Data)>);
+
+/// The reason why a replacement pod is not created yet.
+pub(crate) struct ReplacementWait {
+    pub(crate) severity: Severity,
+    reason: &'static str,
+    message: String,
+}
+
+impl ReplacementWait {
+    pub(crate) fn condition(&self) -> Condition<'_> {
+        Condition {
+            kind: REPLACEMENT_WAITING,
+            status: "True",
+            reason: self.reason,
+            message: &self.message,
+        }
+    }
+}
+
+impl ExclusiveData {
+    /// Finds the exclusive data of a pod or pod template.
+    pub(crate) fn of(state: &State, namespace: &str, template: &Value) -> Self {
+        let listed = template["metadata"]["annotations"][EXCLUSIVE_VOLUMES].as_str();
+        let exclusive = written(&template["spec"]).filter(|(volume, data)| match listed {
+            Some(list) => is_listed(list, volume),
+            None => is_exclusive(state, namespace, volume, data),
+        });
+        let named = exclusive.map(|(volume, data)| (text(volume, "/name").to_owned(), data));
+        Self(named.collect())
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Lists the exclusive volumes in an annotation of a new pod. Its agent needs this, because only the agent sees the
+    /// containers of a force-deleted pod.
+    pub(crate) fn annotate(state: &State, namespace: &str, pod: &mut Draft) {
+        let Self(volumes) = Self::of(state, namespace, &pod.value);
+        if !volumes.is_empty() {
+            let names: Vec<&str> = volumes.iter().map(|(name, _)| name.as_str()).collect();
+            pod.annotate(EXCLUSIVE_VOLUMES, Some(&names.join(",")));
+        }
+    }
+
+    /// The part of this exclusive data that a pod or template also writes.
+    pub(crate) fn shared_with(&self, template: &Value) -> impl Iterator<Item = Data> {
+        let all = written(&template["spec"]).map(|(_, data)| data);
+        all.filter(|data| self.0.iter().any(|(_, own)| own == data))
+    }
+
+    /// Whether a pod may still be writing data that its replacement would get.
+    pub(crate) fn is_held_by(&self, pod: &Object) -> bool {
+        self.held_by(pod).is_some()
+    }
+
+    fn held_by(&self, pod: &Object) -> Option<Data> {
+        if self.is_empty() || !may_run(pod) || pod.pod()?.node.is_none() {
+            return None;
+        }
+        // For a pod evicted from an unreachable node, ignore host paths: the same path on another node is different
+        // data. If the replacement lands on the same node, the agent starts it only after the old pod has stopped.
+        let is_evicted = is_deleted(pod) && is_lost(pod);
+        let value = pod.to_value();
+        let mut shared = self.shared_with(&value);
+        shared.find(|data| !(is_evicted && matches!(data, Data::HostPath(_))))
+    }
+
+    /// Describes the first lost or terminating pod that may still be writing the data.
+    pub(crate) fn wait<'a>(
+        &self,
+        pods: impl Iterator<Item = &'a Object>,
+    ) -> Option<ReplacementWait> {
+        let mut away = pods.filter(|pod| is_lost(pod) || is_deleted(pod));
+        let (pod, data) = away.find_map(|pod| Some((pod, self.held_by(pod)?)))?;
+        let (name, node) = (&pod.key().name, pod.pod()?.node.as_deref()?);
+        if !is_lost(pod) {
+            return Some(ReplacementWait {
+                severity: Severity::Normal,
+                reason: "PodTerminating",
+                message: format!(
+                    "Pod {name} will be replaced once it has stopped writing to {data}"
+                ),
+            });
+        }
+        let namespace = &pod.key().namespace;
+        let remedy = if let Data::Claim(claim) = &data {
+            format!(
+                "If the node is permanently down, run `skiff volume restore {claim} -n {namespace}`, or \
+                     `skiff node remove {node}` if other nodes can reach the volume"
+            )
+        } else {
+            format!(
+                "To replace it on another node, without that data, run `skiff delete pod {name} -n {namespace}`"
+            )
+        };
+        Some(ReplacementWait {
+            severity: Severity::Warning,
+            reason: "NodeUnavailable",
+            message: format!(
+                "Pod {name} is not replaced: it may still be writing to {data} on node {node}, which is not \
+                 ready. It resumes when the node is back. {remedy}"
+            ),
+        })
+    }
+}
+
+fn is_exclusive(state: &State, namespace: &str, volume: &Value, data: &Data) -> bool {
+    match data {
+        // A claim that does not exist yet will most likely be ReadWriteOnce.
+        Data::Claim(name) => state
+            .get(&Key::new(Kind::PersistentVolumeClaim, namespace, name))
+            .is_none_or(|claim| {
+                !texts(&claim.to_value(), "/spec/accessModes").any(|mode| mode == "ReadWriteMany")
+            }),
+        Data::HostPath(path) => holds_data(path, text(volume, "/hostPath/type")),
+        _ => true,
+    }
+}
+
+fn holds_data(path: &Path, kind: &str) -> bool {
+    match kind {
+        "BlockDevice" => true,
+        "Socket" | "CharDevice" => false,
+        _ => !SYSTEM_PATHS.iter().any(|system| path.starts_with(system)),
+    }
+}

@@ -1,0 +1,226 @@
+//! The Job controller: decides which pods a Job runs, and when the Job has finished.
+//!
+//! A pod keeps a tracking finalizer until it is counted. The new count and the finalizer's removal are written
+//! atomically, so each pod is counted exactly once. The keys are Jobs, and pods whose finalizer no Job will remove.
+
+mod queue;
+mod run;
+mod tally;
+#[cfg(test)]
+mod tests;
+mod verdict;
+
+use std::time::Duration;
+
+use serde_json::Value;
+use skiff_api::json::{flag, text};
+use skiff_api::{Key, Kind, Millis, Object};
+
+use self::tally::Tally;
+use super::workload::{self, BURST, BURST_BYTES, Workload, has_ended, is_deleted, is_ready};
+use crate::admit::Propagation;
+use crate::admit::deletion::{self, DeletionMode, remove_finalizer};
+use crate::controllers::{Controller, Reconciliation, all, controller_key};
+use crate::object::condition::{self, Condition};
+use crate::object::event::Severity;
+use crate::{Change, Stamper, State, Write};
+
+/// The finalizer on a pod that has not been counted yet.
+const TRACKING: &str = "batch.kubernetes.io/job-tracking";
+/// The label and annotation that hold a pod's completion index.
+const INDEX: &str = "batch.kubernetes.io/job-completion-index";
+
+pub(crate) const CONTROLLER: Controller = Controller {
+    name: "job",
+    wakes,
+    resync,
+    reconcile,
+};
+
+fn wakes(state: &State, change: &Change) -> Vec<Key> {
+    let (mut keys, object) = (workload::wakes(state, change, Kind::Job), change.object());
+    match object.kind() {
+        Kind::Pod if is_stray(state, object) => keys.push(object.key().clone()),
+        Kind::Job if change.now.is_none() || is_deleted(object) => {
+            let pods = state
+                .owned_by(&object.meta().uid)
+                .filter(|pod| is_tracked(pod));
+            keys.extend(pods.map(|pod| pod.key().clone()));
+        }
+        _ => {}
+    }
+    keys.extend(queue::wakes(state, change));
+    keys
+}
+
+fn resync(state: &State) -> Vec<Key> {
+    let strays = state
+        .list(Kind::Pod, None)
+        .filter(|pod| is_stray(state, pod));
+    strays
+        .map(|pod| pod.key().clone())
+        .chain(all(state, Kind::Job))
+        .collect()
+}
+
+fn is_tracked(pod: &Object) -> bool {
+    pod.meta().finalizers.iter().any(|name| &**name == TRACKING)
+}
+
+/// Whether a pod has the tracking finalizer but no live Job that would remove it.
+fn is_stray(state: &State, pod: &Object) -> bool {
+    let job = || state.get(&controller_key(pod, Kind::Job)?);
+    is_tracked(pod) && job().is_none_or(|job| is_deleted(job) || !workload::is_claimed_by(job, pod))
+}
+
+/// Whether `spec.managedBy` assigns the Job to this controller.
+fn is_ours(spec: &Value) -> bool {
+    matches!(
+        text(spec, "/managedBy"),
+        "" | "kubernetes.io/job-controller"
+    )
+}
+
+/// The `Complete` or `Failed` condition of a finished Job.
+pub(crate) fn end(job: &Value) -> Option<&Value> {
+    holds(job, "Complete").or_else(|| holds(job, "Failed"))
+}
+
+fn holds<'a>(job: &'a Value, kind: &str) -> Option<&'a Value> {
+    condition::find(&job["status"], kind).filter(|found| found["status"] == "True")
+}
+
+fn number(of: &Value, field: &str) -> Option<usize> {
+    of[field].as_u64()?.try_into().ok()
+}
+
+fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation {
+    let mut result = Reconciliation::default();
+    match state.get(key) {
+        Some(job) if key.kind == Kind::Job && !is_deleted(job) => {
+            return workload::reconcile(state, key, stamper);
+        }
+        Some(pod) if key.kind == Kind::Pod && is_stray(state, pod) => {
+            result.writes.push(remove_finalizer(pod, TRACKING))
+        }
+        Some(_) | None => {}
+    }
+    result
+}
+
+pub(crate) fn decide(mut job: Workload<'_>, pods: &[&Object]) -> Reconciliation {
+    if let Some(end) = end(&job.draft.value) {
+        let ended = condition::time(end, "lastTransitionTime").unwrap_or_default();
+        return expire(job, pods, ended);
+    }
+    if !is_ours(job.spec) {
+        return job.result;
+    }
+    let mut tally = Tally::read(&job);
+    let to_count = pods
+        .iter()
+        .filter(|pod| is_tracked(pod) && !run::counts_as_active(&job, pod));
+    let mut bytes = 0;
+    let fits = |pod: &&Object| {
+        let before = bytes;
+        bytes += pod.body().len();
+        before < BURST_BYTES
+    };
+    let to_count: Vec<&Object> = to_count.copied().take(BURST).take_while(fits).collect();
+    to_count.iter().for_each(|pod| tally.count(&job, pod));
+    tally.write(&mut job);
+    let running: Vec<&Object> = pods
+        .iter()
+        .copied()
+        .filter(|pod| workload::may_run(pod))
+        .collect();
+    if verdict::record_outcome(&mut job, &tally, &running) {
+        run::delete_uncounted(&mut job, &running);
+        // Do not wait for deleted pods on unreachable nodes: they may never report that they have terminated.
+        if to_count.is_empty()
+            && running
+                .iter()
+                .all(|pod| is_deleted(pod) && workload::is_lost(pod))
+        {
+            verdict::conclude(&mut job);
+        }
+    } else if is_suspended(&mut job) {
+        run::delete_uncounted(&mut job, &running);
+    } else if to_count.is_empty() && job.may_change_pods() && queue::admits(&mut job) {
+        if job.draft.value["status"]["startTime"].is_null() {
+            job.report("startTime", Some(job.now().rfc3339()));
+        }
+        run::adjust(&mut job, &tally, pods);
+    }
+    report(&mut job, &running);
+    let (now, unchanged) = (
+        job.now(),
+        (!to_count.is_empty()).then(|| Write::unchanged(job.owner)),
+    );
+    let (mut result, draft) = job.finish();
+    let counted = to_count.iter().map(|pod| remove_finalizer(pod, TRACKING));
+    result.writes.extend(
+        draft
+            .write()
+            .or(unchanged)
+            .map(|status| counted.fold(status, Write::and)),
+    );
+    result.requeue_if_written(now);
+    result
+}
+
+fn report(job: &mut Workload<'_>, running: &[&Object]) {
+    let terminating = running.iter().filter(|pod| is_deleted(pod)).count();
+    job.count("active", running.len() - terminating);
+    job.report("terminating", Some(terminating));
+    job.report(
+        "ready",
+        Some(running.iter().filter(|pod| is_ready(pod)).count()),
+    );
+}
+
+/// Syncs the `Suspended` condition with `spec.suspend`, and returns that flag. Resuming a Job resets its start time.
+fn is_suspended(job: &mut Workload<'_>) -> bool {
+    let is_suspended = flag(job.spec, "/suspend");
+    if is_suspended != holds(&job.draft.value, "Suspended").is_some() {
+        let (status, reason, message) = match is_suspended {
+            true => ("True", "JobSuspended", "Job suspended"),
+            false => ("False", "JobResumed", "Job resumed"),
+        };
+        job.declare(
+            Severity::Normal,
+            &Condition {
+                kind: "Suspended",
+                status,
+                reason,
+                message,
+            },
+        );
+        job.report("startTime", None::<Value>);
+    }
+    is_suspended
+}
+
+/// Deletes a Job `ttlSecondsAfterFinished` after it has finished.
+fn expire(mut job: Workload<'_>, pods: &[&Object], ended: Millis) -> Reconciliation {
+    let late = pods
+        .iter()
+        .filter(|pod| is_tracked(pod) && (has_ended(pod) || is_deleted(pod)));
+    job.result
+        .writes
+        .extend(late.take(BURST).map(|pod| remove_finalizer(pod, TRACKING)));
+    let life = job.spec["ttlSecondsAfterFinished"]
+        .as_u64()
+        .map(Duration::from_secs);
+    if life.is_some_and(|life| job.is_due(ended.after(life))) {
+        let with_pods = Some(Propagation::Background);
+        job.result.writes.extend(deletion::delete(
+            job.state,
+            job.owner,
+            DeletionMode::Graceful,
+            with_pods,
+            job.stamper,
+        ));
+    }
+    job.result
+}

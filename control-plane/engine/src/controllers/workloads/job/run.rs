@@ -1,0 +1,174 @@
+//! Creates and deletes the pods of a running Job.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use skiff_api::json::{items, text};
+use skiff_api::{Millis, Object, Phase};
+
+use super::tally::{Tally, containers};
+use super::{INDEX, TRACKING, number};
+use crate::Draft;
+use crate::controllers::nodes::fencing::is_fenced;
+use crate::controllers::workloads::workload::{Workload, is_deleted, is_lost, is_ready, may_run};
+
+/// The back-off after the first failure. It doubles with each further failure, as in Kubernetes.
+const BACK_OFF: Duration = Duration::from_secs(10);
+const BACK_OFF_MAX: Duration = Duration::from_secs(600);
+
+/// Whether a pod must terminate before its replacement may start.
+fn is_awaited(job: &Workload<'_>, pod: &Object) -> bool {
+    job.spec["podReplacementPolicy"] == "Failed" || is_fenced(pod) || job.exclusive.is_held_by(pod)
+}
+
+/// Whether a pod still counts as active, so that it cannot be counted as succeeded or failed yet.
+pub(super) fn counts_as_active(job: &Workload<'_>, pod: &Object) -> bool {
+    may_run(pod) && (!is_deleted(pod) || is_awaited(job, pod))
+}
+
+/// Whether a pod on an unreachable node is being replaced. Its deletion does not count as a failure.
+pub(super) fn is_replaced(job: &Workload<'_>, pod: &Object) -> bool {
+    is_lost(pod) && !is_awaited(job, pod)
+}
+
+/// The desired number of active pods, given `done` finished completions.
+pub(super) fn wanted(spec: &Value, done: usize) -> usize {
+    let left = number(spec, "completions").map_or(usize::MAX, |all| all.saturating_sub(done));
+    left.min(number(spec, "parallelism").unwrap_or(1))
+}
+
+/// Deletes unneeded pods without counting them as failed.
+pub(super) fn delete_uncounted(job: &mut Workload<'_>, pods: &[&Object]) {
+    for pod in pods.iter().filter(|pod| !is_deleted(pod)) {
+        let mut freed = Draft::of(pod);
+        freed.retain("finalizers", |name| name != TRACKING);
+        job.delete(&freed.object().with_revision(pod.revision()));
+    }
+}
+
+/// Deletes and creates pods until the desired number is active, with at most one pod per index.
+pub(super) fn adjust(job: &mut Workload<'_>, tally: &Tally<'_>, pods: &[&Object]) {
+    let spec = job.spec;
+    let wanted = wanted(spec, tally.succeeded + tally.failed_indexes.len());
+    let mut active = pods.to_vec();
+    active.retain(|pod| counts_as_active(job, pod) && !is_replaced(job, pod));
+    let working = active
+        .iter()
+        .filter(|pod| !is_deleted(pod) && !is_lost(pod));
+    if working.count() < wanted {
+        job.wait = job.exclusive.wait(active.iter().copied());
+    }
+    active.sort_by_key(|pod| (is_deleted(pod), !is_ready(pod), pod.meta().created));
+    let (mut taken, mut count) = (BTreeSet::new(), 0);
+    for pod in active {
+        let is_useful = !tally.is_indexed()
+            || tally
+                .open_index(pod)
+                .is_some_and(|index| taken.insert(index));
+        if is_useful && count < wanted {
+            count += 1;
+        } else {
+            delete_uncounted(job, &[pod]);
+        }
+    }
+    // A work-queue Job (one without `completions`) creates no more pods after its first success.
+    if count >= wanted || (spec["completions"].is_null() && tally.succeeded > 0) {
+        return;
+    }
+    for (index, until) in back_off(spec, tally, pods) {
+        match index {
+            _ if job.is_due(until) => {}
+            Some(index) => drop(taken.insert(index)),
+            None => return,
+        }
+    }
+    let next = |from: usize| {
+        Some(
+            tally
+                .failed_indexes
+                .gap_from(tally.completed.gap_from(from)),
+        )
+    };
+    let mut open = std::iter::successors(next(0), |index| next(index + 1))
+        .take_while(|index| Some(*index) < number(spec, "completions"))
+        .filter(|index| !taken.contains(index) && !tally.completed.contains(*index));
+    for _ in count..wanted {
+        let pod = match tally.is_indexed() {
+            true => open.next().map(|index| indexed(job, tally, index)),
+            false => Some(job.next_pod("")),
+        };
+        if pod.and_then(|pod| job.create(tracked(pod))).is_none() {
+            break;
+        }
+    }
+}
+
+/// When the failure back-off ends, for each index. An index of `None` applies to the whole Job.
+fn back_off(spec: &Value, tally: &Tally<'_>, pods: &[&Object]) -> Vec<(Option<usize>, Millis)> {
+    let in_phase = |phase| {
+        pods.iter().filter(move |pod| {
+            !is_deleted(pod) && pod.pod().is_some_and(|view| view.phase == phase)
+        })
+    };
+    let last_success = in_phase(Phase::Succeeded)
+        .map(|pod| pod.meta().created)
+        .max();
+    let is_by_index = spec["backoffLimitPerIndex"].is_number();
+    let mut failures: BTreeMap<Option<usize>, (u32, Millis)> = BTreeMap::new();
+    for pod in in_phase(Phase::Failed) {
+        let index = tally.open_index(pod).filter(|_| is_by_index);
+        if index.is_some() || (!is_by_index && Some(pod.meta().created) >= last_success) {
+            let value = pod.to_value();
+            let ends = containers(&value)
+                .filter_map(|one| Millis::parse(text(one, "/state/terminated/finishedAt")));
+            let (count, last) = failures.entry(index).or_default();
+            *count += 1;
+            *last = ends.fold(pod.meta().created.max(*last), Millis::max);
+        }
+    }
+    let delay = |count: u32| (BACK_OFF * 2_u32.saturating_pow(count - 1)).min(BACK_OFF_MAX);
+    failures
+        .into_iter()
+        .map(|(index, (count, last))| (index, last.after(delay(count))))
+        .collect()
+}
+
+fn tracked(pod: Draft) -> Draft {
+    let finalizers = items(&pod.value, "/metadata/finalizers").iter().cloned();
+    let finalizers = finalizers.chain([TRACKING.into()]).collect();
+    pod.with_meta("finalizers", finalizers)
+}
+
+/// A new pod with its completion index in its labels, annotations, host name and environment.
+fn indexed(job: &mut Workload<'_>, tally: &Tally<'_>, index: usize) -> Draft {
+    const VARIABLE: &str = "JOB_COMPLETION_INDEX";
+    let mut pod = job
+        .next_pod(&format!("{index}-"))
+        .with_label(INDEX, &index.to_string());
+    pod.annotate(INDEX, Some(&index.to_string()));
+    if job.spec["backoffLimitPerIndex"].is_number() {
+        let failures = tally.failures.get(&index).unwrap_or(&0).to_string();
+        pod.annotate(
+            "batch.kubernetes.io/job-index-failure-count",
+            Some(&failures),
+        );
+    }
+    let spec = &mut pod.value["spec"];
+    spec["hostname"] = format!("{}-{index}", job.owner.key().name).into();
+    for list in ["initContainers", "containers"] {
+        for container in spec
+            .get_mut(list)
+            .and_then(Value::as_array_mut)
+            .into_iter()
+            .flatten()
+        {
+            let mut env = items(container, "/env").to_vec();
+            if env.iter().all(|variable| variable["name"] != VARIABLE) {
+                env.insert(0, json!({"name": VARIABLE, "value": index.to_string()}));
+            }
+            container["env"] = env.into();
+        }
+    }
+    pod
+}

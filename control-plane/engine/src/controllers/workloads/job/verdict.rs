@@ -1,0 +1,160 @@
+//! Decides whether a Job has succeeded or failed, with Kubernetes' reasons and messages. The outcome is first recorded
+//! as the `SuccessCriteriaMet` or `FailureTarget` condition. `Complete` or `Failed` follows once the pods have
+//! terminated.
+
+use std::time::Duration;
+
+use serde_json::Value;
+use skiff_api::json::{flag, int, items, text};
+use skiff_api::{Millis, Object};
+
+use super::tally::{Tally, containers};
+use super::{holds, number};
+use crate::controllers::workloads::workload::Workload;
+use crate::object::condition::{self, Condition};
+use crate::object::event::Severity;
+use crate::object::indexes::Indexes;
+
+const SUCCESS: &str = "SuccessCriteriaMet";
+const FAILURE: &str = "FailureTarget";
+
+/// A condition's reason and message.
+type Why = (&'static str, String);
+
+/// Records the Job's outcome if it has just been decided. Returns whether the Job has an outcome.
+pub(super) fn record_outcome(
+    job: &mut Workload<'_>,
+    tally: &Tally<'_>,
+    running: &[&Object],
+) -> bool {
+    if [SUCCESS, FAILURE]
+        .iter()
+        .any(|kind| holds(&job.draft.value, kind).is_some())
+    {
+        return true;
+    }
+    let failed = failure(job.spec, tally, running).map(|why| (FAILURE, why));
+    // Check success before the deadline, so that a finished Job does not fail just because the leader noticed late.
+    let verdict = failed.or_else(|| Some((SUCCESS, success(job.spec, tally, running)?)));
+    let Some((kind, (reason, message))) = verdict.or_else(|| Some((FAILURE, overdue(job)?))) else {
+        return false;
+    };
+    set(
+        job,
+        &Condition {
+            kind,
+            status: "True",
+            reason,
+            message: &message,
+        },
+    );
+    true
+}
+
+/// Sets the final `Complete` or `Failed` condition from the recorded outcome.
+pub(super) fn conclude(job: &mut Workload<'_>) {
+    let value = &job.draft.value;
+    let verdict = holds(value, FAILURE)
+        .or(holds(value, SUCCESS))
+        .cloned()
+        .unwrap_or_default();
+    let (reason, message) = (text(&verdict, "/reason"), text(&verdict, "/message"));
+    let kind = if verdict["type"] == SUCCESS {
+        job.report("completionTime", Some(job.now().rfc3339()));
+        job.note(Severity::Normal, "Completed", "Job completed");
+        "Complete"
+    } else {
+        job.note(Severity::Warning, reason, message);
+        "Failed"
+    };
+    set(
+        job,
+        &Condition {
+            kind,
+            status: "True",
+            reason,
+            message,
+        },
+    );
+}
+
+fn set(job: &mut Workload<'_>, condition: &Condition<'_>) {
+    condition::set(&mut job.draft.value["status"], condition, job.stamper.at());
+}
+
+fn failure(spec: &Value, tally: &Tally<'_>, running: &[&Object]) -> Option<Why> {
+    let (limit, given_up) = (
+        number(spec, "backoffLimit").unwrap_or(usize::MAX),
+        tally.failed_indexes.len(),
+    );
+    let (reason, message) = if let Some(why) = &tally.fatal {
+        ("PodFailurePolicy", why.as_str())
+    } else if tally.failed > limit || restarts(spec, running) >= limit.max(1) {
+        (
+            "BackoffLimitExceeded",
+            "Job has reached the specified backoff limit",
+        )
+    } else if number(spec, "maxFailedIndexes").is_some_and(|most| given_up > most) {
+        (
+            "MaxFailedIndexesExceeded",
+            "Job has exceeded the specified maximal number of failed indexes",
+        )
+    } else if given_up > 0 && Some(given_up + tally.succeeded) >= number(spec, "completions") {
+        ("FailedIndexes", "Job has failed indexes")
+    } else {
+        return None;
+    };
+    Some((reason, message.to_owned()))
+}
+
+/// The total container restart count of the running pods, if the restart policy is `OnFailure`.
+fn restarts(spec: &Value, running: &[&Object]) -> usize {
+    let pods = running
+        .iter()
+        .filter(|_| spec["template"]["spec"]["restartPolicy"] == "OnFailure");
+    let of = |pod: &&Object| {
+        containers(&pod.to_value())
+            .filter_map(|one| number(one, "restartCount"))
+            .sum::<usize>()
+    };
+    pods.map(of).sum()
+}
+
+fn success(spec: &Value, tally: &Tally<'_>, running: &[&Object]) -> Option<Why> {
+    let is_met = |rule: &Value| {
+        let among = rule["succeededIndexes"].as_str().and_then(Indexes::parse);
+        let has = among
+            .as_ref()
+            .map_or(tally.succeeded, |among| among.shared(&tally.completed));
+        number(rule, "succeededCount")
+            .or(among.map(|among| among.len()))
+            .is_some_and(|needed| has >= needed)
+    };
+    if let Some(rule_index) = items(spec, "/successPolicy/rules").iter().position(is_met) {
+        return Some((
+            "SuccessPolicy",
+            format!("Matched rules at index {rule_index}"),
+        ));
+    }
+    let is_done = match number(spec, "completions") {
+        Some(completions) => tally.succeeded >= completions,
+        None => tally.succeeded > 0 && running.iter().all(|pod| super::is_deleted(pod)),
+    };
+    is_done.then(|| {
+        (
+            "CompletionsReached",
+            "Reached expected number of succeeded pods".to_owned(),
+        )
+    })
+}
+
+fn overdue(job: &mut Workload<'_>) -> Option<Why> {
+    job.spec
+        .get("activeDeadlineSeconds")
+        .filter(|_| !flag(job.spec, "/suspend"))?;
+    let life = Duration::from_secs(int(job.spec, "/activeDeadlineSeconds").unsigned_abs());
+    let begun = Millis::parse(text(&job.draft.value, "/status/startTime"))?;
+    let message = "Job was active longer than specified deadline";
+    job.is_due(begun.after(life))
+        .then(|| ("DeadlineExceeded", message.to_owned()))
+}

@@ -1,0 +1,149 @@
+//! Tracks the replacements of lost pods. A pod on an unreachable node may still be running. If it comes back, the
+//! original is kept and its replacement is deleted.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use skiff_api::{Millis, Object};
+
+use crate::controllers::nodes::node_health::unsettled_until;
+use crate::{Draft, State, Write};
+
+/// The annotation of a replacement pod: the name of the lost pod in the same set that it replaces.
+pub(super) const REPLACES_ANNOTATION: &str = "skiff.io/stands-in-for";
+
+/// The name of the pod that `pod` replaces.
+pub(super) fn original(pod: &Object) -> Option<Arc<str>> {
+    // Few pods have the annotation, and a substring search is cheaper than parsing.
+    str::from_utf8(pod.body()).ok()?.find(REPLACES_ANNOTATION)?;
+    let value = pod.to_value();
+    let name = value["metadata"]["annotations"][REPLACES_ANNOTATION].as_str();
+    name.map(Into::into)
+}
+
+/// Maps each pod of a set to the pod that it replaces. Creation times cannot be used for this, because leaders' clocks
+/// differ.
+pub(super) struct ReplacementChain(BTreeMap<Arc<str>, Option<Arc<str>>>);
+
+impl ReplacementChain {
+    /// Builds the map from the pods' annotations.
+    pub(super) fn of<'a>(pods: impl Iterator<Item = &'a Object>) -> Self {
+        Self(
+            pods.map(|pod| (pod.key().name.clone(), original(pod)))
+                .collect(),
+        )
+    }
+
+    /// How many existing pods `pod` replaces, directly or through other replacements.
+    pub(super) fn length(&self, pod: &Object) -> usize {
+        let next = |name: &Arc<str>| {
+            let original = self.0.get(name)?.clone()?;
+            self.0.contains_key(&original).then_some(original)
+        };
+        // Limit the length, because edited annotations could form a cycle.
+        std::iter::successors(next(&pod.key().name), next)
+            .take(self.0.len())
+            .count()
+    }
+}
+
+/// The lost pods that have no active replacement. Those that are themselves replacements come first.
+pub(super) fn unreplaced(lost: &[Object], active: &[Object]) -> Vec<Arc<str>> {
+    if lost.is_empty() {
+        return Vec::new();
+    }
+    let taken: BTreeSet<Arc<str>> = active.iter().filter_map(original).collect();
+    let mut vacant: Vec<&Object> = lost
+        .iter()
+        .filter(|pod| !taken.contains(&pod.key().name))
+        .collect();
+    let chain = ReplacementChain::of(lost.iter().chain(active));
+    // A lost pod and its lost replacement count as one replica, so it is the replacement that needs replacing.
+    let covered: BTreeSet<Arc<str>> = lost.iter().filter_map(original).collect();
+    vacant.sort_by_cached_key(|pod| {
+        (
+            covered.contains(&pod.key().name),
+            Reverse(chain.length(pod)),
+            pod.key().clone(),
+        )
+    });
+    vacant.iter().map(|pod| pod.key().name.clone()).collect()
+}
+
+/// Turns replacements whose originals are back into ordinary replicas. Used when the set was scaled up and needs both.
+pub(super) fn promote(active: &[Object]) -> impl Iterator<Item = Write> {
+    let is_active = |name: Arc<str>| active.iter().any(|pod| pod.key().name == name);
+    let doubles = active
+        .iter()
+        .filter(move |pod| original(pod).is_some_and(is_active));
+    doubles.filter_map(|pod| {
+        let mut draft = Draft::of(pod);
+        draft.annotate(REPLACES_ANNOTATION, None);
+        draft.write()
+    })
+}
+
+/// A recovered pod and its replacement, as indexes into the active pods.
+pub(super) struct ReplacementPair {
+    pub(super) original: usize,
+    pub(super) replacement: usize,
+    /// When to decide which of the two is deleted.
+    pub(super) until: Millis,
+}
+
+/// The pairs whose original recovered too recently for the replacement to be deleted.
+pub(super) fn undecided(state: &State, active: &[Object], now: Millis) -> Vec<ReplacementPair> {
+    let indexes: BTreeMap<&str, usize> = active
+        .iter()
+        .enumerate()
+        .map(|(index, pod)| (&*pod.key().name, index))
+        .collect();
+    let pair = |(replacement, pod): (usize, &Object)| {
+        let original = *indexes.get(&*original(pod)?)?;
+        let node = active.get(original)?.pod()?.node.clone()?;
+        let until = unsettled_until(state, &node, now)?;
+        Some(ReplacementPair {
+            original,
+            replacement,
+            until,
+        })
+    };
+    active.iter().enumerate().filter_map(pair).collect()
+}
+
+/// The indexes of the surplus pods among `active` pods, which are sorted in deletion order. An undecided pair counts as
+/// one replica.
+pub(super) fn surplus(pairs: &[ReplacementPair], active: usize, desired: usize) -> BTreeSet<usize> {
+    let replicas = active.saturating_sub(pairs.len());
+    let mut excess = replicas.saturating_sub(desired);
+    let mut chosen = BTreeSet::new();
+    for index in 0..active {
+        if excess == 0 {
+            break;
+        }
+        if chosen.insert(index) {
+            excess -= 1;
+            add_partners(pairs, &mut chosen);
+        }
+    }
+    chosen
+}
+
+/// Adds to `chosen` every pod that is paired with a chosen pod, transitively.
+fn add_partners(pairs: &[ReplacementPair], chosen: &mut BTreeSet<usize>) {
+    loop {
+        let before = chosen.len();
+        for pair in pairs {
+            if chosen.contains(&pair.original) || chosen.contains(&pair.replacement) {
+                chosen.extend([pair.original, pair.replacement]);
+            }
+        }
+        if chosen.len() == before {
+            return;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

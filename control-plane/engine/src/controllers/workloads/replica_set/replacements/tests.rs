@@ -1,0 +1,304 @@
+use std::time::Duration;
+
+use serde_json::json;
+use skiff_api::{Key, Kind, NODE_LOST, UNREACHABLE};
+
+use super::*;
+use crate::controllers::world::{World, template};
+
+/// A set of so many pods, all ready, each on a node of its own: `n0`, `n1`, ….
+struct Town {
+    world: World,
+    first: Vec<Key>,
+}
+
+impl Town {
+    fn new(replicas: usize) -> Self {
+        let mut world = World::new(1);
+        world.put(json!({"apiVersion": "apps/v1", "kind": "ReplicaSet",
+            "metadata": {"name": "rs", "namespace": "d", "generation": 1},
+            "spec": {"replicas": replicas, "selector": {"matchLabels": {"app": "a"}},
+                "template": template("a", "i")}}));
+        world.settle();
+        let first: Vec<Key> = world.active().iter().map(|pod| pod.key().clone()).collect();
+        for (number, pod) in first.iter().enumerate() {
+            let node = format!("n{number}");
+            if number != 1 {
+                world.put(json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": node}}));
+            }
+            world.run(pod, &node, true);
+        }
+        world.settle();
+        Self { world, first }
+    }
+
+    /// Nothing is heard of a pod, nor of its node.
+    fn lose(&mut self, pod: &Key) {
+        let node = self.node_of(pod);
+        self.world.change(&node, |node| {
+            node["spec"]["taints"] = json!([{"key": UNREACHABLE, "effect": "NoExecute"}]);
+        });
+        self.world.change(pod, |pod| {
+            pod["status"]["reason"] = NODE_LOST.into();
+            pod["status"]["conditions"][0]["status"] = "False".into();
+        });
+        self.world.settle();
+        self.start();
+    }
+
+    /// Both are heard again; the pod is ready or not.
+    fn find(&mut self, pod: &Key, ready: bool) {
+        let (node, now) = (self.node_of(pod), self.world.now.rfc3339());
+        self.world.change(pod, |pod| {
+            pod["status"].as_object_mut().unwrap().remove("reason");
+            let status = if ready { "True" } else { "False" };
+            pod["status"]["conditions"][0] =
+                json!({"type": "Ready", "status": status, "lastTransitionTime": now});
+        });
+        self.world.settle();
+        self.world.change(&node, |node| {
+            node["spec"] = json!({});
+            node["metadata"]["annotations"] = json!({"skiff.io/well-since": now});
+        });
+        self.world.settle();
+    }
+
+    fn node_of(&self, pod: &Key) -> Key {
+        let node = self
+            .world
+            .state
+            .get(pod)
+            .unwrap()
+            .pod()
+            .unwrap()
+            .node
+            .clone();
+        Key::cluster(Kind::Node, &node.unwrap())
+    }
+
+    /// What was made runs on the last node.
+    fn start(&mut self) {
+        for pod in self.world.active() {
+            if pod.pod().unwrap().node.is_none() {
+                self.world.run(pod.key(), "n0", true);
+            }
+        }
+        self.world.settle();
+    }
+
+    fn wait(&mut self, seconds: u64) {
+        self.world.now = self.world.now.after(Duration::from_secs(seconds));
+        self.world.settle();
+    }
+
+    /// The pods that were made later and that nobody deleted.
+    fn others(&self) -> Vec<Object> {
+        let mut all = self.world.active();
+        all.retain(|pod| !self.first.contains(pod.key()));
+        all
+    }
+
+    /// Whether exactly the first ones are there.
+    fn is_as_before(&self) -> bool {
+        self.others().is_empty() && self.world.active().len() == self.first.len()
+    }
+
+    fn scale(&mut self, replicas: usize) {
+        let set = Key::new(Kind::ReplicaSet, "d", "rs");
+        self.world
+            .change(&set, |set| set["spec"]["replicas"] = replicas.into());
+        self.world.settle();
+    }
+}
+
+#[test]
+fn a_lost_pod_is_replaced_and_stays_when_it_is_back() {
+    let mut town = Town::new(3);
+    let lost = town.first[1].clone();
+    town.lose(&lost);
+    let others = town.others();
+    assert_eq!(others.len(), 1);
+    let original = others[0].to_value()["metadata"]["annotations"][REPLACES_ANNOTATION].clone();
+    assert_eq!(original, *lost.name);
+    assert_eq!(town.world.active().len(), 4, "nothing is deleted");
+    town.find(&lost, true);
+    assert_eq!(town.world.active().len(), 4, "it may be gone again at once");
+    town.wait(19);
+    assert_eq!(town.world.active().len(), 4);
+    town.wait(1);
+    assert!(town.is_as_before());
+}
+
+#[test]
+fn a_pod_that_has_to_get_ready_again_is_given_time() {
+    for (ready_after, stays) in [(10, true), (30, false)] {
+        let mut town = Town::new(3);
+        let lost = town.first[1].clone();
+        town.lose(&lost);
+        town.find(&lost, false);
+        town.wait(ready_after);
+        if town
+            .world
+            .state
+            .get(&lost)
+            .unwrap()
+            .meta()
+            .deletion
+            .is_none()
+        {
+            town.world.run(&lost, "n1", true);
+        }
+        town.wait(30);
+        assert_eq!(town.is_as_before(), stays, "after {ready_after} s");
+        assert_eq!(town.world.active().len(), 3);
+    }
+}
+
+#[test]
+fn pods_that_get_ready_one_after_the_other_all_stay() {
+    let mut town = Town::new(4);
+    let lost = [town.first[1].clone(), town.first[2].clone()];
+    lost.iter().for_each(|pod| town.lose(pod));
+    assert_eq!(town.world.active().len(), 6);
+    town.find(&lost[0], true);
+    town.find(&lost[1], false);
+    town.wait(10);
+    assert_eq!(town.world.active().len(), 6, "neither is sure to stay");
+    town.world.run(&lost[1], "n2", true);
+    town.wait(10);
+    assert!(town.is_as_before());
+}
+
+#[test]
+fn a_pod_and_its_stand_in_are_one_replica() {
+    type Row<'a> = (&'a str, &'a [(usize, usize)], usize, usize, &'a [usize]);
+    let cases: [Row<'_>; 6] = [
+        // name, pairs, active, desired, who goes
+        ("nobody stands in", &[], 4, 2, &[0, 1]),
+        ("one is both", &[(0, 1)], 4, 3, &[]),
+        ("two are two", &[(0, 1), (3, 2)], 6, 4, &[]),
+        ("one less is wanted", &[(0, 3)], 4, 2, &[0, 3]),
+        ("none is wanted", &[(0, 1)], 3, 0, &[0, 1, 2]),
+        (
+            "a stand-in has one as well",
+            &[(0, 1), (1, 2)],
+            4,
+            1,
+            &[0, 1, 2],
+        ),
+    ];
+    for (name, pairs, active, desired, expected) in cases {
+        let pair = |(original, stand_in): &(usize, usize)| ReplacementPair {
+            original: *original,
+            replacement: *stand_in,
+            until: Millis(0),
+        };
+        let pairs: Vec<ReplacementPair> = pairs.iter().map(pair).collect();
+        let chosen = surplus(&pairs, active, desired);
+        assert_eq!(chosen, expected.iter().copied().collect(), "{name}");
+    }
+}
+
+#[test]
+fn a_node_that_comes_and_goes_costs_one_replacement() {
+    let mut town = Town::new(3);
+    let lost = town.first[1].clone();
+    town.lose(&lost);
+    let first = town.others();
+    for _ in 0..3 {
+        town.find(&lost, true);
+        town.wait(5);
+        town.lose(&lost);
+        let names =
+            |pods: Vec<Object>| -> Vec<Key> { pods.iter().map(|pod| pod.key().clone()).collect() };
+        assert_eq!(names(town.others()), names(first.clone()));
+    }
+    town.find(&lost, true);
+    town.wait(20);
+    assert!(town.is_as_before());
+}
+
+#[test]
+fn whoever_stood_in_for_a_stand_in_goes_first() {
+    the_third_goes_first(Duration::ZERO);
+    // The leader that made the second one had a clock that was ahead.
+    the_third_goes_first(Duration::from_secs(3600));
+}
+
+fn the_third_goes_first(ahead: Duration) {
+    let mut town = Town::new(2);
+    let lost = town.first[1].clone();
+    town.lose(&lost);
+    let second = town.others()[0].key().clone();
+    town.world
+        .put(json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n9"}}));
+    let made = town.world.now.after(ahead).rfc3339();
+    town.world.change(&second, |pod| {
+        pod["spec"]["nodeName"] = "n9".into();
+        pod["metadata"]["creationTimestamp"] = made.into();
+    });
+    town.lose(&second);
+    assert_eq!(town.others().len(), 2, "a third one runs");
+    town.find(&second, true);
+    town.wait(20);
+    let others = town.others();
+    assert_eq!(others.len(), 1);
+    assert_eq!(*others[0].key(), second, "it ran before the third");
+    town.find(&lost, true);
+    town.wait(20);
+    assert!(town.is_as_before());
+}
+
+#[test]
+fn a_smaller_set_needs_no_stand_in() {
+    let mut town = Town::new(3);
+    let lost = town.first[1].clone();
+    town.lose(&lost);
+    town.scale(2);
+    assert_eq!(town.others(), [], "it went first");
+    assert_eq!(town.world.active().len(), 3, "a lost pod is not too many");
+    town.scale(0);
+    assert_eq!(town.world.active().len(), 1);
+    town.find(&lost, true);
+    assert_eq!(town.world.active().len(), 0, "there is nothing to wait for");
+}
+
+#[test]
+fn a_set_that_is_scaled_down_waits_for_nobody() {
+    let mut town = Town::new(3);
+    let lost = town.first[1].clone();
+    town.lose(&lost);
+    town.find(&lost, true);
+    assert_eq!(town.world.active().len(), 4);
+    town.scale(0);
+    assert_eq!(town.world.active().len(), 0);
+}
+
+#[test]
+fn a_stand_in_that_became_a_replica_outlives_the_next_silence() {
+    let mut town = Town::new(3);
+    let pod = town.first[2].clone();
+    town.lose(&pod);
+    town.find(&pod, true);
+    town.scale(4);
+    town.wait(120);
+    let replica = town.others()[0].key().clone();
+    town.lose(&pod);
+    town.find(&pod, true);
+    town.wait(120);
+    let others = town.others();
+    assert_eq!(
+        others.iter().map(Object::key).collect::<Vec<_>>(),
+        [&replica]
+    );
+}
+
+#[test]
+fn a_lost_pod_and_its_lost_stand_in_are_one_vacancy() {
+    let pod = |name: &str, original: Option<&str>| {
+        let metadata = json!({"name": name, "annotations": {REPLACES_ANNOTATION: original}});
+        Object::new(Kind::Pod, json!({"metadata": metadata}), None).unwrap()
+    };
+    let lost = [pod("a", None), pod("b", None), pod("c", Some("a"))];
+    assert_eq!(unreplaced(&lost, &[]).join(" "), "c b a");
+}

@@ -1,0 +1,236 @@
+//! The StatefulSet controller: keeps one pod per ordinal. Pods are created in ascending order, and deleted and updated
+//! in descending order.
+//!
+//! A pod's name is its identity, so its replacement cannot be created while the old pod object exists. That object is
+//! removed once the agent confirms that the pod has stopped, or its fencing lease has expired.
+
+mod claims;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use skiff_api::{Key, Kind, Object, Phase, fence, json};
+
+use super::workload::revisions::{self, LABEL, TemplateRevision};
+use super::workload::{self, Workload, has_ended, is_deleted, is_ready, reload};
+use crate::controllers::{Controller, all};
+use crate::object::share::{Round, scaled};
+use crate::{Change, State};
+
+pub(crate) const CONTROLLER: Controller = Controller {
+    name: "stateful_set",
+    wakes,
+    resync: |state| all(state, Kind::StatefulSet),
+    reconcile: workload::reconcile,
+};
+
+fn wakes(state: &State, change: &Change) -> Vec<Key> {
+    let (key, kind) = (change.key(), Kind::StatefulSet);
+    let mut keys = workload::wakes(state, change, kind);
+    match key.kind {
+        Kind::ConfigMap | Kind::Secret => keys.extend(reload::wakes(state, change, kind)),
+        // A deleted pod or claim frees its name, which a StatefulSet may be waiting for.
+        Kind::PersistentVolumeClaim | Kind::Pod if change.now.is_none() => {
+            let sets = state.list(kind, Some(&key.namespace)).map(Object::key);
+            keys.extend(sets.filter(|set| key.name.contains(&*set.name)).cloned());
+        }
+        _ => {}
+    }
+    keys
+}
+
+/// The pods of a StatefulSet by ordinal, with the desired ordinals and revisions.
+struct StatefulSetPods<'a> {
+    pods: BTreeMap<i64, &'a Object>,
+    wanted: Range<i64>,
+    /// Pods below this ordinal are not updated.
+    partition: i64,
+    latest: TemplateRevision,
+    /// The last revision that was fully rolled out.
+    current: TemplateRevision,
+    /// Whether `podManagementPolicy` is `OrderedReady`.
+    is_ordered: bool,
+}
+
+/// Parses the ordinal from a name such as `PREFIX-3`.
+fn ordinal(prefix: &str, name: &str) -> Option<i64> {
+    let digits = name.strip_prefix(prefix)?.strip_prefix('-')?;
+    digits
+        .parse::<u32>()
+        .ok()
+        .map(i64::from)
+        .filter(|ordinal| ordinal.to_string() == digits)
+}
+
+pub(crate) fn decide(set: &mut Workload<'_>, pods: &[&Object]) {
+    let (latest, current) = revisions::sync(set, pods);
+    let (name, start) = (
+        &set.owner.key().name,
+        json::int(set.spec, "/ordinals/start"),
+    );
+    let members = StatefulSetPods {
+        pods: pods
+            .iter()
+            .filter_map(|pod| Some((ordinal(name, &pod.key().name)?, *pod)))
+            .collect(),
+        wanted: start..start + json::int(set.spec, "/replicas"),
+        partition: start + json::int(set.spec, "/updateStrategy/rollingUpdate/partition"),
+        current: current.unwrap_or_else(|| latest.clone()),
+        latest,
+        is_ordered: set.spec["podManagementPolicy"] != "Parallel",
+    };
+    if set.may_change_pods()
+        && claims::sync_owners(set, &members)
+        && members.grow(set)
+        && members.shrink(set)
+    {
+        members.update(set);
+    }
+    members.report(set);
+    set.result.requeue_if_written(set.now());
+}
+
+impl StatefulSetPods<'_> {
+    /// Creates missing pods and deletes terminated ones. Returns whether scale-down and updates may proceed.
+    fn grow(&self, set: &mut Workload<'_>) -> bool {
+        for ordinal in self.wanted.clone() {
+            match self.pods.get(&ordinal) {
+                None if self.create(set, ordinal).is_none() => return !self.is_ordered,
+                None => {}
+                Some(pod) if self.needs_replacing(set, ordinal, pod) => set.delete(pod),
+                Some(pod) if set.is_available(pod) => continue,
+                Some(_) => {}
+            }
+            if self.is_ordered {
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Whether a pod must be replaced because it has terminated, or is an unready leftover of an abandoned rollout.
+    /// Kubernetes requires the latter to be deleted manually.
+    fn needs_replacing(&self, set: &mut Workload<'_>, ordinal: i64, pod: &Object) -> bool {
+        if has_ended(pod) {
+            return set.may_replace(pod);
+        }
+        let has_not_started = pod.pod().is_some_and(|view| view.phase == Phase::Pending);
+        let is_abandoned = !self.current.has(pod) || has_not_started;
+        is_rolling(set)
+            && ordinal >= self.partition
+            && !self.latest.has(pod)
+            && is_abandoned
+            && !is_ready(pod)
+    }
+
+    fn create(&self, set: &mut Workload<'_>, ordinal: i64) -> Option<Object> {
+        let owner = set.owner.key();
+        let name = format!("{}-{ordinal}", owner.name);
+        if set
+            .state
+            .get(&Key::new(Kind::Pod, &owner.namespace, &name))
+            .is_some()
+        {
+            set.refuse(format!(
+                "pod {name} exists and does not belong to this StatefulSet"
+            ));
+            return None;
+        }
+        let revision = if ordinal < self.partition {
+            &self.current
+        } else {
+            &self.latest
+        };
+        let mut pod = set
+            .pod(&revision.template, &name)
+            .with_label(LABEL, &revision.label)
+            .with_label("statefulset.kubernetes.io/pod-name", &name)
+            .with_label("apps.kubernetes.io/pod-index", &ordinal.to_string());
+        pod.value["spec"]["hostname"] = name.into();
+        if !json::text(set.spec, "/serviceName").is_empty() {
+            pod.value["spec"]["subdomain"] = set.spec["serviceName"].clone();
+        }
+        let new_claims = claims::provide(set, &mut pod.value)?;
+        if json::annotation(&pod.value, fence::FENCED).is_empty()
+            && claims::can_move(set.state, &pod.value, &new_claims)
+        {
+            pod.annotate(fence::FENCED, Some("true"));
+        }
+        set.create(pod)
+    }
+
+    /// Deletes the pods outside the desired ordinals. Returns whether updates may proceed.
+    fn shrink(&self, set: &mut Workload<'_>) -> bool {
+        for (_, pod) in self
+            .pods
+            .iter()
+            .rev()
+            .filter(|(ordinal, _)| !self.wanted.contains(ordinal))
+        {
+            set.delete(pod);
+            if self.is_ordered {
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Deletes outdated pods as far as `maxUnavailable` allows.
+    fn update(&self, set: &mut Workload<'_>) {
+        if !is_rolling(set) {
+            return;
+        }
+        let replicas = self.wanted.end - self.wanted.start;
+        let most = set.spec["updateStrategy"]["rollingUpdate"].get("maxUnavailable");
+        let most = most.map_or(1, |most| scaled(most, replicas, Round::Down).max(1));
+        let pods = || self.pods.range(self.wanted.clone());
+        let available: i64 = pods()
+            .map(|(_, pod)| i64::from(set.is_available(pod)))
+            .sum();
+        let mut left = most - (replicas - available);
+        let mut is_first = true;
+        for (ordinal, pod) in pods()
+            .rev()
+            .take_while(|(ordinal, _)| **ordinal >= self.partition)
+        {
+            let is_outdated = !self.latest.has(pod) && !self.needs_replacing(set, *ordinal, pod);
+            let is_available = set.is_available(pod);
+            // Deleting an unavailable pod does not reduce availability, so allow it once all higher ordinals are
+            // updated.
+            if is_outdated && (left > 0 || (!is_available && is_first)) {
+                left -= i64::from(is_available);
+                set.delete(pod);
+            }
+            is_first &= !is_outdated && is_available;
+        }
+    }
+
+    fn report(&self, set: &mut Workload<'_>) {
+        let pods = || self.pods.values();
+        let of = |revision: &TemplateRevision| {
+            pods()
+                .filter(|pod| !is_deleted(pod) && revision.has(pod))
+                .count()
+        };
+        let is_done = self.pods.keys().copied().eq(self.wanted.clone())
+            && pods().all(|pod| is_ready(pod) && self.latest.has(pod));
+        let current = if is_done { &self.latest } else { &self.current };
+        if set.draft.value["status"]["currentRevision"] != current.label {
+            set.result.requeue(set.now());
+        }
+        let available = pods().filter(|pod| set.is_available(pod)).count();
+        set.report("replicas", Some(self.pods.len()));
+        set.report("availableReplicas", Some(available));
+        set.count("readyReplicas", pods().filter(|pod| is_ready(pod)).count());
+        set.count("currentReplicas", of(current));
+        set.count("updatedReplicas", of(&self.latest));
+        set.report("currentRevision", Some(&*current.label));
+        set.report("updateRevision", Some(&*self.latest.label));
+    }
+}
+
+fn is_rolling(set: &Workload<'_>) -> bool {
+    set.spec["updateStrategy"]["type"] != "OnDelete"
+}

@@ -1,0 +1,130 @@
+//! The claims of a StatefulSet's pods. They are created from `volumeClaimTemplates`, and get owner references according
+//! to `persistentVolumeClaimRetentionPolicy`. The garbage collector deletes them with their owner.
+
+use serde_json::{Value, json};
+use skiff_api::json::{entries, items, name, namespace, text};
+use skiff_api::{Key, Kind, Object};
+
+use super::{StatefulSetPods, ordinal};
+use crate::controllers::workloads::workload::{Workload, is_deleted};
+use crate::policy::volume;
+use crate::{Draft, State, kinds};
+
+const CLAIM: Kind = Kind::PersistentVolumeClaim;
+
+/// Adds the claims' volumes to a new pod, and creates and returns the missing claims. Returns `None` if the pod must
+/// wait.
+pub(super) fn provide(set: &mut Workload<'_>, pod: &mut Value) -> Option<Vec<Object>> {
+    let mut new_claims = Vec::new();
+    for template in items(set.spec, "/volumeClaimTemplates") {
+        let key = Key::new(
+            CLAIM,
+            namespace(pod),
+            &format!("{}-{}", name(template), name(pod)),
+        );
+        let is_predecessor =
+            |owner: &skiff_api::Owner| &*owner.kind == "Pod" && &*owner.name == name(pod);
+        match set.state.get(&key) {
+            Some(claim) if is_deleted(claim) || claim.meta().owners.iter().any(is_predecessor) => {
+                set.refuse(format!(
+                    "persistentvolumeclaim {} is being deleted",
+                    key.name
+                ));
+                return None;
+            }
+            Some(_) => {}
+            None => {
+                let mut claim = Draft::new(CLAIM, &key.namespace, &key.name, set.stamper)
+                    .with_template(template);
+                for (label, value) in entries(set.spec, "/selector/matchLabels") {
+                    claim = claim.with_label(label, text(value, ""));
+                }
+                volume::complete_claim(set.state, &mut claim.value);
+                new_claims.push(set.create(claim.with("status", json!({"phase": "Pending"})))?);
+            }
+        }
+    }
+    let name = name(pod).to_owned();
+    kinds::mount_claims(set.spec, pod, &name);
+    Some(new_claims)
+}
+
+/// Sets each claim's owner according to the retention policy. Returns `true` if no claim needed a change.
+pub(super) fn sync_owners(set: &mut Workload<'_>, members: &StatefulSetPods<'_>) -> bool {
+    let policy = &set.spec["persistentVolumeClaimRetentionPolicy"];
+    let (key, before) = (set.owner.key(), set.result.writes.len());
+    for template in items(set.spec, "/volumeClaimTemplates") {
+        let prefix = format!("{}-{}", name(template), key.name);
+        for claim in set.state.list(CLAIM, Some(&key.namespace)) {
+            let Some(ordinal) = ordinal(&prefix, &claim.key().name) else {
+                continue;
+            };
+            let pod = members.pods.get(&ordinal).copied();
+            let goes_with_pod =
+                policy["whenScaled"] == "Delete" && !members.wanted.contains(&ordinal);
+            let wanted = pod
+                .filter(|_| goes_with_pod)
+                .or((policy["whenDeleted"] == "Delete").then_some(set.owner));
+            let had = claim.meta().controller().map(|owner| &owner.uid);
+            // Do not adopt a claim that no pod of the set uses: its name may match by coincidence.
+            let is_ours = had.map_or(pod.is_some(), |uid| {
+                pod.into_iter()
+                    .chain([set.owner])
+                    .any(|one| one.meta().uid == *uid)
+            });
+            if is_ours && had != wanted.map(|owner| &owner.meta().uid) {
+                let draft = had.into_iter().fold(Draft::of(claim), Draft::released_by);
+                set.result
+                    .change(wanted.into_iter().fold(draft, Draft::owned_by));
+            }
+        }
+    }
+    set.result.writes.len() == before
+}
+
+/// Whether a replacement for this new pod could run on another node. Only such pods are fenced: stopping any other pod
+/// would gain nothing.
+pub(super) fn can_move(state: &State, pod: &Value, new_claims: &[Object]) -> bool {
+    let is_pinned = |volume: &Value| {
+        let key = Key::new(
+            CLAIM,
+            namespace(pod),
+            text(volume, "/persistentVolumeClaim/claimName"),
+        );
+        let claim = state
+            .get(&key)
+            .or_else(|| new_claims.iter().find(|claim| *claim.key() == key));
+        // A host path pins the pod, because on another node it holds different data or none.
+        volume["hostPath"].is_object()
+            || (!key.name.is_empty()
+                && claim.is_none_or(|claim| is_local(state, &claim.to_value())))
+    };
+    state.list(Kind::Node, None).nth(1).is_some()
+        && text(pod, "/spec/nodeName").is_empty()
+        && pod["spec"]["nodeSelector"]["kubernetes.io/hostname"].is_null()
+        && !items(pod, "/spec/volumes").iter().any(is_pinned)
+}
+
+/// Whether a claim's data is, or may end up, local to one node.
+fn is_local(state: &State, claim: &Value) -> bool {
+    let is_on_node = |volume: &Value| {
+        volume["spec"]["nodeAffinity"].is_object() || volume["spec"]["hostPath"].is_object()
+    };
+    if let Some(volume) = state.get(&Key::cluster(
+        Kind::PersistentVolume,
+        text(claim, "/spec/volumeName"),
+    )) {
+        return is_on_node(&volume.to_value());
+    }
+    let class = volume::class_of(state, claim).unwrap_or_default();
+    if class["provisioner"] == volume::LOCAL || class["provisioner"] == skiff_api::volume::DOCKER {
+        return class["parameters"]["scope"] != "global";
+    }
+    // The volume will be provisioned externally. Infer its type from the existing volumes of the same class.
+    let name = |of: &Value| text(of, "/spec/storageClassName").to_owned();
+    let volumes = state
+        .list(Kind::PersistentVolume, None)
+        .map(Object::to_value);
+    let mut alike = volumes.filter(|one| name(one) == name(claim)).peekable();
+    alike.peek().is_none() || alike.any(|one| is_on_node(&one))
+}

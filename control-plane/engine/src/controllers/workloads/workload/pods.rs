@@ -1,0 +1,125 @@
+//! Builds pods from a workload's template and runs admission on them.
+//!
+//! Generated names are derived from the workload and its existing pods. Two passes over the same state, on any server,
+//! therefore propose the same pods and cannot create duplicates.
+
+use serde_json::Value;
+use skiff_api::{Key, Kind, Object, Status, json};
+
+use super::{ExclusiveData, Workload, reload};
+use crate::kinds::{self, limits};
+use crate::policy::quota::Quotas;
+use crate::policy::{pod_security, priority, service_account};
+use crate::state::stamp::digest;
+use crate::{Draft, Stamper, State, Write};
+
+/// The maximum length of a name prefix, so that the name with its five-letter suffix is a valid host name.
+const PREFIX_MAX: usize = 58;
+
+/// The name generator for a workload's next pods, seeded from the workload and its existing pods.
+pub(super) fn names(owner: &Object, seen: &[&Object]) -> Stamper {
+    let revision = owner.revision().0.to_le_bytes();
+    let uids = seen.iter().map(|pod| pod.meta().uid.as_str().as_bytes());
+    let seed = [owner.meta().uid.as_str().as_bytes(), &revision]
+        .into_iter()
+        .chain(uids);
+    Stamper::new(owner.meta().created, digest(seed))
+}
+
+impl Workload<'_> {
+    /// A pod from the current template. Its name is the workload's name, `infix` and five generated letters.
+    pub(crate) fn next_pod(&mut self, infix: &str) -> Draft {
+        let owner = self.owner.key();
+        let base = format!("{}-", owner.name);
+        let prefix = format!(
+            "{}{infix}",
+            base.get(..PREFIX_MAX - infix.len()).unwrap_or(&base)
+        );
+        loop {
+            let key = Key::new(
+                Kind::Pod,
+                &owner.namespace,
+                &format!("{prefix}{}", self.names.suffix()),
+            );
+            if self.state.get(&key).is_none() && self.created.iter().all(|pod| *pod.key() != key) {
+                let pod = self.pod(&self.spec["template"], &key.name);
+                return pod.with_meta("generateName", prefix.into());
+            }
+        }
+    }
+
+    /// A pod with the given template and name, owned by the workload.
+    pub(crate) fn pod(&mut self, template: &Value, name: &str) -> Draft {
+        let mut pod = Draft::new(Kind::Pod, &self.owner.key().namespace, name, self.stamper)
+            .owned_by(self.owner)
+            .with_template(template);
+        reload::use_copies(&mut pod.value);
+        pod
+    }
+
+    /// Admits and creates a pod or a claim. `None` means that nothing more can be created in this pass.
+    pub(crate) fn create(&mut self, draft: Draft) -> Option<Object> {
+        if !self.has_capacity(self.created.len()) {
+            return None;
+        }
+        let object = self.admit(draft).map_err(|why| self.refuse(why)).ok()?;
+        self.result.writes.push(Write::create(object.clone()));
+        if object.kind() == Kind::Pod {
+            self.created.push(object.clone());
+        }
+        Some(object)
+    }
+
+    /// Records why a pod cannot be created, for the `ReplicaFailure` condition.
+    pub(crate) fn refuse(&mut self, why: String) {
+        self.refusal.get_or_insert(why);
+    }
+
+    fn admit(&mut self, mut draft: Draft) -> Result<Object, String> {
+        let (state, namespace) = (self.state, &self.owner.key().namespace);
+        // Use `generateName` in messages, so that they are the same for every pod and the condition is written only
+        // once.
+        let generated = draft.value["metadata"]["generateName"].as_str();
+        let name = generated.unwrap_or(json::name(&draft.value)).to_owned();
+        let forbidden = |kind, why: String| Status::forbidden(kind, &name, &why).message;
+        if draft.value["kind"] == "Pod" {
+            let pod = &mut draft.value;
+            limits::admit_template(state, namespace, &name, pod)
+                .map_err(|status| status.message)?;
+            let why = service_account::refusal(state, namespace, pod)
+                .or_else(|| missing_node(state, pod))
+                .or_else(|| priority::refusal(state, pod))
+                .or_else(|| pod_security::refusal(state, namespace, pod));
+            let why = why
+                .map(|why| forbidden(Kind::Pod, why))
+                .or(self.denial.map(str::to_owned));
+            why.map_or(Ok(()), Err)?;
+            kinds::complete_pod(state, namespace, pod);
+            ExclusiveData::annotate(state, namespace, &mut draft);
+        } else {
+            limits::admit_claim(state, namespace, &name, &draft.value)
+                .map_err(|status| status.message)?;
+        }
+        let object = draft.object();
+        if object.kind() == Kind::Pod && !self.selector.matches(&object.meta().labels) {
+            return Err(forbidden(
+                Kind::Pod,
+                "`selector` does not match the pod's labels".into(),
+            ));
+        }
+        let quotas = self
+            .quotas
+            .get_or_insert_with(|| Quotas::read(state, namespace));
+        quotas
+            .reserve(None, &object)
+            .map_err(|why| forbidden(object.kind(), why))?;
+        Ok(object)
+    }
+}
+
+/// Rejects a pod whose `nodeName` does not exist. It would be garbage-collected and recreated endlessly.
+fn missing_node(state: &State, pod: &Value) -> Option<String> {
+    let node = Key::cluster(Kind::Node, json::text(pod, "/spec/nodeName"));
+    (!node.name.is_empty() && state.get(&node).is_none())
+        .then(|| format!("node {} does not exist", node.name))
+}

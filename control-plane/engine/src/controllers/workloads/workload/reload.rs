@@ -1,0 +1,215 @@
+//! Rolls out a workload with the [`RELOAD`] annotation when a ConfigMap or Secret that its pods use changes.
+//!
+//! The pods read immutable copies, which are named in an annotation of the template. New content therefore creates a
+//! new revision, and old revisions keep their old content.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+use skiff_api::{Key, Kind, Object, json};
+
+use super::BURST_BYTES;
+use crate::controllers::dependents;
+use crate::kinds::RELOAD;
+use crate::object::edit::entry;
+use crate::object::event::{self, Note, Severity};
+use crate::object::references::{config_references, mentions};
+use crate::policy::quota::Quotas;
+use crate::state::accepts_new_objects;
+use crate::state::stamp::{digest, letters};
+use crate::{Change, Draft, Expect, Stamper, State, Write};
+
+/// The annotation of a template: a JSON map from `ConfigMap/NAME` or `Secret/NAME` to the name of the copy.
+const COPIES: &str = "skiff.io/config-copies";
+/// The annotations of a copy: the name of the original, and the revision at which this content last became current.
+const ORIGINAL: &str = "skiff.io/copy-of";
+const TAKEN: &str = "skiff.io/copied-at";
+const CONTENT: [&str; 2] = ["data", "binaryData"];
+
+type Copies = BTreeMap<String, String>;
+
+fn copies(template: &Value) -> Copies {
+    serde_json::from_str(json::annotation(template, COPIES)).unwrap_or_default()
+}
+
+/// Points a new pod's ConfigMap and Secret references at the copies that its template names.
+pub(super) fn use_copies(pod: &mut Value) {
+    let copies = copies(pod);
+    if copies.is_empty() {
+        return;
+    }
+    for (kind, pointer) in config_references(pod) {
+        let copy = copies.get(&format!("{kind}/{}", json::text(pod, &pointer)));
+        if let (Some(copy), Some(name)) = (copy, pod.pointer_mut(&pointer)) {
+            *name = copy.as_str().into();
+        }
+    }
+}
+
+/// The workloads of `kind` that may need a rollout after a ConfigMap or Secret has changed.
+pub(crate) fn wakes(state: &State, change: &Change, kind: Kind) -> Vec<Key> {
+    let key = change.key();
+    let all = state.list(kind, Some(&key.namespace));
+    all.filter(|one| mentions(one, RELOAD) && mentions(one, &key.name))
+        .map(|one| one.key().clone())
+        .collect()
+}
+
+/// The atomic write that updates a workload's copies; `None` if they are up to date.
+pub(crate) fn reconcile(state: &State, owner: &Object, stamper: &mut Stamper) -> Option<Write> {
+    let namespace = &owner.key().namespace;
+    let is_concerned = mentions(owner, RELOAD) || mentions(owner, COPIES);
+    if !is_concerned || super::is_deleted(owner) || !accepts_new_objects(state, namespace) {
+        return None;
+    }
+    let mut draft = Draft::of(owner);
+    let is_on = json::annotation(&draft.value, RELOAD) == "true";
+    let template = &mut draft.value["spec"]["template"];
+    let named = config_references(template).into_iter().filter(|_| is_on);
+    let named: BTreeSet<Key> = named
+        .map(|(kind, at)| Key::new(kind, namespace, json::text(template, &at)))
+        .collect();
+    let (before, mut after) = (copies(template), Copies::new());
+    let (mut writes, mut current) = (Vec::new(), BTreeSet::new());
+    let mut quotas = Quotas::read(state, namespace);
+    for key in named {
+        let label = format!("{}/{}", key.kind, key.name);
+        let exists = |name: &&String| state.get(&Key::new(key.kind, namespace, name)).is_some();
+        let mut chosen = before.get(&label).filter(exists).cloned();
+        if let Some(original) = state.get(&key).filter(|one| !is_ca_secret(one)) {
+            let (name, write) = copy(state, owner, original, stamper);
+            match write {
+                // The original is unchanged, so keep the template's copy: the workload may have been rolled back.
+                None => drop(chosen.get_or_insert_with(|| name.clone())),
+                // Size limit reached. The next pass creates the remaining copies.
+                Some(_) if writes.iter().map(Write::size).sum::<usize>() > BURST_BYTES => {}
+                Some(write) => match charge_quota(&mut quotas, &write) {
+                    Ok(()) => {
+                        chosen = Some(name.clone());
+                        writes.push(write);
+                    }
+                    Err(why) => writes.extend(report_failure(state, owner, &label, &why, stamper)),
+                },
+            }
+            current.insert(name);
+        }
+        after.extend(chosen.map(|name| (label, name)));
+    }
+    if after != before {
+        name_copies(template, &after);
+    }
+    writes.extend(
+        unused(state, owner)
+            .filter(|copy| !current.contains(&*copy.key().name))
+            .map(Write::remove),
+    );
+    draft.write().into_iter().chain(writes).reduce(Write::and)
+}
+
+fn name_copies(template: &mut Value, copies: &Copies) {
+    let annotations = entry(&mut template["metadata"], "annotations");
+    annotations.remove(COPIES);
+    if !copies.is_empty() {
+        annotations.insert(COPIES.into(), serde_json::json!(copies).to_string().into());
+    }
+}
+
+/// Whether a Secret holds the cluster's CA. It is never copied, because nodes must not be able to read it.
+fn is_ca_secret(original: &Object) -> bool {
+    original.kind() == Kind::Secret && original.to_value()["type"] == "skiff.io/ca"
+}
+
+/// Charges the quotas for a write that creates a copy.
+fn charge_quota(quotas: &mut Quotas, write: &Write) -> Result<(), String> {
+    match write {
+        Write::Put {
+            expect: Expect::Absent,
+            object,
+        } => quotas.reserve(None, object),
+        Write::Put { .. } | Write::Delete { .. } | Write::Group(_) => Ok(()),
+    }
+}
+
+/// Records an Event, once, that a copy exceeds a quota. The workload keeps its current configuration.
+fn report_failure(
+    state: &State,
+    owner: &Object,
+    label: &str,
+    why: &str,
+    stamper: &mut Stamper,
+) -> Option<Write> {
+    let note = Note {
+        about: owner,
+        severity: Severity::Warning,
+        reason: "FailedReload",
+        message: &format!("Cannot create a copy of {label}: {why}"),
+        source: &super::source(owner.kind()),
+    };
+    event::last_recorded(state, &note)
+        .is_none()
+        .then(|| event::record(state, &note, stamper))
+}
+
+/// The name of the copy that holds the original's current content, and the write that creates it or marks it as newest.
+fn copy(
+    state: &State,
+    owner: &Object,
+    original: &Object,
+    stamper: &mut Stamper,
+) -> (String, Option<Write>) {
+    let (key, value) = (original.key(), original.to_value());
+    let owned = dependents(state, owner, key.kind).map(|copy| (copy, copy.to_value()));
+    let mut known: Vec<_> = owned
+        .filter(|(_, copy)| json::annotation(copy, ORIGINAL) == &*key.name)
+        .collect();
+    // Ignore a revision in the future, which only a client could have written.
+    let taken_at = |copy: &Value| {
+        json::annotation(copy, TAKEN)
+            .parse::<u64>()
+            .ok()
+            .filter(|at| *at <= state.revision().0)
+    };
+    known.sort_by_key(|(_, copy)| taken_at(copy));
+    let same = known
+        .iter()
+        .rposition(|(_, copy)| CONTENT.iter().all(|field| copy[field] == value[field]));
+    let taken = state.revision().to_string();
+    let mut draft = match same {
+        Some(index) if index + 1 == known.len() => {
+            return (known[index].0.key().name.to_string(), None);
+        }
+        Some(index) => Draft::of(known[index].0),
+        None => {
+            // Do not hash the content: the name would leak information about a Secret to anyone who can read the pod.
+            let hash = digest([
+                owner.meta().uid.as_str().as_bytes(),
+                key.name.as_bytes(),
+                taken.as_bytes(),
+            ]);
+            let name = format!("{:.242}-{}", key.name, letters(hash, 10));
+            let mut copy = Draft::new(key.kind, &key.namespace, &name, stamper).owned_by(owner);
+            for field in CONTENT.into_iter().filter(|field| value[field].is_object()) {
+                copy.value[field] = value[field].clone();
+            }
+            (crate::kinds::rules(key.kind).default)(&mut copy.value);
+            copy.with("immutable", true.into())
+        }
+    };
+    draft.annotate(ORIGINAL, Some(&key.name));
+    draft.annotate(TAKEN, Some(&taken));
+    (json::name(&draft.value).to_owned(), draft.write())
+}
+
+/// The copies that neither the workload nor any of its revisions refers to.
+fn unused<'a>(state: &'a State, owner: &'a Object) -> impl Iterator<Item = &'a Object> {
+    let of = move |kinds: [Kind; 2]| {
+        kinds
+            .into_iter()
+            .flat_map(move |kind| dependents(state, owner, kind))
+    };
+    of([Kind::ConfigMap, Kind::Secret]).filter(move |copy| {
+        let mut users = of([Kind::ReplicaSet, Kind::ControllerRevision]).chain([owner]);
+        !users.any(|user| mentions(user, &copy.key().name))
+            && !json::annotation(&copy.to_value(), ORIGINAL).is_empty()
+    })
+}

@@ -1,0 +1,131 @@
+//! The template history of a StatefulSet or DaemonSet, stored as ControllerRevisions. `kubectl rollout undo` sends a
+//! revision's `data` as a strategic merge patch.
+
+use serde_json::{Value, json};
+use skiff_api::json::name;
+use skiff_api::{Key, Kind, Object};
+
+use super::{Workload, template};
+use crate::object::edit::map;
+use crate::{Draft, Write, kinds};
+
+/// The pod label that identifies the pod's revision.
+pub(crate) const LABEL: &str = "controller-revision-hash";
+const CHANGE_CAUSE: &str = "kubernetes.io/change-cause";
+
+/// One revision of a workload's pod template.
+#[derive(Clone)]
+pub(crate) struct TemplateRevision {
+    /// The value of [`LABEL`] on the revision's pods: its name for a StatefulSet, and its hash for a DaemonSet.
+    pub(crate) label: String,
+    pub(crate) template: Value,
+    number: i64,
+    object: Object,
+}
+
+impl TemplateRevision {
+    fn read(of: Kind, object: &Object) -> Self {
+        let value = object.to_value();
+        let mut template = value["data"]["spec"]["template"].clone();
+        map(&mut template).remove("$patch");
+        let hash = object
+            .meta()
+            .labels
+            .get(LABEL)
+            .filter(|_| of == Kind::DaemonSet);
+        Self {
+            label: hash.unwrap_or(name(&value)).to_owned(),
+            template,
+            number: value["revision"].as_i64().unwrap_or(0),
+            object: object.clone(),
+        }
+    }
+
+    /// Whether the pod was created from this revision.
+    pub(crate) fn has(&self, pod: &Object) -> bool {
+        pod.meta().labels.get(LABEL) == Some(&self.label)
+    }
+}
+
+/// Records the workload's template as its latest revision, and deletes unused revisions beyond `revisionHistoryLimit`.
+/// Returns the latest revision and the one that `status.currentRevision` names.
+pub(crate) fn sync(
+    set: &mut Workload<'_>,
+    pods: &[&Object],
+) -> (TemplateRevision, Option<TemplateRevision>) {
+    let kind = set.owner.kind();
+    let owned = crate::controllers::dependents(set.state, set.owner, Kind::ControllerRevision);
+    let mut old: Vec<TemplateRevision> = owned
+        .map(|object| TemplateRevision::read(kind, object))
+        .collect();
+    old.sort_by_key(|revision| revision.number);
+    let known = old
+        .iter()
+        .rposition(|one| template::same(&one.template, &set.spec["template"]));
+    let known = known.map(|index| old.remove(index));
+    let next = old.last().map_or(0, |last| last.number).saturating_add(1);
+    let draft = match known {
+        Some(known) => Draft::of(&known.object).with("revision", next.max(known.number).into()),
+        None => new_revision(set).with("revision", next.into()),
+    };
+    let mut latest = TemplateRevision::read(kind, &draft.clone().object());
+    latest.template = set.spec["template"].clone();
+    let current = old
+        .iter()
+        .position(|one| set.draft.value["status"]["currentRevision"] == one.label);
+    // Validate the template, because the `data` of a client-written revision is not checked at admission.
+    let current = current.map(|index| old.remove(index)).filter(|one| {
+        let mut template = one.template.clone();
+        kinds::mount_claims(set.spec, &mut template, "0");
+        kinds::is_template(&template)
+    });
+    if set.may_change_pods() {
+        set.result.change(draft);
+        let limit = set.spec["revisionHistoryLimit"]
+            .as_u64()
+            .and_then(|limit| limit.try_into().ok());
+        let unused = old
+            .iter()
+            .rev()
+            .filter(|one| !pods.iter().any(|pod| one.has(pod)));
+        set.result.writes.extend(
+            unused
+                .skip(limit.unwrap_or(usize::MAX))
+                .map(|one| Write::remove(&one.object)),
+        );
+    }
+    (latest, current)
+}
+
+fn new_revision(set: &mut Workload<'_>) -> Draft {
+    let (owner, mut template) = (set.owner.key(), set.spec["template"].clone());
+    let name = |hash: &str| format!("{:.242}-{hash}", owner.name);
+    let is_free = |hash: &String| {
+        set.state
+            .get(&Key::new(
+                Kind::ControllerRevision,
+                &owner.namespace,
+                &name(hash),
+            ))
+            .is_none()
+    };
+    let hash = (0..)
+        .map(|collisions| template::hash(&template, collisions))
+        .find(is_free)
+        .unwrap_or_default();
+    template["$patch"] = "replace".into();
+    let mut draft = Draft::new(
+        Kind::ControllerRevision,
+        &owner.namespace,
+        &name(&hash),
+        set.stamper,
+    )
+    .owned_by(set.owner)
+    .with_meta("labels", template["metadata"]["labels"].clone())
+    .with_label(LABEL, &hash)
+    .with("data", json!({"spec": {"template": template}}));
+    if let Some(cause) = set.draft.value["metadata"]["annotations"][CHANGE_CAUSE].as_str() {
+        draft.annotate(CHANGE_CAUSE, Some(cause));
+    }
+    draft
+}

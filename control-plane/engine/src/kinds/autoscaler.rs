@@ -1,0 +1,294 @@
+//! HorizontalPodAutoscalers: defaults, and validation of the supported metrics and of `behavior`.
+
+use std::ops::RangeInclusive;
+
+use serde_json::{Value, json};
+use skiff_api::autoscaler::{V2_FIELDS, utilization};
+use skiff_api::json::{at, int, items, text};
+use skiff_api::usage::{LATENCY, REQUESTS, ZERO_AFTER};
+use skiff_api::{duration, quantity};
+
+use super::column::{AGE, Column, NAME, or_none};
+use super::{PLAIN, Rules};
+use crate::object::edit::{entry, fill};
+use crate::object::field::{At, Errors};
+
+/// Maximum number of metrics per autoscaler, and of policies per scaling direction. The leader evaluates all of them
+/// every few seconds.
+const ITEMS_MAX: usize = 32;
+
+pub(super) static RULES: Rules = Rules {
+    default,
+    first_status: |_| Some(json!({"currentReplicas": 0, "desiredReplicas": 0})),
+    validate,
+    counts_generations: true,
+    columns: &[
+        NAME,
+        Column::text("Reference", |object, _| {
+            let target = at(object, "/spec/scaleTargetRef");
+            format!("{}/{}", text(target, "/kind"), text(target, "/name")).into()
+        }),
+        Column::text("Targets", |object, _| or_none(&targets(object)).into()),
+        Column::text("MinPods", |object, _| {
+            int(object, "/spec/minReplicas").to_string().into()
+        }),
+        Column::number("MaxPods", |object, _| {
+            int(object, "/spec/maxReplicas").into()
+        }),
+        Column::number("Replicas", |object, _| {
+            int(object, "/status/currentReplicas").into()
+        }),
+        AGE,
+    ],
+    ..PLAIN
+};
+
+fn default(value: &mut Value) {
+    let has_metrics = !items(value, "/spec/metrics").is_empty();
+    let spec = entry(value, "spec");
+    fill(spec, "minReplicas", 1);
+    if !has_metrics {
+        spec.insert("metrics".into(), json!([utilization("cpu", &80.into())]));
+    }
+    if let Some(behavior) = spec.get_mut("behavior") {
+        complete_behavior(behavior);
+    }
+}
+
+fn validate(object: &At<'_, '_>, errors: &mut Errors) {
+    let spec = object.field("spec");
+    for name in ["kind", "name"] {
+        required(&spec.field("scaleTargetRef").field(name), errors);
+    }
+    let (min, max) = (spec.field("minReplicas"), spec.field("maxReplicas"));
+    if min.int() < Some(1) {
+        let detail = format!(
+            "must be greater than or equal to 1; to scale to zero, use the annotation {ZERO_AFTER}"
+        );
+        errors.invalid(&min, &detail);
+    }
+    if max.int() < min.int() {
+        errors.invalid(&max, "must be greater than or equal to `minReplicas`");
+    }
+    let metrics = spec.field("metrics");
+    list(&metrics, metric, errors);
+    for direction in ["scaleUp", "scaleDown"] {
+        rules(&spec.field("behavior").field(direction), errors);
+    }
+    let has_service = metrics.each().any(|one| one.field("object").exists());
+    annotations(
+        &object.field("metadata").field("annotations"),
+        has_service,
+        errors,
+    );
+}
+
+fn annotations(all: &At<'_, '_>, has_service: bool, errors: &mut Errors) {
+    let alpha = [
+        "autoscaling.alpha.kubernetes.io/metrics",
+        "autoscaling.alpha.kubernetes.io/behavior",
+    ];
+    for name in alpha.into_iter().chain([V2_FIELDS]) {
+        if all.key(name).exists() {
+            errors.forbidden(
+                &all.key(name),
+                "not supported; use the metrics and behavior fields of autoscaling/v2",
+            );
+        }
+    }
+    let after = all.key(ZERO_AFTER);
+    match duration::parse(after.text()) {
+        _ if !after.exists() => {}
+        Err(why) => errors.invalid(&after, &why),
+        Ok(_) if has_service => {}
+        Ok(_) => errors.forbidden(
+            &after,
+            "requires an Object metric for a Service, whose requests scale the pods up again",
+        ),
+    }
+}
+
+fn metric(metric: &At<'_, '_>, errors: &mut Errors) {
+    let kind = metric.field("type");
+    let Some(field) = source_field(kind.text()) else {
+        return errors.not_supported(&kind, &SOURCES.map(|(kind, _)| kind));
+    };
+    for (other, _) in metric
+        .entries()
+        .filter(|(name, _)| !["type", field].contains(name))
+    {
+        errors.forbidden(
+            &metric.field(other),
+            "must populate the given metric source only",
+        );
+    }
+    let source = metric.field(field);
+    if field == "object" {
+        return service_metric(&source, errors);
+    }
+    if field == "containerResource" {
+        required(&source.field("container"), errors);
+    }
+    errors.one_of(&source.field("name"), &["cpu", "memory"]);
+    target(
+        &source.field("target"),
+        &["AverageValue", "Utilization"],
+        errors,
+    );
+}
+
+fn service_metric(source: &At<'_, '_>, errors: &mut Errors) {
+    let (service, metric) = (source.field("describedObject"), source.field("metric"));
+    errors.one_of(&service.field("kind"), &["Service"]);
+    errors.one_of(&service.field("apiVersion"), &["", "v1"]);
+    required(&service.field("name"), errors);
+    if metric.field("selector").exists() {
+        errors.forbidden(
+            &metric.field("selector"),
+            "the gateway's metrics have no labels",
+        );
+    }
+    match metric.field("name").text() {
+        REQUESTS => target(&source.field("target"), &["AverageValue"], errors),
+        LATENCY => target(&source.field("target"), &["Value"], errors),
+        _ => errors.not_supported(&metric.field("name"), &[LATENCY, REQUESTS]),
+    }
+}
+
+/// Validates a metric target. As in Kubernetes, a resource target may set either allowed value field, whichever `type`
+/// it names.
+fn target(target: &At<'_, '_>, types: &[&str], errors: &mut Errors) {
+    errors.one_of(&target.field("type"), types);
+    let fields = [
+        ("AverageValue", "averageValue"),
+        ("Utilization", "averageUtilization"),
+        ("Value", "value"),
+    ];
+    let allowed = fields.iter().filter(|(kind, _)| types.contains(kind));
+    let allowed: Vec<_> = allowed.map(|(_, field)| *field).collect();
+    let mut given = target.entries().filter(|(name, _)| *name != "type");
+    match (given.next(), given.next()) {
+        (Some((name, _)), None) if allowed.contains(&name) => positive(&target.field(name), errors),
+        _ => errors.required(
+            target,
+            &format!(
+                "must set {}, and no other target value",
+                allowed.join(" or ")
+            ),
+        ),
+    }
+}
+
+fn rules(rules: &At<'_, '_>, errors: &mut Errors) {
+    if !rules.exists() {
+        return;
+    }
+    between(&rules.field("stabilizationWindowSeconds"), 0..=3600, errors);
+    errors.one_of(&rules.field("selectPolicy"), &["Disabled", "Max", "Min"]);
+    let tolerance = rules.field("tolerance");
+    if tolerance.exists() && quantity::millicores(tolerance.text()).ok() < Some(0) {
+        errors.invalid(&tolerance, "must be greater than or equal to 0");
+    }
+    list(&rules.field("policies"), policy, errors);
+}
+
+fn policy(policy: &At<'_, '_>, errors: &mut Errors) {
+    errors.one_of(&policy.field("type"), &["Percent", "Pods"]);
+    positive(&policy.field("value"), errors);
+    between(&policy.field("periodSeconds"), 1..=1800, errors);
+}
+
+fn list(at: &At<'_, '_>, check: fn(&At<'_, '_>, &mut Errors), errors: &mut Errors) {
+    match at.len() {
+        0 => errors.required(at, "must have at least one item"),
+        1..=ITEMS_MAX => at.each().for_each(|item| check(&item, errors)),
+        _ => errors.too_many(at, ITEMS_MAX),
+    }
+}
+
+fn required(at: &At<'_, '_>, errors: &mut Errors) {
+    if at.text().is_empty() {
+        errors.required(at, "");
+    }
+}
+
+fn positive(at: &At<'_, '_>, errors: &mut Errors) {
+    if at.int().or_else(|| quantity::millicores(at.text()).ok()) < Some(1) {
+        errors.invalid(at, "must be greater than 0");
+    }
+}
+
+fn between(at: &At<'_, '_>, range: RangeInclusive<i64>, errors: &mut Errors) {
+    if !range.contains(&at.int().unwrap_or(0)) {
+        errors.invalid(
+            at,
+            &format!(
+                "must be between {} and {}, inclusive",
+                range.start(),
+                range.end()
+            ),
+        );
+    }
+}
+
+/// The `Targets` column, as current/target: `cpu: 12%/80%, requests-per-second: 7/50`.
+fn targets(object: &Value) -> String {
+    let amount = |of: &Value| match (
+        of.get("averageUtilization"),
+        of.get("averageValue").or(of.get("value")),
+    ) {
+        (Some(percent), _) => format!("{percent}%"),
+        (None, amount) => amount
+            .and_then(Value::as_str)
+            .unwrap_or("<unknown>")
+            .to_owned(),
+    };
+    let metrics = items(object, "/spec/metrics").iter().enumerate();
+    let cells = metrics.filter_map(|(index, metric)| {
+        let field = source_field(text(metric, "/type"))?;
+        let source = metric.get(field)?;
+        let name = text(source.get("metric").unwrap_or(source), "/name");
+        let current = at(
+            object,
+            &format!("/status/currentMetrics/{index}/{field}/current"),
+        );
+        Some(format!(
+            "{name}: {}/{}",
+            amount(current),
+            amount(at(source, "/target"))
+        ))
+    });
+    cells.collect::<Vec<_>>().join(", ")
+}
+
+/// The supported metric types, each with the name of its source field.
+pub(crate) const SOURCES: [(&str, &str); 3] = [
+    ("ContainerResource", "containerResource"),
+    ("Object", "object"),
+    ("Resource", "resource"),
+];
+
+pub(crate) fn source_field(kind: &str) -> Option<&'static str> {
+    SOURCES
+        .iter()
+        .find(|(known, _)| *known == kind)
+        .map(|(_, field)| *field)
+}
+
+/// Fills in Kubernetes' defaults.
+pub(crate) fn complete_behavior(behavior: &mut Value) {
+    let policy = |kind, value| json!({"type": kind, "value": value, "periodSeconds": 15});
+    for (direction, window, policies) in [
+        (
+            "scaleUp",
+            0,
+            vec![policy("Pods", 4), policy("Percent", 100)],
+        ),
+        ("scaleDown", 300, vec![policy("Percent", 100)]),
+    ] {
+        let rules = entry(behavior, direction);
+        fill(rules, "stabilizationWindowSeconds", window);
+        fill(rules, "selectPolicy", "Max");
+        fill(rules, "policies", policies);
+    }
+}

@@ -1,0 +1,45 @@
+//! `status.loadBalancer`: the external addresses of a Service or an Ingress.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use serde_json::Value;
+use skiff_api::json::{items, text};
+
+use super::address;
+use crate::object::field::{At, Errors};
+use crate::object::names;
+
+/// Validates the IP addresses and host names in `status.loadBalancer`.
+pub(super) fn validate(object: &At<'_, '_>, errors: &mut Errors) {
+    let status = object.field("status");
+    let balancer = status.field("loadBalancer");
+    for one in balancer.field("ingress").each() {
+        let (ip, hostname) = (one.field("ip"), one.field("hostname"));
+        if !ip.text().is_empty() {
+            address::address(&ip, errors);
+        }
+        if hostname.text().is_empty() {
+            continue;
+        }
+        errors.problems(
+            &hostname,
+            hostname.text(),
+            &names::dns_subdomain(hostname.text()),
+        );
+        if hostname.text().parse::<IpAddr>().is_ok() {
+            errors.invalid(&hostname, "must be a DNS name, not an IP address");
+        }
+    }
+}
+
+/// The load balancer's addresses, formatted for `kubectl get`.
+pub(super) fn addresses(object: &Value) -> String {
+    let all = items(object, "/status/loadBalancer/ingress").iter();
+    let all = all.map(|one| match text(one, "/ip") {
+        "" => text(one, "/hostname"),
+        ip => ip,
+    });
+    let all: BTreeSet<&str> = all.filter(|entry| !entry.is_empty()).collect();
+    all.into_iter().collect::<Vec<_>>().join(",")
+}

@@ -1,0 +1,47 @@
+//! ConfigMaps: validation of keys, total size and immutability.
+
+use skiff_api::json::len;
+
+use super::column::{AGE, Column, NAME};
+use super::data::{BYTES_MAX, decoded_len, validate_immutable};
+use super::{PLAIN, Rules};
+use crate::object::field::{At, Errors};
+use crate::object::names;
+
+pub(super) static RULES: Rules = Rules {
+    validate,
+    validate_update: |old, new, errors| {
+        validate_immutable(old, new, &["data", "binaryData"], errors);
+    },
+    columns: &[
+        NAME,
+        Column::text("Data", |map, _| {
+            (len(map, "/data") + len(map, "/binaryData")).into()
+        }),
+        AGE,
+    ],
+    ..PLAIN
+};
+
+fn validate(object: &At<'_, '_>, errors: &mut Errors) {
+    let (data, binary) = (object.field("data"), object.field("binaryData"));
+    let mut bytes = 0;
+    for (key, value) in data.entries() {
+        errors.problems(&data.key(key), key, &names::config_key(key));
+        if binary.field(key).exists() {
+            errors.invalid_as(
+                &data.key(key),
+                key,
+                "duplicate of key present in binaryData",
+            );
+        }
+        bytes += value.as_str().map_or(0, str::len);
+    }
+    for (key, value) in binary.entries() {
+        errors.problems(&binary.key(key), key, &names::config_key(key));
+        bytes += decoded_len(value.as_str().unwrap_or(""));
+    }
+    if bytes > BYTES_MAX {
+        errors.too_long(object, BYTES_MAX);
+    }
+}

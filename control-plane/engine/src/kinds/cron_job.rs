@@ -1,0 +1,108 @@
+//! CronJobs: defaults, validation and table columns.
+
+use serde_json::{Value, json};
+use skiff_api::json::{at, flag, len, text};
+
+use super::column::{AGE, Column, NAME, or_none};
+use super::workload::{self, each, non_negative};
+use super::{PLAIN, Rules, age, job};
+use crate::kinds::metadata;
+use crate::object::cron::{Schedule, is_too_frequent, zone};
+use crate::object::edit::{entry, fill};
+use crate::object::field::{At, Errors};
+
+pub(super) static RULES: Rules = Rules {
+    default,
+    first_status: |_| Some(json!({})),
+    validate,
+    warn: |cron, found| {
+        let spec = cron.field("spec");
+        if is_too_frequent(spec.field("schedule").text()) {
+            let what = "a CronJob runs at most once a minute, so this is the same as `@every 1m`";
+            found.add(&spec.field("schedule"), what);
+        }
+        job::warn(&spec.field("jobTemplate"), found);
+    },
+    pod: Some("/spec/jobTemplate/spec/template"),
+    counts_generations: true,
+    columns: &[
+        NAME,
+        Column::text("Schedule", |cron, _| text(cron, "/spec/schedule").into()),
+        Column::text("Timezone", |cron, _| {
+            or_none(text(cron, "/spec/timeZone")).into()
+        }),
+        Column::text("Suspend", |cron, _| {
+            if flag(cron, "/spec/suspend") {
+                "True"
+            } else {
+                "False"
+            }
+            .into()
+        }),
+        Column::number("Active", |cron, _| len(cron, "/status/active").into()),
+        Column::text("Last Schedule", |cron, now| {
+            let last = cron
+                .pointer("/status/lastScheduleTime")
+                .map(|last| age::since(last, now));
+            or_none(&last.unwrap_or_default()).into()
+        }),
+        AGE,
+        Column::text("Containers", |cron, _| {
+            each(at(cron, "/spec/jobTemplate"), "/name").into()
+        })
+        .wide(),
+        Column::text("Images", |cron, _| {
+            each(at(cron, "/spec/jobTemplate"), "/image").into()
+        })
+        .wide(),
+    ],
+    ..PLAIN
+};
+
+fn default(cron: &mut Value) {
+    let spec = entry(cron, "spec");
+    fill(spec, "concurrencyPolicy", "Allow");
+    fill(spec, "suspend", false);
+    fill(spec, "successfulJobsHistoryLimit", 3);
+    fill(spec, "failedJobsHistoryLimit", 1);
+    workload::default_template(spec.entry("jobTemplate").or_insert(Value::Null));
+}
+
+fn validate(cron: &At<'_, '_>, errors: &mut Errors) {
+    workload::short_name(cron, errors);
+    let spec = cron.field("spec");
+    let [schedule, named, template] =
+        ["schedule", "timeZone", "jobTemplate"].map(|name| spec.field(name));
+    if let Err(why) = Schedule::parse(schedule.text(), None) {
+        errors.invalid(&schedule, &why);
+    }
+    if named.exists() && zone(named.text()).is_none() {
+        errors.invalid(&named, &format!("unknown time zone {}", named.text()));
+    }
+    errors.one_of_if_set(
+        &spec.field("concurrencyPolicy"),
+        &["Allow", "Forbid", "Replace"],
+    );
+    for name in [
+        "startingDeadlineSeconds",
+        "successfulJobsHistoryLimit",
+        "failedJobsHistoryLimit",
+    ] {
+        non_negative(&spec.field(name), errors);
+    }
+    metadata::validate_template(&template.field("metadata"), errors);
+    let job = template.field("spec");
+    job::validate_spec(&job, errors);
+    let is_labelled = job
+        .field("template")
+        .field("metadata")
+        .field("labels")
+        .key(job::UID_LABEL)
+        .exists();
+    if job.field("selector").exists() || job.field("manualSelector").is_true() || is_labelled {
+        errors.invalid(
+            &job.field("selector"),
+            "`selector` and its label will be auto-generated",
+        );
+    }
+}

@@ -1,0 +1,170 @@
+//! EndpointSlices: defaults, validation and table columns.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+use skiff_api::json::{items, text};
+
+use super::column::{AGE, Column, NAME, some_of};
+use super::port::{app_protocol, each, port_number, protocol};
+use super::{PLAIN, Rules, address};
+use crate::kinds::metadata;
+use crate::object::edit::{fill, map};
+use crate::object::field::{At, Errors};
+use crate::object::names;
+
+/// The same limits as in Kubernetes, so that every slice valid there is valid here.
+const SLICE_ENDPOINTS_MAX: usize = 1000;
+const SLICE_PORTS_MAX: usize = 20_000;
+const ENDPOINT_ADDRESSES_MAX: usize = 100;
+const ENDPOINT_TOPOLOGY_MAX: usize = 16;
+const ENDPOINT_HINTS_MAX: usize = 8;
+
+const ADDRESS_TYPES: [&str; 3] = ["FQDN", "IPv4", "IPv6"];
+
+pub(super) static RULES: Rules = Rules {
+    default,
+    validate,
+    validate_update,
+    warn: |slice, found| {
+        for endpoint in slice.field("endpoints").each() {
+            found.ignored(&endpoint, &["deprecatedTopology", "hints"]);
+        }
+    },
+    columns: &[
+        NAME,
+        Column::text("AddressType", |slice, _| text(slice, "/addressType").into()),
+        Column::text("Ports", |slice, _| ports(slice).into()),
+        Column::text("Endpoints", |slice, _| addresses(slice).into()),
+        AGE,
+    ],
+    ..PLAIN
+};
+
+/// Defaults each port's name to the empty string and its protocol to TCP.
+fn default(value: &mut Value) {
+    let fields = map(value);
+    for port in each(fields, "ports") {
+        fill(port, "name", "");
+        fill(port, "protocol", "TCP");
+    }
+    // The wire format always has the list, even without endpoints.
+    fill(fields, "endpoints", Value::Array(Vec::new()));
+}
+
+fn validate(object: &At<'_, '_>, errors: &mut Errors) {
+    let family = object.field("addressType");
+    if family.text().is_empty() {
+        errors.required(&family, "");
+    } else if !ADDRESS_TYPES.contains(&family.text()) {
+        errors.not_supported(&family, &ADDRESS_TYPES);
+    }
+    let (endpoints, ports) = (object.field("endpoints"), object.field("ports"));
+    if endpoints.len() > SLICE_ENDPOINTS_MAX {
+        errors.too_many(&endpoints, SLICE_ENDPOINTS_MAX);
+    } else {
+        for one in endpoints.each() {
+            endpoint(&one, family.text(), errors);
+        }
+    }
+    if ports.len() > SLICE_PORTS_MAX {
+        errors.too_many(&ports, SLICE_PORTS_MAX);
+    } else {
+        slice_ports(&ports, errors);
+    }
+}
+
+/// `addressType` is immutable.
+fn validate_update(old: &At<'_, '_>, new: &At<'_, '_>, errors: &mut Errors) {
+    let family = new.field("addressType");
+    if old.field("addressType").value() != family.value() {
+        errors.invalid(&family, "field is immutable");
+    }
+}
+
+fn endpoint(endpoint: &At<'_, '_>, family: &str, errors: &mut Errors) {
+    let addresses = endpoint.field("addresses");
+    if addresses.len() == 0 {
+        errors.required(&addresses, "must contain at least 1 address");
+    } else if addresses.len() > ENDPOINT_ADDRESSES_MAX {
+        errors.too_many(&addresses, ENDPOINT_ADDRESSES_MAX);
+    }
+    for one in addresses.each() {
+        match family {
+            "IPv4" => address::target_v4(&one, errors),
+            "IPv6" => address::target_v6(&one, errors),
+            "FQDN" if one.text().is_empty() => errors.required(&one, ""),
+            "FQDN" => errors.problems(&one, one.text(), &names::domain(one.text())),
+            // An invalid `addressType` has already been reported.
+            _ => {}
+        }
+    }
+    let topology = endpoint.field("deprecatedTopology");
+    if topology.len() > ENDPOINT_TOPOLOGY_MAX {
+        errors.too_many(&topology, ENDPOINT_TOPOLOGY_MAX);
+    }
+    metadata::labels(&topology, errors);
+    let (hostname, node) = (endpoint.field("hostname"), endpoint.field("nodeName"));
+    if hostname.exists() {
+        errors.problems(
+            &hostname,
+            hostname.text(),
+            &names::dns_label(hostname.text()),
+        );
+    }
+    if node.exists() {
+        errors.problems(&node, node.text(), &names::dns_subdomain(node.text()));
+    }
+    zones(&endpoint.field("hints").field("forZones"), errors);
+}
+
+fn zones(zones: &At<'_, '_>, errors: &mut Errors) {
+    if zones.len() > ENDPOINT_HINTS_MAX {
+        errors.too_many(zones, ENDPOINT_HINTS_MAX);
+        return;
+    }
+    let mut seen = BTreeSet::new();
+    for zone in zones.each() {
+        let name = zone.field("name");
+        if !seen.insert(name.text()) {
+            errors.duplicate(&name, name.text());
+        }
+        errors.problems(&name, name.text(), &names::label_value(name.text()));
+    }
+}
+
+fn slice_ports(ports: &At<'_, '_>, errors: &mut Errors) {
+    let mut seen = BTreeSet::new();
+    for port in ports.each() {
+        let (name, number) = (port.field("name"), port.field("port"));
+        if !name.text().is_empty() {
+            errors.problems(&name, name.text(), &names::dns_label(name.text()));
+        }
+        if !seen.insert(name.text()) {
+            errors.duplicate(&name, name.text());
+        }
+        protocol(&port.field("protocol"), errors);
+        // A port without a number means all ports.
+        if number.exists() {
+            port_number(&number, errors);
+        }
+        app_protocol(&port.field("appProtocol"), errors);
+    }
+}
+
+fn ports(slice: &Value) -> String {
+    let ports = items(slice, "/ports").iter();
+    let ports = ports.map(|port| match port.get("port").and_then(Value::as_i64) {
+        Some(number) => number.to_string(),
+        None if !text(port, "/name").is_empty() => text(port, "/name").to_owned(),
+        None => "*".to_owned(),
+    });
+    some_of(ports.collect(), "<unset>")
+}
+
+fn addresses(slice: &Value) -> String {
+    let endpoints = items(slice, "/endpoints").iter();
+    let addresses = endpoints.flat_map(|one| items(one, "/addresses"));
+    let addresses = addresses.filter_map(Value::as_str).map(str::to_owned);
+    some_of(addresses.collect(), "<unset>")
+}

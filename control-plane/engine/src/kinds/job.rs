@@ -1,0 +1,199 @@
+//! Jobs: defaults, validation and table columns.
+
+mod policies;
+
+use serde_json::{Value, json};
+use skiff_api::Millis;
+use skiff_api::json::{at, condition, flag, int, name, text};
+
+use super::column::{AGE, Column, NAME};
+use super::port::each;
+use super::workload::{self, CONTAINERS, IMAGES, SELECTOR, non_negative};
+use super::{Rules, Warnings, age, pod};
+use crate::object::edit::{entry, fill, map};
+use crate::object::field::{At, Errors};
+use crate::object::names;
+
+pub(super) const UID_LABEL: &str = "batch.kubernetes.io/controller-uid";
+
+pub(super) static RULES: Rules = Rules {
+    default,
+    first_status: |_| Some(json!({})),
+    validate,
+    validate_update,
+    warn,
+    selectable: &["status.successful"],
+    columns: &[
+        NAME,
+        Column::text("Status", |job, _| status(job).into()),
+        Column::text("Completions", |job, _| completions(job).into()),
+        Column::text("Duration", |job, now| {
+            duration(job, now).unwrap_or_default().into()
+        }),
+        AGE,
+        CONTAINERS,
+        IMAGES,
+        SELECTOR,
+    ],
+    ..workload::RULES
+};
+
+fn status(job: &Value) -> &'static str {
+    let words = [
+        "Complete",
+        "Failed",
+        "Suspended",
+        "Queued",
+        "FailureTarget",
+        "SuccessCriteriaMet",
+    ];
+    let holds = |word: &&str| condition(job, word).is_some_and(|found| found["status"] == "True");
+    words.into_iter().find(holds).unwrap_or("Running")
+}
+
+fn completions(job: &Value) -> String {
+    let done = int(job, "/status/succeeded");
+    match (
+        at(job, "/spec/completions").as_i64(),
+        int(job, "/spec/parallelism"),
+    ) {
+        (None, pods @ 2..) => format!("{done}/1 of {pods}"),
+        (all, _) => format!("{done}/{}", all.unwrap_or(1)),
+    }
+}
+
+fn duration(job: &Value, now: Millis) -> Option<String> {
+    let end = condition(job, "Complete").or(condition(job, "Failed"));
+    let end = end.and_then(|end| Millis::parse(text(end, "/lastTransitionTime")));
+    Some(age::since(
+        job.pointer("/status/startTime")?,
+        end.unwrap_or(now),
+    ))
+}
+
+pub(super) fn warn(job: &At<'_, '_>, found: &mut Warnings) {
+    workload::warn(job, found);
+    found.ignored(&job.field("spec"), &["scheduling"]);
+}
+
+fn default(job: &mut Value) {
+    workload::default_template(job);
+    let spec = entry(job, "spec");
+    if !spec.contains_key("parallelism") {
+        fill(spec, "completions", 1);
+    }
+    let limit = if spec.contains_key("backoffLimitPerIndex") {
+        i32::MAX
+    } else {
+        6
+    };
+    fill(spec, "backoffLimit", limit);
+    fill(spec, "parallelism", 1);
+    fill(spec, "completionMode", "NonIndexed");
+    fill(spec, "suspend", false);
+    fill(spec, "manualSelector", false);
+    if let Some(policy) = spec.get_mut("podFailurePolicy") {
+        let patterns = each(map(policy), "rules").flat_map(|rule| each(rule, "onPodConditions"));
+        patterns.for_each(|pattern| fill(pattern, "status", "True"));
+        fill(spec, "podReplacementPolicy", "Failed");
+    }
+    fill(spec, "podReplacementPolicy", "TerminatingOrFailed");
+    generate_selector(job);
+}
+
+/// Generates the selector and template labels from the Job's UID. Skipped if there is no UID yet, or with
+/// `manualSelector`.
+fn generate_selector(job: &mut Value) {
+    let (uid, name) = (text(job, "/metadata/uid").to_owned(), name(job).to_owned());
+    if uid.is_empty() || flag(job, "/spec/manualSelector") {
+        return;
+    }
+    let spec = entry(job, "spec");
+    fill(
+        entry(spec.entry("selector").or_insert(Value::Null), "matchLabels"),
+        UID_LABEL,
+        &*uid,
+    );
+    let meta = entry(spec.entry("template").or_insert(Value::Null), "metadata");
+    let labels = map(meta.entry("labels").or_insert(Value::Null));
+    for (key, value) in [("controller-uid", &*uid), ("job-name", &name)] {
+        fill(labels, key, value);
+        fill(labels, &format!("batch.kubernetes.io/{key}"), value);
+    }
+    let labels = labels.clone();
+    fill(entry(job, "metadata"), "labels", labels);
+}
+
+fn validate(job: &At<'_, '_>, errors: &mut Errors) {
+    let (meta, spec) = (job.field("metadata"), job.field("spec"));
+    validate_spec(&spec, errors);
+    workload::select_template(job, errors);
+    let (selector, name) = (spec.field("selector"), meta.field("name"));
+    let is_generated =
+        selector.field("matchLabels").key(UID_LABEL).value() == meta.field("uid").value();
+    if !is_generated && !spec.field("manualSelector").is_true() {
+        errors.invalid(&selector, "`selector` not auto-generated");
+    }
+    let host = format!(
+        "{}-{}",
+        name.text(),
+        spec.field("completions").int().unwrap_or(1).max(1) - 1
+    );
+    if spec.field("completionMode").text() == "Indexed" && !names::dns_label(&host).is_empty() {
+        errors.invalid(
+            &name,
+            &format!("will not able to create pod with invalid DNS label: {host}"),
+        );
+    }
+}
+
+/// Checks the spec of a Job or of a CronJob's template.
+pub(super) fn validate_spec(spec: &At<'_, '_>, errors: &mut Errors) {
+    for name in [
+        "parallelism",
+        "completions",
+        "activeDeadlineSeconds",
+        "backoffLimit",
+        "backoffLimitPerIndex",
+        "maxFailedIndexes",
+        "ttlSecondsAfterFinished",
+    ] {
+        non_negative(&spec.field(name), errors);
+    }
+    errors.one_of_if_set(&spec.field("completionMode"), &["NonIndexed", "Indexed"]);
+    errors.one_of_if_set(
+        &spec.field("podReplacementPolicy"),
+        &["Failed", "TerminatingOrFailed"],
+    );
+    let template = spec.field("template");
+    pod::validate_template(&template, errors);
+    let pod = template.field("spec");
+    if pod.field("restartPolicy").text() == "Always" {
+        errors.required(
+            &pod.field("restartPolicy"),
+            r#"valid values: "OnFailure", "Never""#,
+        );
+    }
+    policies::validate(spec, errors);
+}
+
+fn validate_update(old: &At<'_, '_>, new: &At<'_, '_>, errors: &mut Errors) {
+    let mut fixed = vec![
+        "selector",
+        "completionMode",
+        "podFailurePolicy",
+        "successPolicy",
+        "backoffLimitPerIndex",
+        "managedBy",
+    ];
+    let spec = new.field("spec");
+    let is_elastic = spec.field("completionMode").text() == "Indexed"
+        && spec.field("completions").int() == spec.field("parallelism").int();
+    fixed.extend((!is_elastic).then_some("completions"));
+    // The template of a suspended Job without active pods may change: queue managers use this to choose where the Job
+    // runs.
+    let is_held = old.field("spec").field("suspend").is_true()
+        && !old.field("status").field("active").exists();
+    fixed.extend((!is_held).then_some("template"));
+    workload::immutable(old, new, &fixed, errors);
+}

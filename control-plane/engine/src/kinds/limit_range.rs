@@ -1,0 +1,133 @@
+//! LimitRanges: defaults and validation of the objects themselves.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+use skiff_api::json::text;
+use skiff_api::quantity;
+
+use super::column::{Column, NAME};
+use super::port::each;
+use super::{PLAIN, Rules};
+use crate::object::edit::{entry, fill, map};
+use crate::object::field::{At, Errors};
+
+const TYPES: [&str; 3] = ["Container", "PersistentVolumeClaim", "Pod"];
+/// The fields of a limit, in the ascending order that their values must have.
+const RISING: [&str; 4] = ["min", "defaultRequest", "default", "max"];
+
+pub(super) static RULES: Rules = Rules {
+    default,
+    validate,
+    columns: &[
+        NAME,
+        Column::text("Created At", |range, _| {
+            text(range, "/metadata/creationTimestamp").into()
+        }),
+    ],
+    ..PLAIN
+};
+
+/// Parses a quantity, if present, into thousandths. One that is too large counts as `i64::MAX`.
+pub(super) fn thousandths(at: &At<'_, '_>) -> Option<i64> {
+    at.exists()
+        .then(|| quantity::millicores(at.text()).unwrap_or(i64::MAX))
+}
+
+fn default(range: &mut Value) {
+    let follows = [
+        ("default", "max"),
+        ("defaultRequest", "default"),
+        ("defaultRequest", "min"),
+    ];
+    let items = each(entry(range, "spec"), "limits");
+    for item in items.filter(|item| item.get("type").is_some_and(|of| of == "Container")) {
+        for (list, source) in follows {
+            let amounts = item.get(source).and_then(Value::as_object).cloned();
+            for (name, amount) in amounts.unwrap_or_default() {
+                fill(map(item.entry(list).or_insert(Value::Null)), &name, amount);
+            }
+        }
+    }
+}
+
+fn validate(range: &At<'_, '_>, errors: &mut Errors) {
+    let mut seen = BTreeSet::new();
+    for item in range.field("spec").field("limits").each() {
+        let of = item.field("type");
+        if !TYPES.contains(&of.text()) {
+            errors.not_supported(&of, &TYPES);
+        } else if !seen.insert(of.text()) {
+            errors.duplicate(&of, of.text());
+        }
+        for list in [item.field("default"), item.field("defaultRequest")] {
+            if of.text() == "Pod" && list.len() > 0 {
+                errors.forbidden(&list, "may not be specified when `type` is 'Pod'");
+            }
+        }
+        validate_amounts(&item, errors);
+    }
+}
+
+fn validate_amounts(item: &At<'_, '_>, errors: &mut Errors) {
+    for (index, lower) in RISING.into_iter().enumerate() {
+        for higher in RISING.into_iter().skip(index + 1) {
+            let (lows, highs) = (item.field(lower), item.field(higher));
+            for (name, _) in highs.entries() {
+                let (low, high) = (lows.key(name), highs.key(name));
+                if thousandths(&low) > thousandths(&high) {
+                    let (is, most) = (low.text(), high.text());
+                    let why = format!("{lower} value {is} is greater than {higher} value {most}");
+                    errors.invalid(&low, &why);
+                }
+            }
+        }
+    }
+    let ratios = item.field("maxLimitRequestRatio");
+    for ratio in ratios.entries().map(|(name, _)| ratios.key(name)) {
+        if thousandths(&ratio) < Some(1000) {
+            errors.invalid(&ratio, &format!("ratio {} is less than 1", ratio.text()));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn amounts_follow_from_each_other_and_must_rise() {
+        let cpu = |amount: &str| json!({"cpu": amount});
+        let cases = [
+            (
+                json!([{"type": "Container", "max": cpu("2")}]),
+                r#""defaultRequest":{"cpu":"2"}"#,
+            ),
+            (
+                json!([{"type": "Container", "min": cpu("1")}]),
+                r#""defaultRequest":{"cpu":"1"}"#,
+            ),
+            (
+                json!([{"type": "Pod", "min": cpu("1"), "max": cpu("500m")}]),
+                "min value 1 is greater than max value 500m",
+            ),
+            (json!([{"type": "Pod", "default": cpu("1")}]), "Forbidden"),
+            (
+                json!([{"type": "Pod", "maxLimitRequestRatio": cpu("500m")}]),
+                "less than 1",
+            ),
+            (json!([{"type": "Pod"}, {"type": "Pod"}]), "Duplicate"),
+            (json!([{"type": "Node"}]), "Unsupported"),
+        ];
+        for (limits, expected) in cases {
+            let (mut range, mut errors) = (json!({"spec": {"limits": limits}}), Errors::default());
+            default(&mut range);
+            validate(&At::root(&range), &mut errors);
+            let found = errors.into_result(skiff_api::Kind::LimitRange, "r");
+            let found = found.map_or_else(|status| status.message, |()| range.to_string());
+            assert!(found.contains(expected), "{found}");
+        }
+    }
+}

@@ -1,0 +1,158 @@
+//! Nodes: defaults, validation of taints and addresses, and table columns.
+
+mod network;
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+use skiff_api::OLD_LABELS;
+use skiff_api::identity::{CERTIFIED_BY, PUBLIC_KEY};
+use skiff_api::json::{annotation, at, condition, entries, flag, items, text};
+
+use super::column::{AGE, Column, NAME, or_none};
+use super::{PLAIN, Rules};
+use crate::object::edit::{entry, fill, map};
+use crate::object::field::{At, Errors};
+use crate::object::names;
+
+pub(super) static RULES: Rules = Rules {
+    default,
+    keep,
+    validate,
+    validate_update,
+    validate_among: network::validate,
+    columns: &[
+        NAME,
+        Column::text("Status", |node, _| status(node).into()),
+        Column::text("Roles", |node, _| or_none(&roles(node)).into()),
+        AGE,
+        Column::text("Version", |node, _| {
+            text(node, "/status/nodeInfo/kubeletVersion").into()
+        }),
+        Column::text("Internal-IP", |node, _| address(node, "InternalIP").into()).wide(),
+        Column::text("External-IP", |node, _| address(node, "ExternalIP").into()).wide(),
+        Column::text("OS-Image", |node, _| known(node, "osImage").into()).wide(),
+        Column::text("Kernel-Version", |node, _| {
+            known(node, "kernelVersion").into()
+        })
+        .wide(),
+        Column::text("Container-Runtime", |node, _| {
+            known(node, "containerRuntimeVersion").into()
+        })
+        .wide(),
+    ],
+    selectable: &["spec.unschedulable"],
+    ..PLAIN
+};
+
+const EFFECTS: [&str; 3] = ["NoSchedule", "PreferNoSchedule", "NoExecute"];
+
+/// Defaults `allocatable` to `capacity`, and copies well-known labels to their deprecated names.
+fn default(value: &mut Value) {
+    if let Some(Value::Object(labels)) = entry(value, "metadata").get_mut("labels") {
+        for (old, today, _) in OLD_LABELS {
+            if let Some(value) = labels.get(today).cloned() {
+                labels.insert(old.into(), value);
+            }
+        }
+    }
+    if !value.get("status").is_some_and(Value::is_object) {
+        return;
+    }
+    let status = entry(value, "status");
+    if let (Some(capacity), false) = (
+        status.get("capacity").cloned(),
+        status.contains_key("allocatable"),
+    ) {
+        status.insert("allocatable".into(), capacity);
+    }
+}
+
+/// Keeps the annotations that bind a node name to its key, so that replacing the Node does not free the name for
+/// another key.
+fn keep(before: &Value, node: &mut Value) {
+    for name in [PUBLIC_KEY, CERTIFIED_BY] {
+        let known = annotation(before, name);
+        if !known.is_empty() {
+            let annotations = entry(node, "metadata").entry("annotations");
+            fill(map(annotations.or_insert(Value::Null)), name, known);
+        }
+    }
+}
+
+fn validate(object: &At<'_, '_>, errors: &mut Errors) {
+    let spec = object.field("spec");
+    let mut seen = BTreeSet::new();
+    for taint in spec.field("taints").each() {
+        let (key, value, effect) = (
+            taint.field("key"),
+            taint.field("value"),
+            taint.field("effect"),
+        );
+        errors.problems(&key, key.text(), &names::qualified(key.text()));
+        errors.problems(&value, value.text(), &names::label_value(value.text()));
+        if effect.text().is_empty() {
+            errors.required(&effect, "");
+        } else if !EFFECTS.contains(&effect.text()) {
+            errors.not_supported(&effect, &EFFECTS);
+        }
+        if !seen.insert((key.text(), effect.text())) {
+            errors.duplicate(&taint, taint.value());
+        }
+    }
+}
+
+/// The pod CIDRs and `providerID` are immutable once set. Pods may already have addresses from the range.
+fn validate_update(old: &At<'_, '_>, new: &At<'_, '_>, errors: &mut Errors) {
+    let (old, new) = (old.field("spec"), new.field("spec"));
+    for name in ["podCIDR", "podCIDRs", "providerID"] {
+        let (was, is) = (old.field(name), new.field(name));
+        if was.exists() && was.value() != is.value() {
+            errors.forbidden(
+                &is,
+                "node updates may not change it except from \"\" to valid",
+            );
+        }
+    }
+}
+
+fn status(node: &Value) -> String {
+    let ready = match condition(node, "Ready").map(|condition| text(condition, "/status")) {
+        Some("True") => "Ready",
+        Some(_) => "NotReady",
+        None => "Unknown",
+    };
+    let cordoned = flag(node, "/spec/unschedulable");
+    let degraded = condition(node, "NetworkDegraded");
+    let degraded = degraded.is_some_and(|condition| text(condition, "/status") == "True");
+    format!(
+        "{ready}{}{}",
+        if degraded { ",NetworkDegraded" } else { "" },
+        if cordoned { ",SchedulingDisabled" } else { "" }
+    )
+}
+
+/// The node's roles, from its role labels, sorted and comma-separated.
+fn roles(node: &Value) -> String {
+    let role =
+        |(key, value): (&'_ str, &'_ Value)| match key.strip_prefix("node-role.kubernetes.io/") {
+            Some(role) => Some(role.to_owned()),
+            None => (key == "kubernetes.io/role").then(|| value.as_str().unwrap_or("").to_owned()),
+        };
+    let roles = entries(node, "/metadata/labels").filter_map(role);
+    let roles: BTreeSet<String> = roles.filter(|role| !role.is_empty()).collect();
+    roles.into_iter().collect::<Vec<_>>().join(",")
+}
+
+fn address<'a>(node: &'a Value, of: &str) -> &'a str {
+    let mut all = items(node, "/status/addresses").iter();
+    let found = all.find(|address| text(address, "/type") == of);
+    or_none(found.map_or("", |address| text(address, "/address")))
+}
+
+fn known<'a>(node: &'a Value, field: &str) -> &'a str {
+    match text(at(node, "/status/nodeInfo"), &format!("/{field}")) {
+        "" => "<unknown>",
+        text => text,
+    }
+}

@@ -1,0 +1,188 @@
+//! Kubernetes' defaults for pods. Every function is idempotent.
+
+use serde_json::{Map, Value, json};
+use skiff_api::image::ImageName;
+
+use super::tolerations;
+use super::volume::SOURCES;
+use crate::kinds::port::each;
+use crate::object::edit::{fill, map};
+
+type Fields = Map<String, Value>;
+
+/// Applies the template defaults, and those that only apply to actual pods.
+pub(super) fn pod(spec: &mut Fields) {
+    template(spec);
+    fill(spec, "enableServiceLinks", true);
+    fill(spec, "serviceAccountName", "default");
+    mirror_service_account(spec);
+    tolerations::complete(spec);
+    let host_network = spec
+        .get("hostNetwork")
+        .and_then(Value::as_bool)
+        .unwrap_or(false);
+    for list in ["initContainers", "containers"] {
+        for container in each(spec, list) {
+            requests_from_limits(container);
+            if host_network {
+                host_ports(container);
+            }
+        }
+    }
+}
+
+/// Applies the defaults for a pod template's spec.
+pub(in crate::kinds) fn template(spec: &mut Fields) {
+    fill(spec, "restartPolicy", "Always");
+    fill(spec, "dnsPolicy", "ClusterFirst");
+    fill(spec, "schedulerName", "default-scheduler");
+    fill(spec, "terminationGracePeriodSeconds", 30);
+    fill(spec, "securityContext", json!({}));
+    mirror_service_account(spec);
+    for list in ["initContainers", "containers", "ephemeralContainers"] {
+        each(spec, list).for_each(container);
+    }
+    each(spec, "volumes").for_each(volume);
+}
+
+/// Keeps `serviceAccountName` and the deprecated `serviceAccount` in sync, because some clients still read the latter.
+fn mirror_service_account(spec: &mut Fields) {
+    let find = |name: &str| spec.get(name).filter(|v| v.as_str() != Some("")).cloned();
+    if let Some(name) = find("serviceAccountName").or_else(|| find("serviceAccount")) {
+        spec.insert("serviceAccountName".into(), name.clone());
+        spec.insert("serviceAccount".into(), name);
+    }
+}
+
+fn container(container: &mut Fields) {
+    let policy = pull_policy(container.get("image"));
+    fill(container, "imagePullPolicy", policy);
+    fill(container, "terminationMessagePath", "/dev/termination-log");
+    fill(container, "terminationMessagePolicy", "File");
+    fill(container, "resources", json!({}));
+    each(container, "ports").for_each(|port| fill(port, "protocol", "TCP"));
+    for name in ["livenessProbe", "readinessProbe", "startupProbe"] {
+        if let Some(Value::Object(found)) = container.get_mut(name) {
+            probe(found);
+        }
+    }
+    if let Some(Value::Object(lifecycle)) = container.get_mut("lifecycle") {
+        for hook in ["postStart", "preStop"] {
+            if let Some(Value::Object(found)) = lifecycle.get_mut(hook) {
+                handler(found);
+            }
+        }
+    }
+    for variable in each(container, "env") {
+        if let Some(Value::Object(source)) = variable.get_mut("valueFrom") {
+            env_source(source);
+        }
+    }
+}
+
+fn pull_policy(image: Option<&Value>) -> &'static str {
+    let image = image.and_then(Value::as_str).unwrap_or("");
+    if ImageName::parse(image).is_latest() {
+        "Always"
+    } else {
+        "IfNotPresent"
+    }
+}
+
+fn probe(probe: &mut Fields) {
+    fill(probe, "timeoutSeconds", 1);
+    fill(probe, "periodSeconds", 10);
+    fill(probe, "successThreshold", 1);
+    fill(probe, "failureThreshold", 3);
+    // On the wire, zero means unset.
+    for (name, standard) in [
+        ("timeoutSeconds", 1),
+        ("periodSeconds", 10),
+        ("successThreshold", 1),
+        ("failureThreshold", 3),
+    ] {
+        if probe.get(name).and_then(Value::as_i64) == Some(0) {
+            probe.insert(name.into(), standard.into());
+        }
+    }
+    handler(probe);
+}
+
+fn handler(handler: &mut Fields) {
+    if let Some(Value::Object(get)) = handler.get_mut("httpGet") {
+        fill(get, "path", "/");
+        fill(get, "scheme", "HTTP");
+    }
+    if let Some(Value::Object(grpc)) = handler.get_mut("grpc") {
+        fill(grpc, "service", "");
+    }
+}
+
+fn env_source(source: &mut Fields) {
+    if let Some(Value::Object(reference)) = source.get_mut("fieldRef") {
+        fill(reference, "apiVersion", "v1");
+    }
+    if let Some(Value::Object(reference)) = source.get_mut("resourceFieldRef") {
+        fill(reference, "divisor", "0");
+    }
+}
+
+fn volume(volume: &mut Fields) {
+    if !volume.keys().any(|key| SOURCES.contains(&key.as_str())) {
+        volume.insert("emptyDir".into(), json!({}));
+    }
+    for source in ["configMap", "secret", "downwardAPI", "projected"] {
+        if let Some(Value::Object(found)) = volume.get_mut(source) {
+            fill(found, "defaultMode", 0o644);
+        }
+    }
+    if let Some(Value::Object(found)) = volume.get_mut("hostPath") {
+        fill(found, "type", "");
+    }
+    if let Some(Value::Object(found)) = volume.get_mut("image") {
+        let policy = pull_policy(found.get("reference"));
+        fill(found, "pullPolicy", policy);
+    }
+    if let Some(Value::Object(found)) = volume.get_mut("downwardAPI") {
+        each(found, "items").for_each(env_source);
+    }
+    if let Some(Value::Object(found)) = volume.get_mut("projected") {
+        each(found, "sources").for_each(projection);
+    }
+}
+
+fn projection(source: &mut Fields) {
+    if let Some(Value::Object(token)) = source.get_mut("serviceAccountToken") {
+        fill(token, "expirationSeconds", 3600);
+    }
+    if let Some(Value::Object(found)) = source.get_mut("downwardAPI") {
+        each(found, "items").for_each(env_source);
+    }
+}
+
+/// A missing resource request defaults to the limit.
+fn requests_from_limits(container: &mut Fields) {
+    let Some(Value::Object(resources)) = container.get_mut("resources") else {
+        return;
+    };
+    let Some(limits) = resources.get("limits").and_then(Value::as_object).cloned() else {
+        return;
+    };
+    if limits.is_empty() {
+        return;
+    }
+    let requests = map(resources.entry("requests").or_insert(Value::Null));
+    for (name, limit) in limits {
+        requests.entry(name).or_insert(limit);
+    }
+}
+
+/// With the host network, `hostPort` defaults to `containerPort`.
+fn host_ports(container: &mut Fields) {
+    for port in each(container, "ports") {
+        let unset = port.get("hostPort").and_then(Value::as_i64).unwrap_or(0) == 0;
+        if let (true, Some(number)) = (unset, port.get("containerPort").cloned()) {
+            port.insert("hostPort".into(), number);
+        }
+    }
+}

@@ -1,0 +1,191 @@
+//! Applies a namespace's LimitRange defaults and constraints to pods and claims. Equivalent to Kubernetes'
+//! `LimitRanger` admission plugin, with the same messages.
+
+use std::cmp::Ordering;
+
+use serde_json::Value;
+use skiff_api::json::{at, entries, items, text};
+use skiff_api::{Kind, Requests, Status, quantity};
+
+use crate::State;
+use crate::kinds::limit_range::thousandths;
+use crate::kinds::port::each;
+use crate::object::edit::{entry, fill, map};
+use crate::object::field::{At, Errors};
+use crate::policy::defects;
+
+/// The limits of type `of` from all LimitRanges in a namespace.
+fn bounds(state: &State, namespace: &str, of: &str) -> Vec<Value> {
+    let ranges = state.list(Kind::LimitRange, Some(namespace));
+    let all = ranges.flat_map(|range| items(&range.to_value(), "/spec/limits").to_vec());
+    all.filter(|item| text(item, "/type") == of)
+        .map(as_enforced)
+        .collect()
+}
+
+/// Corrects the misspelled units that an older version may have stored.
+fn as_enforced(mut item: Value) -> Value {
+    let lists = map(&mut item).values_mut().filter_map(Value::as_object_mut);
+    for amount in lists.flat_map(|list| list.values_mut()) {
+        if let Some(enforced) = amount.as_str().and_then(defects::enforced) {
+            *amount = enforced.into();
+        }
+    }
+    item
+}
+
+/// Fills in missing container requests and limits from the namespace's LimitRanges.
+pub(crate) fn complete(state: &State, namespace: &str, pod: &mut Value) {
+    for item in bounds(state, namespace, "Container") {
+        for containers in ["initContainers", "containers"] {
+            for container in each(entry(pod, "spec"), containers) {
+                let resources = container
+                    .entry("resources")
+                    .or_insert_with(|| serde_json::json!({}));
+                for (list, source) in [("limits", "/default"), ("requests", "/defaultRequest")] {
+                    for (name, amount) in entries(&item, source) {
+                        fill(entry(resources, list), name, amount.clone());
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// Rejects a pod that violates a LimitRange with 403, reporting the first violation.
+pub(crate) fn admit(state: &State, namespace: &str, name: &str, pod: &Value) -> Result<(), Status> {
+    let refuse = |why: String| Status::forbidden(Kind::Pod, name, &why);
+    let containers = || {
+        items(pod, "/spec/initContainers")
+            .iter()
+            .chain(items(pod, "/spec/containers"))
+    };
+    for item in bounds(state, namespace, "Container") {
+        for container in containers() {
+            check(&item, |list, name| amount(container, list, name)).map_err(refuse)?;
+        }
+    }
+    for item in bounds(state, namespace, "Pod") {
+        let spec = at(pod, "/spec");
+        let total = |list: &str, name: &str| {
+            let is_named = containers().any(|one| amount(one, list, name).is_some());
+            let peak = Requests::peak(spec, |one| amount(one, list, name).unwrap_or(0));
+            amount(spec, list, name).or(is_named.then_some(peak))
+        };
+        check(&item, total).map_err(refuse)?;
+    }
+    Ok(())
+}
+
+/// Rejects a claim whose size violates a LimitRange with 403.
+pub(crate) fn admit_claim(
+    state: &State,
+    namespace: &str,
+    name: &str,
+    claim: &Value,
+) -> Result<(), Status> {
+    let size = |_: &str, resource: &str| amount(at(claim, "/spec"), "requests", resource);
+    let items = bounds(state, namespace, "PersistentVolumeClaim");
+    items
+        .iter()
+        .try_for_each(|item| check(item, size))
+        .map_err(|why| {
+            Status::forbidden(
+                Kind::PersistentVolumeClaim,
+                name,
+                &why.replace("but limit", "but request"),
+            )
+        })
+}
+
+/// Rejects a template whose pods would violate a LimitRange, or be invalid once its defaults are applied.
+pub(crate) fn admit_template(
+    state: &State,
+    namespace: &str,
+    name: &str,
+    template: &Value,
+) -> Result<(), Status> {
+    if state
+        .list(Kind::LimitRange, Some(namespace))
+        .next()
+        .is_none()
+    {
+        return Ok(());
+    }
+    let (mut pod, mut errors) = (template.clone(), Errors::default());
+    super::complete(state, namespace, &mut pod);
+    (super::RULES.validate)(&At::root(&pod), &mut errors);
+    errors.into_result(Kind::Pod, name)?;
+    admit(state, namespace, name, &pod)
+}
+
+/// A resource's request or limit (per `list`) in a container or pod spec, in thousandths.
+fn amount(of: &Value, list: &str, name: &str) -> Option<i64> {
+    thousandths(&At::root(of).field("resources").field(list).key(name))
+}
+
+/// Checks requests and limits against one item of a LimitRange.
+fn check(item: &Value, amount: impl Fn(&str, &str) -> Option<i64>) -> Result<(), String> {
+    let (of, item) = (text(item, "/type"), At::root(item));
+    for list in ["min", "max", "maxLimitRequestRatio"] {
+        for (name, bound) in item.field(list).entries() {
+            if bound
+                .as_str()
+                .is_some_and(|text| !quantity::is_well_formed(text))
+            {
+                return Err(format!(
+                    "a LimitRange of this namespace has {list}[{name}]: {bound}, which is not a quantity; \
+                     correct it with `skiff edit limitrange`"
+                ));
+            }
+        }
+    }
+    let sides = [
+        ("min", "minimum", "request", Ordering::Less),
+        ("max", "maximum", "limit", Ordering::Greater),
+    ];
+    for (side, word, needed, beyond) in sides {
+        let bounds = item.field(side);
+        for (name, _) in bounds.entries() {
+            let bound = bounds.key(name);
+            let rule = format!("{word} {name} usage per {of} is {}", bound.text());
+            for (what, list) in [("limit", "limits"), ("request", "requests")] {
+                match amount(list, name) {
+                    None if what == needed => {
+                        return Err(format!("{rule}.  No {what} is specified"));
+                    }
+                    Some(found) if Some(found).cmp(&thousandths(&bound)) == beyond => {
+                        return Err(format!("{rule}, but {what} is {}", shown(name, found)));
+                    }
+                    None | Some(_) => {}
+                }
+            }
+        }
+    }
+    let ratios = item.field("maxLimitRequestRatio");
+    for (name, _) in ratios.entries() {
+        let ratio = ratios.key(name);
+        let rule = format!(
+            "{name} max limit to request ratio per {of} is {}",
+            ratio.text()
+        );
+        let positive = |what: &str| {
+            let found = amount(&format!("{what}s"), name).filter(|found| *found > 0);
+            found.ok_or_else(|| format!("{rule}, but no {what} is specified or {what} is 0"))
+        };
+        let (request, limit) = (positive("request")?, positive("limit")?);
+        let most = i128::from(thousandths(&ratio).unwrap_or(0));
+        if i128::from(limit) * 1000 > i128::from(request) * most {
+            let found = limit as f64 / request as f64;
+            return Err(format!("{rule}, but provided ratio is {found:.6}"));
+        }
+    }
+    Ok(())
+}
+
+fn shown(resource: &str, thousandths: i64) -> String {
+    match resource {
+        "cpu" => quantity::format_millicores(thousandths),
+        _ => quantity::format_bytes(thousandths / 1000),
+    }
+}

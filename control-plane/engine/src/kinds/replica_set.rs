@@ -1,0 +1,43 @@
+//! ReplicaSets and ReplicationControllers: defaults, validation and table columns.
+
+use serde_json::json;
+use skiff_api::json::{at, int};
+
+use super::Rules;
+use super::column::{AGE, Column, NAME};
+use super::workload::{self, CONTAINERS, IMAGES, SELECTOR};
+use crate::object::edit::{entry, fill};
+
+pub(super) static RULES: Rules = Rules {
+    first_status: |_| Some(json!({"replicas": 0})),
+    columns: &[
+        NAME,
+        Column::number("Desired", |object, _| workload::desired(object).into()),
+        Column::number("Current", |object, _| {
+            int(object, "/status/replicas").into()
+        }),
+        Column::number("Ready", |object, _| {
+            int(object, "/status/readyReplicas").into()
+        }),
+        AGE,
+        CONTAINERS,
+        IMAGES,
+        SELECTOR,
+    ],
+    selectable: &["status.replicas"],
+    ..workload::RULES
+};
+
+/// A ReplicationController's selector and labels default to its template's labels, and its selector is mutable.
+pub(super) static CONTROLLER_RULES: Rules = Rules {
+    default: |value| {
+        workload::default(value);
+        let labels = at(value, "/spec/template/metadata/labels").clone();
+        if labels.is_object() {
+            fill(entry(value, "spec"), "selector", labels.clone());
+            fill(entry(value, "metadata"), "labels", labels);
+        }
+    },
+    validate_update: |_, _, _| {},
+    ..RULES
+};

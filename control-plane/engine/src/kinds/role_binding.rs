@@ -1,0 +1,99 @@
+//! RoleBindings and ClusterRoleBindings.
+
+use serde_json::Value;
+use skiff_api::json::{items, text};
+
+use super::column::{AGE, Column, NAME};
+use super::{PLAIN, Rules};
+use crate::object::edit::{entry, map};
+use crate::object::field::{At, Errors};
+use crate::object::names;
+use crate::state::rbac::GROUP;
+
+const ACCOUNT: &str = "ServiceAccount";
+
+pub(super) static RULES: Rules = Rules {
+    name: names::path_segment,
+    default,
+    validate,
+    validate_update: |old, new, errors| {
+        let role = new.field("roleRef");
+        if old.field("roleRef").value() != role.value() {
+            errors.invalid(&role, "cannot change roleRef");
+        }
+    },
+    columns: &[
+        NAME,
+        Column::text("Role", |binding, _| {
+            ["/roleRef/kind", "/roleRef/name"]
+                .map(|at| text(binding, at))
+                .join("/")
+                .into()
+        }),
+        AGE,
+        Column::text("Users", |binding, _| subjects(binding, "User")).wide(),
+        Column::text("Groups", |binding, _| subjects(binding, "Group")).wide(),
+        Column::text("ServiceAccounts", |binding, _| subjects(binding, ACCOUNT)).wide(),
+    ],
+    ..PLAIN
+};
+
+fn subjects(binding: &Value, kind: &str) -> Value {
+    let of_kind = items(binding, "/subjects")
+        .iter()
+        .filter(|one| text(one, "/kind") == kind);
+    let names = of_kind.map(|one| match kind {
+        ACCOUNT => format!("{}/{}", text(one, "/namespace"), text(one, "/name")),
+        _ => text(one, "/name").to_owned(),
+    });
+    names.collect::<Vec<_>>().join(", ").into()
+}
+
+fn default(binding: &mut Value) {
+    if text(binding, "/roleRef/apiGroup").is_empty() {
+        entry(binding, "roleRef").insert("apiGroup".into(), GROUP.into());
+    }
+    let subjects = binding.get_mut("subjects").and_then(Value::as_array_mut);
+    for subject in subjects.into_iter().flatten() {
+        if text(subject, "/kind") != ACCOUNT && text(subject, "/apiGroup").is_empty() {
+            map(subject).insert("apiGroup".into(), GROUP.into());
+        }
+    }
+}
+
+fn validate(binding: &At<'_, '_>, errors: &mut Errors) {
+    let is_namespaced = binding.field("kind").text() == "RoleBinding";
+    let roles: &[&str] = if is_namespaced {
+        &["Role", "ClusterRole"]
+    } else {
+        &["ClusterRole"]
+    };
+    reference(&binding.field("roleRef"), GROUP, roles, errors);
+    for subject in binding.field("subjects").each() {
+        let is_account = subject.field("kind").text() == ACCOUNT;
+        reference(
+            &subject,
+            if is_account { "" } else { GROUP },
+            &[ACCOUNT, "User", "Group"],
+            errors,
+        );
+        let (name, namespace) = (subject.field("name"), subject.field("namespace"));
+        if is_account && !name.text().is_empty() {
+            errors.problems(&name, name.text(), &names::dns_subdomain(name.text()));
+        }
+        if is_account && !is_namespaced && namespace.text().is_empty() {
+            errors.required(&namespace, "");
+        }
+    }
+}
+
+fn reference(at: &At<'_, '_>, group: &str, kinds: &[&str], errors: &mut Errors) {
+    for (field, words) in [("apiGroup", &[group][..]), ("kind", kinds)] {
+        if !words.contains(&at.field(field).text()) {
+            errors.not_supported(&at.field(field), words);
+        }
+    }
+    if at.field("name").text().is_empty() {
+        errors.required(&at.field("name"), "");
+    }
+}

@@ -1,0 +1,137 @@
+//! Services: defaults and table columns. Submodules hold the validation and update rules.
+
+mod cells;
+mod rules;
+mod update;
+
+use serde_json::{Map, Value, json};
+use skiff_api::json::text;
+
+use super::column::{AGE, Column, NAME};
+use super::port::each;
+use super::{PLAIN, Rules};
+use crate::object::edit::{entry, fill, map};
+use crate::object::names;
+
+pub(super) static RULES: Rules = Rules {
+    name: names::dns_1035_label,
+    default,
+    first_status: |_| Some(json!({"loadBalancer": {}})),
+    keep: update::keep,
+    validate: rules::validate,
+    validate_update: update::validate_update,
+    validate_status: rules::validate_status,
+    warn: rules::warn,
+    columns: &[
+        NAME,
+        Column::text("Type", |service, _| text(service, "/spec/type").into()),
+        Column::text("Cluster-IP", |service, _| cells::address(service).into()),
+        Column::text("External-IP", |service, _| cells::external(service).into()),
+        Column::text("Port(s)", |service, _| cells::ports(service).into()),
+        AGE,
+        Column::text("Selector", |service, _| cells::selector(service).into()).wide(),
+    ],
+    selectable: &["spec.clusterIP", "spec.type"],
+    ..PLAIN
+};
+
+/// Default session affinity timeout: three hours, as in Kubernetes.
+const AFFINITY_DEFAULT_SECONDS: i64 = 10_800;
+
+/// The `spec.type` of a Service.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Type {
+    /// Reachable at a cluster IP, or headless.
+    ClusterIp,
+    /// Also reachable at a port on every node.
+    NodePort,
+    /// Also reachable through a load balancer.
+    LoadBalancer,
+    /// A DNS alias for another name.
+    ExternalName,
+}
+
+impl Type {
+    /// The type of a Service; `None` if it is invalid.
+    pub(super) fn of(object: &Value) -> Option<Self> {
+        match text(object, "/spec/type") {
+            "" | "ClusterIP" => Some(Self::ClusterIp),
+            "NodePort" => Some(Self::NodePort),
+            "LoadBalancer" => Some(Self::LoadBalancer),
+            "ExternalName" => Some(Self::ExternalName),
+            _ => None,
+        }
+    }
+
+    /// Whether Services of this type have node ports.
+    pub(super) const fn has_node_ports(self) -> bool {
+        matches!(self, Self::NodePort | Self::LoadBalancer)
+    }
+}
+
+/// Applies defaults. Idempotent.
+fn default(value: &mut Value) {
+    let of = Type::of(value);
+    let spec = entry(value, "spec");
+    blank(spec, "type", "ClusterIP");
+    blank(spec, "sessionAffinity", "None");
+    affinity(spec);
+    for port in each(spec, "ports") {
+        blank(port, "protocol", "TCP");
+        let given = port.get("targetPort");
+        let given = given.is_some_and(|target| *target != json!(0) && *target != json!(""));
+        if let (false, Some(number)) = (given, port.get("port").cloned()) {
+            port.insert("targetPort".into(), number);
+        }
+    }
+    let Some(of) = of.filter(|of| *of != Type::ExternalName) else {
+        return;
+    };
+    fill(spec, "internalTrafficPolicy", "Cluster");
+    let addressed = spec.get("externalIPs").and_then(Value::as_array);
+    if of.has_node_ports() || addressed.is_some_and(|addresses| !addresses.is_empty()) {
+        blank(spec, "externalTrafficPolicy", "Cluster");
+    }
+    if of == Type::LoadBalancer {
+        fill(spec, "allocateLoadBalancerNodePorts", true);
+    }
+    fill(spec, "ipFamilies", json!(["IPv4"]));
+    fill(spec, "ipFamilyPolicy", "SingleStack");
+    mirror_cluster_ip(spec);
+}
+
+/// Fills `clusterIPs` from `clusterIP`, for clients that only set the older field.
+fn mirror_cluster_ip(spec: &mut Map<String, Value>) {
+    let single = spec.get("clusterIP").and_then(Value::as_str).unwrap_or("");
+    let single = single.to_owned();
+    let list = spec.get("clusterIPs").and_then(Value::as_array);
+    let empty = list.is_none_or(Vec::is_empty);
+    if single.is_empty() {
+        // Normalize empty to absent, which is what the IP allocator checks for.
+        spec.remove("clusterIP");
+    }
+    match (single.is_empty(), empty) {
+        (false, true) => drop(spec.insert("clusterIPs".into(), json!([single]))),
+        (true, true) => drop(spec.remove("clusterIPs")),
+        (_, false) => {}
+    }
+}
+
+fn affinity(spec: &mut Map<String, Value>) {
+    match spec.get("sessionAffinity").and_then(Value::as_str) {
+        Some("None") => drop(spec.remove("sessionAffinityConfig")),
+        Some("ClientIP") => {
+            let config = map(spec.entry("sessionAffinityConfig").or_insert(Value::Null));
+            let client = map(config.entry("clientIP").or_insert(Value::Null));
+            fill(client, "timeoutSeconds", AFFINITY_DEFAULT_SECONDS);
+        }
+        Some(_) | None => {}
+    }
+}
+
+/// Sets a string field that is missing or empty. Go does not distinguish the two.
+fn blank(fields: &mut Map<String, Value>, name: &str, word: &str) {
+    if fields.get(name).is_none_or(|value| *value == json!("")) {
+        fields.insert(name.into(), word.into());
+    }
+}

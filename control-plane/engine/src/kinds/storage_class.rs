@@ -1,0 +1,84 @@
+//! StorageClasses: defaults, validation, warnings and table columns.
+
+use serde_json::Value;
+use skiff_api::json::{self, flag, text};
+use skiff_api::volume::DOCKER;
+
+use super::column::{AGE, Column};
+use super::volume::POLICIES;
+use super::warnings::Warnings;
+use super::{PLAIN, Rules};
+use crate::object::edit::{fill, map};
+use crate::object::field::{At, Errors};
+use crate::policy::volume::{LOCAL, is_default};
+
+pub(super) static RULES: Rules = Rules {
+    default,
+    validate,
+    validate_update,
+    warn,
+    columns: &[
+        Column::text("Name", |class, _| {
+            let mark = if is_default(class) { " (default)" } else { "" };
+            format!("{}{mark}", json::name(class)).into()
+        }),
+        Column::text("Provisioner", |class, _| text(class, "/provisioner").into()),
+        Column::text("ReclaimPolicy", |class, _| {
+            text(class, "/reclaimPolicy").into()
+        }),
+        Column::text("VolumeBindingMode", |class, _| {
+            text(class, "/volumeBindingMode").into()
+        }),
+        Column::text("AllowVolumeExpansion", |class, _| {
+            flag(class, "/allowVolumeExpansion").to_string().into()
+        }),
+        AGE,
+    ],
+    ..PLAIN
+};
+
+fn default(class: &mut Value) {
+    fill(map(class), "reclaimPolicy", "Delete");
+    fill(map(class), "volumeBindingMode", "Immediate");
+}
+
+fn validate(class: &At<'_, '_>, errors: &mut Errors) {
+    if class.field("provisioner").text().is_empty() {
+        errors.required(&class.field("provisioner"), "");
+    }
+    errors.one_of(&class.field("reclaimPolicy"), &POLICIES);
+    errors.one_of(
+        &class.field("volumeBindingMode"),
+        &["Immediate", "WaitForFirstConsumer"],
+    );
+}
+
+fn validate_update(old: &At<'_, '_>, new: &At<'_, '_>, errors: &mut Errors) {
+    for name in [
+        "parameters",
+        "provisioner",
+        "reclaimPolicy",
+        "volumeBindingMode",
+    ] {
+        if old.field(name).value() != new.field(name).value() {
+            errors.invalid(&new.field(name), "field is immutable");
+        }
+    }
+}
+
+fn warn(class: &At<'_, '_>, found: &mut Warnings) {
+    // `allowedTopologies` only applies with `WaitForFirstConsumer`, where the scheduler enforces it.
+    if class.field("volumeBindingMode").text() != "WaitForFirstConsumer" {
+        found.ignored(class, &["allowedTopologies"]);
+    }
+    let provisioner = class.field("provisioner");
+    match provisioner.text() {
+        LOCAL => found.ignored(class, &["mountOptions", "parameters"]),
+        DOCKER => found.ignored(class, &["mountOptions", "allowVolumeExpansion"]),
+        "kubernetes.io/no-provisioner" => {}
+        _ => found.add(
+            &provisioner,
+            &format!("Skiff itself only provisions volumes for {LOCAL} and {DOCKER}"),
+        ),
+    }
+}

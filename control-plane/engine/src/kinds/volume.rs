@@ -1,0 +1,238 @@
+//! PersistentVolumes: defaults, validation and table columns. Sources that Skiff cannot mount are rejected.
+
+use serde_json::{Value, json};
+use skiff_api::json::{text, texts};
+use skiff_api::volume::{self, BACKUP_EVERY, BACKUP_TO, DOCKER};
+use skiff_api::{LabelSelector, duration, quantity};
+
+use super::column::{AGE, Column, NAME};
+use super::warnings::Warnings;
+use super::{PLAIN, Rules};
+use crate::object::edit::{entry, fill};
+use crate::object::field::{At, Errors};
+
+pub(super) const POLICIES: [&str; 2] = ["Delete", "Retain"];
+const SOURCES: [&str; 4] = ["csi", "hostPath", "local", "nfs"];
+/// The access modes with kubectl's abbreviations.
+const MODES: [(&str, &str); 4] = [
+    ("ReadWriteOnce", "RWO"),
+    ("ReadOnlyMany", "ROX"),
+    ("ReadWriteMany", "RWX"),
+    ("ReadWriteOncePod", "RWOP"),
+];
+
+pub(super) const STATUS: Column = Column::text("Status", |object, _| {
+    match text(object, "/metadata/deletionTimestamp") {
+        "" => text(object, "/status/phase").into(),
+        _ => "Terminating".into(),
+    }
+});
+pub(super) const CLASS: Column = Column::text("StorageClass", |object, _| {
+    text(object, "/spec/storageClassName").into()
+});
+pub(super) const MODE: Column = Column::text("VolumeMode", |object, _| {
+    text(object, "/spec/volumeMode").into()
+})
+.wide();
+
+pub(super) static RULES: Rules = Rules {
+    default,
+    first_status: |_| Some(json!({"phase": "Pending"})),
+    validate,
+    validate_update,
+    warn,
+    columns: &[
+        NAME,
+        Column::text("Capacity", |pv, _| {
+            text(pv, "/spec/capacity/storage").into()
+        }),
+        Column::text("Access Modes", |pv, _| modes(pv, "/spec/accessModes")),
+        Column::text("Reclaim Policy", |pv, _| {
+            text(pv, "/spec/persistentVolumeReclaimPolicy").into()
+        }),
+        STATUS,
+        Column::text("Claim", |pv, _| {
+            let claim = volume::claim_ref(pv).map(|key| format!("{}/{}", key.namespace, key.name));
+            claim.unwrap_or_default().into()
+        }),
+        CLASS,
+        Column::text("Reason", |pv, _| text(pv, "/status/reason").into()),
+        AGE,
+        MODE,
+    ],
+    ..PLAIN
+};
+
+/// The cell for a list of access modes.
+pub(super) fn modes(object: &Value, list: &str) -> Value {
+    let found = MODES
+        .iter()
+        .filter(|(mode, _)| texts(object, list).any(|one| one == *mode));
+    found
+        .map(|(_, short)| *short)
+        .collect::<Vec<_>>()
+        .join(",")
+        .into()
+}
+
+fn default(volume: &mut Value) {
+    let spec = entry(volume, "spec");
+    fill(spec, "persistentVolumeReclaimPolicy", "Retain");
+    fill(spec, "volumeMode", "Filesystem");
+}
+
+/// Validates the fields common to claims and volumes: access modes, volume mode and size.
+pub(super) fn validate_terms(spec: &At<'_, '_>, size: &At<'_, '_>, errors: &mut Errors) {
+    let modes = spec.field("accessModes");
+    if modes.len() == 0 {
+        errors.required(&modes, "at least 1 access mode is required");
+    }
+    for mode in modes.each() {
+        errors.one_of(&mode, &MODES.map(|(mode, _)| mode));
+        if mode.text() == "ReadWriteOncePod" && modes.len() > 1 {
+            errors.forbidden(
+                &modes,
+                "may not use ReadWriteOncePod with other access modes",
+            );
+        }
+    }
+    if spec.field("volumeMode").exists() {
+        errors.one_of(&spec.field("volumeMode"), &["Filesystem"]);
+    }
+    if !size.exists() {
+        errors.required(size, "");
+    } else if !quantity::units(size.text()).is_ok_and(|bytes| bytes > 0) {
+        errors.invalid(size, "must be greater than zero");
+    }
+}
+
+fn validate(object: &At<'_, '_>, errors: &mut Errors) {
+    let spec = object.field("spec");
+    validate_terms(&spec, &spec.field("capacity").key("storage"), errors);
+    errors.one_of(&spec.field("persistentVolumeReclaimPolicy"), &POLICIES);
+    let is_managed = object
+        .value()
+        .and_then(crate::policy::volume::managed_location)
+        .is_some();
+    let mut sources = SOURCES.into_iter().filter(|name| spec.field(name).exists());
+    match sources.next() {
+        None => errors.required(
+            &spec,
+            "must specify a supported volume type: csi, hostPath, local or nfs",
+        ),
+        Some("nfs") => validate_nfs(&spec.field("nfs"), errors),
+        Some("csi") => {
+            let csi = spec.field("csi");
+            errors.one_of(&csi.field("driver"), &[DOCKER]);
+            let handle = csi.field("volumeHandle");
+            errors.problems(
+                &handle,
+                handle.text(),
+                &crate::object::names::config_key(handle.text()),
+            );
+        }
+        Some("local") if is_managed => {}
+        Some(source) => validate_path(&spec.field(source).field("path"), errors),
+    }
+    for source in sources {
+        errors.forbidden(
+            &spec.field(source),
+            "may not specify more than 1 volume type",
+        );
+    }
+    validate_affinity(&spec, errors);
+    validate_schedule(
+        &object.field("metadata").field("annotations"),
+        is_managed,
+        errors,
+    );
+}
+
+pub(super) fn validate_nfs(nfs: &At<'_, '_>, errors: &mut Errors) {
+    if nfs.field("server").text().is_empty() {
+        errors.required(&nfs.field("server"), "");
+    }
+    validate_path(&nfs.field("path"), errors);
+}
+
+fn validate_path(path: &At<'_, '_>, errors: &mut Errors) {
+    if !path.text().starts_with('/') || path.text().split('/').any(|part| part == "..") {
+        errors.invalid(path, "must be an absolute path without '..'");
+    }
+}
+
+fn validate_affinity(spec: &At<'_, '_>, errors: &mut Errors) {
+    let affinity = spec.field("nodeAffinity");
+    let required = affinity.field("required");
+    let terms = required.field("nodeSelectorTerms");
+    if terms.len() == 0 && (affinity.exists() || spec.field("local").exists()) {
+        errors.required(&terms, "must select the nodes that can access the volume");
+    }
+    for term in terms.each() {
+        validate_selector(&term, errors);
+        for rule in term.field("matchFields").each() {
+            errors.one_of(&rule.field("key"), &["metadata.name"]);
+            errors.one_of(&rule.field("operator"), &["In", "NotIn"]);
+        }
+    }
+}
+
+pub(super) fn validate_selector(selector: &At<'_, '_>, errors: &mut Errors) {
+    if let Some(Err(why)) = selector.value().map(LabelSelector::from_json) {
+        errors.invalid(selector, &why.0);
+    }
+}
+
+fn validate_schedule(annotations: &At<'_, '_>, is_managed: bool, errors: &mut Errors) {
+    let (every, to) = (annotations.key(BACKUP_EVERY), annotations.key(BACKUP_TO));
+    if !every.exists() && !to.exists() {
+        return;
+    }
+    if !is_managed {
+        errors.forbidden(
+            &every,
+            "backups are only supported for local volumes provisioned by Skiff",
+        );
+    }
+    if let Err(why) = duration::parse(every.text()) {
+        errors.invalid(&every, &why);
+    }
+    if !["node/", "s3://"]
+        .iter()
+        .any(|start| to.text().starts_with(start))
+    {
+        errors.invalid(&to, "must be node/NAME or s3://BUCKET/KEY");
+    }
+}
+
+fn validate_update(old: &At<'_, '_>, new: &At<'_, '_>, errors: &mut Errors) {
+    let is_bound = old.field("status").field("phase").text() == "Bound";
+    let (old, new) = (old.field("spec"), new.field("spec"));
+    for name in SOURCES.into_iter().chain(["nodeAffinity"]) {
+        if old.field(name).exists() && old.field(name).value() != new.field(name).value() {
+            errors.forbidden(&new.field(name), "is immutable after creation");
+        }
+    }
+    if is_bound && old.field("claimRef").value() != new.field("claimRef").value() {
+        errors.forbidden(
+            &new.field("claimRef"),
+            "is immutable while the volume is bound",
+        );
+    }
+}
+
+fn warn(volume: &At<'_, '_>, found: &mut Warnings) {
+    let spec = volume.field("spec");
+    found.ignored(&spec, &["volumeAttributesClassName"]);
+    found.ignored(&spec.field("local"), &["fsType"]);
+    let csi = spec.field("csi");
+    for (name, _) in csi
+        .entries()
+        .filter(|(name, _)| *name == "fsType" || name.ends_with("SecretRef"))
+    {
+        found.ignored(&csi, &[name]);
+    }
+    if !spec.field("nfs").exists() {
+        found.ignored(&spec, &["mountOptions"]);
+    }
+}

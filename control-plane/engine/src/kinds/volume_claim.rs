@@ -1,0 +1,114 @@
+//! PersistentVolumeClaims: defaults, validation and table columns. Once a claim is bound, only its size can change.
+
+use serde_json::{Value, json};
+use skiff_api::Object;
+use skiff_api::json::{flag, text};
+use skiff_api::volume::{capacity, directory, request};
+
+use super::column::{AGE, Column, NAME};
+use super::volume::{CLASS, MODE, STATUS, modes, validate_selector, validate_terms};
+use super::{PLAIN, Rules};
+use crate::State;
+use crate::object::edit::{entry, fill};
+use crate::object::field::{At, Errors};
+use crate::policy::volume::{bound_volume, class_of};
+
+pub(super) static RULES: Rules = Rules {
+    default: |claim| fill(entry(claim, "spec"), "volumeMode", "Filesystem"),
+    first_status: |_| Some(json!({"phase": "Pending"})),
+    validate,
+    validate_update,
+    validate_among,
+    warn: |claim, found| {
+        let spec = claim.field("spec");
+        let modes = spec.field("accessModes");
+        if spec.field("storageClassName").text() == "local"
+            && modes.each().any(|mode| mode.text().ends_with("Many"))
+        {
+            found.add(
+                &modes,
+                "a volume of the class local can only be shared by pods on the same node",
+            );
+        }
+        found.ignored(&spec, &["volumeAttributesClassName"]);
+        found.ignored(&spec.field("resources"), &["limits"]);
+    },
+    columns: &[
+        NAME,
+        STATUS,
+        Column::text("Volume", |claim, _| text(claim, "/spec/volumeName").into()),
+        Column::text("Capacity", |claim, _| {
+            text(claim, "/status/capacity/storage").into()
+        }),
+        Column::text("Access Modes", |claim, _| {
+            modes(claim, "/status/accessModes")
+        }),
+        CLASS,
+        AGE,
+        MODE,
+    ],
+    ..PLAIN
+};
+
+/// Validates a claim or a claim template.
+pub(super) fn validate(claim: &At<'_, '_>, errors: &mut Errors) {
+    let spec = claim.field("spec");
+    validate_terms(
+        &spec,
+        &spec.field("resources").field("requests").key("storage"),
+        errors,
+    );
+    validate_selector(&spec.field("selector"), errors);
+    for source in [spec.field("dataSource"), spec.field("dataSourceRef")] {
+        if source.exists() {
+            errors.forbidden(
+                &source,
+                "not supported: new volumes start empty; use `skiff volume restore` to fill one",
+            );
+        }
+    }
+}
+
+fn validate_update(old: &At<'_, '_>, new: &At<'_, '_>, errors: &mut Errors) {
+    let (old, new) = (old.field("spec"), new.field("spec"));
+    let set_once = ["storageClassName", "volumeName"]
+        .into_iter()
+        .filter(|name| old.field(name).exists());
+    for name in set_once.chain(["accessModes", "selector"]) {
+        if old.field(name).value() != new.field(name).value() {
+            errors.forbidden(&new.field(name), "is immutable after creation");
+        }
+    }
+}
+
+fn validate_among(state: &State, old: Option<&Object>, at: &At<'_, '_>, errors: &mut Errors) {
+    let Some(claim) = at.value() else { return };
+    let before = old.map(|old| request(&old.to_value()));
+    if before == Some(request(claim)) {
+        return;
+    }
+    let resize = before.and_then(|before| resize_refusal(state, claim, before));
+    if let Some(why) = resize {
+        errors.forbidden(
+            &at.field("spec")
+                .field("resources")
+                .field("requests")
+                .key("storage"),
+            why,
+        );
+    }
+}
+
+fn resize_refusal(state: &State, claim: &Value, before: i64) -> Option<&'static str> {
+    let volume = bound_volume(state, claim)?.to_value();
+    if request(claim) < before {
+        return Some("field can not be less than previous value");
+    }
+    let is_allowed =
+        class_of(state, claim).is_some_and(|class| flag(&class, "/allowVolumeExpansion"));
+    let fits = request(claim) <= capacity(&volume) || (is_allowed && directory(&volume).is_some());
+    (!fits).then_some(
+        "only local volumes provisioned by Skiff can be expanded, and their StorageClass must set \
+         allowVolumeExpansion",
+    )
+}

@@ -1,0 +1,12 @@
+//! Helpers that read, validate and edit objects of any kind. They know no particular kind's rules.
+
+pub(crate) mod condition;
+pub(crate) mod cron;
+pub(crate) mod edit;
+pub mod event;
+pub(crate) mod field;
+pub(crate) mod indexes;
+pub(crate) mod names;
+pub mod patch;
+pub(crate) mod references;
+pub(crate) mod share;

@@ -1,0 +1,56 @@
+//! Finds the ConfigMaps and Secrets that a pod references. Only the spec fields defined as such references are
+//! considered.
+
+use serde_json::Value;
+use skiff_api::{Kind, Object, json};
+
+/// JSON pointers to all fields of a pod or template that reference a ConfigMap or a Secret, excluding
+/// `imagePullSecrets`.
+pub(crate) fn config_references(pod: &Value) -> Vec<(Kind, String)> {
+    let each =
+        |list: String| (0..json::len(pod, &list)).map(move |index| format!("{list}/{index}"));
+    let mut found = Vec::new();
+    for (kind, word, name) in [
+        (Kind::ConfigMap, "configMap", "name"),
+        (Kind::Secret, "secret", "secretName"),
+    ] {
+        for volume in each("/spec/volumes".into()) {
+            found.push((kind, format!("{volume}/{word}/{name}")));
+            found.extend(
+                each(format!("{volume}/projected/sources"))
+                    .map(|at| (kind, format!("{at}/{word}/name"))),
+            );
+        }
+        let lists = ["initContainers", "containers", "ephemeralContainers"];
+        for container in lists
+            .into_iter()
+            .flat_map(|list| each(format!("/spec/{list}")))
+        {
+            found.extend(
+                each(format!("{container}/envFrom"))
+                    .map(|at| (kind, format!("{at}/{word}Ref/name"))),
+            );
+            found.extend(
+                each(format!("{container}/env"))
+                    .map(|at| (kind, format!("{at}/valueFrom/{word}KeyRef/name"))),
+            );
+        }
+    }
+    found.retain(|(_, pointer)| !json::text(pod, pointer).is_empty());
+    found
+}
+
+/// Whether a pod's spec references this ConfigMap or Secret, including as an image pull secret.
+#[must_use]
+pub fn names_config(pod: &Value, kind: Kind, name: &str) -> bool {
+    let mut pull_secrets = json::items(pod, "/spec/imagePullSecrets").iter();
+    config_references(pod)
+        .iter()
+        .any(|(of, at)| *of == kind && json::text(pod, at) == name)
+        || (kind == Kind::Secret && pull_secrets.any(|secret| secret["name"] == name))
+}
+
+/// Whether `text` occurs in the object's JSON: a cheap filter that avoids parsing most objects.
+pub(crate) fn mentions(object: &Object, text: &str) -> bool {
+    std::str::from_utf8(object.body()).is_ok_and(|body| body.contains(text))
+}

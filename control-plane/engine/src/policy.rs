@@ -1,0 +1,15 @@
+//! Cluster-wide rules that both admission and controllers apply: quotas, priorities, Pod Security, address
+//! allocation and storage classes. Pure functions of the state.
+
+pub mod backends;
+pub mod built_in_roles;
+pub mod defects;
+pub mod escalation;
+pub(crate) mod ingress_class;
+pub mod network;
+pub mod pod_security;
+pub mod priority;
+pub mod proxy;
+pub mod quota;
+pub mod service_account;
+pub mod volume;

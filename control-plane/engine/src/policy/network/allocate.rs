@@ -1,0 +1,183 @@
+//! Allocates a Service's cluster IP and node ports.
+//!
+//! The search for a free value starts at a hash of the Service's name. So a recreated Service usually gets its old
+//! values, a new one rarely gets an address that was just released (and may still receive packets), and the result is
+//! deterministic.
+
+use std::collections::BTreeSet;
+use std::net::{IpAddr, Ipv4Addr};
+
+use serde_json::{Value, json};
+use skiff_api::{Cause, Key, Kind, Malformed, Object, Reason, ServiceView, Status};
+
+use super::{API_SERVICE, Settings, ports};
+use crate::state::State;
+use crate::state::stamp::digest;
+
+/// Size limits of the static band: the first addresses of the range, left for Services that request a specific IP and
+/// only allocated automatically when all others are taken. Same limits as in Kubernetes.
+const STATIC_BAND_MIN: u64 = 16;
+const STATIC_BAND_MAX: u64 = 256;
+/// The static band is the range's size divided by this.
+const STATIC_BAND_DIVISOR: u64 = 16;
+
+/// Allocates `spec.clusterIP`, `spec.clusterIPs` and each port's `nodePort` for an admitted Service, as its type
+/// requires. Values that are already set are validated and kept.
+///
+/// Two calls on the same state may allocate the same values. The caller must make sure that the first Service is in the
+/// state before allocating the second.
+///
+/// # Errors
+/// 422 in Kubernetes' wording if a requested value is unavailable, 500 if the range is full.
+pub fn allocate(state: &State, service: Object) -> Result<Object, Status> {
+    let mut value = service.to_value();
+    let settings = Settings::read(state);
+    let others = OtherServices::of(state, service.key());
+    let mut causes = Vec::new();
+    if value["spec"]["clusterIP"] == "None" {
+        value["spec"]["clusterIPs"] = json!(["None"]);
+    } else if value["spec"]["type"] != "ExternalName" {
+        address(&mut value, &service, &settings, &others, &mut causes)?;
+    }
+    ports::allocate(&mut value, service.key(), &settings, &others, &mut causes)?;
+    if !causes.is_empty() {
+        return Err(Status::invalid(Kind::Service, &service.key().name, causes));
+    }
+    Object::from_value(value).map_err(|err: Malformed| internal_error(&err.to_string()))
+}
+
+/// All Services except the one being allocated.
+pub(super) struct OtherServices<'a> {
+    views: Vec<&'a ServiceView>,
+}
+
+impl<'a> OtherServices<'a> {
+    fn of(state: &'a State, but: &Key) -> Self {
+        let services = state.list(Kind::Service, None);
+        let others = services.filter(|service| service.key() != but);
+        Self {
+            views: others.filter_map(Object::service).collect(),
+        }
+    }
+
+    fn addresses(&self) -> BTreeSet<Ipv4Addr> {
+        let all = self.views.iter().flat_map(|view| &view.cluster_ips);
+        all.filter_map(|ip| match ip {
+            IpAddr::V4(ip) => Some(*ip),
+            IpAddr::V6(_) => None,
+        })
+        .collect()
+    }
+
+    pub(super) fn ports(&self) -> BTreeSet<u16> {
+        let all = self.views.iter().flat_map(|view| &view.node_ports);
+        all.copied().collect()
+    }
+}
+
+fn address(
+    value: &mut Value,
+    service: &Object,
+    settings: &Settings,
+    others: &OtherServices<'_>,
+    causes: &mut Vec<Cause>,
+) -> Result<(), Status> {
+    let spec = &mut value["spec"];
+    let asked = [&spec["clusterIPs"][0], &spec["clusterIP"]]
+        .into_iter()
+        .filter_map(Value::as_str)
+        .find(|ip| !ip.is_empty())
+        .map(str::to_owned);
+    let taken = others.addresses();
+    let key = service.key();
+    let ip = match asked {
+        Some(asked) => {
+            if let Err(why) = check(&asked, key, settings, &taken) {
+                causes.push(Cause {
+                    reason: "FieldValueInvalid".into(),
+                    message: format!(
+                        "Invalid value: {}: failed to allocate IP {asked}: {why}",
+                        json!([asked])
+                    ),
+                    field: "spec.clusterIPs".into(),
+                });
+            }
+            asked
+        }
+        None => free(key, settings, &taken)
+            .ok_or_else(|| exhausted("a serviceIP"))?
+            .to_string(),
+    };
+    spec["clusterIP"] = ip.as_str().into();
+    if spec["clusterIPs"]
+        .as_array()
+        .is_none_or(|all| all.len() <= 1)
+    {
+        spec["clusterIPs"] = json!([ip]);
+    }
+    Ok(())
+}
+
+/// Checks that a requested cluster IP is in range and available.
+fn check(
+    asked: &str,
+    key: &Key,
+    settings: &Settings,
+    taken: &BTreeSet<Ipv4Addr>,
+) -> Result<(), String> {
+    let range = settings.services;
+    let usable = |ip: &Ipv4Addr| {
+        range.contains(*ip) && *ip != range.nth(0) && *ip != range.nth(range.len() - 1)
+    };
+    let ip = asked.parse().ok().filter(usable).ok_or_else(|| {
+        format!(
+            "the provided IP ({asked}) is not in the valid range. The range of valid IPs is {range}"
+        )
+    })?;
+    let reserved = ip == settings.api_address() && !is_api(key);
+    if reserved || taken.contains(&ip) {
+        return Err("provided IP is already allocated".to_owned());
+    }
+    Ok(())
+}
+
+/// Whether this is the API servers' Service, whose address is reserved.
+fn is_api(key: &Key) -> bool {
+    (key.namespace.as_ref(), key.name.as_ref()) == API_SERVICE
+}
+
+/// Finds a free address, using the static band only if the rest of the range is full.
+fn free(key: &Key, settings: &Settings, taken: &BTreeSet<Ipv4Addr>) -> Option<Ipv4Addr> {
+    let range = settings.services;
+    let api = settings.api_address();
+    if is_api(key) && !taken.contains(&api) {
+        return Some(api);
+    }
+    // Skip the network address, the API Service's address and the broadcast address.
+    let (first, end) = (2, range.len().saturating_sub(1));
+    let static_band = range.len() / STATIC_BAND_DIVISOR;
+    let static_band = static_band.clamp(STATIC_BAND_MIN, STATIC_BAND_MAX);
+    let low = (first + static_band).min(end);
+    let name = [key.namespace.as_bytes(), key.name.as_bytes()];
+    let numbers = around(low, end, digest(name)).chain(first..low);
+    numbers.map(|n| range.nth(n)).find(|ip| !taken.contains(ip))
+}
+
+/// All numbers in `first..end`, starting at an offset derived from `hash` and wrapping around.
+pub(super) fn around(first: u64, end: u64, hash: u64) -> impl Iterator<Item = u64> {
+    let len = end.saturating_sub(first);
+    let start = first + hash.checked_rem(len).unwrap_or(0);
+    (start..end).chain(first..start)
+}
+
+/// The error for a range with no free value.
+pub(super) fn exhausted(what: &str) -> Status {
+    internal_error(&format!("failed to allocate {what}: range is full"))
+}
+
+fn internal_error(why: &str) -> Status {
+    Status::failure(
+        Reason::InternalError,
+        format!("Internal error occurred: {why}"),
+    )
+}

@@ -1,0 +1,168 @@
+//! Pod priority: a new pod gets the value and the preemption policy of its PriorityClass.
+
+use serde_json::Value;
+use skiff_api::json::{at, flag, int, name, text};
+use skiff_api::{Key, Kind, Object};
+
+use crate::object::edit::{entry, fill};
+use crate::{Draft, Stamper, State, Write};
+
+/// The built-in system classes. They apply even before their objects have been created.
+pub(crate) const SYSTEM: [(&str, i64); 2] = [
+    ("system-cluster-critical", 2_000_000_000),
+    ("system-node-critical", 2_000_001_000),
+];
+
+const PREEMPTS: &str = "PreemptLowerPriority";
+
+/// The settings that a PriorityClass gives its pods. `Default` is for pods without a class.
+#[derive(Default)]
+struct Class {
+    name: String,
+    value: i64,
+    never_preempts: bool,
+}
+
+impl Class {
+    /// The class of a pod or template; `None` if the named class does not exist.
+    fn of(state: &State, pod: &Value) -> Option<Self> {
+        let name = text(pod, "/spec/priorityClassName");
+        if name.is_empty() {
+            return Some(
+                global_default(state)
+                    .as_ref()
+                    .map(Self::read)
+                    .unwrap_or_default(),
+            );
+        }
+        if let Some((_, value)) = SYSTEM.into_iter().find(|(system, _)| *system == name) {
+            return Some(Self {
+                name: name.into(),
+                value,
+                never_preempts: false,
+            });
+        }
+        let class = state.get(&Key::cluster(Kind::PriorityClass, name))?;
+        Some(Self::read(&class.to_value()))
+    }
+
+    fn read(class: &Value) -> Self {
+        Self {
+            name: name(class).into(),
+            value: int(class, "/value"),
+            never_preempts: text(class, "/preemptionPolicy") == "Never",
+        }
+    }
+
+    /// The pod spec fields that this class determines.
+    fn fields(&self) -> [(&'static str, Value); 2] {
+        let policy = if self.never_preempts {
+            "Never"
+        } else {
+            PREEMPTS
+        };
+        [
+            ("priority", self.value.into()),
+            ("preemptionPolicy", policy.into()),
+        ]
+    }
+}
+
+/// The class marked `globalDefault`. If a race has left several, the one with the lowest value.
+pub(crate) fn global_default(state: &State) -> Option<Value> {
+    state
+        .list(Kind::PriorityClass, None)
+        .filter(|class| !class.key().name.starts_with("system-"))
+        .map(Object::to_value)
+        .filter(|class| flag(class, "/globalDefault"))
+        .min_by_key(|class| int(class, "/value"))
+}
+
+/// The priority that a new pod gets; 0 if its class does not exist. `pod` may be a template.
+pub(crate) fn of(state: &State, pod: &Value) -> i64 {
+    Class::of(state, pod).map_or(0, |class| class.value)
+}
+
+/// Why a pod or template is rejected: its class does not exist, or its spec contradicts the class.
+pub(crate) fn refusal(state: &State, pod: &Value) -> Option<String> {
+    let Some(class) = Class::of(state, pod) else {
+        let name = text(pod, "/spec/priorityClassName");
+        return Some(format!("no PriorityClass with name {name} was found"));
+    };
+    class.fields().into_iter().find_map(|(field, value)| {
+        let given = at(pod, "/spec").get(field)?;
+        (!given.is_null() && *given != value).then(|| {
+            format!("spec.{field} is {given}, but spec.priorityClassName requires {value}")
+        })
+    })
+}
+
+/// Sets a new pod's priority fields from its class.
+pub(crate) fn complete(state: &State, pod: &mut Value) {
+    let class = Class::of(state, pod).unwrap_or_default();
+    let spec = entry(pod, "spec");
+    spec.extend(class.fields().map(|(field, value)| (field.into(), value)));
+    if !class.name.is_empty() {
+        spec.insert("priorityClassName".into(), class.name.into());
+    }
+}
+
+/// Restores the fields set by [`complete`] if an update omits them.
+pub(crate) fn keep(old: &Value, new: &mut Value) {
+    for field in ["priority", "preemptionPolicy", "priorityClassName"] {
+        if let Some(value) = at(old, "/spec").get(field) {
+            fill(entry(new, "spec"), field, value.clone());
+        }
+    }
+}
+
+/// The writes that create any missing system classes.
+pub fn built_in(state: &State, stamper: &mut Stamper) -> Vec<Write> {
+    SYSTEM
+        .into_iter()
+        .filter(|(name, _)| {
+            state
+                .get(&Key::cluster(Kind::PriorityClass, name))
+                .is_none()
+        })
+        .map(|(name, value)| {
+            Draft::new(Kind::PriorityClass, "", name, stamper)
+                .with("value", value.into())
+                .with("preemptionPolicy", PREEMPTS.into())
+                .create()
+        })
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn a_pod_has_the_priority_of_its_class() {
+        let classes =
+            [("usual", 5, PREEMPTS), ("polite", 9, "Never")].map(|(name, value, policy)| {
+                let class = json!({"metadata": {"name": name}, "value": value,
+                    "preemptionPolicy": policy, "globalDefault": name == "usual"});
+                Object::new(Kind::PriorityClass, class, None).unwrap()
+            });
+        let state = State::restore(skiff_api::Revision(1), classes);
+        for (named, class, value, policy) in [
+            ("", "usual", 5, PREEMPTS),
+            ("polite", "polite", 9, "Never"),
+            (SYSTEM[1].0, SYSTEM[1].0, 2_000_001_000, PREEMPTS),
+        ] {
+            let mut pod = json!({"spec": {"priorityClassName": named}});
+            assert_eq!(of(&state, &pod), value);
+            crate::kinds::complete_pod(&state, "d", &mut pod);
+            assert_eq!(pod["spec"]["priorityClassName"], class);
+            assert_eq!(pod["spec"]["priority"], value);
+            assert_eq!(pod["spec"]["preemptionPolicy"], policy);
+            assert_eq!(refusal(&state, &pod), None);
+        }
+        for spec in [json!({"priorityClassName": "x"}), json!({"priority": 6})] {
+            assert!(refusal(&state, &json!({"spec": spec})).is_some(), "{spec}");
+        }
+    }
+}

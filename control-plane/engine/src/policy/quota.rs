@@ -1,0 +1,306 @@
+//! ResourceQuotas: decides whether an object fits its namespace's quotas.
+//!
+//! Usage is counted from the state; a quota's status is informational only. A write that consumes quota is grouped
+//! atomically with a write to that quota, so two writes decided on the same state conflict instead of both succeeding.
+#![expect(
+    clippy::indexing_slicing,
+    reason = "JSON indexing: a missing field reads as null and is created on write"
+)]
+
+#[cfg(test)]
+mod tests;
+mod usage;
+
+use std::collections::BTreeSet;
+
+use serde_json::{Map, Value, json};
+use skiff_api::json::entries;
+use skiff_api::{Kind, Object, Revision, Status, quantity};
+
+pub(crate) use self::usage::{Measure, SCOPES};
+use crate::policy::defects;
+use crate::{Draft, Expect, State, Write};
+
+/// Annotation with the revision at which a quota was last charged. It ensures that every charge changes the quota
+/// object.
+const CHARGED: &str = "skiff.io/charged-at";
+
+/// One entry of `spec.hard` with its usage. CPU is in millicores, everything else in whole units.
+struct Limit {
+    name: String,
+    measure: Measure,
+    hard: i64,
+    used: i64,
+}
+
+impl Limit {
+    fn shown(&self, amount: i64) -> String {
+        match &self.measure {
+            Measure::Compute(_, resource) if resource == "cpu" => {
+                quantity::format_millicores(amount)
+            }
+            Measure::Compute(..) | Measure::Storage(_) => quantity::format_bytes(amount),
+            Measure::Count(_)
+            | Measure::Pods
+            | Measure::Claims(_)
+            | Measure::NodePorts
+            | Measure::Balancers => amount.to_string(),
+        }
+    }
+}
+
+/// A ResourceQuota with its current usage.
+pub(crate) struct Quota {
+    object: Object,
+    spec: Value,
+    limits: Vec<Limit>,
+    is_charged: bool,
+}
+
+impl Quota {
+    fn unused(object: &Object) -> Self {
+        let spec = object.to_value()["spec"].take();
+        let limits = entries(&spec, "/hard").filter_map(|(name, hard)| {
+            let hard = match hard.as_str().map(defects::enforced) {
+                Some(Some(limit)) => usage::amount(name, &limit.into()).unwrap_or(0),
+                Some(None) | None => 0,
+            };
+            Some(Limit {
+                name: name.to_owned(),
+                measure: Measure::parse(name)?,
+                hard,
+                used: 0,
+            })
+        });
+        Self {
+            object: object.clone(),
+            limits: limits.collect(),
+            spec,
+            is_charged: false,
+        }
+    }
+
+    /// Computes the quota's usage from the objects for which `counts` returns true.
+    pub(crate) fn read(state: &State, object: &Object, counts: &dyn Fn(&Object) -> bool) -> Self {
+        let mut quota = Self::unused(object);
+        let kinds: Vec<Kind> = state.kinds().filter(|kind| quota.concerns(*kind)).collect();
+        let users = kinds
+            .into_iter()
+            .flat_map(|kind| state.list(kind, Some(&object.key().namespace)));
+        for user in users.filter(|user| counts(user)) {
+            quota.add(&quota.demand(user));
+        }
+        quota
+    }
+
+    fn concerns(&self, kind: Kind) -> bool {
+        self.limits.iter().any(|limit| limit.measure.concerns(kind))
+    }
+
+    /// How much of each limit an object uses.
+    fn demand(&self, object: &Object) -> Vec<i64> {
+        let is_measured = matches!(
+            object.kind(),
+            Kind::Pod | Kind::Service | Kind::PersistentVolumeClaim
+        );
+        let value = if is_measured {
+            object.to_value()
+        } else {
+            Value::Null
+        };
+        let in_scope = usage::in_scope(&self.spec, &value);
+        self.limits
+            .iter()
+            .map(|limit| {
+                if in_scope {
+                    limit.measure.of(object, &value)
+                } else {
+                    0
+                }
+            })
+            .collect()
+    }
+
+    fn add(&mut self, amounts: &[i64]) {
+        for (limit, amount) in self.limits.iter_mut().zip(amounts) {
+            limit.used = limit.used.saturating_add(*amount);
+        }
+    }
+
+    /// How much a change adds to each limit, or the rejection message in Kubernetes' wording.
+    fn growth(&self, old: Option<&Object>, new: &Object) -> Result<Vec<i64>, String> {
+        let name = &self.object.key().name;
+        if old.is_none() && new.kind() == Kind::Pod {
+            let pod = new.to_value();
+            let unspecified = self.limits.iter().filter_map(|limit| {
+                Some(format!(
+                    "{} for: {}",
+                    limit.name,
+                    limit.measure.unspecified(&pod)?
+                ))
+            });
+            let unspecified: Vec<String> = unspecified.collect();
+            if !unspecified.is_empty() && usage::in_scope(&self.spec, &pod) {
+                return Err(format!(
+                    "failed quota: {name}: must specify {}",
+                    unspecified.join("; ")
+                ));
+            }
+        }
+        let mut growth = self.demand(new);
+        for (amount, before) in growth
+            .iter_mut()
+            .zip(old.map(|old| self.demand(old)).unwrap_or_default())
+        {
+            *amount = amount.saturating_sub(before);
+        }
+        let list = |of: fn(&Limit, i64) -> i64| {
+            let all = self.limits.iter().zip(&growth);
+            let exceeded = all.filter(|(limit, more)| {
+                **more > 0 && limit.used.saturating_add(**more) > limit.hard
+            });
+            let parts = exceeded
+                .map(|(limit, more)| format!("{}={}", limit.name, limit.shown(of(limit, *more))));
+            parts.collect::<Vec<_>>().join(",")
+        };
+        let requested = list(|_, more| more);
+        if requested.is_empty() {
+            return Ok(growth);
+        }
+        let (used, hard) = (list(|limit, _| limit.used), list(|limit, _| limit.hard));
+        Err(format!(
+            "exceeded quota: {name}, requested: {requested}, used: {used}, limited: {hard}"
+        ))
+    }
+
+    /// A draft of the quota with its status updated.
+    pub(crate) fn report(&self) -> Draft {
+        let used: Map<_, _> = self
+            .limits
+            .iter()
+            .map(|limit| (limit.name.clone(), limit.shown(limit.used).into()))
+            .collect();
+        let status = if used.is_empty() {
+            json!({})
+        } else {
+            json!({"hard": self.spec["hard"], "used": used})
+        };
+        Draft::of(&self.object).with("status", status)
+    }
+}
+
+/// The quotas of a namespace, including the usage reserved so far.
+pub struct Quotas {
+    all: Vec<Quota>,
+    revision: Revision,
+}
+
+impl Quotas {
+    /// Whether any quota in the namespace applies to this kind.
+    #[must_use]
+    pub fn limit(state: &State, namespace: &str, kind: Kind) -> bool {
+        state
+            .list(Kind::ResourceQuota, Some(namespace))
+            .any(|quota| Quota::unused(quota).concerns(kind))
+    }
+
+    /// Reads a namespace's quotas and computes their usage.
+    #[must_use]
+    pub fn read(state: &State, namespace: &str) -> Self {
+        Self::counting(state, namespace, |_| true)
+    }
+
+    /// Like [`Self::read`], but counts only the objects for which `counts` returns true.
+    pub(crate) fn counting(
+        state: &State,
+        namespace: &str,
+        counts: impl Fn(&Object) -> bool,
+    ) -> Self {
+        let all = state.list(Kind::ResourceQuota, Some(namespace));
+        Self {
+            all: all
+                .map(|quota| Quota::read(state, quota, &counts))
+                .collect(),
+            revision: state.revision(),
+        }
+    }
+
+    /// Reserves quota for a new or changed object.
+    ///
+    /// # Errors
+    /// A message naming the quota that rejects it; nothing is reserved in that case.
+    pub fn reserve(&mut self, old: Option<&Object>, new: &Object) -> Result<(), String> {
+        let growths: Result<Vec<_>, _> = self
+            .all
+            .iter()
+            .map(|quota| quota.growth(old, new))
+            .collect();
+        for (quota, growth) in self.all.iter_mut().zip(growths?) {
+            quota.is_charged |= growth.iter().any(|more| *more > 0);
+            quota.add(&growth);
+        }
+        Ok(())
+    }
+
+    /// Groups `write` atomically with an update of each quota in which usage was reserved.
+    #[must_use]
+    pub fn charge(self, write: Write) -> Write {
+        let entries = self
+            .all
+            .iter()
+            .filter(|quota| quota.is_charged)
+            .filter_map(|quota| {
+                let mut draft = quota.report();
+                draft.annotate(CHARGED, Some(&self.revision.to_string()));
+                draft.write()
+            });
+        entries.fold(write, Write::and)
+    }
+}
+
+/// Charges the objects that a controller creates to the namespace's quotas. If a quota applies, the writes become one
+/// atomic group.
+///
+/// # Errors
+/// 403 if a quota would be exceeded.
+pub fn charge(
+    state: &State,
+    namespace: &str,
+    mut writes: Vec<Write>,
+) -> Result<Vec<Write>, Status> {
+    if writes.is_empty()
+        || state
+            .list(Kind::ResourceQuota, Some(namespace))
+            .next()
+            .is_none()
+    {
+        return Ok(writes);
+    }
+    let mut quotas = None;
+    for write in writes.iter().flat_map(Write::parts) {
+        if let Write::Put {
+            expect: Expect::Absent,
+            object,
+        } = write
+            && object.kind() != Kind::Event
+            && Quotas::limit(state, namespace, object.kind())
+        {
+            let taken = quotas
+                .get_or_insert_with(|| Quotas::read(state, namespace))
+                .reserve(None, object);
+            taken.map_err(|why| Status::forbidden(object.kind(), &object.key().name, &why))?;
+        }
+    }
+    let Some(quotas) = quotas else {
+        return Ok(writes);
+    };
+    // Keep only the first write per key: a second one would conflict and fail the whole group.
+    let mut seen = BTreeSet::new();
+    writes.retain(|write| seen.insert(write.key().clone()));
+    Ok(writes
+        .into_iter()
+        .reduce(Write::and)
+        .map(|group| quotas.charge(group))
+        .into_iter()
+        .collect())
+}

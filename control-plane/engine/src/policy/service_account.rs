@@ -1,0 +1,99 @@
+//! ServiceAccounts: their user names, the CA bundle for pods, and the settings that a new pod inherits. Pull secrets
+//! and a disabled token automount are copied into the pod's spec, because a node can only read what its pods' specs
+//! reference.
+
+use serde_json::{Value, json};
+use skiff_api::identity::ROOT_CA;
+use skiff_api::json::text;
+use skiff_api::{Key, Kind, Object};
+
+use crate::object::edit::{entry, fill};
+use crate::{Draft, Stamper, State, Write};
+
+/// The account of pods that do not specify one. It exists in every namespace, or soon will.
+pub(crate) const DEFAULT: &str = "default";
+
+const AUTOMOUNT: &str = "automountServiceAccountToken";
+/// The ConfigMap in `kube-system` from which the cluster's CA bundle is copied to each namespace. Only administrators
+/// can change it.
+pub(crate) const TRUST: &str = "skiff-trust";
+
+/// The write that publishes this PEM bundle as the CAs that pods trust; `None` if it is unchanged.
+pub fn publish_trust(state: &State, bundle: &str, stamper: &mut Stamper) -> Option<Write> {
+    keep_bundle(state, "kube-system", TRUST, bundle, stamper)
+}
+
+/// The write that copies the published CA bundle into a namespace; `None` if there is nothing to change.
+pub(crate) fn copy_trust(state: &State, namespace: &str, stamper: &mut Stamper) -> Option<Write> {
+    let source = state
+        .get(&Key::new(Kind::ConfigMap, "kube-system", TRUST))?
+        .to_value();
+    keep_bundle(
+        state,
+        namespace,
+        ROOT_CA,
+        text(&source, "/data/ca.crt"),
+        stamper,
+    )
+}
+
+fn keep_bundle(
+    state: &State,
+    namespace: &str,
+    name: &str,
+    bundle: &str,
+    stamper: &mut Stamper,
+) -> Option<Write> {
+    let draft = match state.get(&Key::new(Kind::ConfigMap, namespace, name)) {
+        Some(old) => Draft::of(old),
+        None => Draft::new(Kind::ConfigMap, namespace, name, stamper),
+    };
+    if text(&draft.value, "/data/ca.crt") == bundle {
+        return None;
+    }
+    draft.with("data", json!({"ca.crt": bundle})).write()
+}
+
+/// Why a pod or template is rejected: its ServiceAccount does not exist.
+pub(crate) fn refusal(state: &State, namespace: &str, pod: &Value) -> Option<String> {
+    let name = name(pod);
+    (name != DEFAULT && find(state, namespace, name).is_none()).then(|| {
+        format!(
+            "error looking up service account {namespace}/{name}: serviceaccount {name:?} not found"
+        )
+    })
+}
+
+/// Copies the ServiceAccount's settings into a new pod, unless the pod sets its own.
+pub(crate) fn complete(state: &State, namespace: &str, pod: &mut Value) {
+    let Some(account) = find(state, namespace, name(pod)) else {
+        return;
+    };
+    let account = account.to_value();
+    if account.get(AUTOMOUNT) == Some(&Value::Bool(false)) {
+        fill(entry(pod, "spec"), AUTOMOUNT, false);
+    }
+    let secrets = account.get("imagePullSecrets").and_then(Value::as_array);
+    let Some(secrets) = secrets.filter(|secrets| !secrets.is_empty()) else {
+        return;
+    };
+    let Some(spec) = pod.get_mut("spec").and_then(Value::as_object_mut) else {
+        return;
+    };
+    let own = spec.get("imagePullSecrets").and_then(Value::as_array);
+    if own.is_none_or(Vec::is_empty) {
+        spec.insert("imagePullSecrets".into(), secrets.clone().into());
+    }
+}
+
+/// The name of the ServiceAccount that a pod runs as.
+#[must_use]
+pub fn name(pod: &Value) -> &str {
+    let name = pod.pointer("/spec/serviceAccountName");
+    let name = name.and_then(Value::as_str);
+    name.filter(|name| !name.is_empty()).unwrap_or(DEFAULT)
+}
+
+fn find<'a>(state: &'a State, namespace: &str, name: &str) -> Option<&'a Object> {
+    state.get(&Key::new(Kind::ServiceAccount, namespace, name))
+}

@@ -1,0 +1,228 @@
+//! Helpers for claims, volumes and StorageClasses, shared by admission, controllers and the leader.
+
+#![expect(
+    clippy::indexing_slicing,
+    reason = "JSON indexing: a missing field reads as null and is created on write"
+)]
+
+use serde_json::{Value, json};
+use skiff_api::json::{annotation, items, text};
+use skiff_api::volume::{self, FOLDER};
+use skiff_api::{Effect, Key, Kind, NOT_READY, NodeView, Object, UNREACHABLE};
+
+use crate::object::edit::{entry, fill};
+use crate::object::references::mentions;
+use crate::{Draft, Stamper, State, Write};
+
+/// The provisioner of managed volumes, which are directories under an agent's data directory.
+pub(crate) const LOCAL: &str = "skiff.io/local";
+/// The finalizer that keeps a claim while pods use it.
+pub(crate) const CLAIM_PROTECTION: &str = "kubernetes.io/pvc-protection";
+/// The finalizer that keeps a volume while it is bound, and until its data is removed.
+pub(crate) const VOLUME_PROTECTION: &str = "kubernetes.io/pv-protection";
+/// Claim annotation with the node chosen for the claim's first pod.
+pub(crate) const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
+const DEFAULT_CLASS: &str = "storageclass.kubernetes.io/is-default-class";
+/// The legacy claim annotation that preceded `spec.storageClassName`.
+const OLD_CLASS: &str = "volume.beta.kubernetes.io/storage-class";
+
+/// The write that creates the default StorageClass `local`, if the cluster has no StorageClass.
+pub fn first_class(state: &State, stamper: &mut Stamper) -> Option<Write> {
+    state
+        .list(Kind::StorageClass, None)
+        .next()
+        .is_none()
+        .then(|| {
+            Draft::new(Kind::StorageClass, "", "local", stamper)
+                .with_meta("annotations", json!({DEFAULT_CLASS: "true"}))
+                .with("provisioner", LOCAL.into())
+                .with("reclaimPolicy", "Delete".into())
+                .with("volumeBindingMode", "WaitForFirstConsumer".into())
+                .with("allowVolumeExpansion", true.into())
+                .create()
+        })
+}
+
+pub(crate) fn is_default(class: &Value) -> bool {
+    annotation(class, DEFAULT_CLASS) == "true"
+}
+
+/// Adds a new claim's finalizer. If it specifies neither a class nor a volume, assigns the newest default class.
+pub(crate) fn complete_claim(state: &State, claim: &mut Value) {
+    protect(claim, CLAIM_PROTECTION);
+    fill(entry(claim, "spec"), "volumeMode", "Filesystem");
+    if claim["spec"]["storageClassName"].is_string() || volume::volume_ref(claim).is_some() {
+        return;
+    }
+    let defaults = state
+        .list(Kind::StorageClass, None)
+        .filter(|class| is_default(&class.to_value()));
+    let default = defaults
+        .max_by_key(|class| class.meta().created)
+        .map(|class| &*class.key().name);
+    if let Some(name) = claim["metadata"]["annotations"][OLD_CLASS]
+        .as_str()
+        .or(default)
+    {
+        claim["spec"]["storageClassName"] = name.into();
+    }
+}
+
+/// Adds a finalizer, unless the object has it or is being deleted.
+pub(crate) fn protect(object: &mut Value, finalizer: &str) {
+    let mut all = items(object, "/metadata/finalizers").to_vec();
+    if object["metadata"]["deletionTimestamp"].is_null() && !all.iter().any(|one| one == finalizer)
+    {
+        all.push(finalizer.into());
+        object["metadata"]["finalizers"] = all.into();
+    }
+}
+
+pub(crate) fn class_of(state: &State, claim: &Value) -> Option<Value> {
+    let key = Key::cluster(Kind::StorageClass, text(claim, "/spec/storageClassName"));
+    state.get(&key).map(Object::to_value)
+}
+
+/// The volume that a claim is bound to.
+#[must_use]
+pub fn bound_volume<'a>(state: &'a State, claim: &Value) -> Option<&'a Object> {
+    let found = state.get(&volume::volume_ref(claim)?)?;
+    volume::are_bound(claim, &found.to_value()).then_some(found)
+}
+
+/// The claim that a volume's `claimRef` refers to, if its UID matches.
+pub(crate) fn bound_claim<'a>(state: &'a State, volume: &Value) -> Option<&'a Object> {
+    let claim = state.get(&volume::claim_ref(volume)?)?;
+    (volume["spec"]["claimRef"]["uid"] == claim.meta().uid.as_str()).then_some(claim)
+}
+
+/// The node and the directory of a managed volume.
+#[must_use]
+pub fn managed_location(volume: &Value) -> Option<(&str, &str)> {
+    volume::node(volume).zip(volume::directory(volume))
+}
+
+/// The keys of the claims that a pod uses.
+#[must_use]
+pub fn claims_of(pod: &Object) -> Vec<Key> {
+    // Cheap pre-check that matches both `persistentVolumeClaim` and `volumeClaimTemplate`.
+    if !mentions(pod, "olumeClaim") {
+        return Vec::new();
+    }
+    let value = pod.to_value();
+    let names = items(&value, "/spec/volumes")
+        .iter()
+        .filter_map(|one| volume::claim_name(&value, one));
+    names
+        .map(|name| Key::new(Kind::PersistentVolumeClaim, &pod.key().namespace, &name))
+        .collect()
+}
+
+/// The scheduled pods that use a claim, each with its node.
+pub(crate) fn users<'a>(
+    state: &'a State,
+    claim: &'a Key,
+) -> impl Iterator<Item = (&'a Object, &'a str)> {
+    let owner = state.get(claim).and_then(|claim| claim.meta().controller());
+    let owner = owner.filter(|owner| {
+        owner.served_kind() == Some(Kind::Pod) && claim.name.starts_with(&*owner.name)
+    });
+    let pods = state.list(Kind::Pod, Some(&claim.namespace));
+    pods.filter_map(|pod| Some((pod, pod.pod()?.node.as_deref()?)))
+        .filter(|(pod, _)| claim.name.starts_with(&*pod.key().name) || mentions(pod, &claim.name))
+        .filter(|(pod, _)| claims_of(pod).contains(claim))
+        // A replacement pod with the same name does not count as a user of its predecessor's ephemeral claim, which
+        // must be deleted first.
+        .filter(move |(pod, _)| {
+            owner.is_none_or(|owner| *owner.name != *pod.key().name || owner.uid == pod.meta().uid)
+        })
+}
+
+/// The non-terminal pods that use a claim.
+pub(crate) fn active_users<'a>(
+    state: &'a State,
+    claim: &'a Key,
+) -> impl Iterator<Item = (&'a Object, &'a str)> {
+    users(state, claim).filter(|(pod, _)| pod.pod().is_some_and(|pod| !pod.phase.is_terminal()))
+}
+
+pub(crate) fn find_node<'a>(state: &'a State, name: &str) -> Option<&'a Object> {
+    state.get(&Key::cluster(Kind::Node, name))
+}
+
+pub(crate) fn is_ready(state: &State, node: &str) -> bool {
+    find_node(state, node)
+        .and_then(Object::node)
+        .is_some_and(|node| node.ready)
+}
+
+/// Whether a node has failed. Not being ready is not enough: while its agent or Docker restarts, its pods keep running.
+pub(crate) fn has_failed(node: &NodeView) -> bool {
+    let mut taints = node.taints.iter();
+    !node.ready
+        && taints.any(|taint| {
+            taint.effect == Effect::NoExecute && [NOT_READY, UNREACHABLE].contains(&&*taint.key)
+        })
+}
+
+/// Whether a node has failed or has left the cluster.
+pub(crate) fn is_lost(state: &State, node: &str) -> bool {
+    find_node(state, node)
+        .and_then(Object::node)
+        .is_none_or(has_failed)
+}
+
+/// Picks a node for a volume that no pod has selected one for: ready and schedulable, with the fewest taints and then
+/// the fewest pods.
+pub(crate) fn any_node(state: &State) -> Option<&str> {
+    let nodes = state
+        .list(Kind::Node, None)
+        .filter_map(|node| Some((&*node.key().name, node.node()?)));
+    let open = nodes.filter(|(_, node)| node.ready && !node.unschedulable);
+    open.min_by_key(|(name, node)| (node.taints.len(), state.pods_on(name).count()))
+        .map(|(name, _)| name)
+}
+
+/// Drafts a volume that matches a claim. The caller adds the source.
+pub(crate) fn draft_for(
+    claim: &Value,
+    name: &str,
+    node: Option<&str>,
+    stamper: &mut Stamper,
+) -> Draft {
+    let mut spec = json!({
+        "accessModes": claim["spec"]["accessModes"],
+        "capacity": {"storage": claim["spec"]["resources"]["requests"]["storage"]},
+        "persistentVolumeReclaimPolicy": "Delete",
+        "storageClassName": text(claim, "/spec/storageClassName"),
+        "volumeMode": "Filesystem",
+    });
+    if let Some(node) = node {
+        // Match the node by name, not by the hostname label, which a node can set itself.
+        let rule = json!({"key": "metadata.name", "operator": "In", "values": [node]});
+        spec["nodeAffinity"] =
+            json!({"required": {"nodeSelectorTerms": [{"matchFields": [rule]}]}});
+    }
+    Draft::new(Kind::PersistentVolume, "", name, stamper)
+        .with_meta("finalizers", json!([VOLUME_PROTECTION]))
+        .with("spec", spec)
+}
+
+/// `spec.local` of a managed volume.
+pub(crate) fn local_source(directory: &str) -> Value {
+    json!({"path": format!("{FOLDER}/{directory}")})
+}
+
+/// Binds a claim and a volume to each other. The caller must write both in one atomic group.
+pub(crate) fn bind(claim: &mut Value, volume: &mut Value) {
+    let meta = &claim["metadata"];
+    volume["spec"]["claimRef"] = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim",
+        "namespace": meta["namespace"], "name": meta["name"], "uid": meta["uid"]});
+    volume["status"] = json!({"phase": "Bound"});
+    protect(volume, VOLUME_PROTECTION);
+    claim["spec"]["volumeName"] = volume["metadata"]["name"].clone();
+    claim["status"]["phase"] = "Bound".into();
+    for field in ["accessModes", "capacity"] {
+        claim["status"][field] = volume["spec"][field].clone();
+    }
+}

@@ -1,0 +1,90 @@
+//! Gang scheduling: how many pods of a PodGroup must be placed at once, and the PodGroup's status.
+
+use skiff_api::json::int;
+use skiff_api::{Key, Millis, Object, Phase};
+
+use super::cluster::Cluster;
+use super::demand::Demand;
+use super::node::Presence;
+use crate::kinds::pod_group::GROUP_SCHEDULED;
+use crate::object::condition::{self, Condition};
+use crate::{Draft, State, Write};
+
+/// A PodGroup with pending pods.
+pub(super) struct Gang<'a> {
+    object: &'a Object,
+    /// How many more pods must be placed at once; 0 under the basic policy.
+    pub(super) needed: usize,
+}
+
+impl<'a> Gang<'a> {
+    /// Reads the PodGroup of a pending member.
+    ///
+    /// # Errors
+    /// The group does not exist.
+    pub(super) fn read(
+        cluster: &Cluster,
+        state: &'a State,
+        key: &Key,
+        member: &Demand,
+    ) -> Result<Self, String> {
+        let object = state
+            .get(key)
+            .ok_or_else(|| format!("podgroup {:?} not found", key.name))?;
+        let bound: i64 = cluster
+            .templates()
+            .filter(|template| template.demand.group == member.group)
+            .flat_map(|template| &template.counts)
+            .filter_map(|((_, presence), pods)| (*presence == Presence::Bound).then_some(pods))
+            .sum();
+        // Count succeeded pods as members, or a Job's last pods would wait forever for a full gang.
+        let succeeded = member
+            .id
+            .controller
+            .iter()
+            .flat_map(|uid| state.owned_by(uid))
+            .filter(|pod| pod.pod().is_some_and(|view| view.phase == Phase::Succeeded));
+        let least = int(&object.to_value(), "/spec/schedulingPolicy/gang/minCount");
+        let lacking = usize::try_from(least.saturating_sub(bound)).unwrap_or(0);
+        Ok(Self {
+            object,
+            needed: lacking - succeeded.take(lacking).count(),
+        })
+    }
+
+    /// The message for a gang that cannot be scheduled, ending in `why`.
+    pub(super) fn waits(&self, why: &str) -> String {
+        let name = &self.object.key().name;
+        format!(
+            "podgroup {name:?} needs {} pod(s) scheduled at once, {why}",
+            self.needed
+        )
+    }
+
+    /// The PodGroup write to group with the bindings. It conflicts if the PodGroup has changed.
+    pub(super) fn scheduled(&self, now: Millis) -> Write {
+        self.report("True", "Scheduled", "Enough pods were scheduled.", now)
+            .unwrap_or_else(|| Write::unchanged(self.object))
+    }
+
+    /// The write that reports why the group is unschedulable, unless its status needs no change.
+    pub(super) fn unschedulable(&self, why: &str, now: Millis) -> Option<Write> {
+        self.report("False", "Unschedulable", why, now)
+    }
+
+    fn report(&self, status: &str, reason: &str, message: &str, now: Millis) -> Option<Write> {
+        let mut draft = Draft::of(self.object);
+        let known = condition::find(&draft.value["status"], GROUP_SCHEDULED);
+        if known.is_some_and(|known| known["status"] == "True") {
+            return None;
+        }
+        let wanted = Condition {
+            kind: GROUP_SCHEDULED,
+            status,
+            reason,
+            message,
+        };
+        condition::set(&mut draft.value["status"], &wanted, now);
+        draft.write()
+    }
+}

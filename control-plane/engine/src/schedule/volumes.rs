@@ -1,0 +1,181 @@
+//! The node constraints that follow from a pod's claims, and the claims for which the scheduler must select a node.
+
+use serde_json::Value;
+use skiff_api::json::{annotation, items, text, texts};
+use skiff_api::{Key, Kind, Object, Uid};
+
+use super::affinity::Affinity;
+use super::cluster::Cluster;
+use super::filter::Snapshot;
+use super::node::{Node, Slot};
+use super::verdict::Unfit;
+use crate::State;
+use crate::policy::volume::SELECTED_NODE;
+
+/// The provisioner of StorageClasses whose volumes are created manually.
+const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
+
+/// A claim that a pod uses.
+#[derive(Debug)]
+pub(super) struct Claim {
+    pub(super) key: Key,
+    /// For an ephemeral volume, the UID of the pod that must own the claim.
+    owner: Option<Uid>,
+}
+
+impl Claim {
+    /// The claims in a pod's spec.
+    pub(super) fn all(pod: &Object, spec: &Value) -> Vec<Self> {
+        let key = |name: &str| Key::new(Kind::PersistentVolumeClaim, &pod.key().namespace, name);
+        let claim = |volume: &Value| {
+            if let Some(name) = volume["persistentVolumeClaim"]["claimName"].as_str() {
+                return Some(Self {
+                    key: key(name),
+                    owner: None,
+                });
+            }
+            volume["ephemeral"].is_object().then(|| Self {
+                key: key(&format!("{}-{}", pod.key().name, text(volume, "/name"))),
+                owner: Some(pod.meta().uid.clone()),
+            })
+        };
+        items(spec, "/volumes").iter().filter_map(claim).collect()
+    }
+
+    fn find<'a>(&self, state: &'a State) -> Result<&'a Object, &'static str> {
+        let object = state.get(&self.key).ok_or("not found")?;
+        let controller = object.meta().controller().map(|owner| &owner.uid);
+        if object.meta().deletion.is_some() {
+            Err("is being deleted")
+        } else if self.owner.is_some() && self.owner.as_ref() != controller {
+            Err("was not created for this pod")
+        } else {
+            Ok(object)
+        }
+    }
+}
+
+/// The conditions that a pod's claims put on its node.
+#[derive(Default)]
+pub(super) struct Volumes {
+    /// Unbound claims whose selected node will be set to the pod's node.
+    pub(super) unselected: Vec<Object>,
+    affinities: Vec<(Affinity, Unfit)>,
+    selected: Vec<Slot>,
+    /// Claims that need a manually created volume.
+    pooled: Vec<Key>,
+    /// The sorted slots of the nodes that lack a volume for one of the `pooled` claims.
+    unserved: Vec<Slot>,
+    for_one_node: Vec<Key>,
+    for_one_pod: Vec<Key>,
+}
+
+impl Volumes {
+    /// # Errors
+    /// The reason why a claim blocks the pod on all nodes.
+    pub(super) fn read(
+        cluster: &Cluster,
+        snapshot: &mut Snapshot<'_>,
+        claims: &[Claim],
+    ) -> Result<Self, String> {
+        let mut volumes = Self::default();
+        for claim in claims {
+            volumes
+                .add(cluster, snapshot.state, claim)
+                .map_err(|why| format!("persistentvolumeclaim {:?} {why}", claim.key.name))?;
+        }
+        if !volumes.pooled.is_empty() {
+            volumes.unserved = snapshot.pool().unserved(cluster, &volumes.pooled);
+        }
+        Ok(volumes)
+    }
+
+    fn add(&mut self, cluster: &Cluster, state: &State, claim: &Claim) -> Result<(), String> {
+        let object = claim.find(state)?;
+        let value = object.to_value();
+        let modes = || texts(&value, "/spec/accessModes");
+        if modes().any(|mode| mode == "ReadWriteOncePod") {
+            self.for_one_pod.push(claim.key.clone());
+        } else if modes().all(|mode| mode == "ReadWriteOnce") {
+            self.for_one_node.push(claim.key.clone());
+        }
+        let name = text(&value, "/spec/volumeName");
+        if name.is_empty() {
+            return self.add_unbound(cluster, state, object, &value);
+        }
+        let volume = state.get(&Key::cluster(Kind::PersistentVolume, name));
+        let volume =
+            volume.ok_or_else(|| format!("is bound to volume {name:?}, which does not exist"))?;
+        let affinity = Affinity::of_volume(&volume.to_value());
+        let admits = |(_, node): (Slot, &Node)| affinity.admits(&node.name, &node.labels);
+        if affinity != Affinity::default() && !cluster.nodes().any(admits) {
+            return Err(format!(
+                "is bound to volume {name:?}, whose node no longer exists ({}): rejoin the node, or \
+                     restore the volume on another node",
+                affinity.named()
+            ));
+        }
+        self.affinities.push((affinity, Unfit::VolumeAffinity));
+        Ok(())
+    }
+
+    fn add_unbound(
+        &mut self,
+        cluster: &Cluster,
+        state: &State,
+        claim: &Object,
+        value: &Value,
+    ) -> Result<(), String> {
+        let name = text(value, "/spec/storageClassName");
+        let class = state.get(&Key::cluster(Kind::StorageClass, name));
+        if class.is_none() && !name.is_empty() {
+            return Err(format!(
+                "is not bound, and there is no StorageClass {name:?}"
+            ));
+        }
+        let class = class.map(Object::to_value).unwrap_or_default();
+        if class["volumeBindingMode"] != "WaitForFirstConsumer" {
+            return Err("is not bound yet".into());
+        }
+        let node = annotation(value, SELECTED_NODE);
+        if !node.is_empty() {
+            let gone = || format!("is waiting for a volume on node {node}, which no longer exists");
+            self.selected.push(cluster.find(node).ok_or_else(gone)?);
+            return Ok(());
+        }
+        self.unselected.push(claim.clone());
+        // The first pod that is placed selects the node for all that share the claim.
+        self.for_one_node.push(claim.key().clone());
+        self.affinities
+            .push((Affinity::of_class(&class), Unfit::NoVolume));
+        if class["provisioner"] == NO_PROVISIONER {
+            self.pooled.push(claim.key().clone());
+        }
+        Ok(())
+    }
+
+    /// Why the pod's volumes are not available on a node.
+    pub(super) fn excludes(&self, slot: Slot, node: &Node) -> Option<Unfit> {
+        if self.selected.iter().any(|selected| *selected != slot) {
+            return Some(Unfit::VolumeAffinity);
+        }
+        if self.unserved.binary_search(&slot).is_ok() {
+            return Some(Unfit::NoVolume);
+        }
+        let mut all = self.affinities.iter();
+        let (_, unfit) = all.find(|(affinity, _)| !affinity.admits(&node.name, &node.labels))?;
+        Some(unfit.clone())
+    }
+
+    /// Why other pods that use the same claims exclude a node.
+    pub(super) fn conflict(&self, cluster: &Cluster, slot: Slot) -> Option<Unfit> {
+        let users = |claim| cluster.users(claim);
+        if self.for_one_pod.iter().flat_map(users).next().is_some() {
+            return Some(Unfit::ClaimInUse);
+        }
+        let mut nodes = self.for_one_node.iter().flat_map(users);
+        nodes
+            .any(|other| other != slot)
+            .then_some(Unfit::ClaimOnOtherNode)
+    }
+}

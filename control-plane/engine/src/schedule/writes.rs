@@ -1,0 +1,162 @@
+//! Builds the writes and Events for the scheduler's decisions.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde_json::Value;
+use skiff_api::json::text;
+use skiff_api::{Millis, Object};
+
+use super::NAME;
+use crate::admit::deletion::{delete_pod, disrupted};
+use crate::object::condition::{self, Condition};
+use crate::object::edit::entry;
+use crate::object::event::{self, Note, Severity};
+use crate::policy::volume::SELECTED_NODE;
+use crate::state::draft::whole;
+use crate::{Draft, Stamper, State, Write};
+
+const SCHEDULED: &str = "PodScheduled";
+
+/// The `PodScheduled` field that records when its message was last written. A message that differs only in its numbers
+/// is rewritten at most once per `REPORT_INTERVAL`, so that thousands of pending pods do not flood the log.
+const REPORTED_AT: &str = "lastProbeTime";
+pub(super) const REPORT_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The decisions of one scheduling pass.
+#[derive(Debug, Default)]
+pub struct Decisions {
+    /// Pods that are bound individually, with their nodes.
+    pub(super) bindings: Vec<(Object, Arc<str>)>,
+    /// Atomic write groups, and the status writes for unschedulable pods.
+    pub(super) others: Vec<Write>,
+}
+
+impl Decisions {
+    /// The writes to propose as one command; possibly empty.
+    #[must_use]
+    pub fn writes(self, state: &State, stamper: &mut Stamper) -> Vec<Write> {
+        let bindings = self
+            .bindings
+            .iter()
+            .filter_map(|(pod, node)| bind(state, pod, node, stamper));
+        bindings.flatten().chain(self.others).collect()
+    }
+}
+
+/// The write that binds a pod, and its `Scheduled` Event.
+pub(super) fn bind(
+    state: &State,
+    pod: &Object,
+    node: &Arc<str>,
+    stamper: &mut Stamper,
+) -> Option<[Write; 2]> {
+    let scheduled = Condition {
+        kind: SCHEDULED,
+        status: "True",
+        reason: "",
+        message: "",
+    };
+    let bound = pod.bound_to(node, |status| {
+        condition::set(status, &scheduled, stamper.at())
+    })?;
+    let key = pod.key();
+    let message = format!(
+        "Successfully assigned {}/{} to {node}",
+        key.namespace, key.name
+    );
+    Some([
+        Write::replace(pod, bound),
+        event::record(state, &note(pod, "Scheduled", &message), stamper),
+    ])
+}
+
+/// Sets a claim's selected node, for which its volume is then provisioned or matched.
+pub(super) fn select(claim: &Object, node: &str) -> Write {
+    let mut draft = Draft::of(claim);
+    draft.annotate(SELECTED_NODE, Some(node));
+    Write::replace(claim, draft.object())
+}
+
+/// The writes that mark a pod unschedulable and set its nominated node. Empty if both are already reported.
+pub(super) fn refuse(
+    state: &State,
+    pod: &Object,
+    why: &str,
+    nominated: Option<&str>,
+    stamper: &mut Stamper,
+) -> Vec<Write> {
+    const NOMINATED: &str = "nominatedNodeName";
+    let mut value = pod.to_value();
+    if value["status"][NOMINATED].as_str() == nominated
+        && is_reported(&value["status"], why, stamper.at())
+    {
+        return Vec::new();
+    }
+    match nominated {
+        Some(node) => entry(&mut value, "status").insert(NOMINATED.into(), node.into()),
+        None => entry(&mut value, "status").remove(NOMINATED),
+    };
+    let unschedulable = Condition {
+        kind: SCHEDULED,
+        status: "False",
+        reason: "Unschedulable",
+        message: why,
+    };
+    condition::set(&mut value["status"], &unschedulable, stamper.at());
+    if let Some(stored) = condition::find_mut(&mut value["status"], SCHEDULED) {
+        stored[REPORTED_AT] = stamper.at().rfc3339().into();
+    }
+    let note = Note {
+        severity: Severity::Warning,
+        ..note(pod, "FailedScheduling", why)
+    };
+    vec![
+        Write::replace(pod, whole(pod.kind(), value)),
+        event::record(state, &note, stamper),
+    ]
+}
+
+/// Whether the status already has this message, or recently got one that differs only in its numbers.
+fn is_reported(status: &Value, why: &str, now: Millis) -> bool {
+    fn words(text: &str) -> Vec<&str> {
+        let mut words: Vec<_> = text
+            .split(|c: char| !c.is_alphabetic())
+            .filter(|word| !word.is_empty())
+            .collect();
+        words.sort_unstable();
+        words
+    }
+    condition::find(status, SCHEDULED).is_some_and(|known| {
+        let previous = text(known, "/message");
+        let age = now.since(condition::time(known, REPORTED_AT).unwrap_or_default());
+        previous == why || (age < REPORT_INTERVAL && words(previous) == words(why))
+    })
+}
+
+/// Gracefully deletes the pod that `note` is about, and records the Event. `cause` is the reason of its
+/// `DisruptionTarget` condition.
+pub(super) fn evict(
+    state: &State,
+    note: &Note<'_>,
+    cause: &str,
+    stamper: &mut Stamper,
+) -> Option<Write> {
+    let write = disrupted(
+        delete_pod(state, note.about, stamper)?,
+        cause,
+        note.message,
+        stamper.at(),
+    );
+    Some(write.and(event::record(state, note, stamper)))
+}
+
+pub(super) const fn note<'a>(about: &'a Object, reason: &'a str, message: &'a str) -> Note<'a> {
+    Note {
+        about,
+        severity: Severity::Normal,
+        reason,
+        message,
+        source: NAME,
+    }
+}

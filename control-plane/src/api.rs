@@ -1,0 +1,314 @@
+//! The Kubernetes HTTP API: parses requests into kinds, keys and values, and responds with objects, lists, watches and
+//! `Status` objects. This layer is thin: `engine` makes the decisions and the store persists them.
+//!
+//! A single handler routes every request, because the meaning of a path is data (`api::Kind`). It writes only through
+//! `Store::propose`, and never serves objects to a client without an identity.
+//!
+//! - `path`, `query`, `options`, `negotiate`, `body`: request parsing; `reply`, `encode`, `table`: responses;
+//! - `filter`, `fields`, `pages`: object selection; `list`, `watching`, `socket`, `read`: reads;
+//! - `create`, `change`, `apply`, `remove`, `pod`, `allocation`, `owner`, `pace`: writes;
+//! - `session`, `proxy`: connections to pods; `metrics`: resource usage of pods and nodes;
+//! - `about`, `discovery`, `openapi`, `access`: health, discovery, schemas and access reviews.
+
+mod about;
+pub(crate) mod access;
+mod allocation;
+mod apply;
+pub(crate) mod bodies;
+mod change;
+mod create;
+mod discovery;
+mod encode;
+mod event_limiter;
+mod fields;
+mod filter;
+mod json;
+mod list;
+pub mod listener;
+mod metrics;
+mod openapi;
+mod options;
+mod owner;
+mod pages;
+mod path;
+mod pod;
+mod proxy;
+mod read;
+mod reauthorize;
+mod remove;
+mod request;
+mod session;
+mod socket;
+mod store;
+mod table;
+mod token;
+mod watching;
+pub(crate) mod webhooks;
+
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::Request;
+use axum::response::Response;
+use http::Method;
+use hyper::body::Body as _;
+use skiff_api::{Reason, Resource, Subresource};
+use skiff_store::Store;
+use skiff_store::watch::WatchHub;
+use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::sync::Semaphore;
+use tokio::time::Instant;
+
+use crate::api::webhooks::Webhooks;
+use crate::http::negotiate::BodyType;
+use crate::http::response::{Refused, refuse};
+use crate::http::{negotiate, response};
+use crate::identity::auth::{self, Requester};
+use crate::identity::authn::Authenticator;
+use crate::nodes::Nodes;
+use event_limiter::EventRateLimiter;
+use pages::Pages;
+use path::Route;
+use request::{Call, Verb};
+use socket::Upgrade;
+
+pub(crate) use crate::cluster::forward::is_pod_connection;
+
+/// Maximum number of requests with large bodies that are processed concurrently, each on its own thread.
+const HEAVY_CONCURRENCY: usize = 8;
+/// Separate limit for large requests that may call admission webhooks. They mostly wait, so they must not use up the
+/// permits of the other large requests.
+const HEAVY_REVIEWED_CONCURRENCY: usize = 32;
+
+/// Shared state of the API handlers.
+pub struct Api {
+    /// The replicated object store.
+    pub store: Store,
+    /// Source of watch streams.
+    pub hub: WatchHub,
+    /// Connections to the node agents.
+    pub nodes: Nodes,
+    /// Signs and verifies tokens.
+    authn: Authenticator,
+    /// Client for admission webhooks.
+    webhooks: Webhooks,
+    /// State snapshots kept for paginated lists.
+    pages: Pages,
+    /// Time and result of the last readiness check. Concurrent probes wait on this lock and share one result: `/readyz`
+    /// is unauthenticated and must not use up the store's read capacity.
+    ready: tokio::sync::Mutex<Option<(Instant, bool)>>,
+    /// Limits concurrent requests with large bodies.
+    heavy: Semaphore,
+    /// Limits concurrent requests with large bodies that may wait for webhooks.
+    heavy_reviewed: Semaphore,
+    /// Per-node rate limit for creating Events.
+    event_limiter: EventRateLimiter,
+    /// Serializes the allocation of Service addresses, ports and quota.
+    allocation_lock: Arc<tokio::sync::Mutex<()>>,
+}
+
+impl Api {
+    /// Creates the API on top of `store`.
+    #[must_use]
+    pub(crate) fn new(store: Store, hub: WatchHub, nodes: Nodes, authn: Authenticator) -> Self {
+        Self {
+            authn,
+            store,
+            hub,
+            webhooks: Webhooks::new(nodes.clone()),
+            nodes,
+            pages: Pages::default(),
+            ready: tokio::sync::Mutex::default(),
+            heavy: Semaphore::new(HEAVY_CONCURRENCY),
+            heavy_reviewed: Semaphore::new(HEAVY_REVIEWED_CONCURRENCY),
+            event_limiter: EventRateLimiter::default(),
+            allocation_lock: Arc::default(),
+        }
+    }
+
+    async fn response(self: Arc<Self>, request: Request) -> Result<Response, Refused> {
+        let (mut parts, body) = request.into_parts();
+        let upgrade = Upgrade::take(&mut parts)?;
+        let who = Requester::of(&parts, request::now());
+        refuse_yaml_from_nodes(&who, &parts.headers)?;
+        let reads = matches!(parts.method, Method::GET | Method::HEAD)
+            || is_pod_connection(parts.uri.path());
+        if !reads {
+            self.store
+                .caught_up()
+                .await
+                .map_err(|err| store::read_error_status(&err))?;
+        }
+        let route = self.route(parts.uri.path(), &who).await?;
+        let Route::Objects(target) = route else {
+            return Box::pin(self.about(&route, &who, &parts, body)).await;
+        };
+        let talks = parts.extensions.remove();
+        let connects = target
+            .subresource
+            .is_some_and(|part| Subresource::CONNECTING.contains(&part));
+        let line = connects.then(|| (parts.method.clone(), parts.uri.clone()));
+        let call = Call::begin(self, target, parts).await?;
+        if let Some((method, uri)) = line {
+            let answer = Box::pin(connect(&call, method, &uri, body, upgrade)).await?;
+            return Ok(reauthorize::end_on_access_loss(call, talks, answer));
+        }
+        let term = call.api.store.term();
+        let result = if is_heavy(&body) {
+            Box::pin(call.api.run_blocking(&call, dispatch(&call, body))).await
+        } else {
+            dispatch(&call, body).await
+        };
+
+        if !reads && result.as_ref().is_err_and(|refused| refused.code < 500) {
+            call.api.confirm_leadership(term).await?;
+        }
+        let mut answer = result.unwrap_or_else(|status| response::status(&status));
+        response::warn(answer.headers_mut(), &call.take_warnings());
+        if let Some(socket) = upgrade.filter(|to| {
+            to.is_websocket() && call.verb == Verb::Watch && answer.status().is_success()
+        }) {
+            answer = socket.serve_watch(answer);
+        }
+        Ok(reauthorize::end_on_access_loss(call, talks, answer))
+    }
+
+    /// Resolves a path to a route. Before returning 404 it retries against the latest state, because clients give up on
+    /// a kind that is not found.
+    async fn route(&self, path: &str, who: &Requester<'_>) -> Result<Route, Refused> {
+        let find = |group: &str, version: &str, plural: &str| {
+            let own = Resource::by_path(group, version, plural);
+            own.or_else(|| self.store.state().resource(group, version, plural))
+        };
+        if let Some(route) = Route::parse(path, &find) {
+            return Ok(route);
+        }
+        // Do not reveal to unauthenticated clients which paths exist.
+        who.identity.ok_or_else(auth::unauthorized)?;
+        self.read().await?;
+        Route::parse(path, &find).ok_or_else(not_found)
+    }
+
+    /// Runs CPU-heavy `work` without stalling the other requests on this runtime thread.
+    async fn run_blocking<T>(&self, call: &Call, work: impl Future<Output = T>) -> T {
+        let runtime = Handle::current();
+        if runtime.runtime_flavor() == RuntimeFlavor::CurrentThread {
+            return work.await;
+        }
+        let permits = if call.may_be_reviewed() {
+            &self.heavy_reviewed
+        } else {
+            &self.heavy
+        };
+        // `acquire` cannot fail: the semaphore is never closed.
+        let _permit = permits.acquire().await;
+        tokio::task::block_in_place(|| runtime.block_on(work))
+    }
+}
+
+/// Rejects YAML bodies from nodes. Agents send JSON, and the cost of parsing YAML is hard to limit, so a compromised
+/// node could overload the server with it.
+fn refuse_yaml_from_nodes(who: &Requester<'_>, headers: &http::HeaderMap) -> Result<(), Refused> {
+    let is_node = who.identity.is_some_and(|who| who.node().is_some());
+    if is_node
+        && matches!(
+            negotiate::body_type(headers),
+            Ok(BodyType::Yaml | BodyType::Apply)
+        )
+    {
+        return Err(refuse(
+            Reason::Forbidden,
+            "nodes may not send YAML or use server-side apply",
+        ));
+    }
+    Ok(())
+}
+
+/// Whether the body is so large that parsing, validating and writing it takes milliseconds.
+fn is_heavy(body: &Body) -> bool {
+    const BYTES: u64 = 64 << 10;
+    body.size_hint().lower() > BYTES
+}
+
+/// The API as an axum router. Each request carries its [`auth::Identity`] as an extension; without one, only the health
+/// and version endpoints are served.
+pub(crate) fn router(api: Arc<Api>) -> Router {
+    Router::new().fallback(move |request| serve(Arc::clone(&api), request))
+}
+
+/// Handles a request directly, without a router.
+pub(crate) async fn serve(api: Arc<Api>, request: Request) -> Response {
+    let is_head = request.method() == Method::HEAD;
+    let response = match api.response(request).await {
+        Ok(response) => response,
+        Err(status) => response::status(&status),
+    };
+    if is_head {
+        response::without_body(response)
+    } else {
+        response
+    }
+}
+
+/// Handles exec, attach, port-forward and proxy requests to a pod.
+async fn connect(
+    call: &Call,
+    method: Method,
+    uri: &http::Uri,
+    body: Body,
+    upgrade: Option<Upgrade>,
+) -> Result<Response, Refused> {
+    let mut answer = match call.target.subresource {
+        Some(Subresource::Proxy) => proxy::response(call, method, uri, body, upgrade).await?,
+        Some(Subresource::PortForward) => session::port_forward(call, upgrade).await?,
+        _ => session::process(call, upgrade).await?,
+    };
+    response::warn(answer.headers_mut(), &call.take_warnings());
+    Ok(answer)
+}
+
+/// Calls the handler for the request's verb and subresource. Large futures are boxed; otherwise the future of every
+/// request would be as large, and as costly to move, as the largest.
+async fn dispatch(call: &Call, body: Body) -> Result<Response, Refused> {
+    use skiff_api::Subresource::{
+        Approval, Binding, EphemeralContainers, Eviction, Log, Resize, Scale, Status, Token,
+    };
+    match (call.verb, call.target.subresource) {
+        (Verb::Get, None | Some(Status | Approval | Resize | EphemeralContainers)) => {
+            read::object(call).await
+        }
+        (Verb::Get, Some(Scale)) => read::scale(call).await,
+        (Verb::Get, Some(Log)) => Box::pin(pod::log(call)).await,
+        (Verb::List, None) => Box::pin(list::handle(call)).await,
+        (Verb::Watch, None) => Box::pin(watching::handle(call)).await,
+        (Verb::Create, None) => Box::pin(create::handle(call, body)).await,
+        (Verb::Create, Some(Token)) => Box::pin(token::issue(call, body)).await,
+        (Verb::Create, Some(Binding)) => Box::pin(pod::bind(call, body)).await,
+        (Verb::Create, Some(Eviction)) => Box::pin(pod::evict(call, body)).await,
+        (Verb::Update, None | Some(Status | Approval | Scale | Resize | EphemeralContainers)) => {
+            Box::pin(change::update(call, body)).await
+        }
+        (Verb::Patch, None | Some(Status | Approval | Scale | Resize | EphemeralContainers)) => {
+            Box::pin(change::patch(call, body)).await
+        }
+        (Verb::Delete, None) => Box::pin(remove::object(call, body)).await,
+        (Verb::DeleteCollection, None) => Box::pin(remove::collection(call, body)).await,
+        (..) => Err(not_allowed()),
+    }
+}
+
+fn not_found() -> Refused {
+    refuse(
+        Reason::NotFound,
+        "the server could not find the requested resource",
+    )
+}
+
+fn not_allowed() -> Refused {
+    let message = "the server does not allow this method on the requested resource";
+    refuse(Reason::MethodNotAllowed, message)
+}

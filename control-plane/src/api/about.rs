@@ -1,0 +1,148 @@
+//! Endpoints that serve no stored objects: health, version, discovery, schemas, metrics and access reviews.
+
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::response::Response;
+use http::request::Parts;
+use http::{Method, StatusCode};
+use skiff_api::usage;
+use skiff_engine::State;
+use skiff_engine::rbac::Action;
+use tokio::time::Instant;
+
+use super::path::Route;
+use super::{Api, access, discovery, metrics, not_allowed, not_found, openapi};
+use crate::http::response::{self, Refused};
+use crate::identity::audit::Entry;
+use crate::identity::auth::{AccessRequest, Requester, permit};
+
+/// How long the result of a readiness check is cached.
+const READINESS_CACHE_TTL: Duration = Duration::from_millis(100);
+
+/// Body of the `/readyz` response when the server's disk is full.
+const DISK_FULL: &str = "the disk is full: reads are served, but larger writes are refused; free space in the data directory's \
+     file system";
+
+impl Api {
+    /// Authorizes and handles a request for any route other than stored objects.
+    pub(super) async fn about(
+        &self,
+        route: &Route,
+        who: &Requester<'_>,
+        parts: &Parts,
+        body: Body,
+    ) -> Result<Response, Refused> {
+        let path = parts.uri.path();
+        let path = path
+            .strip_suffix('/')
+            .filter(|rest| !rest.is_empty())
+            .unwrap_or(path);
+        let is_review = matches!(route, Route::Review(..));
+        self.permit_about(route, who, path).await?;
+        Entry::of(&parts.extensions).allowed();
+        let fits = match parts.method {
+            Method::GET | Method::HEAD => !is_review,
+            Method::POST => is_review,
+            _ => false,
+        };
+        match (route, who.identity) {
+            _ if !fits => Err(not_allowed()),
+            (Route::Health, _) => Ok(self.health(path).await),
+            (Route::Metrics, Some(who)) => Ok(metrics::prometheus(self, &who.user).await),
+            (Route::Usage(target), Some(who)) => {
+                metrics::objects(self, &who.user, target, parts.uri.query()).await
+            }
+            (Route::Version, _) => Ok(discovery::version()),
+            (Route::Review(asked, namespace), Some(who)) => {
+                access::review(self, who, (*asked, namespace), parts, body).await
+            }
+            (route, _) => {
+                describe(route, &parts.headers, &self.read().await?).ok_or_else(not_found)
+            }
+        }
+    }
+
+    async fn permit_about(
+        &self,
+        route: &Route,
+        who: &Requester<'_>,
+        path: &str,
+    ) -> Result<(), Refused> {
+        if let Route::Usage(target) = route {
+            let (name, namespace) = (
+                target.name.as_deref(),
+                target.namespace.as_deref().unwrap_or(""),
+            );
+            let verb = if name.is_some() { "get" } else { "list" };
+            let action = Action::new(verb, usage::GROUP, target.kind().info().plural, name);
+            return permit(&self.store, who, &AccessRequest::Action(namespace, action)).await;
+        }
+        let Route::Review(asked, namespace) = route else {
+            return permit(
+                &self.store,
+                who,
+                &AccessRequest::Path {
+                    method: "GET",
+                    path,
+                },
+            )
+            .await;
+        };
+        let (group, plural) = (asked.group(), asked.plural());
+        let path = format!("/apis/{group}/v1/{plural}");
+        let what = match asked.is_own() {
+            true => AccessRequest::Path {
+                method: "POST",
+                path: &path,
+            },
+            false => AccessRequest::Action(namespace, Action::new("create", group, &plural, None)),
+        };
+        permit(&self.store, who, &what).await
+    }
+
+    /// Handles a health check. `/readyz` succeeds if reads and writes would be served; liveness checks always succeed.
+    async fn health(&self, path: &str) -> Response {
+        let failure = match path.starts_with("/readyz") {
+            false => None,
+            true if !self.is_ready().await => Some("there is no leader"),
+            true => self.store.status().disk_full.then_some(DISK_FULL),
+        };
+        let code = match failure {
+            None => StatusCode::OK,
+            Some(_) => StatusCode::SERVICE_UNAVAILABLE,
+        };
+        response::full(code, response::TEXT, failure.unwrap_or("ok"))
+    }
+
+    async fn is_ready(&self) -> bool {
+        let mut known = self.ready.lock().await;
+        let fresh = known.filter(|(at, _)| at.elapsed() < READINESS_CACHE_TTL);
+        if let Some((_, ready)) = fresh {
+            return ready;
+        }
+        let ready = self.store.read().await.is_ok();
+        *known = Some((Instant::now(), ready));
+        ready
+    }
+}
+
+/// Serves the discovery and OpenAPI routes; `None` for an unknown group or version, or any other route.
+fn describe(route: &Route, headers: &http::HeaderMap, state: &State) -> Option<Response> {
+    match route {
+        Route::Root => Some(discovery::root(state)),
+        Route::CoreVersions => Some(discovery::core_versions(headers, state)),
+        Route::Groups => Some(discovery::groups(headers, state)),
+        Route::Group(name) => discovery::group(name, state),
+        Route::Resources(version) => discovery::resources(version, state),
+        Route::OpenApiV2 => Some(openapi::legacy(headers, state)),
+        Route::OpenApiV3 => Some(openapi::root(state)),
+        Route::OpenApiV3Of(version) => openapi::document(version, state),
+        Route::Version
+        | Route::Health
+        | Route::Review(..)
+        | Route::Metrics
+        | Route::Usage(_)
+        | Route::Objects(_) => None,
+    }
+}

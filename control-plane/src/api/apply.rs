@@ -1,0 +1,139 @@
+//! Server-side apply: PATCH with an apply configuration. Creates the object if it does not exist.
+
+use axum::body::Body;
+use axum::response::Response;
+use serde_json::{Map, Value, json};
+use skiff_api::{Reason, Status, Subresource};
+use skiff_engine::admit::ownership::{self, Apply, Scope};
+
+use super::json::{at, set};
+use super::request::{Call, Verb, now};
+use super::{change, create, owner};
+use crate::http::body::{self, FieldValidation};
+use crate::http::negotiate::BodyType;
+use crate::http::response::{Refused, refuse};
+
+/// Maximum number of attempts when the object is concurrently created or deleted.
+const TRIES: usize = 4;
+
+/// Handles a server-side apply request.
+///
+/// # Errors
+/// 400 if the body is not a configuration for this object, 409 for fields owned by other managers, 422 without a field
+/// manager, and any admission error.
+pub(super) async fn handle(call: &Call, body: Body) -> Result<Response, Refused> {
+    let (key, part) = (call.key()?, call.target.subresource);
+    let config = config(call, body).await?;
+    let internal = call.target.of.internal();
+    let scope = Scope {
+        of: &internal,
+        part,
+        at: now(),
+    };
+    let request = Apply {
+        manager: owner::manager(call)?,
+        force: call.query.flag("force"),
+        scope,
+    };
+    for _ in 0..TRIES {
+        let exists = call.api.store.state().get(&key).is_some();
+        let (tried, missed) = if exists || part.is_some() {
+            let changed = change::change(call, |old| Ok(applied(Some(old), &config, &request)?));
+            (changed.await, Reason::NotFound)
+        } else {
+            call.authorize(Verb::Create).await?;
+            refuse_stale_uid(call, &config)?;
+            let value = applied(None, &config, &request)?;
+            let created = create::from_value(call, value);
+            (created.await, Reason::AlreadyExists)
+        };
+        match tried {
+            // The object was created or deleted concurrently: retry.
+            Err(refused) if part.is_none() && refused.is(missed) => {}
+            done => return done,
+        }
+    }
+    Err(Status::stale(key.kind, &key.name).into())
+}
+
+/// Applies `config` to `old` and normalizes the result to its stored form. The manager owns the empty fields that it
+/// applied, even though normalization drops them.
+fn applied(old: Option<Value>, config: &Value, request: &Apply<'_>) -> Result<Value, Status> {
+    let mut value = ownership::apply(old, config, request)?;
+    if request.scope.part != Some(Subresource::Status) {
+        let kept = request.scope.of.kind().schema().conform(&mut value);
+        kept.map_err(|wrong| Status::failure(Reason::BadRequest, wrong.to_string()))?;
+    }
+    Ok(value)
+}
+
+/// Refuses to create an object from a configuration with a uid: the uid refers to a deleted object.
+fn refuse_stale_uid(call: &Call, config: &Value) -> Result<(), Refused> {
+    let uid = at(config, "/metadata/uid").as_str().unwrap_or("");
+    if uid.is_empty() {
+        return Ok(());
+    }
+    let why = format!(
+        "uid mismatch: the provided object specified uid {uid}, and no existing object was found"
+    );
+    let name = call.target.name.as_deref().unwrap_or("");
+    Err(Status::conflict(call.target.kind(), name, &why).into())
+}
+
+/// Reads and validates the apply configuration in the request body.
+async fn config(call: &Call, body: Body) -> Result<Value, Refused> {
+    let bytes = body::read(body).await?;
+    // Most clients send JSON as their YAML, and the JSON parser is faster.
+    let is_json = serde_json::from_slice::<serde::de::IgnoredAny>(&bytes).is_ok();
+    let of = if is_json {
+        BodyType::Json
+    } else {
+        BodyType::Apply
+    };
+    let mut config = body::parse(&bytes, of)?;
+    if config.is_null() {
+        return Err(create::empty());
+    }
+    if call.target.subresource == Some(Subresource::Scale) {
+        config = config_from_scale(call, &config)?;
+    }
+    let validation = FieldValidation::parse(&call.query)?;
+    call.warn(body::check_part(&call.target.of, &mut config, validation)?);
+    let named = call.target.name.as_deref().unwrap_or("");
+    let name = at(&config, "/metadata/name").as_str().unwrap_or("");
+    if !name.is_empty() && name != named {
+        let message =
+            format!("the name of the object ({name}) does not match the name on the URL ({named})");
+        return Err(refuse(Reason::BadRequest, message));
+    }
+    if config.get("metadata").is_none() {
+        set(&mut config, "metadata", json!({}));
+    }
+    if let Some(metadata) = config.get_mut("metadata") {
+        set(metadata, "name", named);
+    }
+    Ok(config)
+}
+
+/// Converts an apply configuration for a Scale into one for the scaled object. A Scale has no metadata of its own.
+fn config_from_scale(call: &Call, scale: &Value) -> Result<Value, Refused> {
+    let text = |field: &str| at(scale, field).as_str().unwrap_or("").to_owned();
+    let (version, kind) = (text("/apiVersion"), text("/kind"));
+    if (version.as_str(), kind.as_str()) != ("autoscaling/v1", "Scale") {
+        let message = format!("invalid object type: {version}, Kind={kind}");
+        return Err(refuse(Reason::BadRequest, message));
+    }
+    let of = &call.target.of;
+    let metadata = ["name", "namespace", "uid", "resourceVersion"].map(|name| {
+        let value = at(scale, &format!("/metadata/{name}"));
+        (name.to_owned(), value.clone())
+    });
+    let mut config = json!({
+        "apiVersion": of.api_version(),
+        "kind": of.kind().info().name,
+        "metadata": Map::from_iter(metadata),
+    });
+    let replicas = at(scale, "/spec/replicas").clone();
+    of.scale_paths().set_replicas(&mut config, replicas);
+    Ok(config)
+}

@@ -1,0 +1,182 @@
+//! LIST: streams a state snapshot in chunks, so that memory use does not depend on the length of the list.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Instant;
+
+use axum::body::Body;
+use axum::response::Response;
+use bytes::Bytes;
+use futures_util::stream;
+use http::StatusCode;
+use skiff_api::Key;
+use skiff_engine::State;
+
+use super::encode::Encoder;
+use super::filter::Filter;
+use super::options::ListOptions;
+use super::pages::Token;
+use super::{Api, Call};
+use crate::http::response::{self, Refused};
+
+/// Bytes encoded per chunk: large enough to be efficient, small enough that other tasks wait only a fraction of a
+/// millisecond.
+const CHUNK: usize = 64 << 10;
+
+/// Handles a LIST.
+///
+/// # Errors
+/// 400 or 422 for invalid options, 410 for a revision that is no longer available.
+pub(super) async fn handle(call: &Call) -> Result<Response, Refused> {
+    let options = ListOptions::parse(&call.query)?;
+    let filter = Filter::parse(&call.target, &call.query)?;
+    let encoder = call.encoder()?;
+    let (state, after) = match &options.page {
+        Some(token) => {
+            let latest = call.api.read().await?;
+            let state = call.api.pages.of(token, latest, Instant::now())?;
+            (state, Some(token.last(filter.kind())))
+        }
+        None => (call.api.state(options.freshness).await?, None),
+    };
+    let objects = Objects::new(
+        call.api.with_heartbeats(filter.kind(), &state),
+        filter,
+        after,
+    );
+    // Nodes get no pagination: each paginated list keeps a snapshot, and theirs would evict those of users.
+    let left = options.limit.filter(|_| call.who.node().is_none());
+    let list = List {
+        api: call.api.clone(),
+        state,
+        objects,
+        encoder,
+        left,
+    };
+    Ok(list.into_response())
+}
+
+/// A resumable cursor over the objects of a snapshot that match a filter.
+pub(super) struct Objects {
+    state: State,
+    filter: Filter,
+    last: Option<Key>,
+}
+
+impl Objects {
+    pub(super) const fn new(state: State, filter: Filter, after: Option<Key>) -> Self {
+        Self {
+            state,
+            filter,
+            last: after,
+        }
+    }
+
+    /// Passes the next objects to `take` until it pauses or stops. Returns whether more objects may remain.
+    pub(super) fn read(&mut self, mut take: impl FnMut(&skiff_api::Object) -> ListFlow) -> bool {
+        let mut last = None;
+        let mut more = false;
+        for object in self.filter.select(&self.state, self.last.as_ref()) {
+            match take(object) {
+                ListFlow::Continue => last = Some(object),
+                ListFlow::Pause => {
+                    last = Some(object);
+                    more = true;
+                    break;
+                }
+                ListFlow::Stop => {
+                    more = true;
+                    break;
+                }
+            }
+        }
+        let last = last.map(|object| object.key().clone());
+        if last.is_some() {
+            self.last = last;
+        }
+        more
+    }
+}
+
+/// Tells [`Objects::read`] how to proceed after an object.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ListFlow {
+    /// The object was consumed; continue with the next.
+    Continue,
+    /// The object was consumed; pause here.
+    Pause,
+    /// The object was not consumed; stop before it.
+    Stop,
+}
+
+struct List {
+    api: Arc<Api>,
+    /// The snapshot being listed, without heartbeats merged in; kept for later pages.
+    state: State,
+    objects: Objects,
+    encoder: Encoder,
+    /// Number of objects that still fit in this page; `None` if unlimited.
+    left: Option<usize>,
+}
+
+impl List {
+    fn into_response(mut self) -> Response {
+        let mut first = Vec::with_capacity(4096);
+        self.encoder.begin(&mut first);
+        let begun = first.len();
+        if !self.fill(&mut first, begun) {
+            return response::json(StatusCode::OK, first);
+        }
+        let rest = stream::unfold(Some(self), |list| async move {
+            let mut list = list?;
+            let mut chunk = Vec::with_capacity(CHUNK + CHUNK / 8);
+            let more = list.fill(&mut chunk, usize::MAX);
+            Some((chunk, more.then_some(list)))
+        });
+        let chunks = futures_util::StreamExt::map(
+            futures_util::StreamExt::chain(stream::iter([first]), rest),
+            |chunk| Ok::<_, Infallible>(Bytes::from(chunk)),
+        );
+        response::with_body(StatusCode::OK, response::JSON, Body::from_stream(chunks))
+    }
+
+    /// Appends the next chunk and returns whether more follow. `begun` is the offset of the list's first item in `out`,
+    /// which needs no comma.
+    fn fill(&mut self, out: &mut Vec<u8>, begun: usize) -> bool {
+        let Self {
+            objects,
+            encoder,
+            left,
+            ..
+        } = self;
+        let more = objects.read(|object| {
+            if *left == Some(0) {
+                return ListFlow::Stop;
+            }
+            if out.len() != begun {
+                out.push(b',');
+            }
+            encoder.item(object, out);
+            *left = left.map(|left| left - 1);
+            if out.len() < CHUNK {
+                ListFlow::Continue
+            } else {
+                ListFlow::Pause
+            }
+        });
+        if more && *left != Some(0) {
+            return true;
+        }
+        let next = more.then(|| self.next_page()).flatten();
+        self.encoder
+            .end(self.state.revision(), next.as_deref(), out);
+        false
+    }
+
+    /// Keeps the snapshot for the next page and returns that page's continue token.
+    fn next_page(&self) -> Option<String> {
+        self.api.pages.keep(&self.state, Instant::now());
+        let last = self.objects.last.as_ref()?;
+        Some(Token::after(self.state.revision(), last).text())
+    }
+}

@@ -1,0 +1,133 @@
+//! The subset of OpenAPI that clients need: the schemas of all kinds, which kinds can be patched, and with which
+//! parameters. kubectl reads it to learn whether the server supports field validation and dry runs, and `kubectl
+//! explain` prints the schemas.
+
+mod types;
+mod v2;
+
+use std::collections::BTreeMap;
+
+use axum::response::Response;
+use http::header::ACCEPT;
+use http::{HeaderMap, HeaderValue, StatusCode};
+use serde_json::{Map, Value, json};
+use skiff_api::{Resource, Scope};
+use skiff_engine::State;
+
+use super::path::GroupVersion;
+use crate::http::response;
+use types::OpenApiVersion;
+
+/// Cache key in document URLs. It must change whenever the built-in documents may change.
+const HASH: &str = concat!(env!("CARGO_PKG_VERSION"), "-types");
+
+/// Serves `/openapi/v3`: the index of the per-group documents.
+pub(super) fn root(state: &State) -> Response {
+    // The sum of a group's CRD revisions goes into the URL, so that a changed CRD invalidates client caches.
+    let mut revisions = BTreeMap::<String, u64>::new();
+    for of in state.resources() {
+        let revision = of.definition().map_or(0, |one| one.revision().0);
+        *revisions.entry(prefix(&of)).or_default() += revision;
+    }
+    let paths = revisions.iter().map(|(path, revisions)| {
+        let url = format!("/openapi/v3{path}?hash={HASH}-{revisions}");
+        (
+            path.trim_start_matches('/'),
+            json!({"serverRelativeURL": url}),
+        )
+    });
+    let paths: BTreeMap<_, _> = paths.collect();
+    response::value(StatusCode::OK, &json!({"paths": paths}))
+}
+
+/// Serves the OpenAPI v3 document of one group version, such as `/openapi/v3/apis/apps/v1`.
+pub(super) fn document(version: &GroupVersion, state: &State) -> Option<Response> {
+    let served = state
+        .resources()
+        .filter(|of| of.group() == version.group && of.version() == version.version);
+    let served: Vec<Resource> = served.collect();
+    let mut paths = Map::new();
+    for of in &served {
+        let collection = collection_path(of);
+        let one = format!("{collection}/{{name}}");
+        paths.insert(collection, json!({"post": operation(of, "post")}));
+        // `kubectl explain` 1.27 finds a kind by the path that lists it in all namespaces.
+        let all = format!("{}/{}", prefix(of), of.kind().info().plural);
+        super::json::set(
+            paths.entry(all).or_insert(json!({})),
+            "get",
+            operation(of, "list"),
+        );
+        let object = json!({"put": operation(of, "put"), "patch": operation(of, "patch")});
+        paths.insert(one, object);
+    }
+    if paths.is_empty() {
+        return None;
+    }
+    let document = json!({
+        "openapi": "3.0.0",
+        "info": {"title": "Kubernetes", "version": "v1.33.0"},
+        "paths": paths,
+        "components": {"schemas": types::definitions(OpenApiVersion::V3, served.into_iter())},
+    });
+    Some(response::value(StatusCode::OK, &document))
+}
+
+/// Serves `/openapi/v2` as JSON or as protobuf, the only format that old kubectl versions read.
+pub(super) fn legacy(headers: &HeaderMap, state: &State) -> Response {
+    let accept = headers
+        .get(ACCEPT)
+        .and_then(|value| value.to_str().ok())
+        .unwrap_or("");
+    let definitions = types::definitions(OpenApiVersion::V2, state.resources());
+    if accept.trim() == "application/json" {
+        let info = json!({"title": "Kubernetes", "version": "v1.33.0"});
+        let document =
+            json!({"swagger": "2.0", "info": info, "paths": {}, "definitions": definitions});
+        return response::value(StatusCode::OK, &document);
+    }
+    // Do not echo the media type that kubectl requests: its own parser rejects the "@" in it.
+    let media = HeaderValue::from_static("application/octet-stream");
+    response::full(
+        StatusCode::OK,
+        media,
+        v2::document(&definitions, state.resources()),
+    )
+}
+
+/// The path prefix of the resource's group version, such as `/api/v1` or `/apis/apps/v1`.
+fn prefix(of: &Resource) -> String {
+    if of.group().is_empty() {
+        format!("/api/{}", of.version())
+    } else {
+        format!("/apis/{}", of.api_version())
+    }
+}
+
+fn collection_path(of: &Resource) -> String {
+    let info = of.kind().info();
+    match info.scope {
+        Scope::Namespaced => format!("{}/namespaces/{{namespace}}/{}", prefix(of), info.plural),
+        Scope::Cluster => format!("{}/{}", prefix(of), info.plural),
+    }
+}
+
+fn operation(of: &Resource, action: &str) -> Value {
+    let info = of.kind().info();
+    let parameter = |name: &str| json!({"name": name, "in": "query", "schema": {"type": "string", "uniqueItems": true}});
+    let parameters = ["dryRun", "fieldManager", "fieldValidation"].map(parameter);
+    let parameters = if action == "list" {
+        &[][..]
+    } else {
+        &parameters
+    };
+    json!({
+        "operationId": format!("{action}{}{}", of.version(), info.name),
+        "parameters": parameters,
+        "responses": {"200": {"description": "OK"}},
+        "x-kubernetes-action": action,
+        "x-kubernetes-group-version-kind": {
+            "group": of.group(), "version": of.version(), "kind": info.name,
+        },
+    })
+}

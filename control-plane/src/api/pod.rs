@@ -1,0 +1,237 @@
+//! Pod subresources: logs, evictions and bindings.
+
+use std::fmt::Write as _;
+
+use axum::body::Body;
+use axum::response::Response;
+use http::header::CONTENT_TYPE;
+use http::{HeaderValue, StatusCode};
+use serde_json::Value;
+use skiff_api::{Kind, Object, Reason, Status};
+use skiff_engine::admit::ownership::Writer;
+use skiff_engine::admit::webhook::Operation;
+use skiff_engine::{Write, admit};
+
+use super::create;
+use super::json::at;
+use super::read::find;
+use super::remove::{DeleteRequest, remove};
+use super::request::Call;
+use crate::http::query::Query;
+use crate::http::response::{self, Refused, refuse};
+use crate::nodes::Caller;
+
+/// Maximum number of attempts to bind a pod when concurrent writes conflict.
+const TRIES: usize = 16;
+/// The annotation that selects the default container of a multi-container pod.
+const DEFAULT_CONTAINER: &str = "kubectl.kubernetes.io/default-container";
+
+/// Handles a GET of a container's logs by relaying the response of the node's agent.
+///
+/// # Errors
+/// 404 if the pod does not exist, 400 if the container is ambiguous or unknown, 503 if the agent is unreachable.
+pub(super) async fn log(call: &Call) -> Result<Response, Refused> {
+    let pod = find(call).await?;
+    let container = container(&pod, call.query.get("container"))?;
+    let Some(node) = pod.pod().and_then(|view| view.node.clone()) else {
+        // An unscheduled pod has no logs.
+        return Ok(response::full(StatusCode::OK, response::TEXT, ""));
+    };
+    let key = pod.key();
+    let mut path = format!(
+        "/pods/{}/{}/{}/log?container={container}",
+        key.namespace,
+        key.name,
+        pod.meta().uid
+    );
+    options(&call.query, &mut path)?;
+    let (parts, body) = call
+        .api
+        .nodes
+        .get(&node, Caller::Client(&call.who.user), &path)
+        .await?
+        .into_parts();
+    let media = media(parts.headers.get(CONTENT_TYPE));
+    Ok(response::with_body(parts.status, media, body))
+}
+
+/// The Content-Type for a relayed log response: JSON (for errors) or plain text, never anything else. Otherwise a
+/// compromised node could serve HTML to an administrator's browser from the server's origin.
+fn media(reported: Option<&HeaderValue>) -> HeaderValue {
+    let is_json = reported == Some(&response::JSON);
+    if is_json {
+        response::JSON
+    } else {
+        response::TEXT
+    }
+}
+
+/// Picks the container: the one named in the request, else the annotated default, else the only one.
+pub(super) fn container(pod: &Object, named: Option<&str>) -> Result<String, Refused> {
+    let value = pod.to_value();
+    let bad = |message: String| Err(refuse(Reason::BadRequest, message));
+    let names = |list: &str| {
+        let containers = at(&value, &format!("/spec/{list}"))
+            .as_array()
+            .into_iter()
+            .flatten();
+        let names = containers.filter_map(|container| container["name"].as_str());
+        names.map(str::to_owned).collect::<Vec<_>>()
+    };
+    let (init, main) = (names("initContainers"), names("containers"));
+    let default = at(&value, "/metadata/annotations")
+        .get(DEFAULT_CONTAINER)
+        .and_then(Value::as_str);
+    let name = match (named.or(default), main.as_slice()) {
+        (Some(name), _) => name,
+        (None, [only]) => only.as_str(),
+        (None, _) => {
+            let more = if init.is_empty() {
+                String::new()
+            } else {
+                format!(" or one of the init containers: [{}]", init.join(" "))
+            };
+            let (pod, main) = (&pod.key().name, main.join(" "));
+            return bad(format!(
+                "a container name must be specified for pod {pod}, choose one of: [{main}]{more}"
+            ));
+        }
+    };
+    if main
+        .iter()
+        .chain(&init)
+        .chain(&names("ephemeralContainers"))
+        .any(|one| one == name)
+    {
+        return Ok(name.to_owned());
+    }
+    bad(format!(
+        "container {name} is not valid for pod {}",
+        pod.key().name
+    ))
+}
+
+/// Validates the log options that agents support and appends them to `path`.
+fn options(query: &Query, path: &mut String) -> Result<(), Refused> {
+    for name in ["follow", "previous", "timestamps"] {
+        if query.flag(name) {
+            append(path, name, "true");
+        }
+    }
+    for (name, least) in [("tailLines", 0), ("sinceSeconds", 1), ("limitBytes", 1)] {
+        let Some(number) = query.number(name)? else {
+            continue;
+        };
+        if number < least {
+            let message = format!(
+                "PodLogOptions \"\" is invalid: {name}: Invalid value: {number}: must be greater \
+                 than or equal to {least}"
+            );
+            return Err(refuse(Reason::Invalid, message));
+        }
+        append(path, name, &number.to_string());
+    }
+    if let Some(time) = query.get("sinceTime") {
+        let time = skiff_api::Millis::parse(time).ok_or_else(|| {
+            let message = format!("parsing time {time:?} as \"2006-01-02T15:04:05Z07:00\"");
+            refuse(Reason::BadRequest, message)
+        })?;
+        append(path, "sinceTime", &time.rfc3339());
+    }
+    Ok(())
+}
+
+fn append(path: &mut String, name: &str, value: &str) {
+    // Writing to a String can't fail.
+    write!(path, "&{name}={value}").unwrap_or_default();
+}
+
+/// Handles a POST of a `policy/v1 Eviction`: a deletion that a PodDisruptionBudget may refuse.
+///
+/// # Errors
+/// 429 if it would violate a budget; otherwise as for deleting the pod.
+pub(super) async fn evict(call: &Call, body: Body) -> Result<Response, Refused> {
+    let mut eviction = create::value(call, body).await?;
+    let key = call.key()?;
+    expect_kind(&eviction, "Eviction", &key.name)?;
+    let delete_request =
+        |eviction: &Value| DeleteRequest::parse(call, at(eviction, "/deleteOptions"));
+    review(call, delete_request(&eviction)?.dry_run, &mut eviction).await?;
+    remove(call, &key, &delete_request(&eviction)?).await?;
+    Ok(created())
+}
+
+/// Handles a POST of a `v1 Binding`.
+///
+/// # Errors
+/// 404 if the pod does not exist, 409 if it is already bound.
+pub(super) async fn bind(call: &Call, body: Body) -> Result<Response, Refused> {
+    let mut binding = create::value(call, body).await?;
+    let key = call.key()?;
+    expect_kind(&binding, "Binding", &key.name)?;
+    let dry_run = call.dry_run()?;
+    review(call, dry_run, &mut binding).await?;
+    for _ in 0..TRIES {
+        let state = call.api.store.state();
+        let pod = state
+            .get(&key)
+            .ok_or_else(|| Status::not_found(key.kind, &key.name))?;
+        let bound = admit::bind(pod, &binding, &call.admission(&state, Writer::Skiff))?;
+        if dry_run || call.api.write(Write::replace(pod, bound)).await?.is_some() {
+            return Ok(created());
+        }
+    }
+    Err(Status::stale(key.kind, &key.name).into())
+}
+
+/// Runs the admission webhooks for an Eviction or a Binding.
+async fn review(call: &Call, dry_run: bool, value: &mut Value) -> Result<(), Refused> {
+    let (state, key) = (call.api.store.state(), call.key()?);
+    if let Some(review) = call.review(&state, Operation::Create, Some(&key), dry_run) {
+        call.warn(review.both(&Value::Null, value).await?);
+    }
+    Ok(())
+}
+
+/// Checks that the body's kind and name, if present, match the request path.
+fn expect_kind(value: &Value, kind: &str, pod: &str) -> Result<(), Refused> {
+    let found = value["kind"].as_str().unwrap_or(kind);
+    if found != kind {
+        let message = format!("{found} cannot be handled as a {kind}");
+        return Err(refuse(Reason::BadRequest, message));
+    }
+    let name = at(value, "/metadata/name").as_str().unwrap_or("");
+    if !name.is_empty() && name != pod {
+        let message =
+            format!("the name of the object ({name}) does not match the name on the URL ({pod})");
+        return Err(refuse(Reason::BadRequest, message));
+    }
+    Ok(())
+}
+
+fn created() -> Response {
+    let mut status = Status::success(Kind::Pod, "", "");
+    status.details = None;
+    status.code = StatusCode::CREATED.as_u16();
+    response::value(StatusCode::CREATED, &status)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_nodes_answer_is_never_a_page() {
+        let cases = [
+            (None, response::TEXT),
+            (Some("text/plain"), response::TEXT),
+            (Some("text/html"), response::TEXT),
+            (Some("image/svg+xml"), response::TEXT),
+            (Some("application/json"), response::JSON),
+        ];
+        for (reported, expected) in cases {
+            let reported = reported.map(HeaderValue::from_static);
+            assert_eq!(media(reported.as_ref()), expected, "{reported:?}");
+        }
+    }
+}

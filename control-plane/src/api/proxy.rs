@@ -1,0 +1,206 @@
+//! `pods/proxy` and `services/proxy`: forwards one HTTP request to a pod through the pod's agent. Never connects to a
+//! user-supplied address, and never passes the client's credentials to the pod.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::response::Response;
+use http::header::{self, HeaderValue};
+use http::{HeaderMap, Method, Request, StatusCode, Uri};
+use http_body_util::BodyExt as _;
+use hyper::body::Incoming;
+use hyper_util::rt::TokioIo;
+use serde_json::{Value, json};
+use skiff_api::Reason;
+use skiff_api::json::text;
+use skiff_engine::policy::proxy;
+use tokio::io::{AsyncRead, AsyncWrite, copy_bidirectional};
+
+use super::request::Call;
+use super::session;
+use super::socket::Upgrade;
+use crate::cluster::forward::headers::strip;
+use crate::http::response::{Refused, refuse};
+use crate::nodes::{Caller, Pipe};
+
+/// Timeout for the pod's response headers. Generous, because a Go CPU profile takes 30 seconds.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(300);
+/// The number of slashes in `/api/v1/namespaces/NAMESPACE/pods/NAME/proxy`.
+const PREFIX_SLASHES: usize = 7;
+/// Content-Security-Policy that gives a pod's pages their own origin, so that their scripts cannot call the API with
+/// the viewer's credentials.
+const SANDBOX: HeaderValue =
+    HeaderValue::from_static("sandbox allow-scripts allow-forms allow-downloads");
+
+type Failed = Box<dyn std::error::Error + Send + Sync>;
+
+/// Forwards the request to the pod and returns its response.
+///
+/// # Errors
+/// 404 if the pod or Service does not exist, 503 if no pod responds, or a webhook's denial.
+pub(super) async fn response(
+    call: &Call,
+    method: Method,
+    uri: &Uri,
+    body: Body,
+    upgrade: Option<Upgrade>,
+) -> Result<Response, Refused> {
+    let slash = uri.path().match_indices('/').nth(PREFIX_SLASHES);
+    let (prefix, path) = slash.map_or((uri.path(), "/"), |(at, _)| uri.path().split_at(at));
+    let options: Value = session::admit(call, json!({"path": path})).await?;
+    let to = proxy::destination(&call.api.store.state(), &call.key()?, rand::random())?;
+    let query = uri
+        .query()
+        .map(|query| format!("?{query}"))
+        .unwrap_or_default();
+    let request = Request::builder()
+        .method(method)
+        .uri(format!("{}{query}", text(&options, "/path")));
+    let mut request = request
+        .body(body)
+        .map_err(|err| refuse(Reason::BadRequest, err.to_string()))?;
+    let headers = request.headers_mut();
+    *headers = without_credentials(&call.headers);
+    headers.extend(HeaderValue::try_from(&to.host).map(|host| (header::HOST, host)));
+    if let Some(upgrade) = &upgrade {
+        upgrade.announce(headers);
+    }
+    let pipe = call
+        .api
+        .nodes
+        .connect(&to.node, Caller::Client(&call.who.user), &to.uid, to.port)
+        .await?;
+    let answer = tokio::time::timeout(
+        RESPONSE_TIMEOUT,
+        Box::pin(exchange(pipe, to.is_tls, request)),
+    )
+    .await;
+    let mut answer = answer.map_err(unreachable)?.map_err(unreachable)?;
+    sanitize_response_headers(answer.headers_mut(), prefix, &to.host);
+    if answer.status() == StatusCode::SWITCHING_PROTOCOLS {
+        let upgrade = upgrade
+            .ok_or_else(|| unreachable("the pod switched protocols without an upgrade request"))?;
+        let mut pod = TokioIo::new(hyper::upgrade::on(&mut answer).await.map_err(unreachable)?);
+        upgrade.announce(answer.headers_mut());
+        upgrade.start(|mut client| async move {
+            copy_bidirectional(&mut client, &mut pod).await.map(drop)
+        });
+    }
+    Ok(answer.map(|body| Body::from_stream(body.into_data_stream())))
+}
+
+async fn exchange(
+    pipe: Pipe,
+    is_tls: bool,
+    request: Request<Body>,
+) -> Result<Response<Incoming>, Failed> {
+    let stream: Box<dyn Stream> = if is_tls {
+        let tls = tokio_rustls::TlsConnector::from(Arc::new(crate::identity::pki::pod_tls()?));
+        // Pass an IP address as the server name, so that no SNI is sent.
+        Box::new(
+            tls.connect(std::net::Ipv4Addr::LOCALHOST.into(), pipe)
+                .await?,
+        )
+    } else {
+        Box::new(pipe)
+    };
+    let (mut sender, connection) =
+        hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
+    // The task exits when the response body ends.
+    tokio::spawn(connection.with_upgrades());
+    Ok(sender.send_request(request).await?)
+}
+
+trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
+impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
+
+fn without_credentials(sent: &HeaderMap) -> HeaderMap {
+    let harmless = sent.iter().filter(|(name, value)| {
+        // Browsers send their bearer token as a WebSocket subprotocol.
+        let has_token =
+            String::from_utf8_lossy(value.as_bytes()).contains("bearer.authorization.k8s.io");
+        *name != header::AUTHORIZATION && !name.as_str().starts_with("impersonate-") && !has_token
+    });
+    let mut headers = harmless
+        .map(|(name, value)| (name.clone(), value.clone()))
+        .collect();
+    strip(&mut headers);
+    headers
+}
+
+/// Sanitizes the pod's response headers. Redirects are rewritten to stay under the proxy path or are dropped, because a
+/// client would follow any other redirect with its credentials.
+fn sanitize_response_headers(headers: &mut HeaderMap, prefix: &str, host: &str) {
+    strip(headers);
+    headers.append(header::CONTENT_SECURITY_POLICY, SANDBOX);
+    let location = headers.remove(header::LOCATION).and_then(|location| {
+        let location = location.to_str().ok()?;
+        let own = location
+            .split_once("://")
+            .and_then(|(_, rest)| rest.strip_prefix(host));
+        let location = own.unwrap_or(location);
+        let path = crate::http::query::percent_decode(location.split('?').next()?)?;
+        if path.contains("..") || path.contains(['\\', '\t']) {
+            return None;
+        }
+        match location.starts_with('/') {
+            true => format!("{prefix}{location}").try_into().ok(),
+            false => location.try_into().ok().filter(|_| !path.contains(':')),
+        }
+    });
+    headers.extend(location.map(|location: HeaderValue| (header::LOCATION, location)));
+}
+
+fn unreachable(why: impl std::fmt::Display) -> Refused {
+    refuse(
+        Reason::ServiceUnavailable,
+        format!("error trying to reach the pod: {why}"),
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pod_sees_no_credentials() {
+        let sent = [
+            ("authorization", "Bearer x"),
+            ("proxy-authorization", "Bearer x"),
+            ("impersonate-user", "x"),
+            ("impersonate-extra-scopes", "x"),
+            (
+                "sec-websocket-protocol",
+                "chat, base64url.bearer.authorization.k8s.io.eA",
+            ),
+            ("accept", "*/*"),
+        ];
+        let sent = sent.map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap()));
+        let left = without_credentials(&HeaderMap::from_iter(sent));
+        assert_eq!(Vec::from_iter(left.keys()), ["accept"]);
+    }
+
+    #[test]
+    fn redirects_stay_below_the_proxy() {
+        let cases = [
+            ("/login?next=..", Some("/proxy/login?next=..")),
+            ("http://10.0.0.1:80/a", Some("/proxy/a")),
+            ("docs/", Some("docs/")),
+            ("//evil/a", Some("/proxy//evil/a")),
+            ("https://skiff:6443/api/v1/secrets", None),
+            ("../../../secrets", None),
+            ("/%2e%2E/secrets", None),
+        ];
+        for (said, expected) in cases {
+            let mut headers = HeaderMap::from_iter([(header::LOCATION, said.parse().unwrap())]);
+            sanitize_response_headers(&mut headers, "/proxy", "10.0.0.1:80");
+            assert_eq!(
+                headers.get(header::LOCATION).map(|to| to.to_str().unwrap()),
+                expected,
+                "{said}"
+            );
+            assert_eq!(headers[header::CONTENT_SECURITY_POLICY], SANDBOX);
+        }
+    }
+}

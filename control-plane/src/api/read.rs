@@ -1,0 +1,56 @@
+//! GET of a single object or its scale.
+
+use axum::response::Response;
+use http::StatusCode;
+use skiff_api::{Object, Status};
+use skiff_engine::admit;
+
+use super::options::freshness_of_get;
+use super::request::Call;
+use crate::http::response::{self, Refused};
+
+/// Handles a GET of an object or of its status subresource.
+///
+/// # Errors
+/// 404 if the object does not exist.
+pub(super) async fn object(call: &Call) -> Result<Response, Refused> {
+    let encoder = call.encoder()?;
+    let object = find(call).await?;
+    let mut out = Vec::new();
+    encoder.object(&object, &mut out);
+    Ok(response::json(StatusCode::OK, out))
+}
+
+/// Handles a GET of the scale subresource.
+///
+/// # Errors
+/// 404 if the object does not exist.
+pub(super) async fn scale(call: &Call) -> Result<Response, Refused> {
+    let object = find(call).await?;
+    Ok(response::value(
+        StatusCode::OK,
+        &admit::read_scale(&call.target.of, &object),
+    ))
+}
+
+/// Looks up the object in the request path, at the freshness that the request specifies.
+///
+/// # Errors
+/// 404 if the object does not exist.
+pub(super) async fn find(call: &Call) -> Result<Object, Refused> {
+    let key = call.key()?;
+    let state = call.api.state(freshness_of_get(&call.query)?).await?;
+    let state = call.api.with_heartbeats(key.kind, &state);
+    let found = state.get(&key).cloned();
+    Ok(found.ok_or_else(|| Status::not_found(key.kind, &key.name))?)
+}
+
+/// The response to a write: the object, in the form that the client requested.
+///
+/// # Errors
+/// 406 if the client accepts no supported media type.
+pub(super) fn written(call: &Call, code: StatusCode, object: &Object) -> Result<Response, Refused> {
+    let mut out = Vec::new();
+    call.encoder()?.object(object, &mut out);
+    Ok(response::json(code, out))
+}

@@ -1,0 +1,53 @@
+//! Re-authorizes long-running requests. Watches, followed logs and sessions are terminated when their client is revoked
+//! or loses the required permission.
+
+use std::time::Duration;
+
+use axum::body::{Body, HttpBody as _};
+use axum::response::Response;
+use futures_util::StreamExt as _;
+use http::StatusCode;
+
+use super::request::{Call, Verb, now};
+use crate::api::listener::UpgradeTasks;
+
+/// Interval between authorization checks of an open request.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Terminates a streaming response or session when its client loses access. Nodes are exempt here because the listener
+/// disconnects them.
+pub(super) fn end_on_access_loss(
+    call: Call,
+    sessions: Option<UpgradeTasks>,
+    response: Response,
+) -> Response {
+    let is_exempt = call.caller.is_none() && (call.who.is_admin() || call.who.node().is_some());
+    match sessions {
+        _ if is_exempt => response,
+        Some(sessions) if response.status() == StatusCode::SWITCHING_PROTOCOLS => {
+            sessions.end_with(access_lost(call));
+            response
+        }
+        _ if call.verb == Verb::List || response.body().size_hint().exact().is_some() => response,
+        _ => response
+            .map(|body| Body::from_stream(body.into_data_stream().take_until(access_lost(call)))),
+    }
+}
+
+async fn access_lost(call: Call) {
+    loop {
+        tokio::time::sleep(RECHECK_INTERVAL).await;
+        let is_valid = call.caller.as_ref().is_none_or(|caller| {
+            // A client resumes a watch with a fresh token. A shell cannot be resumed, so it may outlive its token.
+            let has_expired = call.verb == Verb::Watch && caller.real.has_expired(now());
+            !has_expired
+                && call
+                    .api
+                    .authn
+                    .is_still_valid(caller, &call.headers, &call.api.store.state())
+        });
+        if !is_valid || call.authorize(call.verb).await.is_err() {
+            return;
+        }
+    }
+}

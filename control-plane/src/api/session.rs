@@ -1,0 +1,223 @@
+//! `pods/exec`, `attach` and `portforward`: option parsing, admission and protocol negotiation. The `streams` module
+//! then relays the session.
+
+use std::num::NonZeroU16;
+use std::sync::Arc;
+
+use axum::response::Response;
+use http::header::{HeaderName, HeaderValue, SEC_WEBSOCKET_PROTOCOL};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+use skiff_api::{Object, Reason, Subresource};
+use skiff_engine::admit::webhook::Operation;
+use skiff_streams::websocket::Side::Server;
+use skiff_streams::{Stdio, Target, V4, V5};
+
+use super::json::set;
+use super::request::Call;
+use super::socket::Upgrade;
+use super::{pod, read};
+use crate::http::response::{Refused, refuse};
+use crate::nodes::streams::{PodLink, spdy, websocket};
+
+/// The header in which SPDY clients list their protocols.
+const SPDY_PROTOCOL: HeaderName = HeaderName::from_static("x-stream-protocol-version");
+const PORT_FORWARD: &str = "portforward.k8s.io";
+const TUNNELLED: &str = "SPDY/3.1+portforward.k8s.io";
+/// Placeholder protocol name for a client that offers none.
+const UNNAMED: &str = "";
+
+/// The fields of Kubernetes' `PodExecOptions` and `PodAttachOptions`.
+#[derive(Deserialize)]
+struct ProcessOptions {
+    container: Option<String>,
+    #[serde(default)]
+    command: Vec<String>,
+    #[serde(flatten)]
+    stdio: Stdio,
+}
+
+/// The fields of Kubernetes' `PodPortForwardOptions`.
+#[derive(Deserialize)]
+struct PortOptions {
+    #[serde(default)]
+    ports: Vec<NonZeroU16>,
+}
+
+/// Handles exec and attach.
+///
+/// # Errors
+/// 400 for invalid options, 404 if the pod does not exist, 503 if its agent is unreachable, or a webhook's denial.
+pub(super) async fn process(call: &Call, upgrade: Option<Upgrade>) -> Result<Response, Refused> {
+    let pod = read::find(call).await?;
+    let is_exec = call.target.subresource == Some(Subresource::Exec);
+    let mut options = json!({"container": pod::container(&pod, call.query.get("container"))?});
+    for name in ["stdin", "stdout", "stderr", "tty"] {
+        set(&mut options, name, call.query.flag(name));
+    }
+    if is_exec {
+        set(
+            &mut options,
+            "command",
+            Value::from_iter(call.query.all("command")),
+        );
+    }
+    let ProcessOptions {
+        container,
+        command,
+        mut stdio,
+    } = admit(call, options).await?;
+    // A TTY merges stderr into stdout.
+    stdio.stderr &= !stdio.tty;
+    if !(stdio.stdin || stdio.stdout || stdio.stderr) {
+        return Err(bad("you must specify at least 1 of stdin, stdout, stderr"));
+    }
+    if is_exec && command.is_empty() {
+        return Err(bad("you must specify a command"));
+    }
+    let (upgrade, _, response) = negotiate(call, upgrade, &[V5, V4], &[V4])?;
+    let container = pod::container(&pod, container.as_deref())?;
+    let target = Target::Process {
+        container,
+        command: is_exec.then_some(command),
+        stdio,
+    };
+    let session = link(call, &pod)?.open(&target).await?;
+    if upgrade.is_websocket() {
+        upgrade.start(move |stream| websocket::process(Server.open(stream), session, stdio));
+    } else {
+        upgrade
+            .start(move |stream| spdy::process(skiff_streams::spdy::open(stream), session, stdio));
+    }
+    Ok(response)
+}
+
+/// Handles port-forward.
+///
+/// # Errors
+/// 400 for invalid ports, 404 if the pod does not exist, or a webhook's denial.
+pub(super) async fn port_forward(
+    call: &Call,
+    upgrade: Option<Upgrade>,
+) -> Result<Response, Refused> {
+    let pod = read::find(call).await?;
+    let ports = call.query.all("ports").flat_map(|list| list.split(','));
+    let ports: Result<Vec<NonZeroU16>, _> = ports.map(str::parse).collect();
+    let ports = ports.map_err(|_| bad("ports must be numbers between 1 and 65535"))?;
+    let PortOptions { ports } = admit(call, json!({"ports": ports})).await?;
+    let (upgrade, protocol, response) = negotiate(
+        call,
+        upgrade,
+        &[TUNNELLED, V5, V4, UNNAMED],
+        &[PORT_FORWARD],
+    )?;
+    let ports: Vec<u16> = ports.into_iter().map(NonZeroU16::get).collect();
+    let pod = link(call, &pod)?;
+    match (protocol, ports.len()) {
+        // SPDY specifies ports per stream. If the query could list ports too, webhooks would approve ports other than
+        // those actually used.
+        (PORT_FORWARD | TUNNELLED, 1..) => {
+            return Err(bad(
+                "the ports parameter is not allowed with SPDY: each stream specifies its own port",
+            ));
+        }
+        (PORT_FORWARD, 0) => {
+            upgrade.start(|stream| spdy::ports(skiff_streams::spdy::open(stream), pod))
+        }
+        (TUNNELLED, 0) => upgrade.start(|stream| websocket::tunnelled(Server.open(stream), pod)),
+        (_, 1..=websocket::PORTS_MAX) => {
+            upgrade.start(|stream| websocket::ports(Server.open(stream), pod, ports))
+        }
+        _ => {
+            return Err(bad(format!(
+                "you must specify 1 to {} ports",
+                websocket::PORTS_MAX
+            )));
+        }
+    }
+    Ok(response)
+}
+
+/// Runs the CONNECT webhooks on the connection's options, and parses the possibly mutated options.
+///
+/// # Errors
+/// A webhook's denial, or 500 if a webhook made the options invalid.
+pub(super) async fn admit<T: DeserializeOwned>(
+    call: &Call,
+    mut options: Value,
+) -> Result<T, Refused> {
+    // Always use the latest state here: a client may request a stale pod, but never stale webhook configurations.
+    let (state, key) = (call.api.read().await?, call.key()?);
+    if let Some(review) = call.review(&state, Operation::Connect, Some(&key), false) {
+        let (_, version, kind) = call.target.of.body_kind(call.target.subresource);
+        set(&mut options, "apiVersion", version);
+        set(&mut options, "kind", kind);
+        call.warn(review.both(&Value::Null, &mut options).await?);
+    }
+    serde_json::from_value(options).map_err(|err| {
+        refuse(
+            Reason::InternalError,
+            format!("a webhook returned invalid options: {err}"),
+        )
+    })
+}
+
+/// A handle for opening sessions to `pod` through its node's agent.
+///
+/// # Errors
+/// 400 if the pod is not scheduled.
+fn link(call: &Call, pod: &Object) -> Result<PodLink, Refused> {
+    let node = pod.pod().and_then(|view| view.node.clone());
+    let node = node.ok_or_else(|| {
+        bad(format!(
+            "pod {} does not have a host assigned",
+            pod.key().name
+        ))
+    })?;
+    Ok(PodLink {
+        nodes: call.api.nodes.clone(),
+        user: Arc::clone(&call.who.user),
+        node,
+        uid: pod.meta().uid.clone(),
+    })
+}
+
+/// Picks the first protocol offered by the client that is supported. Returns it with the 101 response that confirms it.
+fn negotiate(
+    call: &Call,
+    upgrade: Option<Upgrade>,
+    by_websocket: &[&'static str],
+    by_spdy: &[&'static str],
+) -> Result<(Upgrade, &'static str, Response), Refused> {
+    let (upgrade, header, served) = match upgrade {
+        Some(upgrade) if upgrade.is_websocket() => (upgrade, SEC_WEBSOCKET_PROTOCOL, by_websocket),
+        Some(upgrade) if upgrade.protocol == "SPDY/3.1" => (upgrade, SPDY_PROTOCOL, by_spdy),
+        Some(_) | None => return Err(bad("Upgrade request required")),
+    };
+    let lists = call
+        .headers
+        .get_all(&header)
+        .iter()
+        .filter_map(|list| list.to_str().ok());
+    let unnamed = (!call.headers.contains_key(&header)).then_some(UNNAMED);
+    let mut offered = lists.flat_map(|list| list.split(',')).chain(unnamed);
+    let protocol =
+        offered.find_map(|name| served.iter().copied().find(|known| *known == name.trim()));
+    let protocol = protocol.ok_or_else(|| {
+        bad(format!(
+            "unable to negotiate a protocol: {header} must be one of {served:?}"
+        ))
+    })?;
+    let mut response = upgrade.response();
+    if protocol != UNNAMED {
+        response
+            .headers_mut()
+            .insert(header, HeaderValue::from_static(protocol));
+    }
+    Ok((upgrade, protocol, response))
+}
+
+fn bad(message: impl Into<String>) -> Refused {
+    refuse(Reason::BadRequest, message)
+}

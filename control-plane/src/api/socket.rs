@@ -1,0 +1,219 @@
+//! HTTP connection upgrades. Also serves watches over WebSocket, as Java clients use them: each event of the plain
+//! watch is sent as one text frame.
+
+use std::io;
+
+use axum::body::Body;
+use axum::response::Response;
+use http::header::{
+    CONNECTION, HOST, HeaderValue, ORIGIN, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY, UPGRADE,
+};
+use http::request::Parts;
+use http::{HeaderMap, StatusCode, Uri};
+use http_body_util::BodyExt as _;
+use hyper::upgrade::{OnUpgrade, Upgraded};
+use hyper_util::rt::TokioIo;
+use skiff_api::Reason;
+use skiff_streams::Connection;
+use skiff_streams::websocket::Side::Server;
+use skiff_streams::websocket::accept;
+
+use crate::api::listener::UpgradeTasks;
+use crate::http::response::{Refused, refuse};
+
+/// The default port for an Origin or Host header that has none.
+const HTTPS: u16 = 443;
+
+/// A client's request to switch the connection to another protocol.
+pub(super) struct Upgrade {
+    /// The value of the `Upgrade` header.
+    pub(super) protocol: HeaderValue,
+    connection: OnUpgrade,
+    sessions: UpgradeTasks,
+    /// The `Sec-WebSocket-Accept` value; `None` unless this is a WebSocket handshake.
+    accept: Option<HeaderValue>,
+}
+
+impl Upgrade {
+    /// Extracts the upgrade from a request; `None` for plain HTTP.
+    ///
+    /// # Errors
+    /// 403 for a cross-origin request. Browsers let any page open a WebSocket, and present the user's client
+    /// certificate for it.
+    pub(super) fn take(parts: &mut Parts) -> Result<Option<Self>, Refused> {
+        let Some(protocol) = parts.headers.get(UPGRADE).cloned() else {
+            return Ok(None);
+        };
+        if !is_same_site(&parts.headers) {
+            let why = "cross-origin WebSocket requests are not allowed";
+            return Err(refuse(Reason::Forbidden, why));
+        }
+        let is_websocket = protocol.as_bytes().eq_ignore_ascii_case(b"websocket");
+        let key = parts
+            .headers
+            .get(SEC_WEBSOCKET_KEY)
+            .filter(|_| is_websocket);
+        let accept = key.and_then(|key| accept(key.as_bytes()).try_into().ok());
+        let taken = parts
+            .extensions
+            .remove()
+            .zip(parts.extensions.get().cloned());
+        Ok(taken.map(|(connection, sessions)| Self {
+            protocol,
+            connection,
+            sessions,
+            accept,
+        }))
+    }
+
+    pub(super) const fn is_websocket(&self) -> bool {
+        self.accept.is_some()
+    }
+
+    /// Adds the `Connection` and `Upgrade` headers.
+    pub(super) fn announce(&self, headers: &mut HeaderMap) {
+        headers.insert(CONNECTION, HeaderValue::from_static("Upgrade"));
+        headers.insert(UPGRADE, self.protocol.clone());
+    }
+
+    /// The 101 Switching Protocols response.
+    pub(super) fn response(&self) -> Response {
+        let mut answer = Response::default();
+        *answer.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
+        self.announce(answer.headers_mut());
+        answer.headers_mut().extend(
+            self.accept
+                .clone()
+                .map(|accept| (SEC_WEBSOCKET_ACCEPT, accept)),
+        );
+        answer
+    }
+
+    /// Runs `talk` on the connection once the response is sent. Every upgraded connection starts here. Dropping its
+    /// future closes the connection and terminates its sessions.
+    pub(super) fn start<F>(self, talk: impl FnOnce(TokioIo<Upgraded>) -> F + Send + 'static)
+    where
+        F: Future<Output = io::Result<()>> + Send + 'static,
+    {
+        let connection = self.connection;
+        let talk: futures_util::future::BoxFuture<'static, ()> = Box::pin(async move {
+            let result = match connection.await {
+                Ok(stream) => talk(TokioIo::new(stream)).await,
+                Err(err) => Err(io::Error::other(err)),
+            };
+            if let Err(err) = result {
+                tracing::debug!(error = %err, "upgraded connection failed");
+            }
+        });
+        self.sessions.spawn(talk);
+    }
+
+    /// Sends the events of a watch response as WebSocket frames. A response other than 200 OK is returned unchanged.
+    pub(super) fn serve_watch(self, watch: Response) -> Response {
+        if watch.status() != StatusCode::OK {
+            return watch;
+        }
+        let answer = self.response();
+        self.start(|stream| run_session(Server.open(stream), watch.into_body()));
+        answer
+    }
+}
+
+/// Whether the request has no `Origin` header, or one that matches its `Host`.
+fn is_same_site(headers: &HeaderMap) -> bool {
+    let Some(origin) = headers.get(ORIGIN) else {
+        return true;
+    };
+    let host = headers.get(HOST).map(HeaderValue::as_bytes);
+    let [origin, host] = [Some(origin.as_bytes()), host].map(|text| {
+        let uri = Uri::try_from(text?).ok()?;
+        let port = uri.port_u16().unwrap_or(HTTPS);
+        Some((uri.host()?.to_ascii_lowercase(), port))
+    });
+    origin.is_some() && origin == host
+}
+
+/// Sends events until the watch ends or the client disconnects. Messages from the client are ignored.
+async fn run_session(mut client: Connection, mut events: Body) -> io::Result<()> {
+    let mut reader = Server.reader(&mut client.from, &client.to);
+    let listening = async {
+        while reader.data().await?.is_some() {}
+        io::Result::Ok(())
+    };
+    let sending = async {
+        while let Some(Ok(part)) = events.frame().await {
+            client
+                .to
+                .send(texts(&part.into_data().unwrap_or_default()))
+                .await?;
+        }
+        io::Result::Ok(())
+    };
+    tokio::select! {
+        ended = listening => ended?,
+        ended = sending => ended?,
+    }
+    drop(events);
+    client.close(Server.close()).await
+}
+
+/// Encodes each non-empty line as a WebSocket text frame.
+fn texts(lines: &[u8]) -> Vec<u8> {
+    let lines = lines.split(|byte| *byte == b'\n');
+    let frames = lines
+        .filter(|line| !line.is_empty())
+        .map(|line| Server.text(line));
+    frames.collect::<Vec<_>>().concat()
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio::sync::mpsc;
+
+    use super::*;
+
+    #[test]
+    fn pages_of_other_sites_are_kept_out() {
+        let cases = [
+            (None, "skiff:6443", true),
+            (Some("https://skiff:6443"), "skiff:6443", true),
+            (Some("https://10.43.0.1:443"), "10.43.0.1", true),
+            (Some("https://Skiff"), "skiff:443", true),
+            (Some("https://evil.example"), "skiff:6443", false),
+            (Some("https://skiff:8443"), "skiff:6443", false),
+            (Some("null"), "skiff:6443", false),
+            (Some(""), "skiff:6443", false),
+        ];
+        for (origin, host, expected) in cases {
+            let mut headers = HeaderMap::from_iter([(HOST, HeaderValue::from_static(host))]);
+            headers.extend(origin.map(|origin| (ORIGIN, HeaderValue::from_static(origin))));
+            assert_eq!(is_same_site(&headers), expected, "{origin:?} {host}");
+        }
+    }
+
+    #[tokio::test]
+    async fn each_event_is_a_frame_and_the_client_may_ask_and_leave() {
+        let (near, mut far) = tokio::io::duplex(1 << 10);
+        let (events, sent) = mpsc::channel::<io::Result<&'static str>>(1);
+        let sent = futures_util::stream::unfold(sent, |mut sent| async {
+            Some((sent.recv().await?, sent))
+        });
+        let talking = tokio::spawn(run_session(Server.open(near), Body::from_stream(sent)));
+        events.send(Ok("{1}\n{2}\n")).await.unwrap();
+        let cases: [(&[u8], &[u8]); 3] = [
+            (b"", b"\x81\x03{1}\x81\x03{2}"),
+            // A text, which is passed over, and a ping with `a`.
+            (b"\x81\x81\0\0\0\0x\x89\x81\x01\0\0\0\x60", b"\x8a\x01a"),
+            (b"\x88\x80\0\0\0\0", b"\x88\x02\x03\xe8"),
+        ];
+        for (said, expected) in cases {
+            far.write_all(said).await.unwrap();
+            let mut found = vec![0; expected.len()];
+            far.read_exact(&mut found).await.unwrap();
+            assert_eq!(found, expected);
+        }
+        drop(far);
+        talking.await.unwrap().unwrap();
+    }
+}

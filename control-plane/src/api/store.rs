@@ -1,0 +1,227 @@
+//! The API's interface to the store: reads at the requested freshness, writes, and the mapping of store errors to HTTP
+//! statuses.
+
+use std::time::{Duration, Instant};
+
+use rand::Rng as _;
+use skiff_api::{Kind, Object, Reason, Revision, Status};
+use skiff_engine::{Outcome, Stamper, State, Write};
+use skiff_store::{ProposeError, ReadError};
+
+use super::Api;
+use super::options::Freshness;
+use super::request::now;
+use crate::http::response::{Refused, refuse, retry_after};
+
+/// `Retry-After` when the server is overloaded or has no leader.
+pub(super) const RETRY_SECONDS: u32 = 1;
+/// How long a read waits for a revision that this server has not seen, as in Kubernetes.
+const REVISION_WAIT: Duration = Duration::from_secs(3);
+
+/// The result of waiting for a revision.
+pub(super) enum Reached {
+    /// A state at that revision or later.
+    At(State),
+    /// The revision is in the future: no acknowledged write has reached it.
+    Never {
+        /// The current revision.
+        latest: Revision,
+    },
+}
+
+impl Reached {
+    fn of(latest: State, requested: Revision) -> Self {
+        if latest.revision() >= requested {
+            return Self::At(latest);
+        }
+        let latest = latest.revision();
+        Self::Never { latest }
+    }
+}
+
+impl Api {
+    /// A linearizable read: the state includes every acknowledged write.
+    ///
+    /// # Errors
+    /// 503 while there is no leader.
+    pub(super) async fn read(&self) -> Result<State, Refused> {
+        self.store
+            .read()
+            .await
+            .map_err(|err| read_error_status(&err))
+    }
+
+    /// The error for a request that cannot be served while this server is cut off from the other servers.
+    pub(super) fn cut_off() -> Refused {
+        read_error_status(&ReadError::NoLeader)
+    }
+
+    /// A state with the requested freshness.
+    ///
+    /// # Errors
+    /// 503 while there is no leader, 504 for a future revision, 410 for one that is no longer available.
+    pub(super) async fn state(&self, freshness: Freshness) -> Result<State, Refused> {
+        match freshness {
+            Freshness::Latest => self.read().await,
+            Freshness::Any => {
+                let state = self.store.state();
+                // A server that has just joined has an empty state. Do not serve that as a stale read: clients would
+                // conclude that everything was deleted.
+                if state.revision() == Revision(0) {
+                    return self.read().await;
+                }
+                Ok(state)
+            }
+            Freshness::NotOlderThan(revision) => match self.reach(revision).await? {
+                Reached::At(state) => Ok(state),
+                Reached::Never { latest } => Err(too_large(latest, revision)),
+            },
+            Freshness::Exact(revision) => {
+                let latest = self.read().await?;
+                if latest.revision() < revision {
+                    return Err(too_large(latest.revision(), revision));
+                }
+                self.pages
+                    .at(revision, &latest, Instant::now())
+                    .ok_or_else(|| {
+                        let message = "The resourceVersion for the provided list is too old.";
+                        refuse(Reason::Expired, message)
+                    })
+            }
+        }
+    }
+
+    /// Waits for a revision that the client has seen, possibly on another server.
+    ///
+    /// # Errors
+    /// 504 if it did not arrive in time and no leader could confirm whether it exists.
+    pub(super) async fn reach(&self, revision: Revision) -> Result<Reached, Refused> {
+        let state = self.store.state();
+        if state.revision() >= revision {
+            return Ok(Reached::At(state));
+        }
+        let latest = async {
+            match self.store.read().await {
+                Ok(state) => state,
+                // Even without a leader, entries in flight may still arrive, so keep waiting.
+                Err(_) => std::future::pending().await,
+            }
+        };
+        tokio::select! {
+            biased;
+            reached = self.store.reached(revision) => {
+                reached.map(Reached::At).map_err(|err| read_error_status(&err))
+            }
+            latest = latest => Ok(Reached::of(latest, revision)),
+            () = tokio::time::sleep(REVISION_WAIT) => {
+                Err(too_large(self.store.state().revision(), revision))
+            }
+        }
+    }
+
+    /// The state that reads of `kind` see. For Leases it includes node heartbeats, which are served as Leases but never
+    /// stored.
+    pub(super) fn with_heartbeats(&self, kind: Kind, state: &State) -> State {
+        if kind != Kind::Lease {
+            return state.clone();
+        }
+        let stored = state.list(kind, None).cloned();
+        let beating = self.nodes.leases(state);
+        State::restore(state.revision(), stored.chain(beating))
+    }
+
+    /// Confirms that this server has been the leader throughout `term`. A paused leader may have been deposed without
+    /// knowing it. Its writes cannot commit, but clients would trust its errors, such as "not found" or "already
+    /// exists".
+    ///
+    /// # Errors
+    /// 503 if leadership cannot be confirmed; the client's retry then reaches the current leader.
+    pub(super) async fn confirm_leadership(&self, term: u64) -> Result<(), Refused> {
+        self.read().await?;
+        if self.store.is_leader() && self.store.status().term == term {
+            return Ok(());
+        }
+        let message = "the leader changed while the request was being processed".to_owned();
+        Err(retry_after(
+            Status::failure(Reason::ServiceUnavailable, message),
+            RETRY_SECONDS,
+        ))
+    }
+
+    /// Proposes one write; `None` if its guard failed.
+    ///
+    /// # Errors
+    /// 503, 429, 413, 507 or 504, depending on the store's error.
+    pub(super) async fn write(&self, write: Write) -> Result<Option<Object>, Refused> {
+        outcome(self.propose(vec![write]).await?)
+    }
+
+    /// Proposes a batch of writes.
+    ///
+    /// # Errors
+    /// 503, 429, 413, 507 or 504, depending on the store's error.
+    pub(super) async fn propose(&self, writes: Vec<Write>) -> Result<Vec<Outcome>, Refused> {
+        self.store
+            .propose(writes)
+            .await
+            .map_err(|err| propose_error_status(&err))
+    }
+}
+
+/// The written object of a single-write proposal; `None` if its guard failed.
+pub(super) fn outcome(outcomes: Vec<Outcome>) -> Result<Option<Object>, Refused> {
+    match outcomes.into_iter().next() {
+        Some(Outcome::Done(object)) => Ok(Some(object)),
+        Some(Outcome::Conflict { .. }) => Ok(None),
+        None => Err(refuse(
+            Reason::InternalError,
+            "the store returned no outcome for the write",
+        )),
+    }
+}
+
+/// The timestamp and random values for one admission.
+pub(super) fn stamp() -> skiff_engine::Stamp {
+    skiff_engine::Stamp::draw(&mut Stamper::new(now(), rand::rng().random()))
+}
+
+fn too_large(current: Revision, requested: Revision) -> Refused {
+    let message = format!("Too large resource version: {requested}, current: {current}");
+    let mut status = retry_after(Status::failure(Reason::Timeout, message), RETRY_SECONDS);
+    if let Some(details) = &mut status.details {
+        details.causes.push(skiff_api::Cause {
+            reason: "ResourceVersionTooLarge".into(),
+            message: "Too large resource version".into(),
+            field: String::new(),
+        });
+    }
+    status
+}
+
+pub(super) fn read_error_status(err: &ReadError) -> Refused {
+    let reason = match err {
+        ReadError::Overloaded => Reason::TooManyRequests,
+        ReadError::NoLeader | ReadError::Behind | ReadError::Stopped => Reason::ServiceUnavailable,
+    };
+    retry_after(Status::failure(reason, err.to_string()), RETRY_SECONDS)
+}
+
+pub(super) fn propose_error_status(err: &ProposeError) -> Refused {
+    let message = err.to_string();
+    match err {
+        ProposeError::NotLeader { .. } | ProposeError::Stopped | ProposeError::TooNew { .. } => {
+            retry_after(
+                Status::failure(Reason::ServiceUnavailable, message),
+                RETRY_SECONDS,
+            )
+        }
+        ProposeError::Overloaded => retry_after(
+            Status::failure(Reason::TooManyRequests, message),
+            RETRY_SECONDS,
+        ),
+        ProposeError::TooLarge { .. } => refuse(Reason::RequestEntityTooLarge, message),
+        ProposeError::DiskFull => refuse(Reason::InsufficientStorage, message),
+        // The write may or may not have been committed: the client has to check.
+        ProposeError::LeadershipLost => refuse(Reason::Timeout, message),
+    }
+}

@@ -1,0 +1,120 @@
+//! TokenRequest: issues a token for a ServiceAccount.
+
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::response::Response;
+use http::StatusCode;
+use serde_json::{Value, json};
+use skiff_api::json::{at, text, texts};
+use skiff_api::{Key, Kind, Object, Reason, Status};
+use skiff_engine::State;
+use skiff_engine::admit::webhook::Operation;
+use skiff_engine::policy::service_account;
+
+use super::access;
+use super::request::{Call, now};
+use crate::http::response::{self, Refused, refuse};
+use crate::identity::auth::{AccessRequest, Requester, authorize};
+use crate::identity::authn::account::{BINDABLE, Claims, ISSUER};
+
+/// The allowed range of a token's lifetime, and its default. Both match Kubernetes.
+const SECONDS: RangeInclusive<i64> = 600..=1 << 32;
+const SECONDS_DEFAULT: i64 = 3600;
+const API_VERSION: &str = "authentication.k8s.io/v1";
+
+/// Handles a TokenRequest.
+///
+/// # Errors
+/// 404 if the ServiceAccount or the bound object does not exist, 400, 409 or 422 for an invalid spec, 403 if a node may
+/// not have this token.
+pub(super) async fn issue(call: &Call, body: Body) -> Result<Response, Refused> {
+    let mut request =
+        access::read_unstored(API_VERSION, "TokenRequest", &call.headers, body).await?;
+    let (key, dry_run, state) = (call.key()?, call.dry_run()?, call.api.read().await?);
+    let account = state
+        .get(&key)
+        .ok_or_else(|| Status::not_found(key.kind, &key.name))?;
+    if let Some(review) = call.review(&state, Operation::Create, Some(&key), dry_run) {
+        call.warn(review.both(&Value::Null, &mut request).await?);
+    }
+    if skiff_api::json::len(&request, "/spec/attestations") > 0 {
+        return Err(refuse(
+            Reason::Invalid,
+            "spec.attestations: not supported by Skiff",
+        ));
+    }
+    let reference = at(&request, "/spec/boundObjectRef");
+    let bound = (!reference.is_null())
+        .then(|| bound(reference, &key, &state))
+        .transpose()?;
+    let mut audiences: Vec<&str> = texts(&request, "/spec/audiences").collect();
+    authorize(
+        &Requester::known(&call.who),
+        &AccessRequest::Token {
+            account,
+            bound,
+            audiences: &audiences,
+        },
+        &state,
+    )?;
+    if audiences.is_empty() {
+        audiences.push(ISSUER);
+    }
+    let seconds = at(&request, "/spec/expirationSeconds")
+        .as_i64()
+        .unwrap_or(SECONDS_DEFAULT);
+    if !SECONDS.contains(&seconds) {
+        let why = "spec.expirationSeconds: may not specify a duration less than 10 minutes or larger than 2^32 seconds";
+        return Err(refuse(Reason::Invalid, why));
+    }
+    let until = now().after(Duration::from_secs(seconds.unsigned_abs()));
+    let claims = Claims {
+        account,
+        bound,
+        audiences: &audiences,
+        until: Some(until),
+    };
+    let token = claims.sign(call.api.authn.authorities().signing(), now());
+    let token = token
+        .ok_or_else(|| refuse(Reason::InternalError, "the CA's key cannot sign with ES256"))?;
+    let response = json!({
+        "apiVersion": API_VERSION,
+        "kind": "TokenRequest",
+        "metadata": {"name": key.name, "namespace": key.namespace},
+        "spec": {"audiences": audiences, "expirationSeconds": seconds, "boundObjectRef": reference},
+        "status": {"token": if dry_run { "" } else { &token }, "expirationTimestamp": until.rfc3339()},
+    });
+    Ok(response::value(StatusCode::CREATED, &response))
+}
+
+/// Resolves `boundObjectRef`: the object whose deletion invalidates the token.
+fn bound<'a>(reference: &Value, account: &Key, state: &'a State) -> Result<&'a Object, Refused> {
+    let [kind, name, uid] = ["/kind", "/name", "/uid"].map(|field| text(reference, field));
+    let found = Kind::in_group("", kind).filter(|kind| BINDABLE.contains(kind));
+    let kind = found.ok_or_else(|| {
+        refuse(
+            Reason::BadRequest,
+            format!("cannot bind token to object of type {kind:?}"),
+        )
+    })?;
+    let object = state
+        .get(&Key::new(kind, &account.namespace, name))
+        .ok_or_else(|| Status::not_found(kind, name))?;
+    if !uid.is_empty() && object.meta().uid.as_str() != uid {
+        return Err(Status::conflict(
+            kind,
+            name,
+            "the UID in the bound object reference does not match the UID in record",
+        )
+        .into());
+    }
+    if kind == Kind::Pod && service_account::name(&object.to_value()) != &*account.name {
+        return Err(refuse(
+            Reason::BadRequest,
+            "cannot bind token to a pod running with a different serviceaccount",
+        ));
+    }
+    Ok(object)
+}

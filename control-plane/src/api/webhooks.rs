@@ -1,0 +1,137 @@
+//! Calls admission webhooks for a write: the mutating ones in sequence before admission, the validating ones
+//! concurrently after it. The engine's `webhook` module decides which webhooks match and what their responses mean.
+
+mod client;
+
+use futures_util::future::join_all;
+use serde_json::Value;
+use skiff_api::{Millis, Status};
+use skiff_engine::admit::webhook::{Attempt, Match, Verdict};
+use skiff_engine::{Stamper, State, admit};
+
+pub(crate) use client::Webhooks;
+
+/// A write and the webhooks whose rules match it.
+pub(crate) struct Review<'a> {
+    webhooks: &'a Webhooks,
+    state: &'a State,
+    attempt: Attempt<'a>,
+    matches: Vec<Match<'a>>,
+}
+
+impl Webhooks {
+    /// Starts the review of a write; `None` if no webhook's rules match it.
+    pub(crate) fn review<'a>(
+        &'a self,
+        state: &'a State,
+        attempt: Attempt<'a>,
+    ) -> Option<Review<'a>> {
+        let matches = attempt.matches(state);
+        (!matches.is_empty()).then_some(Review {
+            webhooks: self,
+            state,
+            attempt,
+            matches,
+        })
+    }
+}
+
+impl Review<'_> {
+    /// Whether any webhook's selectors match the object.
+    pub(crate) fn selects(&self, old: &Value, new: &Value) -> bool {
+        self.matches
+            .iter()
+            .any(|one| self.attempt.is_selected(self.state, one.hook, old, new))
+    }
+
+    /// Lets the mutating webhooks change an object. Returns their warnings.
+    ///
+    /// # Errors
+    /// The first denial; 500 for a failed call whose `failurePolicy` is `Fail`, or for a patch that does not apply.
+    pub(crate) async fn mutate(&self, old: &Value, new: &mut Value) -> Result<Vec<String>, Status> {
+        let mutating = self.matches.iter().filter(|one| one.is_mutating);
+        let (mut warnings, mut seen) = (Vec::new(), Vec::new());
+        self.prepare(old, new);
+        for one in mutating {
+            warnings.extend(self.mutate_by(one, old, new).await?);
+            seen.extend(one.hook.is_reinvoked.then(|| (one, new.clone())));
+        }
+        for (one, left) in seen {
+            if left != *new {
+                warnings.extend(self.mutate_by(one, old, new).await?);
+            }
+        }
+        Ok(warnings)
+    }
+
+    async fn mutate_by(
+        &self,
+        one: &Match<'_>,
+        old: &Value,
+        new: &mut Value,
+    ) -> Result<Vec<String>, Status> {
+        let verdict = self.call_webhook(one, old, new).await?;
+        if !verdict.patch.is_empty() {
+            *new = self.attempt.patched(one, new, verdict.patch)?;
+            self.prepare(old, new);
+        }
+        Ok(verdict.warnings)
+    }
+
+    fn prepare(&self, old: &Value, new: &mut Value) {
+        let attempt = &self.attempt;
+        if attempt.is_of_own_kind() && !new.is_null() {
+            admit::prepare(&attempt.of.internal(), attempt.namespace, old, new);
+        }
+    }
+
+    /// Calls the validating webhooks. Returns their warnings.
+    ///
+    /// # Errors
+    /// The first denial; 500 for a failed call whose `failurePolicy` is `Fail`.
+    pub(crate) async fn validate(&self, old: &Value, new: &Value) -> Result<Vec<String>, Status> {
+        let validating = self.matches.iter().filter(|one| !one.is_mutating);
+        let calls: Vec<_> = validating
+            .map(|one| self.call_webhook(one, old, new))
+            .collect();
+        let mut warnings = Vec::new();
+        for verdict in join_all(calls).await {
+            warnings.extend(verdict?.warnings);
+        }
+        Ok(warnings)
+    }
+
+    /// Calls the mutating and then the validating webhooks, for a write without built-in admission between them.
+    ///
+    /// # Errors
+    /// As for [`Review::mutate`].
+    pub(crate) async fn both(&self, old: &Value, new: &mut Value) -> Result<Vec<String>, Status> {
+        let mut warnings = self.mutate(old, new).await?;
+        warnings.extend(self.validate(old, new).await?);
+        Ok(warnings)
+    }
+
+    async fn call_webhook(
+        &self,
+        one: &Match<'_>,
+        old: &Value,
+        new: &Value,
+    ) -> Result<Verdict, Status> {
+        if !self.attempt.is_selected(self.state, one.hook, old, new) {
+            return Ok(Verdict::default());
+        }
+        let uid = Stamper::new(Millis(0), rand::random()).uid();
+        let review = self.attempt.review(one, uid.as_str(), old, new).to_string();
+        // Boxed, so that the futures of requests without webhooks do not reserve space for a TLS connection.
+        let answer = Box::pin(self.webhooks.post(self.state, one.hook, review.into())).await;
+        let verdict = answer.and_then(|body| {
+            let read = Verdict::read(one, uid.as_str(), &body);
+            read.map_err(|why| format!("received invalid webhook response: {why}"))
+        });
+        let mut verdict = verdict.unwrap_or_else(|why| {
+            tracing::warn!(webhook = one.hook.name, why, "a webhook failed");
+            Verdict::failed(one, &why)
+        });
+        verdict.denial.take().map_or(Ok(verdict), Err)
+    }
+}

@@ -1,0 +1,204 @@
+//! HTTPS client for webhooks. TLS is end to end, so an agent that relays the connection cannot read it.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use http::header::{ACCEPT, CONTENT_TYPE, HOST};
+use http::uri::Authority;
+use http::{Request, Response, Uri};
+use http_body_util::{BodyExt as _, Full, Limited};
+use hyper::client::conn::http1::{self, SendRequest};
+use hyper_util::rt::TokioIo;
+use rand::seq::SliceRandom as _;
+use rustls::pki_types::ServerName;
+use skiff_api::webhook::{ClientConfig, Webhook};
+use skiff_engine::State;
+use skiff_engine::policy::backends::{Backend, backends};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio::sync::Semaphore;
+use tokio_rustls::TlsConnector;
+
+use crate::identity::pki::bundle_tls;
+use crate::nodes::{Caller, Nodes};
+
+/// Maximum concurrent calls to one webhook, so that a hanging one cannot exhaust file descriptors or an agent's
+/// streams.
+const CALLS_MAX: usize = 16;
+/// Go's timeout message, which clients match on.
+const DEADLINE_EXCEEDED: &str = "context deadline exceeded";
+/// Maximum number of idle connections over all webhooks. The oldest is closed first.
+const IDLE_MAX: usize = 32;
+/// Response size limit: enough for a base64 patch that replaces the largest object.
+const RESPONSE_BYTES_MAX: usize = 6 << 20;
+
+type Failed = Box<dyn std::error::Error + Send + Sync>;
+
+/// Client for the cluster's webhooks, with a connection pool.
+pub(crate) struct Webhooks {
+    nodes: Nodes,
+    /// The concurrency limiter of each webhook that is being called.
+    slots: Mutex<BTreeMap<ClientConfig, Arc<Semaphore>>>,
+    idle: Mutex<Vec<Connection>>,
+}
+
+struct Connection {
+    config: ClientConfig,
+    backend: Backend,
+    sender: SendRequest<Full<Bytes>>,
+}
+
+impl Webhooks {
+    /// Creates a client that reaches webhook pods through the agents in `nodes`.
+    pub(crate) fn new(nodes: Nodes) -> Self {
+        Self {
+            nodes,
+            slots: Mutex::default(),
+            idle: Mutex::default(),
+        }
+    }
+
+    /// Sends an AdmissionReview and returns the response body.
+    ///
+    /// # Errors
+    /// A message if no successful response arrives within the webhook's timeout.
+    pub(super) async fn post(
+        &self,
+        state: &State,
+        hook: &Webhook,
+        review: Bytes,
+    ) -> Result<Bytes, String> {
+        let why = match tokio::time::timeout(hook.timeout, self.call(state, hook, review)).await {
+            Ok(Ok(answer)) if answer.status().is_success() => return Ok(answer.into_body()),
+            Ok(Ok(answer)) => format!("the webhook returned {}", answer.status()),
+            Ok(Err(err)) => err.to_string(),
+            Err(_) => DEADLINE_EXCEEDED.to_owned(),
+        };
+        Err(format!(
+            "failed to call webhook: Post {:?}: {why}",
+            hook.client.url
+        ))
+    }
+
+    async fn call(
+        &self,
+        state: &State,
+        hook: &Webhook,
+        review: Bytes,
+    ) -> Result<Response<Bytes>, Failed> {
+        let config = &hook.client;
+        let uri: Uri = config.url.parse()?;
+        let (host, port) = (
+            uri.host().unwrap_or("").trim_matches(['[', ']']),
+            uri.port_u16().unwrap_or(443),
+        );
+        let request = Request::post(format!(
+            "{}?timeout={}s",
+            uri.path(),
+            hook.timeout.as_secs()
+        ))
+        .header(HOST, uri.authority().map_or("", Authority::as_str))
+        .header(ACCEPT, "application/json")
+        .header(CONTENT_TYPE, "application/json")
+        .body(Full::new(review))?;
+        let mut backends = match &config.service {
+            Some(service) => backends(state, service, port)?,
+            None => vec![Backend::Host(host.to_owned(), port)],
+        };
+        let _slot = self.slots(config).acquire_owned().await?;
+        // The webhook may have just closed the idle connection. In that case, fall back to a new one.
+        if let Some(idle) = self.take_idle(config, &backends)
+            && let Ok(answer) = self.exchange(idle, request.clone()).await
+        {
+            return Ok(answer);
+        }
+        backends.shuffle(&mut rand::rng());
+        let mut failure = Failed::from("no endpoints available");
+        // Split the timeout, so that an unresponsive backend leaves time for two others.
+        let connect_timeout = hook.timeout / u32::try_from(backends.len().clamp(1, 3))?;
+        for backend in backends {
+            match tokio::time::timeout(connect_timeout, self.connect(config, host, backend)).await {
+                Ok(Ok(connection)) => return self.exchange(connection, request).await,
+                Ok(Err(err)) => failure = err,
+                Err(_) => failure = DEADLINE_EXCEEDED.into(),
+            }
+        }
+        Err(failure)
+    }
+
+    fn slots(&self, config: &ClientConfig) -> Arc<Semaphore> {
+        let mut all = lock(&self.slots);
+        all.retain(|_, places| Arc::strong_count(places) > 1);
+        Arc::clone(
+            all.entry(config.clone())
+                .or_insert_with(|| Arc::new(Semaphore::new(CALLS_MAX))),
+        )
+    }
+
+    fn take_idle(&self, config: &ClientConfig, backends: &[Backend]) -> Option<Connection> {
+        let mut idle = lock(&self.idle);
+        idle.retain(|one| !one.sender.is_closed());
+        let index = idle
+            .iter()
+            .rposition(|one| one.config == *config && backends.contains(&one.backend))?;
+        Some(idle.remove(index))
+    }
+
+    async fn connect(
+        &self,
+        config: &ClientConfig,
+        host: &str,
+        backend: Backend,
+    ) -> Result<Connection, Failed> {
+        let stream: Box<dyn Stream> = match &backend {
+            Backend::Pod { node, uid, port } => Box::new(
+                self.nodes
+                    .connect(node, Caller::Server, uid, *port)
+                    .await
+                    .map_err(|status| status.message)?,
+            ),
+            Backend::Host(host, port) => {
+                let stream = TcpStream::connect((host.as_str(), *port)).await?;
+                stream.set_nodelay(true)?;
+                Box::new(stream)
+            }
+        };
+        let tls = TlsConnector::from(Arc::new(bundle_tls(&config.ca_bundle)?));
+        let stream = tls
+            .connect(ServerName::try_from(host.to_owned())?, stream)
+            .await?;
+        let (sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
+        // The task ends when the sender is dropped.
+        tokio::spawn(connection);
+        Ok(Connection {
+            config: config.clone(),
+            backend,
+            sender,
+        })
+    }
+
+    /// Sends a request, reads the whole response, and returns the connection to the pool.
+    async fn exchange(
+        &self,
+        mut connection: Connection,
+        request: Request<Full<Bytes>>,
+    ) -> Result<Response<Bytes>, Failed> {
+        connection.sender.ready().await?;
+        let (head, body) = connection.sender.send_request(request).await?.into_parts();
+        let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await?;
+        let mut idle = lock(&self.idle);
+        if idle.len() == IDLE_MAX {
+            idle.remove(0);
+        }
+        idle.push(connection);
+        Ok(Response::from_parts(head, body.to_bytes()))
+    }
+}
+
+trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
+impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

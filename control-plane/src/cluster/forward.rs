@@ -1,0 +1,358 @@
+//! Forwards writes from a follower to the leader, over at most one hop, and relays the response. A request is resent
+//! only if it is certain that the first attempt had no effect.
+
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::extract::Request;
+use axum::response::Response;
+use bytes::Bytes;
+use http::request::Parts;
+use http::{Method, StatusCode};
+use skiff_api::{Reason, Status};
+use skiff_store::Store;
+use tokio::time::Instant;
+
+use crate::cluster::peers::{ForwardError, Peers};
+use crate::http::body;
+use crate::http::handler::Gate;
+use crate::http::response::{self, Refused, refuse, retry_after};
+use crate::identity::audit::Entry;
+use crate::identity::auth::{Identity, Origin};
+use crate::identity::authn::Authentication;
+use crate::identity::credentials::KeyHash;
+use headers::Forwarded;
+use skiff_api::Subresource;
+
+pub(crate) mod headers;
+
+/// How long a request waits for a leader. This is enough for an election.
+const LEADER_WAIT: Duration = Duration::from_secs(5);
+/// Interval at which a waiting request checks for a leader.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// Timeout for the leader's response headers.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
+/// `Retry-After` for requests that fail because there is no leader.
+const RETRY_SECONDS: u32 = 1;
+/// Prefix of the routes that may accept a join token instead of an identity.
+const TOKEN_PATHS: &str = "/skiff/v1/";
+/// Route whose data exists only in the leader's memory, so even reads are forwarded.
+const LEADER_ONLY_PATH: &str = skiff_api::gateway::PATH;
+
+/// Middleware that forwards leader-only requests.
+pub(crate) struct Forwarder {
+    /// Source of the current leader.
+    pub(crate) store: Store,
+    /// Connections to the other servers.
+    pub(crate) peers: Peers,
+}
+
+impl Gate for Forwarder {
+    type Held = ();
+
+    async fn pass(&self, request: Request) -> Result<(Request, ()), Response> {
+        let extensions = request.extensions();
+        let has_identity = extensions.get::<Identity>().is_some();
+        let forwarded = extensions.get::<Forwarded>().is_some();
+        let anybody = is_served_locally(request.method(), request.uri().path(), has_identity);
+        if anybody || step(self.role(), forwarded) == Step::Here {
+            return Ok((request, ()));
+        }
+        let entry = Entry::of(request.extensions());
+        entry.set_forwarded(true);
+        match Box::pin(self.route(request, forwarded)).await {
+            Ok(Routed::Here(request)) => {
+                entry.set_forwarded(false);
+                Ok((request, ()))
+            }
+            Ok(Routed::Responded(response)) => Err(response),
+            Err(refused) => Err(response::status(&refused)),
+        }
+    }
+}
+
+/// This server's current Raft role.
+#[derive(Clone, Copy, Debug)]
+struct Role {
+    member: u64,
+    /// Whether this server is the leader and has applied all acknowledged writes.
+    leads: bool,
+    /// The elected leader, as far as this server knows.
+    leader: Option<u64>,
+}
+
+impl Role {
+    /// The role of a ready leader. The other fields are irrelevant then.
+    const LEADS: Self = Self {
+        member: 0,
+        leads: true,
+        leader: None,
+    };
+}
+
+/// What to do with a leader-only request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Step {
+    Here,
+    To(u64),
+    /// No leader is ready yet.
+    Wait,
+    /// Reject the request, because it was already forwarded once.
+    SendBack,
+}
+
+const fn step(role: Role, forwarded: bool) -> Step {
+    match role.leader {
+        _ if role.leads => Step::Here,
+        // This server was elected, but has not yet applied all writes of the previous leader.
+        Some(leader) if leader == role.member => Step::Wait,
+        Some(_) | None if forwarded => Step::SendBack,
+        Some(leader) => Step::To(leader),
+        None => Step::Wait,
+    }
+}
+
+/// The result of an attempt to forward a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Verdict {
+    /// Relay the response to the client.
+    Respond,
+    /// The request had no effect, so find the leader and retry.
+    Retry,
+    /// The request may have taken effect, so it must not be retried.
+    Lost,
+}
+
+fn verdict(attempt: &Result<Response, ForwardError>) -> Verdict {
+    match attempt {
+        Ok(response)
+            if response.status() == StatusCode::SERVICE_UNAVAILABLE
+                && headers::is_not_leader(response) =>
+        {
+            Verdict::Retry
+        }
+        Ok(_) => Verdict::Respond,
+        Err(ForwardError::Unreachable { .. }) => Verdict::Retry,
+        Err(ForwardError::Lost { .. }) => Verdict::Lost,
+    }
+}
+
+/// Whether a follower may handle the request itself: reads of replicated state, connections to pods, and requests that
+/// will be rejected as unauthenticated.
+fn is_served_locally(method: &Method, path: &str, has_identity: bool) -> bool {
+    let read = matches!(*method, Method::GET | Method::HEAD) && path != LEADER_ONLY_PATH;
+    read || crate::cluster::forward::is_pod_connection(path)
+        || (!has_identity && !path.starts_with(TOKEN_PATHS))
+}
+
+/// The response of a follower to a request that was forwarded to it.
+pub(crate) fn not_leader(why: &str) -> Response {
+    let mut response = response::status(&Status::failure(Reason::ServiceUnavailable, why));
+    headers::mark_not_leader(response.headers_mut());
+    response
+}
+
+/// The outcome of routing a request.
+enum Routed {
+    /// This server has become the leader and handles the request itself.
+    Here(Request),
+    /// The response to send to the client.
+    Responded(Response),
+}
+
+impl Forwarder {
+    fn role(&self) -> Role {
+        if self.store.is_leader() {
+            return Role::LEADS;
+        }
+        let status = self.store.status();
+        Role {
+            member: status.member,
+            leads: false,
+            leader: status.leader,
+        }
+    }
+
+    /// Waits for a leader and forwards the request to it.
+    async fn route(&self, request: Request, forwarded: bool) -> Result<Routed, Refused> {
+        if step(self.role(), forwarded) == Step::SendBack {
+            return Ok(Routed::Responded(send_back()));
+        }
+        let (parts, body) = request.into_parts();
+        // Buffer the body, because it may have to be sent more than once.
+        let body = body::read(body).await?;
+        let begun = Instant::now();
+        let mut why = "no server was elected".to_owned();
+        while begun.elapsed() < LEADER_WAIT {
+            match step(self.role(), forwarded) {
+                Step::Here => {
+                    let request = Request::from_parts(parts, Body::from(body));
+                    return Ok(Routed::Here(request));
+                }
+                Step::SendBack => return Ok(Routed::Responded(send_back())),
+                Step::Wait => {}
+                Step::To(leader) => {
+                    let request = to_leader(&parts, &body)?;
+                    let sent = self.peers.forward(leader, request);
+                    let sent = tokio::time::timeout_at(begun + RESPONSE_TIMEOUT, sent).await;
+                    match outcome(leader, sent.map_err(|_| lost())?)? {
+                        Ok(response) => return Ok(Routed::Responded(response)),
+                        Err(again) => why = again,
+                    }
+                }
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        let message = format!("there is no leader: {why}; nothing was changed, try again");
+        let status = Status::failure(Reason::ServiceUnavailable, message);
+        Err(retry_after(status, RETRY_SECONDS))
+    }
+}
+
+/// Returns the response for the client, or the reason for retrying with another leader.
+fn outcome(
+    leader: u64,
+    attempt: Result<Response, ForwardError>,
+) -> Result<Result<Response, String>, Refused> {
+    match (verdict(&attempt), attempt) {
+        (Verdict::Respond, Ok(mut response)) => {
+            headers::strip(response.headers_mut());
+            Ok(Ok(response))
+        }
+        (Verdict::Retry, Ok(_)) => Ok(Err(format!("server {leader} is no longer the leader"))),
+        (Verdict::Retry, Err(err)) => Ok(Err(err.to_string())),
+        (Verdict::Lost | Verdict::Respond, _) => Err(lost()),
+    }
+}
+
+fn to_leader(parts: &Parts, body: &Bytes) -> Result<http::Request<Bytes>, Refused> {
+    // Forward the original credentials: the leader checks tokens, user records and impersonation against its own
+    // state.
+    let shown = match parts.extensions.get::<Authentication>() {
+        Some(caller) => caller.shown.as_ref(),
+        None => parts.extensions.get(),
+    };
+    let headers = headers::outgoing(&parts.headers, shown);
+    let Some(mut headers) = headers else {
+        let message =
+            "the name in the client certificate contains characters that cannot be forwarded";
+        return Err(refuse(Reason::BadRequest, message));
+    };
+    if let Some(origin) = parts.extensions.get::<Origin>() {
+        headers::add_origin(&mut headers, *origin);
+    }
+    if let Some(key) = parts.extensions.get::<KeyHash>() {
+        headers::add_key(&mut headers, key);
+    }
+    let mut request = http::Request::new(body.clone());
+    *request.method_mut() = parts.method.clone();
+    *request.uri_mut() = parts.uri.clone();
+    *request.headers_mut() = headers;
+    Ok(request)
+}
+
+fn send_back() -> Response {
+    not_leader("this server is not the leader")
+}
+
+fn lost() -> Refused {
+    let message = "lost the connection to the leader; the request may have taken effect";
+    refuse(Reason::Timeout, message)
+}
+
+/// Whether the path is a subresource that connects to a pod, such as exec. These need no leader, because every server
+/// has its own connection to each agent.
+pub(crate) fn is_pod_connection(path: &str) -> bool {
+    let part = path
+        .strip_prefix("/api/v1/namespaces/")
+        .and_then(|rest| rest.split('/').nth(3));
+    part.is_some_and(|part| Subresource::CONNECTING.iter().any(|one| one.path() == part))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_request_goes_to_whoever_leads() {
+        use Step::{Here, SendBack, To, Wait};
+        let cases = [
+            ("the leader", true, Some(1), false, Here),
+            ("the leader, forwarded to", true, Some(1), true, Here),
+            ("a follower", false, Some(2), false, To(2)),
+            ("a follower, forwarded to", false, Some(2), true, SendBack),
+            ("nobody leads", false, None, false, Wait),
+            ("nobody leads, forwarded to", false, None, true, SendBack),
+            ("elected just now", false, Some(1), false, Wait),
+            ("elected just now, forwarded to", false, Some(1), true, Wait),
+        ];
+        for (name, leads, leader, forwarded, expected) in cases {
+            let role = Role {
+                member: 1,
+                leads,
+                leader,
+            };
+            assert_eq!(step(role, forwarded), expected, "{name}");
+        }
+    }
+
+    #[test]
+    fn only_what_surely_had_no_effect_is_sent_again() {
+        let response = |code: StatusCode| {
+            let mut response = Response::new(Body::empty());
+            *response.status_mut() = code;
+            response
+        };
+        let why = String::new;
+        let cases = [
+            ("done", Ok(response(StatusCode::CREATED)), Verdict::Respond),
+            (
+                "refused",
+                Ok(response(StatusCode::CONFLICT)),
+                Verdict::Respond,
+            ),
+            (
+                "unavailable, for another reason",
+                Ok(response(StatusCode::SERVICE_UNAVAILABLE)),
+                Verdict::Respond,
+            ),
+            ("not the leader", Ok(send_back()), Verdict::Retry),
+            (
+                "not dialled",
+                Err(ForwardError::Unreachable {
+                    member: 1,
+                    why: why(),
+                }),
+                Verdict::Retry,
+            ),
+            (
+                "broken off",
+                Err(ForwardError::Lost {
+                    member: 1,
+                    why: why(),
+                }),
+                Verdict::Lost,
+            ),
+        ];
+        for (name, attempt, expected) in cases {
+            assert_eq!(verdict(&attempt), expected, "{name}");
+        }
+    }
+
+    #[test]
+    fn reads_and_strangers_are_answered_by_anybody() {
+        let cases = [
+            ("GET", "/api/v1/pods", true, true),
+            ("HEAD", "/skiff/v1/ca", false, true),
+            ("POST", "/api/v1/pods", true, false),
+            ("POST", "/api/v1/pods", false, true),
+            ("POST", "/skiff/v1/join", false, false),
+            ("DELETE", "/api/v1/namespaces/a", true, false),
+        ];
+        for (method, path, has_identity, expected) in cases {
+            let method = method.parse().unwrap();
+            let found = is_served_locally(&method, path, has_identity);
+            assert_eq!(found, expected, "{method} {path}");
+        }
+    }
+}

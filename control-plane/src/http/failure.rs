@@ -1,0 +1,39 @@
+//! The error type and JSON helpers of the routes under `/skiff/v1`.
+
+use axum::response::{IntoResponse, Response};
+use http::{StatusCode, header};
+use serde::{Deserialize, Serialize};
+use skiff_api::{Reason, Status};
+
+/// A `Status` that can be returned as an error response.
+#[derive(Debug)]
+pub(crate) struct Failure(pub(crate) Status);
+
+impl From<Status> for Failure {
+    fn from(status: Status) -> Self {
+        Self(status)
+    }
+}
+
+impl IntoResponse for Failure {
+    fn into_response(self) -> Response {
+        let code = StatusCode::from_u16(self.0.code).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+        json(code, &self.0)
+    }
+}
+
+/// Builds a JSON response.
+pub(crate) fn json(code: StatusCode, body: &impl Serialize) -> Response {
+    // These structs hold only plain values, so serialization cannot fail.
+    let body = serde_json::to_vec(body).unwrap_or_default();
+    (code, [(header::CONTENT_TYPE, "application/json")], body).into_response()
+}
+
+/// Parses a JSON body.
+///
+/// # Errors
+/// A 400 `Status` with the parse error.
+pub(crate) fn read<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, Status> {
+    serde_json::from_slice(body)
+        .map_err(|err| Status::failure(Reason::BadRequest, format!("invalid request body: {err}")))
+}

@@ -1,0 +1,73 @@
+//! Authorization middleware. A denied request reaches no handler, and its body is not read.
+
+use axum::Router;
+use axum::extract::{Request, State as Shared};
+use axum::middleware::{Next, from_fn_with_state};
+use axum::response::Response;
+use skiff_api::{Reason, Status};
+use skiff_engine::State;
+use skiff_store::Store;
+
+use super::{AccessRequest, Requester, authorize, paths};
+use crate::http::response::{self, Refused, retry_after};
+use crate::identity::audit::Entry;
+
+/// `Retry-After` for requests that fail because there is no leader.
+const RETRY_SECONDS: u32 = 1;
+
+/// Makes every route of the router subject to [`authorize`].
+pub(crate) fn guard(router: Router, store: Store) -> Router {
+    router.route_layer(from_fn_with_state(store, authorize_path))
+}
+
+async fn authorize_path(Shared(store): Shared<Store>, request: Request, next: Next) -> Response {
+    let (parts, body) = request.into_parts();
+    let permitted = async {
+        let who = Requester::of(&parts, jiff::Timestamp::now().into());
+        let (method, path) = (parts.method.as_str(), parts.uri.path());
+        permit(&store, &who, &AccessRequest::Path { method, path }).await
+    };
+    match permitted.await {
+        Ok(()) => {
+            Entry::of(&parts.extensions).allowed();
+            next.run(Request::from_parts(parts, body)).await
+        }
+        Err(refused) => response::status(&refused),
+    }
+}
+
+/// Calls [`authorize`]. Before denying, a follower retries with the latest state, because a node may have learned of
+/// its pod from a more up-to-date server.
+///
+/// # Errors
+/// The error of [`authorize`], or 503 if the latest state is needed and there is no leader.
+pub(crate) async fn permit(
+    store: &Store,
+    who: &Requester<'_>,
+    what: &AccessRequest<'_>,
+) -> Result<(), Refused> {
+    // Reading the latest state involves other servers, so anonymous callers may trigger it only on join routes.
+    if who.identity.is_none() && !paths::accepts_join_token(what) {
+        return Ok(authorize(who, what, &store.state())?);
+    }
+    retry_on_latest_state(store, |state| Ok(authorize(who, what, state)?)).await
+}
+
+/// Runs `decide` on the local state. If that fails on a follower, runs it again on the latest committed state.
+///
+/// # Errors
+/// The error of `decide`, or 503 if there is no leader.
+pub(crate) async fn retry_on_latest_state<T>(
+    store: &Store,
+    decide: impl Fn(&State) -> Result<T, Refused>,
+) -> Result<T, Refused> {
+    let decided = decide(&store.state());
+    if decided.is_ok() || store.is_leader() {
+        return decided;
+    }
+    let state = Box::pin(store.read()).await.map_err(|err| {
+        let lost = Status::failure(Reason::ServiceUnavailable, err.to_string());
+        retry_after(lost, RETRY_SECONDS)
+    })?;
+    decide(&state)
+}

@@ -1,0 +1,169 @@
+//! Authorization of non-resource paths: Skiff's own routes under `/skiff/v1/`, health checks and API discovery. A Skiff
+//! route that is missing from the table is denied to everyone. RBAC never grants Skiff's routes, because monitoring
+//! roles often allow all non-resource URLs and must not be able to download a backup.
+
+use skiff_api::{Reason, Status};
+use skiff_engine::State;
+use skiff_engine::rbac::Action;
+
+use super::{AccessRequest, Identity, Requester, gateway, unauthorized};
+use crate::identity::token::Usage;
+
+/// The callers that are allowed on a path.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum AllowedCallers {
+    /// Anyone, including anonymous callers.
+    Everybody,
+    /// Callers with a valid join token for this usage.
+    JoinToken(Usage),
+    /// All authenticated callers.
+    Authenticated,
+    /// All authenticated callers except nodes. The handler checks RBAC.
+    Users,
+    /// Administrators: callers with every permission on every resource.
+    Admins,
+    /// Servers and administrators.
+    Servers,
+    /// Nodes and administrators.
+    Nodes,
+    /// Servers, nodes and administrators.
+    Members,
+    /// Nodes approved as gateways, and administrators.
+    Gateways,
+}
+
+use AllowedCallers::{
+    Admins, Authenticated, Everybody, Gateways, JoinToken, Members, Nodes, Servers, Users,
+};
+
+/// Rows of method, path and allowed callers. A trailing `*` matches any suffix. HEAD counts as GET.
+pub(super) const PATHS: &[(&str, &str, AllowedCallers)] = &[
+    ("GET", "/livez", Everybody),
+    ("GET", "/readyz", Everybody),
+    ("GET", "/healthz", Everybody),
+    ("GET", "/version", Everybody),
+    ("GET", "/", Admins),
+    ("GET", "/metrics", Admins),
+    ("GET", "/api", Authenticated),
+    ("GET", "/api/*", Authenticated),
+    ("GET", "/apis", Authenticated),
+    ("GET", "/apis/*", Authenticated),
+    ("GET", "/openapi/*", Authenticated),
+    (
+        "POST",
+        "/apis/authentication.k8s.io/v1/selfsubjectreviews",
+        Authenticated,
+    ),
+    (
+        "POST",
+        "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews",
+        Authenticated,
+    ),
+    (
+        "POST",
+        "/apis/authorization.k8s.io/v1/selfsubjectrulesreviews",
+        Authenticated,
+    ),
+    ("GET", "/skiff/v1/ca", Everybody),
+    ("POST", "/skiff/v1/join", JoinToken(Usage::Agent)),
+    ("POST", "/skiff/v1/renew", Nodes),
+    ("GET", "/skiff/v1/servers", Members),
+    ("POST", "/skiff/v1/servers/join", JoinToken(Usage::Server)),
+    ("POST", "/skiff/v1/servers/announce", Servers),
+    ("POST", "/skiff/v1/servers/tokens", Servers),
+    ("GET", "/skiff/v1/servers/ca", Servers),
+    ("GET", "/skiff/v1/cluster/status", Servers),
+    ("GET", "/skiff/v1/cluster/backup", Admins),
+    ("POST", "/skiff/v1/cluster/token", Admins),
+    ("GET", "/skiff/v1/cluster/ca", Admins),
+    ("POST", "/skiff/v1/cluster/ca", Admins),
+    // Open to servers: a leader that is being removed transfers leadership and forwards the removal to the new leader.
+    ("POST", "/skiff/v1/cluster/remove", Servers),
+    ("POST", "/skiff/v1/cluster/promote", Admins),
+    ("POST", "/skiff/v1/cluster/transfer", Admins),
+    ("GET", "/skiff/v1/network/pods", Nodes),
+    ("GET", "/skiff/v1/network/applied", Nodes),
+    ("POST", "/skiff/v1/users", Admins),
+    ("GET", "/skiff/v1/history", Users),
+    ("GET", "/skiff/v1/servers/history", Servers),
+    ("POST", "/skiff/v1/images", Admins),
+    ("POST", "/skiff/v1/volumes/step", Admins),
+    ("POST", "/skiff/v1/volumes/data", Admins),
+    ("GET", "/skiff/v1/images/needed", Nodes),
+    ("GET", "/skiff/v1/network/gateway", Servers),
+    ("GET", "/skiff/v1/network/gateways", Admins),
+    ("POST", "/skiff/v1/network/gateways", Gateways),
+];
+
+pub(super) fn authorize(
+    who: &Requester<'_>,
+    method: &str,
+    path: &str,
+    state: &State,
+) -> Result<(), Status> {
+    let row = find(method, path);
+    match row {
+        Some(Everybody) => return Ok(()),
+        Some(JoinToken(usage)) => return verify_join_token(who, usage, state),
+        Some(_) | None => {}
+    }
+    let identity = who.identity.ok_or_else(unauthorized)?;
+    if row.is_some_and(|row| row.includes(identity, state)) {
+        return Ok(());
+    }
+    let verb = method.to_ascii_lowercase();
+    if !path.starts_with("/skiff/") && identity.may("", &Action::on_path(&verb, path), state) {
+        return Ok(());
+    }
+    let why = format!(
+        "forbidden: User {:?} cannot {verb} path {path:?}",
+        identity.user
+    );
+    Err(Status::failure(Reason::Forbidden, why))
+}
+
+/// Whether the request is for a route that accepts a join token.
+pub(super) fn accepts_join_token(what: &AccessRequest<'_>) -> bool {
+    let AccessRequest::Path { method, path } = *what else {
+        return false;
+    };
+    matches!(find(method, path), Some(JoinToken(_)))
+}
+
+fn find(method: &str, path: &str) -> Option<AllowedCallers> {
+    let method = if method == "HEAD" { "GET" } else { method };
+    let matches = |pattern: &str| match pattern.strip_suffix('*') {
+        Some(start) => path.starts_with(start),
+        None => path == pattern,
+    };
+    let mut rows = PATHS.iter();
+    let row = rows.find(|(of, pattern, _)| *of == method && matches(pattern))?;
+    Some(row.2)
+}
+
+fn verify_join_token(who: &Requester<'_>, usage: Usage, state: &State) -> Result<(), Status> {
+    let token = who.token.as_ref().ok_or_else(|| {
+        let why = "joining requires a token: Authorization: Bearer TOKEN";
+        Status::failure(Reason::Unauthorized, why)
+    })?;
+    token.verify(usage, state, who.now)
+}
+
+impl AllowedCallers {
+    /// Whether this group includes the authenticated caller.
+    fn includes(self, who: &Identity, state: &State) -> bool {
+        let is_node = who.node().is_some();
+        let listed = match self {
+            Everybody | Authenticated => true,
+            JoinToken(_) | Admins => false,
+            Servers => who.is_server(),
+            Nodes => is_node,
+            Users => !is_node,
+            Members => who.is_server() || is_node,
+            Gateways => who
+                .node()
+                .is_some_and(|node| gateway::is_approved(node, state)),
+        };
+        listed || who.may("", &Action::ANY, state)
+    }
+}

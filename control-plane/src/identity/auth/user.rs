@@ -1,0 +1,98 @@
+//! Authorization of users and ServiceAccounts: RBAC, plus extra checks on changes that need more than write permission.
+
+use skiff_api::json::text;
+use skiff_api::{Key, Kind, Object, Reason, Status};
+use skiff_engine::State;
+use skiff_engine::kinds::has_verdict;
+use skiff_engine::policy::escalation::escalation;
+use skiff_engine::rbac::{Action, Policy};
+
+use super::{Change, Identity};
+
+/// Denies an action that no role grants, with Kubernetes' message.
+pub(super) fn demand(
+    who: &Identity,
+    namespace: &str,
+    action: &Action<'_>,
+    state: &State,
+) -> Result<(), Status> {
+    if who.may(namespace, action, state) {
+        return Ok(());
+    }
+    let Action {
+        verb,
+        group,
+        resource,
+        name,
+        ..
+    } = *action;
+    let dot = if group.is_empty() { "" } else { "." };
+    let named = name.map(|name| format!(" {name:?}")).unwrap_or_default();
+    let scope = match namespace {
+        "" => "at the cluster scope".to_owned(),
+        _ => format!("in the namespace {namespace:?}"),
+    };
+    let missing = state.policy().missing_role(who.subject(), namespace);
+    let missing = missing
+        .map(|role| format!(": RBAC: {role}"))
+        .unwrap_or_default();
+    let message = format!(
+        "{resource}{dot}{group}{named} is forbidden: User {:?} cannot {verb} resource {:?} in API group \
+         {group:?} {scope}{missing}",
+        who.user,
+        action.full_resource()
+    );
+    let mut status = Status::failure(Reason::Forbidden, message);
+    let details = status.details.get_or_insert_default();
+    (details.group, details.kind, details.name) =
+        (group.into(), resource.into(), name.unwrap_or("").into());
+    Err(status)
+}
+
+/// Denies a change that would escalate the privileges of the caller or of another user.
+pub(super) fn change(who: &Identity, change: Change<'_>, state: &State) -> Result<(), Status> {
+    let key = change.key();
+    if is_reserved(key) && !who.may("", &Action::ANY, state) {
+        let why = "this name is reserved for the cluster's own keys and settings; changing it requires the cluster-admin role";
+        return Err(Status::forbidden(key.kind, &key.name, why));
+    }
+    let (old, new) = match change {
+        Change::Create(new) => (None, new),
+        Change::Update(old, new) => (Some(old), new),
+        Change::Delete(_) => return Ok(()),
+    };
+    match (key.kind, old) {
+        (kind, _) if Policy::has(kind) => escalation(state.policy(), who.subject(), old, new),
+        (Kind::CertificateSigningRequest, Some(old)) => signing(who, old, new, state),
+        _ => Ok(()),
+    }
+}
+
+/// Whether the object holds data that the servers trust: join tokens, users, members, CAs or settings.
+fn is_reserved(key: &Key) -> bool {
+    matches!(key.kind, Kind::ConfigMap | Kind::Secret)
+        && &*key.namespace == "kube-system"
+        && ["skiff-", "bootstrap-token-"]
+            .iter()
+            .any(|start| key.name.starts_with(start))
+}
+
+/// Approving or denying a request needs the `approve` permission on its signer; setting its certificate needs `sign`.
+fn signing(who: &Identity, old: &Object, new: &Object, state: &State) -> Result<(), Status> {
+    let (old, new) = (old.to_value(), new.to_value());
+    let signer = text(&old, "/spec/signerName");
+    let domain = format!("{}/*", signer.split('/').next().unwrap_or_default());
+    let needs = |verb| {
+        let [of_domain, own] = [&domain, signer]
+            .map(|name| Action::new(verb, "certificates.k8s.io", "signers", Some(name)));
+        demand(who, "", &of_domain, state).or_else(|_| demand(who, "", &own, state))
+    };
+    let differs = |verdict| has_verdict(&old, verdict) != has_verdict(&new, verdict);
+    if differs("Approved") || differs("Denied") {
+        needs("approve")?;
+    }
+    if differs("Failed") || text(&old, "/status/certificate") != text(&new, "/status/certificate") {
+        needs("sign")?;
+    }
+    Ok(())
+}

@@ -1,0 +1,108 @@
+//! ServiceAccount tokens with Kubernetes' claims. They are signed by the cluster's CA and are not stored.
+
+use serde_json::{Value, json};
+use skiff_api::json::text;
+use skiff_api::{Key, Kind, Millis, Object};
+
+use super::Credential;
+use super::jwt::{self, Jwt, PublicKey};
+use crate::identity::auth::Identity;
+use crate::identity::pki::{Authorities, Ca};
+
+/// The token issuer, which is also the default audience.
+pub(crate) const ISSUER: &str = "https://kubernetes.default.svc.cluster.local";
+/// The audiences that identify the API server.
+pub(crate) const AUDIENCES: [&str; 2] = [ISSUER, "https://kubernetes.default.svc"];
+/// Kinds that a token can be bound to, in addition to its ServiceAccount.
+pub(crate) const BINDABLE: [Kind; 3] = [Kind::Pod, Kind::Secret, Kind::Node];
+
+/// The claims of a new token.
+pub(crate) struct Claims<'a> {
+    pub(crate) account: &'a Object,
+    pub(crate) bound: Option<&'a Object>,
+    pub(crate) audiences: &'a [&'a str],
+    pub(crate) until: Option<Millis>,
+}
+
+impl Claims<'_> {
+    /// Signs the token; `None` if the CA's key is not a P-256 key.
+    pub(crate) fn sign(&self, ca: &Ca, now: Millis) -> Option<String> {
+        let Key {
+            namespace, name, ..
+        } = self.account.key();
+        let objects = self.bound.into_iter().chain([self.account]).map(|object| {
+            let reference = json!({"name": object.key().name, "uid": object.meta().uid.as_str()});
+            (object.kind().info().singular, reference)
+        });
+        let private: Value = objects.chain([("namespace", json!(namespace))]).collect();
+        let seconds = |at: Millis| json!(at.0 / 1000);
+        let claims = [
+            ("iss", json!(ISSUER)),
+            ("sub", json!(skiff_engine::rbac::user(namespace, name))),
+            ("aud", json!(self.audiences)),
+            ("iat", seconds(now)),
+            ("nbf", seconds(now)),
+            ("kubernetes.io", private),
+        ];
+        let claims = claims
+            .into_iter()
+            .chain(self.until.map(|until| ("exp", seconds(until))));
+        let header = json!({"alg": "ES256", "kid": ca.hash().get(..16)});
+        jwt::sign(&header, &claims.collect(), |message| ca.sign_token(message))
+    }
+}
+
+/// The identity of a ServiceAccount.
+pub(super) fn identity(namespace: &str, name: &str) -> Identity {
+    let groups = [
+        "system:serviceaccounts",
+        &format!("system:serviceaccounts:{namespace}"),
+    ];
+    Identity::authenticated(&skiff_engine::rbac::user(namespace, name), groups)
+}
+
+/// Verifies the token's issuer and signature. The credential is valid only while its bound objects exist.
+pub(crate) fn verify(jwt: &Jwt<'_>, authorities: &Authorities) -> Result<Credential, String> {
+    if jwt.text("iss") != Some(ISSUER) {
+        return Err("unknown issuer".to_owned());
+    }
+    let signer = authorities
+        .public_keys()
+        .find(|key| jwt.is_signed_by(&PublicKey::P256(key.clone())));
+    let signer = signer.ok_or("not signed by a CA of this cluster")?;
+    let namespace = text(&jwt.claims, "/kubernetes.io/namespace");
+    let claim = |kind: Kind, field: &str| {
+        text(
+            &jwt.claims,
+            &format!("/kubernetes.io/{}/{field}", kind.info().singular),
+        )
+    };
+    let kinds = BINDABLE
+        .into_iter()
+        .filter(|kind| !claim(*kind, "name").is_empty())
+        .chain([Kind::ServiceAccount]);
+    let bound = kinds.map(|kind| {
+        (
+            Key::new(kind, namespace, claim(kind, "name")),
+            claim(kind, "uid").into(),
+        )
+    });
+    let of_pod = ["name", "uid"]
+        .into_iter()
+        .filter(|field| !claim(Kind::Pod, field).is_empty());
+    let extra = of_pod.map(|field| {
+        (
+            format!("authentication.kubernetes.io/pod-{field}"),
+            vec![claim(Kind::Pod, field).to_owned()],
+        )
+    });
+    Ok(Credential {
+        identity: identity(namespace, claim(Kind::ServiceAccount, "name")),
+        uid: claim(Kind::ServiceAccount, "uid").to_owned(),
+        extra: extra.collect(),
+        until: jwt.time("exp"),
+        bound: bound.collect(),
+        signer: Some(signer),
+        warning: None,
+    })
+}

@@ -1,0 +1,107 @@
+//! Records of user certificates. A certificate's organization field names its record, a ConfigMap in `kube-system` that
+//! holds the user's groups. The certificate is valid only while the record exists. No I/O.
+
+use std::time::Duration;
+
+use serde_json::json;
+use skiff_api::identity::USER_RECORD;
+use skiff_api::json::text;
+use skiff_api::{Key, Kind, Millis, Object};
+use skiff_engine::{Draft, Stamper, State, Write};
+
+use super::Credential;
+use crate::identity::auth::Identity;
+use crate::identity::pki::{ADMIN, Ca};
+
+const NAMESPACE: &str = "kube-system";
+const PREFIX: &str = "skiff-user-";
+/// Maximum length of a user or group name, in bytes.
+const NAME_MAX: usize = 512;
+
+/// The name of the record that a certificate depends on.
+pub(super) fn record_of(shown: &Identity) -> Option<&str> {
+    shown
+        .groups
+        .first()
+        .map(String::as_str)
+        .filter(|name| name.starts_with(PREFIX))
+}
+
+/// Key of the record with this name.
+pub(super) fn key(name: &str) -> Key {
+    Key::new(Kind::ConfigMap, NAMESPACE, name)
+}
+
+/// Rejects a user or group name that is malformed or reserved for the cluster.
+pub(crate) fn check_name(name: &str) -> Result<(), String> {
+    if name.is_empty()
+        || name.len() > NAME_MAX
+        || name.trim() != name
+        || name.contains(char::is_control)
+    {
+        return Err(format!(
+            "a name must have 1 to {NAME_MAX} bytes, no control characters and no leading or trailing spaces"
+        ));
+    }
+    if name.starts_with("system:") || [ADMIN, &Identity::server().user].contains(&name) {
+        return Err(format!(
+            "the name {name:?} is reserved for the cluster itself"
+        ));
+    }
+    Ok(())
+}
+
+/// Builds the record for a new certificate.
+pub(crate) fn record(
+    user: &str,
+    groups: &[&str],
+    life: Duration,
+    ca: &Ca,
+    stamper: &mut Stamper,
+) -> Object {
+    let data = json!({
+        "user": user,
+        "groups": groups.join("\n"),
+        "expires": stamper.at().after(life).rfc3339(),
+        "certifiedBy": ca.hash(),
+    });
+    Draft::new(
+        Kind::ConfigMap,
+        NAMESPACE,
+        &format!("{PREFIX}{}", stamper.uid()),
+        stamper,
+    )
+    .with_meta("labels", json!({USER_RECORD: "true"}))
+    .with("data", data)
+    .with("immutable", true.into())
+    .object()
+}
+
+/// Parses a record into a credential.
+pub(super) fn read(record: &Object) -> Credential {
+    let value = record.to_value();
+    Credential {
+        until: Some(Millis::parse(text(&value, "/data/expires")).unwrap_or_default()),
+        bound: vec![(record.key().clone(), record.meta().uid.clone())],
+        ..Identity::authenticated(
+            text(&value, "/data/user"),
+            text(&value, "/data/groups").lines(),
+        )
+        .into()
+    }
+}
+
+/// Returns writes that delete the records of certificates that have expired or were signed by a retired CA.
+pub(crate) fn sweep(state: &State, trusted: &[String], now: Millis) -> Vec<Write> {
+    let records = state
+        .list(Kind::ConfigMap, Some(NAMESPACE))
+        .filter(|one| one.key().name.starts_with(PREFIX));
+    let is_over = |record: &&Object| {
+        let value = record.to_value();
+        read(record).has_expired(now)
+            || !trusted
+                .iter()
+                .any(|hash| hash == text(&value, "/data/certifiedBy"))
+    };
+    records.filter(is_over).map(Write::remove).collect()
+}

@@ -1,0 +1,208 @@
+//! Issues certificates to agents: `/skiff/v1/ca`, `/skiff/v1/join`, `/skiff/v1/renew`.
+//!
+//! An agent fetches the CA over unverified TLS, checks it against the hash in its join token, and then trusts only that
+//! CA. It uses the token once to get a certificate, which binds its node name to its key ([`claim`]). Renewals are
+//! authenticated by the current certificate.
+
+mod claim;
+
+use std::sync::Arc;
+
+use axum::extract::State as Shared;
+use axum::response::{IntoResponse, Response};
+use axum::routing::{get, post};
+use axum::{Extension, Router};
+use bytes::Bytes;
+use http::{StatusCode, header};
+use serde::{Deserialize, Serialize};
+use skiff_api::identity::instance_of_ca;
+use skiff_api::{Reason, Status};
+use skiff_store::Store;
+
+use crate::http::failure::{Failure, json, read};
+use crate::identity::auth::{self, Identity};
+use crate::identity::credentials::KeyHash;
+use crate::identity::credentials::revocation::RevocationCheck;
+use crate::identity::instance;
+use crate::identity::pki::{self, Authorities, Ca, Pki, PkiError};
+
+/// Route at which an agent joins.
+pub(crate) const JOIN: &str = "/skiff/v1/join";
+
+/// Annotation that agents set on their Node before node names were bound to keys.
+pub(crate) const AGENT_ID: &str = "skiff.io/agent-id";
+
+/// Shared state of the join routes.
+pub(crate) struct Join {
+    /// Holds the join tokens and the nodes' keys.
+    pub(crate) store: Store,
+    /// Signs the certificates.
+    pub(crate) pki: Arc<Pki>,
+    /// Its record of logged rejections is reset when a node rejoins.
+    pub(crate) warden: RevocationCheck,
+}
+
+#[derive(Deserialize)]
+struct JoinRequest {
+    node: String,
+    #[serde(flatten)]
+    wish: AgentCertificateRequest,
+}
+
+/// An agent's request for a certificate.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct AgentCertificateRequest {
+    csr: String,
+    /// Whether the agent stores the cluster's instance name. Older agents derive it from the CA, so they would lose
+    /// track of their containers if the CA changed.
+    #[serde(default)]
+    keeps_instance: bool,
+    /// Hash of the CA that signed the certificate on the agent's disk. Older agents omit it.
+    holds: Option<String>,
+}
+
+#[derive(Serialize)]
+struct Joined {
+    certificate: String,
+    ca: String,
+    /// The cluster's instance name on the node's machine.
+    instance: String,
+}
+
+/// The CA, join and renewal routes.
+pub(crate) fn router(join: Join) -> Router {
+    Router::new()
+        .route("/skiff/v1/ca", get(ca))
+        .route(JOIN, post(join_node))
+        .route("/skiff/v1/renew", post(renew))
+        .with_state(Arc::new(join))
+}
+
+async fn ca(Shared(join): Shared<Arc<Join>>) -> Response {
+    (
+        [(header::CONTENT_TYPE, "application/x-pem-file")],
+        join.pki.ca_pem(),
+    )
+        .into_response()
+}
+
+async fn join_node(Shared(join): Shared<Arc<Join>>, body: Bytes) -> Result<Response, Failure> {
+    let request: JoinRequest = read(&body)?;
+    check_name("node", &request.node)?;
+    let key = key_of(&request.wish.csr)?;
+    let issuer = join.issuer(&request.wish)?;
+    let certified_by = issuer.ca().hash();
+    claim::joined(&join.store, &request.node, &key, &certified_by).await?;
+    join.warden.forget(&auth::node_user(&request.node));
+    tracing::info!(node = request.node, "an agent joined");
+    join.sign(&issuer, &request.wish.csr, &request.node)
+}
+
+/// Renews a node's certificate. The revocation check has already verified that the Node exists and has the caller's
+/// key.
+async fn renew(
+    Shared(join): Shared<Arc<Join>>,
+    identity: Option<Extension<Identity>>,
+    shown: Option<Extension<KeyHash>>,
+    body: Bytes,
+) -> Result<Response, Failure> {
+    let identity = identity.ok_or_else(auth::unauthorized)?;
+    let node = identity.node().ok_or_else(auth::unauthorized)?;
+    let wish: AgentCertificateRequest = read(&body)?;
+    let asked = key_of(&wish.csr)?;
+    let issuer = join.issuer(&wish)?;
+    // Record the new CA only once the agent reports that it holds a certificate from it. This response may be lost, or
+    // the agent's disk may be full.
+    let certified_by =
+        Some(issuer.ca().hash()).filter(|ca| wish.holds.as_ref().is_none_or(|held| held == ca));
+    claim::renewed(
+        &join.store,
+        node,
+        shown.as_deref(),
+        &asked,
+        certified_by.as_deref(),
+    )
+    .await?;
+    join.sign(&issuer, &wish.csr, node)
+}
+
+/// The CA that signs an agent's certificate.
+struct Issuer {
+    authorities: Arc<Authorities>,
+    /// Whether to sign with the newest CA and send the agent all trusted CAs.
+    is_newest: bool,
+}
+
+impl Issuer {
+    fn ca(&self) -> &Ca {
+        match self.is_newest {
+            true => self.authorities.signing(),
+            false => self.authorities.serving(),
+        }
+    }
+}
+
+impl Join {
+    /// Chooses the CA for an agent. An older agent that would lose its containers with a new CA gets the old CA while
+    /// that is still in use.
+    fn issuer(&self, wish: &AgentCertificateRequest) -> Result<Issuer, Status> {
+        let authorities = self.pki.authorities();
+        let shown = authorities.serving().hash();
+        let named = instance::of(&self.store.state(), &shown);
+        if !wish.keeps_instance && named != instance_of_ca(&shown) {
+            let why = "the cluster's CA was rotated, and this agent is too old to support that: upgrade it";
+            return Err(Status::failure(Reason::BadRequest, why));
+        }
+        Ok(Issuer {
+            authorities,
+            is_newest: wish.keeps_instance,
+        })
+    }
+
+    fn sign(&self, issuer: &Issuer, csr: &str, node: &str) -> Result<Response, Failure> {
+        let certificate = self.pki.sign_node(issuer.ca(), csr, node);
+        let joined = Joined {
+            certificate: certificate.map_err(|err| unusable(&err))?,
+            ca: match issuer.is_newest {
+                true => issuer.authorities.bundle(),
+                false => issuer.ca().pem().to_owned(),
+            },
+            instance: instance::of(&self.store.state(), &issuer.authorities.serving().hash()),
+        };
+        Ok(json(StatusCode::OK, &joined))
+    }
+}
+
+/// Hash of the public key in a certificate signing request.
+fn key_of(csr: &str) -> Result<KeyHash, Status> {
+    let key = pki::requested_key(csr).map_err(|err| unusable(&err))?;
+    Ok(KeyHash::of(&key))
+}
+
+fn unusable(err: &PkiError) -> Status {
+    Status::failure(Reason::BadRequest, format!("csr: cannot be signed: {err}"))
+}
+
+/// Checks that a node or server name is a DNS subdomain of at most 63 characters. A node's name is used in a
+/// certificate and as a label value.
+///
+/// # Errors
+/// A 400 `Status` that describes the valid names.
+pub(crate) fn check_name(whose: &str, name: &str) -> Result<(), Status> {
+    let part_ok = |part: &str| {
+        !part.is_empty()
+            && part
+                .bytes()
+                .all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-')
+            && !part.starts_with('-')
+            && !part.ends_with('-')
+    };
+    if name.len() <= 63 && name.split('.').all(part_ok) {
+        return Ok(());
+    }
+    let message = format!(
+        "{whose} name {name:?} is not valid: use at most 63 lower case letters, digits, '-' and '.'"
+    );
+    Err(Status::failure(Reason::BadRequest, message))
+}

@@ -1,0 +1,266 @@
+//! The leader's control loops. On a wake-up, a loop takes a state snapshot, runs one of the engine's pure controllers
+//! on it and proposes guarded writes.
+//!
+//! A wake-up carries no data. A key that changes while it is being reconciled is reconciled again, and all keys are
+//! reconciled on a slow resync. A stale leader is harmless, because each write is guarded by the revision that its
+//! controller saw. Between passes a controller's loop remembers only which keys are queued.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use skiff_api::{Key, Millis};
+use skiff_engine::controllers::{Controller, controllers};
+use skiff_engine::{Outcome, Stamper, Write};
+use skiff_store::watch::{Interest, WatchHub};
+use skiff_store::{ProposeError, Store};
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+
+use crate::api::webhooks::Webhooks;
+use crate::identity::pki::Pki;
+use crate::nodes::Nodes;
+use crate::nodes::network::canary::Canaries;
+use crate::nodes::network::gateways::Gateways;
+
+pub(crate) mod acme;
+mod autoscaling;
+mod canary;
+mod defects;
+mod fencing;
+mod grace;
+mod health;
+mod ingresses;
+pub(crate) mod issuer;
+mod keys;
+mod pass;
+mod queue;
+mod reviews;
+mod scheduling;
+pub(crate) mod signing;
+pub(crate) mod volume_tasks;
+
+pub use health::{INTERVAL as HEALTH_INTERVAL, RECONNECT_GRACE, heartbeats_since};
+pub use keys::Keys;
+pub use pass::Pass;
+pub use scheduling::Scheduler;
+
+use queue::Queue;
+
+/// Interval at which all keys are requeued. It limits the delay that a lost wake-up can cause.
+pub const RESYNC: Duration = Duration::from_secs(60);
+/// Maximum number of keys reconciled on one snapshot. Their writes go into one command.
+pub const BATCH: usize = 256;
+/// Delay before retrying after a refused or failed write: long enough for the conflicting write to be applied.
+pub const RETRY: Duration = Duration::from_millis(50);
+
+/// Inputs of the loops that are not in the replicated state. Agents and gateways report them periodically, and they are
+/// kept in memory.
+#[derive(Clone, Debug, Default)]
+pub struct LiveReports {
+    /// The agents' heartbeats.
+    pub nodes: Nodes,
+    /// The gateways' status reports.
+    pub gateways: Gateways,
+    /// The gateways' canary statistics.
+    pub canaries: Canaries,
+}
+
+/// Runs the loops whenever this server is the leader, until `stop` is cancelled.
+pub async fn run(
+    store: Store,
+    hub: WatchHub,
+    reports: LiveReports,
+    pki: Arc<Pki>,
+    stop: CancellationToken,
+) {
+    let stall_monitor = tokio::spawn({
+        let nodes = reports.nodes.clone();
+        async move { nodes.detect_pauses().await }
+    });
+    let _ended_with_this_call = tokio_util::task::AbortOnDropHandle::new(stall_monitor);
+    let mut leadership = store.leadership();
+    loop {
+        let leads = async { leadership.wait_for(|leads| *leads).await.is_ok() };
+        tokio::select! {
+            biased;
+            () = stop.cancelled() => return,
+            leads = leads => if !leads { return },
+        }
+        tracing::info!("became leader; starting the control loops");
+        let term = stop.child_token();
+        let mut loops = start(&store, &hub, &reports, &pki, &term);
+        let deposed = async { leadership.wait_for(|leads| !*leads).await.is_ok() };
+        tokio::select! {
+            biased;
+            () = stop.cancelled() => {}
+            _ = deposed => tracing::info!("lost leadership; stopping the control loops"),
+            Some(ended) = loops.join_next() => {
+                tracing::error!(?ended, "a control loop exited unexpectedly; restarting all loops");
+            }
+        }
+        term.cancel();
+        while loops.join_next().await.is_some() {}
+    }
+}
+
+fn start(
+    store: &Store,
+    hub: &WatchHub,
+    reports: &LiveReports,
+    pki: &Arc<Pki>,
+    stop: &CancellationToken,
+) -> JoinSet<()> {
+    let mut loops = JoinSet::new();
+    let mut queues = Vec::new();
+    let webhooks = Arc::new(Webhooks::new(reports.nodes.clone()));
+    for controller in controllers() {
+        let queue = Arc::new(Queue::default());
+        queues.push((controller, queue.clone()));
+        let runner = Runner {
+            store: store.clone(),
+            controller,
+            queue,
+            webhooks: Arc::clone(&webhooks),
+            reviews: JoinSet::new(),
+            under_review: BTreeSet::new(),
+        };
+        let stop = stop.clone();
+        loops.spawn(async move { stop.run_until_cancelled(runner.run()).await.unwrap_or(()) });
+    }
+    let parts: [std::pin::Pin<Box<dyn Future<Output = ()> + Send>>; _] = [
+        Box::pin(issuer::run(store.clone(), hub.clone(), Arc::clone(pki))),
+        Box::pin(wake(store.clone(), hub.clone(), queues)),
+        Box::pin(scheduling::run(store.clone(), hub.clone())),
+        Box::pin(defects::run(store.clone())),
+        Box::pin(fencing::run(store.clone(), reports.nodes.clone())),
+        Box::pin(health::run(store.clone(), reports.nodes.clone())),
+        Box::pin(grace::run(store.clone(), reports.nodes.clone())),
+        Box::pin(canary::run(store.clone(), reports.canaries.clone())),
+        Box::pin(ingresses::run(store.clone(), reports.gateways.clone())),
+        Box::pin(autoscaling::run(store.clone(), reports.clone())),
+        Box::pin(acme::run(store.clone(), reports.gateways.clone())),
+    ];
+    let volume_tasks = crate::leader::volume_tasks::run(store.clone(), reports.nodes.clone());
+    for part in parts.into_iter().chain([Box::pin(volume_tasks) as _]) {
+        let stop = stop.clone();
+        loops.spawn(async move { stop.run_until_cancelled(part).await.unwrap_or(()) });
+    }
+    loops
+}
+
+/// Queues the keys that each change affects. One watch serves all controllers.
+async fn wake(store: Store, hub: WatchHub, queues: Vec<(Controller, Arc<Queue>)>) {
+    loop {
+        let state = store.state();
+        for (controller, queue) in &queues {
+            queue.add((controller.resync)(&state));
+        }
+        let Ok(mut watch) = hub.watch(Interest::All, state.revision()) else {
+            continue;
+        };
+        let resync = tokio::time::sleep(RESYNC);
+        tokio::pin!(resync);
+        loop {
+            let change = tokio::select! {
+                change = watch.next() => change,
+                () = &mut resync => None,
+            };
+            let Some(change) = change else { break };
+            let state = store.state();
+            for (controller, queue) in &queues {
+                queue.add((controller.wakes)(&state, &change));
+            }
+        }
+    }
+}
+
+/// Runs one controller over its queue of keys.
+struct Runner {
+    store: Store,
+    controller: Controller,
+    queue: Arc<Queue>,
+    webhooks: Arc<Webhooks>,
+    /// Reconciliations that are waiting for webhooks. Each task returns its key.
+    reviews: JoinSet<Key>,
+    /// The keys in `reviews`. Each is reconciled again when its review finishes.
+    under_review: BTreeSet<Key>,
+}
+
+impl Runner {
+    async fn run(mut self) {
+        loop {
+            tokio::select! {
+                mut keys = self.queue.take(BATCH) => {
+                    keys.retain(|key| !self.under_review.contains(key));
+                    self.pass(keys).await;
+                }
+                Some(ended) = self.reviews.join_next() => {
+                    // The review task panicked: exit, so that all loops restart.
+                    let Ok(key) = ended else { return };
+                    self.under_review.remove(&key);
+                    self.queue.add(vec![key]);
+                }
+            }
+        }
+    }
+
+    #[tracing::instrument(level = "debug", skip_all, fields(controller = self.controller.name))]
+    async fn pass(&mut self, keys: Vec<Key>) {
+        // Propose only in the term of the snapshot: another leader may otherwise have allocated the same resources
+        // meanwhile.
+        let Some(term) = self.store.leads_in() else {
+            return keys
+                .into_iter()
+                .for_each(|key| self.queue.add_in(key, RETRY));
+        };
+        let state = self.store.state();
+        let mut pass = Pass::reconcile(&self.controller, &state, keys, &mut stamper());
+        for (set, writes) in
+            pass.take_writes_by_key(|write| reviews::is_reviewed(&self.webhooks, &state, write))
+        {
+            self.under_review.insert(set.clone());
+            let pending = reviews::PendingReview {
+                store: self.store.clone(),
+                webhooks: Arc::clone(&self.webhooks),
+                term,
+                state: state.clone(),
+                set,
+            };
+            self.reviews.spawn(pending.finish(writes));
+        }
+        pass.charge(&state, &mut stamper());
+        for (key, delay) in pass.again.drain(..) {
+            self.queue.add_in(key, delay);
+        }
+        let writes = std::mem::take(&mut pass.writes);
+        if writes.is_empty() {
+            return;
+        }
+        let outcomes = log_failure(self.store.propose_in(term, writes).await);
+        let outcomes = outcomes.unwrap_or_default();
+        for key in pass.refused(&outcomes) {
+            self.queue.add_in(key, RETRY);
+        }
+    }
+}
+
+/// The timestamp and randomness for one pass.
+pub(crate) fn stamper() -> Stamper {
+    Stamper::new(Millis::from(jiff::Timestamp::now()), rand::random())
+}
+
+/// Proposes a loop's writes and logs any failure. The next pass is the retry.
+pub(crate) async fn propose(
+    store: &Store,
+    writes: Vec<Write>,
+) -> Result<Vec<Outcome>, ProposeError> {
+    log_failure(store.propose(writes).await)
+}
+
+fn log_failure(outcomes: Result<Vec<Outcome>, ProposeError>) -> Result<Vec<Outcome>, ProposeError> {
+    if let Err(err) = &outcomes {
+        tracing::warn!(error = %err, "cannot commit a control loop's writes; will retry");
+    }
+    outcomes
+}

@@ -1,0 +1,67 @@
+//! The two HorizontalPodAutoscaler loops: one collects metrics and scales, the other scales targets up from zero when
+//! requests arrive.
+
+use std::time::{Duration, Instant};
+
+use skiff_engine::controllers::workloads::autoscale::{
+    self, AutoscaleMetrics, AutoscalerHistories,
+};
+use skiff_engine::{Outcome, Write};
+use skiff_store::Store;
+use tokio::time::{MissedTickBehavior, interval, sleep};
+
+use super::{BATCH, LiveReports, RETRY, propose, stamper};
+use crate::nodes::Caller;
+
+/// Interval between scaling decisions. Nodes are queried only if an autoscaler exists.
+const INTERVAL: Duration = Duration::from_secs(5);
+/// Attempts to scale up from zero per gateway report; controllers may be writing to the target concurrently.
+const WAKE_TRIES: usize = 5;
+
+/// Runs both loops until the future is dropped.
+pub(super) async fn run(store: Store, reports: LiveReports) {
+    tokio::join!(scale(&store, &reports), wake(&store, &reports));
+}
+
+async fn scale(store: &Store, reports: &LiveReports) {
+    let (began, mut memory) = (Instant::now(), AutoscalerHistories::default());
+    let mut ticker = interval(INTERVAL);
+    ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        ticker.tick().await;
+        let (nodes, duties) = autoscale::needs(&store.state());
+        reports.gateways.assign(duties);
+        let metrics = AutoscaleMetrics {
+            usage: reports.nodes.measure(nodes, Caller::Server).await,
+            traffic: reports.gateways.traffic(),
+            clock: began.elapsed(),
+        };
+        let writes = autoscale::pass(&store.state(), &metrics, &mut memory, &mut stamper());
+        write(store, &writes).await;
+    }
+}
+
+async fn wake(store: &Store, reports: &LiveReports) {
+    loop {
+        reports.gateways.held().await;
+        for _ in 0..WAKE_TRIES {
+            let writes =
+                autoscale::wake(&store.state(), &reports.gateways.traffic(), &mut stamper());
+            let is_done = write(store, &writes).await;
+            sleep(RETRY).await;
+            if is_done {
+                break;
+            }
+        }
+    }
+}
+
+/// Returns whether all writes were applied.
+async fn write(store: &Store, writes: &[Write]) -> bool {
+    let mut is_done = true;
+    for batch in writes.chunks(BATCH) {
+        let outcomes = propose(store, batch.to_vec()).await;
+        is_done &= outcomes.is_ok_and(|all| all.iter().all(|one| matches!(one, Outcome::Done(_))));
+    }
+    is_done
+}

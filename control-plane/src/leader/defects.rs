@@ -1,0 +1,37 @@
+//! The loop that reports stored objects with a malformed quantity, in the log and as Events.
+
+use std::time::Duration;
+
+use skiff_engine::policy::defects;
+use skiff_store::Store;
+
+use super::{BATCH, propose, stamper};
+
+/// Interval between reports; well within the hour for which an Event is kept.
+const INTERVAL: Duration = Duration::from_secs(600);
+
+/// Runs the loop until the future is dropped.
+pub(super) async fn run(store: Store) {
+    loop {
+        let state = store.state();
+        let Ok(reports) = tokio::task::spawn_blocking(move || defects::scan(&state)).await else {
+            return;
+        };
+        if reports.is_empty() {
+            // This leader rejects new defects, so no further scan is needed during its term.
+            return std::future::pending().await;
+        }
+        for batch in reports.chunks(BATCH) {
+            let (state, mut stamper) = (store.state(), stamper());
+            let mut events = Vec::new();
+            for report in batch {
+                tracing::warn!(object = %report.object.key(), "{}", report.message);
+                events.extend(report.event(&state, &mut stamper));
+            }
+            if !events.is_empty() && propose(&store, events).await.is_err() {
+                break;
+            }
+        }
+        tokio::time::sleep(INTERVAL).await;
+    }
+}

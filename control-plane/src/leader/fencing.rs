@@ -1,0 +1,46 @@
+//! The fencing loop: grants leases in response to heartbeats, and deletes fenced pods whose lease has expired. One loop
+//! does both, so that no lease is granted for a pod that is being deleted.
+
+use std::time::Instant;
+
+use skiff_engine::controllers::LeaseGrantor;
+use skiff_store::Store;
+
+use super::{HEALTH_INTERVAL, log_failure, stamper};
+use crate::nodes::Nodes;
+
+/// Runs the loop until the future is dropped.
+pub(super) async fn run(store: Store, nodes: Nodes) {
+    let (mut grantor, mut granting_in, begun) = (LeaseGrantor::default(), 0, Instant::now());
+    loop {
+        tokio::time::sleep(HEALTH_INTERVAL).await;
+        let Some(term) = store
+            .leads_in()
+            .filter(|_| store.state().fenced_pods().next().is_some())
+        else {
+            continue;
+        };
+        if std::mem::replace(&mut granting_in, term) != term {
+            grantor = LeaseGrantor::default();
+        }
+        let sent = nodes.sent();
+        // The linearizable read proves that this server was still the leader when those heartbeats arrived.
+        let Some(state) = store
+            .read()
+            .await
+            .ok()
+            .filter(|_| store.leads_in() == Some(term))
+        else {
+            continue;
+        };
+        let fencing = grantor.reconcile(&state, &sent, begun.elapsed(), &mut stamper());
+        fencing
+            .grants
+            .iter()
+            .for_each(|(node, grant)| nodes.grant(node, grant));
+        if !fencing.writes.is_empty() {
+            // A refused write is retried by the next iteration.
+            log_failure(store.propose_in(term, fencing.writes).await).ok();
+        }
+    }
+}

@@ -1,0 +1,46 @@
+//! The node health loop: decides from the agents' heartbeats which nodes are lost and what happens to their pods. A
+//! node is lost after three seconds without a heartbeat.
+
+use std::time::Duration;
+
+use skiff_api::Millis;
+use skiff_engine::Stamper;
+use skiff_engine::controllers::{Heartbeats, node_health};
+use skiff_store::Store;
+use tokio::time::MissedTickBehavior;
+
+use super::propose;
+use crate::nodes::Nodes;
+
+/// Interval between checks. Heartbeat timeouts are seconds long, so this adds little to the detection time.
+pub const INTERVAL: Duration = Duration::from_millis(250);
+
+/// Extra time for a node from which a new leader has never received a heartbeat, so that its agent can discover this
+/// server and connect. Other nodes get none: agents send heartbeats to every server, so those from before the election
+/// count.
+pub const RECONNECT_GRACE: Duration = Duration::from_secs(10);
+
+/// Runs the loop until the future is dropped.
+pub(super) async fn run(store: Store, nodes: Nodes) {
+    let mut ticker = tokio::time::interval(INTERVAL);
+    ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let since = nodes.heartbeats().listening + RECONNECT_GRACE;
+    loop {
+        ticker.tick().await;
+        let heartbeats = heartbeats_since(nodes.heartbeats(), since);
+        let mut stamper = Stamper::new(Millis::from(jiff::Timestamp::now()), rand::random());
+        let reconciliation = node_health(&store.state(), &heartbeats, &mut stamper);
+        if !reconciliation.writes.is_empty() {
+            // A refused or failed write is retried at the next check.
+            propose(&store, reconciliation.writes).await.ok();
+        }
+    }
+}
+
+/// Adjusts `heartbeats` as if this server had only started listening `since` after its startup. Callers include
+/// [`RECONNECT_GRACE`] in `since`.
+#[must_use]
+pub fn heartbeats_since(mut heartbeats: Heartbeats, since: Duration) -> Heartbeats {
+    heartbeats.listening = heartbeats.listening.saturating_sub(since);
+    heartbeats
+}

@@ -1,0 +1,246 @@
+//! Leader loop that has nodes measure, back up and remove volume data. The engine's `chores::due` decides which tasks
+//! are due.
+
+use std::collections::{BTreeMap, HashMap};
+use std::io;
+use std::mem::{Discriminant, discriminant};
+use std::time::Duration;
+
+use futures_util::future::{BoxFuture, FutureExt as _};
+use skiff_api::volume::{self, Purpose, Step};
+use skiff_api::{Key, Kind, Object, json};
+use skiff_engine::controllers::storage::copies;
+use skiff_engine::controllers::storage::tasks::{self, VolumeTask};
+use skiff_engine::object::event::{self, Note, Severity};
+use skiff_engine::{Draft, State};
+use skiff_store::Store;
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::http::progress::Progress;
+use crate::nodes::Nodes;
+use crate::nodes::volumes::transfer::{Transfer, Written};
+use crate::nodes::volumes::{perform_step, stamper, update};
+
+/// Interval between scans of the volumes.
+const INTERVAL: Duration = Duration::from_secs(2);
+/// Interval between two measurements of a volume.
+const MEASURE_EVERY: Duration = Duration::from_secs(60);
+/// Retry delay after a failed measurement or removal.
+const RETRY: Duration = Duration::from_secs(10);
+/// Retry delay after a failed backup.
+const BACKUP_RETRY: Duration = Duration::from_secs(300);
+/// Maximum number of nodes that run tasks of one kind concurrently.
+const NODES_MAX: usize = 8;
+
+/// A volume and the task to run on it.
+type Job = (Key, VolumeTask);
+/// Identifies a work queue by node and task kind. Each queue runs sequentially, so a slow node delays only itself.
+type QueueKey = (String, Discriminant<VolumeTask>);
+
+/// Runs the loop until the future is dropped.
+pub(crate) async fn run(store: Store, nodes: Nodes) {
+    let transfer = Transfer { store, nodes };
+    let mut not_before: BTreeMap<Job, Instant> = BTreeMap::new();
+    let mut running: HashMap<QueueKey, AbortOnDropHandle<Vec<(Job, Instant)>>> = HashMap::new();
+    loop {
+        sleep(INTERVAL).await;
+        for (queue, task) in std::mem::take(&mut running) {
+            if task.is_finished() {
+                not_before.extend(task.await.unwrap_or_default());
+            } else {
+                running.insert(queue, task);
+            }
+        }
+        not_before.retain(|_, until| Instant::now() < *until);
+        for (queue, jobs) in queues(&transfer.store.state(), &not_before) {
+            if running.keys().filter(|other| other.1 == queue.1).count() < NODES_MAX {
+                let start = || AbortOnDropHandle::new(tokio::spawn(work(transfer.clone(), jobs)));
+                running.entry(queue).or_insert_with(start);
+            }
+        }
+    }
+}
+
+fn queues(state: &State, not_before: &BTreeMap<Job, Instant>) -> HashMap<QueueKey, Vec<Job>> {
+    let mut lanes: HashMap<QueueKey, Vec<Job>> = HashMap::new();
+    for volume in state.list(Kind::PersistentVolume, None) {
+        let jobs = due(state, volume)
+            .into_iter()
+            .map(|chore| (volume.key().clone(), chore));
+        for job in jobs.filter(|job| !not_before.contains_key(job)) {
+            let (VolumeTask::Remove(data)
+            | VolumeTask::Measure(data)
+            | VolumeTask::Backup(data, ..)) = &job.1;
+            lanes
+                .entry((data.node.clone(), discriminant(&job.1)))
+                .or_default()
+                .push(job);
+        }
+    }
+    lanes
+}
+
+fn due(state: &State, volume: &Object) -> Vec<VolumeTask> {
+    tasks::due(state, volume, jiff::Timestamp::now().into())
+}
+
+/// The job's volume, if the job is still due.
+fn current<'a>(state: &'a State, (key, chore): &Job) -> Option<&'a Object> {
+    state
+        .get(key)
+        .filter(|volume| due(state, volume).contains(chore))
+}
+
+/// Runs the jobs in order. Returns the earliest time at which each may run again.
+async fn work(transfer: Transfer, jobs: Vec<Job>) -> Vec<(Job, Instant)> {
+    let mut delays = Vec::new();
+    for job in jobs {
+        if current(&transfer.store.state(), &job).is_none() {
+            continue;
+        }
+        let delay = match (run_job(&transfer, &job).await, &job.1) {
+            (Ok(()), VolumeTask::Measure(_)) => MEASURE_EVERY,
+            (Ok(()), VolumeTask::Remove(_) | VolumeTask::Backup(..)) => Duration::ZERO,
+            // Not worth a warning: the directory does not exist until the volume's first pod starts.
+            (Err(_), VolumeTask::Measure(_)) => RETRY,
+            (Err(error), VolumeTask::Remove(_)) => {
+                warn(
+                    &transfer.store,
+                    &job.0,
+                    "VolumeFailedDelete",
+                    &error.to_string(),
+                )
+                .await;
+                RETRY
+            }
+            (Err(error), VolumeTask::Backup(_, claim, _)) => {
+                warn(&transfer.store, claim, "BackupFailed", &error.to_string()).await;
+                BACKUP_RETRY
+            }
+        };
+        delays.push((job, Instant::now() + delay));
+    }
+    delays
+}
+
+async fn run_job(transfer: &Transfer, job: &Job) -> io::Result<()> {
+    match &job.1 {
+        VolumeTask::Remove(data) => {
+            transfer.walk(data, "remove").await?;
+            update(&transfer.store, |state| {
+                current(state, job).map(tasks::removed)
+            })
+            .await
+        }
+        VolumeTask::Measure(data) => {
+            let bytes = json::int(&transfer.walk(data, "measure").await?, "/bytes").max(0);
+            update(&transfer.store, |state| {
+                tasks::measured(current(state, job)?, bytes)
+            })
+            .await
+        }
+        VolumeTask::Backup(_, claim, to) => back_up(transfer, &job.0, claim, to).await,
+    }
+}
+
+async fn back_up(transfer: &Transfer, volume: &Key, claim: &Key, to: &str) -> io::Result<()> {
+    let (store, taken, progress) = (&transfer.store, stamper().at().rfc3339(), Progress::new());
+    let from = format!("pv/{}", volume.name);
+    let source = transfer.open(&from, &progress).await?;
+    let (location, written) = match to.strip_prefix("node/").map(str::to_owned) {
+        None => (to.to_owned(), transfer.write(to, source, &progress).await?),
+        node => {
+            let purpose = Purpose::Backup;
+            let copy = perform_step(store, claim, &Step::Reserve { node, purpose }).await?;
+            let location = format!("pv/{}", copy.name);
+            let written = fill(
+                store,
+                &copy,
+                transfer.write(&location, source, &progress).boxed(),
+            )
+            .await?;
+            (location, written)
+        }
+    };
+    let defect = written
+        .warning
+        .map(|warning| format!("the backup at {location} is incomplete: {warning}"));
+    perform_step(
+        store,
+        claim,
+        &Step::Record {
+            place: location,
+            taken,
+        },
+    )
+    .await?;
+    for message in defect
+        .into_iter()
+        .chain(incomplete_copies(&store.state(), claim))
+    {
+        warn(store, claim, "BackupIncomplete", &message).await;
+    }
+    Ok(())
+}
+
+/// Runs the write while renewing the copy so that it does not expire. Then records the archive's warning on the copy,
+/// or deletes the copy if the write failed.
+async fn fill(
+    store: &Store,
+    copy: &Key,
+    mut writing: BoxFuture<'_, io::Result<Written>>,
+) -> io::Result<Written> {
+    let written = loop {
+        if let Ok(written) = timeout(volume::RENEW_COPY_EVERY, &mut writing).await {
+            break written;
+        }
+        let now = stamper().at().rfc3339();
+        if let Err(error) = annotate(store, copy, volume::COPYING_AT, &now).await {
+            tracing::warn!(%error, "cannot renew a copy that is being written");
+        }
+    };
+    match written.as_ref().map(|written| &written.warning) {
+        Ok(None) => {}
+        Ok(Some(warning)) => annotate(store, copy, volume::BACKUP_WARNING, warning).await?,
+        Err(_) => {
+            update(store, |state| {
+                copies::delete(state, state.get(copy)?, &mut stamper())
+            })
+            .await?;
+        }
+    }
+    written
+}
+
+async fn annotate(store: &Store, key: &Key, name: &str, value: &str) -> io::Result<()> {
+    let write = |state: &State| {
+        let mut draft = Draft::of(state.get(key)?);
+        draft.annotate(name, Some(value));
+        draft.write()
+    };
+    update(store, write).await
+}
+
+fn incomplete_copies(state: &State, claim: &Key) -> Vec<String> {
+    let volumes = state.list(Kind::PersistentVolume, None);
+    volumes
+        .filter_map(|copy| volume::leftover_warning(&copy.to_value(), claim))
+        .collect()
+}
+
+async fn warn(store: &Store, about: &Key, reason: &str, message: &str) {
+    let record = |state: &State| {
+        let note = Note {
+            about: state.get(about)?,
+            severity: Severity::Warning,
+            reason,
+            message,
+            source: "persistentvolume-controller",
+        };
+        Some(event::record(state, &note, &mut stamper()))
+    };
+    if let Err(error) = update(store, record).await {
+        tracing::warn!(%error, message, "cannot record a volume event");
+    }
+}

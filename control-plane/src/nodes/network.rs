@@ -1,0 +1,76 @@
+//! The `/skiff/v1/network/…` endpoints: network information for nodes and administrators that ordinary objects do not
+//! provide.
+//!
+//! | path | purpose |
+//! |---|---|
+//! | `pods` | streams the addresses and labels of all pods, then their changes ([`pods`]) |
+//! | `applied?revision=R&timeoutMillis=T` | waits until all nodes and gateways have applied the endpoints of revision R ([`applied`]) |
+//! | `gateways` | receives the gateways' reports and lists the active gateways ([`gateways`]) |
+//! | `gateway?revision=R&timeoutMillis=T` | like `applied`, for this server's own gateway; called by other servers |
+
+pub mod applied;
+pub mod canary;
+pub mod gateways;
+mod pods;
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::{RawQuery, State as Shared};
+use axum::response::Response;
+use axum::routing::get;
+use skiff_store::Store;
+use skiff_store::watch::WatchHub;
+
+use self::applied::Applied;
+pub use skiff_engine::policy::network::Range;
+
+use crate::http::response::{Refused, status};
+
+/// Shared state of the handlers.
+struct Network {
+    store: Store,
+    hub: WatchHub,
+    applied: Applied,
+}
+
+/// The router for the `pods`, `applied` and `gateway` endpoints.
+pub fn router(store: Store, hub: WatchHub, applied: Applied) -> Router {
+    let network = Network {
+        store,
+        hub,
+        applied,
+    };
+    Router::new()
+        .route("/skiff/v1/network/pods", get(pods))
+        .route("/skiff/v1/network/applied", get(applied_by_all))
+        .route(applied::GATEWAY, get(applied_by_gateway))
+        .with_state(Arc::new(network))
+}
+
+async fn pods(Shared(network): Shared<Arc<Network>>) -> Response {
+    let response = pods::handle(&network.store, &network.hub).await;
+    response.unwrap_or_else(|refused| status(&refused))
+}
+
+async fn applied_by_all(
+    Shared(network): Shared<Arc<Network>>,
+    RawQuery(query): RawQuery,
+) -> Response {
+    let response = async {
+        let wanted = applied::Wanted::parse(query.as_deref())?;
+        Ok::<_, Refused>(network.applied.by_all(wanted).await)
+    };
+    response.await.unwrap_or_else(|refused| status(&refused))
+}
+
+async fn applied_by_gateway(
+    Shared(network): Shared<Arc<Network>>,
+    RawQuery(query): RawQuery,
+) -> Response {
+    let response = async {
+        let wanted = applied::Wanted::parse(query.as_deref())?;
+        Ok::<_, Refused>(network.applied.by_gateway(wanted).await)
+    };
+    response.await.unwrap_or_else(|refused| status(&refused))
+}

@@ -1,0 +1,264 @@
+//! The leader's registry of gateways and their latest reports. It is kept only in memory, because gateways report again
+//! within seconds.
+//!
+//! `POST /skiff/v1/network/gateways` accepts a [`Report`] from an administrator (which includes a server's gateway) or
+//! from a node whose gateway an administrator has approved. The response says how many of its canaries are under
+//! evaluation. `GET` returns [`Heard`], which only the leader knows.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use axum::extract::State as Shared;
+use axum::response::Response;
+use axum::routing::get;
+use axum::{Extension, Router};
+use bytes::Bytes;
+use http::StatusCode;
+use skiff_api::gateway::{Challenge, Gateway, Heard, Host, Known, PATH, Report, Told};
+use skiff_api::usage::{Duties, Traffics};
+use skiff_api::{Key, Kind, Reason};
+use skiff_engine::State;
+use skiff_engine::controllers::GatewayAddresses;
+use skiff_store::Store;
+use tokio::sync::Notify;
+
+use super::canary::Canaries;
+use crate::cluster::members;
+use crate::http::response::{self, Refused, refuse};
+use crate::identity::auth::Identity;
+
+/// A gateway counts as gone after this long without a report: several report intervals.
+const REPORT_EXPIRY: Duration = Duration::from_secs(10);
+
+/// Polling interval while waiting for gateways to receive ACME challenges.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The gateways' latest reports, and the instructions that the leader returns to them. Cheap to clone.
+#[derive(Clone, Debug, Default)]
+pub struct Gateways(Arc<Mutex<GatewayRegistry>>);
+
+#[derive(Debug, Default)]
+struct GatewayRegistry {
+    latest: BTreeMap<(Host, String), Last>,
+    /// The ACME challenges sent to every gateway in the response to its report.
+    challenges: Vec<Challenge>,
+    /// The Services whose traffic gateways must count or hold for autoscalers.
+    duties: Option<Duties>,
+    /// Notified when a gateway reports that it is holding a request.
+    held: Arc<Notify>,
+}
+
+#[derive(Debug)]
+struct Last {
+    gateway: Gateway,
+    traffic: Traffics,
+    at: Instant,
+    /// Number of reports received from this gateway.
+    reports: u64,
+}
+
+/// Guard that keeps ACME challenges published to the gateways until it is dropped.
+#[derive(Debug)]
+pub(crate) struct PublishedChallenges(Gateways);
+
+impl Drop for PublishedChallenges {
+    fn drop(&mut self) {
+        self.0.lock().challenges.clear();
+    }
+}
+
+/// The router for the `gateways` endpoint. Each request carries its [`Identity`] as an extension.
+pub(crate) fn router(store: Store, gateways: Gateways, canaries: Canaries) -> Router {
+    Router::new()
+        .route(PATH, get(list).post(report))
+        .with_state((store, gateways, canaries))
+}
+
+type Parts = (Store, Gateways, Canaries);
+
+async fn report(
+    Shared((store, gateways, canaries)): Shared<Parts>,
+    who: Option<Extension<Identity>>,
+    body: Bytes,
+) -> Response {
+    let take = || {
+        let (state, now) = (store.state(), Instant::now());
+        let report: Report = serde_json::from_slice(&body).map_err(|err| {
+            refuse(
+                Reason::BadRequest,
+                format!("the request body is not a valid gateway report: {err}"),
+            )
+        })?;
+        // A node can only report for its own gateway, so ignore the name in its report.
+        let mut gateway = report.gateway;
+        let host = match who.as_ref().and_then(|Extension(who)| who.node()) {
+            Some(node) => {
+                node.clone_into(&mut gateway.name);
+                Host::Node
+            }
+            None => Host::Server,
+        };
+        let named = (host, gateway.name.clone());
+        let judged = canaries.take(&named, &report.instance, report.canaries, &state, now);
+        let response = gateways.record_report(named, gateway, report.traffic, now);
+        Ok(response::value(
+            StatusCode::OK,
+            &Told { judged, ..response },
+        ))
+    };
+    take().unwrap_or_else(|refused: Refused| response::status(&refused))
+}
+
+async fn list(Shared((store, gateways, _)): Shared<Parts>) -> Response {
+    let gateways = gateways.known(&store.state(), Instant::now());
+    response::value(StatusCode::OK, &Heard { gateways })
+}
+
+impl Gateways {
+    /// The gateways that have reported recently, sorted by host and name.
+    pub(crate) fn known(&self, state: &State, now: Instant) -> Vec<Known> {
+        let mut registry = self.lock();
+        let all = &mut registry.latest;
+        all.retain(|_, last| now.saturating_duration_since(last.at) < REPORT_EXPIRY);
+        let known = all.iter().map(|((host, name), last)| {
+            let ago = now.saturating_duration_since(last.at).as_millis();
+            Known {
+                gateway: last.gateway.clone(),
+                host: *host,
+                address: address(*host, name, &last.gateway, state),
+                heard_millis_ago: u64::try_from(ago).unwrap_or(u64::MAX),
+            }
+        });
+        known.collect()
+    }
+
+    /// The addresses and ports at which clients reach the active gateways.
+    pub(crate) fn reached(&self, state: &State, now: Instant) -> GatewayAddresses {
+        let mut reached = GatewayAddresses::new();
+        for known in self.known(state, now) {
+            if let Some(address) = known.address {
+                let ports = reached.entry(address).or_default();
+                ports.insert(known.gateway.http.port());
+                ports.extend(known.gateway.https.map(|https| https.port()));
+            }
+        }
+        reached
+    }
+
+    /// Records a gateway's report and returns the response for it.
+    fn record_report(
+        &self,
+        named: (Host, String),
+        gateway: Gateway,
+        mut traffic: Traffics,
+        now: Instant,
+    ) -> Told {
+        let mut registry = self.lock();
+        traffic.0.retain(|service, _| {
+            registry
+                .duties
+                .as_ref()
+                .is_some_and(|all| all.contains_key(service))
+        });
+        if traffic.0.values().any(|traffic| traffic.is_held) {
+            registry.held.notify_one();
+        }
+        let before = registry.latest.get(&named).map_or(0, |last| last.reports);
+        let last = Last {
+            gateway,
+            traffic,
+            at: now,
+            reports: before + 1,
+        };
+        registry.latest.insert(named, last);
+        Told {
+            judged: 0,
+            challenges: registry.challenges.clone(),
+            duties: registry.duties.clone(),
+        }
+    }
+
+    /// Sets the gateways' autoscaling duties. Each gateway receives them with its next report.
+    pub(crate) fn assign(&self, duties: Duties) {
+        self.lock().duties = Some(duties);
+    }
+
+    /// The sum of the traffic that all active gateways reported.
+    pub(crate) fn traffic(&self) -> Traffics {
+        let (registry, mut sum) = (self.lock(), Traffics::default());
+        let latest = registry
+            .latest
+            .values()
+            .filter(|last| last.at.elapsed() < REPORT_EXPIRY);
+        for (service, traffic) in latest.flat_map(|last| &last.traffic.0) {
+            sum.add(service.clone(), *traffic);
+        }
+        sum
+    }
+
+    /// Waits until a gateway reports a held request.
+    pub(crate) async fn held(&self) {
+        let held = Arc::clone(&self.lock().held);
+        held.notified().await;
+    }
+
+    /// Publishes ACME challenges and waits until all gateways have received them. Only one caller at a time may use
+    /// this.
+    pub(crate) async fn post(&self, challenges: Vec<Challenge>) -> PublishedChallenges {
+        let count = |registry: &GatewayRegistry| -> BTreeMap<_, _> {
+            let all = registry.latest.iter();
+            all.map(|(named, last)| (named.clone(), last.reports))
+                .collect()
+        };
+        let posted = PublishedChallenges(self.clone());
+        let before = {
+            let mut registry = self.lock();
+            registry.challenges = challenges;
+            count(&registry)
+        };
+        // A gateway receives the challenges in the response to its next report, and the report after that confirms it.
+        // Stop waiting for a gateway after the time at which it would count as gone.
+        let knows = |(named, now): (&(Host, String), &u64)| {
+            let before = before.get(named).copied().unwrap_or(0);
+            *now >= before + 2
+        };
+        let deadline = Instant::now() + REPORT_EXPIRY;
+        while Instant::now() < deadline && !count(&self.lock()).iter().all(knows) {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        posted
+    }
+
+    fn lock(&self) -> MutexGuard<'_, GatewayRegistry> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The address at which clients reach a gateway: its listen address, or its host's address if it listens on all
+/// interfaces.
+fn address(host: Host, name: &str, gateway: &Gateway, state: &State) -> Option<String> {
+    let listens = gateway.http.ip();
+    if !listens.is_unspecified() {
+        return Some(listens.to_string());
+    }
+    match host {
+        Host::Node => {
+            let node = state.get(&Key::cluster(Kind::Node, name))?.to_value();
+            let addresses = node.pointer("/status/addresses")?.as_array()?;
+            let mut internal = addresses
+                .iter()
+                .filter(|one| one.get("type").is_some_and(|of| of == "InternalIP"));
+            internal.next()?.get("address")?.as_str().map(str::to_owned)
+        }
+        Host::Server => {
+            let members = members::of(state);
+            let member = members.values().find(|member| member.name == name)?;
+            let (host, _port) = member.address.rsplit_once(':')?;
+            let plain = host.trim_start_matches('[').trim_end_matches(']');
+            let nowhere = plain.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified());
+            (!nowhere).then(|| plain.to_owned())
+        }
+    }
+}

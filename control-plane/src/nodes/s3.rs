@@ -1,0 +1,179 @@
+//! A minimal S3 client: signed object requests with retries. It is independent of the objects' content.
+
+mod config;
+mod download;
+mod failure;
+mod retry;
+mod sigv4;
+mod upload;
+mod xml;
+
+use std::convert::Infallible;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use axum::body::{Body, BodyDataStream};
+use bytes::Bytes;
+use futures_util::{StreamExt as _, stream};
+use http::{Method, Response};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::http::client::{Https, roots};
+use crate::http::progress::{Progress, stalled};
+pub(crate) use config::{SECRET, Settings};
+use failure::Failure;
+use retry::Retries;
+use sigv4::Call;
+pub(crate) use upload::uploads_ended;
+
+/// Idle timeout of a connection. After it, the request is retried.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
+/// Size limit of an XML response.
+const XML_MAX: usize = 64 << 10;
+/// The progress of a request body is counted in chunks of this size.
+const CHUNK: usize = 64 << 10;
+
+/// A handle to one object in a bucket.
+pub(crate) struct S3Object {
+    url: String,
+    /// Called for each request, because temporary credentials may be renewed during a transfer.
+    settings: Box<dyn Fn() -> Settings + Send + Sync>,
+    https: Https,
+    progress: Progress,
+    /// Whether the endpoint has ever responded. Until then, failures may mean a wrong address and get fewer retries.
+    has_responded: AtomicBool,
+}
+
+impl S3Object {
+    /// Creates a handle to the object at `s3://BUCKET/KEY`.
+    pub(crate) fn at(
+        location: &str,
+        settings: impl Fn() -> Settings + Send + Sync + 'static,
+        progress: Progress,
+    ) -> io::Result<Arc<Self>> {
+        let current = settings();
+        let url = current.url(location).map_err(io::Error::other)?;
+        current.signer().map_err(io::Error::other)?;
+        let roots = roots(current.get("ca.crt"))
+            .ok_or_else(|| io::Error::other("the bucket's ca.crt is not PEM"))?;
+        Ok(Arc::new(Self {
+            url,
+            settings: Box::new(settings),
+            https: Https::new(roots).map_err(io::Error::other)?,
+            progress,
+            has_responded: AtomicBool::new(false),
+        }))
+    }
+
+    /// Sends a request with retries and reads the whole response.
+    async fn exchange(&self, call: &Call) -> Result<Response<String>, Failure> {
+        let mut retries = Retries::default();
+        loop {
+            match self.exchange_once(call).await {
+                Ok(response) => return Ok(response),
+                Err(failure) => self.back_off(&mut retries, failure).await?,
+            }
+        }
+    }
+
+    async fn exchange_once(&self, call: &Call) -> Result<Response<String>, Failure> {
+        let (head, body) = self.send(call).await?.into_parts();
+        let text = read_xml(body).await?;
+        // S3 may send status 200 before it has done the work, so the body can still be an error.
+        if text.contains("<Error>") || !text.contains(call.expects) {
+            return Err(Failure::of_response(&head, &text, &(self.settings)()));
+        }
+        Ok(Response::from_parts(head, text))
+    }
+
+    /// Sends a request once. An unsuccessful status is returned as an error.
+    async fn send(&self, call: &Call) -> Result<Response<Body>, Failure> {
+        let settings = (self.settings)();
+        let signer = settings.signer().map_err(Failure::permanent)?;
+        let request = signer.request(&self.url, call, jiff::Timestamp::now().into());
+        let request = request.map_err(Failure::permanent)?;
+        let request = request.map(|bytes| self.body(bytes, call.position));
+        let sending = Box::pin(self.https.open(request));
+        let response = self.progress.unless_idle(call.idle_max, sending).await;
+        let response = response.map_err(Failure::transient)?;
+        let response = response.map_err(|error| Failure::of_connection(&*error))?;
+        self.has_responded.store(true, Ordering::Relaxed);
+        if response.status().is_success() {
+            self.progress.set_retrying(None);
+            return Ok(response.map(Body::new));
+        }
+        let (head, body) = response.into_parts();
+        let text = read_xml(Body::new(body)).await.unwrap_or_default();
+        Err(Failure::of_response(&head, &text, &settings))
+    }
+
+    /// Builds a request body. If it has a `position` in the object, sending it is counted as progress.
+    fn body(&self, bytes: Bytes, position: Option<u64>) -> Body {
+        let Some(position) = position else {
+            return bytes.into();
+        };
+        let progress = self.progress.clone();
+        progress.rewind(position);
+        let chunks = (0..bytes.len()).step_by(CHUNK).map(move |start| {
+            let chunk = bytes.slice(start..bytes.len().min(start + CHUNK));
+            progress.add(chunk.len());
+            Ok::<_, Infallible>(chunk)
+        });
+        Body::from_stream(stream::iter(chunks))
+    }
+
+    /// Waits before the next attempt, or returns the failure if it must not be retried.
+    async fn back_off(&self, retries: &mut Retries, failure: Failure) -> Result<(), Failure> {
+        let has_responded = self.has_responded.load(Ordering::Relaxed);
+        let Some(wait) = retries.next(&failure, has_responded, Instant::now(), rand::random())
+        else {
+            return Err(failure);
+        };
+        tracing::info!(url = self.url, %failure, ?wait, "retrying a request to S3");
+        self.progress.set_retrying(Some(failure.to_string()));
+        sleep(wait).await;
+        Ok(())
+    }
+
+    fn error(&self, cause: impl std::fmt::Display) -> io::Error {
+        io::Error::other(format!("{}: {cause}", self.url))
+    }
+}
+
+/// A request with no extra headers and no body.
+fn call(method: Method, query: impl Into<String>) -> Call {
+    Call {
+        method,
+        query: query.into(),
+        headers: Vec::new(),
+        body: Bytes::new().into(),
+        position: None,
+        idle_max: IDLE_TIMEOUT,
+        expects: "",
+    }
+}
+
+async fn next_chunk(body: &mut BodyDataStream) -> Result<Option<Bytes>, Failure> {
+    let chunk = timeout(IDLE_TIMEOUT, body.next()).await;
+    let chunk = chunk.map_err(|_| Failure::transient(stalled(IDLE_TIMEOUT)))?;
+    chunk
+        .transpose()
+        .map_err(|error| Failure::of_connection(&*error.into_inner()))
+}
+
+async fn read_xml(body: Body) -> Result<String, Failure> {
+    let (mut body, mut text) = (body.into_data_stream(), Vec::new());
+    while let Some(chunk) = next_chunk(&mut body).await? {
+        text.extend_from_slice(&chunk);
+        if text.len() > XML_MAX {
+            return Err(Failure::permanent("the response is too long to be from S3"));
+        }
+    }
+    Ok(String::from_utf8_lossy(&text).into())
+}
+
+fn header<'a>(headers: &'a http::HeaderMap, name: &str) -> Option<&'a str> {
+    headers.get(name)?.to_str().ok()
+}

@@ -1,0 +1,199 @@
+//! The routes behind `skiff volume`.
+//!
+//! `POST /skiff/v1/volumes/step?namespace=N&claim=C` performs a [`Step`] on the leader and returns `{"copy": NAME}`.
+//!
+//! `POST /skiff/v1/volumes/data?from=LOCATION&to=LOCATION` copies data through any server and returns `{"taken":
+//! TIME}`. A location is `pv/NAME` or `s3://BUCKET/KEY`. Without `from`, the request body is the archive. Without `to`,
+//! the response body is the archive. If the archive records a defect, the response also has `"warning": TEXT`.
+//!
+//! With `to` and `progress=true`, the response starts immediately. It has one line `{"bytes": N}` per second, with
+//! `total` and `retrying` where they apply. The last line is the result or `{"error": STATUS}`.
+
+pub(crate) mod transfer;
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::{Body, HttpBody as _};
+use axum::extract::{RawQuery, State as Shared};
+use axum::response::Response;
+use axum::routing::post;
+use bytes::Bytes;
+use futures_util::{FutureExt as _, StreamExt as _, stream};
+use http::{HeaderValue, StatusCode};
+use serde_json::{Value, json};
+use skiff_api::volume::Step;
+use skiff_api::{Key, Kind, Reason};
+use skiff_engine::controllers::storage::copies;
+use skiff_engine::{Outcome, Stamper, State, Write};
+use skiff_store::Store;
+use tokio::sync::Semaphore;
+
+use crate::http::progress::Progress;
+use crate::http::query::Query;
+use crate::http::response::{Refused, refuse, status, value, with_body};
+use crate::nodes::Nodes;
+use transfer::Transfer;
+
+/// Path of the route that transfers archives.
+pub(crate) const DATA: &str = "/skiff/v1/volumes/data";
+/// Maximum number of concurrent client transfers. Each upload to S3 holds one part in memory.
+const TRANSFERS_MAX: usize = 4;
+/// Interval between progress lines.
+const REPORT_EVERY: Duration = Duration::from_secs(1);
+/// Maximum attempts at a write that keeps conflicting.
+const ATTEMPTS: usize = 5;
+
+/// The route for volume steps.
+pub(crate) fn steps(store: Store) -> Router {
+    let handle = async |Shared(store): Shared<Store>, RawQuery(query): RawQuery, body: Bytes| {
+        step(&store, query.as_deref(), &body)
+            .await
+            .unwrap_or_else(|refused| status(&refused))
+    };
+    Router::new()
+        .route("/skiff/v1/volumes/step", post(handle))
+        .with_state(store)
+}
+
+/// The route for volume data. Its bodies can be of any size, so it must not be behind middleware that buffers them.
+pub(crate) fn data(store: Store, nodes: Nodes) -> Router {
+    let shared = (
+        Transfer { store, nodes },
+        Arc::new(Semaphore::new(TRANSFERS_MAX)),
+    );
+    let handle = async |Shared((transfer, slots)): Shared<(Transfer, Arc<Semaphore>)>,
+                        RawQuery(query): RawQuery,
+                        body: Body| {
+        copy(transfer, slots, query.as_deref(), body)
+            .await
+            .unwrap_or_else(|refused| status(&refused))
+    };
+    Router::new().route(DATA, post(handle)).with_state(shared)
+}
+
+async fn step(store: &Store, query: Option<&str>, body: &[u8]) -> Result<Response, Refused> {
+    let query = Query::parse(query)?;
+    let field = |name| query.get(name).unwrap_or_default();
+    let claim = Key::new(
+        Kind::PersistentVolumeClaim,
+        field("namespace"),
+        field("claim"),
+    );
+    let step = serde_json::from_slice(body).map_err(bad)?;
+    let copy = perform_step(store, &claim, &step).await.map_err(bad)?;
+    Ok(value(StatusCode::OK, &json!({"copy": copy.name})))
+}
+
+async fn copy(
+    transfer: Transfer,
+    slots: Arc<Semaphore>,
+    query: Option<&str>,
+    body: Body,
+) -> Result<Response, Refused> {
+    let query = Query::parse(query)?;
+    let slot = slots
+        .try_acquire_owned()
+        .map_err(|_| refuse(Reason::TooManyRequests, "too many volumes are being copied"))?;
+    let (from, progress) = (query.get("from").map(str::to_owned), Progress::new());
+    let Some(to) = query.get("to").map(str::to_owned) else {
+        let archive = match from {
+            Some(from) => transfer.read(&from, &progress).await.map_err(bad)?,
+            None => transfer::archive(body),
+        };
+        let archive = archive.inspect(move |_| {
+            let _held = &slot;
+        });
+        return Ok(with_body(
+            StatusCode::OK,
+            HeaderValue::from_static("application/x-tar"),
+            Body::from_stream(archive),
+        ));
+    };
+    let watched = progress.clone();
+    let copying = async move {
+        let _held = slot;
+        let source = match from {
+            Some(from) => transfer.open(&from, &progress).await.map_err(bad)?,
+            None => transfer::Source {
+                size: body.size_hint().exact(),
+                archive: transfer::archive(body),
+            },
+        };
+        let written = transfer.write(&to, source, &progress).await.map_err(bad)?;
+        Ok(json!(written))
+    };
+    match query.flag("progress") {
+        true => Ok(with_progress(copying.boxed(), watched)),
+        false => Ok(value(StatusCode::OK, &copying.boxed().await?)),
+    }
+}
+
+/// A response that streams progress while a copy runs. Dropping the response cancels the copy.
+fn with_progress(
+    copying: futures_util::future::BoxFuture<'static, Result<Value, Refused>>,
+    progress: Progress,
+) -> Response {
+    let lines = stream::unfold(Some((copying, progress)), async |running| {
+        let (mut copying, progress) = running?;
+        Some(
+            match tokio::time::timeout(REPORT_EVERY, &mut copying).await {
+                Err(_) => (json!(progress.report()), Some((copying, progress))),
+                Ok(Ok(result)) => (result, None),
+                Ok(Err(status)) => (json!({"error": status}), None),
+            },
+        )
+    });
+    let lines = lines.map(|line| io::Result::Ok(format!("{line}\n")));
+    let media = HeaderValue::from_static("application/x-ndjson");
+    with_body(StatusCode::OK, media, Body::from_stream(lines))
+}
+
+/// A 400, which clients do not retry automatically.
+fn bad(error: impl ToString) -> Refused {
+    refuse(Reason::BadRequest, error.to_string())
+}
+
+/// Performs a step, retrying on conflict. Returns the key of the volume copy that it wrote.
+pub(crate) async fn perform_step(store: &Store, claim: &Key, step: &Step) -> io::Result<Key> {
+    for _ in 0..ATTEMPTS {
+        let write = copies::decide(&store.state(), claim, step, &mut stamper())
+            .map_err(io::Error::other)?;
+        let key = write.key().clone();
+        if propose(store, write).await? {
+            return Ok(key);
+        }
+    }
+    Err(io::Error::other(
+        "the claim keeps being changed concurrently; try again",
+    ))
+}
+
+/// Builds a write from the latest state and proposes it, retrying on conflict. Does nothing if `make` returns `None`.
+pub(crate) async fn update(
+    store: &Store,
+    make: impl Fn(&State) -> Option<Write>,
+) -> io::Result<()> {
+    for _ in 0..ATTEMPTS {
+        let Some(write) = make(&store.state()) else {
+            return Ok(());
+        };
+        if propose(store, write).await? {
+            return Ok(());
+        }
+    }
+    Err(io::Error::other(
+        "the volume keeps being changed concurrently",
+    ))
+}
+
+async fn propose(store: &Store, write: Write) -> io::Result<bool> {
+    let outcomes = store.propose(vec![write]).await.map_err(io::Error::other)?;
+    Ok(matches!(*outcomes, [Outcome::Done(_)]))
+}
+
+pub(crate) fn stamper() -> Stamper {
+    Stamper::new(jiff::Timestamp::now().into(), rand::random())
+}

@@ -1,0 +1,217 @@
+//! Streams volume archives between nodes and S3 buckets. Chunks are relayed as they arrive; the server stores nothing.
+
+use std::io;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use axum::body::{Body, to_bytes};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use futures_util::stream::{self, BoxStream};
+use futures_util::{StreamExt as _, TryStreamExt as _};
+use http::Response;
+use serde::Serialize;
+use serde_json::Value;
+use skiff_api::json::{self, annotation, text};
+use skiff_api::volume::TAKEN;
+use skiff_api::volume::trailer::Trailer;
+use skiff_api::{Key, Kind, Millis, Status};
+use skiff_engine::controllers::storage::tasks::DataLocation;
+use skiff_store::Store;
+use tokio::time::timeout;
+
+use crate::http::progress::{Progress, stalled};
+use crate::nodes::s3::{S3Object, SECRET, Settings};
+use crate::nodes::{Caller, Nodes, refusal};
+
+/// Idle timeout for the sender of an archive.
+const STALL: Duration = Duration::from_secs(60);
+/// Idle timeout of an import. It covers the retries of a download and the node's final sync.
+const IMPORT_IDLE_TIMEOUT: Duration = Duration::from_secs(900);
+/// Timeout for measuring or removing a volume, which may have millions of files.
+const WALK_TIMEOUT: Duration = Duration::from_secs(3600);
+/// Size limit for an agent's response, which holds a number or a time.
+const RESPONSE_BYTES_MAX: usize = 4096;
+
+/// A stream of a tar archive. An incomplete archive ends with an error.
+pub(crate) type Archive = BoxStream<'static, io::Result<Bytes>>;
+
+/// An archive to be copied.
+pub(crate) struct Source {
+    pub(crate) archive: Archive,
+    /// Approximate size in bytes.
+    pub(crate) size: Option<u64>,
+}
+
+/// The result of a copy.
+#[derive(Serialize)]
+pub(crate) struct Written {
+    /// When the backup was taken; set only if a node unpacked the archive.
+    taken: Option<String>,
+    /// The defect recorded in the archive, if any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) warning: Option<String>,
+}
+
+/// Reads and writes volume data on nodes and in buckets.
+#[derive(Clone)]
+pub(crate) struct Transfer {
+    pub(crate) store: Store,
+    pub(crate) nodes: Nodes,
+}
+
+impl Transfer {
+    /// Opens the archive at a location.
+    pub(crate) async fn read(&self, location: &str, progress: &Progress) -> io::Result<Archive> {
+        let Some(name) = location.strip_prefix("pv/") else {
+            return Ok(self.object(location, progress)?.get().await?.0);
+        };
+        let (_, DataLocation { node, path }) = self.volume(name).await?;
+        accepted(&node, self.nodes.get(&node, Caller::Server, &path).await)
+            .await
+            .map(archive)
+    }
+
+    /// Opens the archive at a location and estimates its size.
+    pub(crate) async fn open(&self, location: &str, progress: &Progress) -> io::Result<Source> {
+        let Some(name) = location.strip_prefix("pv/") else {
+            let (archive, size) = self.object(location, progress)?.get().await?;
+            return Ok(Source { archive, size });
+        };
+        // The measured disk usage is too low for sparse files, which take their full size in an archive. Older agents
+        // cannot estimate.
+        let estimate = self.walk(&self.volume(name).await?.1, "estimate").await;
+        let size = estimate.ok().and_then(|reply| reply.get("bytes")?.as_u64());
+        let archive = self.read(location, progress).await?;
+        Ok(Source { archive, size })
+    }
+
+    /// Stores an archive at a location.
+    pub(crate) async fn write(
+        &self,
+        location: &str,
+        source: Source,
+        progress: &Progress,
+    ) -> io::Result<Written> {
+        progress.set_total(source.size);
+        let trailer = Arc::new(Mutex::new(Trailer::default()));
+        let seen = Arc::clone(&trailer);
+        let archive = source.archive.inspect_ok(move |piece| {
+            seen.lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .push(piece);
+        });
+        let taken = match location.strip_prefix("pv/") {
+            Some(name) => self.import(name, archive.boxed(), progress).await?,
+            None => {
+                let object = self.object(location, progress)?;
+                object.put(archive.boxed(), source.size).await?;
+                None
+            }
+        };
+        let warning = trailer
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .warning();
+        let taken = taken.map(Millis::rfc3339);
+        Ok(Written { taken, warning })
+    }
+
+    /// Has a node unpack the archive into a new copy. Returns when the backup was taken.
+    async fn import(
+        &self,
+        name: &str,
+        archive: Archive,
+        progress: &Progress,
+    ) -> io::Result<Option<Millis>> {
+        let (volume, data) = self.volume(name).await?;
+        if volume.pointer("/spec/claimRef").is_some() || !annotation(&volume, TAKEN).is_empty() {
+            return Err(io::Error::other(format!("pv/{name} is not a new copy")));
+        }
+        let counter = progress.clone();
+        let archive = archive.inspect_ok(move |piece| counter.add(piece.len()));
+        let importing = self.call_agent(&data, "import", archive.boxed());
+        let reply = progress
+            .unless_idle(IMPORT_IDLE_TIMEOUT, importing)
+            .await??;
+        Ok(Millis::parse(text(&reply, "/taken")))
+    }
+
+    fn object(&self, location: &str, progress: &Progress) -> io::Result<Arc<S3Object>> {
+        let store = self.store.clone();
+        S3Object::at(location, move || bucket_settings(&store), progress.clone())
+    }
+
+    /// Runs an operation on a node that visits all files of a volume.
+    pub(crate) async fn walk(&self, data: &DataLocation, verb: &str) -> io::Result<Value> {
+        timeout(
+            WALK_TIMEOUT,
+            self.call_agent(data, verb, stream::empty().boxed()),
+        )
+        .await?
+    }
+
+    /// Sends an operation on a volume's data to its node. The caller must apply a timeout.
+    async fn call_agent(
+        &self,
+        data: &DataLocation,
+        verb: &str,
+        body: Archive,
+    ) -> io::Result<Value> {
+        let answer = self
+            .nodes
+            .post(&data.node, &format!("{}/{verb}", data.path), body)
+            .await;
+        let body = to_bytes(accepted(&data.node, answer).await?, RESPONSE_BYTES_MAX).await;
+        Ok(serde_json::from_slice(&body.map_err(io::Error::other)?).unwrap_or_default())
+    }
+
+    async fn volume(&self, name: &str) -> io::Result<(Value, DataLocation)> {
+        // Read the latest state, because the leader may have only just created the volume.
+        let state = self.store.read().await.map_err(io::Error::other)?;
+        let volume = state.get(&Key::cluster(Kind::PersistentVolume, name));
+        let volume = volume.map(skiff_api::Object::to_value).unwrap_or_default();
+        let data = DataLocation::of(&volume).ok_or_else(|| {
+            io::Error::other(format!(
+                "pv/{name} is not a directory volume created by Skiff"
+            ))
+        })?;
+        Ok((volume, data))
+    }
+}
+
+fn bucket_settings(store: &Store) -> Settings {
+    let key = Key::new(Kind::Secret, "kube-system", SECRET);
+    let secret = store.state().get(&key).map(skiff_api::Object::to_value);
+    let secret = secret.unwrap_or_default();
+    let entries = json::entries(&secret, "/data").filter_map(|(name, value)| {
+        let value = STANDARD.decode(value.as_str()?).ok()?;
+        Some((name.to_owned(), String::from_utf8_lossy(&value).into()))
+    });
+    Settings(entries.collect())
+}
+
+async fn accepted(node: &str, answer: Result<Response<Body>, Status>) -> io::Result<Body> {
+    let answer = answer.map_err(|status| io::Error::other(status.message))?;
+    if answer.status().is_success() {
+        return Ok(answer.into_body());
+    }
+    Err(io::Error::other(format!(
+        "node {node}: {}",
+        refusal(answer).await.message
+    )))
+}
+
+/// Wraps an HTTP body as an archive stream with an idle timeout.
+pub(crate) fn archive(body: Body) -> Archive {
+    let pieces = stream::try_unfold(body.into_data_stream(), async |mut body| {
+        let piece = timeout(STALL, body.next()).await;
+        let piece = piece.map_err(|_| stalled(STALL))?.transpose();
+        let piece = piece.map_err(|error| {
+            io::Error::other(format!("the archive transfer was interrupted: {error}"))
+        })?;
+        Ok(piece.map(|piece| (piece, body)))
+    });
+    pieces.fuse().boxed()
+}

@@ -1,0 +1,168 @@
+//! The store's error types.
+
+use std::io;
+use std::path::PathBuf;
+
+use crate::checkpoint::CheckpointError;
+use crate::log::LogError;
+use crate::seal::KeyError;
+
+/// Why writes were not acknowledged. Each variant says whether they may have been applied anyway.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ProposeError {
+    /// This member is not the leader. The writes were not applied; send them to the leader.
+    #[error("this server is not the leader")]
+    NotLeader {
+        /// The leader's member id, if one is known.
+        leader: Option<u64>,
+    },
+    /// Too many writes are in flight. The writes were not applied; retry later.
+    #[error("too many writes are in progress; try again later")]
+    Overloaded,
+    /// A write exceeds the size limit, so retrying cannot help. The writes were not applied.
+    #[error("a write of {bytes} bytes exceeds the size limit")]
+    TooLarge {
+        /// The size of the oversized write.
+        bytes: usize,
+    },
+    /// The disk is full. The writes were not applied; reads still work.
+    #[error("the disk is full")]
+    DiskFull,
+    /// Another server runs an older version that could not read the writes. They were not applied, and will be accepted
+    /// once that server is upgraded.
+    #[error(
+        "{kind} is not supported by a server of an older version (the cluster writes format {written}, \
+             but this needs format {needed}; see `skiff cluster status`): upgrade all servers first"
+    )]
+    TooNew {
+        /// The name of the kind.
+        kind: &'static str,
+        /// The format that the write needs.
+        needed: u16,
+        /// The newest format that all servers support.
+        written: u16,
+    },
+    /// This member lost leadership while the writes were in flight. They may have been applied or may still be, so read
+    /// before retrying.
+    #[error("the leadership was lost; the writes may have happened")]
+    LeadershipLost,
+    /// The store is stopping. The writes may have been applied.
+    #[error("the server is stopping; the writes may have happened")]
+    Stopped,
+}
+
+/// Why a linearizable read failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ReadError {
+    /// Too many reads are in flight. Retry later.
+    #[error("too many reads are in progress; try again later")]
+    Overloaded,
+    /// No leader confirmed its leadership in time.
+    #[error("no leader responded")]
+    NoLeader,
+    /// This member did not catch up in time: it is far behind or its disk is stalled.
+    #[error("this server lags behind")]
+    Behind,
+    /// The store is stopping.
+    #[error("the server is stopping")]
+    Stopped,
+}
+
+/// Why the store could not be opened.
+#[derive(Debug, thiserror::Error)]
+pub enum OpenError {
+    /// The directory could not be created or locked.
+    #[error("open the store in {}", dir.display())]
+    Dir {
+        /// The store's directory.
+        dir: PathBuf,
+        /// The underlying error.
+        #[source]
+        source: io::Error,
+    },
+    /// Another process has locked the directory.
+    #[error("another server is already using {}", dir.display())]
+    InUse {
+        /// The store's directory.
+        dir: PathBuf,
+    },
+    /// The log is unreadable or damaged.
+    #[error("open the raft log")]
+    Log(#[source] LogError),
+    /// The storage key could not be loaded or created.
+    #[error(transparent)]
+    Key(#[from] KeyError),
+    /// The checkpoints are unreadable.
+    #[error("read the checkpoints")]
+    Checkpoint(#[source] CheckpointError),
+    /// There is a checkpoint but no log.
+    #[error(
+        "there is a checkpoint at entry {index} but no raft log, so later acknowledged writes would be \
+             lost. Restore the log directory. Otherwise, if other servers are running, move this server's \
+             data directory away and let it join again, or create a new server with `skiff cluster restore`"
+    )]
+    LogMissing {
+        /// The checkpoint's log index.
+        index: u64,
+    },
+    /// The log was truncated up to a checkpoint that is missing or damaged.
+    #[error(
+        "the raft log starts after entry {base}, but no valid checkpoint covers the entries up to there. \
+             If other servers are running, move this server's data directory away and let it join again. \
+             Otherwise run `skiff cluster recover` on a surviving server, or restore a backup with `skiff \
+             cluster restore`"
+    )]
+    CheckpointMissing {
+        /// The index after which the log starts.
+        base: u64,
+    },
+    /// An object in a checkpoint cannot be parsed.
+    #[error("the checkpoint holds an object that this version cannot read")]
+    Object(#[source] skiff_api::Malformed),
+    /// raft-rs rejected the log's content.
+    #[error("start raft")]
+    Raft(#[source] ::raft::Error),
+    /// A thread could not be spawned.
+    #[error("start a thread")]
+    Thread(#[source] io::Error),
+    /// The log could not be replayed; the server's log output gives the reason.
+    #[error("the store did not become ready")]
+    NotReady,
+}
+
+/// Why a membership change failed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ChangeError {
+    /// This member is not the leader. Nothing was changed; send the request to the leader.
+    #[error("this server is not the leader")]
+    NotLeader {
+        /// The leader's member id, if one is known.
+        leader: Option<u64>,
+    },
+    /// Another change is in progress. Nothing was changed; retry when it is done.
+    #[error("another membership change is in progress; try again when it is done")]
+    UnderWay,
+    /// The change is invalid: for example, the member is unknown, already exists or is the last voter.
+    #[error("{0}")]
+    Refused(String),
+    /// The change was not confirmed in time, or leadership was lost. Check the membership to learn the outcome.
+    #[error("the change was not confirmed; it may have happened")]
+    Unconfirmed,
+}
+
+/// Why a leadership transfer failed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum TransferError {
+    /// This member is not the leader.
+    #[error("this server is not the leader")]
+    NotLeader {
+        /// The leader's member id, if one is known.
+        leader: Option<u64>,
+    },
+    /// The requested member is not an active voter, or there is no other active voter.
+    #[error("no such voter is available to take over leadership")]
+    NoSuchVoter,
+    /// The other member did not take over in time; this one remains the leader.
+    #[error("the other server did not take over in time")]
+    TimedOut,
+}

@@ -1,0 +1,487 @@
+//! Distributes applied changes to watchers: API clients, agents and control loops.
+//!
+//! `publish` runs on the apply thread and never waits for a reader. A reader that falls behind is dropped and must
+//! relist, as after `410 Gone`. Watches are indexed by their interest, so the cost of a change depends only on the
+//! watches that it matches. A new watch filters the earlier history on its own thread, outside the lock.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use skiff_api::{Key, Kind, Object, Revision};
+use skiff_engine::{Change, Expired, History, State, weight};
+use tokio::sync::mpsc;
+
+use crate::raft::StateUpdate;
+
+/// Maximum number of changes queued for a watcher before it is dropped. At 2 KB per object that is a few MB, and a
+/// burst of a thousand writes drops no active reader.
+const BEHIND_MAX: usize = 4096;
+
+/// After this many bytes of changes, drop readers that still have unread changes older than the history. All readers
+/// together then retain little more memory than the history itself.
+const SLOW_CHECK_BYTES: usize = 4 << 20;
+
+/// The changes that a watch subscribes to. The reader applies any finer selectors itself.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Interest {
+    /// Every object of a kind.
+    Kind(Kind),
+    /// The objects of a kind in one namespace.
+    Namespace(Kind, Arc<str>),
+    /// One object, by name.
+    Object(Key),
+    /// The pods bound to a node, either before or after the change.
+    Node(Arc<str>),
+    /// All changes; used by the leader's control loops.
+    All,
+}
+
+/// Receives applied changes and creates watches on them. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct WatchHub(Arc<Mutex<Inner>>);
+
+#[derive(Debug)]
+struct Inner {
+    history: History,
+    latest: Revision,
+    next_id: u64,
+    watchers: BTreeMap<Interest, BTreeMap<u64, Watcher>>,
+    /// Bytes of changes published since the last check for slow readers.
+    bytes: usize,
+}
+
+/// The hub's side of a watch.
+#[derive(Debug)]
+struct Watcher {
+    sender: mpsc::Sender<Change>,
+    /// The revision of the last change sent to it, or the latest revision when it started.
+    sent: Revision,
+    read: Arc<AtomicU64>,
+}
+
+impl WatchHub {
+    /// Creates a hub whose history starts after `start` and holds about `bytes_max` bytes.
+    #[must_use]
+    pub fn new(start: Revision, bytes_max: usize) -> Self {
+        Self(Arc::new(Mutex::new(Inner {
+            history: History::new(start, bytes_max),
+            latest: start,
+            next_id: 0,
+            watchers: BTreeMap::new(),
+            bytes: 0,
+        })))
+    }
+
+    /// Sets the revision of the recovered state on a hub that has not yet seen any change.
+    pub fn begin_at(&self, revision: Revision) {
+        let mut inner = self.lock();
+        inner.history.begin_at(revision);
+        inner.latest = inner.latest.max(revision);
+    }
+
+    /// Handles a state update from the store.
+    pub fn take(&self, state: &State, update: StateUpdate<'_>) {
+        match update {
+            StateUpdate::Changes(changes) => self.publish(changes),
+            StateUpdate::Restored => self.restart_at(state.revision()),
+        }
+    }
+
+    /// Ends all watches, because the changes up to `revision` are unknown. New watches can start from there.
+    fn restart_at(&self, revision: Revision) {
+        let mut inner = self.lock();
+        inner.history.restart_at(revision);
+        inner.latest = revision;
+        inner.watchers.clear();
+    }
+
+    /// Adds `changes` to the history and sends them to the matching watchers, in order.
+    pub fn publish(&self, changes: &[Change]) {
+        let mut inner = self.lock();
+        for change in changes {
+            inner.latest = change.revision;
+            inner.bytes += weight(change);
+            inner.history.push(change.clone());
+            for interest in interests(change) {
+                inner.send(&interest, change);
+            }
+        }
+        if inner.bytes >= SLOW_CHECK_BYTES {
+            inner.bytes = 0;
+            inner.drop_slow();
+        }
+    }
+
+    /// The latest revision published.
+    #[must_use]
+    pub fn latest(&self) -> Revision {
+        self.lock().latest
+    }
+
+    /// Starts a watch at the first change after `from`.
+    ///
+    /// # Errors
+    /// [`Expired`] if the history no longer reaches back that far.
+    pub fn watch(&self, interest: Interest, from: Revision) -> Result<Watch, Expired> {
+        let (sender, receiver) = mpsc::channel(BEHIND_MAX);
+        let read = Arc::new(AtomicU64::new(from.0));
+        let mut inner = self.lock();
+        let recent = inner.history.since(from)?;
+        let (id, latest) = (inner.next_id, inner.latest);
+        inner.next_id += 1;
+        let watcher = Watcher {
+            sender,
+            sent: latest,
+            read: read.clone(),
+        };
+        let watchers = inner.watchers.entry(interest.clone()).or_default();
+        watchers.insert(id, watcher);
+        drop(inner);
+        let mut watch = Watch {
+            hub: self.clone(),
+            interest,
+            id,
+            from,
+            begun_at: latest,
+            backlog: VecDeque::new(),
+            receiver,
+            read,
+        };
+        let backlog = recent.filter(|change| watch.interest.covers(change));
+        watch.backlog = backlog.collect();
+        watch.note_backlog();
+        Ok(watch)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Inner> {
+        // Ignore poisoning: a panic while publishing aborts the process, and the lock guards only plain memory.
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Inner {
+    fn send(&mut self, interest: &Interest, change: &Change) {
+        let Some(watchers) = self.watchers.get_mut(interest) else {
+            return;
+        };
+        // Drop watchers whose queue is full. The reader drains its queue and then sees the channel closed.
+        watchers.retain(|_, watcher| watcher.send(change));
+        if watchers.is_empty() {
+            self.watchers.remove(interest);
+        }
+    }
+
+    fn drop_slow(&mut self) {
+        let forgotten = self.history.forgotten();
+        self.watchers.retain(|_, watchers| {
+            watchers.retain(|_, watcher| !watcher.keeps_more_than(forgotten));
+            !watchers.is_empty()
+        });
+    }
+}
+
+impl Watcher {
+    /// Sends a change. Returns false if the queue is full or closed.
+    fn send(&mut self, change: &Change) -> bool {
+        // A reader that has read everything is up to date until this change, however old its last one was.
+        if self.read.load(Ordering::Relaxed) >= self.sent.0 {
+            let before = change.revision.0.saturating_sub(1);
+            self.read.store(before, Ordering::Relaxed);
+        }
+        self.sent = change.revision;
+        self.sender.try_send(change.clone()).is_ok()
+    }
+
+    /// Whether the reader has unread changes that the history has already evicted.
+    fn keeps_more_than(&self, forgotten: Revision) -> bool {
+        let read = self.read.load(Ordering::Relaxed);
+        read < self.sent.0 && read < forgotten.0
+    }
+}
+
+impl Interest {
+    /// Whether `change` matches this interest.
+    fn covers(&self, change: &Change) -> bool {
+        let key = change.key();
+        match self {
+            Self::All => true,
+            Self::Kind(kind) => key.kind == *kind,
+            Self::Namespace(kind, namespace) => key.kind == *kind && key.namespace == *namespace,
+            Self::Object(wanted) => key == wanted,
+            Self::Node(node) => {
+                let is_on = |side: &Option<Object>| {
+                    let pod = side.as_ref().and_then(Object::pod);
+                    pod.is_some_and(|pod| pod.node.as_ref() == Some(node))
+                };
+                is_on(&change.was) || is_on(&change.now)
+            }
+        }
+    }
+}
+
+/// All interests that `change` matches.
+fn interests(change: &Change) -> Vec<Interest> {
+    let key = change.key();
+    let mut found = vec![
+        Interest::All,
+        Interest::Kind(key.kind),
+        Interest::Namespace(key.kind, key.namespace.clone()),
+        Interest::Object(key.clone()),
+    ];
+    let node = |side: &Option<Object>| side.as_ref()?.pod()?.node.clone();
+    let (before, after) = (node(&change.was), node(&change.now));
+    if before != after {
+        found.extend(before.map(Interest::Node));
+    }
+    found.extend(after.map(Interest::Node));
+    found
+}
+
+/// A running watch. Dropping it unsubscribes.
+#[derive(Debug)]
+pub struct Watch {
+    hub: WatchHub,
+    interest: Interest,
+    id: u64,
+    /// Changes up to this revision are skipped. A state is published before its changes, so changes that the reader has
+    /// already listed may still arrive.
+    from: Revision,
+    /// The latest revision when the watch started; the backlog ends there.
+    begun_at: Revision,
+    backlog: VecDeque<Change>,
+    receiver: mpsc::Receiver<Change>,
+    /// The revision up to which all changes have been read; shared with the hub.
+    read: Arc<AtomicU64>,
+}
+
+impl Watch {
+    /// The next change; `None` once the reader has fallen too far behind and must relist.
+    pub async fn next(&mut self) -> Option<Change> {
+        if let Some(change) = self.next_of_backlog() {
+            return Some(change);
+        }
+        loop {
+            let change = self.receiver.recv().await?;
+            self.note(change.revision);
+            if change.revision > self.from {
+                return Some(change);
+            }
+        }
+    }
+
+    /// The next change, if one is already queued.
+    pub fn try_next(&mut self) -> Option<Change> {
+        if let Some(change) = self.next_of_backlog() {
+            return Some(change);
+        }
+        loop {
+            let change = self.receiver.try_recv().ok()?;
+            self.note(change.revision);
+            if change.revision > self.from {
+                return Some(change);
+            }
+        }
+    }
+
+    fn next_of_backlog(&mut self) -> Option<Change> {
+        let change = self.backlog.pop_front()?;
+        self.note_backlog();
+        Some(change)
+    }
+
+    /// Reports to the hub how far the backlog has been read.
+    fn note_backlog(&self) {
+        let next = self.backlog.front();
+        self.note(next.map_or(self.begun_at, |change| Revision(change.revision.0 - 1)));
+    }
+
+    fn note(&self, revision: Revision) {
+        self.read.store(revision.0, Ordering::Relaxed);
+    }
+
+    /// Whether more changes are queued or may arrive. False once the reader was dropped for being too slow and has
+    /// drained its queue.
+    #[must_use]
+    pub fn is_live(&self) -> bool {
+        !(self.receiver.is_closed() && self.receiver.is_empty() && self.backlog.is_empty())
+    }
+
+    /// The revision up to which this watch has seen all changes; `None` while changes are queued.
+    #[must_use]
+    pub fn bookmark(&self) -> Option<Revision> {
+        let inner = self.hub.lock();
+        let live = !self.receiver.is_closed();
+        (live && self.backlog.is_empty() && self.receiver.is_empty())
+            .then(|| inner.latest.max(self.from))
+    }
+}
+
+impl Drop for Watch {
+    fn drop(&mut self) {
+        let mut inner = self.hub.lock();
+        if let Some(watchers) = inner.watchers.get_mut(&self.interest) {
+            watchers.remove(&self.id);
+            if watchers.is_empty() {
+                inner.watchers.remove(&self.interest);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+    use skiff_api::Millis;
+    use skiff_engine::{Command, Write};
+
+    fn pod(name: &str, node: &str) -> Object {
+        Object::from_value(json!({"apiVersion": "v1", "kind": "Pod",
+            "metadata": {"name": name, "namespace": "d"}, "spec": {"nodeName": node}}))
+        .unwrap()
+    }
+
+    fn apply(hub: &WatchHub, state: &mut State, writes: Vec<Write>) {
+        let applied = state.apply(&Command {
+            term: 1,
+            at: Millis(0),
+            writes,
+        });
+        hub.publish(&applied.changes);
+    }
+
+    fn drain(watch: &mut Watch) -> Vec<u64> {
+        std::iter::from_fn(|| watch.try_next())
+            .map(|change| change.revision.0)
+            .collect()
+    }
+
+    #[test]
+    fn a_watch_sees_what_it_asked_for_from_where_it_asked() {
+        let (hub, mut state) = (WatchHub::new(Revision(0), 1 << 20), State::default());
+        apply(
+            &hub,
+            &mut state,
+            vec![Write::create(pod("a", "")), Write::create(pod("b", "n1"))],
+        );
+        let cases = [
+            ("all, from the start", Interest::All, 0, vec![1, 2, 3]),
+            ("all, from later", Interest::All, 1, vec![2, 3]),
+            (
+                "a namespace",
+                Interest::Namespace(Kind::Pod, "d".into()),
+                0,
+                vec![1, 2, 3],
+            ),
+            (
+                "another namespace",
+                Interest::Namespace(Kind::Pod, "e".into()),
+                0,
+                vec![],
+            ),
+            ("another kind", Interest::Kind(Kind::Secret), 0, vec![]),
+            (
+                "one object",
+                Interest::Object(pod("a", "").key().clone()),
+                0,
+                vec![1, 3],
+            ),
+            (
+                "a node, also as a pod comes to it",
+                Interest::Node("n1".into()),
+                0,
+                vec![2, 3],
+            ),
+        ];
+        let watches = cases.map(|(name, interest, from, expected)| {
+            (name, hub.watch(interest, Revision(from)).unwrap(), expected)
+        });
+        let old = state.get(pod("a", "").key()).unwrap().clone();
+        apply(&hub, &mut state, vec![Write::replace(&old, pod("a", "n1"))]);
+        for (name, mut watch, expected) in watches {
+            assert_eq!(drain(&mut watch), expected, "{name}");
+            assert_eq!(watch.bookmark(), Some(Revision(3)), "{name}");
+        }
+        assert!(
+            hub.lock().watchers.is_empty(),
+            "a dropped watch leaves nothing"
+        );
+    }
+
+    #[test]
+    fn what_a_reader_listed_before_its_changes_were_published_does_not_come_again() {
+        let (hub, mut state) = (WatchHub::new(Revision(0), 1 << 20), State::default());
+        let mut watch = hub.watch(Interest::All, Revision(1)).unwrap();
+        apply(
+            &hub,
+            &mut state,
+            vec![Write::create(pod("a", "")), Write::create(pod("b", ""))],
+        );
+        assert_eq!(drain(&mut watch), [2]);
+    }
+
+    #[test]
+    fn a_recovered_state_has_no_history() {
+        let hub = WatchHub::new(Revision(0), 1 << 20);
+        hub.begin_at(Revision(500));
+        assert!(hub.watch(Interest::All, Revision(499)).is_err());
+        assert!(hub.watch(Interest::All, Revision(500)).is_ok());
+    }
+
+    #[test]
+    fn a_reader_keeps_no_more_in_memory_than_the_history() {
+        let large = |name: &str| {
+            let mut value = pod(name, "").to_value();
+            value["metadata"]["annotations"] = json!({"a": "x".repeat(1 << 20)});
+            Object::from_value(value).unwrap()
+        };
+        let (hub, mut state) = (WatchHub::new(Revision(0), 8 << 20), State::default());
+        apply(&hub, &mut state, vec![Write::create(pod("first", ""))]);
+        let of_first = || Interest::Object(pod("first", "").key().clone());
+        let mut quiet = hub.watch(of_first(), Revision(0)).unwrap();
+        assert_eq!(drain(&mut quiet), [1]);
+        let slow = hub.watch(Interest::All, Revision(1)).unwrap();
+        let slow_from_the_start = hub.watch(Interest::All, Revision(0)).unwrap();
+        let mut reading = hub.watch(Interest::All, Revision(1)).unwrap();
+        for index in 0..20 {
+            let writes = vec![Write::create(large(&format!("p{index}")))];
+            apply(&hub, &mut state, writes);
+            assert_eq!(drain(&mut reading).len(), 1);
+        }
+        let is_dropped = |watch: &Watch| watch.receiver.is_closed();
+        assert!(is_dropped(&slow) && is_dropped(&slow_from_the_start));
+        assert!(!is_dropped(&reading), "it has read everything");
+        assert!(!is_dropped(&quiet), "nothing was there for it to read");
+        let old = state.get(pod("first", "").key()).unwrap().clone();
+        let again = vec![Write::replace(&old, pod("first", "n1"))];
+        apply(&hub, &mut state, again);
+        hub.lock().drop_slow();
+        assert_eq!(drain(&mut quiet).len(), 1, "one change after a long time");
+    }
+
+    #[test]
+    fn a_reader_that_falls_behind_is_dropped_and_told() {
+        let (hub, mut state) = (WatchHub::new(Revision(0), 1 << 30), State::default());
+        let mut watch = hub.watch(Interest::All, Revision(0)).unwrap();
+        for index in 0..=BEHIND_MAX {
+            apply(
+                &hub,
+                &mut state,
+                vec![Write::create(pod(&format!("p{index}"), ""))],
+            );
+        }
+        assert!(watch.is_live());
+        assert_eq!(drain(&mut watch).len(), BEHIND_MAX);
+        assert!(!watch.is_live());
+        assert_eq!(
+            watch.bookmark(),
+            None,
+            "it may not claim to have seen everything"
+        );
+        assert!(matches!(
+            watch.receiver.try_recv(),
+            Err(mpsc::error::TryRecvError::Disconnected)
+        ));
+    }
+}

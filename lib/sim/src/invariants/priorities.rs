@@ -1,0 +1,33 @@
+//! Checks that a preempted pod has a lower priority than the pod that preempts it.
+
+use std::collections::BTreeSet;
+
+use skiff_api::{Object, json};
+use skiff_engine::Change;
+
+use super::CheckResult;
+use crate::workload::objects::{Deletion, Objects};
+
+/// The invariant's name, as printed on a violation.
+pub const SENTENCE: &str = "preemption never takes an equal or higher priority";
+
+pub(super) fn check(objects: &Objects, change: &Change) -> CheckResult {
+    let Some(deletion) = Deletion::of(change).filter(Deletion::is_preemption) else {
+        return Ok(());
+    };
+    let words: BTreeSet<&str> = deletion.message.split(' ').collect();
+    let by = objects
+        .pods()
+        .find(|pod| words.contains(pod.meta().uid.as_str()));
+    // The workload has only one PriorityClass, which ranks above pods without a class.
+    let has_class =
+        |pod: &Object| !json::text(&pod.to_value(), "/spec/priorityClassName").is_empty();
+    if by.is_some_and(has_class) && !has_class(deletion.pod) {
+        return Ok(());
+    }
+    Err(format!(
+        "{} was preempted by {:?}",
+        change.key(),
+        by.map(Object::key)
+    ))
+}

@@ -1,0 +1,369 @@
+//! A server's requests in progress: they are served locally, forwarded to the leader, or wait for the store.
+
+use std::collections::BTreeMap;
+
+use skiff_api::Object;
+use skiff_engine::{Outcome, Stamp, Stamper, State};
+use skiff_store::ProposeError;
+use skiff_store::member::{Member, Ticket, WriteTicket};
+use skiff_store::watch::Interest;
+
+use super::decide::{Decision, decide};
+use super::index_of;
+use crate::context::Context;
+use crate::message::{Call, CallError, CallOutput, Message, Peer, Request};
+use crate::mutation::Mutation;
+use crate::time::Time;
+
+/// Maximum attempts at a write that conflicts with another, as in the real API.
+const TRIES: u32 = 16;
+/// A forwarded request is forgotten after this time, because its client has timed out by then.
+const FORWARD_TIMEOUT_SECONDS: u64 = 60;
+
+/// The pending requests of one server.
+#[derive(Debug, Default)]
+pub(super) struct PendingRequests {
+    writes: BTreeMap<u64, PendingWrite>,
+    refusals: BTreeMap<u64, PendingRejection>,
+    reads: BTreeMap<u64, PendingRead>,
+    /// The client and start time of each forwarded request, for relaying the leader's response.
+    forwarded: BTreeMap<u64, (Peer, Time)>,
+}
+
+#[derive(Debug)]
+struct PendingWrite {
+    from: Peer,
+    request: Request,
+    ticket: WriteTicket,
+    tries: u32,
+}
+
+/// A write that was rejected based on the local state. The rejection is sent only after leadership is confirmed.
+#[derive(Debug)]
+struct PendingRejection {
+    from: Peer,
+    answer: Result<CallOutput, CallError>,
+    term: u64,
+    ticket: Ticket<u64>,
+}
+
+#[derive(Debug)]
+struct PendingRead {
+    from: Peer,
+    call: Call,
+    ticket: Ticket<u64>,
+    /// The read index that must be applied first, once it is known.
+    index: Option<u64>,
+}
+
+/// The parts of a server that request handling needs.
+pub(super) struct RequestEnv<'a> {
+    pub(super) index: usize,
+    pub(super) member: &'a Member,
+    /// The server's wall clock.
+    pub(super) wall: skiff_api::Millis,
+}
+
+impl PendingRequests {
+    /// Handles any request other than a watch.
+    pub(super) fn handle(
+        &mut self,
+        context: &mut Context,
+        env: &RequestEnv<'_>,
+        from: Peer,
+        request: Request,
+    ) {
+        let id = request.id;
+        if request.call.is_write() {
+            if env.member.is_leader() {
+                self.write(context, env, (from, request), 1);
+            } else {
+                self.forward(context, env, from, request);
+            }
+            return;
+        }
+        if context.has_mutation(Mutation::StaleRead) {
+            let answer = read(&request.call, &env.member.state());
+            context.reply(env.index, from, id, answer);
+            return;
+        }
+        let reading = PendingRead {
+            from,
+            call: request.call,
+            ticket: env.member.read_index(),
+            index: None,
+        };
+        self.reads.insert(id, reading);
+    }
+
+    fn forward(
+        &mut self,
+        context: &mut Context,
+        env: &RequestEnv<'_>,
+        from: Peer,
+        mut request: Request,
+    ) {
+        let status = env.member.status();
+        let leader = status.leader.filter(|leader| *leader != status.member);
+        let Some(leader) = leader.filter(|_| !request.forwarded) else {
+            context.reply(
+                env.index,
+                from,
+                request.id,
+                Err(CallError::Unavailable(503)),
+            );
+            return;
+        };
+        let leader = index_of(leader, context.options.servers);
+        request.forwarded = true;
+        self.forwarded.insert(request.id, (from, context.now));
+        let me = Peer::Server(env.index);
+        context.send(
+            me,
+            Peer::Server(leader),
+            Message::Request(Box::new(request)),
+        );
+    }
+
+    /// Relays the leader's response to the client.
+    pub(super) fn relay_response(
+        &mut self,
+        context: &mut Context,
+        index: usize,
+        id: u64,
+        answer: Result<CallOutput, CallError>,
+    ) {
+        if let Some((from, _)) = self.forwarded.remove(&id) {
+            context.reply(index, from, id, answer);
+        }
+    }
+
+    /// The client and id of each pending request.
+    pub(super) fn waiting(&self) -> Vec<(Peer, u64)> {
+        let writes = self.writes.iter().map(|(id, one)| (one.from, *id));
+        let refusals = self.refusals.iter().map(|(id, one)| (one.from, *id));
+        let reads = self.reads.iter().map(|(id, one)| (one.from, *id));
+        let forwarded = self.forwarded.iter().map(|(id, (from, _))| (*from, *id));
+        let own = writes.chain(refusals).chain(reads);
+        own.chain(forwarded).collect()
+    }
+
+    fn write(
+        &mut self,
+        context: &mut Context,
+        env: &RequestEnv<'_>,
+        (from, request): (Peer, Request),
+        tries: u32,
+    ) {
+        let id = request.id;
+        let mut stamper = Stamper::new(env.wall, context.rng.draw());
+        let state = env.member.state();
+        let decided = decide(&request.call, &state, Stamp::draw(&mut stamper));
+        let write = match decided {
+            Ok(Decision::Write(write)) if context.has_mutation(Mutation::EvictUnguarded) => {
+                write.parts().next().unwrap_or(&write).clone()
+            }
+            Ok(Decision::Write(write)) => write,
+            Ok(Decision::Nothing(object)) => {
+                context.reply(env.index, from, id, Ok(answer(object)));
+                return;
+            }
+            Err(status) if context.has_mutation(Mutation::RefuseUnsure) => {
+                context.reply(env.index, from, id, Err(CallError::Rejected(status.code)));
+                return;
+            }
+            Err(status) => {
+                let refusing = PendingRejection {
+                    from,
+                    answer: Err(CallError::Rejected(status.code)),
+                    term: env.member.status().term,
+                    ticket: env.member.read_index(),
+                };
+                self.refusals.insert(id, refusing);
+                return;
+            }
+        };
+        let hasty = context.has_mutation(Mutation::AcknowledgeBeforeCommit);
+        let early = hasty.then(|| guess(&write, &state)).flatten();
+        match env.member.propose(vec![write], env.wall) {
+            Ok(ticket) => {
+                if let Some(early) = early {
+                    context.reply(env.index, from, id, Ok(early));
+                    return;
+                }
+                let writing = PendingWrite {
+                    from,
+                    request,
+                    ticket,
+                    tries,
+                };
+                self.writes.insert(id, writing);
+            }
+            Err(error) => {
+                let refusal = refusal(context, &error);
+                context.reply(env.index, from, id, Err(refusal));
+            }
+        }
+    }
+
+    /// Responds to all requests that are ready. Returns whether any write or read was.
+    pub(super) fn poll(&mut self, context: &mut Context, env: &RequestEnv<'_>) -> bool {
+        let written = self.poll_writes(context, env);
+        let read = self.poll_reads(context, env);
+        self.poll_refusals(context, env);
+        let now = context.now;
+        self.forwarded
+            .retain(|_, (_, since)| now.since(*since).as_secs() < FORWARD_TIMEOUT_SECONDS);
+        written || read
+    }
+
+    fn poll_writes(&mut self, context: &mut Context, env: &RequestEnv<'_>) -> bool {
+        let mut decided = Vec::new();
+        for (id, writing) in &mut self.writes {
+            if let Some(outcome) = writing.ticket.poll() {
+                decided.push((*id, outcome));
+            }
+        }
+        let any = !decided.is_empty();
+        for (id, outcome) in decided {
+            let Some(writing) = self.writes.remove(&id) else {
+                continue;
+            };
+            let answer = match outcome.map(|outcomes| outcomes.into_iter().next()) {
+                Ok(Some(Outcome::Done(object))) => Ok(answer(object)),
+                Ok(_) if writing.tries < TRIES && !writing.is_creation() => {
+                    let again = (writing.from, writing.request);
+                    self.write(context, env, again, writing.tries + 1);
+                    continue;
+                }
+                Ok(_) => Err(CallError::Rejected(409)),
+                Err(error) => Err(refusal(context, &error)),
+            };
+            context.reply(env.index, writing.from, id, answer);
+        }
+        any
+    }
+
+    fn poll_refusals(&mut self, context: &mut Context, env: &RequestEnv<'_>) {
+        let leads = env.member.is_leader();
+        let term = env.member.status().term;
+        self.refusals.retain(|id, refusing| {
+            let Some(confirmed) = refusing.ticket.poll() else {
+                return true;
+            };
+            let sure = confirmed.is_some() && leads && refusing.term == term;
+            let answer = if sure {
+                refusing.answer.clone()
+            } else {
+                Err(CallError::Unavailable(503))
+            };
+            context.reply(env.index, refusing.from, *id, answer);
+            false
+        });
+    }
+
+    fn poll_reads(&mut self, context: &mut Context, env: &RequestEnv<'_>) -> bool {
+        let applied = env.member.status().applied;
+        let mut done = Vec::new();
+        for (id, reading) in &mut self.reads {
+            if reading.index.is_none() {
+                match reading.ticket.poll() {
+                    None => continue,
+                    Some(None) => {
+                        done.push((*id, Some(CallError::Unavailable(503))));
+                        continue;
+                    }
+                    Some(Some(index)) => reading.index = Some(index),
+                }
+            }
+            if reading.index.is_some_and(|index| index <= applied) {
+                done.push((*id, None));
+            }
+        }
+        let any = !done.is_empty();
+        for (id, refused) in done {
+            let Some(reading) = self.reads.remove(&id) else {
+                continue;
+            };
+            let answer = match refused {
+                Some(refusal) => Err(refusal),
+                None => read(&reading.call, &env.member.state()),
+            };
+            context.reply(env.index, reading.from, id, answer);
+        }
+        any
+    }
+}
+
+impl PendingWrite {
+    const fn is_creation(&self) -> bool {
+        matches!(self.request.call, Call::Create(..))
+    }
+}
+
+fn answer(object: Object) -> CallOutput {
+    CallOutput {
+        revision: object.revision(),
+        objects: vec![object],
+    }
+}
+
+/// Predicts the response to a write, assuming that no other write comes first.
+fn guess(write: &skiff_engine::Write, state: &State) -> Option<CallOutput> {
+    let mut after = state.clone();
+    let command = skiff_engine::Command {
+        term: 0,
+        at: skiff_api::Millis(0),
+        writes: vec![write.clone()],
+    };
+    match after.apply(&command).outcomes.into_iter().next()? {
+        Outcome::Done(object) => Some(answer(object)),
+        Outcome::Conflict { .. } => None,
+    }
+}
+
+fn refusal(context: &Context, error: &ProposeError) -> CallError {
+    match error {
+        ProposeError::NotLeader { .. } | ProposeError::TooNew { .. } => CallError::Unavailable(503),
+        ProposeError::Overloaded => CallError::Unavailable(429),
+        ProposeError::DiskFull => CallError::Unavailable(507),
+        ProposeError::TooLarge { .. } => CallError::Rejected(413),
+        ProposeError::LeadershipLost | ProposeError::Stopped => {
+            if context.has_mutation(Mutation::CallUnknownFailed) {
+                CallError::Unavailable(503)
+            } else {
+                CallError::Unknown
+            }
+        }
+    }
+}
+
+/// Serves a get or list from a state.
+fn read(call: &Call, state: &State) -> Result<CallOutput, CallError> {
+    let objects = match call {
+        Call::Get(key) => state.get(key).cloned().into_iter().collect(),
+        Call::List(interest) => list(interest, state),
+        Call::Create(..)
+        | Call::Update(..)
+        | Call::Patch { .. }
+        | Call::Delete { .. }
+        | Call::Evict(_)
+        | Call::Watch(..) => return Err(CallError::Rejected(400)),
+    };
+    Ok(CallOutput {
+        objects,
+        revision: state.revision(),
+    })
+}
+
+fn list(interest: &Interest, state: &State) -> Vec<Object> {
+    match interest {
+        Interest::All => state.objects().cloned().collect(),
+        Interest::Kind(kind) => state.list(*kind, None).cloned().collect(),
+        Interest::Namespace(kind, namespace) => {
+            state.list(*kind, Some(namespace)).cloned().collect()
+        }
+        Interest::Object(key) => state.get(key).cloned().into_iter().collect(),
+        Interest::Node(node) => state.pods_on(node).cloned().collect(),
+    }
+}

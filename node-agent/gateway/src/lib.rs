@@ -1,0 +1,43 @@
+//! The gateway: Skiff's Ingress controller, which proxies external HTTP traffic to services.
+//!
+//! | module | purpose |
+//! |---|---|
+//! | [`route`] | pure: builds the routing table from Ingresses |
+//! | [`balance`] | pure: endpoint selection, ejection, retries, rate limits |
+//! | `upstream` | a service's endpoints and their connection pools |
+//! | `live` | the active routes, with their upstreams and counters |
+//! | `login` | basic authentication |
+//! | `acme` | responses to ACME challenges |
+//! | `canary_stats` | statistics for automatic canary analysis |
+//! | `proxy` | forwards one request and its response |
+//! | `serve` | client connections and worker threads |
+//! | `sync` | watches the API and updates routes, endpoints and certificates |
+//! | [`tls`] | certificate selection by SNI |
+//! | `report` | periodic status reports to the servers |
+//! | `admin`, `metrics`, `access_log` | status, metrics and logs for operators |
+//!
+//! Requests go directly to pods, never to a service's cluster IP. If the servers are unreachable, the gateway keeps
+//! serving the last known state.
+
+mod access_log;
+mod acme;
+mod admin;
+pub mod balance;
+mod canary_stats;
+mod clock;
+pub mod config;
+mod gateway;
+mod limiter;
+mod live;
+mod login;
+mod metrics;
+mod report;
+pub mod route;
+mod serve;
+mod sync;
+pub mod tls;
+
+pub use config::{Config, Listen};
+pub use gateway::{Gateway, GatewayError};
+pub use serve::upstream::{BackendError, Protocol, Resolved, resolve};
+pub use sync::{Objects, Pair, Sources};

@@ -1,0 +1,171 @@
+//! The annotations of ingress-nginx: what they are here, and that none is passed over in silence.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+
+use crate::route::{Settings, Table, build};
+
+const DOCS: &str = include_str!("../../../../../docs/gateway.md");
+
+/// All that ingress-nginx has, of its own documentation.
+const ALL: &str = "affinity affinity-canary-behavior affinity-mode allowlist-source-range app-root \
+    auth-cache-duration auth-cache-key auth-proxy-set-headers auth-realm auth-secret auth-secret-type \
+    auth-snippet auth-tls-error-page auth-tls-pass-certificate-to-upstream auth-tls-secret \
+    auth-tls-verify-client auth-tls-verify-depth auth-type auth-url backend-protocol canary \
+    canary-by-cookie canary-by-header canary-by-header-pattern canary-by-header-value canary-weight \
+    canary-weight-total client-body-buffer-size configuration-snippet connection-proxy-header \
+    cors-allow-credentials cors-allow-headers cors-allow-methods cors-allow-origin cors-expose-headers \
+    cors-max-age custom-http-errors default-backend denylist-source-range enable-access-log enable-cors \
+    enable-global-auth enable-modsecurity enable-opentelemetry enable-owasp-core-rules \
+    enable-rewrite-log force-ssl-redirect from-to-www-redirect http2-push-preload limit-connections \
+    limit-rps load-balance mirror-request-body mirror-target modsecurity-snippet permanent-redirect \
+    permanent-redirect-code preserve-trailing-slash proxy-body-size proxy-buffer-size proxy-buffering \
+    proxy-buffers-number proxy-connect-timeout proxy-cookie-domain proxy-cookie-path \
+    proxy-http-version proxy-max-temp-file-size proxy-next-upstream proxy-next-upstream-timeout \
+    proxy-next-upstream-tries proxy-read-timeout proxy-redirect-from proxy-redirect-to \
+    proxy-request-buffering proxy-send-timeout proxy-ssl-secret proxy-ssl-verify rewrite-target \
+    satisfy server-alias server-snippet service-upstream session-cookie-change-on-failure \
+    session-cookie-conditional-samesite-none session-cookie-domain session-cookie-expires \
+    session-cookie-max-age session-cookie-name session-cookie-path session-cookie-samesite \
+    session-cookie-secure ssl-ciphers ssl-passthrough ssl-prefer-server-ciphers ssl-redirect \
+    stream-snippet temporal-redirect temporal-redirect-code upstream-hash-by upstream-vhost use-regex \
+    whitelist-source-range x-forwarded-prefix";
+
+/// The table of an Ingress with these annotations of ingress-nginx, and what is said of it.
+fn read(annotations: &Value) -> (Table, Vec<String>) {
+    let mut all = json!({});
+    for (name, value) in annotations.as_object().unwrap() {
+        all[format!("nginx.ingress.kubernetes.io/{name}")] = value.clone();
+    }
+    let backend = json!({"service": {"name": "web", "port": {"number": 80}}});
+    let paths = json!([{"path": "/a", "pathType": "Prefix", "backend": backend}]);
+    let ingress = json!({
+        "metadata": {"name": "a", "namespace": "d", "uid": "u", "annotations": all},
+        "spec": {"tls": [{"secretName": "s"}], "rules": [{"http": {"paths": paths}}]},
+    });
+    let (table, notes) = build(&[serde_json::from_value(ingress).unwrap()], &[]);
+    (table, notes.into_iter().map(|note| note.message).collect())
+}
+
+#[test]
+fn the_documentation_lists_what_is_understood_and_the_rest_is_told() {
+    let documented: BTreeSet<&str> = DOCS
+        .split("## Annotations of ingress-nginx")
+        .nth(1)
+        .and_then(|behind| behind.split("\n## ").next())
+        .expect("there is such a section")
+        .lines()
+        .filter(|line| line.starts_with("| `"))
+        .filter_map(|line| line.split('|').nth(1))
+        .flat_map(|names| names.split(',').map(|name| name.trim().trim_matches('`')))
+        .collect();
+    let understood = ALL.split_whitespace().filter(|name| {
+        let (_, said) = read(&json!({ *name: "?" }));
+        // No value is like that, but a few take any text.
+        !said
+            .iter()
+            .any(|said| said.contains("has no such annotation"))
+    });
+    assert_eq!(understood.collect::<BTreeSet<_>>(), documented);
+}
+
+#[test]
+#[expect(clippy::too_many_lines, reason = "a table")]
+fn settings_are_those_of_skiff_in_other_words() {
+    let cases = [
+        (json!({"proxy-connect-timeout": "5"}), "connect 5s"),
+        (
+            json!({"proxy-read-timeout": "120"}),
+            "response 120s idle 120s",
+        ),
+        (
+            json!({"proxy-read-timeout": "30", "proxy-send-timeout": "3600"}),
+            "response 30s idle 3600s",
+        ),
+        (json!({"proxy-body-size": "8m"}), "body 8388608"),
+        (json!({"proxy-body-size": "0"}), "body any"),
+        (json!({"ssl-redirect": "true"}), "https"),
+        (
+            json!({"force-ssl-redirect": "true", "ssl-redirect": "false"}),
+            "https",
+        ),
+        (json!({"ssl-redirect": "false"}), ""),
+        (json!({"proxy-body-size": "much"}), "! must be a size"),
+        (
+            json!({"proxy-read-timeout": "never"}),
+            "! must be a duration",
+        ),
+        (json!({"ssl-redirect": "on"}), "! must be \"true\""),
+        (
+            json!({"configuration-snippet": "deny all;"}),
+            "! no such annotation",
+        ),
+        (json!({"limit-rps": "5"}), "! use rate-limit instead"),
+    ];
+    for (annotations, expected) in cases {
+        let (table, said) = read(&annotations);
+        let (found, usual) = (&table.routes[0].settings, Settings::default());
+        let mut words = Vec::new();
+        let mut time = |name, found: std::time::Duration, usual| {
+            if found != usual {
+                words.push(format!("{name} {}s", found.as_secs()));
+            }
+        };
+        time("connect", found.connect_timeout, usual.connect_timeout);
+        time("response", found.response_timeout, usual.response_timeout);
+        time("idle", found.idle_timeout, usual.idle_timeout);
+        if found.body_max != usual.body_max {
+            let body = found
+                .body_max
+                .map_or("any".to_owned(), |most| most.to_string());
+            words.push(format!("body {body}"));
+        }
+        if found.redirect_https {
+            words.push("https".to_owned());
+        }
+        match expected.strip_prefix("! ") {
+            None => assert!(said.is_empty(), "{annotations}: {said:?}"),
+            Some(wrong) => assert!(said[0].contains(wrong), "{annotations}: {said:?}"),
+        }
+        let expected = if expected.starts_with('!') {
+            ""
+        } else {
+            expected
+        };
+        assert_eq!(words.join(" "), expected, "{annotations}");
+    }
+}
+
+#[test]
+fn nothing_is_served_without_the_protection_that_is_asked_for() {
+    let cases = [
+        (json!({"whitelist-source-range": "10.0.0.0/8"}), true),
+        (json!({"whitelist-source-range": "10.0.0.0/99"}), false),
+        (json!({"auth-type": "basic", "auth-secret": "people"}), true),
+        (
+            json!({"auth-type": "basic", "auth-secret": "d/people"}),
+            true,
+        ),
+        (
+            json!({"auth-type": "basic", "auth-secret": "other/people"}),
+            false,
+        ),
+        (json!({"auth-type": "basic"}), false),
+        (
+            json!({"auth-type": "digest", "auth-secret": "people"}),
+            false,
+        ),
+        (json!({"auth-url": "https://sso.example/auth"}), false),
+        (json!({"auth-tls-secret": "d/ca"}), false),
+        (json!({"enable-modsecurity": "true"}), false),
+        (json!({"enable-modsecurity": "false"}), true),
+        (json!({"rewrite-target": "nowhere"}), true),
+    ];
+    for (annotations, expected) in cases {
+        let (table, said) = read(&annotations);
+        let route = &table.routes[0];
+        assert_eq!(route.backend.is_ok(), expected, "{annotations}: {said:?}");
+        assert!(expected || !said.is_empty(), "{annotations}");
+    }
+}

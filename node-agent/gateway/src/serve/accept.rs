@@ -1,0 +1,196 @@
+//! Accepts client connections and hands each to the worker with the fewest connections. At the connection limit, the
+//! connection limiter decides which one to evict.
+
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use skiff_conn_limit::{ConnectionLimiter, ConnectionSlot, Limits};
+use tokio::net::TcpListener;
+use tokio::sync::mpsc;
+use tokio_rustls::TlsAcceptor;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use super::{Shared, Worker, connection};
+
+/// An accepted connection that is being handed to a worker.
+struct Accepted {
+    stream: std::net::TcpStream,
+    client: IpAddr,
+    tls: bool,
+    slot: ConnectionSlot,
+}
+
+/// A worker thread, with its queue and its connection count.
+struct Thread {
+    queue: mpsc::UnboundedSender<Accepted>,
+    load: Arc<AtomicUsize>,
+    thread: JoinHandle<()>,
+}
+
+/// The worker threads. Each has its own runtime, so connections never move between threads and do not delay the agent
+/// in the same process.
+pub(crate) struct Workers {
+    threads: Vec<Thread>,
+    limiter: ConnectionLimiter,
+    force_close: CancellationToken,
+}
+
+/// An HTTP or HTTPS listener.
+#[derive(Debug)]
+pub(crate) struct HttpListener {
+    pub(super) listener: TcpListener,
+    pub(super) tls: bool,
+}
+
+impl HttpListener {
+    pub(crate) fn address(&self) -> io::Result<SocketAddr> {
+        self.listener.local_addr()
+    }
+}
+
+pub(crate) fn listen(address: SocketAddr, tls: bool) -> io::Result<HttpListener> {
+    let listener = skiff_conn_limit::listen(address)?;
+    Ok(HttpListener { listener, tls })
+}
+
+impl Workers {
+    /// Starts `count` threads, which together serve at most `connections_max` connections.
+    pub(crate) fn start(
+        count: usize,
+        connections_max: usize,
+        shared: &Arc<Shared>,
+        tls: &TlsAcceptor,
+        stop: &CancellationToken,
+    ) -> io::Result<Self> {
+        let force_close = CancellationToken::new();
+        let mut threads = Vec::with_capacity(count);
+        for id in 0..count {
+            let worker = Arc::new(Worker {
+                id,
+                shared: Arc::clone(shared),
+                stop: stop.clone(),
+                tls: tls.clone(),
+                seen: Mutex::default(),
+            });
+            threads.push(Thread::start(worker, force_close.clone())?);
+        }
+        Ok(Self {
+            threads,
+            // The limiter treats all gateway clients as unauthenticated.
+            limiter: ConnectionLimiter::new(Limits {
+                unauthenticated: connections_max,
+                authenticated: 0,
+            }),
+            force_close,
+        })
+    }
+
+    /// Accepts connections on one listener until `stop`.
+    pub(crate) async fn accept_loop(&self, front: HttpListener, stop: &CancellationToken) {
+        loop {
+            let (stream, peer, slot) = tokio::select! {
+                taken = self.limiter.accept(&front.listener) => taken,
+                () = stop.cancelled() => return,
+            };
+            if let Ok(stream) = stream.into_std() {
+                self.hand_over(Accepted {
+                    stream,
+                    client: peer.ip(),
+                    tls: front.tls,
+                    slot,
+                });
+            }
+        }
+    }
+
+    fn hand_over(&self, accepted: Accepted) {
+        let load = |thread: &&Thread| thread.load.load(Ordering::Relaxed);
+        if let Some(thread) = self.threads.iter().min_by_key(load) {
+            thread.load.fetch_add(1, Ordering::Relaxed);
+            if thread.queue.send(accepted).is_err() {
+                tracing::error!(
+                    "cannot hand over a connection: the gateway worker thread has exited"
+                );
+            }
+        }
+    }
+
+    /// Waits up to `drain` for the connections to finish, then closes the rest. Call it after cancelling `stop`.
+    pub(crate) async fn finish(self, drain: Duration) {
+        let (queues, threads): (Vec<_>, Vec<_>) = self
+            .threads
+            .into_iter()
+            .map(|thread| (thread.queue, thread.thread))
+            .unzip();
+        drop(queues);
+        let force_close = self.force_close;
+        let mut joined = tokio::task::spawn_blocking(move || {
+            threads.into_iter().all(|thread| thread.join().is_ok())
+        });
+        if tokio::time::timeout(drain, &mut joined).await.is_ok() {
+            return;
+        }
+        tracing::info!("drain timeout expired; closing the remaining connections");
+        force_close.cancel();
+        if !matches!(joined.await, Ok(true)) {
+            tracing::error!("a gateway worker thread panicked");
+        }
+    }
+}
+
+impl Thread {
+    fn start(worker: Arc<Worker>, force_close: CancellationToken) -> io::Result<Self> {
+        let (queue, arrivals) = mpsc::unbounded_channel();
+        let load = Arc::new(AtomicUsize::new(0));
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()?;
+        let count = Arc::clone(&load);
+        let thread = std::thread::Builder::new()
+            .name(format!("gateway-{}", worker.id))
+            .spawn(move || runtime.block_on(work(worker, arrivals, count, force_close)))?;
+        Ok(Self {
+            queue,
+            load,
+            thread,
+        })
+    }
+}
+
+/// Serves incoming connections until the queue is closed and all have finished, or until `hurry` is cancelled.
+async fn work(
+    worker: Arc<Worker>,
+    mut arrivals: mpsc::UnboundedReceiver<Accepted>,
+    load: Arc<AtomicUsize>,
+    force_close: CancellationToken,
+) {
+    let tracker = TaskTracker::new();
+    let serve = async {
+        while let Some(accepted) = arrivals.recv().await {
+            let (worker, load) = (Arc::clone(&worker), Arc::clone(&load));
+            tracker.spawn(async move {
+                if let Ok(stream) = tokio::net::TcpStream::from_std(accepted.stream) {
+                    connection(
+                        worker,
+                        stream,
+                        (accepted.client, accepted.tls),
+                        &accepted.slot,
+                    )
+                    .await;
+                }
+                load.fetch_sub(1, Ordering::Relaxed);
+            });
+        }
+        tracker.close();
+        tracker.wait().await;
+    };
+    tokio::select! {
+        () = serve => {}
+        () = force_close.cancelled() => {}
+    }
+}

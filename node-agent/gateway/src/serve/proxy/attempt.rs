@@ -1,0 +1,304 @@
+//! Sends a request to an endpoint, and retries at another endpoint if the retry policy allows it.
+
+mod failed;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::header::{HOST, HeaderValue, TRANSFER_ENCODING};
+use http::uri::{Authority, Scheme};
+use http::{Request, Response, Uri, Version};
+use hyper::body::Body as _;
+use tokio::time::{Instant, sleep};
+
+use self::failed::{Failed, client_error, endpoint_removed, failed, not_connected};
+use super::retry_copy::RetryCopy;
+use super::{LocalResponse, RequestRecord, Tunnel, headers, is_failure, times};
+use crate::balance::affinity::Affinity;
+use crate::balance::eject::Outcome;
+use crate::balance::retry::{self, Failure, RetryContext};
+use crate::live::LiveRoute;
+use crate::serve::Worker;
+use crate::serve::body::{Payload, Progress, Reply, Source};
+use crate::serve::upstream::{
+    Endpoint, Http1Body, Http1Connection, Http2Connection, Lease, Protocol, Socket, Stream,
+    Upstream,
+};
+
+/// The context shared by all attempts of one request.
+pub(super) struct Attempts<'a> {
+    pub(super) worker: &'a Arc<Worker>,
+    pub(super) live: &'a LiveRoute,
+    pub(super) upstream: &'a Upstream,
+    pub(super) host: &'a HeaderValue,
+    /// The request's session affinity, if any.
+    pub(super) again: Option<Affinity>,
+    /// Timeout for the response headers.
+    pub(super) response_timeout: Duration,
+}
+
+/// An endpoint's response that is being returned to the client.
+pub(super) struct ProxiedResponse {
+    pub(super) response: Response<ResponseContent>,
+    pub(super) lease: Lease,
+    pub(super) idle_timeout: Duration,
+}
+
+/// What follows the response headers.
+pub(super) enum ResponseContent {
+    /// An ordinary response body.
+    Body(Source),
+    /// An upgraded connection, and the bytes already read from it.
+    Tunnel((Socket, Bytes)),
+}
+
+impl ProxiedResponse {
+    /// Converts this into the response for the client. For an upgrade, hands the tunnel to the client connection.
+    pub(super) fn finish(self, record: RequestRecord) -> Response<Reply> {
+        let (head, carried) = self.response.into_parts();
+        let body = match carried {
+            ResponseContent::Body(source) => {
+                Reply::proxied(source, self.lease, self.idle_timeout, record)
+            }
+            ResponseContent::Tunnel(stream) => {
+                let activity = record.activity();
+                activity.switch(Tunnel::new(stream, self.lease, self.idle_timeout, record));
+                Reply::Generated(Bytes::new())
+            }
+        };
+        Response::from_parts(head, body)
+    }
+}
+
+impl Attempts<'_> {
+    /// Sends the request until an endpoint responds or no retry is allowed.
+    pub(super) async fn send(
+        &self,
+        request: Request<Payload>,
+        record: &mut RequestRecord,
+    ) -> Result<ProxiedResponse, LocalResponse> {
+        let settings = &self.live.route.settings;
+        self.upstream.earn_retry();
+        let method = request.method().clone();
+        let progress = request.body().progress();
+        let mut next = request;
+        let (mut tries, mut avoid, mut fresh) = (0_u8, None, false);
+        loop {
+            let times = times(self.worker, self.live);
+            let lease = self
+                .upstream
+                .pick(times, avoid, self.again)
+                .map_err(|error| self.unavailable(error))?;
+            record.tried(lease.endpoint.address);
+            tries += 1;
+            let may_repeat = progress.is_none() && retry::is_idempotent(&method);
+            let spare = (may_repeat && tries <= settings.retries).then(|| RetryCopy::of(&next));
+            let failed = match self.once(&lease, next, progress.as_deref(), fresh).await {
+                Ok(response) => {
+                    let bad = is_failure(response.status());
+                    let outcome = if bad { Outcome::Bad } else { Outcome::Good };
+                    self.upstream.record_outcome(&lease, outcome, times.0);
+                    return Ok(self.proxied(response, lease));
+                }
+                Err(failed) => failed,
+            };
+            if let Some(refusal) = progress.as_deref().and_then(client_error) {
+                return Err(refusal);
+            }
+            if failed.is_endpoint_fault {
+                let now = self.worker.shared.clock.tick();
+                self.upstream.record_outcome(&lease, Outcome::Bad, now);
+            }
+            let retry_context = RetryContext {
+                method: &method,
+                body_used: progress.as_ref().is_some_and(|progress| progress.is_used()),
+                tries,
+                retries_max: settings.retries,
+            };
+            let again = failed.request.or_else(|| spare?.request());
+            let may = retry::is_allowed(failed.failure, &retry_context);
+            // Retrying after a stale pooled connection adds no load to the service, so it does not use the budget.
+            let is_free = failed.failure == Failure::Stale && !fresh;
+            match again {
+                Some(again) if may && (is_free || self.upstream.spend_retry()) => next = again,
+                _ => return Err(self.error_response(failed.failure)),
+            }
+            record.retried();
+            fresh |= failed.failure == Failure::Stale;
+            avoid = failed.is_endpoint_fault.then_some(lease.endpoint.address);
+        }
+    }
+
+    pub(super) fn proxied(&self, response: Response<Source>, lease: Lease) -> ProxiedResponse {
+        let (mut head, source) = response.into_parts();
+        headers::remove_hop_by_hop(&mut head.headers);
+        head.version = Version::HTTP_11;
+        ProxiedResponse {
+            response: Response::from_parts(head, ResponseContent::Body(source)),
+            lease,
+            idle_timeout: self.live.route.settings.idle_timeout,
+        }
+    }
+
+    pub(super) fn unavailable(&self, error: crate::serve::upstream::BackendError) -> LocalResponse {
+        LocalResponse::Unavailable(Some(self.upstream.backend.clone()), error)
+    }
+
+    pub(super) fn error_response(&self, failure: Failure) -> LocalResponse {
+        let backend = self.upstream.backend.clone();
+        match failure {
+            Failure::Connect | Failure::Stale | Failure::Broken => {
+                LocalResponse::Unreachable(backend)
+            }
+            Failure::TimedOut => LocalResponse::TimedOut(backend),
+        }
+    }
+
+    /// Makes one attempt at one endpoint. With `fresh`, it opens a new connection instead of using the pool.
+    async fn once(
+        &self,
+        lease: &Lease,
+        request: Request<Payload>,
+        progress: Option<&Progress>,
+        fresh: bool,
+    ) -> Result<Response<Source>, Failed> {
+        match lease.protocol {
+            Protocol::Http1 => self.once_http1(lease, request, progress, fresh).await,
+            Protocol::Http2 => self.once_http2(lease, request, progress, fresh).await,
+        }
+    }
+
+    async fn once_http1(
+        &self,
+        lease: &Lease,
+        mut request: Request<Payload>,
+        progress: Option<&Progress>,
+        fresh: bool,
+    ) -> Result<Response<Source>, Failed> {
+        let (endpoint, id) = (&lease.endpoint, self.worker.id);
+        if request.body().size_hint().exact().is_none() {
+            // Without this header, hyper assumes that a GET request has no body.
+            let chunked = HeaderValue::from_static("chunked");
+            request.headers_mut().insert(TRANSFER_ENCODING, chunked);
+        }
+        let pooled = if fresh { None } else { endpoint.take(id) };
+        let is_pooled = pooled.is_some();
+        let link = match pooled {
+            Some(link) => link,
+            None => match self.open(endpoint).await {
+                Ok(link) => link,
+                Err(error) => return Err(not_connected(endpoint.address, &error, request)),
+            },
+        };
+        if endpoint.is_retired() {
+            return Err(endpoint_removed(request));
+        }
+        let answered = self
+            .with_response_timeout(Box::pin(link.exchange(request)), progress)
+            .await?;
+        let (response, link) = answered.map_err(|unsent| failed(unsent, is_pooled, progress))?;
+        let clock = self.worker.shared.clock;
+        let home = (Arc::clone(endpoint), id);
+        Ok(response.map(|body| Source::Driven(Http1Body::new((body, link), home, clock))))
+    }
+
+    async fn once_http2(
+        &self,
+        lease: &Lease,
+        mut request: Request<Payload>,
+        progress: Option<&Progress>,
+        fresh: bool,
+    ) -> Result<Response<Source>, Failed> {
+        let (endpoint, id) = (&lease.endpoint, self.worker.id);
+        let entered = if fresh {
+            None
+        } else {
+            endpoint.enter_shared(id)
+        };
+        let is_pooled = entered.is_some();
+        let stream = match entered {
+            Some(stream) => stream,
+            None => match self.open_shared(endpoint).await {
+                Ok(stream) => stream,
+                Err(error) => return Err(not_connected(endpoint.address, &error, request)),
+            },
+        };
+        if endpoint.is_retired() {
+            return Err(endpoint_removed(request));
+        }
+        self.absolute(&mut request);
+        let answered = self
+            .with_response_timeout(Box::pin(stream.exchange(request)), progress)
+            .await?;
+        let response = answered.map_err(|unsent| failed(unsent, is_pooled, progress))?;
+        Ok(response.map(Source::Shared))
+    }
+
+    /// Opens a new HTTP/1.1 connection.
+    pub(super) async fn open(&self, endpoint: &Endpoint) -> std::io::Result<Box<Http1Connection>> {
+        Http1Connection::handshake(self.connect(endpoint).await?).await
+    }
+
+    /// Opens a new HTTP/2 connection, reserves a stream on it and adds the connection to the pool.
+    async fn open_shared(&self, endpoint: &Endpoint) -> std::io::Result<Stream> {
+        let shared =
+            Http2Connection::handshake(self.connect(endpoint).await?, endpoint.address).await?;
+        // Reserve the stream before other requests can use up the connection.
+        let stream = shared.enter().ok_or(std::io::ErrorKind::ResourceBusy)?;
+        endpoint.share(self.worker.id, &shared);
+        Ok(stream)
+    }
+
+    async fn connect(&self, endpoint: &Endpoint) -> std::io::Result<Socket> {
+        let timeout = self.live.route.settings.connect_timeout;
+        Socket::connect(
+            endpoint.address,
+            timeout,
+            &self.worker.shared.upstream_slots,
+        )
+        .await
+    }
+
+    /// Converts the request to HTTP/2, which carries the host in the URI instead of a `Host` header.
+    fn absolute(&self, request: &mut Request<Payload>) {
+        *request.version_mut() = Version::HTTP_2;
+        let mut parts = std::mem::take(request.uri_mut()).into_parts();
+        if let Ok(authority) = Authority::try_from(self.host.as_bytes()) {
+            parts.scheme = Some(Scheme::HTTP);
+            parts.authority = Some(authority);
+        }
+        *request.uri_mut() = Uri::from_parts(parts).unwrap_or_default();
+        request.headers_mut().remove(HOST);
+        request.headers_mut().remove(TRANSFER_ENCODING);
+    }
+
+    /// Waits for the response headers. The timeout restarts as long as the request body makes progress.
+    async fn with_response_timeout<T>(
+        &self,
+        mut answer: impl Future<Output = T> + Unpin,
+        progress: Option<&Progress>,
+    ) -> Result<T, Failed> {
+        let longest = self.response_timeout;
+        let mut timer = std::pin::pin!(sleep(longest));
+        let mut before = 0;
+        loop {
+            tokio::select! {
+                biased;
+                answered = &mut answer => return Ok(answered),
+                () = &mut timer => {}
+            }
+            let bytes = progress.map_or(0, Progress::bytes);
+            if bytes <= before {
+                let by_client = progress.is_some_and(Progress::give_up);
+                return Err(Failed {
+                    failure: Failure::TimedOut,
+                    request: None,
+                    is_endpoint_fault: !by_client,
+                });
+            }
+            before = bytes;
+            timer.as_mut().reset(Instant::now() + longest);
+        }
+    }
+}

@@ -1,0 +1,202 @@
+//! Responses that the gateway generates itself: errors, redirects, CORS preflights and ACME challenges. The reason is
+//! given as a keyword in a header and as a sentence in the body.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::header::{
+    CONTENT_TYPE, HeaderName, HeaderValue, LOCATION, RETRY_AFTER, WWW_AUTHENTICATE,
+};
+use http::{Response, StatusCode};
+
+use crate::route::Backend;
+use crate::serve::body::Reply;
+use crate::serve::upstream::BackendError;
+
+/// The header that carries the reason keyword.
+const REASON: HeaderName = HeaderName::from_static("x-skiff-reason");
+
+/// Why the gateway responds itself instead of proxying a response.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum LocalResponse {
+    /// `CONNECT`, which only forward proxies support.
+    Method,
+    /// The host is missing or invalid.
+    Host,
+    /// The path is ambiguous: servers could interpret it differently.
+    Path,
+    /// No Ingress matches the host and path.
+    NoRoute,
+    /// Redirect to this HTTPS URL.
+    Redirect(String),
+    /// Redirect configured by an annotation.
+    Moved(StatusCode, HeaderValue),
+    /// The client's address is not allowed.
+    Source,
+    /// The key authorization for an ACME HTTP-01 challenge.
+    AcmeChallenge(Arc<str>),
+    /// A CORS preflight request. The caller adds the CORS headers.
+    Preflight,
+    /// Authentication is required. Holds the `WWW-Authenticate` value.
+    Login(HeaderValue),
+    /// Too many passwords are being checked.
+    LoginBusy,
+    /// Authentication is required, but the password Secret is unavailable.
+    NoAccounts,
+    /// The client exceeded the rate limit and should wait this long.
+    Limited(Duration),
+    /// The request body exceeds the size limit.
+    TooLarge,
+    /// The client aborted the request body or sent it too slowly.
+    Body,
+    /// The backend has no usable endpoint.
+    Unavailable(Option<Backend>, BackendError),
+    /// No endpoint could be reached, or the endpoint closed the connection.
+    Unreachable(Backend),
+    /// The endpoint did not respond in time.
+    TimedOut(Backend),
+    /// The client requested a WebSocket, but the backend uses HTTP/2.
+    Upgrade(Backend),
+    /// A WebSocket upgrade request has a body.
+    UpgradeBody,
+}
+
+impl LocalResponse {
+    pub(crate) fn code(&self) -> StatusCode {
+        match self {
+            Self::Method => StatusCode::METHOD_NOT_ALLOWED,
+            Self::Host | Self::Path | Self::UpgradeBody => StatusCode::BAD_REQUEST,
+            Self::NoRoute => StatusCode::NOT_FOUND,
+            Self::Redirect(_) => StatusCode::PERMANENT_REDIRECT,
+            Self::Moved(code, _) => *code,
+            Self::Source => StatusCode::FORBIDDEN,
+            Self::AcmeChallenge(_) => StatusCode::OK,
+            Self::Preflight => StatusCode::NO_CONTENT,
+            Self::Login(_) => StatusCode::UNAUTHORIZED,
+            Self::Limited(_) => StatusCode::TOO_MANY_REQUESTS,
+            Self::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
+            Self::Body => StatusCode::REQUEST_TIMEOUT,
+            Self::Unavailable(..) | Self::LoginBusy | Self::NoAccounts => {
+                StatusCode::SERVICE_UNAVAILABLE
+            }
+            Self::Unreachable(_) | Self::Upgrade(_) => StatusCode::BAD_GATEWAY,
+            Self::TimedOut(_) => StatusCode::GATEWAY_TIMEOUT,
+        }
+    }
+
+    /// The keyword for the `x-skiff-reason` header and the access log.
+    pub(crate) fn reason(&self) -> &'static str {
+        match self {
+            Self::Method => "method-not-allowed",
+            Self::Host => "bad-host",
+            Self::Path => "ambiguous-path",
+            Self::NoRoute => "no-route",
+            Self::Redirect(_) => "tls-required",
+            Self::Moved(..) => "moved",
+            Self::Source => "address-not-allowed",
+            Self::AcmeChallenge(_) => "acme-challenge",
+            Self::Preflight => "cors-preflight",
+            Self::Login(_) => "password-required",
+            Self::LoginBusy => "too-many-logins",
+            Self::NoAccounts => "no-passwords",
+            Self::Limited(_) => "rate-limited",
+            Self::TooLarge => "body-too-large",
+            Self::Body => "body-broke-off",
+            Self::Unavailable(_, error) => error.reason(),
+            Self::Unreachable(_) => "endpoint-unreachable",
+            Self::TimedOut(_) => "endpoint-timeout",
+            Self::Upgrade(_) => "no-upgrade",
+            Self::UpgradeBody => "upgrade-with-body",
+        }
+    }
+
+    fn message(&self) -> String {
+        match self {
+            Self::Method => "The gateway does not support this method.".to_owned(),
+            Self::Host => "The Host header is missing or invalid.".to_owned(),
+            Self::Path => "The path is ambiguous: it has an encoded `..` or separator.".to_owned(),
+            Self::NoRoute => "No Ingress has a rule for this host and path.".to_owned(),
+            Self::Redirect(to) => format!("HTTPS is required: {to}"),
+            Self::Moved(_, to) => {
+                let to = String::from_utf8_lossy(to.as_bytes());
+                format!("Redirecting to {to}")
+            }
+            Self::Source => "Access from your IP address is not allowed.".to_owned(),
+            Self::AcmeChallenge(answer) => answer.to_string(),
+            Self::Preflight => String::new(),
+            Self::Login(_) => "A user name and password are required.".to_owned(),
+            Self::LoginBusy => "Too many logins are in progress. Try again later.".to_owned(),
+            Self::NoAccounts => "The Secret with the passwords cannot be read.".to_owned(),
+            Self::Limited(_) => "Rate limit exceeded.".to_owned(),
+            Self::TooLarge => "The request body exceeds the size limit.".to_owned(),
+            Self::Body => "The request body was incomplete or timed out.".to_owned(),
+            Self::Unavailable(Some(backend), error) => format!("{backend}: {error}."),
+            Self::Unavailable(None, error) => format!("The route has no backend: {error}."),
+            Self::Unreachable(backend) => {
+                format!("{backend}: no pod could be reached, or the pod closed the connection.")
+            }
+            Self::TimedOut(backend) => format!("{backend}: timed out waiting for a response."),
+            Self::Upgrade(backend) => {
+                format!("{backend}: WebSockets need HTTP/1.1, but the service port uses HTTP/2.")
+            }
+            Self::UpgradeBody => "An upgrade request must not have a body.".to_owned(),
+        }
+    }
+
+    /// Builds the response. With `is_head`, the body is omitted.
+    pub(crate) fn answer(&self, is_head: bool) -> Response<Reply> {
+        if let Self::Preflight = self {
+            // A 204 response must have neither a body nor a `Content-Length`.
+            let mut response = Response::new(Reply::Generated(Bytes::new()));
+            *response.status_mut() = self.code();
+            return response;
+        }
+        let text = self.message() + "\n";
+        let length = text.len();
+        let body = if is_head { Bytes::new() } else { text.into() };
+        let mut response = Response::new(Reply::Generated(body));
+        *response.status_mut() = self.code();
+        let headers = response.headers_mut();
+        headers.insert(
+            CONTENT_TYPE,
+            HeaderValue::from_static("text/plain; charset=utf-8"),
+        );
+        headers.insert(http::header::CONTENT_LENGTH, HeaderValue::from(length));
+        headers.insert(REASON, HeaderValue::from_static(self.reason()));
+        match self {
+            Self::Limited(wait) => {
+                let seconds = wait.as_secs() + u64::from(wait.subsec_nanos() > 0);
+                headers.insert(RETRY_AFTER, HeaderValue::from(seconds.max(1)));
+            }
+            Self::Redirect(to) => {
+                if let Ok(to) = HeaderValue::from_str(to) {
+                    headers.insert(LOCATION, to);
+                }
+            }
+            Self::Moved(_, to) => {
+                headers.insert(LOCATION, to.clone());
+            }
+            Self::Login(challenge) => {
+                headers.insert(WWW_AUTHENTICATE, challenge.clone());
+            }
+            Self::Method
+            | Self::Host
+            | Self::Path
+            | Self::NoRoute
+            | Self::Source
+            | Self::AcmeChallenge(_)
+            | Self::Preflight
+            | Self::LoginBusy
+            | Self::NoAccounts
+            | Self::TooLarge
+            | Self::Body
+            | Self::Unavailable(..)
+            | Self::Unreachable(_)
+            | Self::TimedOut(_)
+            | Self::Upgrade(_)
+            | Self::UpgradeBody => {}
+        }
+        response
+    }
+}

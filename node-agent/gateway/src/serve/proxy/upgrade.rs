@@ -1,0 +1,231 @@
+//! WebSocket upgrades. If the endpoint accepts the upgrade, the client and upstream connections are joined into a byte
+//! tunnel.
+
+use std::io::ErrorKind;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::header::{self, HeaderValue};
+use http::request::Parts;
+use http::{HeaderMap, Method, Request, StatusCode, Version};
+use skiff_conn_limit::ConnectionSlot;
+use tokio::io::AsyncWriteExt as _;
+use tokio::time::timeout;
+
+use super::attempt::{Attempts, ProxiedResponse, ResponseContent};
+use super::{Connection, LocalResponse, RequestRecord, times};
+use crate::balance::eject::Outcome;
+use crate::balance::retry::Failure;
+use crate::serve::Tracked;
+use crate::serve::body::{Payload, Source};
+use crate::serve::upstream::{Http1Body, Http1Connection, Lease, Protocol, Socket};
+
+/// Copy buffer size for each direction.
+const BUFFER: usize = 8 * 1024;
+
+/// How often a tunnel is checked for activity.
+const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Timeout for taking over the upstream connection after a 101 response.
+const SWITCH_MAX: Duration = Duration::from_secs(5);
+
+/// The endpoint's side of a tunnel.
+pub(crate) struct Tunnel {
+    stream: Socket,
+    /// Bytes already read from the endpoint after its 101 response.
+    read: Bytes,
+    idle_timeout: Duration,
+    _lease: Lease,
+    record: RequestRecord,
+}
+
+/// The only protocol that upgrades may use. Tunneling HTTP (such as h2c) would bypass all routing and access rules.
+const WEBSOCKET: HeaderValue = HeaderValue::from_static("websocket");
+
+/// Whether the request asks for a WebSocket upgrade and offers no other protocol.
+pub(super) fn is_wanted(head: &Parts) -> bool {
+    let has_upgrade_token = |value: &HeaderValue| {
+        let text = value.to_str().unwrap_or_default();
+        text.split(',')
+            .any(|token| token.trim().eq_ignore_ascii_case("upgrade"))
+    };
+    let all = head.headers.get_all(header::CONNECTION);
+    head.version == Version::HTTP_11
+        && head.method == Method::GET
+        && all.iter().any(has_upgrade_token)
+        && names_websocket(&head.headers)
+}
+
+/// Whether there is exactly one `Upgrade` header and its value is `websocket`.
+fn names_websocket(headers: &HeaderMap) -> bool {
+    let mut all = headers.get_all(header::UPGRADE).iter();
+    let is_one = |value: &HeaderValue| value.as_bytes().eq_ignore_ascii_case(WEBSOCKET.as_bytes());
+    all.next().is_some_and(is_one) && all.next().is_none()
+}
+
+/// Sends the upgrade request to an endpoint.
+pub(super) async fn switch(
+    connection: &Connection,
+    attempts: &Attempts<'_>,
+    mut request: Request<Payload>,
+    record: &mut RequestRecord,
+) -> Result<ProxiedResponse, LocalResponse> {
+    let settings = &attempts.live.route.settings;
+    let head = request.headers_mut();
+    head.insert(header::CONNECTION, HeaderValue::from_static("upgrade"));
+    head.insert(header::UPGRADE, WEBSOCKET);
+    let (lease, link) = connect(attempts, record).await?;
+    let worker = &connection.worker;
+    let now = worker.shared.clock.tick();
+    let answered = timeout(settings.response_timeout, Box::pin(link.exchange(request))).await;
+    let Ok(Ok((response, link))) = answered else {
+        attempts.upstream.record_outcome(&lease, Outcome::Bad, now);
+        let failure = if answered.is_err() {
+            Failure::TimedOut
+        } else {
+            Failure::Broken
+        };
+        return Err(attempts.error_response(failure));
+    };
+    attempts.upstream.record_outcome(&lease, Outcome::Good, now);
+    if response.status() != StatusCode::SWITCHING_PROTOCOLS {
+        let response = response.map(|body| Source::Driven(Http1Body::without_reuse(body, link)));
+        return Ok(attempts.proxied(response, lease));
+    }
+    if !names_websocket(response.headers()) {
+        return Err(attempts.error_response(Failure::Broken));
+    }
+    let stream = timeout(SWITCH_MAX, Box::pin(link.into_stream())).await;
+    let stream = stream.map_err(|_| attempts.error_response(Failure::TimedOut))?;
+    Ok(ProxiedResponse {
+        response: response.map(|_| ResponseContent::Tunnel(stream)),
+        lease,
+        idle_timeout: settings.idle_timeout,
+    })
+}
+
+/// Opens a new connection to an endpoint, with retries. The pool is bypassed because the tunnel consumes the
+/// connection.
+async fn connect(
+    attempts: &Attempts<'_>,
+    record: &mut RequestRecord,
+) -> Result<(Lease, Box<Http1Connection>), LocalResponse> {
+    let settings = &attempts.live.route.settings;
+    attempts.upstream.earn_retry();
+    let mut avoid: Option<SocketAddr> = None;
+    for tries in 0..=settings.retries {
+        if tries > 0 {
+            if !attempts.upstream.spend_retry() {
+                break;
+            }
+            record.retried();
+        }
+        let times = times(attempts.worker, attempts.live);
+        let picked = attempts.upstream.pick(times, avoid, attempts.again);
+        let lease = picked.map_err(|error| attempts.unavailable(error))?;
+        if lease.protocol == Protocol::Http2 {
+            return Err(LocalResponse::Upgrade(attempts.upstream.backend.clone()));
+        }
+        record.tried(lease.endpoint.address);
+        match attempts.open(&lease.endpoint).await {
+            Ok(link) if !lease.endpoint.is_retired() => return Ok((lease, link)),
+            Ok(_) => {}
+            Err(error) if error.kind() == ErrorKind::ResourceBusy => break,
+            Err(_) => {
+                let now = attempts.worker.shared.clock.tick();
+                attempts.upstream.record_outcome(&lease, Outcome::Bad, now);
+            }
+        }
+        avoid = Some(lease.endpoint.address);
+    }
+    Err(attempts.error_response(Failure::Connect))
+}
+
+impl Tunnel {
+    pub(super) fn new(
+        (stream, read): (Socket, Bytes),
+        lease: Lease,
+        idle_timeout: Duration,
+        record: RequestRecord,
+    ) -> Self {
+        Self {
+            stream,
+            read,
+            idle_timeout,
+            _lease: lease,
+            record,
+        }
+    }
+}
+
+/// Copies bytes in both directions until the connection ends or the idle timeout expires.
+pub(crate) async fn run_tunnel(
+    mut client: Tracked,
+    early: Bytes,
+    mut tunnel: Tunnel,
+    slot: &ConnectionSlot,
+) {
+    let activity = client.activity();
+    let before = activity.written_bytes();
+    exchange(&mut client, early, &mut tunnel, slot).await;
+    // Count the bytes after an error too: most clients disconnect without a clean close.
+    let sent = activity.written_bytes().wrapping_sub(before);
+    tunnel
+        .record
+        .sent(usize::try_from(sent).unwrap_or(usize::MAX));
+}
+
+async fn exchange(client: &mut Tracked, early: Bytes, tunnel: &mut Tunnel, slot: &ConnectionSlot) {
+    let begun = async {
+        client.write_all(&tunnel.read).await?;
+        client.flush().await?;
+        tunnel.stream.write_all(&early).await
+    };
+    if begun.await.is_err() {
+        return;
+    }
+    let activity = client.activity();
+    let copying =
+        tokio::io::copy_bidirectional_with_sizes(client, &mut tunnel.stream, BUFFER, BUFFER);
+    let mut copying = Box::pin(copying);
+    let check_interval = IDLE_CHECK_INTERVAL.min(tunnel.idle_timeout);
+    let (mut before, mut idle) = (activity.moved_bytes(), Duration::ZERO);
+    while timeout(check_interval, &mut copying).await.is_err() {
+        let now = activity.moved_bytes();
+        if now == before {
+            idle += check_interval;
+            if idle >= tunnel.idle_timeout {
+                return;
+            }
+        } else {
+            idle = Duration::ZERO;
+            slot.touch();
+        }
+        before = now;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_websocket_alone_opens_a_tunnel() {
+        let cases: [(&[&str], bool); 5] = [
+            (&["WebSocket"], true),
+            (&["h2c"], false),
+            (&["websocket, h2c"], false),
+            (&["h2c, websocket"], false),
+            (&["websocket", "h2c"], false),
+        ];
+        for (lines, expected) in cases {
+            let request = http::Request::get("/").header(header::CONNECTION, "Upgrade");
+            let request = lines.iter().fold(request, |request, line| {
+                request.header(header::UPGRADE, *line)
+            });
+            let (head, ()) = request.body(()).unwrap().into_parts();
+            assert_eq!(is_wanted(&head), expected, "{lines:?}");
+        }
+    }
+}

@@ -1,0 +1,422 @@
+//! A node's parsed, immutable view of Services, EndpointSlices and Nodes. Pure. Cheap to clone and to compare with an
+//! earlier version.
+
+mod read;
+mod snapshot;
+#[cfg(test)]
+mod tests;
+
+use std::fmt;
+use std::net::{IpAddr, Ipv4Addr};
+use std::ops::Bound;
+use std::sync::Arc;
+use std::time::Duration;
+
+use imbl::OrdMap;
+use serde::{Deserialize, Serialize};
+use skiff_api::{Kind, Revision};
+use skiff_client::Event;
+
+pub use self::snapshot::Snapshot;
+
+/// The namespace and name of a service.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct ServiceKey {
+    /// The namespace.
+    pub namespace: Arc<str>,
+    /// The name.
+    pub name: Arc<str>,
+}
+
+impl ServiceKey {
+    /// Creates a key from a namespace and a name.
+    #[must_use]
+    pub fn new(namespace: &str, name: &str) -> Self {
+        Self {
+            namespace: namespace.into(),
+            name: name.into(),
+        }
+    }
+}
+
+/// Formats as `shop/cart`.
+impl fmt::Display for ServiceKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.namespace, self.name)
+    }
+}
+
+/// A transport protocol of a port.
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+)]
+pub enum Protocol {
+    /// TCP, the default.
+    #[default]
+    Tcp,
+    /// UDP.
+    Udp,
+    /// SCTP.
+    Sctp,
+}
+
+impl Protocol {
+    /// The lower-case name, as used in nftables rules and SRV records.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Tcp => "tcp",
+            Self::Udp => "udp",
+            Self::Sctp => "sctp",
+        }
+    }
+}
+
+/// How a service is reached.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Reach {
+    /// Through its cluster IPs, the primary one first.
+    ClusterIp(Vec<IpAddr>),
+    /// Headless: its DNS name resolves to the endpoints.
+    Endpoints,
+    /// `ExternalName`: its DNS name is an alias for this name.
+    Name(Arc<str>),
+}
+
+/// A parsed Service.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Service {
+    /// Its namespace and name.
+    pub key: ServiceKey,
+    /// How it is reached inside the cluster.
+    pub reach: Reach,
+    /// Its external addresses: `externalIPs` and the ingress addresses in a LoadBalancer's status.
+    pub external_ips: Vec<IpAddr>,
+    /// Its ports.
+    pub ports: Vec<Port>,
+    /// The timeout of `sessionAffinity: ClientIP`, if enabled.
+    pub affinity: Option<Duration>,
+    /// `internalTrafficPolicy: Local`: cluster traffic goes only to endpoints on the client's node.
+    pub internal_local: bool,
+    /// `externalTrafficPolicy: Local`: external traffic goes only to endpoints on the receiving node, and keeps its
+    /// source address.
+    pub external_local: bool,
+    /// `publishNotReadyAddresses`: DNS also returns endpoints that are not ready.
+    pub publish_not_ready: bool,
+}
+
+/// A port of a service.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Port {
+    /// The port's name. May be empty if the service has only one port.
+    pub name: Arc<str>,
+    /// The transport protocol.
+    pub protocol: Protocol,
+    /// The port number on the service's addresses.
+    pub port: u16,
+    /// The node port, if any.
+    pub node_port: Option<u16>,
+    /// `appProtocol`, for example `kubernetes.io/h2c`.
+    pub app_protocol: Option<Arc<str>>,
+}
+
+/// A parsed EndpointSlice.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Slice {
+    /// The slice's own namespace and name.
+    pub key: ServiceKey,
+    /// The service that the slice belongs to.
+    pub service: ServiceKey,
+    /// The ports, which apply to every endpoint.
+    pub ports: Vec<SlicePort>,
+    /// The endpoints.
+    pub endpoints: Vec<Endpoint>,
+    /// The slice's `resourceVersion`.
+    #[serde(skip)]
+    pub revision: Revision,
+}
+
+/// A port of a slice's endpoints.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SlicePort {
+    /// The name of the corresponding service port.
+    pub name: Arc<str>,
+    /// The transport protocol.
+    pub protocol: Protocol,
+    /// The port number on the endpoints.
+    pub port: u16,
+}
+
+/// One endpoint, usually a pod.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Endpoint {
+    /// Its IP address. FQDN endpoints are ignored.
+    pub address: IpAddr,
+    /// The `ready` condition. With `publishNotReadyAddresses` it is true even for a terminating pod.
+    pub ready: bool,
+    /// The `serving` condition: the pod passes its readiness checks, even if it is terminating.
+    pub serving: bool,
+    /// The `terminating` condition.
+    pub terminating: bool,
+    /// The node that the endpoint runs on.
+    pub node: Option<Arc<str>>,
+    /// Its hostname, which forms a DNS name under the service's name.
+    pub hostname: Option<Arc<str>>,
+    /// The pod's UID, if the endpoint is a pod.
+    pub pod_uid: Option<Arc<str>>,
+    /// The pod's name, if the endpoint is a pod.
+    pub pod_name: Option<Arc<str>>,
+}
+
+impl Endpoint {
+    /// Whether the endpoint may receive new connections. A terminating pod may not, even with
+    /// `publishNotReadyAddresses`, because its containers are about to be stopped.
+    #[must_use]
+    pub const fn accepts_new_connections(&self) -> bool {
+        self.ready && !self.terminating
+    }
+}
+
+/// An address and port that serves a service port.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Backend {
+    /// The endpoint's address.
+    pub address: IpAddr,
+    /// The endpoint's port.
+    pub port: u16,
+    /// The node that the endpoint runs on.
+    pub node: Option<Arc<str>>,
+    /// The pod's name, if the endpoint is a pod.
+    pub pod_name: Option<Arc<str>>,
+}
+
+/// The fields of a Node that are needed to reach its pods.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Node {
+    /// The node's name.
+    pub name: Arc<str>,
+    /// The node's `InternalIP`.
+    pub address: Option<IpAddr>,
+    /// The node's pod CIDR, such as `10.42.3.0/24`.
+    pub pod_cidr: Option<Cidr>,
+    /// The annotations that start with [`ANNOTATION_PREFIX`], with the prefix removed. They say how to route to the
+    /// node's pods.
+    pub annotations: Vec<(Arc<str>, Arc<str>)>,
+    /// The address of the node's network probe. Set only if the probe should respond: the node announces one, is ready,
+    /// and its agent is not restarting.
+    #[serde(skip)]
+    pub probe: Option<Ipv4Addr>,
+}
+
+/// The prefix of the network annotations on Nodes.
+pub const ANNOTATION_PREFIX: &str = "network.skiff.io/";
+
+/// An IP address range in CIDR notation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Cidr {
+    /// The first address of the range.
+    pub address: IpAddr,
+    /// The prefix length in bits.
+    pub prefix: u8,
+}
+
+/// All services, endpoints and nodes at one point in time.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Catalog {
+    services: OrdMap<ServiceKey, Arc<Service>>,
+    /// Keyed by service, then by slice name.
+    slices: OrdMap<(ServiceKey, Arc<str>), Arc<Slice>>,
+    nodes: OrdMap<Arc<str>, Arc<Node>>,
+    /// Whether the initial list of every kind has been received.
+    pub synced: bool,
+    /// The catalog includes all endpoint changes up to this revision.
+    pub revision: Revision,
+}
+
+impl Catalog {
+    /// Applies a watch event for a Service, EndpointSlice or Node. An object that cannot be parsed is logged and
+    /// skipped, so that it does not affect the others.
+    pub fn apply(&mut self, kind: Kind, event: Event) {
+        read::apply(self, kind, event);
+    }
+
+    /// Looks up a service.
+    #[must_use]
+    pub fn service(&self, key: &ServiceKey) -> Option<&Arc<Service>> {
+        self.services.get(key)
+    }
+
+    /// All services, by namespace and name.
+    pub fn services(&self) -> impl Iterator<Item = &Arc<Service>> {
+        self.services.values()
+    }
+
+    /// The services of a namespace.
+    pub fn services_in<'a>(&'a self, namespace: &'a str) -> impl Iterator<Item = &'a Arc<Service>> {
+        let first = ServiceKey::new(namespace, "");
+        self.services
+            .range(first..)
+            .take_while(move |(key, _)| &*key.namespace == namespace)
+            .map(|(_, service)| service)
+    }
+
+    /// The slices of a service.
+    pub fn slices_of<'a>(
+        &'a self,
+        service: &'a ServiceKey,
+    ) -> impl Iterator<Item = &'a Arc<Slice>> {
+        self.slices
+            .range((service.clone(), Arc::from(""))..)
+            .take_while(move |((of, _), _)| of == service)
+            .map(|(_, slice)| slice)
+    }
+
+    /// All slices, by service.
+    pub fn slices(&self) -> impl Iterator<Item = &Arc<Slice>> {
+        self.slices.values()
+    }
+
+    /// All nodes, by name.
+    pub fn nodes(&self) -> impl Iterator<Item = &Arc<Node>> {
+        self.nodes.values()
+    }
+
+    /// All nodes by name, starting after `name` and wrapping around.
+    pub fn nodes_after(&self, name: &Arc<str>) -> impl Iterator<Item = &Arc<Node>> {
+        let later = (Bound::Excluded(Arc::clone(name)), Bound::Unbounded);
+        let earlier = self.nodes.range::<_, Arc<str>>(..=Arc::clone(name));
+        let all = self.nodes.range::<_, Arc<str>>(later).chain(earlier);
+        all.map(|(_, node)| node)
+    }
+
+    /// Looks up a node.
+    #[must_use]
+    pub fn node(&self, name: &str) -> Option<&Arc<Node>> {
+        self.nodes.get(name)
+    }
+
+    /// The services whose own fields or endpoints differ from those in an earlier catalog.
+    #[must_use]
+    pub fn changed_since(&self, before: &Self) -> std::collections::BTreeSet<ServiceKey> {
+        use imbl::ordmap::DiffItem;
+        let services = before.services.diff(&self.services).map(|item| match item {
+            DiffItem::Add(key, _) | DiffItem::Remove(key, _) => key.clone(),
+            DiffItem::Update { new: (key, _), .. } => key.clone(),
+        });
+        let slices = before.slices.diff(&self.slices).map(|item| match item {
+            DiffItem::Add((key, _), _) | DiffItem::Remove((key, _), _) => key.clone(),
+            DiffItem::Update {
+                new: ((key, _), _), ..
+            } => key.clone(),
+        });
+        services.chain(slices).collect()
+    }
+
+    /// The sorted, distinct backends of a service port. These are the ready, non-terminating endpoints or, if there are
+    /// none, the terminating ones that still serve.
+    #[must_use]
+    pub fn backends(&self, service: &ServiceKey, port: &Port) -> Vec<Backend> {
+        let ready = self.pick(service, port, Endpoint::accepts_new_connections);
+        if !ready.is_empty() {
+            return ready;
+        }
+        self.pick(service, port, |endpoint| {
+            endpoint.serving && endpoint.terminating
+        })
+    }
+
+    /// Like [`Self::backends`], but considers only the endpoints on `node`.
+    #[must_use]
+    pub fn backends_on(&self, node: &str, service: &ServiceKey, port: &Port) -> Vec<Backend> {
+        let here = |endpoint: &Endpoint| endpoint.node.as_deref() == Some(node);
+        let ready = self.pick(service, port, |endpoint| {
+            endpoint.accepts_new_connections() && here(endpoint)
+        });
+        if !ready.is_empty() {
+            return ready;
+        }
+        self.pick(service, port, |endpoint| {
+            endpoint.serving && endpoint.terminating && here(endpoint)
+        })
+    }
+
+    fn pick(
+        &self,
+        service: &ServiceKey,
+        port: &Port,
+        wanted: impl Fn(&Endpoint) -> bool,
+    ) -> Vec<Backend> {
+        let mut found = Vec::new();
+        for slice in self.slices_of(service) {
+            let at = |of: &&SlicePort| of.name == port.name && of.protocol == port.protocol;
+            for number in slice.ports.iter().filter(at).map(|port| port.port) {
+                let wanted = slice.endpoints.iter().filter(|endpoint| wanted(endpoint));
+                found.extend(wanted.map(|endpoint| Backend {
+                    address: endpoint.address,
+                    port: number,
+                    node: endpoint.node.clone(),
+                    pod_name: endpoint.pod_name.clone(),
+                }));
+            }
+        }
+        found.sort();
+        found.dedup_by(|a, b| (a.address, a.port) == (b.address, b.port));
+        found
+    }
+
+    /// Whether a terminating pod is still an endpoint that receives new connections. If not, includes the revision that
+    /// every node must apply before the pod can stop.
+    #[must_use]
+    pub fn drain_state(&self, namespace: &str, pod_uid: &str) -> DrainState {
+        let mut last: Option<Revision> = None;
+        let first = (ServiceKey::new(namespace, ""), Arc::from(""));
+        let slices = self
+            .slices
+            .range(first..)
+            .take_while(|((of, _), _)| &*of.namespace == namespace);
+        for (_, slice) in slices {
+            let mut here = slice
+                .endpoints
+                .iter()
+                .filter(|endpoint| endpoint.pod_uid.as_deref() == Some(pod_uid))
+                .peekable();
+            if here.peek().is_none() {
+                continue;
+            }
+            if here.any(Endpoint::accepts_new_connections) {
+                return DrainState::StillReceiving;
+            }
+            last = Some(last.map_or(slice.revision, |last| last.max(slice.revision)));
+        }
+        last.map_or(DrainState::NoEndpoint, DrainState::DrainingSince)
+    }
+}
+
+/// How far a pod's removal from its services has progressed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DrainState {
+    /// The pod is in no EndpointSlice.
+    NoEndpoint,
+    /// Some slice still directs new connections to the pod.
+    StillReceiving,
+    /// As of this revision, no slice directs new connections to the pod.
+    DrainingSince(Revision),
+}
+
+/// Prefix length of the smallest pod CIDR that can spare an address for a probe.
+pub(crate) const PREFIX_MAX: u8 = 28;
+
+/// The type of the entry in a Node's `status.addresses` that announces its probe. Older agents overwrite that list, so
+/// a downgraded node stops announcing a probe.
+pub const ADDRESS_TYPE: &str = "PodNetworkProbe";
+
+/// The address of a node's probe: the last usable one in its pod CIDR. Docker assigns the lowest free address, so the
+/// two do not collide.
+#[must_use]
+pub fn probe_address(range: Cidr) -> Option<Ipv4Addr> {
+    let IpAddr::V4(first) = range.address else {
+        return None;
+    };
+    let host_bits = (range.prefix <= PREFIX_MAX).then(|| u32::MAX >> range.prefix)?;
+    Some(Ipv4Addr::from_bits((first.to_bits() | host_bits) - 1))
+}

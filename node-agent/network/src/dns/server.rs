@@ -1,0 +1,225 @@
+//! Serves DNS over UDP and TCP. Cluster names are answered immediately. Forwarded queries wait in separate tasks, so
+//! they do not delay other clients.
+
+use std::io;
+use std::net::IpAddr;
+use std::sync::{Arc, PoisonError, RwLock};
+use std::time::Duration;
+
+use hickory_proto::op::{Query, ResponseCode};
+use hickory_proto::rr::Name;
+use skiff_conn_limit::{ConnectionLimiter, Limits};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpListener, TcpStream, UdpSocket};
+use tokio::time::timeout;
+
+use super::Settings;
+use super::answer::{Answer, Decision, answer};
+use super::records::Records;
+use super::upstream::Upstream;
+use super::wire::{DnsRequest, InvalidPacket, Transport, read};
+
+/// Maximum TCP connections; each holds a socket and at most two packets. At the limit, the client with the most
+/// connections loses its longest-idle one.
+const CONNECTIONS_MAX: usize = 128;
+
+/// A TCP connection is closed if the client sends no query, or reads no response, for this long.
+const IDLE_MAX: Duration = Duration::from_secs(10);
+
+/// Size of the UDP receive buffer. Real queries are far smaller.
+const DATAGRAM_MAX: usize = 4096;
+
+/// Delay after a socket error, so that a persistent error does not cause a busy loop.
+const ERROR_DELAY: Duration = Duration::from_millis(20);
+
+/// The DNS server's records and request handling.
+pub struct Resolver {
+    settings: Settings,
+    records: RwLock<Records>,
+    /// Forwards queries to the upstream servers.
+    pub upstream: Upstream,
+}
+
+/// The result of handling a query locally.
+enum LocalResult {
+    Ready(Vec<u8>),
+    /// The query must be forwarded. Holds the request, the upstream query and the CNAME records found so far.
+    Upstream(Box<DnsRequest>, Query, Answer),
+    Nothing,
+}
+
+impl Resolver {
+    /// Creates a resolver without records or upstream servers.
+    #[must_use]
+    pub fn new(settings: Settings) -> Self {
+        Self {
+            upstream: Upstream::new(settings.address),
+            settings,
+            records: RwLock::default(),
+        }
+    }
+
+    /// Updates the records under the write lock.
+    pub fn update_records(&self, change: impl FnOnce(&mut Records)) {
+        change(&mut self.records.write().unwrap_or_else(PoisonError::into_inner));
+    }
+
+    /// Whether a full snapshot has been received.
+    #[must_use]
+    pub fn is_complete(&self) -> bool {
+        let records = self.records.read();
+        records.unwrap_or_else(PoisonError::into_inner).complete
+    }
+
+    fn begin(&self, bytes: &[u8], transport: Transport) -> LocalResult {
+        let request = match read(bytes, transport) {
+            Ok(request) => request,
+            Err(InvalidPacket::Ignore) => return LocalResult::Nothing,
+            Err(InvalidPacket::Refuse(bytes)) => return LocalResult::Ready(bytes),
+        };
+        // Rotate randomly. With a counter, a client that always queries both A and AAAA would get only even offsets
+        // for one of them.
+        let rotation = usize::from(rand::random::<u16>());
+        let decision = {
+            let records = self.records.read().unwrap_or_else(PoisonError::into_inner);
+            answer(&records, &self.settings, &request.query, rotation)
+        };
+        match decision {
+            Decision::Answer(answer) => ready(&request, answer, true),
+            Decision::Forward => {
+                let query = request.query.clone();
+                let partial = Answer::code(ResponseCode::NoError);
+                LocalResult::Upstream(Box::new(request), query, partial)
+            }
+            Decision::Continue(partial, name) => {
+                let query = renamed(&request.query, name);
+                LocalResult::Upstream(Box::new(request), query, partial)
+            }
+        }
+    }
+
+    async fn finish(
+        &self,
+        from: IpAddr,
+        (request, query, mut partial): (&DnsRequest, &Query, Answer),
+    ) -> Option<Vec<u8>> {
+        match self.upstream.resolve(from, query, request).await {
+            Some(mut received) => {
+                partial.truncated = received.truncated;
+                partial.answers.append(&mut received.answers);
+                partial.code = received.code;
+                partial.authorities = received.authorities;
+                partial.additionals = received.additionals;
+            }
+            None => partial.code = ResponseCode::ServFail,
+        }
+        match ready(request, partial, false) {
+            LocalResult::Ready(bytes) => Some(bytes),
+            LocalResult::Nothing | LocalResult::Upstream(..) => None,
+        }
+    }
+
+    /// Serves UDP queries until the future is dropped.
+    pub async fn serve_udp(self: Arc<Self>, socket: Arc<UdpSocket>) {
+        let mut bytes = [0; DATAGRAM_MAX];
+        loop {
+            let (count, from) = match socket.recv_from(&mut bytes).await {
+                Ok(received) => received,
+                Err(error) => {
+                    tracing::debug!(%error, "cannot receive a DNS query");
+                    tokio::time::sleep(ERROR_DELAY).await;
+                    continue;
+                }
+            };
+            let packet = bytes.get(..count).unwrap_or_default();
+            match self.begin(packet, Transport::Udp) {
+                LocalResult::Ready(bytes) => send(&socket, &bytes, from).await,
+                LocalResult::Upstream(request, query, partial) => {
+                    let (me, socket) = (Arc::clone(&self), Arc::clone(&socket));
+                    // The per-client query limit bounds these tasks: queries beyond it fail immediately.
+                    tokio::spawn(async move {
+                        let partial = (&*request, &query, partial);
+                        if let Some(bytes) = me.finish(from.ip(), partial).await {
+                            send(&socket, &bytes, from).await;
+                        }
+                    });
+                }
+                LocalResult::Nothing => {}
+            }
+        }
+    }
+
+    /// Serves TCP connections until the future is dropped.
+    pub async fn serve_tcp(self: Arc<Self>, listener: Arc<TcpListener>) {
+        let limiter = ConnectionLimiter::new(Limits {
+            unauthenticated: CONNECTIONS_MAX,
+            authenticated: 0,
+        });
+        loop {
+            let (stream, from, slot) = limiter.accept(&listener).await;
+            let me = Arc::clone(&self);
+            tokio::spawn(async move {
+                let ended = tokio::select! {
+                    ended = me.serve_connection(stream, from.ip()) => ended,
+                    () = slot.evicted() => Ok(()),
+                };
+                if let Err(error) = ended {
+                    tracing::debug!(%error, "DNS connection failed");
+                }
+            });
+        }
+    }
+
+    async fn serve_connection(&self, mut stream: TcpStream, from: IpAddr) -> io::Result<()> {
+        loop {
+            let mut packet = Vec::new();
+            let received = timeout(IDLE_MAX, async {
+                let length = stream.read_u16().await?;
+                packet.resize(length.into(), 0);
+                stream.read_exact(&mut packet).await
+            });
+            match received.await {
+                Ok(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(()),
+                Ok(read) => read?,
+                Err(_) => return Ok(()),
+            };
+            let bytes = match self.begin(&packet, Transport::Tcp) {
+                LocalResult::Ready(bytes) => Some(bytes),
+                LocalResult::Upstream(request, query, partial) => {
+                    self.finish(from, (&request, &query, partial)).await
+                }
+                LocalResult::Nothing => return Ok(()),
+            };
+            let Some(bytes) = bytes else { return Ok(()) };
+            let length = u16::try_from(bytes.len()).unwrap_or(u16::MAX);
+            let mut framed = length.to_be_bytes().to_vec();
+            framed.extend(bytes);
+            timeout(IDLE_MAX, stream.write_all(&framed)).await??;
+        }
+    }
+}
+
+fn renamed(query: &Query, name: Name) -> Query {
+    let mut renamed = query.clone();
+    renamed.set_name(name);
+    renamed
+}
+
+fn ready(request: &DnsRequest, answer: Answer, authoritative: bool) -> LocalResult {
+    match request.reply(answer, authoritative) {
+        Ok(bytes) => LocalResult::Ready(bytes),
+        Err(error) => {
+            tracing::debug!(%error, "cannot encode a DNS response");
+            let failed = Answer::code(ResponseCode::ServFail);
+            request
+                .reply(failed, false)
+                .map_or(LocalResult::Nothing, LocalResult::Ready)
+        }
+    }
+}
+
+async fn send(socket: &UdpSocket, bytes: &[u8], to: std::net::SocketAddr) {
+    if let Err(error) = socket.send_to(bytes, to).await {
+        tracing::debug!(%error, "cannot send a DNS response");
+    }
+}

@@ -1,0 +1,383 @@
+//! Reads and changes the kernel's routes, links and neighbours through netlink. Makes no decisions.
+
+mod read;
+
+use std::net::IpAddr;
+
+use futures_util::{Stream, StreamExt as _, TryStreamExt as _};
+use rtnetlink::packet_route::AddressFamily;
+use rtnetlink::packet_route::link::LinkMessage;
+use rtnetlink::packet_route::neighbour::{
+    NeighbourAddress, NeighbourAttribute, NeighbourFlags, NeighbourMessage, NeighbourState,
+};
+use rtnetlink::packet_route::route::{RouteAttribute, RouteMessage, RouteProtocol, RouteRealm};
+use rtnetlink::{
+    Handle, LinkVxlan, MulticastGroup, RouteMessageBuilder, new_connection,
+    new_multicast_connection,
+};
+
+use super::desired::{Device, Hop};
+use super::diff::{Change, Observed};
+use super::{Claim, Link, Mac, Overlay, PROTOCOL, VXLAN_PORT};
+use crate::catalog::Cidr;
+
+/// The netlink operation that failed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Step {
+    /// Opening the connection.
+    Open,
+    /// Listing the named kind of object.
+    List(&'static str),
+    /// Applying a change.
+    Apply(Change),
+}
+
+impl std::fmt::Display for Step {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Open => f.write_str("open a netlink socket"),
+            Self::List(what) => write!(f, "list {what}"),
+            Self::Apply(change) => change.fmt(f),
+        }
+    }
+}
+
+/// A failed netlink operation.
+#[derive(Debug, thiserror::Error)]
+#[error("{step}: {message}")]
+pub struct KernelError {
+    /// The operation.
+    pub step: Step,
+    /// The kernel's error message.
+    pub message: String,
+}
+
+impl KernelError {
+    fn new(step: Step, error: &rtnetlink::Error) -> Self {
+        let message = if let rtnetlink::Error::NetlinkError(error) = error {
+            error.to_io().to_string()
+        } else {
+            error.to_string()
+        };
+        Self { step, message }
+    }
+}
+
+/// A netlink connection in this process's network namespace.
+#[derive(Clone, Debug)]
+pub struct Kernel {
+    handle: Handle,
+}
+
+impl Kernel {
+    /// Connects. A background task drives the connection until all clones are dropped.
+    ///
+    /// # Errors
+    /// [`KernelError`] if the netlink socket cannot be opened.
+    pub fn open() -> Result<Self, KernelError> {
+        let (connection, handle, _) = new_connection().map_err(|error| open_error(&error))?;
+        tokio::spawn(connection);
+        Ok(Self { handle })
+    }
+
+    /// A stream that yields whenever any process changes a link, address or route.
+    ///
+    /// # Errors
+    /// [`KernelError`] if the netlink socket cannot be opened.
+    pub fn changes() -> Result<impl Stream<Item = ()> + Unpin + Send, KernelError> {
+        let groups = [
+            MulticastGroup::Link,
+            MulticastGroup::Ipv4Ifaddr,
+            MulticastGroup::Ipv4Route,
+            MulticastGroup::Ipv6Ifaddr,
+            MulticastGroup::Ipv6Route,
+        ];
+        let (connection, handle, messages) =
+            new_multicast_connection(&groups).map_err(|error| open_error(&error))?;
+        tokio::spawn(connection);
+        // Move the handle into the stream: the connection closes when its last handle is dropped.
+        Ok(messages.map(move |_| {
+            let _open = &handle;
+        }))
+    }
+
+    /// All links with their addresses.
+    ///
+    /// # Errors
+    /// [`KernelError`] if the netlink request fails.
+    pub async fn links(&self) -> Result<Vec<Link>, KernelError> {
+        let (links, addresses) = self.dump_links().await?;
+        Ok(read::links(&links, &addresses))
+    }
+
+    /// All IPv4 ranges in this machine's interface addresses and routes, except the default route.
+    ///
+    /// # Errors
+    /// [`KernelError`] if a netlink request fails.
+    pub async fn ranges(&self) -> Result<Vec<Cidr>, KernelError> {
+        let links = self.links().await?;
+        let links = links.into_iter().flat_map(|link| link.addresses);
+        let mut ranges: Vec<Cidr> = links.map(|(_, range)| range).collect();
+        let mut wanted = RouteMessage::default();
+        wanted.header.address_family = AddressFamily::Inet;
+        let routes = self.handle.route().get(wanted).execute();
+        ranges.extend(
+            collect("routes", routes)
+                .await?
+                .iter()
+                .filter_map(read::destination),
+        );
+        ranges.retain(|range| range.address.is_ipv4() && range.prefix > 0);
+        Ok(ranges)
+    }
+
+    /// Reads the routes that `claim` selects, and the cluster's VXLAN device with its entries.
+    ///
+    /// # Errors
+    /// [`KernelError`] if a netlink request fails.
+    pub async fn observe(&self, claim: &Claim) -> Result<Observed, KernelError> {
+        let device = claim.overlay.device();
+        let (links, addresses) = self.dump_links().await?;
+        let found = links.iter().find(|link| read::name(link) == Some(&*device));
+        let index = found.map(|link| link.header.index);
+        let mut observed = Observed {
+            device: found.and_then(|link| read::device(link, &addresses)),
+            has_device: found.is_some(),
+            ..Observed::default()
+        };
+        let family = family(claim.pods.address);
+        let mut wanted = RouteMessage::default();
+        wanted.header.address_family = family;
+        let routes = self.handle.route().get(wanted).execute();
+        for route in collect("routes", routes).await? {
+            observed.routes.extend(read::route(&route, claim, index));
+        }
+        let Some(index) = index else {
+            return Ok(observed);
+        };
+        for of in [family, AddressFamily::Bridge] {
+            let neighbours = self.handle.neighbours().get().set_address_family(of);
+            for entry in collect("neighbours", neighbours.execute()).await? {
+                if entry.header.ifindex != index {
+                    continue;
+                }
+                match read::neighbour(&entry) {
+                    Some((address, mac)) if of == AddressFamily::Bridge => {
+                        observed.forwarding.insert((mac, address));
+                    }
+                    Some((address, mac)) => {
+                        observed.neighbours.insert((address, mac));
+                    }
+                    None => {}
+                }
+            }
+        }
+        Ok(observed)
+    }
+
+    async fn dump_links(
+        &self,
+    ) -> Result<(Vec<LinkMessage>, Vec<read::AddressMessage>), KernelError> {
+        let links = collect("links", self.handle.link().get().execute()).await?;
+        let addresses = collect("addresses", self.handle.address().get().execute()).await?;
+        Ok((links, addresses))
+    }
+
+    /// Applies a change. Removing something that does not exist succeeds.
+    ///
+    /// # Errors
+    /// [`KernelError`] with the kernel's reason.
+    pub async fn change(&self, change: &Change, overlay: Overlay) -> Result<(), KernelError> {
+        let device = &*overlay.device();
+        let done = match change {
+            Change::CreateDevice(device) => self.create_device(device).await,
+            Change::RemoveDevice => match self.index(device).await? {
+                Some(index) => ignore_not_found(self.handle.link().del(index).execute().await),
+                None => Ok(()),
+            },
+            Change::RemoveRoute(range, hop) => {
+                let route = self.route(*range, hop, device).await?;
+                ignore_not_found(self.handle.route().del(route).execute().await)
+            }
+            Change::AddRoute(range, hop) => {
+                let mut route = self.route(*range, hop, device).await?;
+                // Set the mark only when adding. A delete request must also match the unmarked routes of older agents.
+                route.attributes.push(RouteAttribute::Realm(mark(overlay)));
+                self.handle.route().add(route).execute().await
+            }
+            Change::RemoveNeighbour(address, mac) => {
+                let entry = entry(family(*address), *address, *mac);
+                self.remove_entry(entry, device).await?
+            }
+            Change::RemoveForwarding(mac, address) => {
+                let entry = entry(AddressFamily::Bridge, *address, *mac);
+                self.remove_entry(entry, device).await?
+            }
+            Change::SetNeighbour(address, Mac(mac)) => {
+                let index = self.required_index(device).await?;
+                let neighbours = self.handle.neighbours();
+                let entry = neighbours.add(index, *address).link_layer_address(mac);
+                entry.replace().execute().await
+            }
+            Change::AddForwarding(Mac(mac), address) => {
+                let index = self.required_index(device).await?;
+                let neighbours = self.handle.neighbours();
+                let entry = neighbours.add_bridge(index, mac).destination(*address);
+                let entry = entry.flags(NeighbourFlags::Own);
+                entry.replace().execute().await
+            }
+        };
+        done.map_err(|error| KernelError::new(Step::Apply(change.clone()), &error))
+    }
+
+    async fn create_device(&self, device: &Device) -> Result<(), rtnetlink::Error> {
+        let Mac(mac) = device.mac;
+        let link = LinkVxlan::new(&device.name, device.vni)
+            .port(VXLAN_PORT)
+            .learning(false)
+            .address(mac.to_vec())
+            .mtu(device.mtu);
+        let link = match device.local {
+            IpAddr::V4(local) => link.local(local),
+            IpAddr::V6(local) => link.local6(local),
+        };
+        self.handle.link().add(link.up().build()).execute().await?;
+        // If the device has disappeared again, the next pass recreates it.
+        let Ok(Some(index)) = self.index(&device.name).await else {
+            return Ok(());
+        };
+        let bits = if device.address.is_ipv4() { 32 } else { 128 };
+        let addresses = self.handle.address();
+        addresses.add(index, device.address, bits).execute().await
+    }
+
+    /// Builds the netlink message for a route.
+    async fn route(
+        &self,
+        range: Cidr,
+        hop: &Hop,
+        device: &str,
+    ) -> Result<RouteMessage, KernelError> {
+        let (link, gateway) = match hop {
+            Hop::Direct { link, gateway } => (*link, *gateway),
+            Hop::Tunnel { gateway } => (self.required_index(device).await?, *gateway),
+        };
+        let builder = RouteMessageBuilder::<IpAddr>::new()
+            .output_interface(link)
+            .protocol(RouteProtocol::Other(PROTOCOL));
+        let builder = builder.destination_prefix(range.address, range.prefix);
+        let builder = builder.and_then(|builder| builder.gateway(gateway));
+        let builder = builder.map_err(|error| KernelError {
+            step: Step::Apply(Change::AddRoute(range, *hop)),
+            message: error.to_string(),
+        })?;
+        Ok(match hop {
+            Hop::Direct { .. } => builder.build(),
+            // `onlink` is needed because the gateway is not in any subnet of the device.
+            Hop::Tunnel { .. } => builder.onlink().build(),
+        })
+    }
+
+    async fn remove_entry(
+        &self,
+        mut entry: NeighbourMessage,
+        device: &str,
+    ) -> Result<Result<(), rtnetlink::Error>, KernelError> {
+        let Some(index) = self.index(device).await? else {
+            return Ok(Ok(()));
+        };
+        entry.header.ifindex = index;
+        let deleted = self.handle.neighbours().del(entry).execute().await;
+        Ok(ignore_not_found(deleted))
+    }
+
+    /// The interface index of a device. Fails if the device does not exist.
+    async fn required_index(&self, device: &str) -> Result<u32, KernelError> {
+        self.index(device).await?.ok_or_else(|| KernelError {
+            step: Step::List("the VXLAN device"),
+            message: format!("{device} does not exist"),
+        })
+    }
+
+    async fn index(&self, device: &str) -> Result<Option<u32>, KernelError> {
+        let links = self.handle.link().get().match_name(device).execute();
+        match links.try_collect::<Vec<_>>().await {
+            Ok(links) => Ok(links.first().map(|link| link.header.index)),
+            Err(error) if is_not_found(&error) => Ok(None),
+            Err(error) => Err(KernelError::new(Step::List("the VXLAN device"), &error)),
+        }
+    }
+}
+
+/// The route realm that distinguishes the clusters on one machine. The kernel stores and reports it, but it does not
+/// affect routing.
+pub(super) fn mark(overlay: Overlay) -> RouteRealm {
+    let [_, high, middle, low] = overlay.vni.to_be_bytes();
+    RouteRealm {
+        source: high.into(),
+        destination: u16::from_be_bytes([middle, low]),
+    }
+}
+
+async fn collect<T>(
+    what: &'static str,
+    stream: impl Stream<Item = Result<T, rtnetlink::Error>>,
+) -> Result<Vec<T>, KernelError> {
+    let all = stream.try_collect().await;
+    all.map_err(|error| KernelError::new(Step::List(what), &error))
+}
+
+fn open_error(error: &std::io::Error) -> KernelError {
+    KernelError {
+        step: Step::Open,
+        message: error.to_string(),
+    }
+}
+
+fn family(address: IpAddr) -> AddressFamily {
+    match address {
+        IpAddr::V4(_) => AddressFamily::Inet,
+        IpAddr::V6(_) => AddressFamily::Inet6,
+    }
+}
+
+/// The netlink message that identifies a neighbour or FDB entry for deletion.
+fn entry(family: AddressFamily, address: IpAddr, Mac(mac): Mac) -> NeighbourMessage {
+    let mut entry = NeighbourMessage::default();
+    entry.header.family = family;
+    entry.header.state = NeighbourState::Permanent;
+    if family == AddressFamily::Bridge {
+        entry.header.flags = NeighbourFlags::Own;
+    }
+    let address = match address {
+        IpAddr::V4(v4) => NeighbourAddress::Inet(v4),
+        IpAddr::V6(v6) => NeighbourAddress::Inet6(v6),
+    };
+    entry.attributes = vec![
+        NeighbourAttribute::Destination(address),
+        NeighbourAttribute::LinkLayerAddress(mac.to_vec()),
+    ];
+    entry
+}
+
+fn ignore_not_found(done: Result<(), rtnetlink::Error>) -> Result<(), rtnetlink::Error> {
+    match done {
+        Err(error) if is_not_found(&error) => Ok(()),
+        other => other,
+    }
+}
+
+/// Whether the error means "not found": ENODEV, ENOENT, or ESRCH for a route.
+fn is_not_found(error: &rtnetlink::Error) -> bool {
+    let rtnetlink::Error::NetlinkError(error) = error else {
+        return false;
+    };
+    let not_found = [
+        rustix::io::Errno::NODEV,
+        rustix::io::Errno::NOENT,
+        rustix::io::Errno::SRCH,
+    ];
+    not_found
+        .iter()
+        .any(|one| error.raw_code() == -one.raw_os_error())
+}

@@ -1,0 +1,29 @@
+//! Lists the address ranges in use on this machine, so that a new cluster can avoid them.
+
+use skiff_network::catalog::Cidr;
+use skiff_network::routes::Kernel;
+
+use crate::host::record;
+use crate::runtime::docker::DockerLeftovers;
+
+/// The ranges of this machine's interfaces and routes, of Docker's networks, and of clusters with an agent record here.
+/// Sources that cannot be queried are skipped.
+pub async fn used(docker_host: Option<&str>) -> Vec<Cidr> {
+    let kernel = async { Kernel::open()?.ranges().await };
+    let docker = async {
+        match docker_host.map(DockerLeftovers::connect) {
+            Some(Ok(docker)) => docker.ranges().await.unwrap_or_default(),
+            Some(Err(_)) | None => Vec::new(),
+        }
+    };
+    let (kernel, docker) = tokio::join!(kernel, docker);
+    let kernel = kernel.unwrap_or_else(|error| {
+        tracing::warn!(%error, "cannot list the address ranges in use on this machine");
+        Vec::new()
+    });
+    let notes = record::all().into_iter().filter_map(|note| note.ranges);
+    let notes = notes.flat_map(|ranges| [ranges.pods, ranges.services]);
+    let words = docker.into_iter().chain(notes);
+    let named = words.filter_map(|range| range.parse().ok());
+    kernel.into_iter().chain(named).collect()
+}

@@ -1,0 +1,133 @@
+//! Removes the resources that agents have created on this machine. The order matters: the DNS server stops first, so
+//! that it never resolves to removed pods. Rules and routes go after the containers that need them.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
+use std::time::Duration;
+
+use rustix::process::{Pid, Signal, kill_process};
+use skiff_network::catalog::Cidr;
+use skiff_network::dns::process::PID;
+use skiff_network::routes::{self, Overlay};
+use skiff_network::rules;
+use tokio::time::{Instant, sleep};
+
+use super::AgentResources;
+use crate::chain::Chain;
+use crate::host::AgentId;
+use crate::network::forward;
+use crate::runtime::docker::DockerLeftovers;
+use crate::volumes;
+
+/// How long the DNS server gets to exit after SIGTERM, before SIGKILL.
+const DNS_STOP_TIMEOUT: Duration = Duration::from_secs(2);
+/// Interval between checks whether the DNS server has exited.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Removes all resources of the agents in `gone`, none of which may be running. `others` are the agents that remain.
+/// The rules, routes and device that a cluster's agents share are removed with its last agent. Data directories are
+/// kept, so an agent can start again with new containers.
+///
+/// # Errors
+/// One message for each resource that could not be removed. Everything else is removed.
+pub async fn remove(gone: &[AgentResources], others: &[AgentResources]) -> Result<(), Vec<String>> {
+    let mut left: Vec<String> = Vec::new();
+    for dir in gone.iter().filter_map(|traces| traces.data_dir.as_deref()) {
+        stop_dns_server(dir).await;
+    }
+    left.extend(containers(gone).await);
+    for traces in gone.iter().filter(|traces| traces.has_rules) {
+        let name = traces.agent.to_string();
+        let table = name.strip_prefix("skiff-").unwrap_or(&name);
+        if let Err(error) = rules::remove(table).await {
+            left.push(format!("the nftables rules {name}: {}", Chain(&error)));
+        }
+    }
+    left.extend(shared(gone, others).await);
+    for traces in gone {
+        for pod in &traces.pods {
+            if let Err(error) = volumes::remove_pod_mounts(traces.data_dir.as_deref(), pod) {
+                left.push(format!("the mounts of pod {pod}: {error}"));
+            }
+        }
+    }
+    if !left.is_empty() {
+        return Err(left);
+    }
+    // Delete the records last: after a failure, the next scan needs them to find what is left.
+    let notes = gone.iter().filter_map(|traces| traces.note.as_ref());
+    let kept = notes.filter_map(|note| note.remove().err());
+    let kept: Vec<String> = kept
+        .map(|error| format!("an agent's record: {error}"))
+        .collect();
+    if kept.is_empty() { Ok(()) } else { Err(kept) }
+}
+
+/// Stops and removes the agents' containers and networks on each Docker daemon.
+async fn containers(gone: &[AgentResources]) -> Vec<String> {
+    let hosts: BTreeSet<&String> = gone
+        .iter()
+        .flat_map(|traces| &traces.docker_hosts)
+        .collect();
+    let agents: Vec<AgentId> = gone.iter().map(|traces| traces.agent.clone()).collect();
+    let mut left = Vec::new();
+    for host in hosts {
+        let removed = async { DockerLeftovers::connect(host)?.remove(&agents).await };
+        if let Err(error) = removed.await {
+            left.push(format!("containers or networks: {}", Chain(&error)));
+        }
+    }
+    left
+}
+
+/// Removes the per-cluster rules and routes of clusters that have no remaining agent on this machine.
+async fn shared(gone: &[AgentResources], others: &[AgentResources]) -> Vec<String> {
+    let mut left = Vec::new();
+    let mut done = BTreeSet::new();
+    let notes = gone.iter().filter_map(|traces| traces.note.as_ref());
+    for note in notes.filter(|note| note.is_in_own_namespace()) {
+        let instance = &note.whose.instance;
+        let is_needed = others.iter().any(|other| other.agent.instance == *instance);
+        let pods = note
+            .ranges
+            .as_ref()
+            .and_then(|ranges| ranges.pods.parse().ok());
+        let Some(pods) = pods.filter(|_| !is_needed && done.insert(instance)) else {
+            continue;
+        };
+        let pods: Cidr = pods;
+        if let Err(why) = forward::remove(pods).await {
+            left.push(format!("the iptables rules for {pods}: {why}"));
+        }
+        if let Err(error) = routes::remove(pods, Overlay::of(instance)).await {
+            left.push(format!("the routes to {pods}: {error}"));
+        }
+    }
+    left
+}
+
+/// Stops an agent's DNS server. If its directory was deleted, the server exits by itself.
+async fn stop_dns_server(data_dir: &Path) {
+    let dir = data_dir.join(crate::network::dns_server::DIRECTORY);
+    let Some(pid) = resolver(&dir) else { return };
+    let until = Instant::now() + DNS_STOP_TIMEOUT;
+    let mut signal = Signal::TERM;
+    // `kill_process` fails once the process has exited.
+    while kill_process(pid, signal).is_ok() && resolver(&dir).is_some() {
+        if Instant::now() > until {
+            signal = Signal::KILL;
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// The PID of the DNS server that uses `dir`. Verifies the PID file against the command line, since PIDs are reused.
+fn resolver(dir: &Path) -> Option<Pid> {
+    let pid = fs::read_to_string(dir.join(PID)).ok()?;
+    let line = fs::read(format!("/proc/{}/cmdline", pid.trim())).ok()?;
+    let wanted = dir.as_os_str().as_encoded_bytes();
+    let is_its = line.split(|byte| *byte == 0).any(|word| word == wanted);
+    let pid = pid.trim().parse().ok().filter(|_| is_its)?;
+    Pid::from_raw(pid)
+}

@@ -1,0 +1,293 @@
+//! Manages the node's DNS server: a separate process that listens on the first address of the node's pod CIDR and
+//! receives the catalog from the agent. The process outlives the agent. A new agent adopts it, or replaces it without
+//! dropping queries if it runs a different binary. If the process has died and no server responds, a new one is started
+//! from the saved state.
+
+mod child;
+
+use std::convert::Infallible;
+use std::io;
+use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use skiff_client::Client;
+use skiff_network::Catalog;
+use skiff_network::dns::feed::{self, Hello, Line};
+use skiff_network::dns::process::ProcessConfig;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::UnixStream;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+use self::child::DnsProcess;
+use crate::chain::Chain;
+use crate::network::last_state::{LastState, SERVERS_WAIT};
+use crate::network::{Settings, settings};
+use crate::pod::resolv_conf::ClusterDns;
+
+/// The DNS server's directory within the agent's data directory.
+pub(crate) const DIRECTORY: &str = "dns";
+
+/// The DNS port.
+const PORT: u16 = 53;
+
+/// Delay between attempts to start or connect to the DNS server.
+const RETRY: Duration = Duration::from_millis(500);
+
+/// Timeout for sending an update to the DNS server.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Why the DNS server cannot be started or updated.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum DnsServerError {
+    /// The DNS server's directory or log file cannot be created.
+    #[error("cannot prepare {path}")]
+    Directory {
+        /// The directory.
+        path: PathBuf,
+        #[source]
+        source: io::Error,
+    },
+    /// The process cannot be spawned.
+    #[error("cannot start {program}")]
+    Start {
+        /// The executable.
+        program: PathBuf,
+        #[source]
+        source: io::Error,
+    },
+    /// The process exited during startup.
+    #[error("the DNS server exited: {last}")]
+    Exited {
+        /// The last line of its log.
+        last: String,
+    },
+    /// The process did not respond in time.
+    #[error("the DNS server does not respond")]
+    Timeout,
+    /// Sending an update to the process failed.
+    #[error("cannot send an update to the DNS server")]
+    Update(#[source] io::Error),
+}
+
+/// The task that manages the node's DNS server.
+pub(crate) struct DnsServerManager {
+    /// The API client.
+    pub(crate) client: Client,
+    /// The node's name.
+    pub(crate) node: String,
+    /// The binary whose `dns` subcommand runs the server.
+    pub(crate) program: PathBuf,
+    /// The absolute path of the DNS server's directory.
+    pub(crate) dir: PathBuf,
+    /// The file that lists the upstream name servers.
+    pub(crate) resolv_conf: PathBuf,
+    /// The current nodes, services and endpoints.
+    pub(crate) catalog: watch::Receiver<Arc<Catalog>>,
+    /// Publishes the DNS settings for pods.
+    pub(crate) shown: watch::Sender<Option<ClusterDns>>,
+    /// Whether a server has accepted this agent. Until then, a running DNS server is left alone.
+    pub(crate) accepted: watch::Receiver<bool>,
+    /// The saved state, which is served until a server responds.
+    pub(crate) last_state: LastState,
+}
+
+impl DnsServerManager {
+    /// Runs until dropped. The DNS server keeps running afterwards.
+    pub(crate) async fn run(self) {
+        let mut child = DnsProcess::new(&self.program, &self.dir);
+        let settings = tokio::select! {
+            settings = self.await_servers() => settings,
+            never = self.serve_last_state(&mut child) => match never {},
+        };
+        let Some(settings) = settings else { return };
+        let mut catalog = self.catalog.clone();
+        let mut failing = false;
+        loop {
+            let Ok(address) = self.address(&mut catalog).await else {
+                return;
+            };
+            self.shown.send_replace(Some(ClusterDns {
+                address,
+                domain: settings.domain.clone(),
+            }));
+            let config = self.config(address, &settings);
+            let moved = async {
+                // Completes when the node gets a new pod CIDR, which changes the DNS server's address.
+                let other = |catalog: &Arc<Catalog>| {
+                    range_address(catalog, &self.node).is_some_and(|now| now != address)
+                };
+                let mut catalog = self.catalog.clone();
+                catalog.wait_for(other).await.map(|_| ())
+            };
+            tokio::select! {
+                ended = moved => if ended.is_err() { return },
+                Err(error) = self.supervise(&config, &mut child) => {
+                    if failing {
+                        tracing::debug!(error = %Chain(&error), "still cannot update the DNS server");
+                    } else {
+                        tracing::warn!(error = %Chain(&error), "cannot update the DNS server; will retry");
+                    }
+                    failing = true;
+                    sleep(RETRY).await;
+                    continue;
+                }
+            }
+            failing = false;
+        }
+    }
+
+    /// Waits until a server has accepted this agent and the network settings and the catalog have arrived.
+    async fn await_servers(&self) -> Option<Settings> {
+        let (mut accepted, mut catalog) = (self.accepted.clone(), self.catalog.clone());
+        accepted.wait_for(|accepted| *accepted).await.ok()?;
+        let settings = settings::read(&self.client).await;
+        catalog.wait_for(|catalog| catalog.synced).await.ok()?;
+        Some(settings)
+    }
+
+    /// Starts a DNS server from the saved state whenever the port is free. A running server is left alone, since its
+    /// data is at least as recent.
+    async fn serve_last_state(&self, child: &mut DnsProcess) -> Infallible {
+        sleep(SERVERS_WAIT).await;
+        let saved = self.last_state.network().await;
+        let found = saved.and_then(|(settings, catalog)| {
+            let address = range_address(&catalog, &self.node)?;
+            Some((self.config(address, &settings), feed::snapshot(&catalog)))
+        });
+        let Some((config, lines)) = found else {
+            return std::future::pending().await;
+        };
+        let mut failing = false;
+        loop {
+            // After a reboot the bind fails too, because the address belongs to the pod network. No pod runs without
+            // that network, so no DNS server is needed yet.
+            if UdpSocket::bind(config.listen).is_ok() {
+                let started = start_with(child, &config, &lines).await;
+                if let Some(error) = started.as_ref().err().filter(|_| !failing) {
+                    tracing::warn!(error = %Chain(error), "cannot start the DNS server; will retry");
+                }
+                failing = started.is_err();
+            }
+            sleep(RETRY).await;
+        }
+    }
+
+    fn config(&self, address: IpAddr, settings: &Settings) -> ProcessConfig {
+        ProcessConfig {
+            listen: SocketAddr::new(address, PORT),
+            dir: self.dir.clone(),
+            domain: settings.domain.clone(),
+            ranges: vec![settings.pod_cidr, settings.service_cidr],
+            resolv_conf: self.resolv_conf.clone(),
+        }
+    }
+
+    /// Waits for the node's pod CIDR and returns its first address.
+    async fn address(
+        &self,
+        catalog: &mut watch::Receiver<Arc<Catalog>>,
+    ) -> Result<IpAddr, watch::error::RecvError> {
+        loop {
+            let found = range_address(&catalog.borrow_and_update(), &self.node);
+            if let Some(address) = found {
+                return Ok(address);
+            }
+            catalog.changed().await?;
+        }
+    }
+
+    /// Adopts or starts the DNS server, then sends it updates until an error occurs.
+    async fn supervise(
+        &self,
+        config: &ProcessConfig,
+        child: &mut DnsProcess,
+    ) -> Result<Infallible, DnsServerError> {
+        child.wait_for_address(config.listen.ip()).await;
+        let wanted = config.hello();
+        let found = child::connect(&self.dir).await;
+        let stream = match found {
+            Ok((stream, hello)) if hello == wanted => stream,
+            other => {
+                if let Ok((stream, hello)) = other {
+                    drop(stream);
+                    self.await_replaceable(&hello, &wanted).await;
+                }
+                child.start(config)?;
+                child.await_hello(&wanted).await?
+            }
+        };
+        let sent = self.send_updates(stream).await;
+        child.reap();
+        sent.map_err(DnsServerError::Update)
+    }
+
+    /// Delays replacing a DNS server that listens on the right address until the catalog is synced, since it has better
+    /// data until then.
+    async fn await_replaceable(&self, found: &Hello, wanted: &Hello) {
+        if found.listen != wanted.listen {
+            return;
+        }
+        let mut catalog = self.catalog.clone();
+        if catalog.wait_for(|catalog| catalog.synced).await.is_err() {
+            tracing::debug!("the agent is stopping before the DNS server was replaced");
+        }
+    }
+
+    /// Sends the full catalog, then each change, until the DNS server closes the connection.
+    async fn send_updates(&self, mut stream: BufReader<UnixStream>) -> io::Result<Infallible> {
+        let mut catalog = self.catalog.clone();
+        let mut before: Option<Arc<Catalog>> = None;
+        loop {
+            let now = Arc::clone(&catalog.borrow_and_update());
+            // Send only synced catalogs: the DNS server's stale data is better than partial data.
+            if now.synced {
+                let lines = match &before {
+                    None => feed::snapshot(&now),
+                    Some(before) => feed::changes(before, &now),
+                };
+                write(&mut stream, &lines).await?;
+                before = Some(now);
+            }
+            let mut byte = [0];
+            tokio::select! {
+                changed = catalog.changed() => {
+                    if changed.is_err() {
+                        return Err(io::Error::other("the catalog watch has stopped"));
+                    }
+                }
+                received = stream.read(&mut byte) => {
+                    received?;
+                    return Err(io::ErrorKind::ConnectionReset.into());
+                }
+            }
+        }
+    }
+}
+
+async fn start_with(
+    child: &mut DnsProcess,
+    config: &ProcessConfig,
+    lines: &[Line],
+) -> Result<(), DnsServerError> {
+    child.start(config)?;
+    let mut stream = child.await_hello(&config.hello()).await?;
+    write(&mut stream, lines)
+        .await
+        .map_err(DnsServerError::Update)
+}
+
+fn range_address(catalog: &Catalog, node: &str) -> Option<IpAddr> {
+    Some(catalog.node(node)?.pod_cidr?.gateway())
+}
+
+async fn write(stream: &mut BufReader<UnixStream>, lines: &[Line]) -> io::Result<()> {
+    let mut text = Vec::new();
+    for line in lines {
+        serde_json::to_writer(&mut text, line)?;
+        text.push(b'\n');
+    }
+    timeout(WRITE_TIMEOUT, stream.write_all(&text)).await?
+}

@@ -1,0 +1,181 @@
+//! Converts a pod's spec into sandbox and container configs for the runtime. Pure: the caller passes in everything that
+//! needs a lookup.
+
+mod limits;
+mod security;
+
+use std::sync::Arc;
+
+use skiff_api::k8s_openapi::api::core::v1::{Container as WireContainer, ContainerPort, PodSpec};
+
+pub use limits::resources;
+pub use security::{SecurityError, seccomp_file, security};
+
+use crate::host::devices::Device;
+use crate::pod::downward_api::NodeContext;
+use crate::pod::env::expand;
+use crate::pod::hosts::hostname;
+use crate::pod::node_policy::NodePolicy;
+use crate::pod::{DesiredPod, qos};
+use crate::runtime::{
+    Container, ContainerSpec, ImageInfo, Mount, PortMapping, Protocol, Resources, SandboxId,
+    SandboxSpec, Shared, Stdin,
+};
+
+/// The values that must be resolved before a container can be created.
+#[derive(Clone, Debug)]
+pub struct ContainerInputs<'a> {
+    /// The sandbox that the container joins.
+    pub sandbox: &'a SandboxId,
+    /// The container's environment variables.
+    pub env: Vec<(String, String)>,
+    /// The container's mounts.
+    pub mounts: Vec<Mount>,
+    /// The container's image.
+    pub image: &'a ImageInfo,
+    /// The node's properties.
+    pub node: &'a NodeContext,
+    /// The host features that the container may use.
+    pub policy: &'a NodePolicy,
+    /// The content of the container's seccomp profile; see [`seccomp_file`].
+    pub seccomp: Option<String>,
+    /// The devices allocated to the container.
+    pub devices: Vec<Device>,
+}
+
+/// Builds the config of a pod's sandbox.
+#[must_use]
+pub fn sandbox(pod: &DesiredPod, attempt: u32) -> SandboxSpec {
+    let spec = pod.spec();
+    SandboxSpec {
+        attempt,
+        hostname: hostname(pod),
+        host_network: pod.host_network(),
+        host_ipc: spec.host_ipc == Some(true),
+        ports: if pod.host_network() {
+            Vec::new()
+        } else {
+            ports(pod)
+        },
+        sysctls: sysctls(&spec),
+        runtime: spec.runtime_class_name.clone(),
+        host_users: host_users(&spec),
+        ..SandboxSpec::new(pod.pod.clone())
+    }
+}
+
+/// Whether a pod uses the host's user namespace: it sets `hostUsers`, or uses a host feature that Docker allows only in
+/// that namespace.
+fn host_users(spec: &PodSpec) -> bool {
+    let on = |flag: Option<bool>| flag == Some(true);
+    let inits = spec.init_containers.iter().flatten();
+    let mut contexts = spec
+        .containers
+        .iter()
+        .chain(inits)
+        .flat_map(|one| &one.security_context);
+    on(spec.host_users)
+        || on(spec.host_network)
+        || on(spec.host_pid)
+        || on(spec.host_ipc)
+        || contexts.any(|context| on(context.privileged))
+}
+
+/// The sysctls that a pod sets.
+fn sysctls(spec: &PodSpec) -> Vec<(String, String)> {
+    let context = spec.security_context.iter();
+    let all = context.flat_map(|context| context.sysctls.iter().flatten());
+    // Sysctl names may use slashes, but Docker requires dots.
+    all.map(|sysctl| (sysctl.name.replace('/', "."), sysctl.value.clone()))
+        .collect()
+}
+
+/// The PID namespace of a pod's containers.
+fn processes(spec: &PodSpec) -> Shared {
+    match (spec.host_pid, spec.share_process_namespace) {
+        (Some(true), _) => Shared::Host,
+        (_, Some(true)) => Shared::Pod,
+        (_, Some(false) | None) => Shared::Nothing,
+    }
+}
+
+/// Builds the config of a container.
+///
+/// # Errors
+/// [`SecurityError`] if the security context cannot be satisfied, for example `runAsNonRoot` with a root image.
+pub fn container(
+    pod: &DesiredPod,
+    wire: &WireContainer,
+    attempt: u32,
+    inputs: ContainerInputs<'_>,
+) -> Result<ContainerSpec, SecurityError> {
+    let spec = pod.spec();
+    let id = Container {
+        pod: pod.pod.clone(),
+        name: wire.name.as_str().into(),
+        attempt,
+    };
+    let expand_args = |list: &Option<Vec<String>>| {
+        let list = list.as_ref().filter(|list| !list.is_empty())?;
+        Some(expand(list, &inputs.env))
+    };
+    let image = wire.image.clone().unwrap_or_default();
+    Ok(ContainerSpec {
+        entrypoint: expand_args(&wire.command),
+        args: expand_args(&wire.args),
+        working_dir: wire.working_dir.clone().filter(|dir| !dir.is_empty()),
+        stop_signal: wire
+            .lifecycle
+            .as_ref()
+            .and_then(|lifecycle| lifecycle.stop_signal.clone()),
+        resources: Resources {
+            pids: inputs.policy.grants.pids_limit.0,
+            ..resources(
+                wire,
+                spec.resources.as_ref(),
+                qos::class(&spec),
+                inputs.node.memory_bytes,
+            )
+        },
+        security: security(&spec, wire, inputs.image, inputs.seccomp)?,
+        processes: processes(&spec),
+        runtime: spec.runtime_class_name.clone(),
+        host_users: host_users(&spec),
+        tty: wire.tty.unwrap_or(false),
+        stdin: match (wire.stdin, wire.stdin_once) {
+            (Some(true), Some(true)) => Stdin::Once,
+            (Some(true), _) => Stdin::Open,
+            (Some(false) | None, _) => Stdin::Closed,
+        },
+        spec_hash: pod
+            .part(&wire.name)
+            .map(|part| part.hash.to_string())
+            .unwrap_or_default(),
+        env: inputs.env,
+        mounts: inputs.mounts,
+        devices: inputs.devices,
+        ..ContainerSpec::new(id, SandboxId(Arc::clone(&inputs.sandbox.0)), image)
+    })
+}
+
+fn ports(pod: &DesiredPod) -> Vec<PortMapping> {
+    let all = pod
+        .containers()
+        .flat_map(|container| container.ports.iter().flatten());
+    all.filter_map(port).collect()
+}
+
+fn port(port: &ContainerPort) -> Option<PortMapping> {
+    Some(PortMapping {
+        host_ip: port.host_ip.as_deref().and_then(|ip| ip.parse().ok()),
+        host_port: u16::try_from(port.host_port?)
+            .ok()
+            .filter(|port| *port != 0)?,
+        container_port: u16::try_from(port.container_port).ok()?,
+        protocol: match port.protocol.as_deref() {
+            Some("UDP") => Protocol::Udp,
+            Some("SCTP") => Protocol::Sctp,
+            _ => Protocol::Tcp,
+        },
+    })
+}

@@ -1,0 +1,113 @@
+//! Watches the pods that are bound to this node. Publishes the full current set, never individual changes.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use serde_json::Value;
+use skiff_api::Kind;
+use skiff_api::k8s_openapi::api::core::v1::Pod;
+use skiff_client::{Client, Event, ListOptions, Watcher};
+use tokio::sync::watch;
+
+use crate::chain::Chain;
+use crate::pod::{DesiredPod, Pods};
+
+/// The desired state of this node, as reported by the servers.
+#[derive(Clone, Debug, Default)]
+pub struct Desired {
+    /// Whether the initial pod list has arrived. Until then, a pod's absence means nothing.
+    pub synced: bool,
+    /// The pods bound to this node.
+    pub pods: Pods,
+    /// Pods that were force-deleted since the watch started; any other deletion waits for this node's confirmation.
+    /// Their containers must be killed immediately.
+    pub killed: BTreeSet<Arc<str>>,
+}
+
+/// Maximum size of `killed`. The set is cleared when it is full; by then its older pods are long gone.
+const KILLED_MAX: usize = 1024;
+
+/// Watches the node's pods and publishes them to `desired`. Runs until dropped.
+pub async fn follow(client: Client, node: &str, desired: &watch::Sender<Desired>) {
+    let options = ListOptions::field(format!("spec.nodeName={node}"));
+    let mut watcher = Watcher::new(client, Kind::Pod, None, options);
+    let mut failing = false;
+    loop {
+        match watcher.next().await {
+            Ok(event) => {
+                failing = false;
+                desired.send_modify(|desired| apply(desired, event));
+            }
+            Err(error) if failing || error.is_unauthorized() => {
+                tracing::debug!(error = %Chain(&error), "still cannot watch the node's pods");
+            }
+            Err(error) => {
+                failing = true;
+                tracing::warn!(error = %Chain(&error), "cannot watch the node's pods; will retry");
+            }
+        }
+    }
+}
+
+fn apply(desired: &mut Desired, event: Event) {
+    match event {
+        Event::Restarted(all) => {
+            desired.pods = all.into_iter().filter_map(read).collect();
+            desired.synced = true;
+        }
+        Event::Applied(pod) => desired.pods.extend(read(pod)),
+        Event::Deleted(pod) => {
+            let uid = pod.pointer("/metadata/uid").and_then(Value::as_str);
+            if let Some((uid, _)) = uid.and_then(|uid| desired.pods.remove_entry(uid)) {
+                if desired.killed.len() >= KILLED_MAX {
+                    desired.killed.clear();
+                }
+                desired.killed.insert(uid);
+            }
+        }
+    }
+}
+
+/// Parses a pod and records the unsupported fields that prevent it from running.
+pub(crate) fn read(value: Value) -> Option<(Arc<str>, Arc<DesiredPod>)> {
+    match skiff_api::typed::<Pod>(&value) {
+        Ok(mut pod) => {
+            pod.spec
+                .iter_mut()
+                .for_each(crate::pod::service_account::automount);
+            let mut pod = DesiredPod::read(pod)?;
+            let spec = value.get("spec").unwrap_or(&Value::Null);
+            pod.unmet = skiff_api::unmet(spec, "spec");
+            pod.unmet.retain(|unmet| unmet.is_refused);
+            Some((Arc::clone(&pod.pod.uid), Arc::new(pod)))
+        }
+        Err(error) => {
+            tracing::error!(%error, "cannot parse a pod; ignoring it");
+            None
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_pod_that_goes_while_the_agent_listens_is_killed() {
+        let pod =
+            |uid: &str| json!({"metadata": {"name": uid, "uid": uid}, "spec": {"containers": []}});
+        let mut desired = Desired::default();
+        apply(
+            &mut desired,
+            Event::Restarted(vec![pod("a"), pod("b"), pod("c")]),
+        );
+        apply(&mut desired, Event::Deleted(pod("a")));
+        apply(&mut desired, Event::Deleted(pod("never seen")));
+        // It may have gone in any way, or not have been there in an older state of the cluster.
+        apply(&mut desired, Event::Restarted(vec![pod("b")]));
+        assert_eq!(desired.killed, BTreeSet::from(["a".into()]));
+        assert_eq!(desired.pods.len(), 1);
+    }
+}

@@ -1,0 +1,10 @@
+//! The sync loop, which makes the containers of this node match its pods and reports their status.
+
+pub mod actions;
+pub mod fence;
+pub mod handler;
+pub mod probe;
+pub mod reconcile;
+pub mod report;
+pub mod storage;
+pub mod work;

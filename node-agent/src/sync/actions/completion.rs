@@ -1,0 +1,59 @@
+//! Determines which containers have already run. A missing container may still have run, because users and `docker
+//! container prune` remove exited containers without the agent's knowledge.
+
+use super::backoff::will_restart;
+use super::exit_code;
+use crate::pod::observed::ObservedPod;
+use crate::pod::{ContainerSummary, DesiredPod, Role};
+use crate::runtime::{ContainerState, ObservedContainer, SandboxId};
+
+/// Whether an init container has completed in this sandbox: it exited with 0 there, or a later container was started
+/// there.
+#[must_use]
+pub fn init_is_done(
+    pod: &DesiredPod,
+    observed: &ObservedPod,
+    sandbox: Option<&SandboxId>,
+    init: &ContainerSummary,
+) -> bool {
+    let here = |part: &ContainerSummary| {
+        let latest = observed.latest(&part.name);
+        latest.filter(|container| Some(&container.sandbox) == sandbox)
+    };
+    let ordered = pod.parts.iter().filter(|part| part.role != Role::Ephemeral);
+    let mut later = ordered.skip_while(|part| part.name != init.name);
+    let own = later.next().and_then(here).and_then(exit_code);
+    let was_started = |part| here(part).is_some_and(|one| one.state != ContainerState::Created);
+    own == Some(0) || later.any(was_started)
+}
+
+/// The exit code of a container's newest attempt, if it has exited. Falls back to the pod's status if the container was
+/// removed.
+#[must_use]
+pub fn last_exit(observed: &ObservedPod, part: &ContainerSummary) -> Option<i64> {
+    let latest = observed.latest(&part.name);
+    latest.map_or(part.known_exit, exit_code)
+}
+
+/// Whether a container has exited and will be restarted.
+#[must_use]
+pub fn awaits_restart(
+    pod: &DesiredPod,
+    observed: &ObservedPod,
+    part: &ContainerSummary,
+    ended: &ObservedContainer,
+) -> bool {
+    let is_renewed = observed.pending_restarts.contains(&ended.id);
+    exit_code(ended).is_some_and(|code| is_renewed || will_restart(pod, part, code))
+}
+
+/// Whether a container has exited and will not be restarted.
+#[must_use]
+pub fn is_finished(pod: &DesiredPod, observed: &ObservedPod, part: &ContainerSummary) -> bool {
+    let ended = last_exit(observed, part);
+    let latest = observed.latest(&part.name);
+    ended.is_some_and(|code| match latest {
+        Some(latest) => !awaits_restart(pod, observed, part, latest),
+        None => !will_restart(pod, part, code),
+    })
+}

@@ -1,0 +1,197 @@
+//! The node's side of fencing: a fenced pod's containers start only under a lease and are killed when it expires. The
+//! [`watchdog`] process kills them, because the agent may be stopped or dead by then.
+
+mod leases;
+pub mod watchdog;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use skiff_api::fence::{FENCED, Grant, LEASE};
+use tokio::sync::{Mutex, watch};
+
+pub use self::leases::Leases;
+use self::watchdog::{Watchdog, WatchdogCommand, now};
+use crate::config::AgentConfig;
+use crate::pod::DesiredPod;
+use crate::runtime::{ContainerId, ContainerState};
+use crate::servers::events::EventType;
+use crate::sync::reconcile::View;
+use crate::sync::work::PodServices;
+
+/// Interval between updates to the watchdog while there are fenced containers.
+const INTERVAL: Duration = Duration::from_millis(500);
+/// A started container that is not in Docker's list after this time is assumed not to exist.
+const UNSEEN_MAX: Duration = Duration::from_secs(120);
+
+/// Whether a pod runs under a lease.
+#[must_use]
+pub fn is_fenced(pod: &DesiredPod) -> bool {
+    let annotations = pod.wire.metadata.annotations.as_ref();
+    annotations
+        .and_then(|all| all.get(FENCED))
+        .is_some_and(|word| word == "true")
+}
+
+/// The leases of a node, and the containers that depend on them.
+#[derive(Default)]
+pub struct Fence {
+    leases: watch::Sender<Leases>,
+    /// The fenced containers, each with its pod's uid and the time it was first tracked. Locked while the watchdog is
+    /// updated.
+    held: Mutex<FencedContainers>,
+    watchdog: Watchdog,
+}
+
+type FencedContainers = BTreeMap<ContainerId, (Arc<str>, Duration)>;
+
+impl Fence {
+    /// Takes over from a previous agent, and revokes the lease extension which that agent made when it stopped.
+    pub(crate) async fn take_over(config: &AgentConfig) -> Self {
+        let watchdog = Watchdog {
+            program: config.program.clone(),
+            socket: config.data_dir.join("watchdog"),
+        };
+        // Errors are ignored: usually no watchdog is running.
+        watchdog
+            .send(&WatchdogCommand::Shorten(now() + LEASE))
+            .await
+            .ok();
+        Self {
+            watchdog,
+            ..Self::default()
+        }
+    }
+
+    /// Applies the leases that the leader granted in response to a heartbeat.
+    pub(crate) fn renew(&self, grant: &Grant) {
+        self.leases.send_modify(|leases| leases.renew(grant, now()));
+    }
+
+    /// Extends the leases, so that the containers keep running while the agent restarts.
+    pub(crate) async fn extend(&self, by: Duration) {
+        self.leases.send_modify(|leases| leases.extend(by, now()));
+        let held = self.held.lock().await;
+        if !held.is_empty()
+            && let Err(error) = self.update_watchdog(&held).await
+        {
+            tracing::error!(%error, "cannot send the restart grace to the watchdog; fenced pods will be killed");
+        }
+    }
+
+    /// Waits for the pod's lease, then registers a container with the watchdog before it starts.
+    pub(crate) async fn admit(&self, pod: &Arc<str>, id: &ContainerId) -> Result<(), String> {
+        let mut leases = self.leases.subscribe();
+        let granted = leases.wait_for(|leases| leases.admits(pod, now()));
+        if tokio::time::timeout(LEASE, granted).await.is_err() {
+            return Err("the pod is fenced, and no leader has granted it a lease".into());
+        }
+        let mut held = self.held.lock().await;
+        held.insert(id.clone(), (Arc::clone(pod), now()));
+        self.update_watchdog(&held)
+            .await
+            .map_err(|error| format!("cannot start the fencing watchdog: {error}"))
+    }
+
+    async fn update_watchdog(&self, held: &FencedContainers) -> io::Result<()> {
+        let ends = held
+            .iter()
+            .filter_map(|(id, (pod, _))| Some((id.to_string(), self.leases.borrow().end(pod)?)));
+        self.watchdog
+            .send_or_start(&WatchdogCommand::Hold(ends.collect()))
+            .await
+    }
+
+    /// Keeps the watchdog up to date, and kills containers whose lease has expired. Runs until dropped.
+    pub(crate) async fn run(tools: Arc<PodServices>, mut view: watch::Receiver<View>) {
+        let fence = &tools.fence;
+        let (mut renewed, begun) = (fence.leases.subscribe(), now());
+        let mut reported = BTreeSet::new();
+        loop {
+            let seen = view.borrow_and_update().clone();
+            let mut held = fence.held.lock().await;
+            track_containers(&mut held, &seen);
+            fence.leases.send_if_modified(|leases| {
+                leases.prune(now(), |uid| held.values().any(|(pod, _)| &**pod == uid));
+                false
+            });
+            if !held.is_empty()
+                && let Err(error) = fence.update_watchdog(&held).await
+            {
+                tracing::warn!(%error, "the fencing watchdog does not respond");
+            }
+            let is_expired =
+                |pod: &str| fence.leases.borrow().end(pod).unwrap_or(begun + LEASE) <= now();
+            for (id, (pod, _)) in held.iter().filter(|(_, (pod, _))| is_expired(pod)) {
+                kill(&tools, &seen, pod, id, reported.insert(id.clone()));
+            }
+            reported.retain(|id| held.contains_key(id));
+            let is_idle = held.is_empty();
+            drop(held);
+            tokio::select! {
+                Ok(()) = renewed.changed() => {}
+                Ok(()) = view.changed(), if is_idle => {}
+                () = tokio::time::sleep(INTERVAL), if !is_idle => {}
+                else => return,
+            }
+        }
+    }
+}
+
+/// Tracks fenced containers that a previous agent started, and drops containers that have exited.
+fn track_containers(held: &mut FencedContainers, view: &View) {
+    for (uid, _) in view.desired.pods.iter().filter(|(_, pod)| is_fenced(pod)) {
+        for container in view
+            .observed_pods
+            .get(uid)
+            .into_iter()
+            .flat_map(|observed| observed.all())
+        {
+            held.entry(container.id.clone())
+                .or_insert_with(|| (Arc::clone(uid), now()));
+        }
+    }
+    held.retain(|id, (pod, since)| {
+        match view
+            .observed_pods
+            .get(pod)
+            .and_then(|observed| observed.by_id(id))
+        {
+            Some(container) => !matches!(container.state, ContainerState::Exited { .. }),
+            None => view.desired.pods.contains_key(pod) && now() < *since + UNSEEN_MAX,
+        }
+    });
+}
+
+/// Also kills the container through Docker, in case the watchdog lacks the permission.
+fn kill(
+    tools: &Arc<PodServices>,
+    view: &View,
+    pod: &str,
+    id: &ContainerId,
+    is_first_attempt: bool,
+) {
+    let Some(observed) = view.observed_pods.get(pod).filter(|observed| {
+        observed
+            .by_id(id)
+            .is_some_and(crate::pod::observed::is_running)
+    }) else {
+        return;
+    };
+    let message = "Killing the pod's containers: no leader has renewed its lease";
+    if is_first_attempt {
+        tools.events.pod(
+            &observed.pod,
+            EventType::Warning,
+            "LeaseExpired",
+            message.into(),
+        );
+    }
+    let (runtime, id) = (Arc::clone(&tools.runtime), id.clone());
+    // On failure, the next iteration retries.
+    tokio::spawn(async move {
+        tokio::time::timeout(LEASE, runtime.stop_container(&id, Duration::ZERO)).await
+    });
+}

@@ -1,0 +1,210 @@
+//! Schedules probes and evaluates their results. One task per container runs its probes and writes the results to
+//! shared state that the reconciler reads. The threshold counting is pure.
+
+mod results;
+mod tally;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use skiff_api::Millis;
+use skiff_api::k8s_openapi::api::core::v1::{Container, Probe};
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+pub use results::{ExitRecorder, HookGuard, Hooks, Probes};
+pub use tally::{ProbeThresholds, Tally};
+
+use crate::pod::transient::{ProbeFailure, ProbeResults};
+use crate::pod::{DesiredPod, seconds};
+use crate::servers::events::{EventType, Events};
+use crate::sync::handler::{Handler, HandlerError, HandlerSuccess, Target};
+use results::ProbeResultStore;
+
+/// Retry delays after the first failures of a new container's readiness probe. Most programs start listening within
+/// moments and should not wait a full period. Kubernetes also probes unready containers early.
+const INITIAL_RETRY_DELAYS: [Duration; 3] = [
+    Duration::from_millis(100),
+    Duration::from_millis(200),
+    Duration::from_millis(400),
+];
+
+/// The kind of a probe.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum ProbeKind {
+    Startup,
+    Liveness,
+    Readiness,
+}
+
+impl ProbeKind {
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Startup => "Startup",
+            Self::Liveness => "Liveness",
+            Self::Readiness => "Readiness",
+        }
+    }
+}
+
+/// A probe's settings with defaults applied.
+#[derive(Clone, Debug)]
+struct ProbeSettings {
+    handler: Handler,
+    initial_delay: Duration,
+    period: Duration,
+    timeout: Duration,
+    thresholds: ProbeThresholds,
+}
+
+impl ProbeSettings {
+    fn read(probe: &Probe, container: &Container) -> Self {
+        let seconds = |value: Option<i32>, default: u64| {
+            let value = value.and_then(|value| u64::try_from(value).ok());
+            Duration::from_secs(value.filter(|value| *value > 0).unwrap_or(default))
+        };
+        let count = |value: Option<i32>, default: u32| {
+            let value = value.and_then(|value| u32::try_from(value).ok());
+            value.filter(|value| *value > 0).unwrap_or(default)
+        };
+        Self {
+            handler: Handler::of_probe(probe, container),
+            initial_delay: seconds(probe.initial_delay_seconds, 0),
+            period: seconds(probe.period_seconds, 10),
+            timeout: seconds(probe.timeout_seconds, 1),
+            thresholds: ProbeThresholds {
+                success: count(probe.success_threshold, 1),
+                failure: count(probe.failure_threshold, 3),
+            },
+        }
+    }
+}
+
+/// Runs the probes of one container.
+struct Prober {
+    pod: Arc<DesiredPod>,
+    container: Container,
+    target: Target,
+    /// How long the container had been running when the prober was created.
+    age: Duration,
+    /// When the prober was created.
+    created_at: Instant,
+    events: Events,
+    results: Arc<ProbeResultStore>,
+    /// Notified when a ready container must pass its readiness probe again immediately.
+    recheck: Arc<Notify>,
+}
+
+impl Prober {
+    /// Runs all of the container's probes until dropped.
+    async fn run(self, known: ProbeResults) {
+        if let (Some(probe), false) = (&self.container.startup_probe, known.started) {
+            self.watch(ProbeKind::Startup, probe, &[], Tally::default())
+                .await;
+        }
+        let liveness = async {
+            if let Some(probe) = &self.container.liveness_probe {
+                self.watch(ProbeKind::Liveness, probe, &[], Tally::default())
+                    .await;
+            }
+        };
+        let readiness = async {
+            match &self.container.readiness_probe {
+                Some(probe) => self.watch_readiness(probe, known.ready).await,
+                None => self
+                    .results
+                    .change(&self.target.id, |verdict| verdict.ready = true),
+            }
+        };
+        tokio::join!(liveness, readiness);
+    }
+
+    /// Runs the readiness probe forever, restarting it on each recheck.
+    async fn watch_readiness(&self, probe: &Probe, is_ready: bool) {
+        let mut pauses: &[Duration] = if is_ready { &[] } else { &INITIAL_RETRY_DELAYS };
+        let mut tally = Tally::default();
+        loop {
+            tokio::select! {
+                biased;
+                () = self.recheck.notified() => (pauses, tally) = (&INITIAL_RETRY_DELAYS, Tally::passing()),
+                () = self.watch(ProbeKind::Readiness, probe, pauses, tally) => return,
+            }
+        }
+    }
+
+    /// Runs one probe: a startup probe until it succeeds, the others forever. Until the first success, the delays in
+    /// `pauses` replace the period.
+    async fn watch(
+        &self,
+        kind: ProbeKind,
+        probe: &Probe,
+        mut pauses: &[Duration],
+        mut tally: Tally,
+    ) {
+        let settings = ProbeSettings::read(probe, &self.container);
+        let age = self.age + self.created_at.elapsed();
+        tokio::time::sleep(settings.initial_delay.saturating_sub(age)).await;
+        let mut ticker = tokio::time::interval(settings.period);
+        ticker.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        loop {
+            ticker.tick().await;
+            let result = settings.handler.run(&self.target, settings.timeout).await;
+            let event = match &result {
+                // Do not count this result: the runtime failed, not the container.
+                Err(HandlerError::Unknown(why)) => {
+                    tracing::debug!(pod = %self.pod.pod, why, "cannot run a probe");
+                    continue;
+                }
+                Ok(HandlerSuccess::Good) => None,
+                Ok(HandlerSuccess::Warning(why)) => {
+                    Some(("ProbeWarning", format!("warning: {why}")))
+                }
+                Err(HandlerError::Failed(why)) => Some(("Unhealthy", format!("failed: {why}"))),
+            };
+            if result.is_ok() {
+                pauses = &[];
+            } else if let Some(pause) = pauses.split_off_first() {
+                ticker.reset_after(*pause);
+            }
+            if let Some((reason, what)) = event {
+                let message = format!("{} probe {what}", kind.name());
+                let subject = (&*self.pod, self.container.name.as_str());
+                self.events
+                    .container(subject, EventType::Warning, reason, message);
+            }
+            let Some(healthy) = tally.count(result.is_ok(), settings.thresholds) else {
+                continue;
+            };
+            self.conclude(kind, probe, healthy);
+            if kind == ProbeKind::Startup && healthy {
+                return;
+            }
+        }
+    }
+
+    fn conclude(&self, kind: ProbeKind, probe: &Probe, healthy: bool) {
+        let failure = || ProbeFailure {
+            message: format!(
+                "Container {} failed {} probe, will be restarted",
+                self.container.name,
+                kind.name().to_lowercase()
+            )
+            .into(),
+            grace: probe.termination_grace_period_seconds.map(seconds),
+        };
+        self.results
+            .change(&self.target.id, |verdict| match (kind, healthy) {
+                (ProbeKind::Startup, true) => verdict.started = true,
+                (ProbeKind::Liveness, true) => {}
+                (ProbeKind::Startup | ProbeKind::Liveness, false) => {
+                    verdict.failure = Some(failure());
+                }
+                (ProbeKind::Readiness, healthy) => verdict.ready = healthy,
+            });
+    }
+}
+
+/// How long a container has been running by the wall clock; zero if the clock was set back.
+fn age(started_at: Millis, now: Millis) -> Duration {
+    now.since(started_at)
+}

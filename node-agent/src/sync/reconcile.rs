@@ -1,0 +1,417 @@
+//! The reconcile loop: lists containers, computes actions, executes them and reports statuses. Wake-ups carry no data:
+//! each pass starts from the runtime's list, and the next pass retries anything that failed.
+
+mod outage;
+mod pod_tasks;
+mod repeats;
+mod termination;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use skiff_api::Millis;
+use skiff_api::k8s_openapi::api::core::v1::PodStatus;
+use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use crate::chain::Chain;
+use crate::pod::observed::{ObservedPod, ObservedPods, group_by_pod};
+use crate::pod::{DesiredPod, resize};
+use crate::runtime::RuntimeError;
+use crate::servers::desired::Desired;
+use crate::servers::events::EventType;
+use crate::servers::statuses::Statuses;
+use crate::sync::actions::{Action, ActionInputs, is_terminated, next_actions, orphan_grace};
+use crate::sync::probe::Probes;
+use crate::sync::report::{self, DEADLINE_EXCEEDED, OVERDUE, StatusInputs};
+use crate::sync::work::{Outcome, PodServices, PodWorker};
+use outage::Outage;
+pub(crate) use outage::listen;
+use pod_tasks::PodTasks;
+use repeats::RepeatBackoff;
+use termination::TerminationCache;
+
+/// Maximum interval between passes. Limits the delay after a lost wake-up.
+const RESYNC: Duration = Duration::from_secs(10);
+
+/// Retry interval while Docker is unreachable.
+const DOCKER_RETRY: Duration = Duration::from_secs(1);
+
+/// Minimum interval between passes. Coalesces wake-ups, because each pass lists every container.
+const PASS_GAP: Duration = Duration::from_millis(50);
+
+/// Extra passes run at these delays after a wake-up, because Docker reports an exit before its list shows it.
+const RECHECK_DELAYS: [Duration; 2] = [Duration::from_millis(250), Duration::from_secs(1)];
+
+/// The interval between passes is at least this multiple of a pass's duration. Limits the load on a slow Docker daemon,
+/// especially while it starts many containers.
+const PASS_SHARE: u32 = 6;
+
+/// Upper limit on the interval that `PASS_SHARE` imposes.
+const PASS_GAP_MAX: Duration = Duration::from_secs(1);
+
+/// Interval between refreshes of volume files from their ConfigMaps, Secrets and other sources.
+const REFRESH: Duration = Duration::from_secs(30);
+
+/// Whether Docker is reachable, for the node's Ready condition; `None` before the first pass.
+pub type DockerState = Option<Result<(), String>>;
+
+/// The state seen by the latest pass, published to the rest of the agent.
+#[derive(Clone, Debug, Default)]
+pub struct View {
+    /// The desired state.
+    pub desired: Desired,
+    /// The existing sandboxes and containers.
+    pub observed_pods: Arc<ObservedPods>,
+}
+
+/// The reconcile loop with its inputs and outputs.
+pub struct Reconciler {
+    /// The shared dependencies for executing actions.
+    pub tools: Arc<PodServices>,
+    /// The desired state.
+    pub desired: watch::Receiver<Desired>,
+    /// Notified when something may have changed.
+    pub wake: Arc<Notify>,
+    /// The node's probes.
+    pub probes: Probes,
+    /// The queue of pod statuses to send.
+    pub statuses: Statuses,
+    /// The runtime's name, used as the scheme of container ids.
+    pub scheme: String,
+    /// Publishes the state seen by the latest pass.
+    pub view: watch::Sender<View>,
+    /// Publishes whether Docker is reachable.
+    pub docker: watch::Sender<DockerState>,
+}
+
+/// State kept between passes, such as running tasks and termination messages. Never the container list.
+#[derive(Default)]
+struct LoopState {
+    tasks: PodTasks,
+    repeats: RepeatBackoff,
+    terminations: TerminationCache,
+    outage: Outage,
+    /// Pods whose deletion this agent has confirmed, until the watch reports them as gone.
+    confirmed: BTreeSet<Arc<str>>,
+    /// Pods that already have a `DeadlineExceeded` Event.
+    overdue: BTreeSet<Arc<str>>,
+    refreshed: Option<Instant>,
+    /// The time of the last wake-up.
+    woken: Option<Instant>,
+}
+
+impl Reconciler {
+    /// Runs until `stop`. Containers keep running afterwards.
+    pub async fn run(mut self, stop: CancellationToken) {
+        let mut state = LoopState::default();
+        loop {
+            let began = Instant::now();
+            let next = match self.pass(&mut state).await {
+                Ok(next) => next,
+                Err(error) => {
+                    tracing::debug!(error = %Chain(&error), "reconcile pass failed; will retry");
+                    DOCKER_RETRY
+                }
+            };
+            let next = state
+                .next_recheck(began)
+                .map_or(next, |recheck| next.min(recheck));
+            let gap = (began.elapsed() * PASS_SHARE).clamp(PASS_GAP, PASS_GAP_MAX);
+            tokio::select! {
+                () = stop.cancelled() => return,
+                () = self.wake.notified() => {
+                    state.woken = Some(Instant::now());
+                    self.report_exits(&state);
+                }
+                changed = self.desired.changed() => if changed.is_err() { return },
+                finished = state.tasks.finished() => state.record_finished(finished),
+                () = tokio::time::sleep_until(began + next) => {}
+            }
+            tokio::time::sleep_until(began + gap).await;
+        }
+    }
+
+    /// Runs one pass. Returns the delay until the next pass is needed even without a wake-up.
+    async fn pass(&mut self, state: &mut LoopState) -> Result<Duration, RuntimeError> {
+        let mut observed_pods = group_by_pod(self.list(state).await?);
+        self.tools
+            .network
+            .borrow()
+            .invalidate_sandboxes(&mut observed_pods);
+        self.tools.pending_restarts.mark(&mut observed_pods);
+        let mut desired = self.desired.borrow_and_update().clone();
+        self.tools.evicted.mark(&mut desired.pods);
+        resize::admit(&mut desired.pods, &self.tools.node);
+        let now = (self.tools.clock)();
+        if desired.synced {
+            let busy = |uid: &str| state.tasks.is_running(uid);
+            self.tools
+                .isolation
+                .publish_pods(&desired.pods, &observed_pods, busy);
+        }
+        self.probes
+            .sync(&desired.pods, &observed_pods, self.tools.node.host_ip, now);
+        state
+            .terminations
+            .gather(&self.tools, &desired, &observed_pods, now)
+            .await;
+        let wake_at = if desired.synced {
+            self.work(state, &desired, &observed_pods, now)
+        } else {
+            None
+        };
+        self.report(state, &desired, &observed_pods, now);
+        self.record_deadline_events(state, &desired, now);
+        if desired.synced {
+            self.forget(state, &desired, &observed_pods);
+            self.refresh(state, &desired);
+        }
+        self.view.send_replace(View {
+            desired,
+            observed_pods: Arc::new(observed_pods),
+        });
+        Ok(wake_at.map_or(RESYNC, |at| at.since(now).min(RESYNC)))
+    }
+
+    /// Computes the actions, and starts a task for each pod that has actions and no running task. Returns the next
+    /// wake-up time.
+    fn work(
+        &self,
+        state: &mut LoopState,
+        desired: &Desired,
+        observed_pods: &ObservedPods,
+        now: Millis,
+    ) -> Option<Millis> {
+        let health = self.probes.health();
+        let failures = self.tools.failures().clone();
+        let actions_by_pod = next_actions(&ActionInputs {
+            desired: &desired.pods,
+            killed: &desired.killed,
+            observed_pods,
+            failures: &failures,
+            health: &health,
+            now,
+        });
+        let (mut wake_at, at) = (None, Instant::now());
+        let has_actions = |uid: &str| {
+            actions_by_pod
+                .get(uid)
+                .is_some_and(|pod_actions| !pod_actions.actions.is_empty())
+        };
+        state.repeats.retain(has_actions);
+        for (uid, pod_actions) in actions_by_pod {
+            wake_at = [wake_at, pod_actions.wake_at].into_iter().flatten().min();
+            if pod_actions.actions.is_empty() || state.confirmed.contains(&uid) {
+                continue;
+            }
+            let pod = desired.pods.get(&uid).cloned();
+            let missing = || pod.as_ref().map(|pod| ObservedPod::empty(pod.pod.clone()));
+            let Some(observed) = observed_pods.get(&uid).cloned().or_else(missing) else {
+                continue;
+            };
+            let end = match &pod {
+                Some(pod) if is_terminated(pod, &observed, now) => {
+                    Some(pod.deletion.unwrap_or(pod.grace))
+                }
+                Some(pod) => pod.deletion,
+                None => Some(orphan_grace(&desired.killed, &uid)),
+            };
+            if !state.tasks.may_begin(&uid, end) {
+                continue;
+            }
+            if let Some(due) = state.repeats.due(&uid, &pod_actions.actions, at) {
+                let due = now.after(due.saturating_duration_since(at));
+                wake_at = [wake_at, Some(due)].into_iter().flatten().min();
+                continue;
+            }
+            let work = PodWorker {
+                tools: Arc::clone(&self.tools),
+                pod: observed.pod.clone(),
+                desired: pod,
+                observed,
+                isolated: false,
+                stop_started: None,
+            };
+            state.repeats.begun(&uid, &pod_actions.actions, at);
+            let patience = longest_grace(&pod_actions.actions);
+            state
+                .tasks
+                .begin(uid, patience, work.execute(pod_actions.actions));
+        }
+        wake_at
+    }
+
+    /// Reports pods with exited containers as unready right away, using the previous list. Docker is slow to list while
+    /// it handles an exit, and Services would keep sending traffic to the pod meanwhile.
+    fn report_exits(&self, state: &LoopState) {
+        if self.probes.take_exits() && !state.outage.is_active() {
+            let view = self.view.borrow().clone();
+            self.report(
+                state,
+                &view.desired,
+                &view.observed_pods,
+                (self.tools.clock)(),
+            );
+        }
+    }
+
+    fn report(
+        &self,
+        state: &LoopState,
+        desired: &Desired,
+        observed_pods: &ObservedPods,
+        now: Millis,
+    ) {
+        let pods = desired.pods.values().map(|pod| &**pod);
+        for (pod, status) in self.statuses_of(state, pods, observed_pods, now) {
+            self.statuses.enqueue(pod, status);
+        }
+        self.statuses.retain(|uid| desired.pods.contains_key(uid));
+    }
+
+    fn statuses_of<'a>(
+        &self,
+        state: &LoopState,
+        pods: impl Iterator<Item = &'a DesiredPod>,
+        observed_pods: &ObservedPods,
+        now: Millis,
+    ) -> Vec<(&'a DesiredPod, PodStatus)> {
+        let health = self.probes.health();
+        let failures = self.tools.failures().clone();
+        let statuses = pods.filter_map(|pod| {
+            let missing = ObservedPod::empty(pod.pod.clone());
+            let observed = observed_pods.get(&pod.pod.uid).unwrap_or(&missing);
+            // A deleted pod with no containers left has no status to report.
+            if pod.deletion.is_some() && observed.is_empty() {
+                return None;
+            }
+            let status = report::status(&StatusInputs {
+                pod,
+                observed,
+                failures: &failures,
+                health: &health,
+                termination_messages: state.terminations.all(),
+                node_ip: self.tools.node.host_ip,
+                scheme: &self.scheme,
+                now,
+            });
+            Some((pod, status))
+        });
+        statuses.collect()
+    }
+
+    /// Records one Event for each pod that exceeds its `activeDeadlineSeconds`.
+    fn record_deadline_events(&self, state: &mut LoopState, desired: &Desired, now: Millis) {
+        state.overdue.retain(|uid| desired.pods.contains_key(uid));
+        for (uid, pod) in &desired.pods {
+            let is_overdue = !pod.terminal && pod.deadline.is_some_and(|at| at <= now);
+            if is_overdue && state.overdue.insert(Arc::clone(uid)) {
+                let events = &self.tools.events;
+                events.pod(
+                    &pod.pod,
+                    EventType::Normal,
+                    DEADLINE_EXCEEDED,
+                    OVERDUE.into(),
+                );
+            }
+        }
+    }
+
+    /// Drops the state kept for pods that no longer exist.
+    fn forget(&self, state: &mut LoopState, desired: &Desired, observed_pods: &ObservedPods) {
+        self.tools
+            .failures()
+            .retain(|uid| desired.pods.contains_key(uid));
+        state.confirmed.retain(|uid| desired.pods.contains_key(uid));
+        if state.refreshed.is_some() {
+            return;
+        }
+        // On the first pass, remove the directories of pods that were deleted while no agent was running.
+        for uid in self.tools.volumes.stored() {
+            if !desired.pods.contains_key(&*uid) && !observed_pods.contains_key(&*uid) {
+                let tools = Arc::clone(&self.tools);
+                tokio::spawn(async move { tools.remove_old_volumes(uid.into()).await });
+            }
+        }
+    }
+
+    /// Refreshes volume files in background tasks, at most once per `REFRESH`.
+    fn refresh(&self, state: &mut LoopState, desired: &Desired) {
+        let due = state.refreshed.is_none_or(|last| last.elapsed() >= REFRESH);
+        if !due {
+            return;
+        }
+        state.refreshed = Some(Instant::now());
+        self.tools.config_cache.retain(&desired.pods);
+        self.tools.tokens.retain(&desired.pods);
+        let pods = desired
+            .pods
+            .values()
+            .filter(|pod| pod.deletion.is_none() && !pod.terminal)
+            .filter(|pod| {
+                let spec = pod.spec();
+                spec.volumes
+                    .iter()
+                    .flatten()
+                    .any(crate::volumes::holds_files)
+            });
+        for pod in pods {
+            let (tools, uid) = (Arc::clone(&self.tools), &pod.pod.uid);
+            if !state.tasks.is_running(uid) {
+                let pod = Arc::clone(pod);
+                let refresh = async move { tools.refresh_volumes(pod).await };
+                state.tasks.background(uid, refresh);
+            }
+        }
+    }
+}
+
+/// The longest grace period among the stop actions; `None` if the actions start anything.
+fn longest_grace(actions: &[Action]) -> Option<Duration> {
+    let mut longest = Duration::ZERO;
+    for action in actions {
+        match action {
+            Action::StartSandbox { .. } | Action::StartContainer { .. } => return None,
+            Action::Stop(stops) => {
+                longest = stops
+                    .iter()
+                    .map(|stop| stop.grace)
+                    .fold(longest, Duration::max);
+            }
+            Action::AwaitPredecessor(_)
+            | Action::Resize { .. }
+            | Action::RemoveContainer(_)
+            | Action::RemoveSandbox(_)
+            | Action::RemoveVolumes
+            | Action::ConfirmDeletion => {}
+        }
+    }
+    Some(longest)
+}
+
+impl LoopState {
+    /// The delay from the start of `pass` to the next extra pass in `RECHECK_DELAYS`, if any remains.
+    fn next_recheck(&self, pass: Instant) -> Option<Duration> {
+        let woken = self.woken?;
+        let looks = RECHECK_DELAYS.iter().map(|after| woken + *after);
+        looks.filter(|at| *at > pass).map(|at| at - pass).min()
+    }
+
+    /// Records the outcomes of finished pod tasks.
+    fn record_finished(&mut self, finished: Vec<pod_tasks::FinishedTask>) {
+        let now = Instant::now();
+        for ended in &finished {
+            self.repeats.ended(&ended.uid, now);
+        }
+        let confirmed = finished
+            .into_iter()
+            .filter(|finished| finished.outcome == Some(Outcome::Confirmed));
+        self.confirmed
+            .extend(confirmed.map(|finished| finished.uid));
+    }
+}

@@ -1,0 +1,166 @@
+//! Computes the pod conditions that the agent owns. Other conditions are read for readiness gates but never changed.
+
+use skiff_api::Millis;
+use skiff_api::k8s_openapi::api::core::v1::{PodCondition, PodSpec};
+
+use super::{StatusInputs, time};
+use crate::pod::resize::RESIZE;
+
+/// The condition types that the agent sets on every pod.
+pub(crate) const PERMANENT_TYPES: [&str; 4] =
+    ["Initialized", "Ready", "ContainersReady", "PodScheduled"];
+
+/// The condition types that exist only while a resize is pending or in progress.
+pub(crate) const RESIZE_TYPES: [&str; 2] = ["PodResizePending", "PodResizeInProgress"];
+
+/// A summary of a pod's containers, from which its conditions are derived.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct PodProgress<'a> {
+    /// The pod's phase.
+    pub(super) phase: &'a str,
+    /// All init containers have completed.
+    pub(super) initialized: bool,
+    /// All main containers and sidecars are ready.
+    pub(super) ready: bool,
+    /// A container has not yet received its new resources.
+    pub(super) resizing: bool,
+}
+
+/// The desired value of a condition. An empty reason or message is omitted.
+struct DesiredPodCondition {
+    kind: &'static str,
+    holds: bool,
+    reason: &'static str,
+    message: String,
+}
+
+/// Computes a pod's updated conditions.
+pub(super) fn conditions(
+    inputs: &StatusInputs<'_>,
+    progress: PodProgress<'_>,
+) -> Vec<PodCondition> {
+    let status = inputs.pod.wire.status.as_ref();
+    let mut conditions = status
+        .and_then(|status| status.conditions.clone())
+        .unwrap_or_default();
+    let passing: Vec<DesiredPodCondition> = resize_conditions(inputs, progress.resizing).collect();
+    conditions.retain(|one| {
+        let is_wanted = passing.iter().any(|wanted| wanted.kind == one.type_);
+        is_wanted || !RESIZE_TYPES.contains(&one.type_.as_str())
+    });
+    let lasting = permanent(&inputs.pod.spec(), progress, &conditions);
+    for wanted in lasting.into_iter().chain(passing) {
+        set(&mut conditions, wanted, inputs.now);
+    }
+    conditions
+}
+
+fn permanent(
+    spec: &PodSpec,
+    progress: PodProgress<'_>,
+    known: &[PodCondition],
+) -> [DesiredPodCondition; 4] {
+    let over = match progress.phase {
+        "Succeeded" => Some("PodCompleted"),
+        "Failed" => Some("PodFailed"),
+        _ => None,
+    };
+    let of = |kind, holds, unless| DesiredPodCondition {
+        kind,
+        holds,
+        reason: if holds { "" } else { unless },
+        message: String::new(),
+    };
+    let containers_ready = progress.ready && over.is_none();
+    let unready = over.unwrap_or("ContainersNotReady");
+    let closed = closed_gates(spec, known);
+    let ready = if containers_ready && !closed.is_empty() {
+        DesiredPodCondition {
+            message: closed.join(", "),
+            ..of("Ready", false, "ReadinessGatesNotReady")
+        }
+    } else {
+        of("Ready", containers_ready, unready)
+    };
+    let initialized = progress.initialized || progress.phase == "Succeeded";
+    [
+        of("Initialized", initialized, "ContainersNotInitialized"),
+        ready,
+        of("ContainersReady", containers_ready, unready),
+        of("PodScheduled", true, ""),
+    ]
+}
+
+fn resize_conditions(
+    inputs: &StatusInputs<'_>,
+    resizing: bool,
+) -> impl Iterator<Item = DesiredPodCondition> {
+    let pending = inputs
+        .pod
+        .pending
+        .as_ref()
+        .map(|pending| DesiredPodCondition {
+            kind: "PodResizePending",
+            holds: true,
+            reason: pending.reason,
+            message: pending.message.clone(),
+        });
+    let failure = inputs.failures.get(&inputs.pod.pod.uid, RESIZE);
+    let under_way = resizing.then(|| DesiredPodCondition {
+        kind: "PodResizeInProgress",
+        holds: true,
+        reason: failure.map_or("", |_| "Error"),
+        message: failure.map_or_else(String::new, |failure| failure.message.to_string()),
+    });
+    pending.into_iter().chain(under_way)
+}
+
+/// A message, in Kubernetes' wording, for each readiness gate whose condition is not true.
+fn closed_gates(spec: &PodSpec, known: &[PodCondition]) -> Vec<String> {
+    let gates = spec.readiness_gates.iter().flatten();
+    let closed = gates.filter_map(|gate| {
+        let name = &gate.condition_type;
+        match known.iter().find(|condition| condition.type_ == *name) {
+            None => Some(format!(
+                "corresponding condition of pod readiness gate {name:?} does not exist."
+            )),
+            Some(condition) if condition.status == "True" => None,
+            Some(condition) => Some(format!(
+                "the status of pod readiness gate {name:?} is not \"True\", but {}",
+                condition.status
+            )),
+        }
+    });
+    closed.collect()
+}
+
+/// Sets a condition. `lastTransitionTime` changes only when the status does.
+fn set(conditions: &mut Vec<PodCondition>, wanted: DesiredPodCondition, now: Millis) {
+    let reason = Some(wanted.reason.to_owned()).filter(|reason| !reason.is_empty());
+    let message = Some(wanted.message).filter(|message| !message.is_empty());
+    let status = if wanted.holds { "True" } else { "False" };
+    let known = conditions.iter_mut().find(|one| one.type_ == wanted.kind);
+    match known {
+        // Overwrite the reason too: the servers may have set one while this node was unreachable.
+        Some(condition) if condition.status == status => {
+            (condition.reason, condition.message) = (reason, message);
+        }
+        Some(condition) => {
+            *condition = PodCondition {
+                status: status.into(),
+                reason,
+                message,
+                last_transition_time: Some(time(now)),
+                ..condition.clone()
+            };
+        }
+        None => conditions.push(PodCondition {
+            type_: wanted.kind.into(),
+            status: status.into(),
+            reason,
+            message,
+            last_transition_time: Some(time(now)),
+            ..PodCondition::default()
+        }),
+    }
+}

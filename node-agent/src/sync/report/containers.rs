@@ -1,0 +1,353 @@
+//! Computes each container's status: its state, last state and readiness.
+
+use std::sync::Arc;
+
+use skiff_api::k8s_openapi::api::core::v1::{
+    ContainerState as WireState, ContainerStateRunning, ContainerStateTerminated,
+    ContainerStateWaiting, ContainerStatus,
+};
+
+use super::{StatusInputs, time};
+use crate::pod::transient::WHOLE_POD;
+use crate::pod::{ContainerSummary, Role, resize};
+use crate::runtime::{ContainerState, ObservedContainer};
+use crate::sync::actions::{self, init_is_done, is_finished, is_terminated, restart_due};
+
+/// A container's status together with its role.
+#[derive(Clone, Debug)]
+pub(super) struct ContainerReport {
+    pub(super) role: Role,
+    pub(super) status: ContainerStatus,
+    /// The container has exited and will be restarted.
+    pub(super) awaits_restart: bool,
+}
+
+impl ContainerReport {
+    /// The exit code, if the state is `terminated`.
+    pub(super) fn exit_code(&self) -> Option<i32> {
+        self.status
+            .state
+            .as_ref()?
+            .terminated
+            .as_ref()
+            .map(|ended| ended.exit_code)
+    }
+
+    /// Whether the container exited with code 0.
+    pub(super) fn has_succeeded(&self) -> bool {
+        self.exit_code() == Some(0)
+    }
+
+    /// Whether the state is `running`.
+    pub(super) fn is_running(&self) -> bool {
+        self.status
+            .state
+            .as_ref()
+            .is_some_and(|state| state.running.is_some())
+    }
+}
+
+/// The statuses of all containers, in start order.
+pub(super) fn report(inputs: &StatusInputs<'_>) -> Vec<ContainerReport> {
+    let parts = inputs.pod.parts.iter();
+    parts
+        .map(|part| {
+            let mut reported = one(inputs, part);
+            set_resources(inputs, part, &mut reported.status);
+            reported
+        })
+        .collect()
+}
+
+/// Sets `allocatedResources` (granted by the node) and `resources` (in effect). They differ only during a resize.
+fn set_resources(inputs: &StatusInputs<'_>, part: &ContainerSummary, status: &mut ContainerStatus) {
+    let wire = inputs.pod.container(&part.name);
+    let granted = wire.and_then(|wire| wire.resources.clone());
+    let granted = granted.unwrap_or_default();
+    status.allocated_resources.clone_from(&granted.requests);
+    let known = || inputs.pod.known_status(&part.name)?.resources.clone();
+    let under_way = is_being_resized(inputs, part).then(known).flatten();
+    status.resources = Some(under_way.unwrap_or(granted));
+}
+
+/// Whether a container has not yet received its new resources.
+pub(super) fn is_being_resized(inputs: &StatusInputs<'_>, part: &ContainerSummary) -> bool {
+    let latest = inputs.observed.latest(&part.name);
+    latest.is_some_and(|latest| resize::due(inputs.pod, part, latest).is_some())
+}
+
+fn one(inputs: &StatusInputs<'_>, part: &ContainerSummary) -> ContainerReport {
+    let image = inputs
+        .pod
+        .container(&part.name)
+        .and_then(|container| container.image.clone());
+    // Ignore an attempt that was created but never started; the status shows its failure or the previous attempt
+    // instead.
+    let [latest, previous] = inputs.observed.started(&part.name);
+    let Some(latest) = latest else {
+        return ContainerReport {
+            role: part.role,
+            status: status_without_container(inputs, part, image.unwrap_or_default()),
+            awaits_restart: false,
+        };
+    };
+    let verdict = inputs.health.of(part, &latest.id);
+    let running = matches!(latest.state, ContainerState::Running { .. });
+    let awaits_restart = actions::awaits_restart(inputs.pod, inputs.observed, part, latest)
+        && inputs.pod.deletion.is_none()
+        && !is_terminated(inputs.pod, inputs.observed, inputs.now);
+    let waiting = if awaits_restart {
+        waiting(inputs, part)
+    } else {
+        None
+    };
+    let dead = if waiting.is_some() {
+        Some(latest)
+    } else {
+        previous
+    };
+    let last_state = last_state(inputs, part, dead);
+    let ready = match part.role {
+        Role::Init => matches!(latest.state, ContainerState::Exited { code: 0, .. }),
+        Role::Sidecar | Role::Main => running && verdict.ready,
+        Role::Ephemeral => false,
+    };
+    let status = ContainerStatus {
+        name: part.name.to_string(),
+        state: Some(match waiting {
+            Some(waiting) => WireState {
+                waiting: Some(waiting),
+                ..WireState::default()
+            },
+            None => state(inputs, latest),
+        }),
+        last_state,
+        ready,
+        started: Some(running && verdict.started),
+        restart_count: i32::try_from(latest.container.attempt).unwrap_or(i32::MAX),
+        image: latest.image.to_string(),
+        image_id: latest.image_id.to_string(),
+        container_id: Some(wire_id(inputs, latest)),
+        ..ContainerStatus::default()
+    };
+    ContainerReport {
+        role: part.role,
+        status,
+        awaits_restart,
+    }
+}
+
+/// The previous attempt's final state: observed, or else taken from the pod's stored status.
+fn last_state(
+    inputs: &StatusInputs<'_>,
+    part: &ContainerSummary,
+    dead: Option<&ObservedContainer>,
+) -> Option<WireState> {
+    let known = || inputs.pod.known_status(&part.name)?.last_state.clone();
+    let seen = dead.and_then(|dead| terminated(inputs, dead));
+    let seen = seen.map(|ended| WireState {
+        terminated: Some(ended),
+        ..WireState::default()
+    });
+    seen.or_else(known)
+}
+
+/// The status of a container with no started attempt: it is waiting, or it has exited and was removed.
+fn status_without_container(
+    inputs: &StatusInputs<'_>,
+    part: &ContainerSummary,
+    image: String,
+) -> ContainerStatus {
+    let known = inputs.pod.known_status(&part.name);
+    let is_done = part.role == Role::Init && is_done(inputs, part);
+    let is_over = is_terminated(inputs.pod, inputs.observed, inputs.now);
+    let is_lost = is_over && !awaits_init(inputs, part);
+    let ended = known
+        .filter(|_| is_done || is_over || is_finished(inputs.pod, inputs.observed, part))
+        .and_then(|known| known.state.clone())
+        .filter(|state| state.terminated.is_some())
+        .or_else(|| is_done.then(removed))
+        .or_else(|| is_lost.then(lost));
+    let waiting = || WireState {
+        waiting: Some(waiting_to_start(inputs, part)),
+        ..WireState::default()
+    };
+    ContainerStatus {
+        name: part.name.to_string(),
+        image: known.map_or(image, |known| known.image.clone()),
+        image_id: known
+            .map(|known| known.image_id.clone())
+            .unwrap_or_default(),
+        container_id: known.and_then(|known| known.container_id.clone()),
+        restart_count: known.map_or(0, |known| known.restart_count),
+        last_state: known.and_then(|known| known.last_state.clone()),
+        ready: is_done,
+        started: Some(false),
+        state: Some(ended.unwrap_or_else(waiting)),
+        ..ContainerStatus::default()
+    }
+}
+
+fn is_done(inputs: &StatusInputs<'_>, init: &ContainerSummary) -> bool {
+    init_is_done(
+        inputs.pod,
+        inputs.observed,
+        inputs.observed.current_sandbox(),
+        init,
+    )
+}
+
+/// The state of an init container that was removed before its exit was reported.
+fn removed() -> WireState {
+    WireState {
+        terminated: Some(ContainerStateTerminated {
+            reason: Some("Completed".into()),
+            message: Some("The container was removed; it must have completed, because a later container has started".into()),
+            ..ContainerStateTerminated::default()
+        }),
+        ..WireState::default()
+    }
+}
+
+/// Kubernetes' state for a container that does not exist when its pod terminates.
+fn lost() -> WireState {
+    WireState {
+        terminated: Some(ContainerStateTerminated {
+            exit_code: 137,
+            reason: Some("ContainerStatusUnknown".into()),
+            message: Some("The container could not be located when the pod was terminated".into()),
+            ..ContainerStateTerminated::default()
+        }),
+        ..WireState::default()
+    }
+}
+
+/// Whether an earlier init container has not completed yet.
+fn awaits_init(inputs: &StatusInputs<'_>, part: &ContainerSummary) -> bool {
+    let parts = inputs.pod.parts.iter();
+    let mut before = parts.take_while(|other| other.name != part.name);
+    before.any(|other| other.role == Role::Init && !is_done(inputs, other))
+}
+
+/// The waiting state of a container that has never been started.
+fn waiting_to_start(inputs: &StatusInputs<'_>, part: &ContainerSummary) -> ContainerStateWaiting {
+    let uid = &inputs.pod.pod.uid;
+    if let Some(failure) = inputs
+        .failures
+        .get(uid, &part.name)
+        .or_else(|| inputs.failures.get(uid, WHOLE_POD))
+    {
+        return reason(
+            failure.reason(inputs.now),
+            Some(Arc::clone(&failure.message)),
+        );
+    }
+    reason(
+        if awaits_init(inputs, part) {
+            "PodInitializing"
+        } else {
+            "ContainerCreating"
+        },
+        None,
+    )
+}
+
+/// The waiting state of an exited container; `None` if it restarts immediately.
+fn waiting(inputs: &StatusInputs<'_>, part: &ContainerSummary) -> Option<ContainerStateWaiting> {
+    if let Some(failure) = inputs.failures.get(&inputs.pod.pod.uid, &part.name) {
+        return Some(reason(
+            failure.reason(inputs.now),
+            Some(Arc::clone(&failure.message)),
+        ));
+    }
+    let (pause, due) = restart_due(inputs.observed, &part.name, inputs.now)?;
+    (due > inputs.now).then(|| {
+        let pod = &inputs.pod.pod;
+        let message = format!(
+            "back-off {}s restarting failed container={} pod={}_{}({})",
+            pause.as_secs(),
+            part.name,
+            pod.name,
+            pod.namespace,
+            pod.uid
+        );
+        reason("CrashLoopBackOff", Some(message.into()))
+    })
+}
+
+fn reason(reason: &str, message: Option<Arc<str>>) -> ContainerStateWaiting {
+    ContainerStateWaiting {
+        reason: Some(reason.to_owned()),
+        message: message.map(|message| message.to_string()),
+    }
+}
+
+fn state(inputs: &StatusInputs<'_>, container: &ObservedContainer) -> WireState {
+    let running = match container.state {
+        ContainerState::Running { started_at } => Some(ContainerStateRunning {
+            started_at: Some(time(started_at)),
+        }),
+        ContainerState::Created | ContainerState::Exited { .. } => None,
+    };
+    WireState {
+        running,
+        terminated: terminated(inputs, container),
+        waiting: None,
+    }
+}
+
+fn terminated(
+    inputs: &StatusInputs<'_>,
+    container: &ObservedContainer,
+) -> Option<ContainerStateTerminated> {
+    let ContainerState::Exited {
+        code,
+        oom_killed,
+        started_at,
+        finished_at,
+        error,
+    } = &container.state
+    else {
+        return None;
+    };
+    let reason = match (oom_killed, code) {
+        (true, _) => "OOMKilled",
+        (false, 0) => "Completed",
+        (false, _) if !error.is_empty() => "ContainerCannotRun",
+        (false, _) => "Error",
+    };
+    let message = if error.is_empty() {
+        termination_message(inputs, container)
+    } else {
+        Some(Arc::clone(error))
+    };
+    Some(ContainerStateTerminated {
+        container_id: Some(wire_id(inputs, container)),
+        exit_code: i32::try_from(*code).unwrap_or(i32::MAX),
+        finished_at: Some(time(*finished_at)),
+        started_at: Some(time(*started_at)),
+        message: message
+            .map(|message| message.to_string())
+            .filter(|text| !text.is_empty()),
+        reason: Some(reason.to_owned()),
+        signal: None,
+    })
+}
+
+/// A container's termination message. With `FallbackToLogsOnError`, a failed container without one gets the end of its
+/// log.
+fn termination_message(inputs: &StatusInputs<'_>, ended: &ObservedContainer) -> Option<Arc<str>> {
+    let output = inputs.termination_messages.get(&ended.id)?;
+    let wire = inputs.pod.container(&ended.container.name)?;
+    let policy = wire.termination_message_policy.as_deref();
+    let is_log = output.message.is_empty() && policy == Some("FallbackToLogsOnError");
+    Some(Arc::clone(if is_log {
+        &output.log
+    } else {
+        &output.message
+    }))
+}
+
+fn wire_id(inputs: &StatusInputs<'_>, container: &ObservedContainer) -> String {
+    format!("{}://{}", inputs.scheme, container.id)
+}

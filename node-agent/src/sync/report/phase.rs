@@ -1,0 +1,91 @@
+//! Computes a pod's phase by Kubernetes' rules.
+
+use super::containers::ContainerReport;
+use super::{DEADLINE_EXCEEDED, OVERDUE, StatusInputs};
+use crate::pod::Role;
+use crate::sync::actions::{EVICTED, has_failed_init};
+
+/// The pod-level reason and message, set when the pod is terminated by eviction or a deadline.
+#[derive(Default)]
+pub(super) struct Cause {
+    pub(super) reason: Option<String>,
+    pub(super) message: Option<String>,
+}
+
+/// The pod's phase, with its pod-level reason and message, if any.
+pub(super) fn of(inputs: &StatusInputs<'_>, reported: &[ContainerReport]) -> (&'static str, Cause) {
+    if let Some(known) = stored_terminal_phase(inputs) {
+        return known;
+    }
+    // Stay `Running` until the containers have stopped: a terminal pod frees its resources and quota, and its
+    // replacement may start at once.
+    let is_ending =
+        inputs.pod.evicted.is_some() || inputs.pod.deadline.is_some_and(|at| at <= inputs.now);
+    if is_ending && reported.iter().any(ContainerReport::is_running) {
+        return ("Running", Cause::default());
+    }
+    if let Some(why) = &inputs.pod.evicted {
+        let cause = Cause {
+            reason: Some(EVICTED.into()),
+            message: Some(why.to_string()),
+        };
+        return ("Failed", cause);
+    }
+    if inputs
+        .pod
+        .deadline
+        .is_some_and(|deadline| deadline <= inputs.now)
+    {
+        let cause = Cause {
+            reason: Some(DEADLINE_EXCEEDED.into()),
+            message: Some(OVERDUE.into()),
+        };
+        return ("Failed", cause);
+    }
+    if has_failed_init(inputs.pod, inputs.observed) {
+        return ("Failed", Cause::default());
+    }
+    let mains = || {
+        reported
+            .iter()
+            .filter(|container| container.role == Role::Main)
+    };
+    let was_started = |container: &ContainerReport| container.status.container_id.is_some();
+    if !mains().all(was_started) {
+        return ("Pending", Cause::default());
+    }
+    let ended = |container: &ContainerReport| {
+        container.exit_code().is_some() && !container.is_running() && !container.awaits_restart
+    };
+    // The pod stays `Running` until its sidecars have stopped too, since they share its grace period.
+    let serves = |one: &ContainerReport| one.role == Role::Sidecar && one.is_running();
+    if !mains().all(ended) || reported.iter().any(serves) {
+        return ("Running", Cause::default());
+    }
+    // A pod that is being deleted terminates when its containers exit, regardless of its restart policy.
+    (
+        if mains().all(ContainerReport::has_succeeded) {
+            "Succeeded"
+        } else {
+            "Failed"
+        },
+        Cause::default(),
+    )
+}
+
+/// The phase stored on the servers, if it is terminal. A terminal phase never changes.
+fn stored_terminal_phase(inputs: &StatusInputs<'_>) -> Option<(&'static str, Cause)> {
+    let status = inputs.pod.wire.status.as_ref()?;
+    let phase = match status.phase.as_deref()? {
+        "Succeeded" => "Succeeded",
+        "Failed" => "Failed",
+        _ => return None,
+    };
+    Some((
+        phase,
+        Cause {
+            reason: status.reason.clone(),
+            message: status.message.clone(),
+        },
+    ))
+}

@@ -1,0 +1,343 @@
+//! Executes one pod's actions in order, and makes no decisions. A failed action is recorded and the actions that depend
+//! on it are skipped; the next pass recomputes what to do.
+
+mod claims;
+mod config_cache;
+mod drain;
+mod ephemeral;
+mod image;
+mod image_volume;
+mod isolate;
+mod name_resolution;
+mod node_resources;
+mod resize;
+mod start;
+mod stop;
+mod tokens;
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
+
+use skiff_network::Catalog;
+use tokio::sync::{Semaphore, watch};
+
+pub use config_cache::ConfigCache;
+pub(crate) use image_volume::BlockingArchiveReader;
+pub use name_resolution::NameResolution;
+pub use tokens::Tokens;
+
+use crate::chain::Chain;
+use crate::images::{Pulls, SpaceReclaimer};
+use crate::network::{Isolation, NetworkState};
+use crate::pod::downward_api::NodeContext;
+use crate::pod::node_policy::NodePolicy;
+use crate::pod::observed::ObservedPod;
+use crate::pod::refs::{RefSet, Refs};
+use crate::pod::transient::{Failure, FailureKind, Failures, PendingRestarts, WHOLE_POD};
+use crate::pod::{DesiredPod, Role};
+use crate::runtime::{PodRef, Runtime, RuntimeError};
+use crate::servers::events::{EventType, Events};
+use crate::servers::{Clock, Servers};
+use crate::sync::actions::Action;
+use crate::sync::probe::Hooks;
+use crate::sync::storage::Evicted;
+use crate::volumes::{VolumeError, VolumeInputs, Volumes};
+
+/// The shared dependencies for executing any pod's actions.
+pub struct PodServices {
+    /// The container runtime.
+    pub runtime: Arc<dyn Runtime>,
+    /// The API, for reading configuration and confirming deletions.
+    pub servers: Arc<dyn Servers>,
+    /// The cache of ConfigMaps and Secrets.
+    pub config_cache: ConfigCache,
+    /// The tokens of the pods' ServiceAccounts.
+    pub tokens: Tokens,
+    /// The pods' volumes on disk.
+    pub volumes: Volumes,
+    /// The queue of pod Events.
+    pub events: Events,
+    /// Limits concurrent starts, which would otherwise slow each other down.
+    pub starts: Semaphore,
+    /// Limits concurrent image pulls.
+    pub pulls: Pulls,
+    /// Frees disk space before a pull.
+    pub reclaimer: SpaceReclaimer,
+    /// The node properties that the downward API exposes to pods.
+    pub node: NodeContext,
+    /// The host features that pods may use.
+    pub policy: NodePolicy,
+    /// Recent failed starts.
+    pub failures: Arc<Mutex<Failures>>,
+    /// The pods that this node is evicting.
+    pub evicted: Evicted,
+    /// The containers that are running their `postStart` hook.
+    pub hooks: Hooks,
+    /// The containers that are being stopped for a restart.
+    pub pending_restarts: PendingRestarts,
+    /// This node's current view of Services and their endpoints.
+    pub catalog: watch::Receiver<Arc<Catalog>>,
+    /// The inputs for pods' `resolv.conf` and `hosts` files.
+    pub names: NameResolution,
+    /// The wall clock, which the runtime also uses for its timestamps.
+    pub clock: Clock,
+    /// The status of the pod network.
+    pub network: watch::Receiver<NetworkState>,
+    /// Applies network policies to pods before they start.
+    pub isolation: Isolation,
+    /// The leases of fenced pods.
+    pub fence: Arc<crate::sync::fence::Fence>,
+}
+
+/// Why an action failed.
+#[derive(Debug)]
+enum ActionError {
+    /// A failure to record, so that it shows in the pod's status and causes a back-off.
+    Failed(FailureKind, String),
+    /// A runtime error whose effect the next container list will show.
+    Runtime(RuntimeError),
+    /// A transient failure that only needs a retry.
+    Retry(String),
+}
+
+impl PodServices {
+    /// Locks the record of failed starts.
+    pub(crate) fn failures(&self) -> MutexGuard<'_, Failures> {
+        self.failures.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Fetches the ConfigMaps and Secrets that a pod references.
+    async fn fetch(&self, namespace: &str, wanted: RefSet) -> Result<Refs, ActionError> {
+        let mut refs = Refs::default();
+        for name in wanted {
+            let key = config_cache::key(namespace, &name);
+            let read = self.servers.read(&key).await;
+            let object = self.config_cache.update(key, read).map_err(|error| {
+                let word = name.kind.label();
+                let message = format!("cannot read {word} {:?}: {}", name.name, Chain(&error));
+                ActionError::Failed(FailureKind::Config, message)
+            })?;
+            refs.insert(name, object.as_deref());
+        }
+        Ok(refs)
+    }
+
+    /// Refreshes the files in a pod's volumes.
+    pub(crate) async fn refresh_volumes(&self, pod: Arc<DesiredPod>) {
+        if let Err(ActionError::Failed(_, why)) = self.prepare_volumes(&pod).await {
+            tracing::debug!(pod = %pod.pod, why, "cannot refresh a pod's volumes");
+        }
+    }
+
+    async fn prepare_volumes(&self, pod: &Arc<DesiredPod>) -> Result<(), ActionError> {
+        let refs = self
+            .fetch(&pod.pod.namespace, crate::volumes::wanted(pod))
+            .await;
+        let mut refs = refs.map_err(|stopped| match stopped {
+            ActionError::Failed(_, why) => ActionError::Failed(FailureKind::Volume, why),
+            other @ (ActionError::Runtime(_) | ActionError::Retry(_)) => other,
+        })?;
+        self.add_tokens(pod, &mut refs).await?;
+        let space = self.runtime.mount_space().await;
+        let space = space.map_err(ActionError::Runtime)?;
+        let (volumes, pod, node) = (self.volumes.clone(), Arc::clone(pod), self.node.clone());
+        on_disk(move || {
+            let (refs, node, space) = (&refs, &node, &space);
+            volumes.prepare(&pod, &VolumeInputs { refs, node, space })
+        })
+        .await
+    }
+
+    async fn remove_volumes(&self, uid: Arc<str>) -> Result<(), ActionError> {
+        let space = self.runtime.mount_space().await;
+        let (volumes, space) = (self.volumes.clone(), space.map_err(ActionError::Runtime)?);
+        on_disk(move || volumes.remove(&uid, &space)).await
+    }
+
+    /// Removes the volumes of a pod that was deleted while no agent was running.
+    pub(crate) async fn remove_old_volumes(&self, uid: Arc<str>) {
+        if let Err(stopped) = self.remove_volumes(uid).await {
+            tracing::warn!(?stopped, "cannot remove the volumes of a deleted pod");
+        }
+    }
+}
+
+/// Runs blocking disk I/O off the async threads.
+async fn on_disk<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, VolumeError> + Send + 'static,
+) -> Result<T, ActionError> {
+    match tokio::task::spawn_blocking(work).await {
+        Ok(Ok(done)) => Ok(done),
+        Ok(Err(error)) => Err(ActionError::Failed(
+            FailureKind::Volume,
+            Chain(&error).to_string(),
+        )),
+        Err(error) => Err(ActionError::Retry(error.to_string())),
+    }
+}
+
+/// The result of executing a pod's actions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// All actions were attempted.
+    Done,
+    /// An action failed, and the remaining ones depended on it.
+    Stuck,
+    /// The pod's deletion was confirmed to the servers.
+    Confirmed,
+}
+
+/// The execution of one pod's actions.
+pub struct PodWorker {
+    /// The shared dependencies.
+    pub tools: Arc<PodServices>,
+    /// The pod's namespace, name and uid.
+    pub pod: PodRef,
+    /// The desired pod; `None` if it no longer exists in the API.
+    pub desired: Option<Arc<DesiredPod>>,
+    /// The observed state from which the actions were computed.
+    pub observed: ObservedPod,
+    /// Whether the wait for the pod's network policies has already happened.
+    pub isolated: bool,
+    /// When the first container began stopping.
+    pub stop_started: Option<Instant>,
+}
+
+impl PodWorker {
+    /// Executes the actions in order. After a failure, only independent actions continue: for example, one main
+    /// container can start although another cannot.
+    pub async fn execute(mut self, actions: Vec<Action>) -> Outcome {
+        for action in actions {
+            match self.step(&action).await {
+                Ok(()) if action == Action::ConfirmDeletion => return Outcome::Confirmed,
+                Ok(()) => {}
+                Err(stopped) => {
+                    let can_continue = self.handle_error(&action, stopped);
+                    if !can_continue {
+                        return Outcome::Stuck;
+                    }
+                }
+            }
+        }
+        Outcome::Done
+    }
+
+    async fn step(&mut self, action: &Action) -> Result<(), ActionError> {
+        let runtime = Arc::clone(&self.tools.runtime);
+        match action {
+            Action::AwaitPredecessor(why) => {
+                Err(ActionError::Failed(FailureKind::Predecessor, why.clone()))
+            }
+            Action::StartSandbox { attempt } => self.start_sandbox(*attempt).await,
+            Action::StartContainer { name, attempt } => self.start_container(name, *attempt).await,
+            Action::Resize { id, resources } => {
+                self.resize(id, resources).await;
+                Ok(())
+            }
+            Action::Stop(stops) => self.stop(stops).await,
+            Action::RemoveContainer(id) => self.remove_container(id).await,
+            Action::RemoveSandbox(id) => runtime
+                .remove_sandbox(id)
+                .await
+                .map_err(ActionError::Runtime),
+            Action::RemoveVolumes => self.tools.remove_volumes(Arc::clone(&self.pod.uid)).await,
+            Action::ConfirmDeletion => self
+                .tools
+                .servers
+                .confirm(&self.pod)
+                .await
+                .map_err(|error| ActionError::Retry(Chain(&error).to_string())),
+        }
+    }
+
+    /// Records a failed action in the failure list and as an Event, or logs it. Returns whether the remaining actions
+    /// should run.
+    fn handle_error(&self, action: &Action, stopped: ActionError) -> bool {
+        let (kind, message) = match stopped {
+            ActionError::Failed(kind, message) => (kind, message),
+            ActionError::Runtime(error) => {
+                tracing::warn!(pod = %self.pod, error = %Chain(&error), "a pod action failed; will retry");
+                return self.should_keep_running() && matches!(action, Action::RemoveSandbox(_));
+            }
+            ActionError::Retry(why) => {
+                tracing::warn!(pod = %self.pod, error = why, "a pod action failed; will retry");
+                return false;
+            }
+        };
+        let Some(desired) = &self.desired else {
+            return false;
+        };
+        let Action::StartContainer { name, .. } = action else {
+            self.record_failure(&Arc::from(WHOLE_POD), kind, &message);
+            let reason = if kind == FailureKind::Sandbox {
+                "FailedCreatePodSandBox"
+            } else {
+                event_reason(kind)
+            };
+            self.tools
+                .events
+                .pod(&self.pod, EventType::Warning, reason, message);
+            return false;
+        };
+        self.record_failure(name, kind, &message);
+        let message = match kind {
+            FailureKind::Image => {
+                let image = desired.container(name).and_then(|one| one.image.clone());
+                format!(
+                    "Failed to pull image {:?}: {message}",
+                    image.unwrap_or_default()
+                )
+            }
+            FailureKind::ImageName | FailureKind::PostStart | FailureKind::Volume => message,
+            FailureKind::Unsupported
+            | FailureKind::Network
+            | FailureKind::Predecessor
+            | FailureKind::Sandbox
+            | FailureKind::ImageNever
+            | FailureKind::Config
+            | FailureKind::Create
+            | FailureKind::Run => format!("Error: {message}"),
+        };
+        let subject = (&**desired, &**name);
+        self.tools
+            .events
+            .container(subject, EventType::Warning, event_reason(kind), message);
+        desired
+            .part(name)
+            .is_some_and(|part| matches!(part.role, Role::Main | Role::Ephemeral))
+    }
+
+    /// Whether the pod should keep running. If so, failing to remove an old sandbox must not block it.
+    fn should_keep_running(&self) -> bool {
+        let pod = self.desired.as_ref();
+        pod.is_some_and(|pod| pod.deletion.is_none())
+    }
+
+    fn record_failure(&self, name: &Arc<str>, kind: FailureKind, message: &str) {
+        let failure = Failure {
+            kind,
+            message: message.into(),
+            at: (self.tools.clock)(),
+            count: 1,
+        };
+        self.tools.failures().record(&self.pod.uid, name, failure);
+    }
+}
+
+/// The Event reason for a failure, using Kubernetes' reason where one exists.
+const fn event_reason(kind: FailureKind) -> &'static str {
+    match kind {
+        FailureKind::Unsupported => "Unsupported",
+        FailureKind::Volume => "FailedMount",
+        FailureKind::Network => "NetworkNotReady",
+        FailureKind::Predecessor => "WaitingForPredecessor",
+        FailureKind::ImageName => "InspectFailed",
+        FailureKind::PostStart => "FailedPostStartHook",
+        FailureKind::Sandbox
+        | FailureKind::Image
+        | FailureKind::ImageNever
+        | FailureKind::Config
+        | FailureKind::Create
+        | FailureKind::Run => "Failed",
+    }
+}

@@ -1,0 +1,90 @@
+//! Caches ConfigMaps and Secrets, so that containers can restart while the servers are unreachable.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use serde_json::Value;
+use skiff_api::Key;
+use skiff_client::ClientError;
+
+use crate::pod::refs::Ref;
+use crate::pod::{DesiredPod, Pods, env};
+use crate::volumes;
+
+/// A cached object; `None` if it does not exist.
+pub(super) type Object = Option<Arc<Value>>;
+
+/// The last fetched version of each object that the node's pods reference.
+#[derive(Debug, Default)]
+pub struct ConfigCache(Mutex<BTreeMap<Key, Object>>);
+
+impl ConfigCache {
+    /// Caches and returns the result of a read. Falls back to the cached value if the servers are unreachable or return
+    /// a 5xx error.
+    ///
+    /// # Errors
+    /// The read's error, if it is a 4xx or nothing is cached.
+    pub(super) fn update(
+        &self,
+        key: Key,
+        read: Result<Option<Value>, ClientError>,
+    ) -> Result<Object, ClientError> {
+        match read {
+            Ok(object) => {
+                let object = object.map(Arc::new);
+                self.lock().insert(key, object.clone());
+                Ok(object)
+            }
+            Err(error) if error.status().is_some_and(|status| status.code < 500) => Err(error),
+            Err(error) => self.lock().get(&key).cloned().ok_or(error),
+        }
+    }
+
+    /// Evicts the objects that no pod references any more.
+    pub(crate) fn retain(&self, pods: &Pods) {
+        let wanted: BTreeSet<Key> = pods.values().flat_map(|pod| wanted(pod)).collect();
+        self.lock().retain(|key, _| wanted.contains(key));
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Key, Object>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The API key of a referenced object.
+pub(super) fn key(namespace: &str, name: &Ref) -> Key {
+    Key::new(name.kind.kind(), namespace, &name.name)
+}
+
+fn wanted(pod: &DesiredPod) -> impl Iterator<Item = Key> {
+    let parts = pod
+        .parts
+        .iter()
+        .filter_map(|part| pod.container(&part.name));
+    let names = parts.flat_map(env::wanted).chain(volumes::wanted(pod));
+    names.map(|name| key(&pod.pod.namespace, &name))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+    use skiff_api::{Kind, Reason, Status};
+
+    use super::*;
+
+    #[test]
+    fn what_was_read_last_counts_while_nobody_answers() {
+        let last = ConfigCache::default();
+        let key = || Key::new(Kind::Secret, "shop", "login");
+        let refused = |reason| Err(ClientError::Status(Box::new(Status::failure(reason, ""))));
+        let away = || refused(Reason::ServiceUnavailable);
+        assert!(last.update(key(), away()).is_err(), "nothing is known");
+        let object = json!({"data": {}});
+        last.update(key(), Ok(Some(object.clone()))).expect("read");
+        let found = last.update(key(), away()).expect("known");
+        assert_eq!(found.as_deref(), Some(&object));
+        assert!(last.update(key(), refused(Reason::Forbidden)).is_err());
+        last.retain(&Pods::new());
+        assert!(last.update(key(), away()).is_err(), "forgotten");
+    }
+}

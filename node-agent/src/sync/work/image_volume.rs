@@ -1,0 +1,100 @@
+//! Prepares a pod's image volumes. They are pulled like container images and unpacked before the first container
+//! starts.
+
+use std::io::{self, Read};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::StreamExt as _;
+use skiff_api::k8s_openapi::api::core::v1::{Container as Wire, Volume};
+use tokio::runtime::Handle;
+
+use super::start::classify_error;
+use super::{ActionError, PodWorker, on_disk};
+use crate::pod::DesiredPod;
+use crate::pod::transient::FailureKind;
+use crate::runtime::{Archive, Container};
+
+impl PodWorker {
+    /// Creates the image volumes that do not exist yet. They never change during the pod's lifetime.
+    pub(super) async fn image_volumes(&self, pod: &Arc<DesiredPod>) -> Result<(), ActionError> {
+        for volume in pod.spec().volumes.iter().flatten() {
+            if volume.image.is_some() && !self.tools.volumes.dir(pod, volume).exists() {
+                self.image_volume(pod, volume).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn image_volume(
+        &self,
+        pod: &Arc<DesiredPod>,
+        volume: &Volume,
+    ) -> Result<(), ActionError> {
+        let source = volume.image.clone().unwrap_or_default();
+        let image = source.reference.clone().unwrap_or_default();
+        let wire = Wire {
+            name: volume.name.clone(),
+            image: source.reference,
+            image_pull_policy: source.pull_policy,
+            ..Wire::default()
+        };
+        let fetched = self.ensure_image(pod, &wire).await;
+        fetched.map_err(|stopped| match stopped {
+            ActionError::Failed(FailureKind::Image, why) => {
+                let message = format!("Failed to pull image {image:?}: {why}");
+                ActionError::Failed(FailureKind::Image, message)
+            }
+            other @ (ActionError::Failed(..) | ActionError::Runtime(_) | ActionError::Retry(_)) => {
+                other
+            }
+        })?;
+        // The temporary container belongs to the pod, so it is removed with the pod even if the agent crashes first.
+        // The dot in its name prevents collisions with the pod's containers.
+        let container = Container {
+            pod: self.pod.clone(),
+            name: format!("{}.files", volume.name).into(),
+            attempt: 0,
+        };
+        let runtime = &self.tools.runtime;
+        let made = runtime.image_files(&container, &image).await;
+        let (id, archive) = made.map_err(|error| classify_error(error, FailureKind::Volume))?;
+        let (volumes, pod, volume) = (self.tools.volumes.clone(), Arc::clone(pod), volume.clone());
+        let archive = BlockingArchiveReader::new(archive);
+        let unpacked = on_disk(move || volumes.unpack(&pod, &volume, archive)).await;
+        let removed = runtime.remove_container(&id).await;
+        unpacked.and(removed.map_err(ActionError::Runtime))
+    }
+}
+
+/// Adapts an async stream of archive chunks to `Read`, for use on a blocking thread.
+pub(crate) struct BlockingArchiveReader {
+    archive: Archive,
+    /// The unread part of the current chunk.
+    rest: Bytes,
+    runtime: Handle,
+}
+
+impl BlockingArchiveReader {
+    pub(crate) fn new(archive: Archive) -> Self {
+        Self {
+            archive: archive.fuse().boxed(),
+            rest: Bytes::new(),
+            runtime: Handle::current(),
+        }
+    }
+}
+
+impl Read for BlockingArchiveReader {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        while self.rest.is_empty() {
+            match self.runtime.block_on(self.archive.next()) {
+                Some(chunk) => self.rest = chunk?,
+                None => return Ok(0),
+            }
+        }
+        let count = self.rest.as_ref().read(into)?;
+        drop(self.rest.split_to(count));
+        Ok(count)
+    }
+}

@@ -1,0 +1,25 @@
+//! The action that changes a running container's resources.
+
+use super::PodWorker;
+use crate::chain::Chain;
+use crate::pod::resize::RESIZE;
+use crate::pod::transient::FailureKind;
+use crate::runtime::{ContainerId, Resources};
+use crate::servers::events::EventType;
+
+impl PodWorker {
+    /// Resizes a container. A failure is recorded for the pod's status and the back-off, but does not block other
+    /// actions.
+    pub(super) async fn resize(&self, id: &ContainerId, resources: &Resources) {
+        let resized = self.tools.runtime.resize_container(id, resources).await;
+        let Err(error) = resized else {
+            self.tools.failures().clear(&self.pod.uid, RESIZE);
+            return;
+        };
+        let message = Chain(&error).to_string();
+        self.record_failure(&RESIZE.into(), FailureKind::Run, &message);
+        self.tools
+            .events
+            .pod(&self.pod, EventType::Warning, "ResizeError", message);
+    }
+}

@@ -1,0 +1,287 @@
+//! The actions that start a sandbox or a container, including the `postStart` hook.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use skiff_api::k8s_openapi::api::core::v1::{Container, LifecycleHandler};
+
+use super::name_resolution::IfExists;
+use super::{ActionError, PodWorker, ephemeral, on_disk};
+use crate::chain::Chain;
+use crate::pod::container_config::{self, ContainerInputs};
+use crate::pod::transient::{FailureKind, WHOLE_POD};
+use crate::pod::{DesiredPod, env};
+use crate::runtime::{ContainerId, RuntimeError};
+use crate::servers::events::EventType;
+use crate::sync::handler::{Handler, Target};
+use crate::sync::probe::HookGuard;
+use crate::volumes::{ContainerStart, Mounts};
+
+/// Timeout of a `postStart` hook. Kubernetes has none, but a hung hook would block its pod forever.
+const HOOK_TIMEOUT: Duration = Duration::from_secs(3600);
+
+/// How long to wait for the pod network before reporting an error. On a new node it takes a moment to come up.
+const NETWORK_WAIT: Duration = Duration::from_secs(3);
+
+impl PodWorker {
+    fn wanted(&self) -> Result<Arc<DesiredPod>, ActionError> {
+        self.desired
+            .clone()
+            .ok_or_else(|| ActionError::Retry("the pod was deleted".into()))
+    }
+
+    pub(super) async fn start_sandbox(&mut self, attempt: u32) -> Result<(), ActionError> {
+        let pod = self.wanted()?;
+        let unmet = pod.unmet.iter().map(ToString::to_string);
+        let unmet = unmet.filter(|why| !why.starts_with(ephemeral::FIELD));
+        let unmet: Vec<String> = unmet
+            .chain(self.tools.policy.refusal(&pod.spec()))
+            .collect();
+        if !unmet.is_empty() {
+            let message = unmet.join("; ");
+            return Err(ActionError::Failed(FailureKind::Unsupported, message));
+        }
+        self.tools.attach_claims(&pod).await?;
+        self.image_volumes(&pod).await?;
+        self.tools.prepare_volumes(&pod).await?;
+        let mut spec = container_config::sandbox(&pod, attempt);
+        if !spec.host_network {
+            self.network().await?;
+            spec.hostname = self.tools.hostname(&pod)?;
+        }
+        // Must follow the wait for the network, because the file needs the DNS server's address on that network.
+        self.tools
+            .write_resolv_conf(&pod, IfExists::Overwrite)
+            .await?;
+        let permit = self.tools.starts.acquire().await;
+        let made = self.tools.runtime.run_sandbox(&spec).await;
+        drop(permit);
+        let id = made.map_err(|error| classify_error(error, FailureKind::Sandbox))?;
+        self.observed
+            .sandboxes
+            .push(crate::runtime::ObservedSandbox {
+                id,
+                pod: self.pod.clone(),
+                attempt,
+                ip: None,
+                running: true,
+                host_network: spec.host_network,
+                created_at: (self.tools.clock)(),
+            });
+        self.tools.failures().clear(&self.pod.uid, WHOLE_POD);
+        self.register_address(&pod).await
+    }
+
+    /// Waits for the pod network. After a timeout, fails with the reason why it is not ready.
+    async fn network(&self) -> Result<(), ActionError> {
+        let mut network = self.tools.network.clone();
+        let ready = network.wait_for(|state| state.blocked().is_none());
+        if let Ok(Ok(_)) = tokio::time::timeout(NETWORK_WAIT, ready).await {
+            return Ok(());
+        }
+        let why = self.tools.network.borrow().blocked().unwrap_or_default();
+        let message = format!("network is not ready: {why}");
+        Err(ActionError::Failed(FailureKind::Network, message))
+    }
+
+    pub(super) async fn start_container(
+        &mut self,
+        name: &Arc<str>,
+        attempt: u32,
+    ) -> Result<(), ActionError> {
+        let pod = self.wanted()?;
+        let wire = pod
+            .container(name)
+            .ok_or_else(|| ActionError::Retry("no such container".into()))?;
+        let sandbox = self.observed.sandbox().map(|sandbox| sandbox.id.clone());
+        let sandbox = sandbox.ok_or_else(|| ActionError::Retry("the pod has no sandbox".into()))?;
+        let image = self.ensure_image(&pod, wire).await?;
+        let mut node = self.tools.node.clone();
+        node.pod_ip = self.pod_ip(&pod).await?;
+        let refs = self
+            .tools
+            .fetch(&pod.pod.namespace, env::wanted(wire))
+            .await?;
+        let services = self.tools.service_env(&pod).await?;
+        let env = env::build(wire, &pod, &refs, &node, services)
+            .map_err(|error| ActionError::Failed(FailureKind::Config, Chain(&error).to_string()))?;
+        self.tools.write_resolv_conf(&pod, IfExists::Keep).await?;
+        self.tools.write_hosts(&pod, node.pod_ip).await?;
+        let Mounts { list, stage } = self.mounts(&pod, wire, attempt, &env).await?;
+        self.isolate(&pod).await?;
+        let mut chosen = self.devices(wire).await?;
+        let found = ContainerInputs {
+            sandbox: &sandbox,
+            env,
+            mounts: list,
+            image: &image,
+            node: &node,
+            policy: &self.tools.policy,
+            seccomp: self.seccomp(&pod, wire).await?,
+            devices: std::mem::take(&mut chosen.devices),
+        };
+        let started = self.create_and_start(&pod, wire, attempt, found).await;
+        drop(chosen);
+        if stage.is_some() {
+            on_disk(move || {
+                drop(stage);
+                Ok(())
+            })
+            .await?;
+        }
+        let (id, hooked) = started?;
+        self.tools.failures().clear(&self.pod.uid, name);
+        self.post_start(&pod, wire, id).await?;
+        drop(hooked);
+        Ok(())
+    }
+
+    /// Prepares a container's mounts. A failure counts as a configuration error of that container.
+    async fn mounts(
+        &self,
+        pod: &Arc<DesiredPod>,
+        wire: &Container,
+        attempt: u32,
+        env: &[(String, String)],
+    ) -> Result<Mounts, ActionError> {
+        let space = self.tools.runtime.mount_space().await;
+        let space = space.map_err(ActionError::Runtime)?;
+        let (volumes, pod) = (self.tools.volumes.clone(), Arc::clone(pod));
+        let files = self.tools.name_files(&pod, wire);
+        let (wire, env) = (wire.clone(), env.to_vec());
+        let mounts = move || {
+            volumes.mounts(&ContainerStart {
+                pod: &pod,
+                container: &wire,
+                attempt,
+                env: &env,
+                files: &files,
+                space: &space,
+            })
+        };
+        on_disk(mounts).await.map_err(|stopped| match stopped {
+            ActionError::Failed(_, why) => ActionError::Failed(FailureKind::Config, why),
+            other @ (ActionError::Runtime(_) | ActionError::Retry(_)) => other,
+        })
+    }
+
+    async fn create_and_start(
+        &self,
+        pod: &Arc<DesiredPod>,
+        wire: &Container,
+        attempt: u32,
+        found: ContainerInputs<'_>,
+    ) -> Result<(ContainerId, Option<HookGuard>), ActionError> {
+        let mut spec = container_config::container(pod, wire, attempt, found)
+            .map_err(|error| ActionError::Failed(FailureKind::Config, error.to_string()))?;
+        self.complete_ephemeral(pod, wire, &mut spec)?;
+        let name = wire.name.as_str();
+        let events = &self.tools.events;
+        let permit = self.tools.starts.acquire().await;
+        let created = self.tools.runtime.create_container(&spec).await;
+        let id = created.map_err(|error| classify_error(error, FailureKind::Create))?;
+        events.container(
+            (pod, name),
+            EventType::Normal,
+            "Created",
+            format!("Created container: {name}"),
+        );
+        if crate::sync::fence::is_fenced(pod) {
+            let admitted = self.tools.fence.admit(&pod.pod.uid, &id).await;
+            admitted.map_err(|why| ActionError::Failed(FailureKind::Run, why))?;
+        }
+        // Mark the hook before the start, so that the container is never seen as running and ready without it.
+        let hooked = post_start_hook(wire).map(|_| self.tools.hooks.begin(&id));
+        let started = self.tools.runtime.start_container(&id).await;
+        drop(permit);
+        started.map_err(|error| classify_error(error, FailureKind::Run))?;
+        events.container(
+            (pod, name),
+            EventType::Normal,
+            "Started",
+            format!("Started container {name}"),
+        );
+        Ok((id, hooked))
+    }
+
+    /// Runs the `postStart` hook. If it fails, the container is stopped, as in Kubernetes.
+    async fn post_start(
+        &self,
+        pod: &DesiredPod,
+        wire: &Container,
+        id: ContainerId,
+    ) -> Result<(), ActionError> {
+        let Some(hook) = post_start_hook(wire) else {
+            return Ok(());
+        };
+        let ip = self.pod_ip(pod).await?;
+        let target = Target {
+            runtime: Arc::clone(&self.tools.runtime),
+            id: id.clone(),
+            ip,
+        };
+        let Err(why) = Handler::of_hook(hook, wire)
+            .run(&target, HOOK_TIMEOUT)
+            .await
+        else {
+            return Ok(());
+        };
+        self.tools
+            .runtime
+            .stop_container(&id, pod.grace)
+            .await
+            .map_err(ActionError::Runtime)?;
+        Err(ActionError::Failed(
+            FailureKind::PostStart,
+            format!("PostStartHook failed: {why}"),
+        ))
+    }
+
+    pub(super) async fn pod_ip(&self, pod: &DesiredPod) -> Result<Option<IpAddr>, ActionError> {
+        if pod.host_network() {
+            return Ok(self.tools.node.host_ip);
+        }
+        let known = self
+            .observed
+            .sandbox()
+            .map(|sandbox| (sandbox.id.clone(), sandbox.ip));
+        match known {
+            Some((id, None)) => {
+                let result = self.tools.runtime.sandbox_ip(&id).await;
+                result.map_err(ActionError::Runtime)
+            }
+            Some((_, ip)) => Ok(ip),
+            None => Ok(None),
+        }
+    }
+}
+
+fn post_start_hook(wire: &Container) -> Option<&LifecycleHandler> {
+    wire.lifecycle.as_ref()?.post_start.as_ref()
+}
+
+/// Classifies a runtime error as either a failure of the pod, or a transient error that the next pass resolves.
+pub(super) fn classify_error(error: RuntimeError, kind: FailureKind) -> ActionError {
+    match error {
+        // A Docker outage is not the pod's fault.
+        RuntimeError::Unreachable { .. }
+        // The container already exists, from a race or an earlier try. The next pass adopts it.
+        | RuntimeError::NameTaken { .. }
+        // The pod network disappeared meanwhile. The next attempt waits for it.
+        | RuntimeError::NoNetwork
+        // The sandbox died meanwhile. The next pass notices that.
+        | RuntimeError::Gone { .. } => ActionError::Runtime(error),
+        RuntimeError::ImageName { .. } => {
+            let message = format!("Failed to apply default image tag: {error}");
+            ActionError::Failed(FailureKind::ImageName, message)
+        }
+        RuntimeError::ImageMissing { .. } => {
+            ActionError::Failed(FailureKind::Image, error.to_string())
+        }
+        RuntimeError::TimedOut { .. }
+        | RuntimeError::Pull { .. }
+        | RuntimeError::Refused { .. }
+        | RuntimeError::Unreadable { .. } => ActionError::Failed(kind, Chain(&error).to_string()),
+    }
+}

@@ -1,0 +1,167 @@
+//! The actions that stop containers (`preStop` hook, signal, grace period, kill) and remove them. No step can keep a
+//! container running more than briefly past its grace period.
+
+use std::io::ErrorKind;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures_util::FutureExt as _;
+use futures_util::future::join_all;
+
+use super::{ActionError, PodWorker};
+use crate::pod::RestartPolicy;
+use crate::runtime::ContainerId;
+use crate::servers::events::EventType;
+use crate::sync::actions::{Stop, StopReason};
+use crate::sync::handler::{Handler, Target};
+
+/// Minimum time between the stop signal and the kill, even if a hook has used up the grace period. Does not apply to a
+/// grace period of zero. Same as in Kubernetes.
+const GRACE_MIN: Duration = Duration::from_secs(2);
+
+impl PodWorker {
+    /// Stops containers concurrently. When the whole pod is stopping, containers that stop later (sidecars) get only
+    /// the rest of the same grace period.
+    pub(super) async fn stop(&mut self, stops: &[Stop]) -> Result<(), ActionError> {
+        let first = *self.stop_started.get_or_insert_with(Instant::now);
+        let left = self.drain(stops).boxed().shared();
+        let all = stops.iter().map(|stop| {
+            let begun = match stop.why {
+                StopReason::Deleted | StopReason::Orphaned | StopReason::Finished => first,
+                StopReason::Unhealthy(_)
+                | StopReason::Changed
+                | StopReason::SandboxLost
+                | StopReason::Duplicate => Instant::now(),
+            };
+            self.stop_one(stop, begun, left.clone())
+        });
+        join_all(all).await.into_iter().collect()
+    }
+
+    /// Removes a container and its termination message file. The file may be large, and would otherwise remain until
+    /// the pod is deleted.
+    pub(super) async fn remove_container(&self, id: &ContainerId) -> Result<(), ActionError> {
+        let removed = self.tools.runtime.remove_container(id).await;
+        removed.map_err(ActionError::Runtime)?;
+        let Some(found) = self.observed.by_id(id) else {
+            return Ok(());
+        };
+        let (name, attempt) = (&found.container.name, found.container.attempt);
+        let file = self
+            .tools
+            .volumes
+            .message_file(&self.pod.uid, name, attempt);
+        match tokio::fs::remove_file(&file).await {
+            Err(error) if error.kind() != ErrorKind::NotFound => {
+                tracing::warn!(pod = %self.pod, file = %file.display(), %error, "cannot remove a termination message file");
+            }
+            Err(_) | Ok(()) => {}
+        }
+        Ok(())
+    }
+
+    /// Stops one container. The `preStop` hook runs while the pod is being drained, and the signal is sent after both
+    /// have finished.
+    async fn stop_one(
+        &self,
+        stop: &Stop,
+        begun: Instant,
+        left: impl Future<Output = ()>,
+    ) -> Result<(), ActionError> {
+        self.announce(stop);
+        let hooks = match stop.why {
+            StopReason::Deleted
+            | StopReason::Unhealthy(_)
+            | StopReason::Changed
+            | StopReason::Finished => !stop.grace.is_zero(),
+            StopReason::Orphaned | StopReason::SandboxLost | StopReason::Duplicate => false,
+        };
+        let rest = || stop.grace.saturating_sub(begun.elapsed());
+        let hook = async {
+            if hooks {
+                self.pre_stop(stop, rest()).await;
+            }
+        };
+        tokio::join!(hook, left);
+        let grace = match stop.grace {
+            Duration::ZERO => Duration::ZERO,
+            _ => rest().max(GRACE_MIN),
+        };
+        if self.forces_restart(stop) {
+            self.tools.pending_restarts.record(stop.id.clone());
+        }
+        self.tools
+            .runtime
+            .stop_container(&stop.id, grace)
+            .await
+            .map_err(ActionError::Runtime)
+    }
+
+    /// Whether the container is restarted regardless of its exit code, by Kubernetes' rules.
+    fn forces_restart(&self, stop: &Stop) -> bool {
+        let policy = self.desired.as_ref().map(|pod| pod.restart);
+        match stop.why {
+            StopReason::Changed => true,
+            StopReason::Unhealthy(_) => policy != Some(RestartPolicy::Never),
+            StopReason::Deleted
+            | StopReason::Orphaned
+            | StopReason::Finished
+            | StopReason::SandboxLost
+            | StopReason::Duplicate => false,
+        }
+    }
+
+    fn announce(&self, stop: &Stop) {
+        let Some(pod) = &self.desired else {
+            tracing::info!(pod = %self.pod, container = %stop.name, "stopping a container whose pod no longer exists");
+            return;
+        };
+        let message = match &stop.why {
+            StopReason::Unhealthy(failure) => failure.message.to_string(),
+            StopReason::Changed => {
+                format!(
+                    "Container {} definition changed, will be restarted",
+                    stop.name
+                )
+            }
+            StopReason::Deleted
+            | StopReason::Orphaned
+            | StopReason::Finished
+            | StopReason::SandboxLost
+            | StopReason::Duplicate => {
+                format!("Stopping container {}", stop.name)
+            }
+        };
+        self.tools
+            .events
+            .container((pod, &stop.name), EventType::Normal, "Killing", message);
+    }
+
+    /// Runs the `preStop` hook, if there is one.
+    async fn pre_stop(&self, stop: &Stop, within: Duration) {
+        let Some(pod) = &self.desired else { return };
+        let Some(wire) = pod.container(&stop.name) else {
+            return;
+        };
+        let hook = wire.lifecycle.as_ref();
+        let Some(hook) = hook.and_then(|hooks| hooks.pre_stop.as_ref()) else {
+            return;
+        };
+        let ip = match pod.host_network() {
+            true => self.tools.node.host_ip,
+            false => self.observed.sandbox().and_then(|sandbox| sandbox.ip),
+        };
+        let target = Target {
+            runtime: Arc::clone(&self.tools.runtime),
+            id: stop.id.clone(),
+            ip,
+        };
+        if let Err(why) = Handler::of_hook(hook, wire).run(&target, within).await {
+            let message = format!("PreStopHook failed: {why}");
+            let whose = (&**pod, &*stop.name);
+            self.tools
+                .events
+                .container(whose, EventType::Warning, "FailedPreStopHook", message);
+        }
+    }
+}

@@ -1,0 +1,70 @@
+//! Requests a pod's ServiceAccount tokens and caches them until they are due for renewal.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use skiff_api::Millis;
+use skiff_api::identity::ROOT_CA;
+
+use super::{ActionError, PodServices};
+use crate::chain::Chain;
+use crate::pod::refs::{Data, RefKind, Refs};
+use crate::pod::service_account::{self, TokenSpec};
+use crate::pod::transient::FailureKind;
+use crate::pod::{DesiredPod, Pods};
+
+/// The cached tokens of the node's pods, by pod uid and token parameters.
+#[derive(Default)]
+pub struct Tokens(Mutex<BTreeMap<(Arc<str>, TokenSpec), Issued>>);
+
+#[derive(Clone)]
+struct Issued {
+    text: String,
+    at: Millis,
+    /// The cluster's CAs when the token was issued. A token becomes invalid when the CA that signed it is retired.
+    trust: Option<Data>,
+}
+
+impl Tokens {
+    /// Drops the tokens of pods that no longer exist.
+    pub(crate) fn retain(&self, pods: &Pods) {
+        self.lock().retain(|(uid, _), _| pods.contains_key(uid));
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<(Arc<str>, TokenSpec), Issued>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl PodServices {
+    /// Adds a pod's tokens to `refs`, renewing those that are due. Keeps the old token if renewal fails.
+    pub(super) async fn add_tokens(
+        &self,
+        pod: &DesiredPod,
+        refs: &mut Refs,
+    ) -> Result<(), ActionError> {
+        for token_spec in service_account::wanted(pod) {
+            let trust = refs.get(RefKind::ConfigMap, ROOT_CA).cloned();
+            let (key, at) = (
+                (Arc::clone(&pod.pod.uid), token_spec.clone()),
+                (self.clock)(),
+            );
+            let known = self.tokens.lock().get(&key).cloned();
+            let issued = match known {
+                Some(known) if known.trust == trust && !token_spec.is_due(known.at, at) => known,
+                known => match self.servers.token(pod, &token_spec).await {
+                    Ok(text) => Issued { text, at, trust },
+                    Err(error) => known.ok_or_else(|| {
+                        ActionError::Failed(
+                            FailureKind::Volume,
+                            format!("failed to fetch token: {}", Chain(&error)),
+                        )
+                    })?,
+                },
+            };
+            refs.tokens.insert(token_spec, issued.text.clone());
+            self.tokens.lock().insert(key, issued);
+        }
+        Ok(())
+    }
+}
