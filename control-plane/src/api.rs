@@ -6,13 +6,12 @@
 //!
 //! - `path`, `query`, `options`, `negotiate`, `body`: request parsing; `reply`, `encode`, `table`: responses;
 //! - `filter`, `fields`, `pages`: object selection; `list`, `watching`, `socket`, `read`: reads;
-//! - `create`, `change`, `apply`, `remove`, `pod`, `allocation`, `owner`, `pace`: writes;
+//! - `create`, `change`, `apply`, `remove`, `pod`, `write`, `owner`, `pace`: writes;
 //! - `session`, `proxy`: connections to pods; `metrics`: resource usage of pods and nodes;
 //! - `about`, `discovery`, `openapi`, `access`: health, discovery, schemas and access reviews.
 
 mod about;
 pub(crate) mod access;
-mod allocation;
 mod apply;
 pub(crate) mod bodies;
 mod change;
@@ -44,6 +43,7 @@ mod table;
 mod token;
 mod watching;
 pub(crate) mod webhooks;
+mod write;
 
 #[cfg(test)]
 mod tests;

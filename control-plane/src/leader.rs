@@ -7,7 +7,6 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
 use skiff_api::{Key, Millis};
 use skiff_engine::controllers::{Controller, controllers};
@@ -32,8 +31,6 @@ mod grace;
 mod health;
 mod ingresses;
 pub(crate) mod issuer;
-mod keys;
-mod pass;
 mod queue;
 mod reviews;
 mod scheduling;
@@ -41,18 +38,10 @@ pub(crate) mod signing;
 pub(crate) mod volume_tasks;
 
 pub use health::{INTERVAL as HEALTH_INTERVAL, RECONNECT_GRACE, heartbeats_since};
-pub use keys::Keys;
-pub use pass::Pass;
 pub use scheduling::Scheduler;
 
 use queue::Queue;
-
-/// Interval at which all keys are requeued. It limits the delay that a lost wake-up can cause.
-pub const RESYNC: Duration = Duration::from_secs(60);
-/// Maximum number of keys reconciled on one snapshot. Their writes go into one command.
-pub const BATCH: usize = 256;
-/// Delay before retrying after a refused or failed write: long enough for the conflicting write to be applied.
-pub const RETRY: Duration = Duration::from_millis(50);
+use skiff_engine::controllers::driver::{BATCH, Keys, Pass, RESYNC, RETRY};
 
 /// Inputs of the loops that are not in the replicated state. Agents and gateways report them periodically, and they are
 /// kept in memory.
@@ -215,10 +204,8 @@ impl Runner {
                 .for_each(|key| self.queue.add_in(key, RETRY));
         };
         let state = self.store.state();
-        let mut pass = Pass::reconcile(&self.controller, &state, keys, &mut stamper());
-        for (set, writes) in
-            pass.take_writes_by_key(|write| reviews::is_reviewed(&self.webhooks, &state, write))
-        {
+        let mut pass = Pass::run(&self.controller, &state, keys, &mut stamper());
+        for (set, writes) in std::mem::take(&mut pass.for_review) {
             self.under_review.insert(set.clone());
             let pending = reviews::PendingReview {
                 store: self.store.clone(),
@@ -229,8 +216,7 @@ impl Runner {
             };
             self.reviews.spawn(pending.finish(writes));
         }
-        pass.charge(&state, &mut stamper());
-        for (key, delay) in pass.again.drain(..) {
+        for (key, delay) in pass.requeues.drain(..) {
             self.queue.add_in(key, delay);
         }
         let writes = std::mem::take(&mut pass.writes);

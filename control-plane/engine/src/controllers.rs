@@ -9,6 +9,7 @@
 )]
 
 pub(crate) mod cluster;
+pub mod driver;
 pub mod network;
 pub(crate) mod nodes;
 pub mod storage;

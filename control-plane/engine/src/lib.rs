@@ -11,6 +11,7 @@ pub mod object;
 pub mod policy;
 pub mod schedule;
 mod state;
+pub mod write;
 
 pub use object::references::names_config;
 pub use state::apply::{Applied, Change, Outcome};

@@ -7,11 +7,9 @@ use axum::body::Body;
 use axum::response::Response;
 use http::StatusCode;
 use serde_json::Value;
-use skiff_api::{Kind, Object, Status, Subresource, json};
-use skiff_engine::admit::ownership::Writer;
-use skiff_engine::admit::webhook::Operation;
+use skiff_api::{Kind, Status, Subresource};
 use skiff_engine::object::patch::{self, Dialect};
-use skiff_engine::{State, Write, admit, kinds};
+use skiff_engine::write::{self, Change, Operation};
 
 use super::json::{at, set};
 use super::read::written;
@@ -20,7 +18,6 @@ use super::{apply, create, owner};
 use crate::http::body::{self, FieldValidation};
 use crate::http::negotiate::{self, BodyType};
 use crate::http::response::{self, Refused};
-use crate::identity::auth::Change;
 
 /// Maximum number of attempts when concurrent writes conflict. Each failed attempt means that another write succeeded,
 /// so this many in a row indicate competing writers.
@@ -108,100 +105,37 @@ pub(super) async fn change(
 ) -> Result<Response, Refused> {
     call.encoder()?;
     let dry_run = call.dry_run()?;
-    let (key, part) = (call.key()?, call.target.subresource);
+    let (key, of, part) = (call.key()?, &call.target.of, call.target.subresource);
     for _ in 0..TRIES {
         let state = call.api.store.state();
         let old = state
             .get(&key)
             .ok_or_else(|| Status::not_found(key.kind, &key.name))?;
-        let new = admitted(call, &state, old, &mut wanted).await?;
-        let (lock, new) = call.api.allocate(part, Some(old), new).await?;
-        if matches!(part, None | Some(Subresource::EphemeralContainers)) {
-            create::report_pod_security(call, &state, Some(old), &new);
+        if key.kind == Kind::Event {
+            // Authorize first: patch errors can reveal an object's content, and a node may not read other nodes' Events.
+            write::Requester::authorize(call, Change::Update(old, old), &state)?;
         }
-        let done = if new.same_content(old) {
-            Some(old.clone())
-        } else if dry_run {
-            Some(new.with_revision(old.revision()))
-        } else if admit::is_removable(&new) {
-            call.api
-                .write(Write::remove(old))
-                .await?
-                .map(|gone| new.with_revision(gone.revision()))
+        let writer = owner::writer(call)?;
+        let value = wanted(if write::applies_scale(part, writer) {
+            of.read(old)
         } else {
-            call.api
-                .write_locked(lock, Write::replace(old, new))
-                .await?
-        };
-        if let Some(object) = done {
+            write::view(of, part, old)
+        })?;
+        let decided = call
+            .decide(&state, writer, dry_run, Operation::Update(old, value))
+            .await?;
+        if matches!(part, None | Some(Subresource::EphemeralContainers)) {
+            create::report_pod_security(call, &state, Some(old), &decided.decision.object);
+        }
+        if let Some(object) = call.api.commit(decided).await? {
             return match part {
-                Some(Subresource::Scale) => {
-                    Ok(response::value(StatusCode::OK, &shown(call, &object)))
-                }
+                Some(Subresource::Scale) => Ok(response::value(
+                    StatusCode::OK,
+                    &write::view(of, part, &object),
+                )),
                 Some(_) | None => written(call, StatusCode::OK, &object),
             };
         }
     }
     Err(Status::stale(key.kind, &key.name).into())
-}
-
-/// Computes the requested object and runs it through webhooks and admission.
-async fn admitted(
-    call: &Call,
-    state: &State,
-    old: &Object,
-    wanted: impl FnOnce(Value) -> Result<Value, Refused>,
-) -> Result<Object, Refused> {
-    let (of, part) = (&call.target.of, call.target.subresource);
-    if old.kind() == Kind::Event {
-        // Authorize first: patch errors can reveal an object's content, and a node may not read other nodes' Events.
-        call.authorize_change(Change::Update(old, old), state)?;
-    }
-    let request = call.admission(state, owner::writer(call)?);
-    let applies_scale = part == Some(Subresource::Scale) && request.writer == Writer::Applier;
-    let mut value = wanted(if applies_scale {
-        of.read(old)
-    } else {
-        shown(call, old)
-    })?;
-    let old_defects = body::check_defects(of, Some(old), &value)?;
-    let review = call.review(state, Operation::Update, Some(old.key()), call.dry_run()?);
-    let review = review.map(|review| (review, shown(call, old)));
-    match &review {
-        Some((review, before)) if applies_scale => {
-            let mut scale = shown(call, &admit::update(old, value.clone(), &request)?);
-            call.warn(review.mutate(before, &mut scale).await?);
-            of.scale_paths()
-                .set_replicas(&mut value, json::int(&scale, "/spec/replicas").into());
-        }
-        Some((review, before)) => call.warn(review.mutate(before, &mut value).await?),
-        None => {}
-    }
-    if part.is_none() {
-        call.warn(old_defects);
-        call.warn(kinds::warnings(of.kind(), &value));
-    }
-    let new = match part {
-        Some(Subresource::Scale) if !applies_scale => admit::scale(old, value, &request)?,
-        Some(Subresource::Scale) | None => admit::update(old, value, &request)?,
-        Some(Subresource::Resize) => admit::resize(old, value, &request)?,
-        Some(Subresource::EphemeralContainers) => {
-            admit::ephemeral_containers(old, value, &request)?
-        }
-        Some(_) => admit::update_status(old, value, &request)?,
-    };
-    call.authorize_change(Change::Update(old, &new), state)?;
-    if let Some((review, before)) = &review {
-        let after = shown(call, &new.clone().with_revision(old.revision()));
-        call.warn(review.validate(before, &after).await?);
-    }
-    Ok(new)
-}
-
-/// The object as the request path exposes it (a Scale or the whole object), in the version used for admission.
-fn shown(call: &Call, object: &Object) -> Value {
-    match call.target.subresource {
-        Some(Subresource::Scale) => admit::read_scale(&call.target.of, object),
-        Some(_) | None => call.target.of.internal().read(object),
-    }
 }

@@ -1,6 +1,5 @@
 //! CREATE: runs admission against the current state, then proposes one guarded write.
 
-use std::sync::Arc;
 use std::time::Instant;
 
 use axum::body::Body;
@@ -8,16 +7,16 @@ use axum::response::Response;
 use http::StatusCode;
 use serde_json::Value;
 use skiff_api::{Key, Kind, Object, Reason, Status, json};
-use skiff_engine::admit::webhook::Operation;
+use skiff_engine::admit::webhook;
 use skiff_engine::policy::quota::Quotas;
-use skiff_engine::{State, Write, admit, kinds};
+use skiff_engine::write::Operation;
+use skiff_engine::{State, admit};
 
 use super::owner;
 use super::read::written;
 use super::request::Call;
 use crate::http::body::{self, FieldValidation};
 use crate::http::response::{Refused, refuse};
-use crate::identity::auth::Change;
 
 /// Maximum number of attempts: a generated name may be taken, or the namespace may change while webhooks run. Even a
 /// second attempt is rare.
@@ -42,7 +41,6 @@ pub(super) async fn from_value(call: &Call, value: Value) -> Result<Response, Re
     // Reject an unsupported Accept header before anything is written.
     call.encoder()?;
     let dry_run = call.dry_run()?;
-    body::check_defects(&call.target.of, None, &value)?;
     let object = create(call, value, dry_run).await?;
     report_pod_security(call, &call.api.store.state(), None, &object);
     written(call, StatusCode::CREATED, &object)
@@ -84,69 +82,41 @@ async fn create(call: &Call, mut value: Value, dry_run: bool) -> Result<Object, 
     if let (Kind::Event, Some(node)) = (kind, call.who.node()) {
         call.api.event_limiter.count(node, Instant::now())?;
     }
-    if call.target.of.is_ending() {
-        let why = "create not allowed while custom resource definition is terminating";
-        return Err(refuse(Reason::MethodNotAllowed, why));
-    }
     let namespace = call.target.namespace.as_deref().unwrap_or("");
     let writer = owner::writer(call)?;
-    let begun = call.api.store.state();
-    let review = call.review(&begun, Operation::Create, None, dry_run);
-    if let Some(review) = &review {
-        call.warn(review.mutate(&Value::Null, &mut value).await?);
-    }
-    set_requestor(call, &mut value);
-    call.warn(kinds::warnings(kind, &value));
-
-    let is_conditional = review.is_some() || Quotas::limit(&begun, namespace, kind);
-    let is_certain = !is_conditional && !json::name(&value).is_empty();
-    let tries = if is_certain { 1 } else { TRIES };
-    let mut name = Arc::default();
-    for tried in 1..=tries {
-        let state = call.api.store.state();
-        let value = if tried == tries {
+    let mut state = call.api.store.state();
+    let is_conditional = Quotas::limit(&state, namespace, kind)
+        || call
+            .review(&state, webhook::Operation::Create, None, dry_run)
+            .is_some();
+    let is_generated = json::name(&value).is_empty();
+    // A request that cannot succeed on a second attempt needs no copy of its value.
+    let mut retries = if is_conditional || is_generated {
+        TRIES - 1
+    } else {
+        0
+    };
+    loop {
+        let attempt = if retries == 0 {
             value.take()
         } else {
             value.clone()
         };
-        let object = admit::create(kind, namespace, value, &call.admission(&state, writer))?;
-        call.authorize_change(Change::Create(&object), &state)?;
-        name = Arc::clone(&object.key().name);
-        if state.get(object.key()).is_some() {
-            continue;
+        let operation = Operation::Create(namespace, attempt);
+        match call.decide(&state, writer, dry_run, operation).await {
+            Ok(decided) => {
+                let key = decided.decision.object.key().clone();
+                match call.api.commit(decided).await? {
+                    Some(created) => return Ok(created),
+                    None if retries == 0 => return Err(not_created(call, &key, is_conditional)),
+                    None => {}
+                }
+            }
+            Err(taken) if taken.is(Reason::AlreadyExists) && is_generated && retries > 0 => {}
+            Err(refusal) => return Err(refusal),
         }
-        let mut condition = None;
-        if let Some(review) = &review {
-            let new = call.target.of.internal().read(&object);
-            call.warn(review.validate(&Value::Null, &new).await?);
-            // Webhooks can be slow and the namespace may be deleted meanwhile, so require it to be unchanged.
-            condition = state
-                .get(&Key::cluster(Kind::Namespace, namespace))
-                .map(Write::unchanged);
-        }
-        let (lock, object) = call.api.allocate(None, None, object).await?;
-        if dry_run {
-            return Ok(object);
-        }
-        let write = condition
-            .into_iter()
-            .fold(Write::create(object), Write::and);
-        if let Some(created) = call.api.write_locked(lock, write).await? {
-            return Ok(created);
-        }
-    }
-    let key = Key::new(kind, namespace, &name);
-    Err(not_created(call, &key, is_conditional))
-}
-
-/// Sets the requesting user on a CertificateSigningRequest, overwriting any that the client supplied.
-fn set_requestor(call: &Call, value: &mut Value) {
-    if call.target.kind() == Kind::CertificateSigningRequest
-        && let Some(Value::Object(spec)) = value.get_mut("spec")
-        && let Value::Object(user) = call.user_info()
-    {
-        spec.retain(|field, _| field != "uid" && field != "extra");
-        spec.extend(user);
+        retries -= 1;
+        state = call.api.store.state();
     }
 }
 

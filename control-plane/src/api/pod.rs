@@ -10,7 +10,7 @@ use serde_json::Value;
 use skiff_api::{Kind, Object, Reason, Status};
 use skiff_engine::admit::ownership::Writer;
 use skiff_engine::admit::webhook::Operation;
-use skiff_engine::{Write, admit};
+use skiff_engine::write;
 
 use super::create;
 use super::json::at;
@@ -176,8 +176,11 @@ pub(super) async fn bind(call: &Call, body: Body) -> Result<Response, Refused> {
         let pod = state
             .get(&key)
             .ok_or_else(|| Status::not_found(key.kind, &key.name))?;
-        let bound = admit::bind(pod, &binding, &call.admission(&state, Writer::Skiff))?;
-        if dry_run || call.api.write(Write::replace(pod, bound)).await?.is_some() {
+        let operation = write::Operation::Bind(pod, &binding);
+        let decided = call
+            .decide(&state, Writer::Skiff, dry_run, operation)
+            .await?;
+        if call.api.commit(decided).await?.is_some() {
             return Ok(created());
         }
     }

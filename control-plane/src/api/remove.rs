@@ -7,17 +7,17 @@ use serde_json::{Map, Value};
 use skiff_api::{Cause, Key, Kind, Object, Reason, Status, Subresource};
 use skiff_engine::admit::budget::{self, Exhausted};
 use skiff_engine::admit::ownership::Writer;
-use skiff_engine::admit::webhook::Operation;
 use skiff_engine::admit::{DeleteOptions, Deletion};
+use skiff_engine::write::Operation;
 use skiff_engine::{Outcome, State, Write, admit};
 
 use super::filter::Filter;
 use super::list::{ListFlow, Objects};
 use super::read::written;
 use super::request::{Call, now};
+use super::write::Decided;
 use crate::http::body;
 use crate::http::response::{self, Refused};
-use crate::identity::auth::Change;
 
 /// Maximum number of attempts to delete an object when concurrent writes conflict.
 const TRIES: usize = 16;
@@ -25,11 +25,10 @@ const TRIES: usize = 16;
 const BATCH: usize = 500;
 
 /// The outcome of a deletion.
-pub(super) enum Deleted {
-    /// The object was removed; this is its last state.
-    Gone(Object),
-    /// The object is marked for deletion and will be removed later.
-    Marked(Object),
+pub(super) struct Deleted {
+    object: Object,
+    /// False if the object is only marked for deletion.
+    is_removed: bool,
 }
 
 /// The options of a delete request.
@@ -50,16 +49,12 @@ pub(super) async fn object(call: &Call, body: Body) -> Result<Response, Refused>
     call.encoder()?;
     let request = DeleteRequest::read(call, body).await?;
     let key = call.key()?;
-    match remove(call, &key, &request).await? {
-        Deleted::Marked(object) => written(call, StatusCode::OK, &object),
-        Deleted::Gone(object) if KINDS_RETURNING_OBJECT.contains(&key.kind) => {
-            written(call, StatusCode::OK, &object)
-        }
-        Deleted::Gone(object) => {
-            let status = Status::success(key.kind, &key.name, object.meta().uid.as_str());
-            Ok(response::value(StatusCode::OK, &status))
-        }
+    let Deleted { object, is_removed } = remove(call, &key, &request).await?;
+    if is_removed && !KINDS_RETURNING_OBJECT.contains(&key.kind) {
+        let status = Status::success(key.kind, &key.name, object.meta().uid.as_str());
+        return Ok(response::value(StatusCode::OK, &status));
     }
+    written(call, StatusCode::OK, &object)
 }
 
 /// Handles a DELETE of a collection and responds with the deleted objects.
@@ -102,9 +97,10 @@ async fn remove_all(
     // Skip objects that another client has already deleted.
     for key in keys {
         let Some(old) = state.get(key) else { continue };
-        match prepare_delete(call, &state, old, request).await? {
-            DeleteAction::Done(object) => deleted.push(object.into_object()),
-            DeleteAction::Write(write) => {
+        let decision = request.decide(call, &state, old).await?.decision;
+        match decision.write {
+            None => deleted.push(decision.object),
+            Some(write) => {
                 proposed.push(old.key());
                 writes.push(write);
             }
@@ -120,7 +116,7 @@ async fn remove_all(
             Outcome::Done(object) => deleted.push(object),
             Outcome::Conflict { found: None } => {}
             Outcome::Conflict { found: Some(_) } => match remove(call, key, request).await {
-                Ok(object) => deleted.push(object.into_object()),
+                Ok(Deleted { object, .. }) => deleted.push(object),
                 Err(status) if status.is(Reason::NotFound) => {}
                 Err(status) => return Err(status),
             },
@@ -143,17 +139,10 @@ pub(super) async fn remove(
         let old = state
             .get(key)
             .ok_or_else(|| Status::not_found(key.kind, &key.name))?;
-        let write = match prepare_delete(call, &state, old, request).await? {
-            DeleteAction::Done(deleted) => return Ok(deleted),
-            DeleteAction::Write(write) => write,
-        };
-        let removes = matches!(write, Write::Delete { .. });
-        if let Some(object) = call.api.write(write).await? {
-            return Ok(if removes {
-                Deleted::Gone(object)
-            } else {
-                Deleted::Marked(object)
-            });
+        let decided = request.decide(call, &state, old).await?;
+        let is_removed = decided.decision.removes;
+        if let Some(object) = call.api.commit(decided).await? {
+            return Ok(Deleted { object, is_removed });
         }
     }
     if call.target.subresource.is_some() {
@@ -166,80 +155,13 @@ pub(super) async fn remove(
     Err(Status::stale(key.kind, &key.name).into())
 }
 
-/// The action that a deletion requires.
-enum DeleteAction {
-    /// No write is needed: a dry run, or the object is already marked.
-    Done(Deleted),
-    Write(Write),
-}
-
-async fn prepare_delete(
-    call: &Call,
-    state: &State,
-    old: &Object,
-    request: &DeleteRequest,
-) -> Result<DeleteAction, Refused> {
-    if let Err(denied) = call.authorize_change(Change::Delete(old), state) {
-        // A node that repeats a pod's deletion may hit a new pod with the same name. It then gets 404 instead of 403.
-        let is_other = request
-            .options
-            .uid
-            .as_deref()
-            .is_some_and(|uid| uid != old.meta().uid.as_str());
-        return Err(if is_other {
-            Status::not_found(old.kind(), &old.key().name).into()
-        } else {
-            denied
-        });
-    }
-    let deletion = admit::delete(old, &request.options, &call.admission(state, Writer::Skiff))?;
-    // Webhooks see an eviction as the creation of an Eviction.
-    if call.target.subresource.is_none()
-        && let Some(review) =
-            call.review(state, Operation::Delete, Some(old.key()), request.dry_run)
-    {
-        let old = call.target.of.internal().read(old);
-        call.warn(review.both(&old, &mut Value::Null).await?);
-    }
-    let (mut write, result) = match deletion {
-        Deletion::Unchanged(object) => return Ok(DeleteAction::Done(Deleted::Marked(object))),
-        Deletion::Now => (Write::remove(old), Deleted::Gone(old.clone())),
-        Deletion::Mark(new) => (
-            Write::replace(old, new.clone()),
-            Deleted::Marked(new.with_revision(old.revision())),
-        ),
-    };
-    if call.target.subresource == Some(Subresource::Eviction) {
-        write = budget::evict(state, old, write, now()).map_err(|why| over_budget(&why))?;
-    }
-    Ok(if request.dry_run {
-        DeleteAction::Done(result)
-    } else {
-        DeleteAction::Write(write)
-    })
-}
-
-fn over_budget(why: &Exhausted) -> Refused {
-    let message = "Cannot evict pod as it would violate the pod's disruption budget.";
-    let mut status = Status::failure(Reason::TooManyRequests, message);
-    let cause = Cause {
-        reason: "DisruptionBudget".into(),
-        message: why.to_string(),
-        field: String::new(),
-    };
-    status.details.get_or_insert_default().causes.push(cause);
-    status.into()
-}
-
-impl Deleted {
-    fn into_object(self) -> Object {
-        match self {
-            Self::Gone(object) | Self::Marked(object) => object,
-        }
-    }
-}
-
 impl DeleteRequest {
+    async fn decide(&self, call: &Call, state: &State, old: &Object) -> Result<Decided, Refused> {
+        let operation = Operation::Delete(old, &self.options);
+        call.decide(state, Writer::Skiff, self.dry_run, operation)
+            .await
+    }
+
     /// Reads `metav1.DeleteOptions` from the body, or from the query if the body is empty.
     async fn read(call: &Call, body: Body) -> Result<Self, Refused> {
         let options = body::object(&call.headers, body).await?;

@@ -5,14 +5,12 @@ use std::sync::{Arc, Mutex, PoisonError};
 use http::request::Parts;
 use http::{HeaderMap, Method};
 use skiff_api::{FieldSelector, Key, Kind, Millis, Resource, Subresource};
-use skiff_engine::admit::ownership::Writer;
+use skiff_engine::State;
 use skiff_engine::admit::webhook::{Attempt, Operation};
 use skiff_engine::rbac::Action;
-use skiff_engine::{State, admit};
 
 use super::encode::Encoder;
 use super::path::Target;
-use super::store::stamp;
 use super::{Api, not_allowed, not_found};
 use crate::api::webhooks::Review;
 use crate::http::negotiate;
@@ -20,7 +18,7 @@ use crate::http::query::Query;
 use crate::http::response::Refused;
 use crate::identity::audit::{AuditTarget, DRY_RUN, Entry};
 use crate::identity::auth::{
-    AccessRequest, Attributes, Change, Identity, Origin, Requester, authorize, permit, unauthorized,
+    AccessRequest, Attributes, Identity, Origin, Requester, permit, unauthorized,
 };
 use crate::identity::authn::{Authentication, Credential};
 
@@ -209,28 +207,6 @@ impl Call {
         .await
     }
 
-    /// Authorizes this specific change, which may be forbidden even though the verb is allowed on the kind.
-    ///
-    /// # Errors
-    /// 403 if it is forbidden.
-    pub(super) fn authorize_change(
-        &self,
-        change: Change<'_>,
-        state: &State,
-    ) -> Result<(), Refused> {
-        self.audit.change(change);
-        let what = AccessRequest::Change(change);
-        let who = Requester {
-            origin: self.origin,
-            ..Requester::known(&self.who)
-        };
-        authorize(&who, &what, state)?;
-        if let Some(node) = self.who.node() {
-            self.api.nodes.has_written(node);
-        }
-        Ok(())
-    }
-
     /// Adds warnings to the response, without duplicates.
     pub(super) fn warn(&self, warnings: Vec<String>) {
         for warning in warnings {
@@ -245,21 +221,6 @@ impl Call {
     pub(super) fn take_warnings(&self) -> Vec<String> {
         let mut all = self.warnings.lock().unwrap_or_else(PoisonError::into_inner);
         all.drain(..).chain(self.target.of.deprecation()).collect()
-    }
-
-    /// Builds the request context for admission.
-    pub(super) fn admission<'a>(
-        &'a self,
-        state: &'a State,
-        writer: Writer<'a>,
-    ) -> admit::Request<'a> {
-        admit::Request {
-            state,
-            stamp: stamp(),
-            user: &self.who.user,
-            writer,
-            custom: self.custom(),
-        }
     }
 
     /// The webhook review for a write; `None` if no webhook's rules match it. `key` is `None` for a new object.

@@ -148,14 +148,6 @@ impl Api {
         ))
     }
 
-    /// Proposes one write; `None` if its guard failed.
-    ///
-    /// # Errors
-    /// 503, 429, 413, 507 or 504, depending on the store's error.
-    pub(super) async fn write(&self, write: Write) -> Result<Option<Object>, Refused> {
-        outcome(self.propose(vec![write]).await?)
-    }
-
     /// Proposes a batch of writes.
     ///
     /// # Errors

@@ -7,6 +7,7 @@ use futures_util::future::join_all;
 use serde_json::Value;
 use skiff_api::{Millis, Status};
 use skiff_engine::admit::webhook::{Attempt, Match, Verdict};
+use skiff_engine::write::{Admitted, Phase, Step};
 use skiff_engine::{Stamper, State, admit};
 
 pub(crate) use client::Webhooks;
@@ -20,6 +21,26 @@ pub(crate) struct Review<'a> {
 }
 
 impl Webhooks {
+    /// Calls the webhooks that the write path asks for, until the request is admitted.
+    ///
+    /// # Errors
+    /// The first denial, or the refusal of a later step.
+    pub(crate) async fn resolve<'a>(&self, mut step: Step<'a>) -> Result<Admitted<'a>, Status> {
+        loop {
+            let mut call = match step {
+                Step::Admitted(admitted) => return Ok(admitted),
+                Step::Webhooks(call) => call,
+            };
+            let warnings = match (self.review(call.state(), call.attempt), call.phase) {
+                (Some(review), Phase::Mutate) => review.mutate(&call.old, &mut call.new).await?,
+                (Some(review), Phase::Validate) => review.validate(&call.old, &call.new).await?,
+                (Some(review), Phase::Both) => review.both(&call.old, &mut call.new).await?,
+                (None, _) => Vec::new(),
+            };
+            step = call.resume(warnings)?;
+        }
+    }
+
     /// Starts the review of a write; `None` if no webhook's rules match it.
     pub(crate) fn review<'a>(
         &'a self,
@@ -37,13 +58,6 @@ impl Webhooks {
 }
 
 impl Review<'_> {
-    /// Whether any webhook's selectors match the object.
-    pub(crate) fn selects(&self, old: &Value, new: &Value) -> bool {
-        self.matches
-            .iter()
-            .any(|one| self.attempt.is_selected(self.state, one.hook, old, new))
-    }
-
     /// Lets the mutating webhooks change an object. Returns their warnings.
     ///
     /// # Errors

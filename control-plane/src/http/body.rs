@@ -10,7 +10,8 @@ use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use hyper::body::Body as _;
 use serde_json::Value;
 use skiff_api::schema::{Type, WrongType};
-use skiff_api::{Object, Reason, Resource, manifest, protobuf};
+use skiff_api::{Reason, Resource, manifest, protobuf};
+use skiff_engine::policy::defects::cannot_be_handled;
 
 use super::negotiate::{self, BodyType};
 use super::query::Query;
@@ -206,7 +207,8 @@ fn check_by<'s>(
         Some(custom) => custom.structure.prune(value),
         None => conform(of.schema(), value),
     };
-    let unknown = unknown.map_err(|wrong| bad(cannot_be_handled(of, &wrong.to_string())))?;
+    let unknown =
+        unknown.map_err(|wrong| Refused::from(cannot_be_handled(of, &wrong.to_string())))?;
     of.convert(value, &of.internal());
     let messages = unknown
         .iter()
@@ -215,36 +217,11 @@ fn check_by<'s>(
     match validation {
         FieldValidation::Strict if !messages.is_empty() => {
             let why = format!("strict decoding error: {}", messages.join(", "));
-            Err(bad(cannot_be_handled(of, &why)))
+            Err(Refused::from(cannot_be_handled(of, &why)))
         }
         FieldValidation::Ignore => Ok(Vec::new()),
         FieldValidation::Warn | FieldValidation::Strict => Ok(messages),
     }
-}
-
-/// Rejects malformed values, such as invalid quantities, in a whole object. Defects that the `stored` object already
-/// has are tolerated so that it can still be updated and deleted; a warning is returned for each one in the spec.
-///
-/// # Errors
-/// 400 for the first new defect.
-pub(crate) fn check_defects(
-    of: &Resource,
-    stored: Option<&Object>,
-    value: &Value,
-) -> Result<Vec<String>, Refused> {
-    let schema = of.kind().schema();
-    let defects = schema.defects(value);
-    if defects.is_empty() {
-        return Ok(Vec::new());
-    }
-    let old = stored.map(Object::to_value).unwrap_or_default();
-    if let Some(defect) = schema.new_defect(&old, &defects) {
-        return Err(bad(cannot_be_handled(of, &defect.message)));
-    }
-    let in_spec = defects
-        .into_iter()
-        .filter(|defect| defect.pointer.starts_with("/spec/"));
-    Ok(in_spec.map(|defect| defect.message).collect())
 }
 
 /// Checks that `apiVersion` and `kind` are either absent or match the request path.
@@ -267,14 +244,6 @@ fn expect_type(of: &Resource, value: &Value) -> Result<(), Refused> {
         )));
     }
     Ok(())
-}
-
-fn cannot_be_handled(of: &Resource, why: &str) -> String {
-    format!(
-        "{0} in version {1:?} cannot be handled as a {0}: {why}",
-        of.kind().info().name,
-        of.version()
-    )
 }
 
 #[cfg(test)]

@@ -30,6 +30,7 @@ use http::request::Parts;
 use skiff_api::{Key, Kind, Millis, Object, Reason, Status, Subresource};
 use skiff_engine::State;
 use skiff_engine::rbac::{Action, Subject};
+pub use skiff_engine::write::Change;
 
 pub(crate) use guard::{guard, permit, retry_on_latest_state};
 
@@ -111,17 +112,6 @@ pub struct Attributes<'a> {
     pub name: Option<&'a str>,
     /// The value of `spec.nodeName` in the field selector of a list or watch.
     pub node_selector: Option<&'a str>,
-}
-
-/// A change to one object that is about to be written.
-#[derive(Clone, Copy, Debug)]
-pub enum Change<'a> {
-    /// An object is created.
-    Create(&'a Object),
-    /// An object is updated: the old version, then the new one.
-    Update(&'a Object, &'a Object),
-    /// An object is deleted or marked for deletion.
-    Delete(&'a Object),
 }
 
 /// Group of administrators, who bypass RBAC.
@@ -311,15 +301,6 @@ pub fn authorize(
 #[must_use]
 pub fn unauthorized() -> Status {
     Status::failure(Reason::Unauthorized, "Unauthorized")
-}
-
-impl Change<'_> {
-    /// Key of the changed object.
-    pub(crate) fn key(&self) -> &Key {
-        match self {
-            Self::Create(object) | Self::Update(object, _) | Self::Delete(object) => object.key(),
-        }
-    }
 }
 
 impl<'a> Attributes<'a> {

@@ -6,12 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use serde_json::Value;
-use skiff_api::{Key, Kind, Object, Resource, Status, json};
+use skiff_api::{Key, Kind, Object, Status, json};
 use skiff_engine::admit::ownership::Writer;
-use skiff_engine::admit::webhook::{Attempt, Operation};
+use skiff_engine::controllers::driver::reviews::{new_pod, user};
 use skiff_engine::policy::quota;
-use skiff_engine::{Expect, State, Write, admit, controllers};
+use skiff_engine::rbac::Subject;
+use skiff_engine::write::{self, Change, Operation};
+use skiff_engine::{Stamp, State, Write, controllers};
 use skiff_store::Store;
 
 use super::{RETRY, log_failure, stamper};
@@ -30,15 +31,6 @@ pub(super) struct PendingReview {
     /// The snapshot that the reconciliation was based on.
     pub(super) state: State,
     pub(super) set: Key,
-}
-
-/// Whether `write` creates a pod that a webhook selects.
-pub(super) fn is_reviewed(webhooks: &Webhooks, state: &State, write: &Write) -> bool {
-    let of = Kind::Pod.into();
-    new_pod(write).is_some_and(|pod| {
-        let review = webhooks.review(state, attempt(&of, pod));
-        review.is_some_and(|review| review.selects(&Value::Null, &pod.to_value()))
-    })
 }
 
 impl PendingReview {
@@ -122,74 +114,54 @@ impl PendingReview {
     }
 
     async fn admit(&self, pod: &Object) -> Result<Object, Status> {
-        let (state, of) = (&self.state, Kind::Pod.into());
-        let Some(review) = self.webhooks.review(state, attempt(&of, pod)) else {
-            return Ok(pod.clone());
-        };
-        let mut value = pod.to_value();
-        review.mutate(&Value::Null, &mut value).await?;
-        let stamp = skiff_engine::Stamp::draw(&mut stamper());
-        let request = admit::Request {
-            state,
-            stamp,
-            user: user(pod),
+        let request = write::Request {
+            state: &self.state,
+            stamp: Stamp::draw(&mut stamper()),
+            requester: &WorkloadController {
+                set: &self.set,
+                user: user(pod),
+            },
             writer: Writer::Skiff,
-            custom: None,
+            of: &Kind::Pod.into(),
+            part: None,
+            dry_run: false,
         };
-        let pod = admit::create(Kind::Pod, &self.set.namespace, value, &request)?;
-        // The controller would not recognize this pod and would create new ones forever.
-        if !state
-            .get(&self.set)
-            .is_some_and(|set| controllers::is_claimed_by(set, &pod))
-        {
-            let why = "a webhook removed the labels or the owner reference by which the pod's controller identifies it";
-            return Err(Status::forbidden(Kind::Pod, &pod.key().name, why));
-        }
-        review.validate(&Value::Null, &pod.to_value()).await?;
-        // Check the quota again, including any resources that webhooks added.
-        quota::charge(state, &self.set.namespace, vec![Write::create(pod.clone())])?;
-        Ok(pod)
+        let step = write::begin(
+            &request,
+            Operation::Create(&self.set.namespace, pod.to_value()),
+        )?;
+        // This checks what the webhooks added against the quotas. `propose` charges them.
+        Ok(self
+            .webhooks
+            .resolve(step)
+            .await?
+            .finish(&self.state)?
+            .object)
     }
 }
 
-/// The user name that webhooks see for this pod. Policies identify Kubernetes' controllers by these names.
-fn user(pod: &Object) -> &'static str {
-    match pod
-        .meta()
-        .controller()
-        .and_then(|owner| owner.served_kind())
-    {
-        Some(Kind::StatefulSet) => "system:serviceaccount:kube-system:statefulset-controller",
-        Some(Kind::DaemonSet) => "system:serviceaccount:kube-system:daemon-set-controller",
-        Some(Kind::Job) => "system:serviceaccount:kube-system:job-controller",
-        Some(Kind::ReplicationController) => {
-            "system:serviceaccount:kube-system:replication-controller"
+const UNCLAIMED: &str = "a webhook removed the labels or the owner reference by which the pod's controller identifies it";
+
+/// The controller of a workload, as the creator of its pods.
+struct WorkloadController<'a> {
+    set: &'a Key,
+    user: &'static str,
+}
+
+impl write::Requester for WorkloadController<'_> {
+    fn subject(&self) -> Subject<'_> {
+        Subject {
+            user: self.user,
+            groups: &[],
         }
-        _ => "system:serviceaccount:kube-system:replicaset-controller",
     }
-}
 
-fn new_pod(write: &Write) -> Option<&Object> {
-    let Write::Put {
-        expect: Expect::Absent,
-        object,
-    } = write
-    else {
-        return None;
-    };
-    (object.kind() == Kind::Pod).then_some(object)
-}
-
-fn attempt<'a>(of: &'a Resource, pod: &'a Object) -> Attempt<'a> {
-    Attempt {
-        operation: Operation::Create,
-        of,
-        part: None,
-        namespace: &pod.key().namespace,
-        name: "",
-        user: user(pod),
-        groups: &[],
-        dry_run: false,
+    /// Refuses a pod that the workload would not recognize, because it would create such pods forever.
+    fn authorize(&self, change: Change<'_>, state: &State) -> Result<(), Status> {
+        match (change, state.get(self.set)) {
+            (Change::Create(pod), Some(set)) if controllers::is_claimed_by(set, pod) => Ok(()),
+            _ => Err(Status::forbidden(Kind::Pod, &change.key().name, UNCLAIMED)),
+        }
     }
 }
 

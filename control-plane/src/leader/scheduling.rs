@@ -2,16 +2,13 @@
 //! pending pods in one command.
 
 use futures_util::future::select_all;
+use skiff_engine::controllers::driver;
 use skiff_engine::schedule::{Cluster, KINDS};
 use skiff_engine::{Stamper, State, Write};
 use skiff_store::Store;
 use skiff_store::watch::{Interest, Watch, WatchHub};
 
 use super::{RETRY, propose, stamper};
-
-/// Maximum number of pods bound by one command. This keeps a log entry to a few MB and lets other writes through
-/// between batches.
-const BATCH: usize = 1024;
 
 /// Runs the loop until the future is dropped.
 pub(super) async fn run(store: Store, hub: WatchHub) {
@@ -59,8 +56,7 @@ impl Scheduler {
 
     /// Schedules a batch of pending pods and returns the writes, which may be empty. `None` if no pod needs an attempt.
     pub fn schedule_batch(&mut self, state: &State, stamper: &mut Stamper) -> Option<Vec<Write>> {
-        let decisions = self.cluster.schedule(state, BATCH, stamper)?;
-        Some(decisions.writes(state, stamper))
+        driver::schedule(&mut self.cluster, state, stamper)
     }
 
     /// Schedules pods until the view becomes unreliable and must be rebuilt.

@@ -36,8 +36,7 @@ pub const DIR: &str = "db";
 const COMMAND_BYTES: usize = 1 << 20;
 /// Maximum bytes of one batch in flight at a time, which leaves capacity for other writers.
 const PART_BYTES: usize = 16 << 20;
-/// Maximum size of a single write, in bytes.
-pub const WRITE_BYTES: usize = ENTRY_BYTES_MAX - COMMAND_BYTES;
+const _: () = assert!(COMMAND_BYTES + Write::BYTES_MAX <= ENTRY_BYTES_MAX);
 /// Minimum bytes of log between checkpoints; a large state has a proportionally longer interval. Startup replays at
 /// most about two intervals.
 const CHECKPOINT_BYTES: u64 = 64 << 20;
@@ -421,7 +420,7 @@ pub(crate) fn propose(
 /// Rejects any write that is too large for a log entry.
 fn check_sizes(writes: &[Write]) -> Result<(), ProposeError> {
     let mut sizes = writes.iter().map(Write::size);
-    match sizes.find(|bytes| *bytes > WRITE_BYTES) {
+    match sizes.find(|bytes| *bytes > Write::BYTES_MAX) {
         Some(bytes) => Err(ProposeError::TooLarge { bytes }),
         None => Ok(()),
     }

@@ -4,6 +4,7 @@
 pub mod acknowledged;
 pub mod agreement;
 pub mod alive;
+pub mod allocations;
 pub mod budget;
 pub mod claims;
 pub mod fenced;
@@ -157,6 +158,7 @@ impl InvariantChecker {
                 self.silence.changed(state, change, now),
             ),
             (budget::SENTENCE, self.budget.changed(objects, change)),
+            (allocations::SENTENCE, allocations::check(objects, change)),
             (claims::SENTENCE, self.claims.changed(objects, change)),
             (indexes::SENTENCE, self.indexes.changed(change)),
             (order::SENTENCE, self.order.changed(objects, change)),

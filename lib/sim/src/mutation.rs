@@ -55,11 +55,13 @@ pub enum Mutation {
     ShareClaims,
     /// The scheduler treats one of two equal priorities as higher.
     PreemptEquals,
+    /// Services are written without the allocation lock and without their quota.
+    AllocateUnguarded,
 }
 
 impl Mutation {
     /// All mutations.
-    pub const ALL: [Self; 21] = [
+    pub const ALL: [Self; 22] = [
         Self::AcknowledgeBeforeSync,
         Self::ForgetVote,
         Self::ForgetDisk,
@@ -81,6 +83,7 @@ impl Mutation {
         Self::ForgetClaims,
         Self::ShareClaims,
         Self::PreemptEquals,
+        Self::AllocateUnguarded,
     ];
 }
 

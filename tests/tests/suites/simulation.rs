@@ -68,6 +68,11 @@ fn workloads_must_keep_their_promises() {
     for (mistake, faults, by) in [
         ("IgnoreLease", "partition", "never runs in two places"),
         ("EvictUnguarded", "slow-disk", "a budget is never broken"),
+        (
+            "AllocateUnguarded",
+            "slow-disk",
+            "Services share no address",
+        ),
         ("ForgetIndexes", "loss", "index completes once"),
         ("ForgetSchedule", "loss", "a CronJob never runs twice"),
         ("ForgetOrder", "loss", "pods come upwards"),
@@ -85,7 +90,7 @@ fn workloads_must_keep_their_promises() {
 
 #[test]
 fn without_a_mistake_nothing_is_found() {
-    let seeds = std::fs::read_to_string(root().join("sim/seeds.txt")).unwrap();
+    let seeds = std::fs::read_to_string(root().join("lib/sim/seeds.txt")).unwrap();
     let found_once = seeds.lines().filter_map(|line| line.split('#').next());
     let lines = found_once.filter(|line| !line.is_empty()).chain([
         "--seeds 1..6",

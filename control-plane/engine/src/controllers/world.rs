@@ -3,15 +3,18 @@
 use serde_json::{Value, json};
 use skiff_api::{Key, Kind, Millis, Object};
 
+use super::driver::Pass;
 use super::{Controller, Reconciliation, controllers};
-use crate::admit;
+use crate::Stamp;
 use crate::admit::ownership::Writer;
 use crate::object::{condition, patch};
+use crate::rbac::Subject;
 use crate::state::State;
 use crate::state::apply::Outcome;
 use crate::state::command::{Command, Write};
 use crate::state::draft::Draft;
 use crate::state::stamp::Stamper;
+use crate::write::{self, Operation};
 
 /// More passes than any correct controller needs to converge.
 const PASSES_MAX: usize = 200;
@@ -59,18 +62,30 @@ impl World {
         let patch = json!({"spec": more});
         let value =
             patch::apply(patch::Dialect::Merge, kind.schema(), workload(kind), patch).unwrap();
-        let stamp = crate::state::stamp::Stamp::draw(&mut self.stamper());
-        let request = admit::Request {
-            state: &self.state,
-            stamp,
-            user: "u",
-            writer: Writer::Skiff,
-            custom: None,
-        };
-        let object = admit::create(kind, "d", value, &request).map_err(|status| status.message)?;
-        let key = self.put(object.to_value()).key().clone();
+        let key = self.create(kind, value)?;
         self.settle();
         Ok(key)
+    }
+
+    /// Creates an object in `d` through the write path.
+    pub(crate) fn create(&mut self, kind: Kind, value: Value) -> Result<Key, String> {
+        let request = write::Request {
+            stamp: Stamp::draw(&mut self.stamper()),
+            state: &self.state,
+            requester: &Subject {
+                user: "u",
+                groups: &[],
+            },
+            writer: Writer::Skiff,
+            of: &kind.into(),
+            part: None,
+            dry_run: false,
+        };
+        let decision = write::begin(&request, Operation::Create("d", value))
+            .and_then(|step| step.without_webhooks()?.finish(&self.state))
+            .map_err(|status| status.message)?;
+        self.apply(decision.write.into_iter().collect());
+        Ok(decision.object.key().clone())
     }
 
     pub(crate) fn value(&self, key: &Key) -> Value {
@@ -141,18 +156,27 @@ impl World {
     /// immediately.
     pub(crate) fn step(&mut self, controller: &Controller, key: &Key) -> Reconciliation {
         let mut stamper = self.stamper();
-        let plan = (controller.reconcile)(&self.state, key, &mut stamper);
-        self.apply(plan.writes.clone());
-        if plan.requeue_at.is_none_or(|at| at > self.now) {
-            let second = (controller.reconcile)(&self.state, key, &mut stamper);
+        let mut run = |state: &State| Pass::run(controller, state, vec![key.clone()], &mut stamper);
+        let pass = run(&self.state);
+        assert!(pass.for_review.is_empty(), "no webhook can be called here");
+        self.apply(pass.writes.clone());
+        let requeue_at = pass
+            .requeues
+            .first()
+            .map(|(_, delay)| self.now.after(*delay));
+        if requeue_at.is_none_or(|at| at > self.now) {
+            let second = run(&self.state).writes;
             assert_eq!(
-                second.writes,
+                second,
                 [],
                 "the second pass of {} over {key}",
                 controller.name
             );
         }
-        plan
+        Reconciliation {
+            writes: pass.writes,
+            requeue_at,
+        }
     }
 
     /// Runs all controllers until they converge. Returns the earliest requeue time.

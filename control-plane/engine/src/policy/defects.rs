@@ -5,7 +5,7 @@ use std::borrow::Cow;
 
 use serde_json::Value;
 use skiff_api::schema::Defect;
-use skiff_api::{Kind, Object, quantity};
+use skiff_api::{Kind, Object, Reason, Resource, Status, quantity};
 
 use crate::object::event::{self, Note, Severity};
 use crate::{Stamper, State, Write};
@@ -106,6 +106,39 @@ pub(crate) fn as_repaired<'v>(kind: Kind, stored: &'v Value, new: &Value) -> Cow
         drop(kind.schema().conform(value));
     }
     repaired
+}
+
+/// Rejects malformed values, such as invalid quantities, in a whole object. Defects that the `stored` object already
+/// has are tolerated so that it can still be updated and deleted; a warning is returned for each one in the spec.
+///
+/// # Errors
+/// 400 for the first new defect.
+pub(crate) fn check(
+    of: &Resource,
+    stored: Option<&Object>,
+    value: &Value,
+) -> Result<Vec<String>, Status> {
+    let schema = of.kind().schema();
+    let defects = schema.defects(value);
+    if defects.is_empty() {
+        return Ok(Vec::new());
+    }
+    let old = stored.map(Object::to_value).unwrap_or_default();
+    if let Some(defect) = schema.new_defect(&old, &defects) {
+        return Err(cannot_be_handled(of, &defect.message));
+    }
+    let in_spec = defects
+        .into_iter()
+        .filter(|defect| defect.pointer.starts_with("/spec/"));
+    Ok(in_spec.map(|defect| defect.message).collect())
+}
+
+/// The 400 for a body that Kubernetes' types could not decode.
+#[must_use]
+pub fn cannot_be_handled(of: &Resource, why: &str) -> Status {
+    let (kind, version) = (of.kind().info().name, of.version());
+    let message = format!("{kind} in version {version:?} cannot be handled as a {kind}: {why}");
+    Status::failure(Reason::BadRequest, message)
 }
 
 #[cfg(test)]

@@ -69,6 +69,9 @@ pub enum Expect {
 }
 
 impl Write {
+    /// The maximum [`size`](Self::size) of one write, so that it fits in an entry of the Raft log.
+    pub const BYTES_MAX: usize = 5 << 20;
+
     /// Creates an object that does not exist yet.
     #[must_use]
     pub const fn create(object: Object) -> Self {

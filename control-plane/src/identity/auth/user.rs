@@ -4,8 +4,7 @@ use skiff_api::json::text;
 use skiff_api::{Key, Kind, Object, Reason, Status};
 use skiff_engine::State;
 use skiff_engine::kinds::has_verdict;
-use skiff_engine::policy::escalation::escalation;
-use skiff_engine::rbac::{Action, Policy};
+use skiff_engine::rbac::Action;
 
 use super::{Change, Identity};
 
@@ -49,22 +48,18 @@ pub(super) fn demand(
     Err(status)
 }
 
-/// Denies a change that would escalate the privileges of the caller or of another user.
+/// Denies changes to the cluster's own keys and settings, and unauthorized decisions on signing requests.
 pub(super) fn change(who: &Identity, change: Change<'_>, state: &State) -> Result<(), Status> {
     let key = change.key();
     if is_reserved(key) && !who.may("", &Action::ANY, state) {
         let why = "this name is reserved for the cluster's own keys and settings; changing it requires the cluster-admin role";
         return Err(Status::forbidden(key.kind, &key.name, why));
     }
-    let (old, new) = match change {
-        Change::Create(new) => (None, new),
-        Change::Update(old, new) => (Some(old), new),
-        Change::Delete(_) => return Ok(()),
-    };
-    match (key.kind, old) {
-        (kind, _) if Policy::has(kind) => escalation(state.policy(), who.subject(), old, new),
-        (Kind::CertificateSigningRequest, Some(old)) => signing(who, old, new, state),
-        _ => Ok(()),
+    match change {
+        Change::Update(old, new) if key.kind == Kind::CertificateSigningRequest => {
+            signing(who, old, new, state)
+        }
+        Change::Create(_) | Change::Update(..) | Change::Delete(_) => Ok(()),
     }
 }
 

@@ -1,10 +1,10 @@
-//! The leader's controllers and scheduler, driven step by step. They use the real reconcile functions and scheduler,
-//! but the loop around them is simulated.
+//! The leader's loops in virtual time. The passes are those of the engine's driver; only the waiting is simulated.
 
 use std::collections::BTreeMap;
 
 use skiff_api::{Kind, Millis, Object, Revision};
-use skiff_control_plane::leader::{self, Keys, Pass};
+use skiff_control_plane::leader;
+use skiff_engine::controllers::driver::{self, Keys, Pass};
 use skiff_engine::controllers::{Controller, Heartbeats, controllers, node_health};
 use skiff_engine::schedule::Cluster;
 use skiff_engine::{Expect, Stamper, State, Write};
@@ -128,7 +128,7 @@ impl Loops {
                 runner.keys.add((runner.controller.resync)(&state));
             }
             self.wake = env.hub.watch(Interest::All, state.revision()).ok();
-            self.resync_at = context.now + leader::RESYNC;
+            self.resync_at = context.now + driver::RESYNC;
         }
     }
 
@@ -190,11 +190,11 @@ impl Runner {
             };
             if let Some((pass, _)) = self.under_way.take() {
                 for key in pass.refused(&outcomes.unwrap_or_default()) {
-                    self.keys.add_at(key, context.now + leader::RETRY);
+                    self.keys.add_at(key, context.now + driver::RETRY);
                 }
             }
         }
-        let keys = self.keys.take(context.now, leader::BATCH);
+        let keys = self.keys.take(context.now, driver::BATCH);
         if keys.is_empty() {
             return false;
         }
@@ -206,8 +206,8 @@ impl Runner {
         let state = own
             .and_then(|(_, mistake)| context.distorted_state(*mistake, &state))
             .unwrap_or(state);
-        let mut pass = Pass::reconcile(&self.controller, &state, keys, &mut stamper);
-        for (key, delay) in pass.again.drain(..) {
+        let mut pass = Pass::run(&self.controller, &state, keys, &mut stamper);
+        for (key, delay) in pass.requeues.drain(..) {
             self.keys.add_at(key, context.now + delay);
         }
         let writes = std::mem::take(&mut pass.writes);
@@ -223,7 +223,7 @@ impl Runner {
             Ok(ticket) => self.under_way = Some((pass, ticket)),
             Err(_) => {
                 for key in pass.refused(&[]) {
-                    self.keys.add_at(key, context.now + leader::RETRY);
+                    self.keys.add_at(key, context.now + driver::RETRY);
                 }
             }
         }
@@ -247,7 +247,7 @@ impl Scheduling {
                 Some(outcomes) => {
                     self.under_way = None;
                     if outcomes.is_err() {
-                        self.not_before = context.now + leader::RETRY;
+                        self.not_before = context.now + driver::RETRY;
                         self.scheduler.cluster = Cluster::read(&env.member.state());
                     }
                 }
@@ -284,7 +284,7 @@ impl Scheduling {
         match env.member.propose(writes, env.wall) {
             Ok(ticket) => self.under_way = Some(ticket),
             Err(_) => {
-                self.not_before = context.now + leader::RETRY;
+                self.not_before = context.now + driver::RETRY;
                 self.scheduler.cluster = Cluster::read(&state);
             }
         }

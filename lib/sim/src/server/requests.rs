@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use skiff_api::Object;
-use skiff_engine::{Outcome, Stamp, Stamper, State};
+use skiff_api::{Kind, Object};
+use skiff_engine::write::Decision;
+use skiff_engine::{Outcome, Stamp, Stamper, State, Write};
 use skiff_store::ProposeError;
 use skiff_store::member::{Member, Ticket, WriteTicket};
 use skiff_store::watch::Interest;
 
-use super::decide::{Decision, decide};
+use super::decide::decide;
 use super::index_of;
 use crate::context::Context;
 use crate::message::{Call, CallError, CallOutput, Message, Peer, Request};
@@ -24,6 +25,8 @@ const FORWARD_TIMEOUT_SECONDS: u64 = 60;
 #[derive(Debug, Default)]
 pub(super) struct PendingRequests {
     writes: BTreeMap<u64, PendingWrite>,
+    /// Requests that wait for the allocation lock, with the number of their attempt.
+    blocked: Vec<(Peer, Request, u32)>,
     refusals: BTreeMap<u64, PendingRejection>,
     reads: BTreeMap<u64, PendingRead>,
     /// The client and start time of each forwarded request, for relaying the leader's response.
@@ -36,6 +39,7 @@ struct PendingWrite {
     request: Request,
     ticket: WriteTicket,
     tries: u32,
+    holds_lock: bool,
 }
 
 /// A write that was rejected based on the local state. The rejection is sent only after leadership is confirmed.
@@ -145,7 +149,8 @@ impl PendingRequests {
         let reads = self.reads.iter().map(|(id, one)| (one.from, *id));
         let forwarded = self.forwarded.iter().map(|(id, (from, _))| (*from, *id));
         let own = writes.chain(refusals).chain(reads);
-        own.chain(forwarded).collect()
+        let blocked = self.blocked.iter().map(|(from, one, _)| (*from, one.id));
+        own.chain(blocked).chain(forwarded).collect()
     }
 
     fn write(
@@ -159,12 +164,17 @@ impl PendingRequests {
         let mut stamper = Stamper::new(env.wall, context.rng.draw());
         let state = env.member.state();
         let decided = decide(&request.call, &state, Stamp::draw(&mut stamper));
-        let write = match decided {
-            Ok(Decision::Write(write)) if context.has_mutation(Mutation::EvictUnguarded) => {
-                write.parts().next().unwrap_or(&write).clone()
+        let (write, holds_lock) = match decided {
+            Ok((_, true)) if self.is_locked(context) => {
+                return self.blocked.push((from, request, tries));
             }
-            Ok(Decision::Write(write)) => write,
-            Ok(Decision::Nothing(object)) => {
+            Ok((
+                Decision {
+                    write: Some(write), ..
+                },
+                needs_lock,
+            )) => (mutated(context, write), needs_lock),
+            Ok((Decision { object, .. }, _)) => {
                 context.reply(env.index, from, id, Ok(answer(object)));
                 return;
             }
@@ -196,6 +206,7 @@ impl PendingRequests {
                     request,
                     ticket,
                     tries,
+                    holds_lock,
                 };
                 self.writes.insert(id, writing);
             }
@@ -215,6 +226,12 @@ impl PendingRequests {
         self.forwarded
             .retain(|_, (_, since)| now.since(*since).as_secs() < FORWARD_TIMEOUT_SECONDS);
         written || read
+    }
+
+    /// Whether a write that allocates addresses or quota is in flight.
+    fn is_locked(&self, context: &Context) -> bool {
+        !context.has_mutation(Mutation::AllocateUnguarded)
+            && self.writes.values().any(|one| one.holds_lock)
     }
 
     fn poll_writes(&mut self, context: &mut Context, env: &RequestEnv<'_>) -> bool {
@@ -240,6 +257,11 @@ impl PendingRequests {
                 Err(error) => Err(refusal(context, &error)),
             };
             context.reply(env.index, writing.from, id, answer);
+        }
+        if any {
+            for (from, request, tries) in std::mem::take(&mut self.blocked) {
+                self.write(context, env, (from, request), tries);
+            }
         }
         any
     }
@@ -301,6 +323,17 @@ impl PendingWrite {
     }
 }
 
+/// Strips the budget or the quota from a write, if the simulation has that mutation.
+fn mutated(context: &Context, write: Write) -> Write {
+    let is_unguarded = context.has_mutation(if write.key().kind == Kind::Service {
+        Mutation::AllocateUnguarded
+    } else {
+        Mutation::EvictUnguarded
+    });
+    let first = write.parts().next().filter(|_| is_unguarded).cloned();
+    first.unwrap_or(write)
+}
+
 fn answer(object: Object) -> CallOutput {
     CallOutput {
         revision: object.revision(),
@@ -309,7 +342,7 @@ fn answer(object: Object) -> CallOutput {
 }
 
 /// Predicts the response to a write, assuming that no other write comes first.
-fn guess(write: &skiff_engine::Write, state: &State) -> Option<CallOutput> {
+fn guess(write: &Write, state: &State) -> Option<CallOutput> {
     let mut after = state.clone();
     let command = skiff_engine::Command {
         term: 0,

@@ -23,7 +23,11 @@ impl Objects {
     }
 
     pub(crate) fn pods(&self) -> impl Iterator<Item = &Object> {
-        self.0.values().filter(|object| object.kind() == Kind::Pod)
+        self.of_kind(Kind::Pod)
+    }
+
+    pub(crate) fn of_kind(&self, kind: Kind) -> impl Iterator<Item = &Object> {
+        self.0.values().filter(move |object| object.kind() == kind)
     }
 
     /// The pods whose label `app` has this value.

@@ -28,6 +28,9 @@ pub(crate) const RIVAL: &str = "rival";
 const CLAIMS: usize = 4;
 const VOLUMES: usize = 2;
 
+/// The quota for Services. Clients use more names, and ask for the same few node ports.
+pub(crate) const SERVICES_MAX: usize = 3;
+
 fn object(kind: Kind, name: &str, mut fields: Value) -> Call {
     let namespace = Some(NAMESPACE).filter(|_| kind.info().scope == Scope::Namespaced);
     if let Some(fields) = fields.as_object_mut() {
@@ -93,6 +96,16 @@ fn ledger() -> Call {
     object(Kind::Deployment, LEDGER, json!({"spec": spec}))
 }
 
+fn change_service(rng: &mut Rng) -> Call {
+    let name = format!("service-{}", rng.index(2 * SERVICES_MAX));
+    if rng.below(3) == 0 {
+        return delete(Key::new(Kind::Service, NAMESPACE, &name));
+    }
+    let port = json!({"port": 80, "nodePort": 30_000 + rng.index(SERVICES_MAX + 1)});
+    let spec = json!({"type": "NodePort", "selector": {"app": DATABASE}, "ports": [port]});
+    object(Kind::Service, &name, json!({"spec": spec}))
+}
+
 fn ledger_containers(version: u64) -> Value {
     json!([{"name": "main", "image": format!("ledger:v{version}"),
         "volumeMounts": [{"name": "data", "mountPath": "/data"}]}])
@@ -145,6 +158,11 @@ pub(crate) fn setup_calls() -> Vec<Call> {
             json!({"spec": claim("network")}),
         ),
         object(Kind::StorageClass, "network", network),
+        object(
+            Kind::ResourceQuota,
+            "limits",
+            json!({"spec": {"hard": {"services": SERVICES_MAX.to_string(), "pods": "200"}}}),
+        ),
         object(Kind::PriorityClass, URGENT, json!({"value": 100})),
     ]
 }
@@ -165,7 +183,7 @@ pub(crate) fn some_call(rng: &mut Rng, objects: &Objects) -> Call {
         format!("claim-{}", rng.index(CLAIMS)),
         format!("volume-{}", rng.index(VOLUMES)),
     );
-    match rng.below(34) {
+    match rng.below(40) {
         0 => patch(Kind::StatefulSet, DATABASE, &replicas(rng.between(1, 4))),
         1 => {
             let containers =
@@ -193,6 +211,7 @@ pub(crate) fn some_call(rng: &mut Rng, objects: &Objects) -> Call {
         }
         18 => delete(Key::cluster(Kind::PersistentVolume, &volume)),
         19 | 20 => disturb_ledger(rng, objects),
+        21..=26 => change_service(rng),
         _ => {
             let pods: Vec<_> = objects.pods_of(BULK).map(|pod| pod.key().clone()).collect();
             Call::Evict(

@@ -1,5 +1,7 @@
 //! What is refused, in Kubernetes' words.
 
+use serde_json::Map;
+
 use super::*;
 
 const LABEL: &str = "a lowercase RFC 1123 label must consist of lower case alphanumeric characters or '-', and must start and end with an alphanumeric character (e.g. 'my-name',  or '123-abc', regex used for validation is '[a-z0-9]([-a-z0-9]*[a-z0-9])?')";

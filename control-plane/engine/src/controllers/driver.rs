@@ -1,17 +1,30 @@
-//! One pass of one controller over a batch of keys: computes the writes to propose and the keys to requeue. Does no
-//! I/O, so the server and the simulator share it.
+//! The one driver of controllers and the scheduler: a pass turns a snapshot into the writes to propose and the keys to
+//! requeue. The server, the simulator and the unit tests differ only in how they wait between passes.
+
+mod keys;
+pub mod reviews;
 
 use std::collections::BTreeMap;
 use std::mem::take;
 use std::time::Duration;
 
+pub use self::keys::Keys;
+use crate::controllers::Controller;
+use crate::object::event::{self, Note, Severity};
+use crate::policy::quota;
+use crate::schedule::Cluster;
+use crate::{Outcome, Stamper, State, Write};
 use skiff_api::{Key, Kind};
-use skiff_engine::controllers::Controller;
-use skiff_engine::object::event::{self, Note, Severity};
-use skiff_engine::policy::quota;
-use skiff_engine::{Outcome, Stamper, State, Write};
-use skiff_store::WRITE_BYTES;
 
+/// Interval at which all keys are requeued. It limits the delay that a lost wake-up can cause.
+pub const RESYNC: Duration = Duration::from_secs(60);
+/// Maximum number of keys reconciled on one snapshot. Their writes go into one command.
+pub const BATCH: usize = 256;
+/// Delay before retrying after a refused or failed write: long enough for the conflicting write to be applied.
+pub const RETRY: Duration = Duration::from_millis(50);
+/// Maximum number of pods bound by one command. This keeps a log entry to a few MB and lets other writes through
+/// between batches.
+const SCHEDULER_BATCH: usize = 1024;
 /// Delay before a key is reconciled again after its writes were refused for quota or size.
 const REFUSED_RETRY_DELAY: Duration = Duration::from_secs(10);
 
@@ -21,7 +34,9 @@ pub struct Pass {
     /// Writes to propose together. Their keys must not be reconciled again until the outcome is known.
     pub writes: Vec<Write>,
     /// Keys to requeue, each with its delay.
-    pub again: Vec<(Key, Duration)>,
+    pub requeues: Vec<(Key, Duration)>,
+    /// The writes of keys that create pods which admission webhooks must see first. They are not charged to quotas yet.
+    pub for_review: BTreeMap<Key, Vec<Write>>,
     /// The key that produced each write, parallel to `writes`.
     write_keys: Vec<Key>,
 }
@@ -29,7 +44,7 @@ pub struct Pass {
 impl Pass {
     /// Reconciles `keys` on one snapshot.
     #[must_use]
-    pub fn reconcile(
+    pub fn run(
         controller: &Controller,
         state: &State,
         keys: Vec<Key>,
@@ -37,22 +52,21 @@ impl Pass {
     ) -> Self {
         let mut pass = Self::default();
         for key in keys {
-            let plan = (controller.reconcile)(state, &key, stamper);
-            if let Some(at) = plan.requeue_at {
-                pass.again.push((key.clone(), at.since(stamper.at())));
+            let result = (controller.reconcile)(state, &key, stamper);
+            if let Some(at) = result.requeue_at {
+                pass.requeues.push((key.clone(), at.since(stamper.at())));
             }
             pass.write_keys
-                .extend(std::iter::repeat_n(key, plan.writes.len()));
-            pass.writes.extend(plan.writes);
+                .extend(std::iter::repeat_n(key, result.writes.len()));
+            pass.writes.extend(result.writes);
         }
+        pass.for_review = pass.take_writes_by_key(|write| reviews::is_reviewed(state, write));
+        pass.charge(state, stamper);
         pass
     }
 
     /// Removes and returns all writes of every key that has at least one `chosen` write.
-    pub fn take_writes_by_key(
-        &mut self,
-        chosen: impl Fn(&Write) -> bool,
-    ) -> BTreeMap<Key, Vec<Write>> {
+    fn take_writes_by_key(&mut self, chosen: impl Fn(&Write) -> bool) -> BTreeMap<Key, Vec<Write>> {
         let keys = self
             .write_keys
             .iter()
@@ -75,9 +89,9 @@ impl Pass {
 
     /// Charges each key's writes to its namespace's quotas. Writes that exceed a quota, or do not fit in a log entry,
     /// are replaced by an Event so that they do not block other keys.
-    pub fn charge(&mut self, state: &State, stamper: &mut Stamper) {
+    fn charge(&mut self, state: &State, stamper: &mut Stamper) {
         let has_quotas = state.list(Kind::ResourceQuota, None).next().is_some();
-        let is_too_large = |write: &Write| write.size() > WRITE_BYTES;
+        let is_too_large = |write: &Write| write.size() > Write::BYTES_MAX;
         for (key, writes) in self.take_writes_by_key(|write| has_quotas || is_too_large(write)) {
             let writes = match quota::charge(state, &key.namespace, writes) {
                 Ok(writes) if writes.iter().any(is_too_large) => {
@@ -101,8 +115,8 @@ impl Pass {
         message: &str,
         stamper: &mut Stamper,
     ) -> Vec<Write> {
-        self.again.retain(|(other, _)| other != key);
-        self.again.push((key.clone(), REFUSED_RETRY_DELAY));
+        self.requeues.retain(|(other, _)| other != key);
+        self.requeues.push((key.clone(), REFUSED_RETRY_DELAY));
         let note = state.get(key).map(|about| Note {
             about,
             severity: Severity::Warning,
@@ -125,17 +139,23 @@ impl Pass {
     }
 }
 
+/// One pass of the scheduler: binds a batch of pending pods. The writes may be empty. `None` if no pod is worth trying.
+pub fn schedule(cluster: &mut Cluster, state: &State, stamper: &mut Stamper) -> Option<Vec<Write>> {
+    let decisions = cluster.schedule(state, SCHEDULER_BATCH, stamper)?;
+    Some(decisions.writes(state, stamper))
+}
+
 #[cfg(test)]
 mod tests {
+    use crate::Draft;
     use skiff_api::Millis;
-    use skiff_engine::Draft;
 
     use super::*;
 
     #[test]
-    fn a_plan_that_is_too_large_rests_and_the_others_go_on() {
+    fn writes_that_are_too_large_block_no_other_key() {
         let mut stamper = Stamper::new(Millis(0), 1);
-        let writes = [("large", WRITE_BYTES), ("small", 1)].map(|(name, bytes)| {
+        let writes = [("large", Write::BYTES_MAX), ("small", 1)].map(|(name, bytes)| {
             let draft = Draft::new(Kind::ConfigMap, "d", name, &mut stamper);
             draft.with("data", "x".repeat(bytes).into()).create()
         });
@@ -143,11 +163,11 @@ mod tests {
         let mut pass = Pass {
             write_keys: vec![large.clone(), small.clone()],
             writes: writes.into(),
-            again: Vec::new(),
+            ..Pass::default()
         };
         pass.charge(&State::default(), &mut stamper);
         assert_eq!(
-            (pass.write_keys, pass.again),
+            (pass.write_keys, pass.requeues),
             (vec![small], vec![(large, REFUSED_RETRY_DELAY)])
         );
     }

@@ -1,0 +1,57 @@
+//! Finds the pods of workloads that admission webhooks must see, as they see the pods of clients.
+
+use serde_json::Value;
+use skiff_api::{Kind, Object};
+
+use crate::admit::webhook::{Attempt, Operation};
+use crate::{Expect, State, Write};
+
+/// Whether a write creates a pod that a webhook's rules and selectors match.
+pub(super) fn is_reviewed(state: &State, write: &Write) -> bool {
+    let Some(pod) = new_pod(write) else {
+        return false;
+    };
+    let attempt = Attempt {
+        operation: Operation::Create,
+        of: &Kind::Pod.into(),
+        part: None,
+        namespace: &pod.key().namespace,
+        name: "",
+        user: user(pod),
+        groups: &[],
+        dry_run: false,
+    };
+    let selects = |hook| attempt.is_selected(state, hook, &Value::Null, &pod.to_value());
+    attempt.matches(state).iter().any(|one| selects(one.hook))
+}
+
+/// The user name that webhooks see for this pod. Policies identify Kubernetes' controllers by these names.
+#[must_use]
+pub fn user(pod: &Object) -> &'static str {
+    match pod
+        .meta()
+        .controller()
+        .and_then(|owner| owner.served_kind())
+    {
+        Some(Kind::StatefulSet) => "system:serviceaccount:kube-system:statefulset-controller",
+        Some(Kind::DaemonSet) => "system:serviceaccount:kube-system:daemon-set-controller",
+        Some(Kind::Job) => "system:serviceaccount:kube-system:job-controller",
+        Some(Kind::ReplicationController) => {
+            "system:serviceaccount:kube-system:replication-controller"
+        }
+        _ => "system:serviceaccount:kube-system:replicaset-controller",
+    }
+}
+
+/// The pod that a write creates, if any.
+#[must_use]
+pub fn new_pod(write: &Write) -> Option<&Object> {
+    let Write::Put {
+        expect: Expect::Absent,
+        object,
+    } = write
+    else {
+        return None;
+    };
+    (object.kind() == Kind::Pod).then_some(object)
+}

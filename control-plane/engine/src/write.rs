@@ -1,0 +1,176 @@
+//! The one write path: turns a client's request into a guarded [`Write`], or refuses it.
+//!
+//! The order is Kubernetes': mutating webhooks, defaults, field ownership, validation, authorization of the change
+//! (with the RBAC escalation check), validating webhooks, then Service addresses and quota. This module performs no I/O.
+//! [`begin`] returns a [`Step`] when webhooks must be called, and [`Admitted::finish`] takes the state again, so that the
+//! caller can take the allocation lock first.
+
+mod admitted;
+mod create;
+mod delete;
+#[cfg(test)]
+mod tests;
+mod update;
+mod webhooks;
+
+use serde_json::Value;
+use skiff_api::{Key, Object, Reason, Resource, Status, Subresource};
+
+pub use self::admitted::{Admitted, Decision};
+pub use self::update::{applies_scale, view};
+pub use self::webhooks::{Phase, WebhookCall};
+use crate::admit::ownership::Writer;
+use crate::admit::{self, DeleteOptions};
+use crate::policy::escalation::escalation;
+use crate::rbac::{Policy, Subject};
+use crate::{Stamp, State};
+
+/// What a request asks for.
+#[derive(Debug)]
+pub enum Operation<'a> {
+    /// Creates an object. The namespace is empty for cluster-scoped kinds.
+    Create(&'a str, Value),
+    /// Replaces an object, or the subresource that the request names.
+    Update(&'a Object, Value),
+    /// Deletes an object, or evicts a pod if the request names that subresource.
+    Delete(&'a Object, &'a DeleteOptions),
+    /// Assigns a pod to the node that a Binding names.
+    Bind(&'a Object, &'a Value),
+}
+
+/// A change, as authorization and the audit log see it.
+#[derive(Clone, Copy, Debug)]
+pub enum Change<'a> {
+    /// A new object.
+    Create(&'a Object),
+    /// The old and the new version of an object.
+    Update(&'a Object, &'a Object),
+    /// An object is deleted, or marked for deletion.
+    Delete(&'a Object),
+}
+
+impl Change<'_> {
+    /// The key of the changed object.
+    #[must_use]
+    pub fn key(&self) -> &Key {
+        match self {
+            Self::Create(object) | Self::Update(object, _) | Self::Delete(object) => object.key(),
+        }
+    }
+}
+
+/// The sender of a request. The defaults describe Skiff itself, which may do anything.
+pub trait Requester: Sync {
+    /// The user's name and groups.
+    fn subject(&self) -> Subject<'_>;
+
+    /// Whether the user may grant only the rights that they hold.
+    fn is_limited_by_rbac(&self) -> bool {
+        false
+    }
+
+    /// Applies the caller's own rules to a change, such as node restriction.
+    ///
+    /// # Errors
+    /// The refusal to respond with.
+    fn authorize(&self, _change: Change<'_>, _state: &State) -> Result<(), Status> {
+        Ok(())
+    }
+
+    /// The user as Kubernetes' `UserInfo`, for a CertificateSigningRequest.
+    fn user_info(&self) -> Value {
+        Value::Null
+    }
+
+    /// Receives warnings, which the client gets even if the request is refused later.
+    fn warn(&self, _warnings: Vec<String>) {}
+}
+
+impl Requester for Subject<'_> {
+    fn subject(&self) -> Subject<'_> {
+        *self
+    }
+}
+
+/// Everything about a request except its [`Operation`].
+pub struct Request<'a> {
+    /// The state to decide on.
+    pub state: &'a State,
+    /// The time, and the UID and name suffix for a new object.
+    pub stamp: Stamp,
+    /// The sender.
+    pub requester: &'a dyn Requester,
+    /// The field manager.
+    pub writer: Writer<'a>,
+    /// The resource that the request names.
+    pub of: &'a Resource,
+    /// The subresource that the request names.
+    pub part: Option<Subresource>,
+    /// Whether to decide without writing.
+    pub dry_run: bool,
+}
+
+/// The progress of a request.
+pub enum Step<'a> {
+    /// The caller must call webhooks, then [`WebhookCall::resume`].
+    Webhooks(Box<WebhookCall<'a>>),
+    /// The request has passed admission.
+    Admitted(Admitted<'a>),
+}
+
+/// Starts to decide a request.
+///
+/// # Errors
+/// The refusal to respond with.
+pub fn begin<'a>(request: &'a Request<'a>, operation: Operation<'a>) -> Result<Step<'a>, Status> {
+    match operation {
+        Operation::Create(namespace, value) => create::create(request, namespace, value),
+        Operation::Update(old, value) => update::update(request, old, value),
+        Operation::Delete(old, options) => delete::delete(request, old, options),
+        Operation::Bind(pod, binding) => {
+            let bound = admit::bind(pod, binding, &request.admission())?;
+            Ok(Admitted::update(request, pod, bound))
+        }
+    }
+}
+
+impl<'a> Step<'a> {
+    /// The admitted request, for a caller that cannot call webhooks.
+    ///
+    /// # Errors
+    /// 500 if a webhook's rules match the request.
+    pub fn without_webhooks(self) -> Result<Admitted<'a>, Status> {
+        match self {
+            Self::Admitted(admitted) => Ok(admitted),
+            Self::Webhooks(_) => Err(Status::failure(
+                Reason::InternalError,
+                "an admission webhook matches this request, and cannot be called here",
+            )),
+        }
+    }
+}
+
+impl Request<'_> {
+    fn admission(&self) -> admit::Request<'_> {
+        admit::Request {
+            state: self.state,
+            stamp: self.stamp.clone(),
+            user: self.requester.subject().user,
+            writer: self.writer,
+            custom: Some(self.of).filter(|of| of.kind().is_custom()),
+        }
+    }
+
+    fn authorize(&self, change: Change<'_>) -> Result<(), Status> {
+        self.requester.authorize(change, self.state)?;
+        let (old, new) = match change {
+            Change::Create(new) => (None, new),
+            Change::Update(old, new) => (Some(old), new),
+            Change::Delete(_) => return Ok(()),
+        };
+        if Policy::has(new.kind()) && self.requester.is_limited_by_rbac() {
+            escalation(self.state.policy(), self.requester.subject(), old, new)?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,149 @@
+//! The last step of the write path: allocates Service addresses and quota, and builds the guarded write.
+
+use skiff_api::{Kind, Object, Status, Subresource};
+
+use super::{Request, Step};
+use crate::policy::network;
+use crate::policy::quota::Quotas;
+use crate::{State, Write, admit};
+
+/// The result of a request that was not refused.
+#[derive(Clone, Debug)]
+pub struct Decision {
+    /// The object as it will be, or its last state if it is removed. It has the revision from before the write.
+    pub object: Object,
+    /// Whether the object is removed from the state.
+    pub removes: bool,
+    /// The write to propose; `None` for a dry run or if nothing changes. If its guard fails, decide again.
+    pub write: Option<Write>,
+}
+
+impl Decision {
+    pub(super) const fn unchanged(object: Object) -> Self {
+        Self {
+            object,
+            removes: false,
+            write: None,
+        }
+    }
+}
+
+/// A request that has passed admission and all webhooks.
+pub struct Admitted<'a> {
+    pending: Pending<'a>,
+    allocates: bool,
+    dry_run: bool,
+}
+
+enum Pending<'a> {
+    /// A new object, and a further guard for its write.
+    Create(Object, Option<Write>),
+    Update(&'a Object, Object),
+    Decided(Decision),
+}
+
+impl<'a> Admitted<'a> {
+    pub(super) fn create(request: &Request<'_>, new: Object, guard: Option<Write>) -> Step<'a> {
+        Self::step(
+            request,
+            allocates(request, &new),
+            Pending::Create(new, guard),
+        )
+    }
+
+    pub(super) fn update(request: &Request<'_>, old: &'a Object, new: Object) -> Step<'a> {
+        Self::step(request, allocates(request, &new), Pending::Update(old, new))
+    }
+
+    pub(super) fn decided(request: &Request<'_>, decision: Decision) -> Step<'a> {
+        Self::step(request, false, Pending::Decided(decision))
+    }
+
+    fn step(request: &Request<'_>, allocates: bool, pending: Pending<'a>) -> Step<'a> {
+        Step::Admitted(Self {
+            pending,
+            allocates,
+            dry_run: request.dry_run,
+        })
+    }
+
+    /// Whether the request allocates addresses, ports or quota. Two such requests must not be finished on the same
+    /// state: the caller holds a lock from before it reads the state for [`Self::finish`] until the write is applied.
+    #[must_use]
+    pub const fn needs_lock(&self) -> bool {
+        self.allocates
+    }
+
+    /// Allocates from `state` and builds the write.
+    ///
+    /// # Errors
+    /// 403 if a quota is exceeded, 422 if a requested address or port is not available, 500 if a range is full.
+    pub fn finish(self, state: &State) -> Result<Decision, Status> {
+        let state = self.allocates.then_some(state);
+        let mut decision = match self.pending {
+            Pending::Decided(decision) => decision,
+            Pending::Create(new, guard) => {
+                let (object, quotas) = allocate(state, None, new)?;
+                let write = guard
+                    .into_iter()
+                    .fold(Write::create(object.clone()), Write::and);
+                Decision {
+                    object,
+                    removes: false,
+                    write: Some(charge(quotas, write)),
+                }
+            }
+            Pending::Update(old, new) => {
+                let (new, quotas) = allocate(state, Some(old), new)?;
+                if new.same_content(old) {
+                    return Ok(Decision::unchanged(old.clone()));
+                }
+                let removes = admit::is_removable(&new);
+                let write = if removes {
+                    Write::remove(old)
+                } else {
+                    charge(quotas, Write::replace(old, new.clone()))
+                };
+                Decision {
+                    object: new.with_revision(old.revision()),
+                    removes,
+                    write: Some(write),
+                }
+            }
+        };
+        decision.write.take_if(|_| self.dry_run);
+        Ok(decision)
+    }
+}
+
+fn allocates(request: &Request<'_>, object: &Object) -> bool {
+    let key = object.key();
+    matches!(request.part, None | Some(Subresource::Resize))
+        && (key.kind == Kind::Service || Quotas::limit(request.state, &key.namespace, key.kind))
+}
+
+/// Gives a Service its addresses and ports, and reserves quota for any object. Does nothing without a state.
+fn allocate(
+    state: Option<&State>,
+    old: Option<&Object>,
+    mut new: Object,
+) -> Result<(Object, Option<Quotas>), Status> {
+    let Some(state) = state else {
+        return Ok((new, None));
+    };
+    if new.kind() == Kind::Service {
+        new = network::allocate(state, new)?;
+    }
+    let key = new.key();
+    let mut quotas = Quotas::read(state, &key.namespace);
+    let reserved = quotas.reserve(old, &new);
+    reserved.map_err(|why| Status::forbidden(key.kind, &key.name, &why))?;
+    Ok((new, Some(quotas)))
+}
+
+fn charge(quotas: Option<Quotas>, write: Write) -> Write {
+    match quotas {
+        Some(quotas) => quotas.charge(write),
+        None => write,
+    }
+}

@@ -1,0 +1,69 @@
+//! The write path for a new object.
+
+use serde_json::Value;
+use skiff_api::{Key, Kind, Reason, Status};
+
+use super::webhooks::Reviewed;
+use super::{Admitted, Change, Phase, Request, Step};
+use crate::admit::ownership::Writer;
+use crate::admit::webhook::Operation;
+use crate::policy::defects;
+use crate::{Write, admit, kinds};
+
+pub(super) fn create<'a>(
+    request: &'a Request<'a>,
+    namespace: &'a str,
+    value: Value,
+) -> Result<Step<'a>, Status> {
+    // Controllers copy pod templates that an older version may have stored with a defect.
+    if request.writer != Writer::Skiff {
+        defects::check(request.of, None, &value)?;
+    }
+    if request.of.is_ending() {
+        let why = "create not allowed while custom resource definition is terminating";
+        return Err(Status::failure(Reason::MethodNotAllowed, why));
+    }
+    let reviewed = Reviewed::of(request, Operation::Create, namespace, "");
+    let next = move |value| after_mutation(request, namespace, reviewed, value);
+    match reviewed {
+        Some(reviewed) => Ok(reviewed.call(Phase::Mutate, Value::Null, value, next)),
+        None => next(value),
+    }
+}
+
+fn after_mutation<'a>(
+    request: &'a Request<'a>,
+    namespace: &str,
+    reviewed: Option<Reviewed<'a>>,
+    mut value: Value,
+) -> Result<Step<'a>, Status> {
+    let (kind, state) = (request.of.kind(), request.state);
+    set_requestor(request, &mut value);
+    request.requester.warn(kinds::warnings(kind, &value));
+    let object = admit::create(kind, namespace, value, &request.admission())?;
+    request.authorize(Change::Create(&object))?;
+    if state.get(object.key()).is_some() {
+        return Err(Status::already_exists(kind, &object.key().name));
+    }
+    let Some(reviewed) = reviewed else {
+        return Ok(Admitted::create(request, object, None));
+    };
+    // Webhooks can be slow and the namespace may be deleted meanwhile, so require it to be unchanged.
+    let guard = state
+        .get(&Key::cluster(Kind::Namespace, namespace))
+        .map(Write::unchanged);
+    let new = request.of.internal().read(&object);
+    let next = move |_| Ok(Admitted::create(request, object, guard));
+    Ok(reviewed.call(Phase::Validate, Value::Null, new, next))
+}
+
+/// Sets the requesting user on a CertificateSigningRequest, overwriting any that the client supplied.
+fn set_requestor(request: &Request<'_>, value: &mut Value) {
+    if request.of.kind() == Kind::CertificateSigningRequest
+        && let Some(Value::Object(spec)) = value.get_mut("spec")
+        && let Value::Object(user) = request.requester.user_info()
+    {
+        spec.retain(|field, _| field != "uid" && field != "extra");
+        spec.extend(user);
+    }
+}

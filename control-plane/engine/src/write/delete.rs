@@ -1,0 +1,69 @@
+//! The write path for deletions and evictions.
+
+use serde_json::Value;
+use skiff_api::{Cause, Object, Reason, Status, Subresource};
+
+use super::webhooks::Reviewed;
+use super::{Admitted, Change, Decision, Phase, Request, Step};
+use crate::Write;
+use crate::admit::budget::{self, Exhausted};
+use crate::admit::webhook::Operation;
+use crate::admit::{self, DeleteOptions, Deletion};
+
+pub(super) fn delete<'a>(
+    request: &'a Request<'a>,
+    old: &'a Object,
+    options: &DeleteOptions,
+) -> Result<Step<'a>, Status> {
+    let key = old.key();
+    request.authorize(Change::Delete(old)).map_err(|denied| {
+        // A node that repeats a pod's deletion may hit a new pod with the same name. It then gets 404 instead of 403.
+        match options.uid.as_deref() {
+            Some(uid) if uid != old.meta().uid.as_str() => Status::not_found(key.kind, &key.name),
+            Some(_) | None => denied,
+        }
+    })?;
+    let deletion = admit::delete(old, options, &request.admission())?;
+    let next = move |_| Ok(Admitted::decided(request, decide(request, old, deletion)?));
+    // Webhooks see an eviction as the creation of an Eviction, which the caller has shown them.
+    let reviewed = Reviewed::of(request, Operation::Delete, &key.namespace, &key.name);
+    match reviewed.filter(|_| request.part.is_none()) {
+        Some(reviewed) => {
+            let old = request.of.internal().read(old);
+            Ok(reviewed.call(Phase::Both, old, Value::Null, next))
+        }
+        None => next(Value::Null),
+    }
+}
+
+fn decide(request: &Request<'_>, old: &Object, deletion: Deletion) -> Result<Decision, Status> {
+    let (object, removes, mut write) = match deletion {
+        Deletion::Unchanged(object) => return Ok(Decision::unchanged(object)),
+        Deletion::Now => (old.clone(), true, Write::remove(old)),
+        Deletion::Mark(new) => {
+            let write = Write::replace(old, new.clone());
+            (new.with_revision(old.revision()), false, write)
+        }
+    };
+    if request.part == Some(Subresource::Eviction) {
+        let evicted = budget::evict(request.state, old, write, request.stamp.at);
+        write = evicted.map_err(|why| over_budget(&why))?;
+    }
+    Ok(Decision {
+        object,
+        removes,
+        write: Some(write),
+    })
+}
+
+fn over_budget(why: &Exhausted) -> Status {
+    let message = "Cannot evict pod as it would violate the pod's disruption budget.";
+    let mut status = Status::failure(Reason::TooManyRequests, message);
+    let cause = Cause {
+        reason: "DisruptionBudget".into(),
+        message: why.to_string(),
+        field: String::new(),
+    };
+    status.details.get_or_insert_default().causes.push(cause);
+    status
+}

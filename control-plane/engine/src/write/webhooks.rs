@@ -1,0 +1,101 @@
+//! The points at which the write path pauses for admission webhooks.
+
+use serde_json::Value;
+use skiff_api::Status;
+
+use super::{Request, Step};
+use crate::State;
+use crate::admit::webhook::{Attempt, Operation};
+
+/// Which webhooks to call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Phase {
+    /// The mutating ones.
+    Mutate,
+    /// The validating ones.
+    Validate,
+    /// The mutating ones, then the validating ones.
+    Both,
+}
+
+/// The rest of the write path, given the new object as the webhooks left it.
+type Continuation<'a> = Box<dyn FnOnce(Value) -> Result<Step<'a>, Status> + Send + 'a>;
+
+/// A request that waits for webhooks.
+pub struct WebhookCall<'a> {
+    /// Which webhooks to call.
+    pub phase: Phase,
+    /// The request, as the webhooks' rules see it.
+    pub attempt: Attempt<'a>,
+    /// The stored object; null for a create.
+    pub old: Value,
+    /// The new object, which mutating webhooks change in place; null for a delete.
+    pub new: Value,
+    request: &'a Request<'a>,
+    next: Continuation<'a>,
+}
+
+impl<'a> WebhookCall<'a> {
+    /// The state that holds the webhooks' configurations.
+    #[must_use]
+    pub const fn state(&self) -> &'a State {
+        self.request.state
+    }
+
+    /// Continues after all webhooks have allowed the request.
+    ///
+    /// # Errors
+    /// The refusal of a later step.
+    pub fn resume(self, warnings: Vec<String>) -> Result<Step<'a>, Status> {
+        self.request.requester.warn(warnings);
+        (self.next)(self.new)
+    }
+}
+
+/// A request that the rules of at least one webhook match.
+#[derive(Clone, Copy)]
+pub(super) struct Reviewed<'a> {
+    request: &'a Request<'a>,
+    attempt: Attempt<'a>,
+}
+
+impl<'a> Reviewed<'a> {
+    /// `None` if no webhook matches. `name` is empty for a create.
+    pub(super) fn of(
+        request: &'a Request<'a>,
+        operation: Operation,
+        namespace: &'a str,
+        name: &'a str,
+    ) -> Option<Self> {
+        let subject = request.requester.subject();
+        let attempt = Attempt {
+            operation,
+            of: request.of,
+            part: request.part,
+            namespace,
+            name,
+            user: subject.user,
+            groups: subject.groups,
+            dry_run: request.dry_run,
+        };
+        (!attempt.matches(request.state).is_empty()).then_some(Self { request, attempt })
+    }
+
+    /// Asks the caller to call webhooks, and to continue with `next`.
+    pub(super) fn call(
+        self,
+        phase: Phase,
+        old: Value,
+        new: Value,
+        next: impl FnOnce(Value) -> Result<Step<'a>, Status> + Send + 'a,
+    ) -> Step<'a> {
+        Step::Webhooks(Box::new(WebhookCall {
+            phase,
+            attempt: self.attempt,
+            old,
+            new,
+            request: self.request,
+            next: Box::new(next),
+        }))
+    }
+}

@@ -1,0 +1,160 @@
+//! Runs the engine's write path for a request: calls the webhooks that it asks for, and proposes its write.
+//!
+//! Requests that allocate Service addresses or quota run one at a time, so that each sees the result of the last. All
+//! writes go to the leader, so a lock in its memory is enough. The lock is valid for one Raft term: an earlier leader's
+//! allocations are applied by then, and a deposed leader's proposal is rejected (docs/decisions/0014).
+
+use std::sync::Arc;
+
+use serde_json::Value;
+use skiff_api::{Object, Reason, Status};
+use skiff_engine::State;
+use skiff_engine::admit::ownership::Writer;
+use skiff_engine::rbac::Subject;
+use skiff_engine::write::{self, Change, Decision, Operation};
+use tokio::sync::OwnedMutexGuard;
+
+use super::Api;
+use super::request::Call;
+use super::store::{RETRY_SECONDS, outcome, propose_error_status, stamp};
+use crate::http::response::{Refused, refuse, retry_after};
+use crate::identity::auth::{AccessRequest, Requester, authorize};
+
+/// The exclusive right to allocate addresses, ports and quota during one Raft term.
+struct AllocationLock {
+    term: u64,
+    held: OwnedMutexGuard<()>,
+}
+
+/// A decision that has not been proposed yet.
+pub(super) struct Decided {
+    pub(super) decision: Decision,
+    lock: Option<AllocationLock>,
+}
+
+impl write::Requester for Call {
+    fn subject(&self) -> Subject<'_> {
+        self.who.subject()
+    }
+
+    fn is_limited_by_rbac(&self) -> bool {
+        !self.who.is_admin()
+    }
+
+    fn authorize(&self, change: Change<'_>, state: &State) -> Result<(), Status> {
+        self.audit.change(change);
+        let who = Requester {
+            origin: self.origin,
+            ..Requester::known(&self.who)
+        };
+        authorize(&who, &AccessRequest::Change(change), state)?;
+        if let Some(node) = self.who.node() {
+            self.api.nodes.has_written(node);
+        }
+        Ok(())
+    }
+
+    fn user_info(&self) -> Value {
+        Self::user_info(self)
+    }
+
+    fn warn(&self, warnings: Vec<String>) {
+        Self::warn(self, warnings);
+    }
+}
+
+impl Call {
+    /// Decides an operation on `state`.
+    ///
+    /// # Errors
+    /// Any refusal of the write path or of a webhook; 503 if the request allocates and this server is not the leader.
+    pub(super) async fn decide(
+        &self,
+        state: &State,
+        writer: Writer<'_>,
+        dry_run: bool,
+        operation: Operation<'_>,
+    ) -> Result<Decided, Refused> {
+        let request = write::Request {
+            state,
+            stamp: stamp(),
+            requester: self,
+            writer,
+            of: &self.target.of,
+            part: self.target.subresource,
+            dry_run,
+        };
+        let step = write::begin(&request, operation)?;
+        let admitted = self.api.webhooks.resolve(step).await?;
+        if !admitted.needs_lock() {
+            let decision = admitted.finish(state)?;
+            return Ok(Decided {
+                decision,
+                lock: None,
+            });
+        }
+        let lock = Some(self.api.lock_allocations().await?);
+        let decision = admitted.finish(&self.api.store.state())?;
+        Ok(Decided { decision, lock })
+    }
+}
+
+impl Api {
+    async fn lock_allocations(&self) -> Result<AllocationLock, Refused> {
+        let held = Arc::clone(&self.allocation_lock).lock_owned().await;
+        let term = self.store.leads_in().ok_or_else(|| {
+            let message =
+                "this server is not the leader, and only the leader allocates addresses and quota";
+            retry_after(
+                Status::failure(Reason::ServiceUnavailable, message),
+                RETRY_SECONDS,
+            )
+        })?;
+        Ok(AllocationLock { term, held })
+    }
+
+    /// Proposes a decision's write, if it has one. Returns the object to respond with, or `None` if a guard failed.
+    ///
+    /// # Errors
+    /// 503, 429, 413, 507 or 504, as the store reports.
+    pub(super) async fn commit(&self, decided: Decided) -> Result<Option<Object>, Refused> {
+        let Decision {
+            object,
+            removes,
+            write,
+        } = decided.decision;
+        let Some(write) = write else {
+            return Ok(Some(object));
+        };
+        let outcomes = match decided.lock {
+            None => self.propose(vec![write]).await?,
+            Some(AllocationLock { term, held }) => {
+                let store = self.store.clone();
+                // A task keeps the lock until the outcome is applied, even if the client disconnects.
+                let proposed = tokio::spawn(async move {
+                    let outcomes = store.propose_in(term, vec![write]).await;
+                    drop(held);
+                    outcomes
+                });
+                let aborted = |err| {
+                    refuse(
+                        Reason::InternalError,
+                        format!("the write was aborted: {err}"),
+                    )
+                };
+                proposed
+                    .await
+                    .map_err(aborted)?
+                    .map_err(|err| propose_error_status(&err))?
+            }
+        };
+        let written = outcome(outcomes)?;
+        Ok(written.map(|stored| {
+            if removes {
+                object.with_revision(stored.revision())
+            } else {
+                stored
+            }
+        }))
+    }
+}
