@@ -7,14 +7,17 @@ use serde_json::{Value, json};
 use skiff_api::grace::{Probes, SHUTDOWN, STOPPING};
 use skiff_api::{BACK_WITHIN, Key, Kind};
 use skiff_client::{Client, ClientError, Patch, WriteOptions};
+use skiff_util::Chain;
 use tokio::process::Command;
 use tokio::time::{sleep, timeout};
 
-use crate::chain::Chain;
 use crate::servers::MANAGER;
 
 /// Timeout of each step. Short, because the user or the init system is waiting for the agent to exit.
 const STEP_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Timeout for asking the init system. It normally responds at once, but is busiest during a shutdown.
+const INIT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Interval between reads of the Node while the leader records which pods respond to pings.
 const POLL: Duration = Duration::from_millis(100);
@@ -91,7 +94,7 @@ fn is_shutdown(systemd: &str, sysv: &str, openrc: &str) -> bool {
 /// Runs a program and returns its stdout; empty if the program is missing or times out.
 async fn output(program: &str, args: &[&str]) -> String {
     let mut command = Command::new(program);
-    match timeout(STEP_TIMEOUT, command.args(args).kill_on_drop(true).output()).await {
+    match timeout(INIT_TIMEOUT, command.args(args).kill_on_drop(true).output()).await {
         Ok(Ok(output)) => String::from_utf8_lossy(&output.stdout).into_owned(),
         Ok(Err(_)) | Err(_) => String::new(),
     }

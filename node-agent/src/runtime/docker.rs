@@ -22,6 +22,7 @@ mod loopback;
 mod mount_namespace;
 mod names;
 mod network;
+mod oom;
 mod pause;
 mod prerequisites;
 mod process;

@@ -25,6 +25,7 @@ use skiff_api::Millis;
 use super::error::{Subject, within};
 use super::exits::{ExitWatch, Exits};
 use super::names::{self, Identity, Owner};
+use super::oom;
 use crate::host::devices::Device;
 use crate::runtime::{
     Container, ContainerId, ContainerState, Observed, ObservedContainer, ObservedSandbox,
@@ -243,7 +244,13 @@ impl InspectionCache {
         listed: &Listed,
     ) -> Result<Option<Inspection>, RuntimeError> {
         let phase = listed.phase;
-        let found = inspect(docker, &listed.id).await?;
+        let mut found = inspect(docker, &listed.id).await?;
+        if let Some(state) = found.as_mut().and_then(|found| found.state.as_mut())
+            && state.exit_code == Some(oom::KILLED)
+            && state.oom_killed != Some(true)
+        {
+            state.oom_killed = Some(oom::is_logged(Arc::clone(&listed.id)).await);
+        }
         Ok(found.map(|found| {
             let resources = read::resources(found.host_config.as_ref());
             let found = found.state.unwrap_or_default();
