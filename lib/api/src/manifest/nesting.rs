@@ -1,5 +1,5 @@
 //! Rejects YAML that would take minutes to parse. Parse time is quadratic in the nesting depth of `[` and `{`, and in
-//! the number of directives.
+//! the number of directives. Deep nesting without brackets takes hundreds of megabytes.
 //!
 //! Brackets in strings and comments must not be counted, so this module mirrors libyaml's scanner closely enough to
 //! find where each token begins. Where libyaml would stop with an error, this scanner continues. That is harmless,
@@ -13,8 +13,8 @@ const DIRECTIVES_MAX: usize = 16;
 /// Why a YAML text is rejected before parsing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Costly {
-    /// Brackets are nested too deeply.
-    #[error("line {line}: '[' and '{{' are nested more than {DEPTH_MAX} deep")]
+    /// Lists and maps are nested too deeply.
+    #[error("line {line}: lists and maps are nested more than {DEPTH_MAX} deep")]
     Nested {
         /// The line number, starting at 1.
         line: usize,
@@ -27,20 +27,15 @@ pub enum Costly {
     },
 }
 
-/// Checks that a YAML text is cheap enough to parse. Takes a few milliseconds per megabyte, and almost no time if the
-/// text has few brackets.
+/// Checks that a YAML text is cheap enough to parse. Takes a few milliseconds per megabyte.
 ///
 /// # Errors
 /// [`Costly`] if parsing could be slow.
 pub fn check_cost(text: &[u8]) -> Result<(), Costly> {
-    let counts = |byte: &&u8| matches!(**byte, b'[' | b'{' | b'%');
-    if text.iter().filter(counts).count() <= DIRECTIVES_MAX {
-        return Ok(());
-    }
     let mut scanner = Scanner::new(text);
     while scanner.token() {
         let line = scanner.line;
-        if scanner.depth > DEPTH_MAX {
+        if scanner.depth.max(scanner.indents.len()) > DEPTH_MAX {
             return Err(Costly::Nested { line });
         }
         if scanner.directives > DIRECTIVES_MAX {

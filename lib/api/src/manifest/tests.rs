@@ -126,7 +126,7 @@ fn what_is_wrong_is_named_with_its_place() {
         (
             "no end of nesting",
             deep.as_str(),
-            "a.yaml:1: '[' and '{' are nested more than 128 deep",
+            "a.yaml:1: lists and maps are nested more than 128 deep",
         ),
         (
             "a number that JSON lacks",

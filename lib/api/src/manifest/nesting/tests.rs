@@ -11,6 +11,7 @@ fn only_what_would_take_long_is_refused() {
     let cases = [
         ("nested too deeply", format!("a: {deep}"), false),
         ("with keys between", many("{b: "), false),
+        ("without brackets", "- ".repeat(200), false),
         ("closed in texts only", many("[']', "), false),
         ("closed in comments only", many("[# ]\n"), false),
         ("behind a text", format!("a: |\n  it's\nb: {deep}"), false),
