@@ -1,14 +1,13 @@
-//! The house rules that no lint knows, as tests. Limits only ever go down; a rule that hurts is
-//! changed here, in the open, or the code is.
+//! Project rules that no lint enforces. Limits are only ever lowered.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use serde::Deserialize;
 
-/// Longest file, tests not counted. A longer one hides a second noun.
+/// Longest file, tests not counted. A longer one does two jobs.
 const LINES_MAX: usize = 500;
 /// Most `use` statements of one file. More means that it does two jobs.
 const IMPORTS_MAX: usize = 25;
@@ -29,7 +28,7 @@ fn every_file_starts_by_saying_what_it_is() {
 }
 
 #[test]
-fn no_file_outgrows_one_noun() {
+fn no_file_is_too_long() {
     let long = sources()
         .into_iter()
         .map(|file| (file.production().lines().count(), file.name))
@@ -38,7 +37,7 @@ fn no_file_outgrows_one_noun() {
 }
 
 #[test]
-fn no_file_imports_the_world() {
+fn no_file_has_too_many_imports() {
     let count = |text: &str| text.lines().filter(|line| line.starts_with("use ")).count();
     let busy = sources()
         .into_iter()
@@ -98,66 +97,29 @@ fn the_deciding_core_has_no_runtime_and_no_io() {
 
 #[test]
 fn dependencies_between_crates_only_go_down() {
-    let allowed: [(&str, &[&str]); 12] = [
-        ("skiff-api", &[]),
-        ("skiff-engine", &["skiff-api"]),
-        ("skiff-store", &["skiff-api", "skiff-engine"]),
-        ("skiff-conn-limit", &[]),
-        ("skiff-streams", &[]),
-        ("skiff-client", &["skiff-api"]),
+    let allowed = [
+        ("api", ""),
+        ("conn-limit", ""),
+        ("shop", ""),
+        ("streams", ""),
+        ("util", ""),
+        ("client", "api"),
+        ("engine", "api"),
+        ("store", "api engine util"),
+        ("network", "api client conn-limit util"),
+        ("gateway", "api client conn-limit network util"),
         (
-            "skiff-network",
-            &["skiff-api", "skiff-client", "skiff-conn-limit"],
+            "node-agent",
+            "api client conn-limit gateway network streams util",
         ),
         (
-            "skiff-gateway",
-            &[
-                "skiff-api",
-                "skiff-client",
-                "skiff-conn-limit",
-                "skiff-network",
-            ],
+            "control-plane",
+            "api client conn-limit engine store streams util",
         ),
-        (
-            "skiff-node-agent",
-            &[
-                "skiff-api",
-                "skiff-client",
-                "skiff-conn-limit",
-                "skiff-network",
-                "skiff-gateway",
-                "skiff-streams",
-            ],
-        ),
-        (
-            "skiff-control-plane",
-            &[
-                "skiff-api",
-                "skiff-client",
-                "skiff-conn-limit",
-                "skiff-engine",
-                "skiff-store",
-                "skiff-streams",
-            ],
-        ),
-        (
-            "skiff-sim",
-            &[
-                "skiff-api",
-                "skiff-client",
-                "skiff-conn-limit",
-                "skiff-engine",
-                "skiff-store",
-                "skiff-streams",
-                "skiff-control-plane",
-                "skiff-network",
-                "skiff-gateway",
-                "skiff-node-agent",
-            ],
-        ),
-        ("skiff-shop", &[]),
     ];
-    let up = allowed.iter().flat_map(|(package, below)| {
+    let up = allowed.iter().flat_map(|(name, below)| {
+        let package = &format!("skiff-{name}");
+        let is_allowed = |other: &str| other == *name || below.split(' ').any(|one| one == other);
         let tree = cargo(&[
             "tree",
             "--package",
@@ -170,12 +132,76 @@ fn dependencies_between_crates_only_go_down() {
         let names: BTreeSet<String> = tree
             .lines()
             .filter_map(|line| line.split(' ').next())
-            .filter(|name| name.starts_with("skiff-") && name != package && !below.contains(name))
+            .filter(|name| {
+                name.strip_prefix("skiff-")
+                    .is_some_and(|name| !is_allowed(name))
+            })
             .map(|name| format!("{package} -> {name}"))
             .collect();
         names
     });
     assert_none(up);
+}
+
+/// The directories directly in each crate's `src/`, lowest layer first.
+const LAYERS: [(&str, &str); 10] = [
+    ("cli", "args output client verbs compose admin daemon"),
+    (
+        "control-plane",
+        "http identity cluster nodes api leader backup server",
+    ),
+    (
+        "control-plane/engine",
+        "state object policy kinds admit write schedule controllers",
+    ),
+    ("control-plane/store", "checkpoint log raft members store"),
+    (
+        "node-agent",
+        "host identity runtime pod servers network volumes images sync node tunnel agent",
+    ),
+    ("node-agent/gateway", "balance route login serve sync"),
+    ("node-agent/network", "catalog routes check dns rules"),
+    (
+        "lib/api",
+        "kind schema definition view object canary gateway jsonpath manifest protobuf volume",
+    ),
+    ("lib/client", "proxy config client"),
+    ("lib/sim", "workload invariants agent server"),
+];
+
+#[test]
+fn no_directory_imports_a_higher_layer() {
+    let (files, mut wrong) = (sources(), Vec::new());
+    for (name, layers) in LAYERS {
+        let layers: Vec<&str> = layers.split(' ').collect();
+        let mut imports: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+        for file in files.iter().filter(|file| !file.production().is_empty()) {
+            let Some(path) = file.name.strip_prefix(&format!("{name}/src/")) else {
+                continue;
+            };
+            let module = path.split(['/', '.']).next().unwrap_or_default();
+            if path.contains('/') && !layers.contains(&module) {
+                wrong.push(format!("{name}: {module} is not in LAYERS"));
+            }
+            imports
+                .entry(module)
+                .or_default()
+                .extend(file.imported_modules());
+        }
+        for (level, layer) in layers.iter().enumerate() {
+            // Single files between two layers pass their imports on.
+            let (mut next, mut reached) = (vec![*layer], BTreeSet::new());
+            while let Some(module) = next.pop() {
+                let found = imports.get(module).into_iter().flatten();
+                next.extend(found.filter(|one| reached.insert(**one) && !layers.contains(one)));
+            }
+            let higher = layers[level + 1..]
+                .iter()
+                .filter(|one| reached.contains(*one));
+            wrong.extend(higher.map(|higher| format!("{name}: {layer} imports {higher}")));
+        }
+    }
+    assert_none(wrong);
 }
 
 #[test]
@@ -278,6 +304,25 @@ impl Source {
             .unwrap_or_default()
     }
 
+    /// The first segment of each `crate::` path outside comments and tests.
+    fn imported_modules(&self) -> impl Iterator<Item = &str> {
+        let code = self
+            .production()
+            .lines()
+            .filter(|line| !line.trim_start().starts_with("//"));
+        let paths = code.flat_map(|line| line.split("crate::").skip(1));
+        paths.flat_map(|path| {
+            let heads = match path.strip_prefix('{') {
+                Some(group) => group.split(", ").collect(),
+                None => vec![path],
+            };
+            heads.into_iter().filter_map(|head| {
+                head.split(|c: char| !c.is_alphanumeric() && c != '_')
+                    .next()
+            })
+        })
+    }
+
     fn tests(&self) -> &str {
         self.text.get(self.production().len()..).unwrap_or_default()
     }
@@ -288,33 +333,26 @@ impl Source {
 }
 
 fn sources() -> Vec<Source> {
-    let crates = [
-        "api",
+    let files: Vec<Source> = [
         "cli",
-        "client",
         "control-plane",
-        "door",
-        "streams",
-        "engine",
+        "lib",
         "node-agent",
-        "shop",
-        "sim",
-        "store",
-    ];
-    let files: Vec<Source> = crates
-        .iter()
-        .chain(&["tests", "xtask"])
-        .flat_map(|folder| files_below(&root().join(folder), "rs"))
-        .map(|path| Source {
-            name: path
-                .strip_prefix(root())
-                .unwrap_or(&path)
-                .display()
-                .to_string(),
-            text: read(&path),
-        })
-        .collect();
-    assert!(files.len() > 10, "the house was not found");
+        "tests",
+        "xtask",
+    ]
+    .iter()
+    .flat_map(|folder| files_below(&root().join(folder), "rs"))
+    .map(|path| Source {
+        name: path
+            .strip_prefix(root())
+            .unwrap_or(&path)
+            .display()
+            .to_string(),
+        text: read(&path),
+    })
+    .collect();
+    assert!(files.len() > 10, "no sources were found");
     files
 }
 
