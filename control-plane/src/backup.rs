@@ -14,7 +14,7 @@ use bytes::Bytes;
 use futures_util::stream;
 use http::StatusCode;
 use http::header::HeaderValue;
-use skiff_api::{Reason, Status};
+use skiff_api::{Reason, Status, protocol};
 use skiff_store::Store;
 use skiff_store::snapshot::StateAt;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -29,8 +29,6 @@ mod sealed;
 
 pub use file::{Backup, BackupError, Header, Keys, Reader, Sealed};
 
-/// Path of the backup route.
-pub const PATH: &str = "/skiff/v1/cluster/backup";
 /// Query string that includes the CA's certificate and key in the backup.
 pub const WITH_KEYS: &str = "keys=true";
 /// Maximum number of concurrent backups. Each keeps its snapshot of the state in memory.
@@ -51,7 +49,7 @@ pub fn router(store: Store, pki: Arc<Pki>) -> Router {
     let slots = Arc::new(Semaphore::new(STREAMS_MAX));
     let backups = Backups { store, pki, slots };
     Router::new()
-        .route(PATH, get(handle))
+        .route(protocol::CLUSTER_BACKUP, get(handle))
         .with_state(Arc::new(backups))
 }
 

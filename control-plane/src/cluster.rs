@@ -7,7 +7,7 @@ use axum::routing::{get, post};
 use axum::{Extension, Router};
 use http::StatusCode;
 use serde::Serialize;
-use skiff_api::{Millis, Reason, Status};
+use skiff_api::{Millis, Reason, Status, protocol};
 use skiff_engine::{Outcome, Stamper, Write};
 use skiff_store::raft::RaftStatus;
 use skiff_store::{ChangeError, ProposeError, Store, TransferError};
@@ -33,7 +33,7 @@ pub(crate) mod request;
 mod status;
 mod users;
 
-pub(crate) use join::{ANNOUNCE, Announcement, JOIN, ServerJoinResponse, TOKENS, TokensRequest};
+pub(crate) use join::{Announcement, ServerJoinResponse, TokensRequest};
 pub use reconcile::run;
 
 /// Attempts at a guarded write of the member list before the conflict is returned to the caller.
@@ -80,21 +80,21 @@ impl Cluster {
     /// The membership routes.
     pub fn router(&self) -> Router {
         Router::new()
-            .route("/skiff/v1/servers", get(status::servers))
-            .route(JOIN, post(join::join))
-            .route(ANNOUNCE, post(join::announce))
-            .route(TOKENS, post(join::tokens))
-            .route(status::STATUS, get(status::status))
-            .route(ca_rotation::PROGRESS_PATH, get(ca_rotation::progress))
+            .route(protocol::SERVERS, get(status::servers))
+            .route(protocol::SERVER_JOIN, post(join::join))
+            .route(protocol::SERVER_ANNOUNCE, post(join::announce))
+            .route(protocol::SERVER_TOKENS, post(join::tokens))
+            .route(protocol::CLUSTER_STATUS, get(status::status))
+            .route(protocol::SERVER_CA, get(ca_rotation::progress))
             .route(
-                ca_rotation::PATH,
+                protocol::CLUSTER_CA,
                 get(ca_rotation::status).post(ca_rotation::change),
             )
-            .route("/skiff/v1/cluster/token", post(join::create_token))
-            .route("/skiff/v1/users", post(users::add))
-            .route(change::REMOVE, post(change::remove))
-            .route("/skiff/v1/cluster/promote", post(change::promote))
-            .route("/skiff/v1/cluster/transfer", post(change::transfer))
+            .route(protocol::CLUSTER_TOKEN, post(join::create_token))
+            .route(protocol::USERS, post(users::add))
+            .route(protocol::CLUSTER_REMOVE, post(change::remove))
+            .route(protocol::CLUSTER_PROMOTE, post(change::promote))
+            .route(protocol::CLUSTER_TRANSFER, post(change::transfer))
             .with_state(self.clone())
     }
 

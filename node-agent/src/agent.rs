@@ -34,12 +34,12 @@ use skiff_api::identity::Refusal;
 use skiff_client::{Client, ClientConfig, Server, Trust, Writes};
 use skiff_network::routes::Overlay;
 use skiff_network::{Catalog, follow};
+use skiff_util::Chain;
 use tokio::sync::watch;
 use tokio::task::{self, JoinSet};
 use tokio_util::sync::CancellationToken;
 
 use self::tasks::Agent;
-use crate::chain::Chain;
 use crate::config::AgentConfig;
 use crate::host::AgentId;
 use crate::identity::join::{self, JoinError};

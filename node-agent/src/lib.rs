@@ -22,14 +22,12 @@
 //! actions makes no decisions. Container state is never cached: each pass lists it from the runtime.
 
 pub mod agent;
-mod chain;
 pub mod config;
 pub mod host;
 pub mod identity;
 pub mod images;
 pub mod network;
 pub mod node;
-mod percent;
 pub mod pod;
 pub mod runtime;
 pub mod servers;

@@ -17,6 +17,7 @@ use std::time::Duration;
 use serde_json::Value;
 use skiff_api::{Key, Kind, Reason, Subresource};
 use skiff_client::{Client, ClientError, ListOptions, Patch, Server, Watcher, WriteOptions};
+use skiff_util::Chain;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -25,7 +26,6 @@ pub use conditions::NodeHealth;
 pub use facts::{NodeFacts, Pressure};
 pub use object::{changes, status};
 
-use crate::chain::Chain;
 use crate::identity::wall_clock;
 use crate::network::NetworkState;
 use crate::servers::MANAGER;

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use skiff_api::{Key, Kind, Millis, Reason, Revision, Subresource};
+use skiff_api::{Key, Kind, Millis, Reason, Revision, Subresource, protocol};
 use skiff_client::{Client, ClientError, DeleteOptions, Patch, Request, WriteOptions};
 
 use crate::pod::DesiredPod;
@@ -131,7 +131,7 @@ impl Servers for Client {
             waiting_for: Vec<String>,
         }
         Box::pin(async move {
-            let request = Request::get("/skiff/v1/network/applied")
+            let request = Request::get(protocol::NETWORK_APPLIED)
                 .query("revision", revision.to_string())
                 .query("timeoutMillis", wait.as_millis().to_string());
             let Applied { waiting_for } = self.json(request).await?;
@@ -147,7 +147,7 @@ impl Servers for Client {
         Box::pin(async move {
             let mut all = BTreeSet::new();
             for some in names.chunks(NAMES_MAX) {
-                let request = Request::get("/skiff/v1/images/needed");
+                let request = Request::get(protocol::IMAGES_NEEDED);
                 let request = some
                     .iter()
                     .fold(request, |request, name| request.query("name", name));

@@ -23,17 +23,18 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use skiff_api::Revision;
 use skiff_api::identity::Refusal;
 use skiff_client::{Server, Trust, tls};
+use skiff_util::Chain;
+use skiff_util::dial::DialError;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use self::admission::Admission;
-use crate::chain::Chain;
 use crate::identity::Identity;
 use crate::identity::refusal::Refused;
 use crate::images::Loader;
 use crate::runtime::Runtime;
-use crate::servers::https::{self, HttpsError};
+use crate::servers::https;
 use crate::sync::reconcile::View;
 use crate::tunnel::usage::Meter;
 
@@ -103,7 +104,7 @@ enum TunnelError {
     Dial {
         server: String,
         #[source]
-        source: HttpsError,
+        source: DialError,
     },
     #[error(
         "{server} does not speak {}: is it a Skiff server?",
@@ -224,7 +225,7 @@ impl Tunnel {
     ) -> Result<(), TunnelError> {
         let name = || server.to_string();
         let config = config(identity).map_err(TunnelError::Tls)?;
-        let failed = |source: HttpsError| {
+        let failed = |source: DialError| {
             if source.is_ca_mismatch() {
                 admission.refuse(Refusal::OtherCa);
             }

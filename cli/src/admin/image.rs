@@ -9,8 +9,8 @@ use bytes::{Bytes, BytesMut};
 use futures_util::{Stream, StreamExt as _, stream};
 use http::Method;
 use serde_json::Value;
-use skiff_api::Kind;
 use skiff_api::image::ImageName;
+use skiff_api::{Kind, protocol};
 use skiff_client::{ListOptions, Request};
 use skiff_node_agent::runtime::docker;
 use tokio::fs::File;
@@ -47,7 +47,7 @@ async fn load(connection: &Connection, args: &LoadArgs) -> Result<(), CliError> 
         .client
         .list::<Value>(Kind::Node, None, &options)
         .await?;
-    let mut request = Request::new(Method::POST, "/skiff/v1/images");
+    let mut request = Request::new(Method::POST, protocol::IMAGES);
     for node in &args.nodes {
         request = request.query("node", node);
     }

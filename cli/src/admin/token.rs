@@ -4,7 +4,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
-use skiff_api::{Key, Kind, Millis};
+use skiff_api::{Key, Kind, Millis, protocol};
 use skiff_client::{DeleteOptions, ListOptions};
 
 use crate::admin::cluster::post;
@@ -37,7 +37,7 @@ async fn create(cluster: &Cluster, args: &CreateTokenArgs) -> Result<(), CliErro
     let usage = if args.for_server { "server" } else { "agent" };
     let wanted = json!({"usage": usage, "ttlSeconds": args.ttl.as_secs(),
         "description": args.description});
-    let made = post(cluster, "/skiff/v1/cluster/token", &wanted).await?;
+    let made = post(cluster, protocol::CLUSTER_TOKEN, &wanted).await?;
     let expires = match json::text(&made, "/expires") {
         "" => "The token never expires; revoke it with `skiff token revoke`.".to_owned(),
         expires => format!("The token is valid until {expires}."),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use skiff_api::identity::USER_RECORD;
-use skiff_api::{Key, Kind};
+use skiff_api::{Key, Kind, protocol};
 use skiff_client::{DeleteOptions, ListOptions};
 
 use crate::admin::cluster::post;
@@ -38,7 +38,7 @@ async fn add(
     let server = cluster.client.servers().first().map(ToString::to_string);
     let wanted =
         json!({"name": name, "groups": groups, "ttlSeconds": ttl.as_secs(), "server": server});
-    let made = post(cluster, "/skiff/v1/users", &wanted).await?;
+    let made = post(cluster, protocol::USERS, &wanted).await?;
     let mut kubeconfig = json::text(&made, "/kubeconfig").to_owned();
     if cluster.namespace_named {
         // The client adds the namespace, so that this works with older servers too. A JSON string is also valid YAML.

@@ -18,6 +18,7 @@ use crate::client::connect::{self, Cluster};
 use crate::output::error::CliError;
 use crate::output::{age, print};
 use data::Copied;
+use skiff_api::protocol;
 
 /// Runs a `skiff volume` subcommand.
 pub(crate) async fn run(connection: &Connection, command: VolumeCommand) -> Result<(), CliError> {
@@ -286,7 +287,7 @@ impl<'a> Claim<'a> {
     }
 
     async fn step(&self, step: Step) -> Result<String, CliError> {
-        let request = Request::new(Method::POST, "/skiff/v1/volumes/step")
+        let request = Request::new(Method::POST, protocol::VOLUME_STEP)
             .query("namespace", &*self.key.namespace)
             .query("claim", &*self.key.name);
         let answer: Value = self

@@ -1,7 +1,7 @@
 //! `skiff history`: shows who changed an object, from the servers' audit logs.
 
 use serde_json::Value;
-use skiff_api::{Key, Millis};
+use skiff_api::{Key, Millis, protocol};
 use skiff_client::Request;
 
 use crate::args::HistoryArgs;
@@ -16,7 +16,7 @@ use crate::output::table::Table;
 pub(crate) async fn run(cluster: &Cluster, args: &HistoryArgs) -> Result<(), CliError> {
     let target = resource::parse_slashed(&args.object.join("/"))?;
     let key = Key::new(target.kind, &cluster.namespace, &target.names.concat());
-    let request = Request::get("/skiff/v1/history")
+    let request = Request::get(protocol::HISTORY)
         .query("apiGroup", key.kind.info().group)
         .query("resource", key.kind.info().plural)
         .query("namespace", &*key.namespace)

@@ -15,7 +15,8 @@ use serde_json::{Value, json};
 use skiff_api::Reason;
 use skiff_api::json::text;
 use skiff_engine::policy::proxy;
-use tokio::io::{AsyncRead, AsyncWrite, copy_bidirectional};
+use skiff_util::dial::{self, Stream};
+use tokio::io::copy_bidirectional;
 
 use super::request::Call;
 use super::session;
@@ -105,15 +106,9 @@ async fn exchange(
     } else {
         Box::new(pipe)
     };
-    let (mut sender, connection) =
-        hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-    // The task exits when the response body ends.
-    tokio::spawn(connection.with_upgrades());
+    let mut sender = dial::http1(stream).await?;
     Ok(sender.send_request(request).await?)
 }
-
-trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
-impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
 
 fn without_credentials(sent: &HeaderMap) -> HeaderMap {
     let harmless = sent.iter().filter(|(name, value)| {

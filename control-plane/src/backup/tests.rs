@@ -243,7 +243,7 @@ impl Server {
     }
 
     async fn get(&self, query: &str, group: Option<&str>) -> Response {
-        let uri = format!("{PATH}{query}");
+        let uri = format!("/skiff/v1/cluster/backup{query}");
         let mut request = http::Request::get(uri).body(Body::empty()).unwrap();
         if let Some(group) = group {
             let who = Identity {

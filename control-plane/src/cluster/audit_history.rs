@@ -14,7 +14,7 @@ use futures_util::future::join_all;
 use http::{StatusCode, Uri};
 use serde_json::{Value, json};
 use skiff_api::json::{at, text};
-use skiff_api::{Reason, Status};
+use skiff_api::{Reason, Status, protocol};
 use skiff_engine::rbac::Action;
 use tokio::sync::Mutex;
 
@@ -26,8 +26,6 @@ use crate::identity::audit::event::{CHANGED, DRY_RUN};
 use crate::identity::audit::{Audit, Log};
 use crate::identity::auth::{AccessRequest, Identity, Requester, permit};
 
-/// Route that returns only the changes logged by this server.
-const LOCAL_PATH: &str = "/skiff/v1/servers/history";
 /// Query parameters, named after the fields of `objectRef`.
 const FIELDS: [&str; 4] = ["apiGroup", "resource", "namespace", "name"];
 /// Maximum number of changes that one server returns; the newest are kept.
@@ -46,8 +44,8 @@ struct History {
 /// Routes for the cluster-wide and the per-server history.
 pub(crate) fn router(cluster: Cluster, audit: Arc<Audit>) -> Router {
     Router::new()
-        .route("/skiff/v1/history", get(cluster_history))
-        .route(LOCAL_PATH, get(local_history))
+        .route(protocol::HISTORY, get(cluster_history))
+        .route(protocol::SERVER_HISTORY, get(local_history))
         .with_state(History {
             cluster,
             audit,
@@ -81,7 +79,7 @@ async fn cluster_history(
     let mut changes = history.search(object).await?;
     let mut others = crate::cluster::members::of(&store.state());
     others.remove(&store.status().member);
-    let path = format!("{LOCAL_PATH}?{}", uri.query().unwrap_or(""));
+    let path = format!("{}?{}", protocol::SERVER_HISTORY, uri.query().unwrap_or(""));
     let asks: Vec<_> = others
         .values()
         .map(|other| history.cluster.server_request(&other.address, &path))

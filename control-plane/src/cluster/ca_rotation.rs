@@ -9,7 +9,7 @@ use axum::response::Response;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
-use skiff_api::{Millis, Reason, Status};
+use skiff_api::{Millis, Reason, Status, protocol};
 use skiff_engine::Write;
 use tokio::time::timeout;
 
@@ -19,11 +19,6 @@ use crate::http::failure::{Failure, read};
 use crate::identity::ca_rotation::{CA_ROTATION_SINCE, CaRotation, Stage, nodes_on_other_ca};
 use crate::identity::pki::{Ca, PkiError};
 use crate::identity::{instance, token};
-
-/// Route at which administrators view and advance the CA rotation.
-pub(super) const PATH: &str = "/skiff/v1/cluster/ca";
-/// Route at which a server reports the rotation step that it has reached.
-pub(super) const PROGRESS_PATH: &str = "/skiff/v1/servers/ca";
 
 /// Timeout for querying another server's step. A healthy server responds immediately.
 const PEER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -262,7 +257,7 @@ impl Cluster {
         if member.id == self.store().status().member {
             return Some(self.0.pki.authorities().step());
         }
-        let ask = self.server_request(&member.address, PROGRESS_PATH);
+        let ask = self.server_request(&member.address, protocol::SERVER_CA);
         let answer = timeout(PEER_TIMEOUT, ask.get::<RotationProgress>()).await;
         Some(answer.ok()?.ok()?.step)
     }
@@ -313,7 +308,6 @@ fn names(all: &[String]) -> String {
 }
 
 pub(super) fn pki_error_status(err: &PkiError) -> Status {
-    let causes = std::iter::successors(std::error::Error::source(err), |cause| cause.source());
-    let why = causes.fold(err.to_string(), |line, cause| format!("{line}: {cause}"));
+    let why = skiff_util::Chain(err).to_string();
     Status::failure(Reason::InternalError, why)
 }

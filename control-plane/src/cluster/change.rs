@@ -6,7 +6,7 @@ use axum::extract::State as Shared;
 use axum::response::Response;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use skiff_api::{Reason, Status};
+use skiff_api::{Reason, Status, protocol};
 use skiff_store::raft::RaftStatus;
 use skiff_store::{MemberChange, TransferError};
 
@@ -17,8 +17,6 @@ use super::{
 use crate::cluster::members::{Members, Role, agreement, removal, role};
 use crate::http::failure::{Failure, read};
 
-/// Route for removing a server.
-pub(super) const REMOVE: &str = "/skiff/v1/cluster/remove";
 /// Number of attempts, and the delay between them, when asking a new leader to remove the old one. The new leader
 /// accepts requests only after its first entry is committed.
 const REMOVE_ATTEMPTS: usize = 20;
@@ -140,7 +138,7 @@ impl Cluster {
         let mut attempts = 1;
         loop {
             match self
-                .server_request(&leader.address, REMOVE)
+                .server_request(&leader.address, protocol::CLUSTER_REMOVE)
                 .post(&target)
                 .await
             {

@@ -22,7 +22,7 @@ use crate::identity::auth::{Identity, Origin};
 use crate::identity::authn::Authentication;
 use crate::identity::credentials::KeyHash;
 use headers::Forwarded;
-use skiff_api::Subresource;
+use skiff_api::{Subresource, protocol};
 
 pub(crate) mod headers;
 
@@ -34,8 +34,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// `Retry-After` for requests that fail because there is no leader.
 const RETRY_SECONDS: u32 = 1;
-/// Prefix of the routes that may accept a join token instead of an identity.
-const TOKEN_PATHS: &str = "/skiff/v1/";
 /// Route whose data exists only in the leader's memory, so even reads are forwarded.
 const LEADER_ONLY_PATH: &str = skiff_api::gateway::PATH;
 
@@ -142,7 +140,7 @@ fn verdict(attempt: &Result<Response, ForwardError>) -> Verdict {
 fn is_served_locally(method: &Method, path: &str, has_identity: bool) -> bool {
     let read = matches!(*method, Method::GET | Method::HEAD) && path != LEADER_ONLY_PATH;
     read || crate::cluster::forward::is_pod_connection(path)
-        || (!has_identity && !path.starts_with(TOKEN_PATHS))
+        || (!has_identity && !path.starts_with(protocol::PREFIX))
 }
 
 /// The response of a follower to a request that was forwarded to it.

@@ -19,13 +19,6 @@ use crate::http::failure::{Failure, read};
 use crate::identity::join::check_name;
 use crate::identity::token::{self, Token, TokenTerms, Usage};
 
-/// Route at which a new server joins.
-pub(crate) const JOIN: &str = "/skiff/v1/servers/join";
-/// Route at which a server reports a changed name, address or version.
-pub(crate) const ANNOUNCE: &str = "/skiff/v1/servers/announce";
-/// Route at which a server gets join tokens for its data directory.
-pub(crate) const TOKENS: &str = "/skiff/v1/servers/tokens";
-
 /// Response to a server's successful join.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]

@@ -8,13 +8,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use skiff_api::Status;
+use skiff_api::{Status, protocol};
 use tokio::time::Instant;
 
+use crate::cluster::ServerJoinResponse;
 use crate::cluster::members::admission::ServerJoinRequest;
 use crate::cluster::members::record::{Record, RecordError};
 use crate::cluster::request::{ServerRequest, ServerRequestError};
-use crate::cluster::{JOIN, ServerJoinResponse};
 use crate::identity::pki::{self, Pki, PkiError};
 use crate::identity::token::Token;
 
@@ -233,7 +233,7 @@ async fn join_request(
             let ask = ServerRequest {
                 address,
                 tls: tls.clone(),
-                path: JOIN,
+                path: protocol::SERVER_JOIN,
                 token: Some(&text),
             };
             match ask.post(applicant).await {

@@ -35,6 +35,7 @@ use crate::http::handler::Handler;
 use assemblies::PartialSnapshots;
 use dial::DialError;
 use link::Link;
+use skiff_util::Chain;
 
 mod accept;
 mod assemblies;
@@ -178,15 +179,15 @@ impl Peers {
         if let Some(answered) = link.forwarding.send(&link, &request).await {
             return answered.map(|answer| answer.map(Body::from));
         }
-        let request =
-            address(request.map(Body::from), &link).map_err(|err| unreachable(chain(&err)))?;
+        let request = address(request.map(Body::from), &link)
+            .map_err(|err| unreachable(Chain(&err).to_string()))?;
         let sender = link.bulk().await;
-        let mut sender = sender.map_err(|err| unreachable(chain(&err)))?;
+        let mut sender = sender.map_err(|err| unreachable(Chain(&err).to_string()))?;
         match sender.try_send_request(request).await {
             Ok(response) => Ok(response.map(Body::new)),
             Err(mut err) => {
                 let unsent = err.take_message().is_some();
-                let why = chain(err.error());
+                let why = Chain(err.error()).to_string();
                 if unsent {
                     Err(unreachable(why))
                 } else {
@@ -298,12 +299,6 @@ fn address(mut request: Request<Body>, link: &Link) -> Result<Request<Body>, htt
     *request.uri_mut() = uri.build()?;
     request.headers_mut().insert(MEMBER, link.own.into());
     Ok(request)
-}
-
-/// Formats an error and all its causes on one line.
-fn chain(err: &dyn std::error::Error) -> String {
-    let causes = std::iter::successors(err.source(), |err| err.source());
-    causes.fold(err.to_string(), |text, cause| format!("{text}: {cause}"))
 }
 
 /// Locks a mutex, ignoring poisoning: the data behind these locks is always consistent.

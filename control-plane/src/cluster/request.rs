@@ -9,11 +9,10 @@ use bytes::Bytes;
 use http::header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderValue};
 use http::{Method, Request, StatusCode};
 use http_body_util::{BodyExt as _, Full, Limited};
-use hyper_util::rt::TokioIo;
-use rustls::pki_types::ServerName;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use skiff_api::{Reason, Status};
+use skiff_util::dial::{self, DialError};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
@@ -112,9 +111,7 @@ impl ServerRequest<'_> {
         method: Method,
         body: Bytes,
     ) -> Result<A, ServerRequestError> {
-        let dialled = tokio::time::timeout(DIAL_TIMEOUT, self.dial());
-        let late = || self.unreachable(io::ErrorKind::TimedOut.into());
-        let stream = dialled.await.map_err(|_| late())??;
+        let stream = self.dial().await?;
         let talk = self.talk(stream, method, body);
         let answered = tokio::time::timeout(RESPONSE_TIMEOUT, talk).await;
         let (code, body) =
@@ -131,16 +128,12 @@ impl ServerRequest<'_> {
     pub(crate) async fn dial(
         &self,
     ) -> Result<tokio_rustls::client::TlsStream<TcpStream>, ServerRequestError> {
-        let host = host_of(self.address);
-        let name = ServerName::try_from(host.to_owned())
-            .map_err(|err| self.unreachable(io::Error::new(io::ErrorKind::InvalidInput, err)))?;
-        let stream = TcpStream::connect(self.address).await;
-        let stream = stream.map_err(|err| self.unreachable(err))?;
         let mut tls = rustls::ClientConfig::clone(&self.tls);
         tls.alpn_protocols = vec![b"http/1.1".to_vec()];
         let connector = TlsConnector::from(Arc::new(tls));
-        let connected = connector.connect(name, stream).await;
-        connected.map_err(|source| self.handshake_error(source))
+        let host = dial::host_of(self.address);
+        let connected = dial::connect(&connector, self.address, host, [DIAL_TIMEOUT; 2]).await;
+        connected.map_err(|error| self.dial_error(error))
     }
 
     async fn talk(
@@ -162,25 +155,11 @@ impl ServerRequest<'_> {
         }
         let request = request.body(Full::new(body));
         let request = request.map_err(|err| self.broken(err))?;
-        let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
-            .await
-            .map_err(|err| self.broken(err))?;
-        let exchange = async {
-            let response = sender.send_request(request).await;
-            let response = response.map_err(|err| self.broken(err))?;
-            let code = response.status();
-            let body = Limited::new(response.into_body(), BODY_MAX).collect().await;
-            Ok((code, body.map_err(|err| self.broken(err))?.to_bytes()))
-        };
-        tokio::pin!(exchange, connection);
-        tokio::select! {
-            answer = exchange.as_mut() => answer,
-            // The connection closed; the response may or may not have arrived.
-            ended = connection => match ended {
-                Ok(()) => exchange.await,
-                Err(err) => Err(self.broken(err)),
-            },
-        }
+        let response = async { dial::http1(stream).await?.send_request(request).await };
+        let response = response.await.map_err(|err| self.broken(err))?;
+        let code = response.status();
+        let body = Limited::new(response.into_body(), BODY_MAX).collect().await;
+        Ok((code, body.map_err(|err| self.broken(err))?.to_bytes()))
     }
 
     fn refusal(&self, code: StatusCode, body: &[u8]) -> Status {
@@ -194,10 +173,11 @@ impl ServerRequest<'_> {
     }
 
     /// Classifies a handshake failure as a wrong name, a foreign cluster or a connection error.
-    fn handshake_error(&self, source: io::Error) -> ServerRequestError {
+    fn dial_error(&self, error: DialError) -> ServerRequestError {
         use rustls::{CertificateError, Error};
         let address = self.address.to_owned();
-        let inner = source.get_ref().and_then(|inner| inner.downcast_ref());
+        let inner = error.tls().cloned();
+        let (DialError::Connect(_, source) | DialError::Tls(_, source)) = error;
         match inner {
             Some(Error::InvalidCertificate(
                 CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
@@ -205,13 +185,8 @@ impl ServerRequest<'_> {
             Some(Error::InvalidCertificate(_)) => {
                 ServerRequestError::ForeignCluster { address, source }
             }
-            Some(_) | None => self.unreachable(source),
+            Some(_) | None => ServerRequestError::Unreachable { address, source },
         }
-    }
-
-    fn unreachable(&self, source: io::Error) -> ServerRequestError {
-        let address = self.address.to_owned();
-        ServerRequestError::Unreachable { address, source }
     }
 
     fn broken(
@@ -223,10 +198,4 @@ impl ServerRequest<'_> {
             source: source.into(),
         }
     }
-}
-
-/// The host of `HOST:PORT`, without the brackets of an IPv6 address.
-pub(crate) fn host_of(address: &str) -> &str {
-    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-    host.trim_matches(['[', ']'])
 }

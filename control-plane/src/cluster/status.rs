@@ -7,16 +7,13 @@ use axum::extract::{RawQuery, State as Shared};
 use axum::response::Response;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
-use skiff_api::Millis;
+use skiff_api::{Millis, protocol};
 use skiff_store::raft::RaftStatus;
 use tokio::time::timeout;
 
 use super::{Cluster, OptionalIdentity, ok_response};
 use crate::cluster::members::{Members, Role, agreement, is_active, role, write_format};
 use crate::http::failure::Failure;
-
-/// Route of the cluster status, for administrators.
-pub(super) const STATUS: &str = "/skiff/v1/cluster/status";
 
 /// Query string that requests only this server's local view, without contacting other servers.
 const LOCAL_QUERY: &str = "own";
@@ -116,7 +113,7 @@ pub(super) async fn status(
     let elsewhere = !cluster.store().is_leader() && !asked_by_server;
     if let Some(leader) = cluster.leader().filter(|_| elsewhere) {
         match cluster
-            .server_request(&leader.address, STATUS)
+            .server_request(&leader.address, protocol::CLUSTER_STATUS)
             .get::<ClusterView>()
             .await
         {
@@ -138,7 +135,7 @@ pub(super) async fn status(
 
 /// Asks a server whether its disk is full. Leaves the field unset on a failure or timeout.
 async fn fetch_disk_state(cluster: &Cluster, member: &mut MemberView) {
-    let path = format!("{STATUS}?{LOCAL_QUERY}");
+    let path = format!("{}?{LOCAL_QUERY}", protocol::CLUSTER_STATUS);
     let ask = cluster.server_request(&member.address, &path);
     let Ok(Ok(theirs)) = timeout(PEER_TIMEOUT, ask.get::<ClusterView>()).await else {
         return;

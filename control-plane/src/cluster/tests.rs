@@ -95,7 +95,7 @@ impl Running {
         let ask = ServerRequest {
             address: &address,
             tls: Arc::new(joining_tls(&hash).unwrap()),
-            path: super::JOIN,
+            path: skiff_api::protocol::SERVER_JOIN,
             token: Some(token),
         };
         ask.post(&body).await
@@ -358,7 +358,13 @@ async fn servers_leave_and_the_last_one_stays() {
 async fn a_removed_server_cannot_announce_itself() {
     let a = founder().await;
     let announcement = json!({"id": 9, "name": "ghost", "address": "h:1", "format": FORMAT});
-    let announced = a.ask("server", super::ANNOUNCE, Some(announcement)).await;
+    let announced = a
+        .ask(
+            "server",
+            skiff_api::protocol::SERVER_ANNOUNCE,
+            Some(announcement),
+        )
+        .await;
     refused(announced, 403, "was removed from the cluster");
     a.server.stop().await;
 }

@@ -10,14 +10,11 @@ use http::header::{CONTENT_TYPE, HOST, USER_AGENT};
 use http::{Method, Request, Response, Uri};
 use http_body_util::{BodyExt as _, Limited};
 use hyper::body::Incoming;
-use hyper::client::conn::http1;
-use hyper_util::rt::TokioIo;
 use rustls::RootCertStore;
+use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, ServerName};
 use skiff_client::proxy::Environment;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
+use skiff_util::dial::{self, Stream};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
@@ -48,10 +45,6 @@ pub(crate) fn roots(own: Option<&str>) -> Option<RootCertStore> {
     roots.add_parsable_certificates(certificates);
     Some(roots)
 }
-
-/// A connection, with or without TLS.
-trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
-impl<S: AsyncRead + AsyncWrite + Send + Unpin> Socket for S {}
 
 /// An HTTPS client.
 #[derive(Clone)]
@@ -95,24 +88,18 @@ impl Https {
                 let target = format!("{}:{port}", authority.host());
                 proxy.connect(&target, !is_plain).await?
             }
-            None => TcpStream::connect((host.as_str(), port)).await?,
+            None => dial::tcp((host.as_str(), port)).await?,
         };
         if !proxy.is_some_and(|proxy| proxy.forward(&mut request)) {
             let path = uri.path_and_query().map_or("/", |path| path.as_str());
             *request.uri_mut() = path.parse()?;
         }
-        let stream: Box<dyn Socket> = if is_plain {
+        let stream: Box<dyn Stream> = if is_plain {
             Box::new(stream)
         } else {
-            Box::new(
-                self.tls
-                    .connect(ServerName::try_from(host)?, stream)
-                    .await?,
-            )
+            Box::new(dial::tls(&self.tls, &host, stream).await?)
         };
-        let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-        // The task exits when the response is read or dropped.
-        tokio::spawn(connection);
+        let mut sender = dial::http1(stream).await?;
         Ok(sender.send_request(request.map(Into::into)).await?)
     }
 

@@ -73,31 +73,9 @@ impl Query {
 
 /// Decodes `%XX` escapes; `None` if the result is not UTF-8. A stray `%` is kept as is.
 pub(crate) fn percent_decode(text: &str) -> Option<Cow<'_, str>> {
-    if !text.contains('%') {
-        return Some(Cow::Borrowed(text));
-    }
-    let mut out = Vec::with_capacity(text.len());
-    let mut rest = text.as_bytes();
-    while let Some((&first, tail)) = rest.split_first() {
-        rest = tail;
-        let decoded = (first == b'%')
-            .then(|| tail.split_at_checked(2))
-            .flatten()
-            .and_then(|(digits, behind)| Some((hex(digits)?, behind)));
-        if let Some((byte, behind)) = decoded {
-            out.push(byte);
-            rest = behind;
-        } else {
-            out.push(first);
-        }
-    }
-    String::from_utf8(out).ok().map(Cow::Owned)
-}
-
-fn hex(digits: &[u8]) -> Option<u8> {
-    let text = std::str::from_utf8(digits).ok()?;
-    let plain = text.bytes().all(|byte| byte.is_ascii_hexdigit());
-    plain.then(|| u8::from_str_radix(text, 16).ok()).flatten()
+    percent_encoding::percent_decode_str(text)
+        .decode_utf8()
+        .ok()
 }
 
 #[cfg(test)]

@@ -14,9 +14,9 @@ use axum::routing::{get, post};
 use axum::{Extension, Router};
 use bytes::Bytes;
 use http::{StatusCode, header};
-use serde::{Deserialize, Serialize};
 use skiff_api::identity::instance_of_ca;
-use skiff_api::{Reason, Status};
+use skiff_api::protocol::{CertificateRequest, JoinRequest, NodeCertificate};
+use skiff_api::{Reason, Status, protocol};
 use skiff_store::Store;
 
 use crate::http::failure::{Failure, json, read};
@@ -25,9 +25,6 @@ use crate::identity::credentials::KeyHash;
 use crate::identity::credentials::revocation::RevocationCheck;
 use crate::identity::instance;
 use crate::identity::pki::{self, Authorities, Ca, Pki, PkiError};
-
-/// Route at which an agent joins.
-pub(crate) const JOIN: &str = "/skiff/v1/join";
 
 /// Annotation that agents set on their Node before node names were bound to keys.
 pub(crate) const AGENT_ID: &str = "skiff.io/agent-id";
@@ -42,40 +39,12 @@ pub(crate) struct Join {
     pub(crate) warden: RevocationCheck,
 }
 
-#[derive(Deserialize)]
-struct JoinRequest {
-    node: String,
-    #[serde(flatten)]
-    wish: AgentCertificateRequest,
-}
-
-/// An agent's request for a certificate.
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct AgentCertificateRequest {
-    csr: String,
-    /// Whether the agent stores the cluster's instance name. Older agents derive it from the CA, so they would lose
-    /// track of their containers if the CA changed.
-    #[serde(default)]
-    keeps_instance: bool,
-    /// Hash of the CA that signed the certificate on the agent's disk. Older agents omit it.
-    holds: Option<String>,
-}
-
-#[derive(Serialize)]
-struct Joined {
-    certificate: String,
-    ca: String,
-    /// The cluster's instance name on the node's machine.
-    instance: String,
-}
-
 /// The CA, join and renewal routes.
 pub(crate) fn router(join: Join) -> Router {
     Router::new()
-        .route("/skiff/v1/ca", get(ca))
-        .route(JOIN, post(join_node))
-        .route("/skiff/v1/renew", post(renew))
+        .route(protocol::CA, get(ca))
+        .route(protocol::JOIN, post(join_node))
+        .route(protocol::RENEW, post(renew))
         .with_state(Arc::new(join))
 }
 
@@ -90,13 +59,13 @@ async fn ca(Shared(join): Shared<Arc<Join>>) -> Response {
 async fn join_node(Shared(join): Shared<Arc<Join>>, body: Bytes) -> Result<Response, Failure> {
     let request: JoinRequest = read(&body)?;
     check_name("node", &request.node)?;
-    let key = key_of(&request.wish.csr)?;
-    let issuer = join.issuer(&request.wish)?;
+    let key = key_of(&request.request.csr)?;
+    let issuer = join.issuer(&request.request)?;
     let certified_by = issuer.ca().hash();
     claim::joined(&join.store, &request.node, &key, &certified_by).await?;
     join.warden.forget(&auth::node_user(&request.node));
     tracing::info!(node = request.node, "an agent joined");
-    join.sign(&issuer, &request.wish.csr, &request.node)
+    join.sign(&issuer, &request.request.csr, &request.node)
 }
 
 /// Renews a node's certificate. The revocation check has already verified that the Node exists and has the caller's
@@ -109,13 +78,13 @@ async fn renew(
 ) -> Result<Response, Failure> {
     let identity = identity.ok_or_else(auth::unauthorized)?;
     let node = identity.node().ok_or_else(auth::unauthorized)?;
-    let wish: AgentCertificateRequest = read(&body)?;
-    let asked = key_of(&wish.csr)?;
-    let issuer = join.issuer(&wish)?;
+    let request: CertificateRequest = read(&body)?;
+    let asked = key_of(&request.csr)?;
+    let issuer = join.issuer(&request)?;
     // Record the new CA only once the agent reports that it holds a certificate from it. This response may be lost, or
     // the agent's disk may be full.
     let certified_by =
-        Some(issuer.ca().hash()).filter(|ca| wish.holds.as_ref().is_none_or(|held| held == ca));
+        Some(issuer.ca().hash()).filter(|ca| request.holds.as_ref().is_none_or(|held| held == ca));
     claim::renewed(
         &join.store,
         node,
@@ -124,7 +93,7 @@ async fn renew(
         certified_by.as_deref(),
     )
     .await?;
-    join.sign(&issuer, &wish.csr, node)
+    join.sign(&issuer, &request.csr, node)
 }
 
 /// The CA that signs an agent's certificate.
@@ -146,29 +115,32 @@ impl Issuer {
 impl Join {
     /// Chooses the CA for an agent. An older agent that would lose its containers with a new CA gets the old CA while
     /// that is still in use.
-    fn issuer(&self, wish: &AgentCertificateRequest) -> Result<Issuer, Status> {
+    fn issuer(&self, request: &CertificateRequest) -> Result<Issuer, Status> {
         let authorities = self.pki.authorities();
         let shown = authorities.serving().hash();
         let named = instance::of(&self.store.state(), &shown);
-        if !wish.keeps_instance && named != instance_of_ca(&shown) {
+        if !request.keeps_instance && named != instance_of_ca(&shown) {
             let why = "the cluster's CA was rotated, and this agent is too old to support that: upgrade it";
             return Err(Status::failure(Reason::BadRequest, why));
         }
         Ok(Issuer {
             authorities,
-            is_newest: wish.keeps_instance,
+            is_newest: request.keeps_instance,
         })
     }
 
     fn sign(&self, issuer: &Issuer, csr: &str, node: &str) -> Result<Response, Failure> {
         let certificate = self.pki.sign_node(issuer.ca(), csr, node);
-        let joined = Joined {
+        let joined = NodeCertificate {
             certificate: certificate.map_err(|err| unusable(&err))?,
             ca: match issuer.is_newest {
                 true => issuer.authorities.bundle(),
                 false => issuer.ca().pem().to_owned(),
             },
-            instance: instance::of(&self.store.state(), &issuer.authorities.serving().hash()),
+            instance: Some(instance::of(
+                &self.store.state(),
+                &issuer.authorities.serving().hash(),
+            )),
         };
         Ok(json(StatusCode::OK, &joined))
     }

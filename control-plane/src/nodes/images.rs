@@ -12,8 +12,8 @@ use axum::response::Response;
 use axum::routing::get;
 use http::StatusCode;
 use serde_json::{Value, json};
-use skiff_api::Kind;
 use skiff_api::image::ImageName;
+use skiff_api::{Kind, protocol};
 use skiff_engine::State;
 use skiff_store::Store;
 
@@ -23,7 +23,7 @@ use crate::http::response::{status, value};
 /// The route for needed images.
 pub(crate) fn router(store: Store) -> Router {
     Router::new()
-        .route("/skiff/v1/images/needed", get(handle))
+        .route(protocol::IMAGES_NEEDED, get(handle))
         .with_state(store)
 }
 

@@ -19,6 +19,7 @@ use axum::Router;
 use axum::extract::{RawQuery, State as Shared};
 use axum::response::Response;
 use axum::routing::get;
+use skiff_api::protocol;
 use skiff_store::Store;
 use skiff_store::watch::WatchHub;
 
@@ -42,9 +43,9 @@ pub fn router(store: Store, hub: WatchHub, applied: Applied) -> Router {
         applied,
     };
     Router::new()
-        .route("/skiff/v1/network/pods", get(pods))
-        .route("/skiff/v1/network/applied", get(applied_by_all))
-        .route(applied::GATEWAY, get(applied_by_gateway))
+        .route(protocol::NETWORK_PODS, get(pods))
+        .route(protocol::NETWORK_APPLIED, get(applied_by_all))
+        .route(protocol::NETWORK_GATEWAY, get(applied_by_gateway))
         .with_state(Arc::new(network))
 }
 

@@ -35,10 +35,9 @@ use crate::http::progress::Progress;
 use crate::http::query::Query;
 use crate::http::response::{Refused, refuse, status, value, with_body};
 use crate::nodes::Nodes;
+use skiff_api::protocol;
 use transfer::Transfer;
 
-/// Path of the route that transfers archives.
-pub(crate) const DATA: &str = "/skiff/v1/volumes/data";
 /// Maximum number of concurrent client transfers. Each upload to S3 holds one part in memory.
 const TRANSFERS_MAX: usize = 4;
 /// Interval between progress lines.
@@ -54,7 +53,7 @@ pub(crate) fn steps(store: Store) -> Router {
             .unwrap_or_else(|refused| status(&refused))
     };
     Router::new()
-        .route("/skiff/v1/volumes/step", post(handle))
+        .route(protocol::VOLUME_STEP, post(handle))
         .with_state(store)
 }
 
@@ -71,7 +70,9 @@ pub(crate) fn data(store: Store, nodes: Nodes) -> Router {
             .await
             .unwrap_or_else(|refused| status(&refused))
     };
-    Router::new().route(DATA, post(handle)).with_state(shared)
+    Router::new()
+        .route(protocol::VOLUME_DATA, post(handle))
+        .with_state(shared)
 }
 
 async fn step(store: &Store, query: Option<&str>, body: &[u8]) -> Result<Response, Refused> {

@@ -7,11 +7,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use skiff_api::Millis;
+use skiff_api::{Millis, protocol};
 use skiff_engine::State;
 use skiff_engine::policy::network::Settings;
 use skiff_engine::policy::pod_security::Level;
 use skiff_store::raft::RaftStatus;
+use skiff_util::Chain;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -19,7 +20,7 @@ use crate::cluster::bootstrap::{self, Tokens};
 use crate::cluster::members::record::Record;
 use crate::cluster::members::roster::Roster;
 use crate::cluster::members::{Formats, List, Member, Members, Role, role, urls};
-use crate::cluster::{ANNOUNCE, Announcement, Cluster, TOKENS, TokensRequest};
+use crate::cluster::{Announcement, Cluster, TokensRequest};
 use crate::nodes::Nodes;
 
 /// Interval between passes. Also limits the delay after a lost wake-up.
@@ -115,7 +116,7 @@ impl Maintenance {
         self.log_stage(memory, &state, &status);
         self.cluster
             .apply_ca_rotation()
-            .map_err(|err| chain(&err))?;
+            .map_err(|err| Chain(&err).to_string())?;
         self.write_files(memory)?;
         self.announce_if_changed(memory, &state).await?;
         self.sync_network(memory, &state).await?;
@@ -148,7 +149,9 @@ impl Maintenance {
             revision: now.0,
             members: now.1.values().cloned().collect(),
         };
-        record.save(&self.dir).map_err(|err| chain(&err))?;
+        record
+            .save(&self.dir)
+            .map_err(|err| Chain(&err).to_string())?;
         self.write_kubeconfig(&now.1)?;
         if memory
             .written
@@ -166,7 +169,7 @@ impl Maintenance {
             self.cluster
                 .pki()
                 .write_admin_kubeconfig(&self.dir, &self.url, &urls(members));
-        written.map(drop).map_err(|err| chain(&err))
+        written.map(drop).map_err(|err| Chain(&err).to_string())
     }
 
     /// Announces this server if its entry in the member list is missing or out of date.
@@ -208,16 +211,16 @@ impl Maintenance {
         if store.is_leader() {
             let kept =
                 bootstrap::reconcile_system_objects(store, self.cluster.pki(), &self.network).await;
-            kept.map_err(|err| chain(&err))?;
+            kept.map_err(|err| Chain(&err).to_string())?;
             let kept = bootstrap::reconcile_pod_security(store, self.pod_security).await;
-            kept.map_err(|err| chain(&err))?;
+            kept.map_err(|err| Chain(&err).to_string())?;
         }
         let Some(settings) = bootstrap::network::settings(state).filter(|_| !memory.named) else {
             return Ok(());
         };
         let (dns, ip) = bootstrap::network::names(&settings);
         let covered = self.cluster.pki().add_names(dns, ip);
-        if covered.map_err(|err| chain(&err))? {
+        if covered.map_err(|err| Chain(&err).to_string())? {
             tracing::info!(%ip, "reissued the server's certificate to cover the kubernetes Service");
         }
         memory.named = true;
@@ -234,11 +237,13 @@ impl Maintenance {
         others.sort_by_key(|one| Some(one.id) != leader);
         let mut error = Ok(());
         for other in others {
-            let ask = self.cluster.server_request(&other.address, ANNOUNCE);
+            let ask = self
+                .cluster
+                .server_request(&other.address, protocol::SERVER_ANNOUNCE);
             match ask.post::<serde_json::Value>(announcement).await {
                 Ok(_) => return Ok(()),
-                Err(err) if err.is_transient() => error = Err(chain(&err)),
-                Err(err) => return Err(chain(&err)),
+                Err(err) if err.is_transient() => error = Err(Chain(&err).to_string()),
+                Err(err) => return Err(Chain(&err).to_string()),
             }
         }
         error
@@ -253,7 +258,7 @@ impl Maintenance {
     /// Renews certificates that are in the last third of their lifetime. On the leader, also deletes expired tokens.
     async fn renew(&self) -> Result<(), String> {
         let renewed = self.cluster.pki().renew_if_due(SystemTime::now());
-        if renewed.map_err(|err| chain(&err))? {
+        if renewed.map_err(|err| Chain(&err).to_string())? {
             tracing::info!("the server's certificate was renewed");
         }
         self.write_kubeconfig(&self.roster.members())?;
@@ -307,10 +312,14 @@ impl Maintenance {
         let body = TokensRequest {
             server: self.me.name.clone(),
         };
-        let ask = self.cluster.server_request(&leader.address, TOKENS);
+        let ask = self
+            .cluster
+            .server_request(&leader.address, protocol::SERVER_TOKENS);
         let asked = ask.post::<Tokens>(&body).await;
-        let tokens = asked.map_err(|err| chain(&err))?;
-        tokens.save(&self.dir).map_err(|err| chain(&err))
+        let tokens = asked.map_err(|err| Chain(&err).to_string())?;
+        tokens
+            .save(&self.dir)
+            .map_err(|err| Chain(&err).to_string())
     }
 
     /// Creates missing system objects and join tokens. Leader only.
@@ -323,7 +332,7 @@ impl Maintenance {
             &self.me,
             &self.network,
         );
-        ensured.await.map_err(|err| chain(&err))
+        ensured.await.map_err(|err| Chain(&err).to_string())
     }
 
     /// Logs this server's join stage whenever it changes.
@@ -375,12 +384,6 @@ fn stage(listed: &Members, status: &RaftStatus, me: u64) -> Option<Stage> {
         None if listed.contains_key(&me) => None,
         None => is_caught_up(status).then_some(Stage::Removed),
     }
-}
-
-/// Formats an error and its causes on one line.
-fn chain(err: &dyn std::error::Error) -> String {
-    let causes = std::iter::successors(err.source(), |cause| cause.source());
-    causes.fold(err.to_string(), |line, cause| format!("{line}: {cause}"))
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
+use skiff_util::dial::host_of;
 use tokio::net::lookup_host;
 use tokio::time::timeout;
 
@@ -12,7 +13,6 @@ use crate::cluster::joining;
 use crate::cluster::members::admission::{self, ServerJoinRequest};
 use crate::cluster::members::record::Record;
 use crate::cluster::members::{FORMAT, Formats, Member, host_name};
-use crate::cluster::request::host_of;
 use crate::identity::join;
 use crate::identity::pki::ServerNames;
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use axum::extract::Request;
+use skiff_api::protocol;
 use skiff_store::watch::WatchHub;
 
 use crate::api::bodies::BodyReader;
@@ -70,8 +71,9 @@ pub(super) fn all(
     // relay them.
     let archives = images::load::router(store.clone(), nodes.clone())
         .merge(volumes::data(store.clone(), nodes.clone()));
-    let is_archive =
-        |request: &Request| [images::load::PATH, volumes::DATA].contains(&request.uri().path());
+    let is_archive = |request: &Request| {
+        [protocol::IMAGES, protocol::VOLUME_DATA].contains(&request.uri().path())
+    };
     let handler = Handler::new(move |request| api::serve(Arc::clone(&api), request))
         .or(is_ours, ours.into())
         .behind(forwarder)

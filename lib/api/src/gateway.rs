@@ -17,7 +17,7 @@ pub use class::{
 pub use login::{PASSWORDS, login_secret};
 
 /// The API path to which gateways send their [`Report`], and from which clients read the list of gateways ([`Heard`]).
-pub const PATH: &str = "/skiff/v1/network/gateways";
+pub const PATH: &str = crate::protocol::NETWORK_GATEWAYS;
 
 /// The label that an administrator sets to `true` to let a node run a gateway. A node cannot set it on itself.
 pub const APPROVED: &str = "node-restriction.kubernetes.io/gateway";

@@ -20,6 +20,7 @@ pub mod manifest;
 mod node;
 mod object;
 pub mod protobuf;
+pub mod protocol;
 pub mod quantity;
 mod resource;
 pub mod schema;

@@ -6,13 +6,13 @@ use skiff_api::Revision;
 use skiff_client::Client;
 use skiff_gateway::{Gateway, Objects};
 use skiff_network::Catalog;
+use skiff_util::Chain;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use super::AgentError;
 use super::tasks::Agent;
-use crate::chain::Chain;
 use crate::config::AgentConfig;
 use crate::network::last_state::{LastState, SERVERS_WAIT};
 

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use skiff_api::identity::Refusal;
 use skiff_client::{Client, Trust};
+use skiff_util::Chain;
 use tokio::sync::watch;
 
 use super::AgentError;
-use crate::chain::Chain;
 use crate::config::AgentConfig;
 use crate::identity::join::{self, JoinError};
 use crate::identity::refusal::{Refused, RejectionContext, Remedy, remedy};

@@ -5,13 +5,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use http::Method;
-use serde::Deserialize;
-use serde_json::json;
 use skiff_api::identity::is_instance;
-use skiff_api::{Reason, Status};
+use skiff_api::protocol::{CertificateRequest, JoinRequest, NodeCertificate};
+use skiff_api::{Reason, Status, protocol};
 use skiff_client::{Client, ClientConfig, ClientError, Request, Server, Trust, Writes, tls};
+use skiff_util::Chain;
 
-use crate::chain::Chain;
 use crate::identity::token::JoinToken;
 use crate::identity::{Identity, IdentityError, KeyAndRequest, instance_from_ca, request};
 
@@ -80,14 +79,6 @@ pub enum JoinError {
     Identity(#[from] IdentityError),
 }
 
-#[derive(Deserialize)]
-struct JoinResponse {
-    certificate: String,
-    ca: String,
-    /// The cluster's instance name. Older servers omit it, and it is then derived from the CA.
-    instance: Option<String>,
-}
-
 /// Joins the cluster with a private key (PEM). Retries until a server responds, and fails if a server rejects the
 /// request.
 ///
@@ -133,11 +124,19 @@ async fn attempt(
     config.writes = Writes::Repeatable;
     config.reply_timeout = RESPONSE_TIMEOUT;
     let client = Client::new(config).map_err(JoinError::Client)?;
-    let body = json!({"node": node, "csr": key_and_csr.csr, "keepsInstance": true});
-    let post = Request::new(Method::POST, "/skiff/v1/join")
+    let request = CertificateRequest {
+        csr: key_and_csr.csr.clone(),
+        keeps_instance: true,
+        holds: None,
+    };
+    let body = JoinRequest {
+        node: node.to_owned(),
+        request,
+    };
+    let post = Request::new(Method::POST, protocol::JOIN)
         .json("application/json", &body)
         .map_err(JoinError::Ask)?;
-    let joined: JoinResponse = client
+    let joined: NodeCertificate = client
         .json(post)
         .await
         .map_err(|error| refusal(error, node))?;
@@ -149,7 +148,7 @@ async fn fetch_ca(servers: &[Server], token: &JoinToken) -> Result<String, JoinE
     let config = ClientConfig::new(servers.to_vec(), Trust::Anything);
     let client = Client::new(config).map_err(JoinError::Client)?;
     let pem = client
-        .bytes(Request::get("/skiff/v1/ca"))
+        .bytes(Request::get(protocol::CA))
         .await
         .map_err(JoinError::Ask)?;
     let found = tls::certificates("the CA", &pem).map_err(JoinError::Answer)?;
@@ -188,19 +187,23 @@ pub async fn renew(
     held: &Identity,
 ) -> Result<Identity, JoinError> {
     let key_and_csr = request(node, key)?;
-    let post = Request::new(Method::POST, "/skiff/v1/renew")
+    let post = Request::new(Method::POST, protocol::RENEW)
         .json(
             "application/json",
-            &json!({"csr": key_and_csr.csr, "keepsInstance": true, "holds": held.signer()}),
+            &CertificateRequest {
+                csr: key_and_csr.csr.clone(),
+                keeps_instance: true,
+                holds: held.signer(),
+            },
         )
         .map_err(JoinError::Ask)?;
-    let renewed: JoinResponse = client.json(post).await.map_err(JoinError::Ask)?;
+    let renewed: NodeCertificate = client.json(post).await.map_err(JoinError::Ask)?;
     identity(renewed, &key_and_csr.key)
 }
 
 /// Builds the identity from the response, and verifies that the certificate matches the key.
-fn identity(joined: JoinResponse, key: &str) -> Result<Identity, JoinError> {
-    let JoinResponse {
+fn identity(joined: NodeCertificate, key: &str) -> Result<Identity, JoinError> {
+    let NodeCertificate {
         certificate,
         ca,
         instance,

@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use skiff_api::Millis;
 use skiff_api::image::ImageName;
+use skiff_util::Chain;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
 use super::collect::{GcTrigger, ImageReferences, LocalImage, next};
-use crate::chain::Chain;
 use crate::config::Thresholds;
 use crate::runtime::{Disk, ImageInventory, Runtime, RuntimeError};
 use crate::servers::desired::Desired;

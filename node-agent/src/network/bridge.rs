@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use skiff_network::catalog::Cidr;
 use skiff_network::routes::{self, Kernel};
+use skiff_util::Chain;
 
 use super::Network;
 use super::state::{self, NetworkComponent};
-use crate::chain::Chain;
 use crate::runtime::NetworkSpec;
 
 /// Retry delay after Docker failed to create the network.

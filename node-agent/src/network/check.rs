@@ -14,10 +14,10 @@ use skiff_network::check::{
 use skiff_network::routes::Kernel;
 use skiff_network::routes::desired::{Hop, desired};
 use skiff_network::rules::OwnPods;
+use skiff_util::Chain;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{Network, Settings};
-use crate::chain::Chain;
 use crate::runtime::NodeNetwork;
 
 /// Interval between the starts of two rounds. A fault is reported 15 to 19 seconds after it begins.

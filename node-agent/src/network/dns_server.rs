@@ -16,13 +16,13 @@ use skiff_client::Client;
 use skiff_network::Catalog;
 use skiff_network::dns::feed::{self, Hello, Line};
 use skiff_network::dns::process::ProcessConfig;
+use skiff_util::Chain;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::UnixStream;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use self::child::DnsProcess;
-use crate::chain::Chain;
 use crate::network::last_state::{LastState, SERVERS_WAIT};
 use crate::network::{Settings, settings};
 use crate::pod::resolv_conf::ClusterDns;

@@ -8,8 +8,7 @@ use serde_json::Value;
 use skiff_api::{Key, Kind};
 use skiff_client::Client;
 use skiff_network::catalog::Cidr;
-
-use crate::chain::Chain;
+use skiff_util::Chain;
 
 /// Namespace and name of the ConfigMap that holds the settings.
 const NAMESPACE: &str = "kube-system";

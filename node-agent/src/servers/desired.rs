@@ -7,9 +7,9 @@ use serde_json::Value;
 use skiff_api::Kind;
 use skiff_api::k8s_openapi::api::core::v1::Pod;
 use skiff_client::{Client, Event, ListOptions, Watcher};
+use skiff_util::Chain;
 use tokio::sync::watch;
 
-use crate::chain::Chain;
 use crate::pod::{DesiredPod, Pods};
 
 /// The desired state of this node, as reported by the servers.

@@ -10,11 +10,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde::Deserialize;
-use skiff_api::{Reason, Status};
+use skiff_api::{Reason, Status, protocol};
 use skiff_client::{Client, ClientError, ConfigError, Request, Server};
+use skiff_util::Chain;
 use tokio::sync::{Notify, watch};
 
-use crate::chain::Chain;
 use crate::identity::{IdentityError, IdentityStore};
 
 /// Interval between refreshes of the server list, with ±25% jitter.
@@ -200,7 +200,7 @@ impl ServerDiscovery {
     /// # Errors
     /// The step that failed. The list is published even if it cannot be stored.
     pub async fn pass(&self) -> Result<(), DiscoveryError> {
-        let mut request = Request::get("/skiff/v1/servers");
+        let mut request = Request::get(protocol::SERVERS);
         request.timeout = RESPONSE_TIMEOUT;
         let response: ServerList = match self.client.json(request).await {
             Ok(response) => response,

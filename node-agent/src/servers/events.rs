@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use skiff_api::{Key, Kind, Millis};
+use skiff_util::Chain;
 use tokio::sync::mpsc;
 
-use crate::chain::Chain;
 use crate::identity::wall_clock;
 use crate::pod::{DesiredPod, Role};
 use crate::runtime::PodRef;

@@ -12,7 +12,8 @@ use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
 use rustls::{AlertDescription, CertificateError, ClientConfig};
 use skiff_client::Server;
-use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncWrite};
+use skiff_util::dial::{self, DialError};
+use tokio::io::AsyncBufReadExt as _;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
@@ -24,56 +25,6 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// TLS handshake timeout. Generous, because all agents reconnect at once after a server restarts.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Why a connection or request failed.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum HttpsError {
-    /// The server's name is not a valid TLS server name.
-    #[error("server name {name:?} is not a host name or address")]
-    Name {
-        /// The invalid name.
-        name: String,
-    },
-    /// The TCP connection failed.
-    #[error("cannot connect to {address}")]
-    Connect {
-        /// The server's address.
-        address: String,
-        /// The underlying I/O error.
-        #[source]
-        source: io::Error,
-    },
-    /// The TLS handshake failed: wrong CA, rejected certificate, or the peer does not speak TLS.
-    #[error("TLS handshake with {address} failed")]
-    Tls {
-        /// The server's address.
-        address: String,
-        /// The underlying error.
-        #[source]
-        source: io::Error,
-    },
-    /// The HTTP request failed.
-    #[error("HTTP request failed")]
-    Http(#[source] hyper::Error),
-}
-
-impl HttpsError {
-    /// Whether either side does not trust the CA of the other's certificate.
-    pub(crate) fn is_ca_mismatch(&self) -> bool {
-        let Self::Tls { source, .. } = self else {
-            return false;
-        };
-        let inner = source.get_ref().and_then(|inner| inner.downcast_ref());
-        matches!(
-            inner,
-            Some(
-                rustls::Error::InvalidCertificate(
-                    CertificateError::UnknownIssuer | CertificateError::BadSignature
-                ) | rustls::Error::AlertReceived(AlertDescription::UnknownCA)
-            )
-        )
-    }
-}
-
 /// Opens a TLS connection to a server.
 ///
 /// # Errors
@@ -81,48 +32,30 @@ impl HttpsError {
 pub(crate) async fn connect(
     tls: Arc<ClientConfig>,
     server: &Server,
-) -> Result<TlsStream<TcpStream>, HttpsError> {
-    let address = server.authority();
-    let name =
-        ServerName::try_from(server.tls_name().to_owned()).map_err(|_| HttpsError::Name {
-            name: server.tls_name().to_owned(),
-        })?;
-    let failed = |source| HttpsError::Connect {
-        address: address.clone(),
-        source,
-    };
-    let late = |_| io::Error::from(io::ErrorKind::TimedOut);
-    let connecting = TcpStream::connect((server.host(), server.port()));
-    let connected = timeout(CONNECT_TIMEOUT, connecting).await.map_err(late);
-    let tcp = connected.and_then(|tcp| tcp).map_err(failed)?;
-    // Disable Nagle's algorithm, which would delay heartbeats and small responses.
-    tcp.set_nodelay(true).map_err(failed)?;
-    let shaking = TlsConnector::from(tls).connect(name, tcp);
-    let shaken = timeout(HANDSHAKE_TIMEOUT, shaking).await.map_err(late);
-    shaken
-        .and_then(|stream| stream)
-        .map_err(|source| HttpsError::Tls {
-            address: address.clone(),
-            source,
-        })
+) -> Result<TlsStream<TcpStream>, DialError> {
+    let timeouts = [CONNECT_TIMEOUT, HANDSHAKE_TIMEOUT];
+    dial::connect(
+        &tls.into(),
+        &server.authority(),
+        server.tls_name(),
+        timeouts,
+    )
+    .await
 }
 
 /// Waits for the server's first bytes. In TLS 1.3 the server verifies the client certificate after the client's
 /// handshake has completed, so only these bytes confirm that it was accepted.
 ///
 /// # Errors
-/// [`HttpsError::Tls`].
+/// [`DialError::Tls`].
 pub(crate) async fn await_first_bytes(
     stream: &mut TlsStream<TcpStream>,
     server: &Server,
-) -> Result<(), HttpsError> {
-    let late = |_| io::Error::from(io::ErrorKind::TimedOut);
-    let begun = timeout(HANDSHAKE_TIMEOUT, stream.fill_buf()).await;
-    let begun = begun.map_err(late).and_then(|begun| begun.map(drop));
-    begun.map_err(|source| HttpsError::Tls {
-        address: server.authority(),
-        source,
-    })
+) -> Result<(), DialError> {
+    let first = dial::within(HANDSHAKE_TIMEOUT, stream.fill_buf()).await;
+    first
+        .map(drop)
+        .map_err(|err| DialError::Tls(server.authority(), err))
 }
 
 /// Sends one HTTP/1.1 request over an open stream. Reads at most `limit` bytes of the response body and discards the
@@ -130,43 +63,19 @@ pub(crate) async fn await_first_bytes(
 ///
 /// # Errors
 /// The request or the response was interrupted.
-pub(crate) async fn exchange<S>(
-    stream: S,
+pub(crate) async fn exchange(
+    stream: impl dial::Stream,
     request: Request<Full<Bytes>>,
     limit: usize,
-) -> Result<Response<Bytes>, HttpsError>
-where
-    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
-{
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
-        .await
-        .map_err(HttpsError::Http)?;
-    // The connection is polled alongside the request and dropped when that completes.
-    let answer = async {
-        let response = sender
-            .send_request(request)
-            .await
-            .map_err(HttpsError::Http)?;
-        let (parts, mut body) = response.into_parts();
-        let mut bytes = BytesMut::new();
-        while bytes.len() < limit {
-            let Some(frame) = body.frame().await else {
-                break;
-            };
-            if let Ok(data) = frame.map_err(HttpsError::Http)?.into_data() {
-                bytes.extend_from_slice(&data);
-            }
-        }
-        bytes.truncate(limit);
-        Ok(Response::from_parts(parts, bytes.freeze()))
-    };
-    let mut connection = std::pin::pin!(connection);
-    let mut answer = std::pin::pin!(answer);
-    tokio::select! {
-        answer = &mut answer => answer,
-        ended = &mut connection => match ended {
-            Ok(()) => answer.await,
-            Err(source) => Err(HttpsError::Http(source)),
-        },
+) -> hyper::Result<Response<Bytes>> {
+    let response = dial::http1(stream).await?.send_request(request).await?;
+    let (parts, mut body) = response.into_parts();
+    let mut bytes = BytesMut::new();
+    while bytes.len() < limit
+        && let Some(frame) = body.frame().await
+    {
+        bytes.extend(frame?.into_data());
     }
+    bytes.truncate(limit);
+    Ok(Response::from_parts(parts, bytes.freeze()))
 }

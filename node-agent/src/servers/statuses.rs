@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use skiff_api::k8s_openapi::api::core::v1::PodStatus;
+use skiff_util::Chain;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::chain::Chain;
 use crate::pod::DesiredPod;
 
 use crate::runtime::PodRef;

@@ -18,7 +18,6 @@ use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::chain::Chain;
 use crate::pod::observed::{ObservedPod, ObservedPods, group_by_pod};
 use crate::pod::{DesiredPod, resize};
 use crate::runtime::RuntimeError;
@@ -33,6 +32,7 @@ use outage::Outage;
 pub(crate) use outage::listen;
 use pod_tasks::PodTasks;
 use repeats::RepeatBackoff;
+use skiff_util::Chain;
 use termination::TerminationCache;
 
 /// Maximum interval between passes. Limits the delay after a lost wake-up.

@@ -19,6 +19,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use skiff_network::Catalog;
+use skiff_util::Chain;
 use tokio::sync::{Semaphore, watch};
 
 pub use config_cache::ConfigCache;
@@ -26,7 +27,6 @@ pub(crate) use image_volume::BlockingArchiveReader;
 pub use name_resolution::NameResolution;
 pub use tokens::Tokens;
 
-use crate::chain::Chain;
 use crate::images::{Pulls, SpaceReclaimer};
 use crate::network::{Isolation, NetworkState};
 use crate::pod::downward_api::NodeContext;

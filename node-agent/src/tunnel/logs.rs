@@ -5,12 +5,12 @@ use futures_util::stream::{self, StreamExt as _};
 use http::Response;
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
+use percent_encoding::percent_decode_str;
 use skiff_api::{Kind, Millis, Reason, Status};
 
 use super::Tunnel;
 use super::router::{TunnelResponse, set_type};
 use crate::identity::wall_clock;
-use crate::percent::decode;
 use crate::pod::DesiredPod;
 use crate::pod::observed::ObservedPod;
 use crate::runtime::{ContainerId, LogOptions, RuntimeError};
@@ -195,6 +195,10 @@ fn flag(value: &str) -> Option<bool> {
         "false" | "0" | "False" => Some(false),
         _ => None,
     }
+}
+
+fn decode(text: &str) -> String {
+    percent_decode_str(text).decode_utf8_lossy().into_owned()
 }
 
 #[cfg(test)]

@@ -14,11 +14,11 @@ use serde_json::json;
 use skiff_api::grace::{PING_MAX, PING_TIMEOUT};
 use skiff_api::identity::Refusal;
 use skiff_api::{Reason, Status};
+use skiff_util::Chain;
 use tokio::time::Instant;
 
 use super::admission::Admission;
 use super::{Tunnel, heartbeats, logs};
-use crate::chain::Chain;
 use crate::runtime::RuntimeError;
 
 /// Older servers send no explicit acceptance. The agent counts as accepted once heartbeats have run this long, since a

@@ -9,6 +9,7 @@ use http_body_util::{BodyExt, StreamBody};
 use hyper::body::{Frame, Incoming};
 use skiff_api::{Reason, Status};
 use skiff_streams::{End, Input, Output, Target, read_some, record};
+use skiff_util::Chain;
 use tokio::io::{AsyncRead, AsyncWriteExt as _};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -17,7 +18,6 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::router::TunnelResponse;
 use super::{Tunnel, connect};
-use crate::chain::Chain;
 use crate::pod::observed::is_running;
 use crate::runtime::{ContainerId, Process, RuntimeError};
 

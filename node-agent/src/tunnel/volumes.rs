@@ -10,12 +10,12 @@ use hyper::body::{Frame, Incoming};
 use serde_json::json;
 use skiff_api::volume::is_directory_name;
 use skiff_api::{Millis, Reason, Status};
+use skiff_util::Chain;
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 
 use super::Tunnel;
 use super::router::{TunnelResponse, full_response};
-use crate::chain::Chain;
 use crate::identity::wall_clock;
 use crate::runtime::{RuntimeError, Step};
 use crate::sync::work::BlockingArchiveReader;

@@ -156,7 +156,7 @@ fn one_value_under_many_names_does_not_fill_the_agent() {
     let pod = pod(json!([{"name": "v", "configMap": source}]));
     let refs = refs(json!({"big": "x".repeat(1 << 20)}));
     let refused = prepare(&Volumes::new(dir.path()), &pod, &refs).expect_err("too large");
-    let said = crate::chain::Chain(&refused).to_string();
+    let said = skiff_util::Chain(&refused).to_string();
     assert_eq!(
         said,
         "cannot populate volume \"v\": the volume's files exceed 32 MiB in total"
@@ -208,7 +208,7 @@ fn what_cannot_be_made_says_why() {
         let refs = refs(json!({"host": "db"}));
         let volumes = Volumes::new(dir.path());
         let error = prepare(&volumes, &pod(json!([volume])), &refs).expect_err(name);
-        assert_eq!(crate::chain::Chain(&error).to_string(), expected, "{name}");
+        assert_eq!(skiff_util::Chain(&error).to_string(), expected, "{name}");
     }
 }
 
@@ -283,7 +283,7 @@ fn mounts_that_lead_nowhere_say_why() {
         mount["mountPath"] = json!("/v");
         let container = json!({"name": "web", "volumeMounts": [mount]});
         let error = start(&Volumes::new(dir.path()), &pod, container).expect_err(expected);
-        assert_eq!(crate::chain::Chain(&error).to_string(), expected);
+        assert_eq!(skiff_util::Chain(&error).to_string(), expected);
     }
 }
 

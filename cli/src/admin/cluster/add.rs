@@ -3,6 +3,7 @@
 use std::fmt::Write as _;
 
 use serde_json::{Value, json};
+use skiff_api::protocol;
 
 use super::change::post;
 use crate::args::AddArgs;
@@ -14,7 +15,7 @@ use crate::output::print::quote;
 
 /// Runs `skiff cluster add`.
 pub(crate) async fn run(cluster: &Cluster, args: &AddArgs) -> Result<(), CliError> {
-    let invitation = post(cluster, "/skiff/v1/cluster/token", &json!({})).await?;
+    let invitation = post(cluster, protocol::CLUSTER_TOKEN, &json!({})).await?;
     let servers = servers(&invitation);
     if servers.iter().all(|url| is_local(url)) {
         print::warning(

@@ -6,8 +6,9 @@ use std::io::{self, IsTerminal as _, Read as _, Write as _};
 use std::path::Path;
 use std::time::Duration;
 
+use skiff_api::protocol;
 use skiff_client::{ByteStream, ClientError, Request};
-use skiff_control_plane::backup::{Backup, BackupError, Keys, PATH, Reader};
+use skiff_control_plane::backup::{Backup, BackupError, Keys, Reader};
 
 use crate::args::BackupArgs;
 use crate::client::connect::Cluster;
@@ -28,7 +29,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &BackupArgs) -> Result<(), CliE
         let message = "refusing to write a binary backup to a terminal; specify a file or redirect the output";
         return Err(CliError::Usage(message.into()));
     }
-    let mut request = Request::get(PATH).accept("application/octet-stream");
+    let mut request = Request::get(protocol::CLUSTER_BACKUP).accept("application/octet-stream");
     if args.with_keys {
         request = request.query("keys", "true");
     }

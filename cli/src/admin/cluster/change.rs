@@ -2,6 +2,7 @@
 
 use http::Method;
 use serde_json::{Value, json};
+use skiff_api::protocol;
 use skiff_client::Request;
 
 use crate::args::{MemberArgs, TransferArgs};
@@ -13,7 +14,7 @@ use crate::output::print;
 /// Removes a server.
 pub(crate) async fn remove(cluster: &Cluster, args: &MemberArgs) -> Result<(), CliError> {
     let body = json!({"name": args.member, "force": args.force});
-    let removed = post(cluster, "/skiff/v1/cluster/remove", &body).await?;
+    let removed = post(cluster, protocol::CLUSTER_REMOVE, &body).await?;
     print::line(&format!("server/{} removed", name(&removed)))?;
     print::note("Stop the server on its machine. Move its data directory away before it rejoins.");
     Ok(())
@@ -22,14 +23,14 @@ pub(crate) async fn remove(cluster: &Cluster, args: &MemberArgs) -> Result<(), C
 /// Promotes a server to a voter.
 pub(crate) async fn promote(cluster: &Cluster, args: &MemberArgs) -> Result<(), CliError> {
     let body = json!({"name": args.member, "force": args.force});
-    let promoted = post(cluster, "/skiff/v1/cluster/promote", &body).await?;
+    let promoted = post(cluster, protocol::CLUSTER_PROMOTE, &body).await?;
     print::line(&format!("server/{} is now a voter", name(&promoted)))
 }
 
 /// Transfers leadership to another server.
 pub(crate) async fn transfer(cluster: &Cluster, args: &TransferArgs) -> Result<(), CliError> {
     let body = json!({"to": args.to});
-    let leader = post(cluster, "/skiff/v1/cluster/transfer", &body).await?;
+    let leader = post(cluster, protocol::CLUSTER_TRANSFER, &body).await?;
     print::line(&format!("server/{} is now the leader", name(&leader)))
 }
 

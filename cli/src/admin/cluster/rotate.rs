@@ -2,6 +2,7 @@
 //! kubeconfigs in between.
 
 use serde_json::{Value, json};
+use skiff_api::protocol;
 use skiff_client::{Request, Trust};
 use skiff_control_plane::identity::pki::sha256_hex;
 
@@ -12,8 +13,6 @@ use crate::json;
 use crate::output::error::CliError;
 use crate::output::print;
 
-const PATH: &str = "/skiff/v1/cluster/ca";
-
 /// Runs `skiff cluster rotate-ca`.
 pub(crate) async fn run(connection: &Connection, args: &RotateArgs) -> Result<(), CliError> {
     let cluster = connect::connect(connection)?;
@@ -21,11 +20,16 @@ pub(crate) async fn run(connection: &Connection, args: &RotateArgs) -> Result<()
         check_kubeconfig(connection, &cluster).await?;
     }
     let view = match (args.status, args.finish) {
-        (true, _) => cluster.client.json(Request::get(PATH)).await?,
-        (false, false) => post(&cluster, PATH, &json!({"do": "begin"})).await?,
+        (true, _) => {
+            cluster
+                .client
+                .json(Request::get(protocol::CLUSTER_CA))
+                .await?
+        }
+        (false, false) => post(&cluster, protocol::CLUSTER_CA, &json!({"do": "begin"})).await?,
         (false, true) => {
             let finish = json!({"do": "finish", "force": args.force});
-            post(&cluster, PATH, &finish).await?
+            post(&cluster, protocol::CLUSTER_CA, &finish).await?
         }
     };
     print::text(&format_status(&view))
@@ -36,7 +40,10 @@ async fn check_kubeconfig(connection: &Connection, cluster: &Cluster) -> Result<
     let Trust::Roots(known) = connect::config(connection)?.trust else {
         return Ok(());
     };
-    let view: Value = cluster.client.json(Request::get(PATH)).await?;
+    let view: Value = cluster
+        .client
+        .json(Request::get(protocol::CLUSTER_CA))
+        .await?;
     let newest = json::text(&view, "/ca");
     if known.iter().any(|ca| sha256_hex(ca) == newest) {
         return Ok(());

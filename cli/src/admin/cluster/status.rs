@@ -1,7 +1,7 @@
 //! `skiff cluster status`: prints a table of the servers and how many failures the cluster tolerates.
 
 use serde_json::Value;
-use skiff_api::Millis;
+use skiff_api::{Millis, protocol};
 use skiff_client::Request;
 
 use crate::args::{ClusterStatusArgs, VersionFormat};
@@ -14,7 +14,7 @@ use crate::verbs::get::pretty_json;
 
 /// Runs `skiff cluster status`.
 pub(crate) async fn run(cluster: &Cluster, args: &ClusterStatusArgs) -> Result<(), CliError> {
-    let request = Request::get("/skiff/v1/cluster/status");
+    let request = Request::get(protocol::CLUSTER_STATUS);
     let status: Value = cluster.client.json(request).await?;
     match args.output {
         Some(VersionFormat::Json) => print::text(&pretty_json(&status)),

@@ -8,6 +8,7 @@ use std::time::Duration;
 use http::Method;
 use serde_json::Value;
 use skiff_api::json::{at, text};
+use skiff_api::protocol;
 use skiff_api::volume::trailer::Trailer;
 use skiff_client::{Client, ClientError, Request};
 use tokio::time::timeout;
@@ -32,7 +33,7 @@ pub(super) struct Copied {
 fn request() -> Request {
     Request {
         timeout: RESPONSE_TIMEOUT,
-        ..Request::new(Method::POST, "/skiff/v1/volumes/data")
+        ..Request::new(Method::POST, protocol::VOLUME_DATA)
     }
 }
 

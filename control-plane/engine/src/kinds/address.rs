@@ -2,6 +2,8 @@
 
 use std::net::IpAddr;
 
+use ipnet::IpNet;
+
 use crate::object::field::{At, Errors};
 
 const NO_ADDRESS: &str = "must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)";
@@ -68,40 +70,19 @@ fn reject_special(at: &At<'_, '_>, address: IpAddr, errors: &mut Errors) {
     }
 }
 
-/// A CIDR range: an address and a prefix length.
-#[derive(Clone, Copy)]
-pub(super) struct Range {
-    address: IpAddr,
-    prefix: u8,
-}
-
-impl Range {
-    /// Parses CIDR notation, such as `10.9.8.0/24`.
-    pub(super) fn parse(text: &str) -> Option<Self> {
-        let (address, prefix) = text.split_once('/')?;
-        let address: IpAddr = address.parse().ok()?;
-        // Require digits, because `parse` would also accept `+8`.
-        let digits = prefix.bytes().all(|byte| byte.is_ascii_digit());
-        let prefix: u8 = digits.then(|| prefix.parse().ok()).flatten()?;
-        (prefix <= if address.is_ipv4() { 32 } else { 128 }).then_some(Self { address, prefix })
-    }
-
-    /// Whether `other` is a strict subset of this range.
-    pub(super) fn strictly_holds(&self, other: &Self) -> bool {
-        let shared = match (self.address, other.address) {
-            (IpAddr::V4(a), IpAddr::V4(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros(),
-            (IpAddr::V6(a), IpAddr::V6(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros(),
-            (IpAddr::V4(_), IpAddr::V6(_)) | (IpAddr::V6(_), IpAddr::V4(_)) => return false,
-        };
-        self.prefix < other.prefix && shared >= u32::from(self.prefix)
-    }
-}
-
 /// Validates and parses a CIDR range.
-pub(super) fn range(at: &At<'_, '_>, errors: &mut Errors) -> Option<Range> {
-    let parsed = Range::parse(at.text());
+pub(super) fn range(at: &At<'_, '_>, errors: &mut Errors) -> Option<IpNet> {
+    let parsed = parse_range(at.text());
     if parsed.is_none() {
         errors.invalid(at, NO_RANGE);
     }
     parsed
+}
+
+/// Stricter than `IpNet`'s own parser, which accepts leading zeros in an address.
+fn parse_range(text: &str) -> Option<IpNet> {
+    let (address, prefix) = text.split_once('/')?;
+    // Require digits, because `parse` would also accept `+8`.
+    let prefix = Some(prefix).filter(|prefix| !prefix.starts_with('+'))?;
+    IpNet::new(address.parse().ok()?, prefix.parse().ok()?).ok()
 }

@@ -131,7 +131,7 @@ fn ip_block(at: &At<'_, '_>, errors: &mut Errors) {
         let Some(inner) = address::range(&one, errors) else {
             continue;
         };
-        if !outer.strictly_holds(&inner) {
+        if !outer.contains(&inner) || outer.prefix_len() == inner.prefix_len() {
             errors.invalid(&one, "must be a strict subset of `cidr`");
         }
     }

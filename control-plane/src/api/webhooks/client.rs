@@ -8,15 +8,12 @@ use http::header::{ACCEPT, CONTENT_TYPE, HOST};
 use http::uri::Authority;
 use http::{Request, Response, Uri};
 use http_body_util::{BodyExt as _, Full, Limited};
-use hyper::client::conn::http1::{self, SendRequest};
-use hyper_util::rt::TokioIo;
+use hyper::client::conn::http1::SendRequest;
 use rand::seq::SliceRandom as _;
-use rustls::pki_types::ServerName;
 use skiff_api::webhook::{ClientConfig, Webhook};
 use skiff_engine::State;
 use skiff_engine::policy::backends::{Backend, backends};
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
+use skiff_util::dial::{self, Stream};
 use tokio::sync::Semaphore;
 use tokio_rustls::TlsConnector;
 
@@ -158,19 +155,11 @@ impl Webhooks {
                     .await
                     .map_err(|status| status.message)?,
             ),
-            Backend::Host(host, port) => {
-                let stream = TcpStream::connect((host.as_str(), *port)).await?;
-                stream.set_nodelay(true)?;
-                Box::new(stream)
-            }
+            Backend::Host(host, port) => Box::new(dial::tcp((host.as_str(), *port)).await?),
         };
         let tls = TlsConnector::from(Arc::new(bundle_tls(&config.ca_bundle)?));
-        let stream = tls
-            .connect(ServerName::try_from(host.to_owned())?, stream)
-            .await?;
-        let (sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-        // The task ends when the sender is dropped.
-        tokio::spawn(connection);
+        let stream = dial::tls(&tls, host, stream).await?;
+        let sender = dial::http1(stream).await?;
         Ok(Connection {
             config: config.clone(),
             backend,
@@ -195,9 +184,6 @@ impl Webhooks {
         Ok(Response::from_parts(head, body.to_bytes()))
     }
 }
-
-trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
-impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)

@@ -10,9 +10,9 @@ use serde_json::{Value, json};
 use skiff_api::{Key, Kind};
 use skiff_engine::policy::network::{API_SERVICE, CONFIG_NAME, CONFIG_NAMESPACE, Range, Settings};
 use skiff_engine::{Draft, Stamper, State, Write};
+use skiff_util::dial::host_of;
 
 use crate::cluster::members::{Members, write_format};
-use crate::cluster::request::host_of;
 
 /// Port of the `kubernetes` Service.
 const PORT: u16 = 443;

@@ -12,13 +12,14 @@ use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use raft::eraftpb::{Message, MessageType};
+use skiff_util::Chain;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::Instant;
 
 use super::assemblies::{SnapshotAssembler, SnapshotId};
 use super::group::Group;
 use super::message::Decoder;
-use super::{Inner, MEMBER, MESSAGES_PATH, SNAPSHOT_PATH, chain, forwarding, membership};
+use super::{Inner, MEMBER, MESSAGES_PATH, SNAPSHOT_PATH, forwarding, membership};
 use crate::cluster::forward::headers;
 use crate::cluster::members::Members;
 use crate::http::handler::Handler;
@@ -144,7 +145,7 @@ impl Inner {
                         return Ok((StatusCode::OK, String::new()));
                     };
                     decoder.push(frame.data_ref().map_or(&[][..], |data| data));
-                    while let Some(message) = decoder.next().map_err(|err| bad(&chain(&err)))? {
+                    while let Some(message) = decoder.next().map_err(|err| bad(&Chain(&err).to_string()))? {
                         group.receive(self.checked(from, message)?);
                     }
                 }
@@ -255,7 +256,10 @@ async fn first_message(body: &mut Incoming) -> Result<(Message, bytes::Bytes), T
             return Err(bad("the stream ended before the snapshot's message"));
         };
         decoder.push(frame.data_ref().map_or(&[][..], |data| data));
-        if let Some(message) = decoder.next().map_err(|err| bad(&chain(&err)))? {
+        if let Some(message) = decoder
+            .next()
+            .map_err(|err| bad(&Chain(&err).to_string()))?
+        {
             return Ok((message, decoder.into_rest().freeze()));
         }
     }

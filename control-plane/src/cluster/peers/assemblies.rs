@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use skiff_store::snapshot::{Assembly, SnapshotError, StateAt};
+use skiff_util::Chain;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -124,7 +125,7 @@ impl SnapshotAssembler {
         // If the thread has already exited, its result contains the reason.
         drop(self.pieces.send(Piece::End).await);
         let finished = self.thread.await.map_err(|err| err.to_string())?;
-        finished.map_err(|err| super::chain(&err))
+        finished.map_err(|err| Chain(&err).to_string())
     }
 }
 

@@ -1,13 +1,11 @@
 //! Opens connections to other servers: TCP, TLS and HTTP/2, with short timeouts.
 
-use std::io;
 use std::time::Duration;
 
 use axum::body::Body;
 use hyper::client::conn::http2::SendRequest;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use rustls::pki_types::{InvalidDnsNameError, ServerName};
-use tokio::net::TcpStream;
+use skiff_util::{Chain, dial};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 use tokio_rustls::TlsConnector;
@@ -29,30 +27,9 @@ const WINDOW_BYTES: u32 = 1 << 20;
 /// Why a connection could not be established.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum DialError {
-    /// The address is not `HOST:PORT`.
-    #[error("its address {address:?} is not HOST:PORT")]
-    Address { address: String },
-    /// The host is not a valid TLS server name.
-    #[error("its host {host:?} is not a valid DNS name or IP address")]
-    Name {
-        host: String,
-        #[source]
-        source: InvalidDnsNameError,
-    },
-    /// The TCP connection failed.
-    #[error("cannot connect to {address}")]
-    Connect {
-        address: String,
-        #[source]
-        source: io::Error,
-    },
-    /// The TLS handshake failed: the server belongs to another cluster, or its certificate is not valid for this name.
-    #[error("TLS handshake with {address} failed")]
-    Tls {
-        address: String,
-        #[source]
-        source: io::Error,
-    },
+    /// The TCP connection or the TLS handshake failed.
+    #[error(transparent)]
+    Connect(#[from] dial::DialError),
     /// The HTTP/2 handshake failed.
     #[error("HTTP/2 handshake with {address} failed")]
     Http {
@@ -76,25 +53,7 @@ pub(super) struct Connection {
 /// # Errors
 /// [`DialError`] for the step that failed. No request was sent.
 pub(super) async fn connect(tls: &TlsConnector, address: &str) -> Result<Connection, DialError> {
-    let host = host_of(address).ok_or_else(|| DialError::Address {
-        address: address.to_owned(),
-    })?;
-    let name = ServerName::try_from(host.to_owned()).map_err(|source| DialError::Name {
-        host: host.to_owned(),
-        source,
-    })?;
-    let connected = with_timeout(TcpStream::connect(address)).await;
-    let stream = connected
-        .and_then(|stream| stream.set_nodelay(true).map(|()| stream))
-        .map_err(|source| DialError::Connect {
-            address: address.to_owned(),
-            source,
-        })?;
-    let secured = with_timeout(tls.connect(name, stream)).await;
-    let stream = secured.map_err(|source| DialError::Tls {
-        address: address.to_owned(),
-        source,
-    })?;
+    let stream = dial::connect(tls, address, dial::host_of(address), [CONNECT_TIMEOUT; 2]).await?;
     let handshake = hyper::client::conn::http2::Builder::new(TokioExecutor::new())
         .timer(TokioTimer::new())
         .keep_alive_interval(PING_EVERY)
@@ -116,21 +75,6 @@ pub(super) async fn connect(tls: &TlsConnector, address: &str) -> Result<Connect
         sender,
         _driver: AbortOnDropHandle::new(driver),
     })
-}
-
-async fn with_timeout<T>(step: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    let timed = tokio::time::timeout(CONNECT_TIMEOUT, step).await;
-    timed.unwrap_or_else(|_| Err(io::Error::new(io::ErrorKind::TimedOut, "timed out")))
-}
-
-/// The host of `HOST:PORT`, without the brackets of an IPv6 address.
-fn host_of(address: &str) -> Option<&str> {
-    let (host, port) = address.rsplit_once(':')?;
-    port.parse::<u16>().ok()?;
-    let host = host
-        .strip_prefix('[')
-        .map_or(Some(host), |rest| rest.strip_suffix(']'))?;
-    (!host.is_empty()).then_some(host)
 }
 
 /// The connection for snapshots and forwarded requests, separate so that they never delay heartbeats. Opened on demand.
@@ -174,31 +118,9 @@ impl BulkConnection {
                 Ok(sender)
             }
             Err(err) => {
-                held.failed = Some((Instant::now(), super::chain(&err)));
+                held.failed = Some((Instant::now(), Chain(&err).to_string()));
                 Err(err)
             }
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_address_has_a_host_and_a_port() {
-        let cases = [
-            ("a.example:6443", Some("a.example")),
-            ("10.0.0.1:6443", Some("10.0.0.1")),
-            ("[fd00::1]:6443", Some("fd00::1")),
-            ("[fd00::1:6443", None),
-            ("a.example", None),
-            ("a.example:", None),
-            ("a.example:70000", None),
-            (":6443", None),
-        ];
-        for (address, expected) in cases {
-            assert_eq!(host_of(address), expected, "{address}");
         }
     }
 }

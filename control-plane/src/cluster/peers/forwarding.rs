@@ -14,7 +14,8 @@ use http::{Method, Request, Response};
 use tokio::time::{Duration, Instant};
 
 use super::link::Link;
-use super::{ForwardError, chain, lock};
+use super::{ForwardError, lock};
+use skiff_util::Chain;
 use stream::Stream;
 
 mod record;
@@ -98,7 +99,7 @@ impl Forwarding {
         let sender = link.bulk().await;
         let sender = sender.map_err(|err| ForwardError::Unreachable {
             member: link.member,
-            why: chain(&err),
+            why: Chain(&err).to_string(),
         })?;
         // Another caller may have opened a stream while this one waited for the connection.
         let mut open = lock(&self.open);

@@ -12,6 +12,7 @@ use http::{Request, StatusCode};
 use http_body_util::{BodyExt as _, Limited};
 use hyper::body::Incoming;
 use hyper::client::conn::http2::SendRequest;
+use skiff_util::Chain;
 use tokio::time::Instant;
 use tokio_rustls::TlsConnector;
 use tokio_util::sync::CancellationToken;
@@ -20,7 +21,7 @@ use super::dial::{self, BulkConnection, DialError};
 use super::forwarding::Forwarding;
 use super::group::Group;
 use super::queue::Queue;
-use super::{MEMBER, MESSAGES_PATH, chain};
+use super::{MEMBER, MESSAGES_PATH};
 
 /// Initial reconnect delay; it doubles after each failure.
 const BACK_OFF_MIN: Duration = Duration::from_millis(50);
@@ -90,7 +91,7 @@ impl Link {
     /// Logs a connection failure: one warning for the first failure, one error for persistent rejection, debug
     /// otherwise.
     fn log_failure(&self, ended: &LinkError, failures: u32, refusals: u32) {
-        let (member, address, error) = (self.member, &self.address, chain(ended));
+        let (member, address, error) = (self.member, &self.address, Chain(ended).to_string());
         if refusals == REFUSALS {
             tracing::error!(member, address, error, "a peer keeps rejecting this server");
         } else if failures == 1 {

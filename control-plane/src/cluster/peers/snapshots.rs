@@ -10,12 +10,13 @@ use futures_util::stream;
 use http::{Method, StatusCode};
 use raft::eraftpb::Message;
 use skiff_store::snapshot::StateAt;
+use skiff_util::Chain;
 use tokio::sync::Semaphore;
 
 use super::group::Group;
 use super::link::{Link, text_of};
 use super::message::{self, MessageError};
-use super::{DialError, SNAPSHOT_PATH, chain};
+use super::{DialError, SNAPSHOT_PATH};
 use crate::http::progress::Progress;
 
 /// Maximum number of concurrent transfers over all members. Each uses the leader's CPU and network.
@@ -121,7 +122,7 @@ impl Link {
                 }
                 Err(err) => err,
             };
-            let error = chain(&err);
+            let error = Chain(&err).to_string();
             if self.queue.has_snapshot() {
                 return End::Superseded;
             }

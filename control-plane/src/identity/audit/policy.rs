@@ -5,6 +5,7 @@ use std::path::Path;
 
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
+use skiff_api::protocol;
 use skiff_engine::rbac::Action;
 
 use crate::identity::auth::Identity;
@@ -139,7 +140,7 @@ fn any<T>(list: &[T], matches: impl FnMut(&T) -> bool) -> bool {
 pub(super) fn default_level(user: &Identity, action: &Action<'_>, code: u16) -> Level {
     let is_recorded = match (action.verb, action.resource, action.path) {
         _ if matches!(code, 401 | 403) => true,
-        (_, _, Some("/skiff/v1/cluster/backup")) => true,
+        (_, _, Some(protocol::CLUSTER_BACKUP)) => true,
         ("get" | "head" | "list" | "watch", ..) | (_, _, Some(skiff_api::gateway::PATH)) => false,
         (_, _, Some(path)) => path.starts_with("/skiff/"),
         ("update" | "patch", "leases", _) => action.group != "coordination.k8s.io",

@@ -19,7 +19,7 @@ use futures_util::{Stream, StreamExt as _, stream};
 use http::StatusCode;
 use http_body_util::{BodyExt as _, Limited};
 use serde_json::{Value, json};
-use skiff_api::{Key, Kind, Reason, Status};
+use skiff_api::{Key, Kind, Reason, Status, protocol};
 use skiff_engine::State;
 use skiff_store::Store;
 use tokio::sync::{Semaphore, mpsc};
@@ -53,9 +53,6 @@ struct ImageLoader {
     slots: Semaphore,
 }
 
-/// Path of the image upload route.
-pub(crate) const PATH: &str = "/skiff/v1/images";
-
 /// The upload route. Its bodies can be of any size, so it must not be behind middleware that buffers them.
 pub(crate) fn router(store: Store, nodes: Nodes) -> Router {
     let slots = Semaphore::new(LOADS_MAX);
@@ -65,7 +62,7 @@ pub(crate) fn router(store: Store, nodes: Nodes) -> Router {
         slots,
     };
     Router::new()
-        .route(PATH, post(reply))
+        .route(protocol::IMAGES, post(reply))
         .with_state(Arc::new(loads))
 }
 

@@ -15,7 +15,7 @@ use futures_util::future::join_all;
 use http::{HeaderMap, Request, StatusCode};
 use http_body_util::{BodyExt as _, Limited};
 use serde::{Deserialize, Serialize};
-use skiff_api::{Reason, Revision};
+use skiff_api::{Reason, Revision, protocol};
 use skiff_store::Store;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
@@ -27,9 +27,6 @@ use crate::http::query::Query;
 use crate::http::response::{self, Refused, refuse};
 use crate::identity::auth::Identity;
 use crate::nodes::Nodes;
-
-/// The path at which a server reports the progress of its own gateway.
-pub(super) const GATEWAY: &str = "/skiff/v1/network/gateway";
 
 /// Default for `timeoutMillis`.
 const WAIT_DEFAULT: Duration = Duration::from_secs(2);
@@ -184,7 +181,10 @@ impl Applied {
 
 fn gateway_request(revision: Revision, until: Instant) -> Option<Request<Bytes>> {
     let left = until.saturating_duration_since(Instant::now()).as_millis();
-    let uri = format!("{GATEWAY}?revision={revision}&timeoutMillis={left}");
+    let uri = format!(
+        "{}?revision={revision}&timeoutMillis={left}",
+        protocol::NETWORK_GATEWAY
+    );
     let me = Identity::server();
     let mut request = Request::new(Bytes::new());
     *request.uri_mut() = uri.parse().ok()?;

@@ -53,9 +53,7 @@ impl Failure {
 
     /// A transient failure to connect, or a lost connection.
     pub(super) fn of_connection(error: &(dyn Error + 'static)) -> Self {
-        let causes = std::iter::successors(Some(error), |&error| error.source());
-        let causes: Vec<_> = causes.map(ToString::to_string).collect();
-        Self::transient(causes.join(": "))
+        Self::transient(skiff_util::Chain(error).to_string())
     }
 
     /// A response with an error status, or one whose body is not the expected result.

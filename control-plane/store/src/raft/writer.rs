@@ -9,6 +9,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use raft::eraftpb::Message;
+use skiff_util::Chain;
 
 use super::node::Write;
 use super::{Inbox, OnFatal, Outbound, spawn_vital};
@@ -212,20 +213,5 @@ impl Group {
             }
             Job::Truncate(base) => self.truncate = Some(base),
         }
-    }
-}
-
-/// Displays an error followed by its chain of causes.
-struct Chain<'a>(&'a dyn std::error::Error);
-
-impl std::fmt::Display for Chain<'_> {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}", self.0)?;
-        let mut cause = self.0.source();
-        while let Some(err) = cause {
-            write!(f, ": {err}")?;
-            cause = err.source();
-        }
-        Ok(())
     }
 }

@@ -197,16 +197,10 @@ impl Server {
 
     /// Handles a failed start. A full disk is temporary, so retry; any other failure is a violation.
     fn on_start_failed(&self, context: &mut Context, error: &dyn std::error::Error) {
-        let mut text = error.to_string();
-        let mut full = false;
-        let mut cause = error.source();
-        while let Some(err) = cause {
-            text = format!("{text}: {err}");
-            full |= err
-                .downcast_ref::<std::io::Error>()
-                .is_some_and(|err| err.kind() == std::io::ErrorKind::StorageFull);
-            cause = err.source();
-        }
+        let text = skiff_util::Chain(error).to_string();
+        let full = std::iter::successors(error.source(), |err| err.source())
+            .filter_map(|err| err.downcast_ref::<std::io::Error>())
+            .any(|err| err.kind() == std::io::ErrorKind::StorageFull);
         context.log(format_args!("s{} cannot start: {text}", self.index + 1));
         if full {
             context.after(millis(OPEN_AGAIN_MILLIS), Event::StartServer(self.index));

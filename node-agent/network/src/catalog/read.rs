@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ipnet::IpNet;
 use k8s_openapi::api::core::v1::{Node as WireNode, Service as WireService, ServicePort};
 use k8s_openapi::api::discovery::v1::{Endpoint as WireEndpoint, EndpointPort, EndpointSlice};
 use serde_json::Value;
@@ -257,11 +258,8 @@ impl std::str::FromStr for Cidr {
         let (address, prefix) = text.split_once('/').ok_or_else(refuse)?;
         let address: IpAddr = address.parse().map_err(|_| refuse())?;
         let prefix: u8 = prefix.parse().map_err(|_| refuse())?;
-        let bits = if address.is_ipv4() { 32 } else { 128 };
-        if prefix > bits {
-            return Err(refuse());
-        }
-        Ok(Self { address, prefix }.truncated())
+        IpNet::new(address, prefix).map_err(|_| refuse())?;
+        Ok(Self::new(address, prefix))
     }
 }
 
@@ -271,35 +269,14 @@ impl Cidr {
     pub fn new(address: IpAddr, prefix: u8) -> Self {
         let bits = if address.is_ipv4() { 32 } else { 128 };
         let prefix = prefix.min(bits);
-        Self { address, prefix }.truncated()
-    }
-
-    /// Clears the host bits.
-    fn truncated(self) -> Self {
-        let cleared = |bits: u32, value: u128| {
-            let behind = bits - u32::from(self.prefix);
-            let mask = u128::MAX.checked_shl(behind).unwrap_or(0);
-            value & mask
-        };
-        let address = match self.address {
-            IpAddr::V4(v4) => {
-                let value = cleared(32, u128::from(v4.to_bits()));
-                IpAddr::V4(u32::try_from(value).unwrap_or(0).into())
-            }
-            IpAddr::V6(v6) => IpAddr::V6(cleared(128, v6.to_bits()).into()),
-        };
-        Self { address, ..self }
+        let address = IpNet::new_assert(address, prefix).network();
+        Self { address, prefix }
     }
 
     /// Whether an address lies in the range.
     #[must_use]
     pub fn contains(&self, address: IpAddr) -> bool {
-        let same_family = address.is_ipv4() == self.address.is_ipv4();
-        let of = Self {
-            address,
-            prefix: self.prefix,
-        };
-        same_family && of.truncated().address == self.address
+        IpNet::new(self.address, self.prefix).is_ok_and(|range| range.contains(&address))
     }
 
     /// Whether all addresses of another range lie in this one.

@@ -1,11 +1,11 @@
 //! Keeps the kernel's nftables table in sync with the catalog and the network policies. Batches rapid updates, and
 //! restores the table if another program changes it. The rules stay in place when the agent stops.
 
-use std::error::Error as _;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use skiff_api::Revision;
+use skiff_util::Chain;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -223,7 +223,7 @@ impl SyncLoop {
     /// Publishes the result of a pass, and logs it if it changed.
     fn report(&self, passed: Result<(), NftError>) {
         let now = match passed {
-            Err(error) => Err(with_source(&error)),
+            Err(error) => Err(Chain(&error).to_string()),
             Ok(()) if self.is_bypassed() => Err(BYPASSED.to_owned()),
             Ok(()) => Ok(()),
         };
@@ -240,14 +240,6 @@ impl SyncLoop {
             *state = now;
             true
         });
-    }
-}
-
-/// Formats an error with its source.
-fn with_source(error: &NftError) -> String {
-    match error.source() {
-        Some(source) => format!("{error}: {source}"),
-        None => error.to_string(),
     }
 }
 

@@ -11,10 +11,10 @@ use skiff_network::catalog::Cidr;
 use skiff_network::dns::process::PID;
 use skiff_network::routes::{self, Overlay};
 use skiff_network::rules;
+use skiff_util::Chain;
 use tokio::time::{Instant, sleep};
 
 use super::AgentResources;
-use crate::chain::Chain;
 use crate::host::AgentId;
 use crate::network::forward;
 use crate::runtime::docker::DockerLeftovers;

@@ -42,7 +42,7 @@ fn environment_with(mut container: Value, given: &[(String, String)]) -> Result<
     };
     let container = pod.container("web").expect("there");
     let env = build(container, &pod, &refs(), &place, given.to_vec())
-        .map_err(|error| crate::chain::Chain(&error).to_string())?;
+        .map_err(|error| skiff_util::Chain(&error).to_string())?;
     Ok(env
         .iter()
         .map(|(name, value)| format!("{name}={value}"))

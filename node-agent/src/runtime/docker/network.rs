@@ -9,10 +9,10 @@ use std::time::Duration;
 use bollard::Docker;
 use bollard::models::{Ipam, IpamConfig, Network, NetworkCreateRequest, NetworkDisconnectRequest};
 use bollard::query_parameters::{InspectNetworkOptions, ListNetworksOptionsBuilder};
+use skiff_util::Chain;
 
 use super::error::{Subject, within};
 use super::names::Owner;
-use crate::chain::Chain;
 use crate::runtime::{NetworkSpec, NodeNetwork, RuntimeError, Step};
 
 /// Timeout for network calls and for loading the pause image. Creating a bridge takes about half a second on a loaded

@@ -219,10 +219,8 @@ fn has_started(command: &ExecInspectResponse) -> bool {
 
 /// Sends a POST request that upgrades the connection to the process's streams.
 async fn upgrade(socket: &Path, path: &str, body: String) -> Result<Upgraded, Error> {
-    let stream = TokioIo::new(tokio::net::UnixStream::connect(socket).await?);
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(stream).await?;
-    // The task ends with the upgrade, or when the sender is dropped.
-    tokio::spawn(connection.with_upgrades());
+    let mut sender =
+        skiff_util::dial::http1(tokio::net::UnixStream::connect(socket).await?).await?;
     let request = http::Request::post(path)
         .header(HOST, "docker")
         .header(CONNECTION, "Upgrade")

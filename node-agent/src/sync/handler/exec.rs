@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use skiff_util::Chain;
+
 use super::{HandlerError, HandlerSuccess, RESPONSE_BYTES_MAX, Target};
-use crate::chain::Chain;
 use crate::runtime::{ExecOutcome, ExecSpec, RuntimeError};
 
 /// The runtime enforces the command's timeout itself. If it overruns by this much, the runtime is at fault.

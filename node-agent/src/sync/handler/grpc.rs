@@ -11,13 +11,13 @@ use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use hyper::client::conn::http2::{self, SendRequest};
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use percent_encoding::percent_decode_str;
+use skiff_util::Chain;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{HandlerSuccess, RESPONSE_BYTES_MAX, USER_AGENT};
-use crate::chain::Chain;
-use crate::percent::decode;
 
 /// The names of the gRPC status codes, indexed by code.
 const CODES: [&str; 17] = [
@@ -182,7 +182,9 @@ async fn receive(body: &mut Incoming) -> Result<(Bytes, HeaderMap), hyper::Error
 fn grpc_status(headers: &HeaderMap) -> Option<Result<(), GrpcError>> {
     let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
     let code = text("grpc-status")?.parse().unwrap_or(UNKNOWN);
-    let message = decode(text("grpc-message").unwrap_or_default());
+    let message = percent_decode_str(text("grpc-message").unwrap_or_default())
+        .decode_utf8_lossy()
+        .into_owned();
     Some(match code {
         OK => Ok(()),
         code => Err(GrpcError { code, message }),

@@ -9,11 +9,11 @@ use http::{Request, Response};
 use http_body_util::Full;
 use rustls::pki_types::ServerName;
 use skiff_client::{Trust, tls};
+use skiff_util::Chain;
 use tokio_rustls::TlsConnector;
 use url::{Position, Url};
 
 use super::{HandlerSuccess, RESPONSE_BYTES_MAX, Target, USER_AGENT, dial};
-use crate::chain::Chain;
 use crate::servers::https;
 
 /// Maximum number of requests per GET, as in Kubernetes. Stops redirect loops.

@@ -10,11 +10,11 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use skiff_api::k8s_openapi::api::core::v1::PodStatus;
 use skiff_api::{NODE_LOST, STRANDED};
+use skiff_util::Chain;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
 use super::{DOCKER_RETRY, LoopState, Reconciler};
-use crate::chain::Chain;
 use crate::pod::observed::ObservedPod;
 use crate::pod::transient::Health;
 use crate::pod::{ContainerSummary, DesiredPod, RestartPolicy, Role};

@@ -6,11 +6,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use skiff_util::Chain;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep};
 
 use super::{MeasureScope, StorageUsage, eviction_message, measured, size_limit};
-use crate::chain::Chain;
 use crate::host::disk_usage::DiskUsageScan;
 use crate::pod::DesiredPod;
 use crate::pod::observed::{ObservedPod, is_running};

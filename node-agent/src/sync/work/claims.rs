@@ -7,10 +7,10 @@ use serde_json::Value;
 use skiff_api::json::{self, flag, items, text};
 use skiff_api::k8s_openapi::api::core::v1::Volume;
 use skiff_api::{Key, Kind, Labels, volume};
+use skiff_util::Chain;
 use tokio::time::{Instant, sleep};
 
 use super::{ActionError, PodServices, on_disk};
-use crate::chain::Chain;
 use crate::pod::DesiredPod;
 use crate::pod::transient::FailureKind;
 use crate::servers::events::EventType;

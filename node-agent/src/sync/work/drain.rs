@@ -9,11 +9,11 @@ use std::time::Duration;
 use skiff_api::Revision;
 use skiff_network::Catalog;
 use skiff_network::catalog::DrainState;
+use skiff_util::Chain;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::PodWorker;
-use crate::chain::Chain;
 use crate::runtime::PodRef;
 use crate::servers::Servers;
 use crate::sync::actions::{Stop, StopReason};

@@ -1,7 +1,8 @@
 //! The action that changes a running container's resources.
 
+use skiff_util::Chain;
+
 use super::PodWorker;
-use crate::chain::Chain;
 use crate::pod::resize::RESIZE;
 use crate::pod::transient::FailureKind;
 use crate::runtime::{ContainerId, Resources};

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use skiff_api::k8s_openapi::api::core::v1::{Container, LifecycleHandler};
+use skiff_util::Chain;
 
 use super::name_resolution::IfExists;
 use super::{ActionError, PodWorker, ephemeral, on_disk};
-use crate::chain::Chain;
 use crate::pod::container_config::{self, ContainerInputs};
 use crate::pod::transient::{FailureKind, WHOLE_POD};
 use crate::pod::{DesiredPod, env};

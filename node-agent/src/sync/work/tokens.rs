@@ -5,9 +5,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use skiff_api::Millis;
 use skiff_api::identity::ROOT_CA;
+use skiff_util::Chain;
 
 use super::{ActionError, PodServices};
-use crate::chain::Chain;
 use crate::pod::refs::{Data, RefKind, Refs};
 use crate::pod::service_account::{self, TokenSpec};
 use crate::pod::transient::FailureKind;

@@ -4,12 +4,11 @@ use std::fmt;
 use std::net::Ipv4Addr;
 use std::str::FromStr;
 
+use ipnet::Ipv4Net;
+
 /// An IPv4 CIDR range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Range {
-    first: u32,
-    prefix: u8,
-}
+pub struct Range(Ipv4Net);
 
 /// Why a string is not a valid IPv4 CIDR range.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -23,23 +22,19 @@ impl Range {
     /// The range with this prefix length (capped at 32) that contains `address`.
     #[must_use]
     pub fn new(address: Ipv4Addr, prefix: u8) -> Self {
-        let prefix = prefix.min(32);
-        Self {
-            first: address.to_bits() & mask(prefix),
-            prefix,
-        }
+        Self(Ipv4Net::new_assert(address, prefix.min(32)).trunc())
     }
 
     /// The prefix length.
     #[must_use]
-    pub const fn prefix(self) -> u8 {
-        self.prefix
+    pub fn prefix(self) -> u8 {
+        self.0.prefix_len()
     }
 
     /// The number of addresses.
     #[must_use]
     pub fn len(self) -> u64 {
-        1 << (32 - u32::from(self.prefix))
+        1 << (32 - u32::from(self.prefix()))
     }
 
     /// Always false: the smallest range has one address.
@@ -52,13 +47,13 @@ impl Range {
     #[must_use]
     pub fn nth(self, n: u64) -> Ipv4Addr {
         let offset = n.min(self.len() - 1);
-        Ipv4Addr::from_bits(self.first + u32::try_from(offset).unwrap_or(0))
+        Ipv4Addr::from_bits(self.0.network().to_bits() + u32::try_from(offset).unwrap_or(0))
     }
 
     /// Whether the range contains `address`.
     #[must_use]
     pub fn contains(self, address: Ipv4Addr) -> bool {
-        address.to_bits() & mask(self.prefix) == self.first
+        self.0.contains(&address)
     }
 
     /// Whether the two ranges have an address in common.
@@ -70,20 +65,14 @@ impl Range {
     /// Whether `other` lies entirely within this range.
     #[must_use]
     pub fn covers(self, other: Self) -> bool {
-        self.prefix <= other.prefix && self.contains(other.nth(0))
+        self.0.contains(&other.0)
     }
 
     /// Splits the range into subnets with the given prefix length, in order.
     pub fn split(self, prefix: u8) -> impl Iterator<Item = Self> {
-        let prefix = prefix.clamp(self.prefix, 32);
-        let count = 1_u64 << (prefix - self.prefix);
-        let size = 1_u64 << (32 - u32::from(prefix));
-        (0..count).map(move |n| Self::new(self.nth(n * size), prefix))
+        let subnets = self.0.subnets(prefix.clamp(self.prefix(), 32));
+        subnets.into_iter().flatten().map(Self)
     }
-}
-
-fn mask(prefix: u8) -> u32 {
-    u32::MAX.checked_shl(32 - u32::from(prefix)).unwrap_or(0)
 }
 
 impl FromStr for Range {
@@ -112,6 +101,6 @@ impl FromStr for Range {
 
 impl fmt::Display for Range {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.nth(0), self.prefix)
+        self.0.fmt(f)
     }
 }

@@ -11,11 +11,12 @@ use http::{Method, Request, Response, StatusCode};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use hyper::client::conn::http2::SendRequest;
+use skiff_util::Chain;
 use tokio::sync::{Notify, oneshot};
 
 use super::super::frame::Frames;
 use super::super::link::{Link, text_of};
-use super::super::{ForwardError, chain, lock};
+use super::super::{ForwardError, lock};
 use super::PATH;
 use super::record::{self, Id, RESPONSE_BYTES_MAX};
 
@@ -64,7 +65,7 @@ impl Stream {
             arrived: Notify::new(),
         });
         let request = link.request(Method::POST, PATH, opened.clone().request_body());
-        let request = request.map_err(|err| opened.unreachable(chain(&err)))?;
+        let request = request.map_err(|err| opened.unreachable(Chain(&err).to_string()))?;
         let (link, running) = (link.clone(), ReaderGuard(opened.clone()));
         tokio::spawn(async move {
             let answers = running.0.read_responses(sender, request);
@@ -166,7 +167,7 @@ impl Stream {
                 } else {
                     End::Broken
                 };
-                return end(chain(err.error()));
+                return end(Chain(err.error()).to_string());
             }
         };
         match response.status() {
@@ -184,7 +185,7 @@ impl Stream {
         loop {
             let bytes = match body.frame().await {
                 Some(Ok(frame)) => frame.into_data().unwrap_or_default(),
-                Some(Err(err)) => return End::Broken(chain(&err)),
+                Some(Err(err)) => return End::Broken(Chain(&err).to_string()),
                 None => return End::Broken("the server closed the stream".into()),
             };
             frames.push(&bytes);
@@ -192,7 +193,7 @@ impl Stream {
                 let frame = match frames.next() {
                     Ok(Some(frame)) => frame,
                     Ok(None) => break,
-                    Err(err) => return End::Broken(chain(&err)),
+                    Err(err) => return End::Broken(Chain(&err).to_string()),
                 };
                 if let Some(untaken) = record::read_end(&frame) {
                     self.fail_unprocessed(untaken);

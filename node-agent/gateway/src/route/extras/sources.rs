@@ -1,21 +1,16 @@
 //! Access control by client IP address.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
+
+use ipnet::Ipv6Net;
 
 /// An allowlist and a denylist of address ranges.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AddressRules {
     /// If not empty, only these ranges are allowed.
-    allowed: Vec<Range>,
+    allowed: Vec<Ipv6Net>,
     /// These ranges are denied, even if they are in `allowed`.
-    denied: Vec<Range>,
-}
-
-/// A CIDR range. IPv4 is stored as IPv4-mapped IPv6 (RFC 4291, 2.5.5.2).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Range {
-    begin: u128,
-    mask: u128,
+    denied: Vec<Ipv6Net>,
 }
 
 impl AddressRules {
@@ -34,14 +29,14 @@ impl AddressRules {
     /// Whether the client's address is allowed.
     #[must_use]
     pub fn admit(&self, client: IpAddr) -> bool {
-        let client = number(client);
-        let within = |range: &Range| client & range.mask == range.begin;
+        let client = as_ipv6(client);
+        let within = |range: &Ipv6Net| range.contains(&client);
         let allowed = self.allowed.is_empty() || self.allowed.iter().any(within);
         allowed && !self.denied.iter().any(within)
     }
 }
 
-fn ranges(text: &str) -> Result<Vec<Range>, String> {
+fn ranges(text: &str) -> Result<Vec<Ipv6Net>, String> {
     let ranges = text.split(',').map(str::trim);
     let ranges = ranges.map(|text| {
         range(text).ok_or_else(|| {
@@ -51,32 +46,22 @@ fn ranges(text: &str) -> Result<Vec<Range>, String> {
     ranges.collect()
 }
 
-fn range(text: &str) -> Option<Range> {
+fn range(text: &str) -> Option<Ipv6Net> {
     let (address, bits) = match text.split_once('/') {
-        Some((address, bits)) => (address, Some(bits.parse::<u32>().ok()?)),
+        Some((address, bits)) => (address, Some(bits.parse::<u8>().ok()?)),
         None => (text, None),
     };
     let address: IpAddr = address.parse().ok()?;
-    let (most, before) = if address.is_ipv4() {
-        (32, 96)
-    } else {
-        (128, 0)
-    };
-    let bits = bits.unwrap_or(most);
-    if bits > most {
-        return None;
-    }
-    let mask = u128::MAX.checked_shl(128 - bits - before).unwrap_or(0);
-    Some(Range {
-        begin: number(address) & mask,
-        mask,
-    })
+    let offset = if address.is_ipv4() { 96 } else { 0 };
+    let prefix = bits.map_or(Some(128), |bits| bits.checked_add(offset))?;
+    Some(Ipv6Net::new(as_ipv6(address), prefix).ok()?.trunc())
 }
 
-fn number(address: IpAddr) -> u128 {
-    match address.to_canonical() {
-        IpAddr::V4(v4) => v4.to_ipv6_mapped().to_bits(),
-        IpAddr::V6(v6) => v6.to_bits(),
+/// Maps IPv4 addresses into IPv6, so that one kind of range covers both families.
+const fn as_ipv6(address: IpAddr) -> Ipv6Addr {
+    match address {
+        IpAddr::V4(v4) => v4.to_ipv6_mapped(),
+        IpAddr::V6(v6) => v6,
     }
 }
 

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use skiff_api::Kind;
+use skiff_api::{Kind, protocol};
 use skiff_client::{Client, ClientError, Event, ListOptions, Request, Watcher};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -12,9 +12,6 @@ use tokio::time::sleep;
 
 use super::read::Line;
 use super::{OwnPods, Policies};
-
-/// The API path that streams the addresses and labels of all pods.
-const PODS: &str = "/skiff/v1/network/pods";
 
 /// Capacity of the queue of updates. When it is full, the watches wait.
 const QUEUE: usize = 256;
@@ -164,7 +161,10 @@ async fn read_pods(
     sender: &mpsc::Sender<Update>,
     failing: &mut bool,
 ) -> Result<(), ClientError> {
-    let mut lines = client.stream(Request::get(PODS)).await?.lines();
+    let mut lines = client
+        .stream(Request::get(protocol::NETWORK_PODS))
+        .await?
+        .lines();
     let mut first = Some(Vec::new());
     while let Some(line) = lines.next().await? {
         let line: Line = match serde_json::from_slice(&line) {

@@ -5,10 +5,10 @@ use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use skiff_util::Chain;
 use tokio::time::Instant;
 
 use super::{Listed, Phase};
-use crate::chain::Chain;
 use crate::runtime::{ContainerState, RuntimeError};
 
 /// Delay before inspecting such a container again. Each attempt may take a full timeout.

@@ -5,7 +5,7 @@ use std::fmt;
 
 /// Displays an error and its sources, separated by colons: `cannot read ca.crt: Permission denied`.
 #[derive(Debug)]
-pub(crate) struct Chain<'a>(pub &'a (dyn Error + 'a));
+pub struct Chain<'a>(pub &'a (dyn Error + 'a));
 
 impl fmt::Display for Chain<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

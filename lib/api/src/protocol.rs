@@ -1,0 +1,95 @@
+//! Skiff's own HTTP protocol under `/skiff/v1`: its paths, and the bodies that agents and servers share. Agents,
+//! servers and clients of different versions use it, so paths and fields are only ever added.
+
+use serde::{Deserialize, Serialize};
+
+/// The common prefix of all paths.
+pub const PREFIX: &str = "/skiff/v1/";
+/// `GET`: the cluster's CA certificates, as PEM.
+pub const CA: &str = "/skiff/v1/ca";
+/// `POST` [`JoinRequest`] → [`NodeCertificate`]: an agent joins with a token.
+pub const JOIN: &str = "/skiff/v1/join";
+/// `POST` [`CertificateRequest`] → [`NodeCertificate`]: an agent renews its certificate.
+pub const RENEW: &str = "/skiff/v1/renew";
+/// `GET`: the servers' addresses.
+pub const SERVERS: &str = "/skiff/v1/servers";
+/// `POST`: a server joins with a token.
+pub const SERVER_JOIN: &str = "/skiff/v1/servers/join";
+/// `POST`: a server reports its name, address and formats.
+pub const SERVER_ANNOUNCE: &str = "/skiff/v1/servers/announce";
+/// `POST`: a server asks the leader to renew the join tokens.
+pub const SERVER_TOKENS: &str = "/skiff/v1/servers/tokens";
+/// `GET`: one server's progress in a CA rotation.
+pub const SERVER_CA: &str = "/skiff/v1/servers/ca";
+/// `GET`: one server's audit records for an object.
+pub const SERVER_HISTORY: &str = "/skiff/v1/servers/history";
+/// `GET`: the servers and their Raft state.
+pub const CLUSTER_STATUS: &str = "/skiff/v1/cluster/status";
+/// `GET`: a backup of the control plane.
+pub const CLUSTER_BACKUP: &str = "/skiff/v1/cluster/backup";
+/// `POST`: creates a join token.
+pub const CLUSTER_TOKEN: &str = "/skiff/v1/cluster/token";
+/// `GET` shows, and `POST` advances, a CA rotation.
+pub const CLUSTER_CA: &str = "/skiff/v1/cluster/ca";
+/// `POST`: removes a server.
+pub const CLUSTER_REMOVE: &str = "/skiff/v1/cluster/remove";
+/// `POST`: makes a learner a voter.
+pub const CLUSTER_PROMOTE: &str = "/skiff/v1/cluster/promote";
+/// `POST`: transfers leadership.
+pub const CLUSTER_TRANSFER: &str = "/skiff/v1/cluster/transfer";
+/// `GET`: the pods' addresses and labels, for network policies.
+pub const NETWORK_PODS: &str = "/skiff/v1/network/pods";
+/// `GET`: whether all nodes have applied a revision's endpoints.
+pub const NETWORK_APPLIED: &str = "/skiff/v1/network/applied";
+/// `GET`: whether one server's own gateway has applied a revision.
+pub const NETWORK_GATEWAY: &str = "/skiff/v1/network/gateway";
+/// `POST`: a gateway's report. `GET`: all reports. The types are in [`gateway`](crate::gateway).
+pub const NETWORK_GATEWAYS: &str = "/skiff/v1/network/gateways";
+/// `POST`: issues a user certificate.
+pub const USERS: &str = "/skiff/v1/users";
+/// `GET`: all servers' audit records for an object.
+pub const HISTORY: &str = "/skiff/v1/history";
+/// `POST`: sends an image archive to nodes.
+pub const IMAGES: &str = "/skiff/v1/images";
+/// `GET`: which of the named images workloads use.
+pub const IMAGES_NEEDED: &str = "/skiff/v1/images/needed";
+/// `POST`: one [`Step`](crate::volume::Step) of a volume backup, restore or move.
+pub const VOLUME_STEP: &str = "/skiff/v1/volumes/step";
+/// `POST`: copies a volume's data.
+pub const VOLUME_DATA: &str = "/skiff/v1/volumes/data";
+
+/// An agent's request to join the cluster.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct JoinRequest {
+    /// The node's name.
+    pub node: String,
+    /// The request for its first certificate.
+    #[serde(flatten)]
+    pub request: CertificateRequest,
+}
+
+/// An agent's request for a certificate.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct CertificateRequest {
+    /// The certificate signing request, as PEM.
+    pub csr: String,
+    /// Whether the agent stores the cluster's instance name. Older agents derive it from the CA, so they would lose
+    /// track of their containers if the CA changed.
+    #[serde(default)]
+    pub keeps_instance: bool,
+    /// Hash of the CA that signed the certificate on the agent's disk. Older agents omit it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub holds: Option<String>,
+}
+
+/// The response to a [`JoinRequest`] or a [`CertificateRequest`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct NodeCertificate {
+    /// The node's certificate, as PEM.
+    pub certificate: String,
+    /// The CA certificates to trust, as PEM.
+    pub ca: String,
+    /// The cluster's instance name on the node's machine. Older servers omit it, and it is then derived from the CA.
+    pub instance: Option<String>,
+}

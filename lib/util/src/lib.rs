@@ -1,0 +1,6 @@
+//! Small helpers that the server and the agent share. Depends on no other Skiff crate.
+
+mod chain;
+pub mod dial;
+
+pub use chain::Chain;
