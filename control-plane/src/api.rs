@@ -4,9 +4,9 @@
 //! A single handler routes every request, because the meaning of a path is data (`api::Kind`). It writes only through
 //! `Store::propose`, and never serves objects to a client without an identity.
 //!
-//! - `path`, `query`, `options`, `negotiate`, `body`: request parsing; `reply`, `encode`, `table`: responses;
+//! - `listener`, `bodies`, `path`, `options`, `request`: reading requests; `encode`, `table`: responses;
 //! - `filter`, `fields`, `pages`: object selection; `list`, `watching`, `socket`, `read`: reads;
-//! - `create`, `change`, `apply`, `remove`, `pod`, `write`, `owner`, `pace`: writes;
+//! - `create`, `change`, `apply`, `remove`, `pod`, `write`, `webhooks`, `owner`, `event_limiter`: writes;
 //! - `session`, `proxy`: connections to pods; `metrics`: resource usage of pods and nodes;
 //! - `about`, `discovery`, `openapi`, `access`: health, discovery, schemas and access reviews.
 

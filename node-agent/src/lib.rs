@@ -1,22 +1,18 @@
 //! The node agent: runs pods as containers, probes them, reports their status and maintains the connections to the
 //! servers.
 //!
+//! Each module imports only those above it in this table.
+//!
 //! | module | purpose |
 //! |---|---|
+//! | [`host`], [`identity`] | what the agent reads from its machine; its certificate |
+//! | [`runtime`] | the container runtime: Docker, or a simulated one |
+//! | [`pod`] | pure: from a pod's spec to container configuration |
+//! | [`servers`] | API calls, server discovery and the watch on this node's pods |
+//! | [`network`], [`volumes`], [`images`] | what a pod needs before it starts |
+//! | [`sync`] | the loop that compares pods with containers, acts, and reports |
+//! | [`node`], [`tunnel`] | the Node object; the reverse connections |
 //! | [`agent`] | assembles the agent: [`run`] |
-//! | [`config`], [`token`], [`identity`], [`join`], [`refusal`] | configuration and identity |
-//! | [`desired`], [`pod`] | the pods bound to this node |
-//! | [`runtime`], [`sight`] | the existing containers, grouped by pod |
-//! | [`machine`] | finds and removes what agents have created on a machine |
-//! | [`network`] | the pod bridge and the routes to other nodes' pods |
-//! | [`memory`] | failed starts, probe results and termination messages |
-//! | [`plan`] | pure: desired × observed × now → actions |
-//! | [`reconcile`], [`work`] | the reconcile loop and the execution of actions |
-//! | [`allowance`], [`devices`], [`blueprint`], [`env`], [`fields`], [`refs`], [`volumes`], [`images`] | convert a pod's spec into runtime requests |
-//! | [`handler`], [`probe`] | probes and lifecycle hooks |
-//! | [`storage`] | ephemeral storage usage and eviction |
-//! | [`report`], [`statuses`], [`events`], [`node`] | pod statuses, Events and the Node object |
-//! | [`directory`], [`servers`], [`tunnel`] | server discovery, API calls and reverse connections |
 //!
 //! The code that decides (actions, statuses, probe counters) never blocks or reads a clock. The code that executes
 //! actions makes no decisions. Container state is never cached: each pass lists it from the runtime.

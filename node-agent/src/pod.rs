@@ -1,5 +1,5 @@
 //! The agent's parsed view of a Pod, with the fields needed to compute actions. Parsing does not validate: unsupported
-//! features are rejected when the pod starts.
+//! features are rejected when the pod starts. The submodules derive container configuration from it, without I/O.
 
 pub mod container_config;
 pub mod downward_api;

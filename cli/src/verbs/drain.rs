@@ -110,15 +110,15 @@ async fn drain_node(
         .list::<Value>(Kind::Pod, None, &options)
         .await?
         .items;
-    let plan = actions(&pods, args);
-    if !plan.refused.is_empty() {
+    let steps = actions(&pods, args);
+    if !steps.refused.is_empty() {
         return Err(CliError::Usage(format!(
             "unable to drain node {node:?}, nothing was evicted: {}",
-            plan.refused.join("; ")
+            steps.refused.join("; ")
         )));
     }
-    plan.notes.iter().for_each(|note| print::warning(note));
-    for pod in &plan.evict {
+    steps.notes.iter().for_each(|note| print::warning(note));
+    for pod in &steps.evict {
         let shown = format!("{}/{}", json::namespace(pod), json::name(pod));
         print::line(&format!("evicting pod {shown}{}", args.dry_run.suffix()))?;
         if args.dry_run != DryRun::Client {
@@ -128,7 +128,7 @@ async fn drain_node(
     if args.dry_run != DryRun::None {
         return Ok(());
     }
-    for pod in &plan.evict {
+    for pod in &steps.evict {
         let key = json::key(Kind::Pod, pod);
         delete::until_gone(cluster, &key, json::text(pod, "/metadata/uid"), deadline).await?;
         print::line(&format!("pod/{} evicted", key.name))?;
@@ -145,7 +145,7 @@ struct DrainActions<'a> {
 }
 
 fn actions<'a>(pods: &'a [Value], args: &DrainArgs) -> DrainActions<'a> {
-    let mut plan = DrainActions::default();
+    let mut steps = DrainActions::default();
     for pod in pods {
         let shown = format!("{}/{}", json::namespace(pod), json::name(pod));
         let over = matches!(json::text(pod, "/status/phase"), "Succeeded" | "Failed");
@@ -155,35 +155,35 @@ fn actions<'a>(pods: &'a [Value], args: &DrainArgs) -> DrainActions<'a> {
             .iter()
             .any(|volume| volume.get("emptyDir").is_some());
         if mirror {
-            plan.notes.push(format!(
+            steps.notes.push(format!(
                 "skipping static pod {shown}; its node would restart it"
             ));
         } else if controller == Some("DaemonSet") && !over {
             if args.ignore_daemonsets {
-                plan.notes.push(format!("skipping DaemonSet pod {shown}"));
+                steps.notes.push(format!("skipping DaemonSet pod {shown}"));
             } else {
-                plan.refused.push(format!(
+                steps.refused.push(format!(
                     "pod {shown} belongs to a DaemonSet (use --ignore-daemonsets to skip it)"
                 ));
             }
         } else if has_data && !over && !args.delete_emptydir_data {
-            plan.refused.push(format!(
+            steps.refused.push(format!(
                 "pod {shown} has local data (use --delete-emptydir-data to discard it)"
             ));
         } else if controller.is_none() && !over && !args.force {
-            plan.refused.push(format!(
+            steps.refused.push(format!(
                 "pod {shown} has no controller (use --force to delete it anyway)"
             ));
         } else {
             if controller.is_none() && !over {
-                plan.notes.push(format!(
+                steps.notes.push(format!(
                     "pod {shown} has no controller and will not be replaced"
                 ));
             }
-            plan.evict.push(pod);
+            steps.evict.push(pod);
         }
     }
-    plan
+    steps
 }
 
 /// Evicts a pod, retrying while a disruption budget blocks the eviction.
@@ -324,8 +324,8 @@ mod tests {
         ];
         for (name, pod, flags, expected) in cases {
             let pods = [pod];
-            let plan = actions(&pods, &args(flags));
-            let found = (plan.evict.len(), plan.notes.len(), plan.refused.len());
+            let steps = actions(&pods, &args(flags));
+            let found = (steps.evict.len(), steps.notes.len(), steps.refused.len());
             assert_eq!(found, expected, "{name}");
         }
     }

@@ -3,12 +3,12 @@
 //!
 //! - `report`: reads a stopped member's data.
 //! - `decide`: finds the most up-to-date survivor and what would be lost (pure).
-//! - `words`: explains that verdict to the operator.
+//! - `explanation`: explains that verdict to the operator.
 //! - `rebuild`: makes a survivor the only voter.
 //! - `restore`: writes a backup into an empty directory.
-//! - `doors`: revokes the join tokens of a restored state.
+//! - `credentials`: revokes the join tokens of a restored state.
 //! - `list`: rewrites the member list in a state.
-//! - `place`: locks and prepares a data directory.
+//! - `data_dir`: locks and prepares a data directory.
 //!
 //! Both procedures advance the revision by a large margin. Clients may have seen revisions that were lost, and must
 //! never see them reused for other changes.

@@ -1,6 +1,6 @@
 //! Routes behind `skiff cluster rotate-ca`. The leader introduces a new CA, switches the servers' certificates to it,
 //! and retires the old CA once all servers have switched. The stages are described in
-//! [`succession`](crate::identity::ca_rotation).
+//! [`ca_rotation`](crate::identity::ca_rotation).
 
 use std::time::Duration;
 

@@ -6,9 +6,9 @@
 //!
 //! | module | purpose |
 //! |---|---|
-//! | `book` | which servers to connect to, and which to reject |
+//! | `membership` | which servers to connect to, and which to reject |
 //! | `link`, `dial`, `queue`, `message` | sending messages to one member |
-//! | `lane` | multiplexing small forwarded requests on one stream |
+//! | `forwarding` | multiplexing small forwarded requests on one stream |
 //! | `frame` | length-prefixed framing of streams |
 //! | `snapshots`, `assemblies` | sending and receiving snapshots |
 //! | `accept` | the server side of a connection |

@@ -228,14 +228,14 @@ mod tests {
         assert_eq!(CaRotation::read(&state), None);
         let mut stamper = Stamper::new(Millis(0), 1);
         for (step, stage) in (1..).zip(stages) {
-            let succession = CaRotation { step, stage };
-            let write = succession.write(&state, &mut stamper).unwrap();
+            let rotation = CaRotation { step, stage };
+            let write = rotation.write(&state, &mut stamper).unwrap();
             let (term, at, writes) = (1, Millis(0), vec![write]);
             state.apply(&Command { term, at, writes });
-            assert_eq!(CaRotation::read(&state).as_ref(), Some(&succession));
-            assert_eq!(succession.write(&state, &mut stamper), None);
+            assert_eq!(CaRotation::read(&state).as_ref(), Some(&rotation));
+            assert_eq!(rotation.write(&state, &mut stamper), None);
             let has_key = entry(state.get(&super::key()).unwrap(), "ca.key").is_some();
-            assert_eq!(has_key, step == 1, "{succession:?}");
+            assert_eq!(has_key, step == 1, "{rotation:?}");
         }
     }
 }

@@ -1,5 +1,5 @@
 //! Revocation of node certificates. A node's certificate is valid only while a Node of that name exists and is bound to
-//! the certificate's key, so deleting a Node revokes its certificates. [`warden`] checks this for every request and
+//! the certificate's key, so deleting a Node revokes its certificates. [`revocation`] checks this for every request and
 //! every open connection.
 
 pub(crate) mod revocation;

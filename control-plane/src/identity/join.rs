@@ -36,7 +36,7 @@ pub(crate) struct Join {
     /// Signs the certificates.
     pub(crate) pki: Arc<Pki>,
     /// Its record of logged rejections is reset when a node rejoins.
-    pub(crate) warden: RevocationCheck,
+    pub(crate) revocation: RevocationCheck,
 }
 
 /// The CA, join and renewal routes.
@@ -63,7 +63,7 @@ async fn join_node(Shared(join): Shared<Arc<Join>>, body: Bytes) -> Result<Respo
     let issuer = join.issuer(&request.request)?;
     let certified_by = issuer.ca().hash();
     claim::joined(&join.store, &request.node, &key, &certified_by).await?;
-    join.warden.forget(&auth::node_user(&request.node));
+    join.revocation.forget(&auth::node_user(&request.node));
     tracing::info!(node = request.node, "an agent joined");
     join.sign(&issuer, &request.request.csr, &request.node)
 }

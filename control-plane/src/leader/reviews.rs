@@ -68,13 +68,13 @@ impl PendingReview {
         {
             let (admitted, denial) = self.admit_all(some).await;
             if index == 0 && denial.is_some() {
-                let plan = controllers::workload(
+                let result = controllers::workload(
                     &self.state,
                     &self.set,
                     denial.as_deref(),
                     &mut stamper(),
                 );
-                self.propose(plan.writes).await;
+                self.propose(result.writes).await;
                 return BACK_OFF;
             }
             if !self.propose(admitted).await || denial.is_some() {

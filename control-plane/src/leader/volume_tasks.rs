@@ -1,4 +1,4 @@
-//! Leader loop that has nodes measure, back up and remove volume data. The engine's `chores::due` decides which tasks
+//! Leader loop that has nodes measure, back up and remove volume data. The engine's `tasks::due` decides which tasks
 //! are due.
 
 use std::collections::{BTreeMap, HashMap};
@@ -67,7 +67,7 @@ fn queues(state: &State, not_before: &BTreeMap<Job, Instant>) -> HashMap<QueueKe
     for volume in state.list(Kind::PersistentVolume, None) {
         let jobs = due(state, volume)
             .into_iter()
-            .map(|chore| (volume.key().clone(), chore));
+            .map(|volume_task| (volume.key().clone(), volume_task));
         for job in jobs.filter(|job| !not_before.contains_key(job)) {
             let (VolumeTask::Remove(data)
             | VolumeTask::Measure(data)
@@ -86,10 +86,10 @@ fn due(state: &State, volume: &Object) -> Vec<VolumeTask> {
 }
 
 /// The job's volume, if the job is still due.
-fn current<'a>(state: &'a State, (key, chore): &Job) -> Option<&'a Object> {
+fn current<'a>(state: &'a State, (key, volume_task): &Job) -> Option<&'a Object> {
     state
         .get(key)
-        .filter(|volume| due(state, volume).contains(chore))
+        .filter(|volume| due(state, volume).contains(volume_task))
 }
 
 /// Runs the jobs in order. Returns the earliest time at which each may run again.

@@ -49,7 +49,7 @@ pub(super) fn all(
     let join = Join {
         store: store.clone(),
         pki: pki.clone(),
-        warden: revocation.clone(),
+        revocation: revocation.clone(),
     };
     let ours = join::router(join)
         .merge(cluster.router())

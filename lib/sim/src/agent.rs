@@ -302,17 +302,17 @@ impl AgentStep<'_> {
             now: Self::wall(context),
         });
         let mut wake_at = None;
-        for (uid, plan) in plans {
-            wake_at = [wake_at, plan.wake_at].into_iter().flatten().min();
+        for (uid, pod_actions) in plans {
+            wake_at = [wake_at, pod_actions.wake_at].into_iter().flatten().min();
             let process = &*self.process;
             let busy = process.confirmed.contains(&uid) || process.flights.contains_key(&uid);
-            if plan.actions.is_empty() || busy {
+            if pod_actions.actions.is_empty() || busy {
                 continue;
             }
             let pod = process.pods.get(&uid).cloned();
             let missing = || pod.as_ref().map(|pod| ObservedPod::empty(pod.pod.clone()));
             if let Some(observed) = sights.get(&uid).cloned().or_else(missing) {
-                let flight = PodWork::new(observed, pod, plan.actions);
+                let flight = PodWork::new(observed, pod, pod_actions.actions);
                 self.schedule_work(context, &uid, flight);
             }
         }

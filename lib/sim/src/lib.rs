@@ -7,7 +7,7 @@
 //! | [`options`], [`faults`], [`mutation`] | run parameters, injected faults, deliberate bugs |
 //! | [`world`], [`event`], [`context`], [`time`], [`rng`] | the event loop, virtual time and randomness |
 //! | [`network`], [`message`] | the simulated network and its messages |
-//! | [`server`], [`agent`], [`client`], [`follow`], [`workload`], [`operator`] | the simulated components |
+//! | [`server`], [`agent`], [`client`], [`watcher`], [`workload`], [`operator`] | the simulated components |
 //! | [`invariants`], [`history`], [`linear`] | correctness checks |
 //! | [`trace`] | the human-readable log of a run |
 //!

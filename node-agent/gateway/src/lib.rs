@@ -4,13 +4,11 @@
 //! |---|---|
 //! | [`route`] | pure: builds the routing table from Ingresses |
 //! | [`balance`] | pure: endpoint selection, ejection, retries, rate limits |
-//! | `upstream` | a service's endpoints and their connection pools |
 //! | `live` | the active routes, with their upstreams and counters |
 //! | `login` | basic authentication |
 //! | `acme` | responses to ACME challenges |
 //! | `canary_stats` | statistics for automatic canary analysis |
-//! | `proxy` | forwards one request and its response |
-//! | `serve` | client connections and worker threads |
+//! | `serve` | client connections, request forwarding and connection pools to pods |
 //! | `sync` | watches the API and updates routes, endpoints and certificates |
 //! | [`tls`] | certificate selection by SNI |
 //! | `report` | periodic status reports to the servers |

@@ -1,14 +1,6 @@
 //! Finds and removes the resources that agents create on a machine: Docker containers and networks, nftables rules,
 //! routes, the VXLAN device and the DNS server.
 //!
-//! | module | purpose |
-//! |---|---|
-//! | [`note`] | each agent's record: its name, data directory and the cluster's address ranges |
-//! | `look` | scans the machine for resources |
-//! | [`traces`] | pure: groups resources by agent, and decides whether that agent is permanently gone |
-//! | `remove` | removes resources |
-//! | [`ranges`] | the address ranges already in use on the machine |
-//!
 //! An exiting agent leaves everything in place, because its pods keep running. Resources are removed when `skiff dev`
 //! exits, and by `skiff node clean`.
 

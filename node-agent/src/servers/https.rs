@@ -1,22 +1,17 @@
 //! Low-level connection helpers: TLS connections to servers for the tunnel, and single HTTP requests for probes. All
 //! other traffic uses the client crate.
 
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use http::{Request, Response};
 use http_body_util::{BodyExt as _, Full};
-use hyper_util::rt::TokioIo;
-use rustls::pki_types::ServerName;
-use rustls::{AlertDescription, CertificateError, ClientConfig};
+use rustls::ClientConfig;
 use skiff_client::Server;
 use skiff_util::dial::{self, DialError};
 use tokio::io::AsyncBufReadExt as _;
 use tokio::net::TcpStream;
-use tokio::time::timeout;
-use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 /// TCP connect timeout; allows for one lost packet.

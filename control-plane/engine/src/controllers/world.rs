@@ -186,11 +186,11 @@ impl World {
             let mut again: Option<Millis> = None;
             for controller in controllers() {
                 for key in (controller.resync)(&self.state) {
-                    let plan = self.step(&controller, &key);
-                    if !plan.writes.is_empty() {
+                    let result = self.step(&controller, &key);
+                    if !result.writes.is_empty() {
                         rest = false;
                     }
-                    again = again.into_iter().chain(plan.requeue_at).min();
+                    again = again.into_iter().chain(result.requeue_at).min();
                 }
             }
             if rest {

@@ -60,11 +60,11 @@ mod tests {
         };
         let token = Token::generate(&hash);
         let stage = Stage::Settled { ca: "CA".into() };
-        let succession = CaRotation { step: 3, stage };
+        let rotation = CaRotation { step: 3, stage };
         let mut state = State::default();
         let writes = [
             Some(token.draft(&terms, &mut stamper).create()),
-            succession.write(&state, &mut stamper),
+            rotation.write(&state, &mut stamper),
         ];
         let (term, at) = (1, Millis(0));
         let writes = writes.into_iter().flatten().collect();

@@ -1,5 +1,5 @@
 //! A server's CAs: one, or two during a CA rotation. Derives the serving, signing and trusted CAs from the stage of the
-//! [`succession`](crate::identity::ca_rotation).
+//! [`ca_rotation`](crate::identity::ca_rotation).
 
 use std::path::Path;
 use std::sync::Arc;

@@ -86,7 +86,7 @@ impl Node {
             read_only_option: ReadOnlyOption::Safe,
             max_uncommitted_size: UNCOMMITTED_BYTES_MAX,
             max_committed_size_per_ready: COMMITTED_BYTES_MAX,
-            // `tell_commit` broadcasts the commit index instead, unless an append follows immediately.
+            // `broadcast_commit` broadcasts the commit index instead, unless an append follows immediately.
             skip_bcast_commit: true,
             ..Config::default()
         };

@@ -99,15 +99,15 @@ impl Agent {
             return;
         }
         self.set_clock(context);
-        for (_, sight) in self
+        for (_, observed_pod) in self
             .observed_pods()
             .iter()
             .filter(|(uid, _)| due.contains_key(*uid))
         {
-            for container in sight.all().filter(|one| is_running(one)) {
+            for container in observed_pod.all().filter(|one| is_running(one)) {
                 context.log(format_args!(
                     "the watchdog of {} kills {}",
-                    self.name, sight.pod
+                    self.name, observed_pod.pod
                 ));
                 self.runtime.exit(&container.id, KILLED, false);
             }

@@ -160,11 +160,11 @@ impl Agent {
         self.crash(context);
         self.is_on = false;
         self.set_clock(context);
-        for sight in self.observed_pods().values() {
-            for container in sight.all().filter(|container| is_running(container)) {
+        for observed_pod in self.observed_pods().values() {
+            for container in observed_pod.all().filter(|container| is_running(container)) {
                 self.runtime.exit(&container.id, KILLED, false);
             }
-            for sandbox in &sight.sandboxes {
+            for sandbox in &observed_pod.sandboxes {
                 self.runtime.kill_sandbox(&sandbox.id);
             }
         }

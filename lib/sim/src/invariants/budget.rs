@@ -10,7 +10,7 @@ use crate::workload::objects::{Deletion, Objects, is_healthy, is_of};
 use crate::workload::stack::{BULK, BULK_MIN};
 
 /// The invariant's name, as printed on a violation.
-pub const SENTENCE: &str = "a budget is never broken by a wish";
+pub const SENTENCE: &str = "a budget is never broken by an eviction";
 
 /// Pods that failed or were scaled down since the budget was last written. They still count as healthy, because an
 /// eviction in flight could not know about them.

@@ -172,12 +172,12 @@ impl Loops {
         let state = context
             .distorted_state(Mutation::ForgetTolerations, &state)
             .unwrap_or(state);
-        let plan = node_health(&state, &heartbeats, &mut stamper);
-        if plan.writes.is_empty() {
+        let result = node_health(&state, &heartbeats, &mut stamper);
+        if result.writes.is_empty() {
             return false;
         }
-        context.log(format_args!("health: {} writes", plan.writes.len()));
-        self.health = env.member.propose(plan.writes, env.wall).ok();
+        context.log(format_args!("health: {} writes", result.writes.len()));
+        self.health = env.member.propose(result.writes, env.wall).ok();
         true
     }
 }

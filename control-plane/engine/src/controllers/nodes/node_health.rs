@@ -114,14 +114,14 @@ pub fn node_health(
     heartbeats: &Heartbeats,
     stamper: &mut Stamper,
 ) -> Reconciliation {
-    let mut plan = Reconciliation::default();
+    let mut result = Reconciliation::default();
     let mut nodes: Vec<UpdatedNode> = Vec::new();
     let mut failures = NodeFailures::default();
     for node in state.list(Kind::Node, None) {
         failures.nodes += 1;
         let silence = heartbeats.heartbeat_age(&node.key().name);
         if silence < UNREACHABLE_AFTER {
-            plan.requeue(stamper.at().after(UNREACHABLE_AFTER - silence));
+            result.requeue(stamper.at().after(UNREACHABLE_AFTER - silence));
             if silence >= LATE_AFTER {
                 failures.late.insert(node.key().name.clone());
             }
@@ -129,16 +129,16 @@ pub fn node_health(
         if is_healthy(node, silence) {
             continue;
         }
-        let updated = update_node(state, node, silence, stamper, &mut plan);
+        let updated = update_node(state, node, silence, stamper, &mut result);
         if let Some(since) = updated.since {
             failures.since.insert(node.key().name.clone(), since);
         }
         nodes.push(updated);
     }
     failures.now = stamper.at();
-    let evicted = eviction::reconcile(state, &nodes, &failures, stamper, &mut plan);
-    lost::reconcile(state, &nodes, &failures, &evicted, &mut plan);
-    plan
+    let evicted = eviction::reconcile(state, &nodes, &failures, stamper, &mut result);
+    lost::reconcile(state, &nodes, &failures, &evicted, &mut result);
+    result
 }
 
 /// Whether a node is healthy and needs no update. A fast path that does not parse the node's JSON.
@@ -171,7 +171,7 @@ fn update_node(
     node: &Object,
     silence: Duration,
     stamper: &mut Stamper,
-    plan: &mut Reconciliation,
+    result: &mut Reconciliation,
 ) -> UpdatedNode {
     let now = stamper.at();
     let mut draft = Draft::of(node);
@@ -210,7 +210,7 @@ fn update_node(
             message: &message,
             source: SOURCE,
         };
-        plan.note(state, &note, stamper);
+        result.note(state, &note, stamper);
     }
     let since = taints::set(&mut draft, health, now);
     let write = draft.write();
@@ -218,7 +218,7 @@ fn update_node(
         crate::Write::Put { object, .. } => Some(object.clone()),
         crate::Write::Delete { .. } | crate::Write::Group(_) => None,
     });
-    plan.writes.extend(write);
+    result.writes.extend(write);
     UpdatedNode {
         node: written.unwrap_or_else(|| node.clone()),
         health,

@@ -15,7 +15,7 @@ pub(crate) fn claim<'a>(
     owner: &'a Object,
     selector: &LabelSelector,
     kind: Kind,
-    plan: &mut Reconciliation,
+    result: &mut Reconciliation,
 ) -> Vec<&'a Object> {
     let uid = &owner.meta().uid;
     let mut claimed = Vec::new();
@@ -30,14 +30,14 @@ pub(crate) fn claim<'a>(
         if selector.matches(&object.meta().labels) {
             claimed.push(object);
         } else if object.meta().deletion.is_none() {
-            plan.change(Draft::of(object).released_by(uid));
+            result.change(Draft::of(object).released_by(uid));
         }
     }
     if owner.meta().deletion.is_none() {
         let orphans = state.uncontrolled(kind, &owner.key().namespace);
         for orphan in orphans.filter(|orphan| orphan.meta().deletion.is_none()) {
             if selector.matches(&orphan.meta().labels) {
-                plan.change(Draft::of(orphan).released_by(uid).owned_by(owner));
+                result.change(Draft::of(orphan).released_by(uid).owned_by(owner));
             }
         }
     }

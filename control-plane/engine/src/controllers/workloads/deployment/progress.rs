@@ -54,7 +54,7 @@ pub(super) fn report(
     rollout: &mut Rollout<'_>,
     tracks_progress: bool,
     now: Millis,
-    plan: &mut Reconciliation,
+    result: &mut Reconciliation,
 ) {
     let before = Counts::read(&rollout.draft.value["status"]);
     let counts = Counts::of(rollout);
@@ -100,7 +100,7 @@ pub(super) fn report(
             deadline,
             now,
         },
-        plan,
+        result,
     );
     name_blocker(rollout);
 }
@@ -196,7 +196,7 @@ struct ProgressInput {
 }
 
 /// Updates `Progressing`: the rollout is complete, is making progress, or has exceeded its deadline.
-fn update_progress(rollout: &mut Rollout<'_>, input: &ProgressInput, plan: &mut Reconciliation) {
+fn update_progress(rollout: &mut Rollout<'_>, input: &ProgressInput, result: &mut Reconciliation) {
     let ProgressInput {
         before,
         counts,
@@ -228,10 +228,10 @@ fn update_progress(rollout: &mut Rollout<'_>, input: &ProgressInput, plan: &mut 
         );
     } else if counts.progressed_since(before) {
         progressing(deployment, "True", UPDATED, &sentence(UPDATED, &set), *now);
-        plan.requeue(expires_at(*now, *deadline));
+        result.requeue(expires_at(*now, *deadline));
     } else if reason.is_empty() {
         progressing(deployment, "True", FOUND, &sentence(FOUND, &set), *now);
-        plan.requeue(expires_at(*now, *deadline));
+        result.requeue(expires_at(*now, *deadline));
     } else if reason != COMPLETE && reason != TIMED_OUT {
         let late = expires_at(since.unwrap_or(*now), *deadline);
         if *now >= late {
@@ -243,7 +243,7 @@ fn update_progress(rollout: &mut Rollout<'_>, input: &ProgressInput, plan: &mut 
                 *now,
             );
         } else {
-            plan.requeue(late);
+            result.requeue(late);
         }
     }
 }

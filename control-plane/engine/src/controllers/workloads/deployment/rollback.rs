@@ -21,7 +21,7 @@ const ROLLED_BACK: &str = "RolledBack";
 /// a Deployment.
 pub(super) const RESTORED: &str = "skiff.io/restored-as";
 
-pub(super) fn decide(rollout: &mut Rollout<'_>, stamper: &mut Stamper, plan: &mut Reconciliation) {
+pub(super) fn decide(rollout: &mut Rollout<'_>, stamper: &mut Stamper, result: &mut Reconciliation) {
     let is_complete = progress::is_complete(rollout) && rollout.bounds.replicas > 0;
     let generation = rollout.deployment.meta().generation;
     if history::number(&rollout.draft.value, RESTORED) != Some(generation) {
@@ -67,14 +67,14 @@ pub(super) fn decide(rollout: &mut Rollout<'_>, stamper: &mut Stamper, plan: &mu
     let mut template = good.draft.value["spec"]["template"].clone();
     entry(&mut template["metadata"], "labels").remove(HASH_LABEL);
     deployment["spec"]["template"] = template;
-    announce(rollout, &message, stamper, plan);
+    announce(rollout, &message, stamper, result);
 }
 
 fn announce(
     rollout: &mut Rollout<'_>,
     message: &str,
     stamper: &mut Stamper,
-    plan: &mut Reconciliation,
+    result: &mut Reconciliation,
 ) {
     let rolled_back = Condition {
         kind: ROLLED_BACK,
@@ -94,10 +94,10 @@ fn announce(
         message,
         source: SOURCE,
     };
-    plan.note(rollout.state, &note, stamper);
+    result.note(rollout.state, &note, stamper);
     rollout.draft.annotate(
         RESTORED,
         Some(&(rollout.deployment.meta().generation + 1).to_string()),
     );
-    plan.requeue(stamper.at());
+    result.requeue(stamper.at());
 }

@@ -94,12 +94,12 @@ impl<'a> Rollout<'a> {
     pub(super) fn read(
         state: &'a State,
         deployment: &'a Object,
-        plan: &mut Reconciliation,
+        result: &mut Reconciliation,
     ) -> Option<Self> {
         let draft = Draft::of(deployment);
         let selector = selector(&draft.value)?;
-        let claimed = adoption::claim(state, deployment, &selector, Kind::ReplicaSet, plan);
-        if !plan.writes.is_empty() {
+        let claimed = adoption::claim(state, deployment, &selector, Kind::ReplicaSet, result);
+        if !result.writes.is_empty() {
             return None;
         }
         let mut old: Vec<OwnedReplicaSet> =
@@ -226,20 +226,20 @@ impl<'a> Rollout<'a> {
     }
 
     /// Increments `status.collisionCount`, so that the next pass derives a different name for the new ReplicaSet.
-    pub(super) fn report_collision(mut self, now: Millis, plan: &mut Reconciliation) {
+    pub(super) fn report_collision(mut self, now: Millis, result: &mut Reconciliation) {
         let count = &mut self.draft.value["status"]["collisionCount"];
         *count = count.as_i64().unwrap_or(0).saturating_add(1).into();
-        plan.change(self.draft);
-        plan.requeue(now);
+        result.change(self.draft);
+        result.requeue(now);
     }
 
     /// Updates the status. `deciding` is false if the Deployment or its namespace is being deleted.
-    pub(super) fn report(&mut self, deciding: bool, now: Millis, plan: &mut Reconciliation) {
-        progress::report(self, deciding && !self.is_paused(), now, plan);
+    pub(super) fn report(&mut self, deciding: bool, now: Millis, result: &mut Reconciliation) {
+        progress::report(self, deciding && !self.is_paused(), now, result);
     }
 
     /// Adds the writes for the changed ReplicaSets, their scaling Events and the Deployment.
-    pub(super) fn write(mut self, stamper: &mut Stamper, plan: &mut Reconciliation) {
+    pub(super) fn write(mut self, stamper: &mut Stamper, result: &mut Reconciliation) {
         let to_delete = history::surplus(&self);
         for mut set in self.old.drain(..).chain(self.new.take()) {
             if let Some(object) = set
@@ -247,10 +247,10 @@ impl<'a> Rollout<'a> {
                 .as_ref()
                 .filter(|set| to_delete.contains(set.key()))
             {
-                plan.writes
+                result.writes
                     .push(crate::state::command::Write::remove(object));
                 // Requeue, so that the next pass deletes the ReplicaSet's copies of ConfigMaps and Secrets.
-                plan.requeue(stamper.at());
+                result.requeue(stamper.at());
                 continue;
             }
             set.draft.value["spec"]["replicas"] = set.size.replicas.into();
@@ -262,7 +262,7 @@ impl<'a> Rollout<'a> {
                     set.draft.annotate(name, Some(&number.to_string()));
                 }
             }
-            plan.change(set.draft);
+            result.change(set.draft);
             for step in &set.size.steps {
                 let message = scaling(&set.size.name, *step);
                 let note = Note {
@@ -272,10 +272,10 @@ impl<'a> Rollout<'a> {
                     message: &message,
                     source: SOURCE,
                 };
-                plan.note(self.state, &note, stamper);
+                result.note(self.state, &note, stamper);
             }
         }
-        plan.change(self.draft);
+        result.change(self.draft);
     }
 }
 
