@@ -231,8 +231,8 @@ pub(crate) struct Files {
 pub(crate) fn parse_duration(text: &str) -> Result<std::time::Duration, String> {
     const FOREVER: std::time::Duration = std::time::Duration::from_secs(7 * 24 * 3600);
     let wrong = || format!("{text:?} is not a duration; write 30s, 5m or 1h30m");
-    if text.starts_with('-') {
-        return Ok(FOREVER);
+    if let Some(length) = text.strip_prefix('-').filter(|rest| !rest.starts_with('-')) {
+        return parse_duration(length).map(|_| FOREVER).map_err(|_| wrong());
     }
     if let Ok(seconds) = text.parse() {
         return Ok(std::time::Duration::from_secs(seconds));

@@ -11,8 +11,9 @@ use serde::Deserialize;
 const LINES_MAX: usize = 500;
 /// Most `use` statements of one file. More means that it does two jobs.
 const IMPORTS_MAX: usize = 25;
-/// Where a thread may sleep: places that wait for facts of other processes.
-const SLEEPERS: [&str; 3] = [
+/// Files that may sleep in real time: they wait for other processes, or for a timer of the kernel.
+const SLEEPERS: [&str; 4] = [
+    "node-agent/gateway/src/serve/upstream/socket.rs",
     "xtask/src/shell.rs",
     "tests/src/wait.rs",
     "control-plane/store/src/checkpoint/sled_store.rs",
@@ -64,8 +65,8 @@ fn tests_wait_for_facts_and_never_sleep() {
             .map(|(folder, _)| format!("{folder}.rs"));
         let on_time = paused(&file.name) || above.is_some_and(|above| paused(&above));
         let timed = tests.contains("time::sleep(") && !on_time;
-        let blocked = file.text.contains("thread::sleep(") && !SLEEPERS.contains(&&*file.name);
-        timed || blocked
+        let blocked = file.text.contains("thread::sleep(");
+        (timed || blocked) && !SLEEPERS.contains(&&*file.name)
     });
     // This very file names what it looks for.
     assert_none(
@@ -154,7 +155,10 @@ const LAYERS: [(&str, &str); 10] = [
         "control-plane/engine",
         "state object policy kinds admit write schedule controllers",
     ),
-    ("control-plane/store", "checkpoint log raft members store"),
+    (
+        "control-plane/store",
+        "disk seal checkpoint log raft members store",
+    ),
     (
         "node-agent",
         "host identity runtime pod servers network volumes images sync node tunnel agent",

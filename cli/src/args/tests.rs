@@ -20,6 +20,7 @@ fn lengths_of_time_are_read() {
         ("5m", Some(300)),
         ("1h30m", Some(5400)),
         ("-1", Some(7 * 24 * 3600)),
+        ("-x", None),
         ("", None),
         ("5", Some(5)),
         ("5w", None),

@@ -114,7 +114,11 @@ impl<'r> Item<'r> {
 
     /// The value as a duration, rounded up to whole seconds and at least 1.
     pub(super) fn seconds(&self) -> Option<u64> {
-        let read = |text: &str| crate::args::parse_duration(text).ok();
+        let read = |text: &str| {
+            crate::args::parse_duration(text)
+                .ok()
+                .filter(|_| !text.starts_with('-'))
+        };
         let time = self.read("a duration such as 30s or 1m30s", read)?;
         let begun = u64::from(time.subsec_nanos() > 0);
         Some((time.as_secs() + begun).max(1))

@@ -11,7 +11,6 @@ use serde_json::Value;
 
 use crate::json;
 use crate::kind::{CustomKind, Kind, Scope, Subresource};
-use crate::object::Object;
 
 pub use structure::{Structure, pattern};
 
@@ -150,10 +149,14 @@ impl Definition {
         })
     }
 
-    /// The schema of the version at index `version`. `object` is the CustomResourceDefinition itself.
-    pub(crate) fn structure(&self, object: &Object, version: usize) -> Option<&Structure> {
+    /// The schema of the version at index `version`. `source` reads the CustomResourceDefinition, on first use.
+    pub(crate) fn structure(
+        &self,
+        source: impl FnOnce() -> Value,
+        version: usize,
+    ) -> Option<&Structure> {
         let read = || {
-            let value = object.to_value();
+            let value = source();
             let versions = json::items(&value, "/spec/versions").iter();
             let schemas = versions.map(|version| json::at(version, "/schema/openAPIV3Schema"));
             schemas.cloned().map(Structure::new).collect()

@@ -130,7 +130,7 @@ impl Resource {
         let (definition, place) = self.place()?;
         Some(Custom {
             version: self.defined_version()?,
-            structure: self.defined()?.structure(definition, place)?,
+            structure: self.defined()?.structure(|| definition.to_value(), place)?,
         })
     }
 

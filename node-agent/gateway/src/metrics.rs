@@ -167,6 +167,8 @@ pub(crate) const TYPES: &str = "\
 # TYPE skiff_gateway_sent_bytes_total counter
 # TYPE skiff_gateway_retries_total counter
 # TYPE skiff_gateway_limited_total counter
+# TYPE skiff_gateway_unrouted_total counter
+# TYPE skiff_gateway_log_lines_lost_total counter
 # TYPE skiff_gateway_connections gauge
 ";
 

@@ -21,18 +21,21 @@ use crate::identity::{Identity, IdentityStore, wall_clock};
 use crate::images::Pulls;
 use crate::network::{Isolation, Network, NetworkState, dns_server};
 use crate::node::{NodeFacts, NodeSyncer};
-use crate::pod::downward_api::NodeContext;
-use crate::pod::node_policy::NodePolicy;
-use crate::pod::transient::PendingRestarts;
+use crate::pod::{downward_api::NodeContext, node_policy::NodePolicy, transient::PendingRestarts};
 use crate::runtime::Runtime;
-use crate::servers::desired::{self, Desired};
-use crate::servers::discovery::{KnownServers, ServerDiscovery};
-use crate::servers::statuses::Statuses;
-use crate::servers::{Servers, events};
-use crate::sync::fence::Fence;
-use crate::sync::probe::Probes;
-use crate::sync::reconcile::{DockerState, Reconciler, View, listen};
-use crate::sync::work::{ConfigCache, NameResolution, PodServices, Tokens};
+use crate::servers::{
+    Servers,
+    desired::{self, Desired},
+    discovery::{KnownServers, ServerDiscovery},
+    events,
+    statuses::Statuses,
+};
+use crate::sync::{
+    fence::Fence,
+    probe::Probes,
+    reconcile::{DockerState, Reconciler, View, listen},
+    work::{ConfigCache, NameResolution, PodServices, Tokens},
+};
 use crate::tunnel::Tunnel;
 use crate::volumes::Volumes;
 

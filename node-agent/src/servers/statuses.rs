@@ -16,7 +16,6 @@ use crate::pod::DesiredPod;
 
 use crate::runtime::PodRef;
 use crate::servers::Servers;
-use crate::sync::report::conditions::{PERMANENT_TYPES, RESIZE_TYPES};
 
 /// Maximum concurrent status patches. The servers commit them in batches.
 const PARALLEL: usize = 16;
@@ -170,3 +169,9 @@ fn null_missing_texts(of: &mut Value) {
         }
     }
 }
+
+/// The condition types that the agent sets on every pod.
+const PERMANENT_TYPES: [&str; 4] = ["Initialized", "Ready", "ContainersReady", "PodScheduled"];
+
+/// The condition types that exist only while a resize is pending or in progress.
+pub(crate) const RESIZE_TYPES: [&str; 2] = ["PodResizePending", "PodResizeInProgress"];

@@ -74,7 +74,7 @@ fn a_user_cannot_grant_rights_that_they_lack() {
 #[test]
 fn webhooks_are_steps_for_the_caller_and_are_never_skipped() {
     let (mut world, of) = (World::new(1), Kind::ConfigMap.into());
-    let rule = json!({"operations": ["*"], "apiGroups": ["*"], "apiVersions": ["*"], "resources": ["configmaps"]});
+    let rule = json!({"operations": ["*"], "apiGroups": ["*"], "apiVersions": ["*"], "resources": ["configmaps"], "scope": "*"});
     let hook = json!({"name": "a.b.c", "rules": [rule], "sideEffects": "None", "admissionReviewVersions": ["v1"],
         "clientConfig": {"url": "https://127.0.0.1:1/"}});
     world.put(object(

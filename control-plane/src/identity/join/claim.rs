@@ -2,6 +2,7 @@
 //! two concurrent agents gets the name.
 
 use serde_json::json;
+use skiff_api::Reason;
 use skiff_api::identity::{CERTIFIED_BY, PUBLIC_KEY};
 use skiff_api::{Key, Kind, Reason, Status};
 use skiff_engine::{Draft, Outcome, Stamper, State, Write};
@@ -107,11 +108,11 @@ fn join(
         return Ok(draft.write());
     }
     let why = format!(
-        "a node with this name already exists and has a different key; choose another name with --name \
+        "a node named {node} already exists and has a different key; choose another name with --name \
              or, if the old machine is gone or lost its data directory, free the name: skiff node remove \
              {node}"
     );
-    Err(Status::conflict(Kind::Node, node, &why))
+    Err(Status::failure(Reason::Conflict, why))
 }
 
 fn renew(

@@ -209,15 +209,9 @@ mod tests {
         let cases = [
             (Some("revision=7"), Ok((7, 2000))),
             (Some("revision=7&timeoutMillis=10000"), Ok((7, 10_000))),
-            (
-                Some("revision=7&timeoutMillis=10001"),
-                Err("not a non-negative integer"),
-            ),
-            (
-                Some("revision=-1"),
-                Err("the revision parameter is required"),
-            ),
-            (None, Err("a revision is required")),
+            (Some("revision=7&timeoutMillis=10001"), Err("at most 10000")),
+            (Some("revision=-1"), Err("not a non-negative integer")),
+            (None, Err("the revision parameter is required")),
         ];
         for (query, expected) in cases {
             match (Wanted::parse(query), expected) {

@@ -8,13 +8,15 @@ use raft::eraftpb;
 use skiff_api::Revision;
 use skiff_control_plane::nodes::PauseDetector;
 use skiff_engine::{Change, State};
-use skiff_store::checkpoint::MemoryCheckpoints;
-use skiff_store::disk::MemoryDisk;
-use skiff_store::member::Member;
-use skiff_store::raft::{ElectionSeed, Outbound};
-use skiff_store::seal::StorageKey;
-use skiff_store::watch::WatchHub;
-use skiff_store::{MemberChange, StateUpdate, StoreConfig};
+use skiff_store::{
+    MemberChange, StateUpdate, StoreConfig,
+    checkpoint::MemoryCheckpoints,
+    disk::MemoryDisk,
+    member::Member,
+    raft::{ElectionSeed, Outbound},
+    seal::StorageKey,
+    watch::WatchHub,
+};
 
 use super::peers::Installs;
 use super::requests::PendingRequests;

@@ -5,13 +5,7 @@ use skiff_api::k8s_openapi::api::core::v1::{PodCondition, PodSpec};
 
 use super::{StatusInputs, time};
 use crate::pod::resize::RESIZE;
-
-/// The condition types that the agent sets on every pod.
-pub(crate) const PERMANENT_TYPES: [&str; 4] =
-    ["Initialized", "Ready", "ContainersReady", "PodScheduled"];
-
-/// The condition types that exist only while a resize is pending or in progress.
-pub(crate) const RESIZE_TYPES: [&str; 2] = ["PodResizePending", "PodResizeInProgress"];
+use crate::servers::statuses::RESIZE_TYPES;
 
 /// A summary of a pod's containers, from which its conditions are derived.
 #[derive(Clone, Copy, Debug)]

@@ -7,7 +7,7 @@ use serde_json::Value;
 use skiff_api::Key;
 use skiff_client::ClientError;
 
-use crate::pod::refs::Ref;
+use crate::pod::refs::{Ref, RefKind};
 use crate::pod::{DesiredPod, Pods, env};
 use crate::volumes;
 
@@ -61,7 +61,20 @@ fn wanted(pod: &DesiredPod) -> impl Iterator<Item = Key> {
         .parts
         .iter()
         .filter_map(|part| pod.container(&part.name));
-    let names = parts.flat_map(env::wanted).chain(volumes::wanted(pod));
+    let pull_secrets = pod
+        .spec()
+        .image_pull_secrets
+        .clone()
+        .into_iter()
+        .flatten()
+        .map(|secret| Ref {
+            kind: RefKind::Secret,
+            name: secret.name,
+        });
+    let names = parts
+        .flat_map(env::wanted)
+        .chain(volumes::wanted(pod))
+        .chain(pull_secrets);
     names.map(|name| key(&pod.pod.namespace, &name))
 }
 
@@ -84,6 +97,11 @@ mod tests {
         let found = last.update(key(), away()).expect("known");
         assert_eq!(found.as_deref(), Some(&object));
         assert!(last.update(key(), refused(Reason::Forbidden)).is_err());
+        let pod = json!({"metadata": {"namespace": "shop", "name": "p", "uid": "u"},
+            "spec": {"containers": [{"name": "c"}], "imagePullSecrets": [{"name": "login"}]}});
+        let pod = DesiredPod::read(serde_json::from_value(pod).unwrap()).unwrap();
+        last.retain(&Pods::from([("u".into(), Arc::new(pod))]));
+        assert!(last.update(key(), away()).is_ok(), "a pull secret is kept");
         last.retain(&Pods::new());
         assert!(last.update(key(), away()).is_err(), "forgotten");
     }

@@ -1,3 +1,5 @@
+//! Tests of the DNS cache.
+
 use std::time::{Duration, Instant};
 
 use hickory_proto::op::ResponseCode;

@@ -1,3 +1,5 @@
+//! Tests of parsing `resolv.conf`.
+
 use crate::dns::resolv_conf::ResolvConf;
 
 #[test]

@@ -21,7 +21,11 @@ const ROLLED_BACK: &str = "RolledBack";
 /// a Deployment.
 pub(super) const RESTORED: &str = "skiff.io/restored-as";
 
-pub(super) fn decide(rollout: &mut Rollout<'_>, stamper: &mut Stamper, result: &mut Reconciliation) {
+pub(super) fn decide(
+    rollout: &mut Rollout<'_>,
+    stamper: &mut Stamper,
+    result: &mut Reconciliation,
+) {
     let is_complete = progress::is_complete(rollout) && rollout.bounds.replicas > 0;
     let generation = rollout.deployment.meta().generation;
     if history::number(&rollout.draft.value, RESTORED) != Some(generation) {

@@ -247,7 +247,8 @@ impl<'a> Rollout<'a> {
                 .as_ref()
                 .filter(|set| to_delete.contains(set.key()))
             {
-                result.writes
+                result
+                    .writes
                     .push(crate::state::command::Write::remove(object));
                 // Requeue, so that the next pass deletes the ReplicaSet's copies of ConfigMaps and Secrets.
                 result.requeue(stamper.at());
