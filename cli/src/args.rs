@@ -212,7 +212,7 @@ pub(crate) enum ApiCommand {
     Label(ChangeArgs),
     /// Set or remove annotations
     Annotate(ChangeArgs),
-    /// Edit an object in your editor
+    /// Edit objects with $KUBE_EDITOR, $EDITOR or $VISUAL
     Edit(EditArgs),
     /// Update objects with a patch
     Patch(PatchArgs),

@@ -19,7 +19,7 @@ pub(crate) enum UserCommand {
         #[arg(long = "group", value_name = "GROUP", value_delimiter = ',')]
         groups: Vec<String>,
         /// How long the certificate is valid
-        #[arg(long, value_name = "DURATION", default_value = "365d", value_parser = parse_duration)]
+        #[arg(long, value_name = "TIME", default_value = "365d", value_parser = parse_duration)]
         ttl: Duration,
     },
     /// List valid user certificates
@@ -35,7 +35,7 @@ pub(crate) enum UserCommand {
 /// Arguments of `skiff history`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct HistoryArgs {
-    /// Object as KIND/NAME or KIND NAME; it may already be deleted
+    /// Object as TYPE/NAME or TYPE NAME; it may already be deleted
     #[arg(value_name = "OBJECT", required = true, num_args = 1..=2)]
     pub object: Vec<String>,
 }

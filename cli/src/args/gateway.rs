@@ -11,11 +11,11 @@ use super::VersionFormat;
 /// Gateway flags of `dev`, `server` and `agent`.
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct GatewayArgs {
-    /// Serve Ingresses; write --gateway=HTTP_ADDR[,HTTPS_ADDR] to listen elsewhere than 0.0.0.0:80,0.0.0.0:443
+    /// Run the Ingress gateway on ports 80 and 443, or on the addresses in --gateway=HTTP_ADDR[,HTTPS_ADDR]
     #[arg(long, help_heading = "Gateway", value_name = "ADDR", num_args = 0..=1, require_equals = true,
         default_missing_value = "", env = "SKIFF_GATEWAY")]
     pub gateway: Option<Listen>,
-    /// Address of the gateway's /metrics and /status endpoints, which serve only this host
+    /// Address of the gateway's /metrics and /status endpoints, which respond only to clients on this machine
     #[arg(
         long,
         help_heading = "Gateway",

@@ -7,6 +7,7 @@ use tracing_subscriber::EnvFilter;
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct LogArgs {
     /// Log level: error, warn, info, debug, trace or off; can be set per module, as in warn,skiff_network=debug
+    /// [default: info, or warn for `skiff dev`]
     #[arg(long, value_name = "FILTER", env = "SKIFF_LOG", value_parser = filter)]
     pub log: Option<String>,
     /// Log as JSON, one object per line

@@ -11,8 +11,8 @@ pub(crate) enum NodeCommand {
     Remove(RemoveNodeArgs),
     /// Remove what permanently stopped agents have left on this machine
     ///
-    /// Removes Docker containers and networks, nftables rules, routes and the DNS server. Lists them first. Resources
-    /// that a running agent uses are never removed.
+    /// The leftovers are Docker containers and networks, nftables rules, routes and the DNS server. They are listed
+    /// before removal. Resources that a running agent uses are never removed.
     Clean(CleanArgs),
 }
 
@@ -25,8 +25,8 @@ pub(crate) struct CleanArgs {
     /// Also remove the leftovers of stopped agents that could be restarted
     #[arg(long)]
     pub all: bool,
-    /// Only remove leftovers of this cluster, named as in the listing (skiff-a1b2c3); with --all, also leftovers whose
-    /// agent is unknown
+    /// Only remove leftovers of this cluster, by its name in the listing (such as skiff-a1b2c3); with --all, also those
+    /// whose agent is unknown
     #[arg(long, value_name = "NAME")]
     pub instance: Option<String>,
     /// Docker daemon to check, in addition to those that agents on this machine have used

@@ -99,7 +99,8 @@ pub(crate) struct ServerArgs {
         env = "SKIFF_LISTEN"
     )]
     pub listen: SocketAddr,
-    /// Address at which other servers, agents and clients reach this server
+    /// Address at which other servers, agents and clients reach this server [default: --listen, with this machine's
+    /// address in place of 0.0.0.0]
     #[arg(long, value_name = "HOST:PORT", env = "SKIFF_ADVERTISE")]
     pub advertise: Option<String>,
     /// Name of this server [default: the hostname]
@@ -122,13 +123,13 @@ pub(crate) struct ServerArgs {
     /// this machine]
     #[arg(long, value_name = "CIDR", env = "SKIFF_SERVICE_CIDR")]
     pub service_cidr: Option<Range>,
-    /// File with the key that encrypts the state on disk [default: a file in the data directory]
+    /// File with the key that encrypts the state on disk [default: pki/storage.key in the data directory]
     #[arg(long, value_name = "FILE", env = "SKIFF_STORAGE_KEY_FILE")]
     pub storage_key_file: Option<PathBuf>,
     /// Lifetime of node certificates (for tests)
-    #[arg(long, hide = true, value_name = "DURATION", value_parser = parse_duration)]
+    #[arg(long, hide = true, value_name = "TIME", value_parser = parse_duration)]
     pub node_certificate_life: Option<Duration>,
-    /// Pod Security level of namespaces that have no level label: privileged, baseline or restricted; stored for the
+    /// Pod Security level of namespaces without an enforce label: privileged, baseline or restricted; applies to the
     /// whole cluster [default: privileged]
     #[arg(long, value_name = "LEVEL", env = "SKIFF_POD_SECURITY")]
     pub pod_security: Option<Level>,
@@ -170,7 +171,7 @@ pub(crate) struct AgentArgs {
     /// Flags for the host resources that pods may use.
     #[command(flatten)]
     pub grants: GrantArgs,
-    /// Disk usage (%) at which unused images are removed; 100 turns it off
+    /// Disk usage (%) at which unused images are removed; 100 disables the removal
     #[arg(long, default_value_t = Thresholds::default().high, value_name = "PERCENT",
         env = "SKIFF_IMAGE_GC_HIGH_THRESHOLD", value_parser = clap::value_parser!(u64).range(..=100))]
     pub image_gc_high_threshold: u64,
@@ -189,7 +190,7 @@ pub(crate) struct AgentArgs {
     /// How pod traffic travels between nodes: auto, direct (plain routes) or vxlan
     #[arg(long, default_value_t = Mode::Auto, value_name = "MODE", env = "SKIFF_NETWORK")]
     pub network: Mode,
-    /// How long to wait before replacing this node's pods after the agent stops; 0 turns the wait off
+    /// How long the agent may be stopped before this node's pods are replaced; 0 disables the grace period
     #[arg(long, value_name = "TIME", default_value = "5m", value_parser = parse_duration,
         env = "SKIFF_RESTART_GRACE")]
     pub restart_grace: Duration,

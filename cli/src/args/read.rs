@@ -110,7 +110,7 @@ pub(crate) struct ExplainArgs {
 /// Arguments of `skiff logs`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct LogsArgs {
-    /// POD, pod/POD, or a TYPE/NAME that has pods (such as deploy/NAME), optionally followed by a container name
+    /// Pod name, or a workload such as deploy/NAME, optionally followed by a container name
     #[arg(value_name = "POD", num_args = 0..=2, required_unless_present = "selector")]
     pub target: Vec<String>,
     /// Select pods by label

@@ -19,7 +19,7 @@ pub(crate) struct PodArgs {
 /// Flags that select a container and the standard streams to connect.
 #[derive(Debug, Args)]
 pub(crate) struct StdioArgs {
-    /// Container name
+    /// Container name [default: the pod's default container, or a generated name for `skiff debug`]
     #[arg(short, long, value_name = "NAME")]
     pub container: Option<String>,
     /// Pass standard input to the container
@@ -87,7 +87,7 @@ pub(crate) struct DebugArgs {
     pub pod: PodArgs,
     #[command(flatten)]
     pub stdio: StdioArgs,
-    /// Image of the debug container
+    /// Image of the debug container; required without --copy-to
     #[arg(long, required_unless_present = "copy_to")]
     pub image: Option<String>,
     /// Image pull policy of the debug container
@@ -103,19 +103,19 @@ pub(crate) struct DebugArgs {
     #[arg(long, value_name = "NAME", conflicts_with = "copy_to")]
     pub target: Option<String>,
     /// Attach to the debug container [default: true with -i]
-    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub attach: Option<bool>,
     /// Pass the command as arguments to the image's entrypoint
     #[arg(long)]
     pub arguments_only: bool,
-    /// Debug a copy of the pod with this name; the copy has no labels, annotations or probes
+    /// Create a copy of the pod under this name and debug the copy, which has no labels, annotations or probes
     #[arg(long, value_name = "NAME")]
     pub copy_to: Option<String>,
     /// Change container images in the copy; * selects all containers
     #[arg(long, value_name = "NAME=IMAGE", value_delimiter = ',', value_parser = pair, requires = "copy_to")]
     pub set_image: Vec<(String, String)>,
     /// Share one process namespace among the containers of the copy
-    #[arg(long, action = ArgAction::Set, default_value = "true", requires = "copy_to")]
+    #[arg(long, value_name = "BOOL", action = ArgAction::Set, default_value = "true", requires = "copy_to")]
     #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub share_processes: bool,
     /// Run the copy on the same node as the original pod

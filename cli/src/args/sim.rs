@@ -6,7 +6,7 @@ use skiff_sim::{Fault, Mutation, Workload};
 /// Arguments of `skiff sim`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct SimArgs {
-    /// Random seed; the same seed reproduces the same run
+    /// Random seed, required without --seeds; the same seed reproduces the same run
     #[arg(long, value_name = "N", required_unless_present = "seeds")]
     pub seed: Option<u64>,
     /// Run a range of seeds in parallel on all CPUs; TO is excluded
@@ -31,8 +31,7 @@ pub(crate) struct SimArgs {
     /// Workload to run: shop, or stack, which adds StatefulSets, Jobs, claims, disruption budgets and priorities
     #[arg(long, value_name = "NAME", default_value_t = Workload::Shop)]
     pub workload: Workload,
-    /// Faults to inject: crash, partition, loss, reorder, slow-disk, torn-write, disk-full, clock, pause, transfer,
-    /// replace, restart
+    /// Faults to inject, separated by commas; the default lists all of them
     #[arg(long, value_name = "FAULT", value_delimiter = ',', default_values_t = Fault::ALL)]
     pub faults: Vec<Fault>,
     /// Print every event, not only those that led to a failure; requires --seed

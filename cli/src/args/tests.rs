@@ -1,4 +1,6 @@
-//! The command line itself: that it is sound, that help is golden, how values are read.
+//! Tests of the command-line definitions and value parsers.
+
+mod reference;
 
 use std::time::Duration;
 
@@ -103,70 +105,5 @@ fn verbs_of_the_cluster_are_read() {
     for (words, expected) in bad {
         let error = parse(words).unwrap_err().to_string();
         assert!(error.contains(expected), "{words}: {error}");
-    }
-}
-
-/// Help as it reads on a terminal of 100 columns, whatever the variables of this process are.
-fn help(path: &[&str]) -> String {
-    let mut command = Cli::command().term_width(100);
-    command.build();
-    let mut command = &mut command;
-    for name in path {
-        command = command.find_subcommand_mut(name).unwrap();
-    }
-    let plain = command.clone().mut_args(|arg| arg.hide_env_values(true));
-    plain.term_width(100).render_long_help().to_string()
-}
-
-#[test]
-fn help_is_golden() {
-    let paths: Vec<Vec<&str>> = vec![
-        vec![],
-        vec!["dev"],
-        vec!["server"],
-        vec!["agent"],
-        vec!["apply"],
-        vec!["create"],
-        vec!["get"],
-        vec!["describe"],
-        vec!["logs"],
-        vec!["scale"],
-        vec!["expose"],
-        vec!["set", "image"],
-        vec!["rollout"],
-        vec!["rollout", "status"],
-        vec!["rollout", "undo"],
-        vec!["delete"],
-        vec!["drain"],
-        vec!["events"],
-        vec!["wait"],
-        vec!["label"],
-        vec!["cluster"],
-        vec!["cluster", "status"],
-        vec!["cluster", "add"],
-        vec!["cluster", "remove"],
-        vec!["cluster", "transfer"],
-        vec!["node", "remove"],
-        vec!["token", "create"],
-        vec!["cluster", "backup"],
-        vec!["cluster", "restore"],
-        vec!["cluster", "recover"],
-        vec!["node"],
-        vec!["node", "clean"],
-        vec!["image", "load"],
-        vec!["sim"],
-        vec!["compose"],
-        vec!["compose", "up"],
-        vec!["patch"],
-    ];
-    for path in paths {
-        let name = if path.is_empty() {
-            "skiff".to_owned()
-        } else {
-            path.join("-")
-        };
-        let file = format!("{}/tests/help/{name}.txt", env!("CARGO_MANIFEST_DIR"));
-        let golden = snapbox::Data::read_from(std::path::Path::new(&file), None);
-        snapbox::assert_data_eq!(help(&path), golden.raw());
     }
 }

@@ -9,11 +9,11 @@ use super::parse_duration;
 /// Subcommands of `skiff token`.
 #[derive(Clone, Debug, Subcommand)]
 pub(crate) enum TokenCommand {
-    /// Create and print a join token, with which machines join as nodes
+    /// Create and print a token that lets a machine join the cluster
     Create(CreateTokenArgs),
     /// List join tokens
     List,
-    /// Revoke a join token
+    /// Revoke join tokens
     Revoke(RevokeTokenArgs),
 }
 
@@ -21,9 +21,9 @@ pub(crate) enum TokenCommand {
 #[derive(Clone, Debug, Args)]
 pub(crate) struct CreateTokenArgs {
     /// How long the token is valid; 0 means it never expires
-    #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = parse_duration)]
+    #[arg(long, value_name = "TIME", default_value = "24h", value_parser = parse_duration)]
     pub ttl: Duration,
-    /// Create a token for a server; anyone with it can obtain the cluster's keys
+    /// Create a token for a server instead of an agent; anyone with it can obtain the cluster's keys
     #[arg(long)]
     pub for_server: bool,
     /// Description to show in `skiff token list`

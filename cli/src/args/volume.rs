@@ -5,7 +5,7 @@ use clap::Subcommand;
 /// Subcommands of `skiff volume`.
 #[derive(Clone, Debug, Subcommand)]
 pub(crate) enum VolumeCommand {
-    /// List claims and their copies, with node, size and last backup
+    /// List claims and the copies of their data, with node, size and last backup
     Ls {
         /// List claims in all namespaces
         #[arg(short = 'A', long)]
@@ -15,11 +15,11 @@ pub(crate) enum VolumeCommand {
     Backup {
         /// Name of the PersistentVolumeClaim
         claim: String,
-        /// Destination: FILE, node/NAME or s3://BUCKET/KEY
+        /// Destination: FILE, node/NAME or s3://BUCKET/KEY; required without --unschedule
         #[arg(long, value_name = "LOCATION", required_unless_present = "unschedule")]
         to: Option<String>,
         /// Repeat the backup at this interval, such as 1h or 24h; not available for a file destination
-        #[arg(long, value_name = "DURATION")]
+        #[arg(long, value_name = "TIME")]
         every: Option<String>,
         /// Cancel the backup schedule
         #[arg(long, conflicts_with_all = ["to", "every"])]

@@ -10,12 +10,12 @@ use super::{Files, parse_duration};
 /// The values of `--dry-run`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub(crate) enum DryRun {
-    /// Make the change
+    /// Apply the change
     #[default]
     None,
-    /// Do not send the change to the server
+    /// Preview without sending the change
     Client,
-    /// Validate the change on the server without storing it
+    /// Validate on the server without storing
     Server,
 }
 
@@ -35,7 +35,7 @@ impl DryRun {
 pub(crate) struct ApplyArgs {
     #[command(flatten)]
     pub files: Files,
-    /// Show what would happen without changing anything
+    /// Whether to only preview the change
     #[arg(long, value_enum, default_value_t, value_name = "MODE")]
     pub dry_run: DryRun,
     /// Wait until the workloads are ready; exit with 2 if one fails, or 3 on timeout
@@ -51,7 +51,7 @@ pub(crate) struct ApplyArgs {
 pub(crate) struct CreateArgs {
     #[command(flatten)]
     pub files: Files,
-    /// Show what would happen without changing anything
+    /// Whether to only preview the change
     #[arg(long, value_enum, default_value_t, value_name = "MODE")]
     pub dry_run: DryRun,
 }
@@ -65,7 +65,7 @@ pub(crate) struct ScaleArgs {
     /// New number of replicas
     #[arg(long, value_name = "N")]
     pub replicas: u32,
-    /// Scale only if the current number of replicas equals this
+    /// Scale only if the workload currently has this many replicas
     #[arg(long, value_name = "N")]
     pub current_replicas: Option<u32>,
 }
@@ -94,7 +94,7 @@ pub(crate) struct ExposeArgs {
     /// Cluster IP to assign, or None for a headless Service
     #[arg(long, value_name = "IP")]
     pub cluster_ip: Option<String>,
-    /// Show what would happen without changing anything
+    /// Whether to only preview the change
     #[arg(long, value_enum, default_value_t, value_name = "MODE")]
     pub dry_run: DryRun,
 }
@@ -154,7 +154,7 @@ pub(crate) struct StatusArgs {
 pub(crate) struct UndoArgs {
     #[command(flatten)]
     pub target: RolloutTarget,
-    /// Revision to show or roll back to [default for undo: the previous revision]
+    /// Revision to show or roll back to [default: all revisions for history, the previous one for undo]
     #[arg(long, alias = "revision", value_name = "N")]
     pub to_revision: Option<u64>,
 }
@@ -184,7 +184,7 @@ pub(crate) struct DeleteArgs {
     /// Seconds that pods get to terminate [default: each pod's own grace period]
     #[arg(long, value_name = "SECONDS")]
     pub grace_period: Option<u32>,
-    /// Delete pods without waiting for their node to confirm; defaults --grace-period to 0
+    /// Delete pods without waiting for their node to confirm; --grace-period then defaults to 0
     #[arg(long)]
     pub force: bool,
     /// How to handle dependents of the deleted objects
@@ -200,7 +200,7 @@ pub(crate) struct DeleteArgs {
     /// Do not fail if an object does not exist
     #[arg(long)]
     pub ignore_not_found: bool,
-    /// Show what would happen without changing anything
+    /// Whether to only preview the change
     #[arg(long, value_enum, default_value_t, value_name = "MODE")]
     pub dry_run: DryRun,
 }
@@ -236,7 +236,7 @@ pub(crate) struct DrainArgs {
     /// Also evict pods with emptyDir volumes; their data is lost
     #[arg(long)]
     pub delete_emptydir_data: bool,
-    /// Skip DaemonSet pods
+    /// Proceed even if the node has DaemonSet pods; they keep running
     #[arg(long)]
     pub ignore_daemonsets: bool,
     /// Seconds that pods get to terminate [default: each pod's own grace period]
@@ -245,7 +245,7 @@ pub(crate) struct DrainArgs {
     /// Maximum time to wait; 0 means no limit
     #[arg(long, value_name = "TIME", default_value = "0s", value_parser = parse_duration)]
     pub timeout: Duration,
-    /// Show what would happen without changing anything
+    /// Whether to only preview the change
     #[arg(long, value_enum, default_value_t, value_name = "MODE")]
     pub dry_run: DryRun,
 }
@@ -294,7 +294,7 @@ pub(crate) struct PatchArgs {
     /// Patch a subresource: status, scale or resize
     #[arg(long, value_name = "NAME")]
     pub subresource: Option<String>,
-    /// Show what would happen without changing anything
+    /// Whether to only preview the change
     #[arg(long, value_enum, default_value_t, value_name = "MODE")]
     pub dry_run: DryRun,
 }
