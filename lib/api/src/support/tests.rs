@@ -120,57 +120,57 @@ fn what_a_pod_asks_for_in_vain_is_said() {
     }
 }
 
-/// `SNAPSHOTS=overwrite cargo test -p skiff-api` writes the page anew.
+/// `SNAPSHOTS=overwrite cargo test -p skiff-api` regenerates the page.
 #[test]
-fn the_page_tells_what_the_table_says() {
+fn the_pod_fields_page_matches_the_table() {
     let mut page = HEAD.to_owned();
     let rows = TABLE
         .lines()
         .filter(|line| !line.starts_with('#') && !line.is_empty());
     for text in rows {
         if let Some(heading) = text.strip_prefix("== ") {
-            page += &format!("\n## {heading}\n\n| field | works | |\n|---|---|---|\n");
+            page += &format!("\n## {heading}\n\n| Field | Support | Notes |\n|---|---|---|\n");
             continue;
         }
         let Line { path, fields, row } = line(text).unwrap_or_else(|| panic!("unreadable: {text}"));
         let fields: Vec<String> = fields.iter().map(|field| format!("`{field}`")).collect();
         let colon = if fields.is_empty() { "" } else { ": " };
         let says = row.says;
-        let (works, says) = match row.verdict {
+        let (support, says) = match row.verdict {
             SupportLevel::Honoured => ("yes", says.to_owned()),
-            SupportLevel::Limited => ("partly", says.to_owned()),
-            SupportLevel::Ignored(harmless) => ("no effect", but(says, &harmless)),
-            SupportLevel::Refused(harmless) => ("refused", but(says, &harmless)),
-            SupportLevel::As(model) => ("yes", format!("{says}; fields as in `{model}`")),
+            SupportLevel::Limited => ("partial", says.to_owned()),
+            SupportLevel::Ignored(harmless) => ("ignored", with_exceptions(says, &harmless)),
+            SupportLevel::Refused(harmless) => ("refused", with_exceptions(says, &harmless)),
+            SupportLevel::As(model) => ("yes", format!("{says}; subfields as in `{model}`")),
         };
         page += &format!(
-            "| `{path}`{colon}{} | {works} | {says} |\n",
+            "| `{path}`{colon}{} | {support} | {says} |\n",
             fields.join(", ")
         );
     }
     snapbox::assert_data_eq!(page, snapbox::file!["../../../../docs/pods.md"].raw());
 }
 
-/// Names the values that can be had all the same.
-fn but(says: &str, harmless: &[&str]) -> String {
+/// Appends the values that cause no warning.
+fn with_exceptions(note: &str, harmless: &[&str]) -> String {
     if harmless.is_empty() {
-        return says.to_owned();
+        return note.to_owned();
     }
-    format!("{says}; only `{}` can be had", harmless.join("`, `"))
+    format!("{note}; `{}` is supported", harmless.join("`, `"))
 }
 
 const HEAD: &str = "\
-# What Skiff does with each field of a pod
+# Pod fields
 
-These are all fields of a pod's `spec` in Kubernetes 1.37, and of the pod templates of Deployments and
-other workloads. Nothing is ignored in silence:
+This page lists every field of a pod's `spec` in Kubernetes 1.37. It also applies to the pod templates of Deployments
+and other workloads.
 
-| works | what happens |
+| Support | Meaning |
 |---|---|
-| yes | the field does what it does in Kubernetes |
-| partly | the same, except for what the table says |
-| no effect | the field is kept, and the pod runs without it; `kubectl apply` and `skiff apply` show a warning |
-| refused | the pod does not start; there is a warning, and an event of the pod names the field |
+| yes | The field works as in Kubernetes |
+| partial | The field works as in Kubernetes, except as noted |
+| ignored | The field is stored but has no effect. `kubectl apply` and `skiff apply` print a warning |
+| refused | The pod does not start. There is a warning, and an Event on the pod names the field |
 
-This page is made from `lib/api/src/support/pod.txt` by a test.
+A test generates this page from `lib/api/src/support/pod.txt`.
 ";

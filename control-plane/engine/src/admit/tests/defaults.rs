@@ -179,9 +179,11 @@ fn what_a_pod_asks_for_in_vain_is_said() {
     let expected = |place: &str| {
         [
             format!(
-                "{place}.resourceClaims: devices are not handed out by claims, the pod will not start"
+                "{place}.resourceClaims: dynamic resource allocation is not supported, the pod will not start"
             ),
-            format!("{place}.schedulerName: there is no scheduler of that name, the pod will wait"),
+            format!(
+                "{place}.schedulerName: Skiff has no scheduler with this name, so the pod will stay Pending"
+            ),
         ]
     };
     let bare = json!({"spec": spec});

@@ -435,11 +435,11 @@ async fn guests_get_what_the_table_lists_and_nothing_else() {
     let rows = rows();
     let pki = Pki::open(dir.path(), &ServerNames::default()).unwrap();
     let mut nobody = Guest::new(&server, &pki, None, None).await;
-    nobody.compare(&["anybody"], &rows).await;
+    nobody.compare(&["anyone"], &rows).await;
     let token = std::fs::read_to_string(&server.agent_token).unwrap();
     let token = Some(token.trim().to_owned());
     let mut holder = Guest::new(&server, &pki, None, token).await;
-    holder.compare(&["anybody", "agent.token"], &rows).await;
+    holder.compare(&["anyone", "agent.token"], &rows).await;
 
     let key = rcgen::KeyPair::generate().unwrap();
     let request = rcgen::CertificateParams::default().serialize_request(&key);
@@ -451,7 +451,7 @@ async fn guests_get_what_the_table_lists_and_nothing_else() {
         )
         .unwrap();
     let mut node = Guest::new(&server, &pki, Some((certificate, &key)), None).await;
-    node.compare(&["anybody", "anybody known", "node"], &rows)
+    node.compare(&["anyone", "authenticated", "node"], &rows)
         .await;
 
     let state = server.store().state();
@@ -461,7 +461,7 @@ async fn guests_get_what_the_table_lists_and_nothing_else() {
     let approved = Write::replace(known, Object::from_value(approved).unwrap());
     server.store().propose(vec![approved]).await.unwrap();
     node.compare(
-        &["anybody", "anybody known", "node", "approved gateway"],
+        &["anyone", "authenticated", "node", "approved gateway"],
         &rows,
     )
     .await;
@@ -482,7 +482,7 @@ async fn accounts(server: &Server, pki: &Pki, rows: &[Row]) {
     };
     let token = claims.sign(pki.authorities().signing(), skiff_api::Millis(0));
     let mut account = Guest::new(server, pki, None, token).await;
-    account.compare(&["anybody", "anybody known"], rows).await;
+    account.compare(&["anyone", "authenticated"], rows).await;
 
     let binding = json!({"metadata": {"name": "viewers"}, "roleRef": {"kind": "ClusterRole", "name": "view"},
         "subjects": [{"kind": "Group", "name": "system:serviceaccounts:d"}]});
@@ -493,7 +493,7 @@ async fn accounts(server: &Server, pki: &Pki, rows: &[Row]) {
         .await
         .unwrap();
     account
-        .compare(&["anybody", "anybody known", "view"], rows)
+        .compare(&["anyone", "authenticated", "view"], rows)
         .await;
 }
 
