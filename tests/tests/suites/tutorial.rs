@@ -1,0 +1,197 @@
+//! Follows `docs/tutorial.md`: runs its `sh` blocks in order, and compares their output with the `text` blocks that
+//! follow them. The binary under test replaces the installation step. Ports and the image name are replaced with unique
+//! ones.
+
+use std::fs;
+use std::path::PathBuf;
+use std::process::Command;
+
+use rustix::process::Signal;
+use skiff_tests::cluster::{PODS_MAX, UP_MAX, clean_up, free_address, free_range, instance_label};
+use skiff_tests::docker::DockerCli;
+use skiff_tests::process::Process;
+use skiff_tests::skiff::{binary, root, run};
+use skiff_tests::wait;
+
+/// The directory that the tutorial creates in the home directory.
+const DIRECTORY: &str = "skiff-tutorial";
+
+#[test]
+fn the_tutorial_works_as_written() {
+    let mut session = Session::new();
+    let page = fs::read_to_string(root().join("docs/tutorial.md")).expect("read the tutorial");
+    for step in steps(&session.localize(&page)) {
+        match step {
+            Step::Run { script, .. } if script.contains("cargo build") => {}
+            Step::Run { script, shown } if script.starts_with("skiff dev ") => {
+                session.start_cluster(&script, &shown);
+            }
+            // The gateway sees changes asynchronously, and a reader types more slowly than this test.
+            Step::Run { script, shown } if script.starts_with("curl ") => {
+                wait::until(&script, UP_MAX, || session.run(&script, &shown));
+            }
+            Step::Run { script, shown } => {
+                session
+                    .run(&script, &shown)
+                    .unwrap_or_else(|why| panic!("{why}"));
+            }
+            Step::Interrupt => session.stop_cluster(),
+        }
+    }
+    let instance = session.instance.as_deref().expect("a cluster was started");
+    let docker = DockerCli::default();
+    assert_eq!(docker.containers(&[instance], true), [""; 0]);
+    assert_eq!(docker.invoke(&["images", "-q", &session.image]).ok(), "");
+    assert!(!session.home.path().join(DIRECTORY).exists());
+}
+
+/// An instruction to the reader.
+enum Step {
+    /// A block of commands, and the output that the page shows for it, which may be empty.
+    Run { script: String, shown: String },
+    /// Ctrl-C in the terminal of `skiff dev`.
+    Interrupt,
+}
+
+fn steps(page: &str) -> Vec<Step> {
+    let mut steps = Vec::new();
+    for (index, part) in page.split("```").enumerate() {
+        if index % 2 == 0 {
+            steps.extend(part.contains("Press Ctrl-C").then_some(Step::Interrupt));
+            continue;
+        }
+        match (part.split_once('\n'), steps.last_mut()) {
+            (Some(("sh", script)), _) => steps.push(Step::Run {
+                script: script.to_owned(),
+                shown: String::new(),
+            }),
+            (Some(("text", text)), Some(Step::Run { shown, .. })) => shown.push_str(text),
+            _ => panic!("neither commands nor their output: {part}"),
+        }
+    }
+    steps
+}
+
+/// Checks that `output` is what the page shows. A line `...` stands for any number of lines.
+fn compare(shown: &str, output: &str) -> Result<(), String> {
+    fn matches(shown: &[&str], output: &[&str]) -> bool {
+        match shown {
+            [] => output.is_empty(),
+            ["...", rest @ ..] => (0..=output.len()).any(|skip| matches(rest, &output[skip..])),
+            [line, rest @ ..] => output.first() == Some(line) && matches(rest, &output[1..]),
+        }
+    }
+    let [expected, actual] = [shown, output].map(|text| text.lines().collect::<Vec<_>>());
+    if expected.is_empty() || matches(&expected, &actual) {
+        Ok(())
+    } else {
+        Err(format!(
+            "the page shows\n{shown}but the output is\n{output}"
+        ))
+    }
+}
+
+/// The reader's two terminals. Dropping the session removes everything that a failed run has left.
+struct Session {
+    /// The `skiff dev` process.
+    dev: Option<Process>,
+    /// The label of the cluster's containers, once it has started.
+    instance: Option<String>,
+    api: String,
+    pods: String,
+    image: String,
+    home: tempfile::TempDir,
+}
+
+impl Session {
+    fn new() -> Self {
+        let home = tempfile::tempdir().expect("a temporary directory");
+        let bin = home.path().join("bin");
+        fs::create_dir(&bin).expect("create bin/");
+        let skiff = fs::canonicalize(binary()).expect("find skiff");
+        std::os::unix::fs::symlink(skiff, bin.join("skiff")).expect("link skiff");
+        fs::write(home.path().join("state"), "").expect("create the shell's state");
+        Self {
+            dev: None,
+            instance: None,
+            api: free_address(),
+            pods: free_range(),
+            image: format!("skiff-test/tutorial-{}", std::process::id()),
+            home,
+        }
+    }
+
+    /// Replaces the page's ports and image name, which other tests or the developer may be using.
+    fn localize(&self, page: &str) -> String {
+        let port = || free_address().replace("127.0.0.1", "");
+        page.replace("127.0.0.1:6443", &self.api)
+            .replace(":8080", &port())
+            .replace(":8443", &port())
+            .replace("hello-app", &self.image)
+    }
+
+    fn data(&self) -> PathBuf {
+        self.home.path().join(DIRECTORY).join("cluster")
+    }
+
+    /// A new shell in the home directory, with `skiff` on its path.
+    fn shell(&self, script: &str) -> Command {
+        let home = self.home.path();
+        let path = std::env::var("PATH").unwrap_or_default();
+        let mut command = Command::new("bash");
+        command
+            .args(["-e", "-c", script])
+            .current_dir(home)
+            .env("HOME", home)
+            .env("PATH", format!("{}/bin:{path}", home.display()))
+            .env("no_proxy", "*")
+            .env_remove("KUBECONFIG");
+        command
+    }
+
+    /// Runs a block in the first terminal, which keeps its directory and exported variables between blocks.
+    fn run(&self, script: &str, shown: &str) -> Result<(), String> {
+        let save = r#"{ export -p; printf 'cd %q\n' "$PWD"; } > ~/state"#;
+        let output = run(&mut self.shell(&format!(". ~/state\n{script}{save}")));
+        compare(shown, &output.result()?)
+    }
+
+    /// Runs `skiff dev` in the second terminal, and waits for its output.
+    fn start_cluster(&mut self, script: &str, shown: &str) {
+        let mut command = self.shell(&format!("exec {script}"));
+        command
+            .env("SKIFF_LISTEN", &self.api)
+            .env("SKIFF_POD_CIDR", &self.pods);
+        let dev = Process::start("dev", &mut command, self.home.path());
+        let dev = self.dev.insert(dev);
+        // The log also has standard error, where warnings about the machine may appear between the lines.
+        let shown: String = shown.lines().map(|line| format!("...\n{line}\n")).collect();
+        wait::until("skiff dev is up", UP_MAX, || compare(&shown, &dev.log()));
+        self.instance = Some(instance_label(&self.data()));
+    }
+
+    fn stop_cluster(&mut self) {
+        let dev = self.dev.as_mut().expect("a cluster was started");
+        dev.signal(Signal::INT);
+        assert!(dev.ended(PODS_MAX).success(), "{}", dev.log());
+    }
+}
+
+impl Drop for Session {
+    fn drop(&mut self) {
+        self.dev = None;
+        let (docker, data) = (DockerCli::default(), self.data());
+        let started = || {
+            data.join("agent.token")
+                .exists()
+                .then(|| instance_label(&data))
+        };
+        if let Some(instance) = self.instance.take().or_else(started) {
+            clean_up(&docker, &instance, &data, &self.pods);
+        }
+        for version in 1..=2 {
+            // This fails if the tutorial has already removed the image.
+            docker.invoke(&["rmi", &format!("{}:{version}", self.image)]);
+        }
+    }
+}
