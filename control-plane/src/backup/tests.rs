@@ -3,9 +3,9 @@ use std::sync::LazyLock;
 use http_body_util::BodyExt as _;
 use hyper::service::Service as _;
 use hyper_util::service::TowerToHyperService;
-use proptest::prelude::*;
 use rcgen::KeyPair;
 use skiff_api::Object;
+use skiff_damage::Cases;
 use skiff_engine::Write;
 use skiff_store::StoreConfig;
 use skiff_store::checkpoint::MemoryCheckpoints;
@@ -210,11 +210,28 @@ fn keys_are_not_shown_when_they_are_printed() {
     assert!(!format!("{:?}", keys()).contains("key\""));
 }
 
-proptest! {
-    #[test]
-    fn nothing_from_outside_makes_it_panic(bytes: Vec<u8>, cut in 1_usize..50) {
-        let bytes = [file::head(&header(true), None).to_vec(), bytes].concat();
-        prop_assert!(read(&bytes, cut).is_err());
+#[tokio::test]
+async fn a_damaged_backup_is_refused_or_holds_the_original_state() {
+    for (with_keys, form) in KINDS {
+        let (bytes, at) = sample(with_keys, form).await;
+        // Parsing the key makes an encrypted backup slow to read.
+        let count = if form == Form::Sealed { 40 } else { 200 };
+        let cases = Cases {
+            count,
+            deep_percent: 60,
+        };
+        cases.bytes(&bytes, |damaged| {
+            let [whole, in_chunks] = [usize::MAX, 61].map(|chunk| read(damaged, chunk));
+            assert_eq!(whole.is_ok(), in_chunks.is_ok());
+            match whole {
+                Ok(backup) => {
+                    assert_eq!(backup.keys, with_keys.then(keys));
+                    assert_eq!(bodies(&backup.at.unwrap()), bodies(&at));
+                    true
+                }
+                Err(error) => matches!(error, BackupError::State(_)),
+            }
+        });
     }
 }
 

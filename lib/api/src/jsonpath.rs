@@ -194,6 +194,7 @@ pub fn shown(value: &Value) -> String {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+    use skiff_damage::Cases;
 
     use super::*;
 
@@ -261,5 +262,43 @@ mod tests {
         for (template, expected) in cases {
             assert_eq!(rendered(template), expected);
         }
+    }
+
+    #[test]
+    fn a_damaged_template_is_rejected_or_can_be_embedded_in_another() {
+        let templates = [
+            r#"{range .items[*]}{.n}{"}\n"}{.t[-1:]}{end}{.items[1].n} {.items[0:1].t[-2]}"#,
+            r#"{.status.conditions[?(@.type=="Ready")].status} {.items[?(@.n!=2)].t}"#,
+            r"name: {$.metadata.labels['a.b/c']}{.metadata.labels.a\.b/c}{.items[?(@.t)].*}",
+        ];
+        let cases = Cases {
+            count: 400,
+            deep_percent: 20,
+        };
+        for valid in templates {
+            assert!(Template::parse(valid).is_ok(), "{valid}");
+            cases.text(valid, |damaged| {
+                if let Err(error) = Template::parse(damaged) {
+                    assert_eq!(error.text, damaged);
+                    return false;
+                }
+                // Without a brace, the text is a single path.
+                if damaged.contains('{') {
+                    assert_eq!(
+                        rendered(&format!("{{range @}}{damaged}{{end}}{{.metadata.name}}")),
+                        rendered(damaged) + "web"
+                    );
+                }
+                true
+            });
+        }
+    }
+
+    #[test]
+    fn deeply_nested_ranges_do_not_overflow_the_stack() {
+        let nested = |depth| "{range @}".repeat(depth) + "x" + &"{end}".repeat(depth);
+        assert_eq!(rendered(&nested(32)), "x");
+        let error = Path::parse(&nested(100_000)).unwrap_err();
+        assert_eq!(error.why, "{range} is nested too deeply");
     }
 }

@@ -303,6 +303,7 @@ fn unescape(value: &str) -> String {
 mod tests {
     use super::*;
     use serde_json::json;
+    use skiff_damage::Cases;
 
     #[test]
     fn label_selectors_match_as_kubernetes_says() {
@@ -360,5 +361,54 @@ mod tests {
         };
         assert!(selector.matches(field));
         assert!(FieldSelector::parse("phase").is_err());
+    }
+
+    #[test]
+    fn a_damaged_label_selector_is_rejected_or_survives_formatting() {
+        let valid = "app=web,a.io/tier!=db,env in (a, b),v notin (1,2),!legacy,track==x,canary";
+        let cases = Cases {
+            count: 1000,
+            deep_percent: 20,
+        };
+        cases.text(valid, |damaged| {
+            let Ok(selector) = LabelSelector::parse(damaged) else {
+                return false;
+            };
+            // Dropping a part of the text would select more objects than the user intended.
+            let letters = |text: &str| {
+                let text = text.replace(" notin ", "").replace(" in ", "");
+                text.replace(|c: char| !c.is_alphanumeric(), "")
+            };
+            let formatted = selector.to_string();
+            assert_eq!(letters(&formatted), letters(damaged));
+            assert_eq!(LabelSelector::parse(&formatted), Ok(selector));
+            true
+        });
+    }
+
+    #[test]
+    fn a_damaged_field_selector_is_rejected_or_survives_formatting() {
+        let valid = r"metadata.name=a\,b\\,status.phase!=Failed,spec.nodeName==n\=1,type=";
+        let format = |FieldRequirement { path, value, equal }: &FieldRequirement| {
+            let value = value
+                .replace('\\', r"\\")
+                .replace(',', r"\,")
+                .replace('=', r"\=");
+            format!("{path}{}{value}", if *equal { "==" } else { "!=" })
+        };
+        let cases = Cases {
+            count: 1000,
+            deep_percent: 40,
+        };
+        cases.text(valid, |damaged| {
+            let Ok(selector) = FieldSelector::parse(damaged) else {
+                return false;
+            };
+            let letters = |text: &str| text.replace(['\\', ',', '='], "");
+            let formatted = Vec::from_iter(selector.0.iter().map(format)).join(",");
+            assert_eq!(letters(&formatted), letters(damaged));
+            assert_eq!(FieldSelector::parse(&formatted), Ok(selector));
+            true
+        });
     }
 }

@@ -111,7 +111,8 @@ impl<'a> Reader<'a> {
                 return Err(invalid("a SPDY control frame is too long"));
             }
             let content = read_piece(self.from, &mut self.left).await?;
-            let id = content.as_slice().try_get_u32()? & STREAM_ID;
+            let id = content.as_slice().try_get_u32();
+            let id = id.map_err(|_| invalid("a SPDY control frame is too short"))? & STREAM_ID;
             match first {
                 SYN_STREAM => return self.accept(id, &content).await.map(Some),
                 RST_STREAM => return Ok(Some(Event::Reset(id))),

@@ -2,6 +2,7 @@
 
 use base64::Engine as _;
 use proptest::prelude::*;
+use skiff_damage::Cases;
 use tokio::io::{AsyncWriteExt as _, join, sink};
 
 use super::spdy::Event;
@@ -167,14 +168,71 @@ proptest! {
         prop_assert!(error.is_none() && pieces.iter().all(|(on, piece)| *on == 7 && piece.len() <= PIECE_MAX));
         prop_assert_eq!(Bytes::from_iter(pieces.into_iter().flat_map(|(_, piece)| piece)), data);
     }
+}
 
-    #[test]
-    fn damaged_bytes_cause_no_panic(damage: Vec<(u8, u8)>) {
-        let mut bytes = [syn_stream(1, BLOCKS[0]), syn_stream(3, BLOCKS[1])].concat();
-        for (at, byte) in damage {
-            let at = usize::from(at) % bytes.len();
-            bytes[at] = byte;
-            drop((by_spdy(&bytes), by_websocket(&bytes[at..])));
-        }
-    }
+/// Damages a sequence of frames. The frames before the first damaged byte must be delivered unchanged, and `size` must
+/// not count more payload than was sent.
+fn assert_damage_is_contained<T: PartialEq + std::fmt::Debug>(
+    frames: &[Vec<u8>],
+    read: impl Fn(&[u8]) -> (Vec<T>, Option<io::ErrorKind>),
+    size: impl Fn(&T) -> usize,
+) {
+    let valid = frames.concat();
+    assert_eq!(read(&valid).1, None);
+    let prefixes = (0..=frames.len()).map(|count| frames[..count].concat());
+    let prefixes = Vec::from_iter(prefixes.map(|bytes| (read(&bytes).0, bytes)));
+    let cases = Cases {
+        count: 600,
+        deep_percent: 50,
+    };
+    cases.bytes(&valid, |damaged| {
+        let (found, error) = read(damaged);
+        let intact = prefixes
+            .iter()
+            .rfind(|(_, bytes)| damaged.starts_with(bytes));
+        assert!(found.starts_with(&intact.unwrap().0), "{found:?}");
+        assert!(found.iter().map(&size).sum::<usize>() <= damaged.len());
+        let expected = [io::ErrorKind::InvalidData, io::ErrorKind::UnexpectedEof];
+        assert!(
+            error.is_none_or(|kind| expected.contains(&kind)),
+            "{error:?}"
+        );
+        !found.is_empty()
+    });
+}
+
+#[test]
+fn websocket_damage_does_not_affect_earlier_frames() {
+    // The masks are fixed, unlike those of `Client`. The frames are a message, a message in two fragments with a ping
+    // between them, messages with a 16-bit and a 64-bit length, and a close frame.
+    let frames: [&[u8]; 7] = [
+        b"\x82\x83\x01\x02\x03\x04\x01ab",
+        b"\x02\x82\0\0\0\0\x04c",
+        b"\x89\x81\0\0\0\0p",
+        b"\x80\x81\0\0\0\0d",
+        b"\x82\xfe\0\x03\0\0\0\0\0ef",
+        b"\x82\xff\0\0\0\0\0\0\0\x03\0\0\0\0\0gh",
+        b"\x88\x82\0\0\0\0\x03\xe8",
+    ];
+    assert_damage_is_contained(&frames.map(Vec::from), by_websocket, |(_, data)| data.len());
+}
+
+#[test]
+fn spdy_damage_does_not_affect_earlier_frames() {
+    let control = |kind: u32, id: u32| spdy::data(0x8003_0000 | kind, &id.to_be_bytes());
+    let (reset, ping, go_away) = (control(3, 3), control(6, 1), control(7, 0));
+    let frames = [
+        syn_stream(1, BLOCKS[0]),
+        spdy::data(1, b"input"),
+        syn_stream(3, BLOCKS[1]),
+        ping,
+        spdy::data(3, b"more"),
+        spdy::fin(1),
+        reset,
+        go_away,
+    ];
+    assert_damage_is_contained(&frames, by_spdy, |event| match event {
+        Event::Data(_, data) => data.len(),
+        Event::Open(..) | Event::Fin(_) | Event::Reset(_) => 0,
+    });
 }

@@ -89,6 +89,8 @@ impl<R: Read> Read for LimitedReader<'_, R> {
 mod tests {
     use std::os::unix::fs::{MetadataExt as _, symlink};
 
+    use skiff_damage::Cases;
+    use skiff_damage::archive::{TOP, assert_confined};
     use tar::EntryType::{self, GNULongName, Link, Regular, Symlink};
 
     use super::*;
@@ -137,5 +139,30 @@ mod tests {
             [1, 2]
         );
         assert_eq!(to.join("plain").metadata().unwrap().mode() & 0o7700, 0o700);
+    }
+
+    #[test]
+    fn damaged_entries_create_only_plain_files_inside_the_destination() {
+        fn assert_plain(path: &Path) {
+            let meta = path.symlink_metadata().unwrap();
+            if meta.is_dir() {
+                let children = path.read_dir().unwrap();
+                children.for_each(|child| assert_plain(&child.unwrap().path()));
+            } else {
+                assert!(meta.is_file() && meta.mode() & 0o7000 == 0, "{path:?}");
+            }
+        }
+        let cases = Cases {
+            count: 150,
+            deep_percent: 50,
+        };
+        assert_confined(cases, |bytes, to| {
+            // The unpacker creates no symlinks, but the destination may already have one.
+            symlink("..", to.join("old")).unwrap();
+            let outcome = unpack(bytes, &Path::new(".").join(TOP), to);
+            fs::remove_file(to.join("old")).unwrap();
+            assert_plain(to);
+            outcome
+        });
     }
 }

@@ -383,9 +383,24 @@ impl<'a> Reader<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use proptest::prelude::*;
     use serde_json::json;
     use skiff_api::{CustomKind, Scope};
+    use skiff_damage::Cases;
+
+    /// The kinds that each released format added, starting with format 1. Append a row when a format is released, and
+    /// never change one: servers of that release cannot read any other kind.
+    const RELEASED: [&str; 8] = [
+        "ConfigMap Deployment Event Lease Namespace Node Pod ReplicaSet Secret ServiceAccount",
+        "EndpointSlice Endpoints Ingress IngressClass NetworkPolicy Service",
+        "",
+        "",
+        "PriorityClass",
+        "CustomResourceDefinition MutatingWebhookConfiguration ValidatingWebhookConfiguration",
+        "CertificateSigningRequest ClusterRole ClusterRoleBinding LimitRange Role RoleBinding",
+        "ControllerRevision CronJob DaemonSet HorizontalPodAutoscaler Job PersistentVolume \
+         PersistentVolumeClaim PodDisruptionBudget PodGroup ReplicationController ResourceQuota \
+         StatefulSet StorageClass",
+    ];
 
     fn command() -> Command {
         let words = CustomKind::new("command.test", "cogs", "Cog", Scope::Namespaced);
@@ -424,8 +439,16 @@ mod tests {
 
     #[test]
     fn a_new_kind_makes_a_new_format() {
-        let newest = Kind::all().map(|kind| kind.info().since).max();
-        assert!(newest.is_some_and(|newest| newest <= FORMAT));
+        let kinds = || Kind::all().map(Kind::info);
+        for (format, released) in (1..).zip(RELEASED) {
+            let added = kinds().filter(|info| info.since == format);
+            let mut names: Vec<_> = added.map(|info| info.name).collect();
+            names.sort_unstable();
+            assert_eq!(names.join(" "), released, "format {format} is released");
+        }
+        for info in kinds() {
+            assert!((1..=FORMAT).contains(&info.since), "{}", info.name);
+        }
     }
 
     #[test]
@@ -444,17 +467,34 @@ mod tests {
         );
     }
 
-    proptest! {
-        #[test]
-        fn no_prefix_of_a_command_is_a_command(cut in 0usize..400) {
-            let whole = bytes(&command());
-            prop_assume!(cut < whole.len());
-            prop_assert!(Command::decode(&whole[..cut]).is_err());
+    #[test]
+    fn no_prefix_of_a_command_is_a_command() {
+        let whole = bytes(&command());
+        for cut in 0..whole.len() {
+            assert!(Command::decode(&whole[..cut]).is_err(), "{cut}");
         }
+    }
 
-        #[test]
-        fn any_bytes_are_read_or_refused(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
-            let _read_or_refused = Command::decode(&bytes).is_ok();
-        }
+    #[test]
+    fn a_damaged_command_is_rejected_or_encodes_to_the_same_bytes() {
+        let cases = Cases {
+            count: 1500,
+            deep_percent: 80,
+        };
+        cases.bytes(&bytes(&command()), |damaged| {
+            match Command::decode(damaged) {
+                Ok(command) => {
+                    assert_eq!(bytes(&command), damaged);
+                    assert!(command.size() >= damaged.len());
+                    true
+                }
+                Err(CorruptCommand::Damaged(offset)) => {
+                    assert!(offset <= damaged.len());
+                    offset > 0
+                }
+                Err(CorruptCommand::Object(_) | CorruptCommand::Kind(_)) => true,
+                Err(CorruptCommand::Version(_)) => false,
+            }
+        });
     }
 }

@@ -313,7 +313,7 @@ impl<'a> Reader<'a> {
     fn base(&mut self) -> Option<Base> {
         let (index, term) = (self.u64()?, self.u64()?);
         let conf_state = ConfState {
-            auto_leave: self.u8()? != 0,
+            auto_leave: self.u8().filter(|flag| *flag <= 1)? == 1,
             voters: self.ids()?,
             learners: self.ids()?,
             voters_outgoing: self.ids()?,
@@ -331,6 +331,7 @@ impl<'a> Reader<'a> {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
+    use skiff_damage::Cases;
 
     use super::*;
 
@@ -418,10 +419,29 @@ mod tests {
             bytes[at] ^= 1 << bit;
             prop_assert!(parse(&bytes, 1).is_none());
         }
+    }
 
-        #[test]
-        fn no_bytes_make_the_reader_panic(bytes in prop::collection::vec(0..4_u8, 0..200)) {
-            let _items = items(&bytes);
-        }
+    #[test]
+    fn a_damaged_payload_is_rejected_or_encodes_to_the_same_bytes() {
+        let (builder, _) = sample(b"data");
+        let cases = Cases {
+            count: 1500,
+            deep_percent: 8,
+        };
+        cases.bytes(&builder.bytes[BODY..], |damaged| {
+            let Some(items) = items(damaged) else {
+                return false;
+            };
+            let mut builder = FrameBuilder::default();
+            for item in &items {
+                match item {
+                    Item::Entry(entry) => builder.push_entry(entry),
+                    Item::HardState(state) => builder.push_hard_state(state),
+                    Item::Base(base) => builder.push_base(base),
+                }
+            }
+            assert_eq!(builder.bytes, damaged);
+            true
+        });
     }
 }

@@ -2,6 +2,7 @@
 
 use proptest::prelude::*;
 use raft::{GetEntriesContext, Storage};
+use skiff_damage::Cases;
 
 use super::*;
 use crate::disk::MemoryDisk;
@@ -203,6 +204,44 @@ fn damage_in_the_middle_is_refused_with_the_way_out() {
     let text = err.to_string();
     assert!(text.contains("Acknowledged writes may be lost"), "{text}");
     assert!(text.contains("skiff cluster recover"), "{text}");
+}
+
+#[test]
+fn a_damaged_log_is_refused_or_is_a_prefix_of_the_original() {
+    const SECTOR: usize = frame::SECTOR;
+    let (disk, written) = (MemoryDisk::new(1), entries(1..=5, 1, 400));
+    let mut log = open(&disk).unwrap();
+    for entry in &written {
+        append(&mut log, vec![entry.clone()]).unwrap();
+    }
+    let file = disk.open(&log.active.path).unwrap();
+    // The first frame stays in place: recovery accepts any frame number at the start of a log.
+    let mut frames = vec![0; usize::try_from(log.offset).unwrap() - SECTOR];
+    file.read_at(SECTOR as u64, &mut frames).unwrap();
+    drop(log);
+    let cases = Cases {
+        count: 80,
+        deep_percent: 25,
+    };
+    cases.blocks(&frames, SECTOR, |damaged| {
+        file.write_at(SECTOR as u64, &vec![0; 128 * SECTOR])
+            .unwrap();
+        file.write_at(SECTOR as u64, damaged).unwrap();
+        match open(&disk) {
+            Ok(log) => {
+                let found = all(&log);
+                let pairs = damaged.chunks(SECTOR).zip(frames.chunks(SECTOR));
+                let intact = pairs.take_while(|(now, was)| now == was).count();
+                assert!(written.starts_with(&found), "{found:?}");
+                assert!(found.len() >= intact * SECTOR * written.len() / frames.len());
+                !found.is_empty()
+            }
+            Err(error) => {
+                assert!(matches!(error, LogError::Damaged { .. }), "{error}");
+                false
+            }
+        }
+    });
 }
 
 #[test]

@@ -4,6 +4,9 @@ use serde_json::Value;
 
 use super::{Part, Path, PathError, Step};
 
+/// The maximum nesting depth of `{range}`. Rendering and dropping a template recurse once per level.
+const DEPTH_MAX: usize = 32;
+
 pub(super) fn template(text: &str) -> Result<Vec<Part>, PathError> {
     let refuse = |why: &str| PathError {
         text: text.to_owned(),
@@ -43,6 +46,9 @@ pub(super) fn template(text: &str) -> Result<Vec<Part>, PathError> {
                 .ok_or_else(|| refuse("{end} without {range}"))?;
             push(&mut open, Part::Range(path, parts));
         } else if let Some(path) = inner.strip_prefix("range ") {
+            if open.len() > DEPTH_MAX {
+                return Err(refuse("{range} is nested too deeply"));
+            }
             open.push((
                 self::path(path.trim()).map_err(|why| refuse(&why))?,
                 Vec::new(),

@@ -1,5 +1,6 @@
 use proptest::prelude::*;
 use serde_json::json;
+use skiff_damage::Cases;
 
 use super::*;
 use crate::schema::{Id, Merge, Number, Object, Schema};
@@ -303,6 +304,58 @@ fn size(value: &Value) -> usize {
         Value::Array(items) => items.iter().map(size).sum(),
         Value::Object(fields) => fields.values().map(size).sum(),
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => 0,
+    }
+}
+
+/// The content of the first field with this number.
+fn child(message: &[u8], field: u16) -> &[u8] {
+    let found = Fields(message)
+        .flatten()
+        .find(|(number, _)| *number == field);
+    found.unwrap().1.bytes().unwrap()
+}
+
+#[test]
+fn a_damaged_message_is_rejected_or_ends_on_a_field_boundary() {
+    // The field numbers that lead to the metadata, a container, a Service's spec and an Ingress path.
+    let messages: [(&str, &[u16]); 4] = [
+        (DEPLOYMENT, &[1]),
+        (DEPLOYMENT, &[2, 3, 2, 2]),
+        (SERVICE, &[2]),
+        (INGRESS, &[2, 3, 2, 1, 1]),
+    ];
+    let cases = Cases {
+        count: 400,
+        deep_percent: 5,
+    };
+    for (recording, path) in messages {
+        let recording = recorded(recording);
+        let Envelope {
+            version,
+            kind,
+            object,
+        } = Envelope::read(&recording).unwrap();
+        let valid = path
+            .iter()
+            .fold(object, |outer, field| child(outer, *field));
+        cases.bytes(valid, |damaged| {
+            // The enclosing messages get correct lengths, or they would reject almost every input.
+            let wrap = |inner: Vec<u8>, field: &u16| parts((*field).into(), &[&inner]);
+            let object = path.iter().rfold(damaged.to_vec(), wrap);
+            let Ok(mut value) = decode(&body(version, kind, &[&object])) else {
+                return false;
+            };
+            // Besides the fields, there are the object itself, its version and its kind.
+            assert!(size(&value) <= object.len() + 3);
+            // Concatenated messages are merged, so an appended field changes only that field.
+            let generation = parts(1, &[&number(7, 9)]);
+            value["metadata"]["generation"] = 9.into();
+            assert_eq!(
+                decode(&body(version, kind, &[&object, &generation])),
+                Ok(value)
+            );
+            true
+        });
     }
 }
 

@@ -1,6 +1,8 @@
 use std::os::unix::fs::{MetadataExt as _, symlink};
 
 use skiff_api::volume::trailer::Trailer;
+use skiff_damage::Cases;
+use skiff_damage::archive::{assert_confined, describe};
 use tar::EntryType::{Directory, Link, Regular, Symlink};
 
 use super::*;
@@ -191,6 +193,39 @@ fn no_archive_reaches_out_of_its_volume() {
         );
         assert_eq!(fs::read(dir.path().join("secret")).unwrap(), b"hidden");
     }
+}
+
+#[test]
+fn an_archive_with_damaged_entries_changes_nothing_outside_its_volume() {
+    let cases = Cases {
+        count: 150,
+        deep_percent: 70,
+    };
+    assert_confined(cases, |bytes, to| archive::unpack(bytes, to).map(drop));
+}
+
+#[test]
+fn a_damaged_backup_is_rejected_or_restores_the_original_volume() {
+    let (dir, mut valid) = (tempfile::tempdir().unwrap(), Vec::new());
+    let (from, to) = (dir.path().join("from"), dir.path().join("to"));
+    // One entry per directory, so that their order does not depend on the file system.
+    fs::create_dir_all(from.join("d")).unwrap();
+    fs::write(from.join("d/file"), "data".repeat(200)).unwrap();
+    archive::pack(&from, Millis(7000), &mut valid).unwrap();
+    let cases = Cases {
+        count: 300,
+        deep_percent: 40,
+    };
+    cases.blocks(&valid, 512, |damaged| {
+        fs::create_dir(&to).unwrap();
+        let (outcome, found) = (archive::unpack(damaged, &to), describe(&to, None));
+        fs::remove_dir_all(&to).unwrap();
+        // Without its two root entries, a backup is an ordinary tar archive, which has no time and no checksum.
+        if let Ok(Some(time)) = outcome {
+            assert_eq!((time, &found), (Millis(7000), &describe(&from, None)));
+        }
+        found.len() > 1
+    });
 }
 
 #[test]
