@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use crate::shell::{self, Done, cargo, run};
-use crate::suites::{RULES, is_full_only};
+use crate::suites::{BINARIES, is_full_only};
 
 /// Which tests to run.
 pub(crate) struct Selection {
@@ -37,9 +37,11 @@ impl Selection {
         let mut outcome = Ok(());
         if self.suites.is_empty() {
             let mut others = self.cargo(["test", "--tests"]);
-            if self.excluded.contains(&RULES.0) {
-                // Cargo can exclude packages, but not test binaries.
-                others.args(["--exclude", "skiff-network"]);
+            for ((binary, _), package) in BINARIES {
+                if self.excluded.contains(&binary) {
+                    // Cargo can exclude packages, but not test binaries.
+                    others.args(["--exclude", package]);
+                }
             }
             others.args(args).args(["--no-fail-fast", "--"]);
             others.args(tests.clone().map(|test| format!("--skip={test}")));
@@ -75,7 +77,9 @@ fn filter(suites: &[&str], excluded: &[&str]) -> String {
     let any = |names: &[&str]| {
         let each = names.iter().map(|name| match *name {
             "full" => "test(/(^|::)full::/)".to_owned(),
-            name if name == RULES.0 => format!("binary(={name})"),
+            name if BINARIES.iter().any(|((binary, _), _)| *binary == name) => {
+                format!("binary(={name})")
+            }
             name => format!("(binary(=suites) and test(/^{name}::/))"),
         });
         each.collect::<Vec<_>>().join(" or ")

@@ -11,15 +11,15 @@ pub(crate) type Suite = (&'static str, &'static [Need]);
 pub(crate) const SUITES: &[Suite] = &[
     ("access", &[Docker, Busybox, Network, Clients]),
     ("acme", &[Docker, Curl, Pebble]),
-    ("authority", &[Docker, Busybox]),
     ("autoscaling", &[Nodes, OldKubectl]),
+    ("ca_rotation", &[Docker, Busybox]),
     ("clients", &[Docker, Busybox, Network, Clients]),
     ("clients::full", &[OldKubectl, OldHelm]),
     ("clients_operators", &[Clients]),
     ("compose", &[Docker, Busybox]),
+    ("connection_limits", &[]),
     ("containment", &[Docker, Busybox, Kubectl]),
     ("dns", &[Docker, Busybox, Network, Dig]),
-    ("doors", &[]),
     ("faults_agent", &[Docker, Busybox, SecondDocker, Faketime]),
     ("faults_input", &[Docker]),
     ("faults_server", &[Mounts]),
@@ -44,13 +44,14 @@ pub(crate) const SUITES: &[Suite] = &[
     ("kubeconfig", &[Docker]),
     ("kubectl", &[Docker, Busybox, Kubectl]),
     ("kubectl_network", &[Docker, Busybox, Kubectl, Network]),
-    ("leaving", &[Docker, Busybox, Network]),
+    ("lifecycle", &[Docker, Busybox, Shop, Network]),
     ("network_faults", &[Nodes, Dig]),
     ("network_hosts", &[Nodes]),
     ("network_policies", &[Nodes, Dig]),
     ("network_services", &[Nodes, Dig]),
     ("network_shared", &[Docker, Busybox, Network, Curl]),
     ("partitions", &[Hosts]),
+    ("pod_termination", &[Docker, Busybox, Network]),
     ("pods", &[Docker, Busybox]),
     ("powerloss", &[Mounts]),
     ("recovery", &[Docker, Busybox]),
@@ -58,16 +59,19 @@ pub(crate) const SUITES: &[Suite] = &[
     ("scheduling", &[Nodes]),
     ("servers", &[Docker, Busybox]),
     ("services", &[Docker, Busybox]),
-    ("silence", &[Nodes]),
     ("simulation", &[]),
     ("streams", &[Docker, Busybox, Network, OldKubectl]),
+    ("tutorial", &[Docker, Busybox, Network, Curl, Clients]),
+    ("unreachable", &[Nodes]),
     ("volumes", &[Nodes, S3]),
-    ("walk", &[Docker, Busybox, Shop, Network]),
     ("workloads", &[Nodes, Clients]),
 ];
 
-/// The network crate's `rules` tests, the only test binary outside the suites that has prerequisites.
-pub(crate) const RULES: Suite = ("rules", &[Hosts]);
+/// The test binaries outside the suites that have prerequisites, each with its package.
+pub(crate) const BINARIES: [(Suite, &str); 2] = [
+    (("docker_runtime", &[Docker, Busybox]), "skiff-node-agent"),
+    (("rules", &[Hosts]), "skiff-network"),
+];
 
 /// Whether a suite runs only with `--full`.
 pub(crate) fn is_full_only(name: &str) -> bool {

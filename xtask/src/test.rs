@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use crate::phases::timed;
 use crate::runner::Selection;
 use crate::shell::{self, Done, Failure, cargo, run};
-use crate::suites::{RULES, SUITES, Suite, is_full_only};
+use crate::suites::{BINARIES, SUITES, Suite, is_full_only};
 use crate::tools::{self, Need};
 
 /// Flag that adds the slow tests and also runs the multi-host suites on older Docker versions.
@@ -58,7 +58,8 @@ fn build() -> Done {
 fn install(is_full: bool) -> Done<Skipped> {
     let mut verdicts: BTreeMap<Need, Option<String>> = BTreeMap::new();
     let mut skipped = Skipped::new();
-    let suites = SUITES.iter().chain([&RULES]);
+    let binaries = BINARIES.map(|(suite, _)| suite);
+    let suites = SUITES.iter().chain(&binaries);
     for (name, needs) in suites.filter(|(name, _)| is_full || !is_full_only(name)) {
         let older = (is_full && needs.contains(&Need::Nodes)).then_some(&Need::Docker26);
         for need in needs.iter().chain(older) {

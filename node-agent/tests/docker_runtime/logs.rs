@@ -8,9 +8,7 @@ use crate::rig::Rig;
 
 #[tokio::test]
 async fn a_long_line_has_one_time() {
-    let Some(rig) = Rig::new("long").await else {
-        return;
-    };
+    let rig = Rig::new("long").await;
     let sandbox = rig.sandbox().await;
     let script = "/bin/busybox printf '%040000d\\n' 7; echo short";
     for tty in [false, true] {

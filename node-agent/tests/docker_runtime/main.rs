@@ -20,9 +20,7 @@ use skiff_node_agent::runtime::{
 
 #[tokio::test]
 async fn a_pod_runs_and_a_new_agent_adopts_it() {
-    let Some(rig) = Rig::new("adopt").await else {
-        return;
-    };
+    let rig = Rig::new("adopt").await;
     let network = rig.runtime.prepare(&rig.network).await.unwrap();
     assert_eq!(
         rig.runtime.prepare(&rig.network).await.unwrap(),
@@ -87,9 +85,7 @@ async fn a_pod_runs_and_a_new_agent_adopts_it() {
 
 #[tokio::test]
 async fn a_newer_engine_does_as_well() {
-    let Some(mut rig) = Rig::new("newer").await else {
-        return;
-    };
+    let mut rig = Rig::new("newer").await;
     let dir = tempfile::tempdir().unwrap();
     let socket = dir.path().join("docker.sock");
     newer_engine::serve(tokio::net::UnixListener::bind(&socket).unwrap());
@@ -120,9 +116,7 @@ async fn a_newer_engine_does_as_well() {
 
 #[tokio::test]
 async fn a_second_copy_of_anything_is_refused() {
-    let Some(rig) = Rig::new("copies").await else {
-        return;
-    };
+    let rig = Rig::new("copies").await;
     let sandbox = rig.sandbox().await;
     let spec = rig.script(&sandbox, "web", "exec sleep 1000");
     rig.runtime.create_container(&spec).await.unwrap();
@@ -138,9 +132,7 @@ async fn a_second_copy_of_anything_is_refused() {
 
 #[tokio::test]
 async fn the_end_of_a_container_is_told_in_full() {
-    let Some(rig) = Rig::new("ends").await else {
-        return;
-    };
+    let rig = Rig::new("ends").await;
     let sandbox = rig.sandbox().await;
 
     let id = rig.run(&rig.script(&sandbox, "seven", "exit 7")).await;
@@ -195,9 +187,7 @@ async fn the_end_of_a_container_is_told_in_full() {
 
 #[tokio::test]
 async fn a_stop_asks_first_and_kills_after_the_grace() {
-    let Some(rig) = Rig::new("stops").await else {
-        return;
-    };
+    let rig = Rig::new("stops").await;
     let sandbox = rig.sandbox().await;
     let cases = [
         // name, script, exit code
@@ -248,9 +238,7 @@ async fn a_stop_asks_first_and_kills_after_the_grace() {
 
 #[tokio::test]
 async fn a_signal_reaches_the_container() {
-    let Some(rig) = Rig::new("signal").await else {
-        return;
-    };
+    let rig = Rig::new("signal").await;
     let sandbox = rig.sandbox().await;
     let id = rig
         .run(&rig.script(&sandbox, "killed", "exec sleep 1000"))
@@ -280,9 +268,7 @@ const WHOLE: LogOptions = LogOptions {
 
 #[tokio::test]
 async fn a_log_is_followed_while_it_grows() {
-    let Some(rig) = Rig::new("follow").await else {
-        return;
-    };
+    let rig = Rig::new("follow").await;
     let sandbox = rig.sandbox().await;
     let dir = tempfile::tempdir().unwrap();
     let gate = dir.path().join("gate");
@@ -326,9 +312,7 @@ async fn a_log_is_followed_while_it_grows() {
 
 #[tokio::test]
 async fn a_log_is_read_whole_by_its_end_and_by_time() {
-    let Some(rig) = Rig::new("logs").await else {
-        return;
-    };
+    let rig = Rig::new("logs").await;
     let sandbox = rig.sandbox().await;
     let id = rig
         .run(&rig.script(&sandbox, "writer", "echo one; echo two; echo three"))
@@ -378,9 +362,7 @@ async fn a_log_is_read_whole_by_its_end_and_by_time() {
 
 #[tokio::test]
 async fn a_log_tells_errors_from_output_and_ends_with_its_container() {
-    let Some(rig) = Rig::new("logend").await else {
-        return;
-    };
+    let rig = Rig::new("logend").await;
     let sandbox = rig.sandbox().await;
     let id = rig
         .run(&rig.script(&sandbox, "writer", "echo good; echo bad >&2"))
@@ -403,9 +385,7 @@ async fn a_log_tells_errors_from_output_and_ends_with_its_container() {
 
 #[tokio::test]
 async fn a_command_runs_in_a_container() {
-    let Some(rig) = Rig::new("exec").await else {
-        return;
-    };
+    let rig = Rig::new("exec").await;
     let sandbox = rig.sandbox().await;
     let id = rig
         .run(&rig.script(&sandbox, "host", "exec sleep 1000"))
@@ -469,9 +449,7 @@ async fn a_command_runs_in_a_container() {
 
 #[tokio::test]
 async fn containers_of_a_pod_share_its_name_and_address() {
-    let Some(rig) = Rig::new("shared").await else {
-        return;
-    };
+    let rig = Rig::new("shared").await;
     let mut spec = SandboxSpec::new(pod());
     spec.hostname = "my-pod".into();
     spec.sysctls = vec![("net.core.somaxconn".into(), "77".into())];
@@ -503,9 +481,7 @@ async fn containers_of_a_pod_share_its_name_and_address() {
 
 #[tokio::test]
 async fn containers_of_a_pod_share_their_memory() {
-    let Some(rig) = Rig::new("ipc").await else {
-        return;
-    };
+    let rig = Rig::new("ipc").await;
     let mut spec = SandboxSpec::new(pod());
     spec.sysctls = vec![("kernel.shmmni".into(), "77".into())];
     let sandbox = rig.runtime.run_sandbox(&spec).await.unwrap();
@@ -526,9 +502,7 @@ async fn containers_of_a_pod_share_their_memory() {
 
 #[tokio::test]
 async fn a_running_container_gets_other_bounds() {
-    let Some(rig) = Rig::new("resize").await else {
-        return;
-    };
+    let rig = Rig::new("resize").await;
     let sandbox = rig.sandbox().await;
     let mut spec = rig.script(&sandbox, "a", "exec sleep 1000");
     let bounds = |shares, quota, megabytes: u64| Resources {
@@ -570,9 +544,7 @@ async fn a_running_container_gets_other_bounds() {
 
 #[tokio::test]
 async fn a_pod_may_use_the_hosts_network() {
-    let Some(rig) = Rig::new("hostnet").await else {
-        return;
-    };
+    let rig = Rig::new("hostnet").await;
     let mut spec = SandboxSpec::new(pod());
     spec.host_network = true;
     let sandbox = rig.runtime.run_sandbox(&spec).await.unwrap();
@@ -595,9 +567,7 @@ async fn a_pod_may_use_the_hosts_network() {
 
 #[tokio::test]
 async fn images_are_found_or_said_to_be_missing() {
-    let Some(rig) = Rig::new("images").await else {
-        return;
-    };
+    let rig = Rig::new("images").await;
     let info = rig
         .runtime
         .image(&rig.image)
@@ -635,9 +605,7 @@ async fn images_are_found_or_said_to_be_missing() {
 
 #[tokio::test]
 async fn what_every_pod_needs_is_made_again_when_it_was_lost() {
-    let Some(rig) = Rig::new("ground").await else {
-        return;
-    };
+    let rig = Rig::new("ground").await;
     let network = rig.runtime.prepare(&rig.network).await.unwrap();
     let engine = bollard::Docker::connect_with_unix_defaults().unwrap();
     engine.remove_network(&network.name).await.unwrap();
@@ -657,9 +625,7 @@ async fn what_every_pod_needs_is_made_again_when_it_was_lost() {
 
 #[tokio::test]
 async fn a_sandbox_ends_at_once_when_the_engine_asks() {
-    let Some(rig) = Rig::new("pause").await else {
-        return;
-    };
+    let rig = Rig::new("pause").await;
     let sandbox = rig.sandbox().await;
     // As the first process of its namespace it would be deaf to a signal that it has not asked for.
     rig.runtime
@@ -674,9 +640,7 @@ async fn a_sandbox_ends_at_once_when_the_engine_asks() {
 
 #[tokio::test]
 async fn the_engine_says_what_it_is() {
-    let Some(rig) = Rig::new("info").await else {
-        return;
-    };
+    let rig = Rig::new("info").await;
     rig.runtime.ping().await.unwrap();
     let info = rig.runtime.info().await.unwrap();
     assert!(info.cpus > 0 && info.memory_bytes > 1 << 20, "{info:?}");

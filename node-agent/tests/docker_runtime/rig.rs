@@ -54,24 +54,14 @@ fn network() -> NetworkSpec {
 }
 
 impl Rig {
-    /// A rig, or `None`, with a word on stderr, where there is no Engine or no busybox. On CI both
-    /// must be there.
-    pub(crate) async fn new(test: &str) -> Option<Self> {
-        let busybox = BUSYBOX.iter().map(Path::new).find(|path| path.exists());
-        let missing = match (busybox, Path::new(SOCKET).exists()) {
-            (Some(busybox), true) => return Some(Self::with(test, busybox).await),
-            (None, _) => "busybox-static",
-            (Some(_), false) => "the Docker Engine",
-        };
+    /// Panics without Docker or BusyBox. `cargo xtask test` installs both, or reports these tests as not run.
+    pub(crate) async fn new(test: &str) -> Self {
         assert!(
-            std::env::var_os("CI").is_none(),
-            "{missing} is missing, and this is CI"
+            Path::new(SOCKET).exists(),
+            "Docker is not running: run `cargo xtask test`"
         );
-        eprintln!("SKIPPED {test}: {missing} is missing");
-        None
-    }
-
-    async fn with(test: &str, busybox: &Path) -> Self {
+        let busybox = BUSYBOX.iter().map(Path::new).find(|path| path.exists());
+        let busybox = busybox.expect("busybox-static is not installed: run `cargo xtask test`");
         let instance = format!("skiff-test-{test}-{:08x}", rand::random::<u32>());
         let image = format!("{instance}:1");
         let runtime = Self::connect(&instance, "n1");

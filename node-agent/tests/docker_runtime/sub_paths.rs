@@ -90,9 +90,7 @@ impl Volume {
 #[tokio::test]
 async fn no_container_gets_a_folder_of_the_host() {
     const STARTS: u32 = 12;
-    let Some(rig) = Rig::new("subpath").await else {
-        return;
-    };
+    let rig = Rig::new("subpath").await;
     let sandbox = rig.sandbox().await;
     let space = rig.runtime.mount_space().await.unwrap();
     let volume = Volume::new("sub");
@@ -134,9 +132,7 @@ async fn no_container_gets_a_folder_of_the_host() {
 /// An agent may live in a mount namespace of its own; the engine's is the one that counts.
 #[tokio::test]
 async fn what_is_shown_is_shown_to_the_engine() {
-    let Some(_rig) = Rig::new("space").await else {
-        return;
-    };
+    let _rig = Rig::new("space").await;
     let engine = Elsewhere::new();
     let space = MountNamespace::of(engine.0.id()).unwrap();
     let volume = Volume::new("a/file");

@@ -28,8 +28,8 @@ struct Fixture {
 }
 
 impl Fixture {
-    async fn new(test: &str, mounts: Value, volumes: Value) -> Option<Self> {
-        let rig = Rig::new(test).await?;
+    async fn new(test: &str, mounts: Value, volumes: Value) -> Self {
+        let rig = Rig::new(test).await;
         let uid = format!("test-{:016x}", rand::random::<u64>());
         let wire = json!({
             "metadata": {"namespace": "shop", "name": "front-0", "uid": uid},
@@ -38,12 +38,12 @@ impl Fixture {
         let pod = DesiredPod::read(serde_json::from_value(wire).unwrap()).unwrap();
         let space = rig.runtime.mount_space().await.unwrap();
         let dir = tempfile::tempdir().unwrap();
-        Some(Self {
+        Self {
             rig,
             dir,
             space,
             pod,
-        })
+        }
     }
 
     fn volumes(&self) -> Volumes {
@@ -110,9 +110,7 @@ async fn what_is_inside_a_volume_of_files_stays_there() {
         {"name": "inner", "projected": {"sources": [{"configMap": settings(inner)}]}},
         {"name": "scratch", "emptyDir": {}},
     ]);
-    let Some(fixture) = Fixture::new("nested", mounts, volumes).await else {
-        return;
-    };
+    let fixture = Fixture::new("nested", mounts, volumes).await;
     fixture.prepare("1");
     let id = fixture.start().await;
     let read = "cd /etc && cat main sub/file rules/rule one/rule over && echo > sub/scratch/x";
@@ -134,9 +132,7 @@ async fn volumes_take_no_more_and_remove_no_more_than_their_own() {
         {"name": "memory", "emptyDir": {"medium": "Memory", "sizeLimit": "64Ki"}},
         {"name": "disk", "emptyDir": {}},
     ]);
-    let Some(fixture) = Fixture::new("memory", mounts, volumes).await else {
-        return;
-    };
+    let fixture = Fixture::new("memory", mounts, volumes).await;
     fixture.prepare("");
     let id = fixture.start().await;
     let fill =
@@ -169,9 +165,7 @@ async fn an_image_is_a_volume_that_nobody_can_write() {
         {"name": "v", "mountPath": "/tools", "subPath": "bin"},
     ]);
     let volumes = json!([{"name": "v", "image": {"reference": "the rig's"}}]);
-    let Some(fixture) = Fixture::new("image-volume", mounts, volumes).await else {
-        return;
-    };
+    let fixture = Fixture::new("image-volume", mounts, volumes).await;
     let (rig, pod) = (&fixture.rig, &fixture.pod);
     let container = Container {
         pod: crate::rig::pod(),

@@ -128,7 +128,7 @@ impl Site {
 }
 
 #[test]
-fn an_order_survives_a_busy_authority_and_a_failed_download() {
+fn an_order_survives_a_busy_acme_server_and_a_failed_download() {
     let site = Site::start();
     let pebble = site.pebble(false);
     let front = &pebble.front;
@@ -161,7 +161,7 @@ fn an_order_survives_a_busy_authority_and_a_failed_download() {
 }
 
 #[test]
-fn a_certificate_is_renewed_when_the_authority_says_so_or_is_changed() {
+fn a_certificate_is_renewed_when_the_acme_server_requests_it_or_is_changed() {
     let mut site = Site::start();
     let staging = site.pebble(false);
     site.use_authority(&staging);

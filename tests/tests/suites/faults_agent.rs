@@ -17,7 +17,7 @@ const PODS: &str = "/api/v1/namespaces/default/pods";
 const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/default/deployments";
 
 #[test]
-fn an_image_that_does_not_exist_is_reported_in_the_engines_words() {
+fn a_missing_image_is_reported_with_dockers_message() {
     let cluster = one_node();
     let api = cluster.api();
     let mut pod = given::pod("absent", FOREVER);
@@ -35,7 +35,7 @@ fn an_image_that_does_not_exist_is_reported_in_the_engines_words() {
 }
 
 #[test]
-fn a_container_that_exits_at_once_backs_off_and_its_last_words_are_told() {
+fn a_container_that_exits_at_once_backs_off_and_its_last_output_is_reported() {
     let cluster = one_node();
     cluster
         .api()
@@ -82,7 +82,7 @@ fn what_a_container_needs_and_is_not_there_is_named() {
 }
 
 #[test]
-fn hooks_run_at_their_time_and_those_that_fail_are_told() {
+fn hooks_run_at_their_time_and_failures_are_reported() {
     let cluster = one_node();
     let api = cluster.api();
     let marks = cluster.temp_dir().join("marks");
@@ -194,7 +194,7 @@ fn what_died_while_the_agent_was_away_is_repaired_when_it_is_back() {
 }
 
 #[test]
-fn pods_survive_a_stop_and_start_of_the_engine() {
+fn pods_survive_a_restart_of_docker() {
     let mut dockerd = Dockerd::start();
     let mut cluster = Cluster::server();
     cluster.docker = dockerd.docker();

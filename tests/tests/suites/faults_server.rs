@@ -82,7 +82,7 @@ fn two_servers_on_one_data_directory_are_one_too_many() {
 }
 
 #[test]
-fn a_full_disk_refuses_writes_in_words_serves_reads_and_recovers() {
+fn a_full_disk_refuses_writes_with_a_message_serves_reads_and_recovers() {
     let disk = Disk::new(96);
     let cluster = Cluster::server_in(&disk.path().join("server"));
     let api = cluster.api();

@@ -33,7 +33,7 @@ fn a_power_cut_keeps_what_was_synced_and_nothing_else() {
 }
 
 #[test]
-fn a_second_engine_can_be_stopped_and_the_machines_own_goes_on() {
+fn stopping_a_second_docker_daemon_does_not_affect_the_first() {
     let has_bridge = || Path::new("/sys/class/net/docker0").exists();
     let had_bridge = has_bridge();
     let mut dockerd = Dockerd::start();

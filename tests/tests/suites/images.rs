@@ -7,16 +7,11 @@ use skiff_tests::given::{self, BUSYBOX, FOREVER};
 use skiff_tests::registry::{PASSWORD, Registry};
 use skiff_tests::wait;
 
-#[test]
-fn images_come_from_private_registries_and_without_any() {
-    let cluster = Cluster::dev(1);
-    cluster.docker.busybox_image(BUSYBOX);
-    private(&cluster);
-    loaded(&cluster);
-}
-
 /// The pods of a Deployment get the pull secrets of their ServiceAccount, and each login is tried.
-fn private(cluster: &Cluster) {
+#[test]
+fn images_are_pulled_from_a_private_registry() {
+    let cluster = &Cluster::dev(1);
+    cluster.docker.busybox_image(BUSYBOX);
     let registry = Registry::start();
     let image = registry.push(&cluster.docker, BUSYBOX, "shop/web:1");
     assert!(!registry.has_refused_a_login());
@@ -43,7 +38,10 @@ fn private(cluster: &Cluster) {
 }
 
 /// A pod that waits for an image starts soon after `skiff image load` has brought it.
-fn loaded(cluster: &Cluster) {
+#[test]
+fn images_are_loaded_without_a_registry() {
+    let cluster = &Cluster::dev(1);
+    cluster.docker.busybox_image(BUSYBOX);
     let image = "127.0.0.1:1/loaded:1";
     let file = cluster.temp_dir().join("loaded.tar").display().to_string();
     cluster.docker.invoke(&["tag", BUSYBOX, image]).ok();

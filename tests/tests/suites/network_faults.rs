@@ -44,12 +44,17 @@ struct Town {
 }
 
 #[test]
-fn services_and_names_survive_what_befalls_a_node() {
-    let mut town = Town::new();
+fn services_and_dns_survive_a_dead_upstream_and_deleted_rules() {
+    let town = Town::new();
     town.names_are_answered_while_nobody_is_upstream();
     town.a_table_that_is_gone_is_back_within_seconds();
     town.leave_to_be_forwarded_is_asked_for_again();
     town.rules_that_are_all_gone_are_back_within_seconds();
+}
+
+#[test]
+fn services_and_dns_survive_a_new_node_address_and_dead_agents() {
+    let mut town = Town::new();
     town.a_node_that_gets_another_address_is_reached_again();
     town.without_an_agent_all_goes_on();
 }

@@ -61,6 +61,13 @@ fn services_over_routes() {
     town.pods_reach_the_servers();
     town.each_port_of_a_service_leads_somewhere();
     town.without_endpoints_it_is_refused();
+}
+
+#[test]
+fn services_follow_their_endpoints_and_host_ports_their_pods() {
+    let town = Town::new(Hosts::new(4), &["--network", "direct"]);
+    // Also waits until every node has its routes and rules.
+    town.everybody_reaches_a_cluster_address();
     town.endpoints_by_hand_are_followed();
     town.a_port_of_a_host_has_one_owner();
     town.who_is_not_ready_is_asked_nothing();

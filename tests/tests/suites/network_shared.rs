@@ -25,7 +25,7 @@ const NODES: usize = 3;
 const QUESTIONS: usize = 30;
 
 #[test]
-fn agents_that_share_an_engine_share_no_more_than_that() {
+fn agents_that_share_a_docker_daemon_share_nothing_else() {
     let cluster = Cluster::with_agents(NODES);
     cluster.docker.busybox_image(BUSYBOX);
     let api = cluster.api();

@@ -78,7 +78,7 @@ fn a_cut_in_one_direction_neither_stops_the_cluster_nor_makes_it_flap() {
 }
 
 #[test]
-fn without_a_majority_nothing_is_acknowledged_until_the_network_is_back() {
+fn without_a_quorum_nothing_is_acknowledged_until_the_network_is_back() {
     let cluster = Cluster::servers_on(Hosts::new(3));
     let hosts = cluster.hosts();
     let first = given::config_map("before", "key", "value");

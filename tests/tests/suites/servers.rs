@@ -263,7 +263,7 @@ fn damage(cluster: &Cluster, number: usize) {
 }
 
 #[test]
-fn removals_that_would_lose_the_quorum_are_refused_in_words() {
+fn removals_that_would_lose_the_quorum_are_refused_with_a_message() {
     let mut cluster = Cluster::servers(3);
     let leader = cluster.leader();
     let (dead, alive) = ((leader + 1) % 3, (leader + 2) % 3);

@@ -28,32 +28,38 @@ struct Scene {
 }
 
 #[test]
-fn sessions_work_with_every_client_and_survive_faults() {
-    let mut scene = Scene::new();
-    scene.row(
-        "skiff",
-        "mkdir -p tree/a; echo b >tree/a/b; head -c 3000001 /dev/urandom >tree/noise",
-    );
+fn sessions_work_with_every_client() {
+    let scene = Scene::new();
     for client in CLIENTS {
         for row in include_str!("../../clients/streams.txt").lines().skip(1) {
             scene.row(client, row);
         }
     }
     scene.row("skiff", "bash late_reader.sh $K $POD");
-    new_pods(&scene);
-    proxy(&scene);
     tokio::runtime::Runtime::new()
         .expect("a runtime")
         .block_on(async {
-            let kubeconfig =
-                kube::config::Kubeconfig::read_from(scene.cluster.kubeconfig_of(scene.follower));
-            let client = kube::Client::try_from(kubeconfig.expect("a kubeconfig"));
-            let pods = Api::default_namespaced(client.expect("a client"));
-            timeout(PODS_MAX, kube_rs(&pods, &scene.pod))
+            timeout(PODS_MAX, kube_rs(&scene.pods(), &scene.pod))
                 .await
                 .expect("in time")
                 .expect("kube-rs works");
-            timeout(2 * PODS_MAX, crowd(&pods, &scene))
+        });
+}
+
+#[test]
+fn run_debug_and_proxy_reach_their_pods() {
+    let scene = Scene::new();
+    proxy(&scene);
+    new_pods(&scene);
+}
+
+#[test]
+fn sessions_survive_load_and_end_with_their_agent_or_server() {
+    let mut scene = Scene::new();
+    tokio::runtime::Runtime::new()
+        .expect("a runtime")
+        .block_on(async {
+            timeout(2 * PODS_MAX, crowd(&scene.pods(), &scene))
                 .await
                 .expect("in time")
                 .expect("every session answers");
@@ -76,7 +82,19 @@ impl Scene {
             pod,
         };
         scene.wait_for_exec();
+        scene.row(
+            "skiff",
+            "mkdir -p tree/a; echo b >tree/a/b; head -c 3000001 /dev/urandom >tree/noise",
+        );
         scene
+    }
+
+    /// A kube-rs client of the follower. Needs a tokio runtime.
+    fn pods(&self) -> Pods {
+        let kubeconfig =
+            kube::config::Kubeconfig::read_from(self.cluster.kubeconfig_of(self.follower));
+        let client = kube::Client::try_from(kubeconfig.expect("a kubeconfig"));
+        Api::default_namespaced(client.expect("a client"))
     }
 
     fn wait_for_exec(&self) {

@@ -24,19 +24,32 @@ const SPARE: &str = "n0";
 const INTACT: &str = "cd /v/sub && busybox md5sum -c sum && [ $(busybox stat -c %u:%g big) = 7:8 ]";
 
 #[test]
-fn data_stays() {
-    let mut world = World::new(Hosts::new(3), 3, &[]);
+fn data_survives_restarts_grows_and_is_restored_from_a_file() {
+    let mut world = World::new(Hosts::new(2), 2, &[]);
     written(&world.cluster);
     world.cluster.agent(HOME).terminate(UP_MAX);
     world.cluster.server.terminate(UP_MAX);
     world.cluster.restart_server();
     world.start_agent(1, &[]);
-    let (engine, cluster) = (world.docker(1), &mut world.cluster);
-    cluster.wait_for_nodes(3);
+    let cluster = &world.cluster;
+    cluster.wait_for_nodes(2);
     run(cluster, &pod(HOME, "data", INTACT));
     grown(cluster);
-    other_sources(cluster, &engine);
     in_a_file(cluster);
+}
+
+#[test]
+fn host_paths_and_docker_volumes_back_claims() {
+    let world = World::new(Hosts::new(2), 2, &[]);
+    other_sources(&world.cluster, &world.docker(1));
+}
+
+/// Each step starts from the node on which the previous one left the data.
+#[test]
+fn data_moves_survives_the_loss_of_its_node_and_is_reclaimed() {
+    let mut world = World::new(Hosts::new(3), 3, &[]);
+    let cluster = &mut world.cluster;
+    written(cluster);
     moved(cluster);
     in_a_bucket(cluster);
     node_lost(cluster);

@@ -32,7 +32,7 @@ struct Town {
 }
 
 #[test]
-fn what_ran_before_a_silence_runs_on_and_its_replacements_go() {
+fn pods_of_an_unreachable_node_keep_running_and_their_replacements_are_deleted() {
     let mut town = Town::new();
     town.an_agent_is_stopped_and_nothing_happens();
     town.an_agent_is_killed_and_its_pods_are_replaced();

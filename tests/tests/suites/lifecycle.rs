@@ -317,7 +317,7 @@ fn a_lost_nodes_pods_run_elsewhere_and_none_runs_twice() {
 }
 
 #[test]
-fn a_pod_gets_its_settings_its_files_and_its_bounds() {
+fn a_pod_gets_its_settings_its_files_and_its_limits() {
     let cluster = dev(1);
     let api = cluster.api();
     let core = "/api/v1/namespaces/default";
