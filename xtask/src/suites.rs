@@ -51,7 +51,7 @@ pub(crate) const SUITES: &[Suite] = &[
     ("network_services", &[Nodes, Dig]),
     ("network_shared", &[Docker, Busybox, Network, Curl]),
     ("partitions", &[Hosts]),
-    ("pod_termination", &[Docker, Busybox, Network]),
+    ("node_cleanup", &[Docker, Busybox, Network]),
     ("pods", &[Docker, Busybox]),
     ("powerloss", &[Mounts]),
     ("recovery", &[Docker, Busybox]),
