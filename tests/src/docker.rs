@@ -1,4 +1,4 @@
-//! Inspects and controls Docker through the `invoke` command, independently of Skiff's own client.
+//! Inspects and controls Docker through the `docker` command, independently of Skiff's own client.
 
 use std::io::Write;
 use std::path::PathBuf;
@@ -20,7 +20,7 @@ const APPLETS: [&str; 12] = [
 /// The time limit for removing a test's containers and networks.
 const REMOVE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Runs `invoke` commands against one Docker daemon.
+/// Runs `docker` commands against one Docker daemon.
 #[derive(Clone, Debug, Default)]
 pub struct DockerCli {
     /// The daemon's socket as `unix:///path`; `None` for this machine's default daemon.
@@ -28,7 +28,7 @@ pub struct DockerCli {
 }
 
 impl DockerCli {
-    /// Runs `invoke` with these arguments.
+    /// Runs `docker` with these arguments.
     pub fn invoke(&self, args: &[&str]) -> CommandOutput {
         run(self.command().args(args))
     }

@@ -23,8 +23,15 @@ const HEADER: &str = "\
 
 /// Runs `skiff edit`.
 pub(crate) async fn run(cluster: &Cluster, args: &EditArgs) -> Result<(), CliError> {
-    let targets = resource::parse_named(&args.selection.resources)?;
-    for (kind, object) in resource::fetch(cluster, &targets, &Filter::default()).await? {
+    let targets = match args.selection.selector {
+        Some(_) => resource::parse(&args.selection.resources)?,
+        None => resource::parse_named(&args.selection.resources)?,
+    };
+    let filter = Filter {
+        labels: args.selection.selector.as_deref(),
+        ..Filter::default()
+    };
+    for (kind, object) in resource::fetch(cluster, &targets, &filter).await? {
         edit(cluster, kind, object).await?;
     }
     Ok(())

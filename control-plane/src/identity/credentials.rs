@@ -160,6 +160,7 @@ mod tests {
     }
 
     #[test]
+    #[expect(clippy::too_many_lines, reason = "a table")]
     fn a_name_is_its_keys_until_the_node_is_deleted() {
         use NodeKeyStatus::{Refused, Unclaimed, Valid};
         use Refusal::{OtherKey, Removed};

@@ -103,6 +103,7 @@ pub fn schedule(options: &Options, rng: &mut Rng) -> Vec<ScheduledFault> {
 }
 
 /// Draws the actions that start and end a fault of this kind.
+#[expect(clippy::too_many_lines, reason = "one arm per fault")]
 fn draw(
     kind: Fault,
     options: &Options,

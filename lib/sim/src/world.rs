@@ -110,6 +110,7 @@ impl World {
         Some(healed.since(calm))
     }
 
+    #[expect(clippy::too_many_lines, reason = "one arm per event")]
     fn handle(&mut self, event: Event) {
         let concerned = if let Event::Deliver {
             to: Peer::Server(index),

@@ -212,11 +212,8 @@ impl Agent {
         let starts = self.config.starts_max.unwrap_or(cpus * 2).max(1);
         let (runtime, wake) = (&self.runtime, &inputs.wake);
         let probes = Probes::new(Arc::clone(runtime), events.clone(), Arc::clone(wake));
-        let listen = listen(
-            Arc::clone(runtime),
-            probes.exit_recorder(),
-            Arc::clone(wake),
-        );
+        let exits = probes.exit_recorder();
+        let listen = listen(Arc::clone(runtime), exits, Arc::clone(wake));
         self.tasks.spawn(listen);
         let tools = PodServices {
             fence: Arc::clone(&self.fence),
@@ -248,8 +245,8 @@ impl Agent {
             wake: Arc::clone(&inputs.wake),
         };
         self.tasks.spawn(storage.run());
-        self.tasks
-            .spawn(Fence::run(Arc::clone(&tools), view.subscribe()));
+        let fence = Fence::run(Arc::clone(&tools), view.subscribe());
+        self.tasks.spawn(fence);
         let reconciler = Reconciler {
             tools,
             desired: inputs.desired,

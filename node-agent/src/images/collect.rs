@@ -288,6 +288,7 @@ mod tests {
     }
 
     #[test]
+    #[expect(clippy::too_many_lines, reason = "a table")]
     fn it_is_known_who_would_miss_an_image() {
         let uses = ImageReferences {
             by_containers: [("run").into()].into(),

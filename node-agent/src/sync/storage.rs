@@ -133,6 +133,7 @@ mod tests {
     }
 
     #[test]
+    #[expect(clippy::too_many_lines, reason = "a table")]
     fn pods_go_that_take_too_much() {
         let limited = |name: &str, limit: &str| {
             let limits = json!({"ephemeral-storage": limit});

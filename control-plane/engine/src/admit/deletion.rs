@@ -1,5 +1,9 @@
 //! Deletion helpers for controllers. They follow the same rules as a user's request (`admit::delete`), so running pods
 //! terminate gracefully and finalizers are respected.
+#![expect(
+    clippy::indexing_slicing,
+    reason = "indexing JSON does not panic here: a missing field reads as null and is created on write"
+)]
 
 use skiff_api::{Millis, Object};
 

@@ -1,4 +1,8 @@
 //! Finds, sets and removes entries of `status.conditions` by Kubernetes' conventions.
+#![expect(
+    clippy::indexing_slicing,
+    reason = "indexing JSON does not panic here: a missing field reads as null and is created on write"
+)]
 
 use serde_json::{Value, json};
 use skiff_api::Millis;

@@ -2,7 +2,6 @@
 //! two concurrent agents gets the name.
 
 use serde_json::json;
-use skiff_api::Reason;
 use skiff_api::identity::{CERTIFIED_BY, PUBLIC_KEY};
 use skiff_api::{Key, Kind, Reason, Status};
 use skiff_engine::{Draft, Outcome, Stamper, State, Write};

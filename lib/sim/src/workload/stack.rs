@@ -28,8 +28,8 @@ pub(crate) const RIVAL: &str = "rival";
 const CLAIMS: usize = 4;
 const VOLUMES: usize = 2;
 
-/// The quota for Services. Clients use more names, and ask for the same few node ports.
-pub(crate) const SERVICES_MAX: usize = 3;
+/// The quota for Services.
+pub(crate) const SERVICES_MAX: usize = 2;
 
 fn object(kind: Kind, name: &str, mut fields: Value) -> Call {
     let namespace = Some(NAMESPACE).filter(|_| kind.info().scope == Scope::Namespaced);
@@ -96,12 +96,17 @@ fn ledger() -> Call {
     object(Kind::Deployment, LEDGER, json!({"spec": spec}))
 }
 
-fn change_service(rng: &mut Rng) -> Call {
-    let name = format!("service-{}", rng.index(2 * SERVICES_MAX));
-    if rng.below(3) == 0 {
-        return delete(Key::new(Kind::Service, NAMESPACE, &name));
+/// Keeps the Services close to their quota, so that concurrent creates compete for the last place and for a port.
+fn change_service(rng: &mut Rng, objects: &Objects) -> Call {
+    let existing: Vec<_> = objects.of_kind(Kind::Service).collect();
+    if let Some(one) = rng
+        .pick(&existing)
+        .filter(|_| existing.len() >= SERVICES_MAX)
+    {
+        return delete(one.key().clone());
     }
-    let port = json!({"port": 80, "nodePort": 30_000 + rng.index(SERVICES_MAX + 1)});
+    let name = format!("service-{}", rng.index(100));
+    let port = json!({"port": 80, "nodePort": 30_000 + rng.index(2 * SERVICES_MAX)});
     let spec = json!({"type": "NodePort", "selector": {"app": DATABASE}, "ports": [port]});
     object(Kind::Service, &name, json!({"spec": spec}))
 }
@@ -183,7 +188,7 @@ pub(crate) fn some_call(rng: &mut Rng, objects: &Objects) -> Call {
         format!("claim-{}", rng.index(CLAIMS)),
         format!("volume-{}", rng.index(VOLUMES)),
     );
-    match rng.below(40) {
+    match rng.below(44) {
         0 => patch(Kind::StatefulSet, DATABASE, &replicas(rng.between(1, 4))),
         1 => {
             let containers =
@@ -211,7 +216,7 @@ pub(crate) fn some_call(rng: &mut Rng, objects: &Objects) -> Call {
         }
         18 => delete(Key::cluster(Kind::PersistentVolume, &volume)),
         19 | 20 => disturb_ledger(rng, objects),
-        21..=26 => change_service(rng),
+        21..=30 => change_service(rng, objects),
         _ => {
             let pods: Vec<_> = objects.pods_of(BULK).map(|pod| pod.key().clone()).collect();
             Call::Evict(
