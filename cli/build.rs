@@ -15,7 +15,8 @@ fn main() -> io::Result<()> {
     if var("CARGO_CFG_TARGET_OS") != "linux" || var("CARGO_CFG_TARGET_ENV") != "gnu" || crt_static {
         return Ok(());
     }
-    // Only LLD gets the script: other linkers are too slow with it or do not support `INSERT`.
+    // Pass the linker script only to LLD: other linkers are too slow with such a script or do not support its `INSERT`
+    // command.
     let is_lld = var("CARGO_CFG_TARGET_ARCH") == "x86_64"
         && links_with_lld(&var("RUSTC"))
         && var("RUSTC_LINKER").is_empty()
@@ -40,8 +41,8 @@ fn links_with_lld(rustc: &str) -> bool {
     minor >= Some(90) && Path::new(libraries.trim()).join("../bin/gcc-ld").exists()
 }
 
-/// Builds a linker script that places the `hot` functions next to each other. The kernel maps 64 KiB of code around
-/// each function that runs, so scattered functions would make most of the binary resident.
+/// Builds a linker script that places the functions listed in `hot` next to each other. The kernel maps 64 KiB of code
+/// around each function that runs, so scattered functions would make most of the binary resident.
 fn script(hot: &str) -> String {
     let mut script = String::from("SECTIONS { .text.hot : {\n");
     for group in hot.split("\n#").skip(1) {

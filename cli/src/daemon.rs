@@ -1,4 +1,4 @@
-//! The commands that run until they are stopped, and the simulator's.
+//! The commands that run until they are stopped, and `skiff sim`.
 
 pub(crate) mod agent;
 pub(crate) mod dev;

@@ -19,7 +19,8 @@ use args::{ApiCommand, Cli, Command, Connection};
 use client::connect::Cluster;
 use output::error::CliError;
 
-/// Objects are often allocated on one thread and freed on another, which is slow with glibc's allocator.
+/// Use mimalloc, because objects are often allocated on one thread and freed on another, which is slow with glibc's
+/// allocator.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

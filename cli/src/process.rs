@@ -30,10 +30,11 @@ pub(crate) fn start_log(args: &LogArgs, default: &str) {
 
 /// Detaches a helper process from the agent that started it, and sets its process name.
 pub(crate) fn detach(name: &str) {
-    // Start a new session, so that signals to the agent or its terminal do not reach this process. This fails
-    // harmlessly if a shell has already made it a process group leader.
+    // Start a new session, so that signals to the agent or its terminal do not reach this process. The call fails
+    // harmlessly if a shell has already made this process a process group leader.
     rustix::process::setsid().ok();
-    // The agent starts this program through `/proc/self/exe`, so `top` and `ss` would show it as `exe`.
+    // Set the process name. The agent starts this program through `/proc/self/exe`, so `top` and `ss` would otherwise
+    // show `exe`.
     std::fs::write("/proc/self/comm", name).ok();
 }
 

@@ -1,5 +1,4 @@
-//! Backup, restore and recovery from the command line: with a server as a process of its own, and
-//! with downloads that break.
+//! Tests of the backup, restore and recovery commands, using a real server process and interrupted downloads.
 
 #[cfg(test)]
 mod process;
@@ -42,7 +41,7 @@ fn a_cluster_is_backed_up_restored_and_goes_on() {
     let restore = |file: &str| run(&["cluster", "restore", file, "--data-dir", &path("new")]);
     assert!(bad(&restore(&bare)).contains("--pki"));
     assert!(!new.exists());
-    // The one with the keys opens the other.
+    // A backup without keys can be restored if `--pki` names a backup that has them.
     let to = path("new");
     let with = [
         "cluster",

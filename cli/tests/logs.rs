@@ -1,4 +1,4 @@
-//! `skiff logs` of workloads and selectors, against a server that answers from a table.
+//! Tests of `skiff logs` with workloads and label selectors, against a fake server.
 
 #[cfg(test)]
 #[expect(dead_code, reason = "shared with the other test programs")]
@@ -50,7 +50,7 @@ fn a_selector_is_followed_through_a_rollout_and_a_restart() {
     let text = String::from_utf8(output.stdout).unwrap();
     let mut lines: Vec<&str> = text.lines().collect();
     lines.sort_unstable();
-    // Only the pod that was there at the start is cut to its last lines.
+    // The tail limit applies only to the pod that existed when the command started.
     assert_eq!(
         lines,
         ["[pod/new/c] false", "[pod/new/c] false", "[pod/old/c] true"]

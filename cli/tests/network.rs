@@ -1,4 +1,4 @@
-//! Services, ingresses and policies as the program shows and makes them.
+//! Tests of how the CLI prints and creates Services, Ingresses and NetworkPolicies.
 
 #[cfg(test)]
 mod fake;
@@ -53,7 +53,7 @@ fn policy() -> Value {
                 {"ipBlock": {"cidr": "10.0.0.0/8", "except": ["10.3.0.0/16"]}}]}, {}]}})
 }
 
-/// Answers for one object of each kind.
+/// Responds like an API server that has one object of each networking kind.
 fn answer(ask: &Asked) -> (u16, Value) {
     let path = ask.target.split('?').next().unwrap_or_default();
     if ask.method == "POST" {

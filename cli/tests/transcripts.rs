@@ -1,5 +1,4 @@
-//! The program against a server in this process that answers from a table: what is asked, what is
-//! printed, how it ends.
+//! Runs the CLI against an in-process fake server and checks its requests, output and exit code.
 
 #[cfg(test)]
 mod fake;
@@ -384,7 +383,7 @@ fn every_write_shows_what_the_server_warns_of_once() {
         if ask.method != "GET" {
             answer["warnings"] = json!(["\"spec.a\" is old", "\"spec.a\" is old", "b"]);
         }
-        // A refusal can carry them as well.
+        // An error response can carry warnings too.
         (if ask.method == "PUT" { 422 } else { 200 }, answer)
     });
     let runs: [&[&str]; 9] = [

@@ -80,8 +80,8 @@ pub(crate) use crate::cluster::forward::is_pod_connection;
 
 /// Maximum number of requests with large bodies that are processed concurrently, each on its own thread.
 const HEAVY_CONCURRENCY: usize = 8;
-/// Separate limit for large requests that may call admission webhooks. They mostly wait, so they must not use up the
-/// permits of the other large requests.
+/// Concurrency limit for large requests that may call admission webhooks. These requests mostly wait for the webhooks,
+/// so they do not count against `HEAVY_CONCURRENCY`.
 const HEAVY_REVIEWED_CONCURRENCY: usize = 32;
 
 /// Shared state of the API handlers.
@@ -177,8 +177,8 @@ impl Api {
         Ok(reauthorize::end_on_access_loss(call, talks, answer))
     }
 
-    /// Resolves a path to a route. Before returning 404 it retries against the latest state, because clients give up on
-    /// a kind that is not found.
+    /// Resolves a path to a route. Before returning 404, repeats the lookup against the latest cluster state: a custom
+    /// kind may have just been defined, and clients do not retry a 404.
     async fn route(&self, path: &str, who: &Requester<'_>) -> Result<Route, Refused> {
         let find = |group: &str, version: &str, plural: &str| {
             let own = Resource::by_path(group, version, plural);

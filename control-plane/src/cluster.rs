@@ -36,7 +36,7 @@ mod users;
 pub(crate) use join::{Announcement, ServerJoinResponse, TokensRequest};
 pub use reconcile::run;
 
-/// Attempts at a guarded write of the member list before the conflict is returned to the caller.
+/// Maximum number of attempts to update the member list when concurrent writes conflict.
 const ATTEMPTS_MAX: usize = 5;
 /// `Retry-After` for requests that failed temporarily, for example without a leader.
 const RETRY_SECONDS: u32 = 1;
@@ -148,7 +148,7 @@ impl Cluster {
         Err(retry(Reason::ServiceUnavailable, why.to_owned()))
     }
 
-    /// Proposes writes; `false` if a guard failed.
+    /// Proposes writes; `false` if any of them conflicted with a concurrent change.
     async fn propose(&self, writes: Vec<Write>) -> Result<bool, Status> {
         let outcomes = self
             .0

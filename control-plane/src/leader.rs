@@ -1,9 +1,10 @@
-//! The leader's control loops. On a wake-up, a loop takes a state snapshot, runs one of the engine's pure controllers
-//! on it and proposes guarded writes.
+//! The leader's control loops. When woken, a loop takes a state snapshot, runs one of the engine's pure controllers on
+//! it and proposes the resulting writes.
 //!
-//! A wake-up carries no data. A key that changes while it is being reconciled is reconciled again, and all keys are
-//! reconciled on a slow resync. A stale leader is harmless, because each write is guarded by the revision that its
-//! controller saw. Between passes a controller's loop remembers only which keys are queued.
+//! A wake-up only queues an object's key. An object that changes while it is being reconciled is reconciled again, and
+//! a periodic resync reconciles all objects. A stale leader is harmless, because each write applies only if the object
+//! still has the revision that its controller saw. Between passes, a controller's loop remembers only which keys are
+//! queued.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -196,8 +197,8 @@ impl Runner {
 
     #[tracing::instrument(level = "debug", skip_all, fields(controller = self.controller.name))]
     async fn pass(&mut self, keys: Vec<Key>) {
-        // Propose only in the term of the snapshot: another leader may otherwise have allocated the same resources
-        // meanwhile.
+        // Propose the writes only in the Raft term in which the state snapshot was taken. Otherwise another leader may
+        // have allocated the same resources in the meantime.
         let Some(term) = self.store.leads_in() else {
             return keys
                 .into_iter()

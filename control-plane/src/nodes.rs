@@ -73,8 +73,8 @@ struct Agent {
     heartbeat_at: Millis,
     /// When the agent sent its last heartbeat, on its own clock.
     sent: Option<Duration>,
-    /// The last endpoint revision that the node reported for its nftables rules. It is kept across agent restarts,
-    /// because the rules stay in the kernel before the new agent reports one.
+    /// The revision of the Service endpoints that the node's nftables rules have applied, as last reported. It is kept
+    /// across agent restarts, because the rules stay in the kernel until the new agent replaces them.
     applied: Option<Revision>,
     /// Distinguishes this connection from a later one of the same agent.
     connection: u64,
@@ -275,8 +275,8 @@ impl Nodes {
         Ok(())
     }
 
-    /// Counts a write by a node as a heartbeat. After a network partition its writes may arrive before its heartbeats,
-    /// and the leader would otherwise undo them.
+    /// Counts an API write by a node as a heartbeat. After a network partition, a node's writes may arrive before its
+    /// heartbeats. The leader would then still consider the node lost, and undo those writes.
     pub(crate) fn has_written(&self, node: &str) {
         if let Some(agent) = self
             .lock()
@@ -317,7 +317,8 @@ impl Nodes {
             .collect()
     }
 
-    /// Sends fencing leases in reply to a heartbeat. If the message is lost, the next grant replaces it.
+    /// Sends a node the leases that allow its fenced pods to keep running, in reply to a heartbeat. If the message is
+    /// lost, the next grant replaces it.
     pub(crate) fn grant(&self, node: &str, grant: &Grant) {
         /// Maximum number of pod uids per request path; an agent accepts 16 KiB of headers.
         const UIDS_PER_REQUEST: usize = 128;

@@ -140,7 +140,7 @@ impl Server {
     }
 
     /// Channel on which a gateway in this process reports the revision up to which it has applied endpoint changes.
-    /// Until it reports, nothing waits for it.
+    /// Before its first report, agents that are stopping pods do not wait for this gateway.
     #[must_use]
     pub fn gateway_applied(&self) -> watch::Sender<Revision> {
         self.applied.gateway()

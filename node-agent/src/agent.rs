@@ -180,7 +180,6 @@ pub async fn run(
     shut_down(&mut agent, gateway, ended).await
 }
 
-/// Stops the agent's components in order.
 async fn shut_down(
     agent: &mut Agent,
     gateway: Option<gateway::GatewayHandle>,
@@ -258,8 +257,8 @@ fn unexpected_exit(ended: Result<(), task::JoinError>) -> AgentError {
     })
 }
 
-/// The instance name that marks this cluster's containers, since several clusters may share a Docker daemon. The
-/// servers provide the name, so an agent that has not joined yet joins here, waiting until a server responds.
+/// Returns the cluster's instance name, which marks its containers because several clusters may share a Docker daemon.
+/// The name comes from the servers, so an agent that has not joined yet joins first, waiting until a server responds.
 ///
 /// # Errors
 /// [`AgentError`] if the agent cannot join or the data directory is unusable.

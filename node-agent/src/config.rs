@@ -273,8 +273,8 @@ pub struct Thresholds {
     pub free_min: u64,
 }
 
-/// `high` and `low` match Kubernetes. `free_min` is lower than its 15%, because many machines with large disks run with
-/// less free space for years.
+/// `high` and `low` match Kubernetes. `free_min` is below Kubernetes' 15%, because many machines with large disks run
+/// with less free space for years.
 impl Default for Thresholds {
     fn default() -> Self {
         Self {

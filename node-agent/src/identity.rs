@@ -210,8 +210,9 @@ impl IdentityStore {
         self.generate_key(PAIR)
     }
 
-    /// A private key for rejoining, PEM, different from the current one. It stays on disk until
-    /// [`IdentityStore::forget_next_key`], because the agent may crash right after the servers bind the node's name to it.
+    /// A private key for rejoining (PEM), different from the current one. The key stays on disk until
+    /// [`IdentityStore::forget_next_key`], so that it survives a crash right after the servers have bound the node's
+    /// name to it.
     pub(crate) fn next_key(&self) -> Result<String, IdentityError> {
         match self.read(NEXT_KEY)? {
             Some(key) if key != self.key()? => Ok(key),
@@ -256,7 +257,8 @@ impl IdentityStore {
         }
         let instance = match self.read(INSTANCE)? {
             Some(name) => name.trim().to_owned(),
-            // Older agents did not store the name. They derived it from the CA, which could not be rotated then.
+            // Older agents did not store the instance name. They derived it from the CA, which never changed in those
+            // versions.
             None => instance_from_ca(&ca).map_err(IdentityError::Certificate)?,
         };
         let identity = Identity { pair, ca, instance };

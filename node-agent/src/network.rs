@@ -70,10 +70,12 @@ pub(crate) struct Network {
 }
 
 impl Network {
-    /// Runs until dropped. The network setup stays in place afterwards, because the pods keep running.
+    /// Maintains the node's networking until this future is dropped. The setup stays in place afterwards, because the
+    /// pods keep running.
     pub(crate) async fn run(self) {
         let settings = settings::read(&self.client);
-        // Set up the bridge without waiting for the settings: it does not need them, and pods are waiting for it.
+        // Set up the bridge without waiting for the cluster's network settings. Pods are waiting for the bridge, and
+        // it does not depend on the settings.
         let rest = async {
             let settings = settings.await;
             if let Some(note) = &self.note {
@@ -138,7 +140,8 @@ fn route_error(seen: &routes::RouteStatus) -> Option<String> {
 #[must_use]
 pub fn annotations(mode: Mode, address: Option<IpAddr>) -> BTreeMap<String, Option<String>> {
     let key = |name: &str| format!("{}{name}", skiff_network::catalog::ANNOTATION_PREFIX);
-    // In direct mode, publish no VTEP address, so that other nodes do not send VXLAN traffic.
+    // In direct mode, publish no MAC address for the VXLAN device (VTEP), so that other nodes do not send VXLAN
+    // traffic.
     let mac = address.filter(|_| mode != Mode::Direct).map(Mac::of);
     BTreeMap::from([
         (key(desired::MODE), Some(mode.as_str().to_owned())),

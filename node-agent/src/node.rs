@@ -54,8 +54,8 @@ pub struct NodeSyncer {
 }
 
 impl NodeSyncer {
-    /// Runs until `stop`. A reconnect to a server triggers an immediate check, because the servers may have changed the
-    /// Node while it was unreachable.
+    /// Keeps the Node object up to date until `stop`. Reconnecting to a server triggers an immediate check, because the
+    /// servers may have changed the object while this node was unreachable.
     pub async fn run(
         mut self,
         mut connected: watch::Receiver<BTreeSet<Server>>,
@@ -124,8 +124,8 @@ impl NodeSyncer {
         self.warn_if_gateway_unapproved(&found).await
     }
 
-    /// Creates an Event if the result of the network checks has changed. A failure is not retried, because the
-    /// condition holds the same information.
+    /// Creates an Event if the result of the network checks has changed. A failed request is not retried, because the
+    /// node's condition holds the same information.
     async fn report_network_check(&self, health: &NodeHealth, found: &Value) {
         let Some((type_, reason, message)) = network_check::event(&health.network.verdict, found)
         else {

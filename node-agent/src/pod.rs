@@ -1,5 +1,6 @@
-//! The agent's parsed view of a Pod, with the fields needed to compute actions. Parsing does not validate: unsupported
-//! features are rejected when the pod starts. The submodules derive container configuration from it, without I/O.
+//! The agent's parsed view of a Pod, with the fields needed to decide which containers to start or stop. Parsing does
+//! not validate: unsupported features are rejected when the pod starts. The submodules derive container configuration
+//! from the parsed pod, without I/O.
 
 pub mod container_config;
 pub mod downward_api;
@@ -83,7 +84,7 @@ pub enum Role {
     Ephemeral,
 }
 
-/// The properties of a container that are needed to compute actions.
+/// The properties of a container that the agent needs to decide whether to start, stop or restart it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ContainerSummary {
     /// The container's name in the pod.
@@ -98,8 +99,8 @@ pub struct ContainerSummary {
     pub has_startup: bool,
     /// The container has a readiness probe.
     pub has_readiness: bool,
-    /// The number of attempts according to the pod's status. A new attempt gets at least this number, so that restart
-    /// counts survive containers being removed outside the agent.
+    /// How many times the container has been created (its attempts), according to the pod's status. The next attempt's
+    /// number is at least this, so that the restart count survives a container being removed outside the agent.
     pub attempts_known: u32,
     /// The newest attempt's exit code according to the pod's status, if it has exited.
     pub known_exit: Option<i64>,
@@ -237,7 +238,7 @@ fn part(container: &Container, role: Role, status: Option<&PodStatus>) -> Contai
     }
 }
 
-/// The number of attempts according to a status; 0 if the container was never created.
+/// How many times the container has been created according to its status: its restart count plus one, or 0 if never.
 fn attempts(status: &ContainerStatus) -> u32 {
     let created = status
         .container_id

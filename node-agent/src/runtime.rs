@@ -70,17 +70,18 @@ pub trait Runtime: Send + Sync + 'static {
     /// Removes a [`Driver`] volume and its data. Succeeds if the volume does not exist.
     fn remove_volume<'a>(&'a self, name: &'a str) -> RuntimeFuture<'a, ()>;
 
-    /// Sets up the pause image and the node's pod network. The spec is remembered, so that a later sandbox can recreate
-    /// a lost network.
+    /// Sets up the pause image and the node's pod network. The runtime remembers the spec, so that it can recreate a
+    /// lost network when it starts a sandbox.
     ///
-    /// Idempotent. An existing network with a different range is replaced, which disconnects its containers. One that
-    /// differs only in MTU is replaced only if it is unused.
+    /// Idempotent. An existing network with a different range is replaced, which disconnects its containers. A network
+    /// that differs only in MTU is replaced only if it is unused.
     fn prepare<'a>(&'a self, network: &'a NetworkSpec) -> RuntimeFuture<'a, NodeNetwork>;
 
     /// All sandboxes and containers of this node, running or not, ordered by creation.
     fn list(&self) -> RuntimeFuture<'_, Observed>;
 
-    /// Creates and starts the sandbox of a pod. If it fails after creating the sandbox, that is listed as not running.
+    /// Creates and starts the sandbox of a pod. A sandbox that was created but failed to start is listed as not
+    /// running.
     ///
     /// # Errors
     /// - [`RuntimeError::NameTaken`] if the sandbox of this pod and attempt exists. List and adopt it.
@@ -201,12 +202,12 @@ pub trait Runtime: Send + Sync + 'static {
     /// Connects to a port on the loopback of a running sandbox.
     fn dial_loopback<'a>(&'a self, id: &'a SandboxId, port: u16) -> RuntimeFuture<'a, TcpStream>;
 
-    /// Yields a wake-up for each event on this node's containers. A wake-up only means that the caller should list
-    /// again. The stream ends if the runtime becomes unreachable; the caller must then reopen it and list once.
+    /// Yields a [`Wake`] for each event on this node's containers, as a hint to call [`Runtime::list`] again. The
+    /// stream ends if the runtime becomes unreachable; the caller must then reopen it and list the containers once.
     fn events(&self) -> RuntimeStream<Wake>;
 
-    /// Yields each listed container that exits from now on, where that can be detected without the runtime. This stream
-    /// keeps working while the runtime is unreachable.
+    /// Yields the id of each container from [`Runtime::list`] that exits from now on, if the exit can be detected
+    /// without asking the runtime. The stream keeps working while the runtime is unreachable.
     fn exits(&self) -> BoxStream<'static, ContainerId>;
 }
 

@@ -1,5 +1,5 @@
-//! The narrow interface to the API servers that running pods requires. The real implementation uses the client crate;
-//! tests use an in-memory fake. The submodules watch pods, send statuses and Events, and discover servers.
+//! The few API server operations that the agent needs to run pods. The real implementation uses the client crate; tests
+//! use an in-memory fake. The submodules watch pods, send statuses and Events, and discover servers.
 
 pub mod desired;
 pub mod discovery;

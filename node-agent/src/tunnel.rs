@@ -55,11 +55,11 @@ const PING_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum concurrent requests per connection. A server lets its clients use half of them.
 const STREAMS_MAX: u32 = 1024;
 
-/// The flow-control window of one request. The connection's window covers all requests at once, so a process that does
-/// not read its input blocks no other request.
+/// The HTTP/2 flow-control window of one request. The connection's window is large enough for all requests at once, so
+/// an exec'd process that does not read its input blocks no other request.
 const WINDOW: u32 = 256 << 10;
 
-/// Maximum HTTP/2 frame size; large enough for the longest session record.
+/// Maximum HTTP/2 frame size; large enough for the longest record of an exec, attach or port-forward session.
 const FRAME_MAX: u32 = 64 << 10;
 
 /// Maintains the reverse connections and holds the state needed to serve their requests.
@@ -90,8 +90,8 @@ pub struct Tunnel {
     pub servers_changed: Arc<Notify>,
     /// Set when a server rejects this agent.
     pub refused: watch::Sender<Option<Refused>>,
-    /// Whether any server has ever accepted this process as the node's agent. A process with a copied data directory
-    /// has the same key and may have been accepted instead.
+    /// Whether any server has ever accepted this process as the node's agent. The servers may have accepted another
+    /// process instead, which has the same key because it uses a copy of the data directory.
     pub accepted: watch::Sender<bool>,
 }
 

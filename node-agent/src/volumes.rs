@@ -191,7 +191,7 @@ impl Volumes {
             return host_path::check(&volume.name, source);
         }
         if volume.nfs.is_some() || claim_name(pod, volume).is_some() {
-            // These are attached in an earlier step and need no refresh.
+            // Claims and NFS volumes are attached in an earlier step and need no refresh.
             return Ok(());
         }
         if volume.image.is_some() {
@@ -258,7 +258,8 @@ impl Volumes {
         self.root.join(uid).join(name)
     }
 
-    /// Writes a shared file. It is written in place, because running containers have it mounted.
+    /// Writes a file that all containers of a pod share, such as `/etc/hosts`. It is written in place, because running
+    /// containers have it mounted.
     ///
     /// # Errors
     /// The write failed.
@@ -278,7 +279,8 @@ impl Volumes {
         })
     }
 
-    /// The total size, in bytes, of a pod's shared files and termination messages. Containers can write to them.
+    /// The total size, in bytes, of a pod's `/etc/hosts`, `/etc/resolv.conf` and termination messages. Containers can
+    /// write to these files.
     pub(crate) fn files_size(&self, uid: &str) -> i64 {
         let dir = self.root.join(uid);
         let dirs = [dir.join("messages"), dir];

@@ -1,4 +1,4 @@
-//! Project rules that no lint enforces. Limits are only ever lowered.
+//! Checks of project rules that no lint enforces. The limits here may be lowered but never raised.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -7,11 +7,11 @@ use std::process::Command;
 
 use serde::Deserialize;
 
-/// Longest file, tests not counted. A longer one does two jobs.
+/// Maximum number of lines in a file, excluding tests. A longer file should be split.
 const LINES_MAX: usize = 500;
-/// Most `use` statements of one file. More means that it does two jobs.
+/// Maximum number of `use` statements in a file. A file with more should be split.
 const IMPORTS_MAX: usize = 25;
-/// Files that may sleep in real time: they wait for other processes, or for a timer of the kernel.
+/// Files that may sleep in real time, because they wait for other processes or for a kernel timer.
 const SLEEPERS: [&str; 4] = [
     "node-agent/gateway/src/serve/upstream/socket.rs",
     "xtask/src/shell.rs",
@@ -21,7 +21,7 @@ const SLEEPERS: [&str; 4] = [
 
 #[test]
 fn every_file_starts_by_saying_what_it_is() {
-    // A sibling `tests.rs` belongs to the file that it tests, and is introduced by it.
+    // A `tests.rs` file needs no module comment, because the module that it tests has one.
     let silent = sources()
         .into_iter()
         .filter(|file| !file.text.starts_with("//! ") && !file.name.ends_with("/tests.rs"));
@@ -57,8 +57,8 @@ fn tests_wait_for_facts_and_never_sleep() {
     };
     let asleep = files.iter().filter(|file| {
         let tests = file.tests();
-        // Under a paused clock a sleep takes no time and proves an order. A helper file of
-        // `x/tests/` is under the clock of `x/tests.rs`.
+        // Sleeping is allowed under a paused Tokio clock, where it takes no real time. A file in `x/tests/` counts as
+        // paused if `x/tests.rs` is.
         let above = file
             .name
             .rsplit_once('/')
@@ -68,7 +68,7 @@ fn tests_wait_for_facts_and_never_sleep() {
         let blocked = file.text.contains("thread::sleep(");
         (timed || blocked) && !SLEEPERS.contains(&&*file.name)
     });
-    // This very file names what it looks for.
+    // Exclude this file, which contains the patterns that it searches for.
     assert_none(
         asleep
             .map(|file| file.name.clone())
@@ -193,7 +193,7 @@ fn no_directory_imports_a_higher_layer() {
                 .extend(file.imported_modules());
         }
         for (level, layer) in layers.iter().enumerate() {
-            // Single files between two layers pass their imports on.
+            // Follow imports transitively through single-file modules, which belong to no layer.
             let (mut next, mut reached) = (vec![*layer], BTreeSet::new());
             while let Some(module) = next.pop() {
                 let found = imports.get(module).into_iter().flatten();
@@ -239,7 +239,7 @@ fn every_manifest_is_a_named_object() {
     assert_none(bad);
 }
 
-/// What keeps a document from being an object that can be applied.
+/// Returns the reason why a parsed document is not a valid manifest, if there is one.
 fn complaint(parsed: &Result<serde_json::Value, String>) -> Option<String> {
     let object = match parsed {
         Ok(object) => object,
@@ -289,15 +289,15 @@ fn xtask_knows_every_suite() {
     assert_none(unknown);
 }
 
-/// A Rust source file of ours.
+/// A Rust source file in this repository.
 struct Source {
-    /// Its path from the root.
+    /// The file's path relative to the repository root.
     name: String,
     text: String,
 }
 
 impl Source {
-    /// All of it but the tests.
+    /// The file's text without its tests.
     fn production(&self) -> &str {
         if self.is_test() {
             return "";

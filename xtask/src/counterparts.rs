@@ -12,8 +12,8 @@ const UNPACK: &str = include_str!("unpack.sh");
 /// The commit of the last release.
 const PREVIOUS: &str = "5d3b3d4";
 
-/// Installs dockerd and containerd from a Debian suite into `docker-NAME/bin`. They use the machine's runc, because a
-/// newer one needs a newer libc.
+/// Installs dockerd and containerd from a Debian suite into `docker-NAME/bin`. Both use the machine's own runc, because
+/// the suite's runc would need a newer libc.
 pub(crate) fn docker(name: &str, suite: &str) -> Done {
     let script = format!(
         "{UNPACK} unpack {suite} docker.io containerd

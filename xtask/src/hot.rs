@@ -1,5 +1,5 @@
-//! `cargo xtask hot`: traces which functions a server and an agent call at startup and while idle, and writes them to
-//! `cli/hot.txt`. The linker places them next to each other.
+//! `cargo xtask hot`: traces which functions a server and an agent call at startup and while idle, and lists them in
+//! `cli/hot.txt`. The linker places the listed functions next to each other, which reduces resident memory.
 
 use crate::shell::{self, Done, cargo, command};
 use crate::tools::{self, Need};

@@ -28,8 +28,8 @@ impl Selection {
         run(nextest.args(with_filter(&filter(&self.suites, &self.excluded), args)))
     }
 
-    /// Runs the tests with `cargo test`. As with nextest, each end-to-end test gets its own process, because it holds
-    /// its IP ranges until the process exits.
+    /// Runs the tests with `cargo test`. As with nextest, each end-to-end test gets its own process, because a test
+    /// keeps its IP ranges reserved until its process exits.
     fn run_with_cargo(&self, args: &[String]) -> Done {
         let suites = || self.cargo(["test", "--test=suites"]);
         let list = shell::read(suites().args(args).args(["--", "--list"]))?;

@@ -132,8 +132,8 @@ pub(crate) fn command<const N: usize>(program: &str, args: [&str; N]) -> Command
 pub(crate) fn cargo<const N: usize>(args: [&str; N]) -> Command {
     let cargo = std::env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned());
     let mut cargo = command(&cargo, args);
-    // `cargo run` set these for xtask. Build scripts watch them, so passing them on would cause a rebuild at the next
-    // plain `cargo` run.
+    // Remove the `CARGO_PKG_*` and `CARGO_MANIFEST_*` variables that `cargo run` set for xtask. Build scripts watch
+    // these variables, so passing them on would cause a rebuild at the next plain `cargo` run.
     for (name, _) in std::env::vars_os() {
         if name.to_str().is_some_and(|name| {
             name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")

@@ -5,7 +5,7 @@ use crate::tools;
 
 /// Default number of seeds, the same as in `cargo xtask test --full`.
 const SEEDS: u64 = 1000;
-/// Small, short simulations: a thousand of them find more bugs than one large one.
+/// `skiff sim` arguments for small, short simulations: a thousand of these find more bugs than one large one.
 const SIZE: [&str; 4] = ["--nodes", "5", "--seconds", "60"];
 
 /// Runs `--seeds N` seeds starting at `--from N`, half with each workload. Any other arguments are passed to `skiff

@@ -67,7 +67,7 @@ pub(crate) const SUITES: &[Suite] = &[
     ("workloads", &[Nodes, Clients]),
 ];
 
-/// The test binaries outside the suites that have prerequisites, each with its package.
+/// Test binaries that are not part of the end-to-end suites but also have prerequisites, each with its package.
 pub(crate) const BINARIES: [(Suite, &str); 2] = [
     (("docker_runtime", &[Docker, Busybox]), "skiff-node-agent"),
     (("rules", &[Hosts]), "skiff-network"),

@@ -23,7 +23,8 @@ use crate::output::error::CliError;
 use crate::output::print;
 use crate::process;
 
-/// Interval between checks for a new admin kubeconfig. The server renews it long before it expires.
+/// Interval between checks for a new admin kubeconfig. The server renews that kubeconfig long before its certificate
+/// expires.
 const KUBECONFIG_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Runs a `skiff gateway` subcommand.
@@ -68,7 +69,7 @@ pub(crate) fn pick_free_ports(wanted: Listen) -> Listen {
 
 /// Starts a gateway in the server's process. It uses the server's admin kubeconfig.
 pub(crate) async fn start(mut config: Config, server: &Server) -> Result<GatewayHandle, CliError> {
-    // The servers find the gateway's address by this name.
+    // Name the gateway after its server, because the servers look up the gateway's address by name.
     config.name.clone_from(&server.name);
     let listen = config.listen;
     let opened = Gateway::open(config).await;
@@ -82,7 +83,8 @@ pub(crate) async fn start(mut config: Config, server: &Server) -> Result<Gateway
     let stop = CancellationToken::new();
     let (until, seen) = (stop.clone(), catalog.clone());
     let serving = tokio::spawn(async move {
-        // These tasks are aborted with this one; without nodes, `warn_if_no_node` would wait forever.
+        // Dropping this `JoinSet` aborts the helper tasks when the gateway stops. In a cluster without nodes,
+        // `warn_if_no_node` would otherwise wait forever.
         let mut beside = JoinSet::new();
         beside.spawn(warn_if_no_node(seen));
         beside.spawn(follow_kubeconfig(client.clone(), kubeconfig));
@@ -103,8 +105,8 @@ fn admin(kubeconfig: &Path) -> Result<ClientConfig, CliError> {
     Ok(Kubeconfig::read(&[kubeconfig.to_owned()])?.client_config(None)?)
 }
 
-/// Reloads the client's certificates whenever the server's kubeconfig changes, which happens before they expire and on
-/// CA rotation.
+/// Reloads the client's certificates whenever the server rewrites its admin kubeconfig. The server does that before the
+/// certificates expire, and on CA rotation.
 async fn follow_kubeconfig(client: Client, kubeconfig: PathBuf) {
     let text = || fs::read(&kubeconfig).unwrap_or_default();
     let mut known = text();

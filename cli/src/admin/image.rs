@@ -41,7 +41,8 @@ async fn load(connection: &Connection, args: &LoadArgs) -> Result<(), CliError> 
     let first = archive.next().await.transpose();
     let first = first.map_err(|source| process::process("cannot read the image", source))?;
     let archive = stream::iter(first.map(Ok)).chain(archive);
-    // Fail over to a reachable server now, because the upload cannot be retried.
+    // Send a cheap request first, so that the client fails over to a reachable server. The upload itself cannot be
+    // retried.
     let options = ListOptions::default();
     cluster
         .client

@@ -1,5 +1,5 @@
-//! `skiff token`: manages join tokens for agents and servers. Tokens are stored as Secrets. A server must create them,
-//! because they depend on the CA; listing and revoking use the plain API.
+//! `skiff token`: manages join tokens for agents and servers. Tokens are stored as Secrets. Creating one needs a
+//! special endpoint, because a token depends on the CA. Listing and revoking use the ordinary Secret API.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;

@@ -1,5 +1,5 @@
-//! `skiff user`: manages users with client certificates. A server signs each certificate and records it in
-//! `kube-system`, so listing and revoking use the plain API.
+//! `skiff user`: manages users with client certificates. A server signs each certificate and records it as a ConfigMap
+//! in `kube-system`, so listing and revoking use the ordinary ConfigMap API.
 
 use std::time::Duration;
 
@@ -41,7 +41,8 @@ async fn add(
     let made = post(cluster, protocol::USERS, &wanted).await?;
     let mut kubeconfig = json::text(&made, "/kubeconfig").to_owned();
     if cluster.namespace_named {
-        // The client adds the namespace, so that this works with older servers too. A JSON string is also valid YAML.
+        // Add the default namespace to the kubeconfig here instead of on the server, so that older servers work too.
+        // `json!` quotes the name, and a JSON string is valid YAML.
         let context = format!(
             "\n  context:\n    namespace: {}\n",
             json!(cluster.namespace)

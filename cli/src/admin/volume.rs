@@ -1,5 +1,6 @@
-//! `skiff volume`: backs up, restores and moves volume data. It reserves a copy, has a server fill it, and only then
-//! switches the claim to it. A failed or interrupted command leaves the claim's data unchanged.
+//! `skiff volume`: backs up, restores and moves volume data. A command reserves a new PersistentVolume and has a server
+//! copy the data into it. The claim is switched to that copy only afterwards, so a failed or interrupted command leaves
+//! the claim's data unchanged.
 
 mod data;
 mod list;
@@ -237,8 +238,8 @@ impl<'a> Claim<'a> {
         self.step(Step::Discard(copy)).await.map(drop)
     }
 
-    /// Switches the claim to the data of `copy`. On failure the copy is kept, because the switch may have happened
-    /// anyway.
+    /// Switches the claim to the data in the PersistentVolume named `copy`. On an error that volume is kept, because
+    /// the switch may have happened anyway.
     async fn switch(&self, copy: &str) -> Result<(), CliError> {
         let switched = self.step(Step::Switch(copy.into())).await;
         if switched.is_err() {
@@ -249,7 +250,8 @@ impl<'a> Claim<'a> {
         switched.map(drop)
     }
 
-    /// Reserves a new copy and fills it from `from`. Returns its name and the archive's metadata.
+    /// Reserves a new PersistentVolume and copies the data at the location `from` into it. Returns the volume's name
+    /// and the archive's metadata.
     async fn copy(
         &self,
         from: &str,

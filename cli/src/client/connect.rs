@@ -137,8 +137,8 @@ fn expired(identity: &Identity) -> Option<String> {
     })
 }
 
-/// Replaces the kubeconfig's servers with those from `--server`. As with kubectl, its proxy and TLS server name still
-/// apply.
+/// Replaces the kubeconfig's servers with those from `--server`. As with kubectl, the kubeconfig's proxy and TLS server
+/// name still apply.
 fn override_servers(config: &mut ClientConfig, servers: &[Server]) {
     let expected = config.servers.first();
     let proxy = expected.and_then(Server::proxy).cloned();
@@ -148,8 +148,8 @@ fn override_servers(config: &mut ClientConfig, servers: &[Server]) {
     config.servers = named.map(|s| s.with_tls_name(name.clone())).collect();
 }
 
-/// The files in `$KUBECONFIG`, without duplicates. As with kubectl, only missing files are skipped: a pipe is read, and
-/// a directory or unreadable file is an error.
+/// The files in `$KUBECONFIG`, without duplicates. As with kubectl, only missing files are skipped. A pipe is read like
+/// a file, and a directory or an unreadable file later causes an error.
 fn listed_files(list: &OsStr) -> Vec<PathBuf> {
     let mut seen = BTreeSet::new();
     env::split_paths(list)

@@ -49,7 +49,8 @@ pub(crate) async fn read(cluster: &Cluster, files: &[PathBuf]) -> Result<Vec<Man
         .collect()
 }
 
-/// Converts an `autoscaling/v1` autoscaler, because this client uses only one version of each built-in kind.
+/// Converts an `autoscaling/v1` HorizontalPodAutoscaler to `autoscaling/v2`, because this client uses only one version
+/// of each built-in kind.
 fn to_stored_version(document: &mut Document) {
     let old = Resource::AUTOSCALERS_V1;
     if document.kind == old.kind().info().name && document.api_version == old.api_version() {

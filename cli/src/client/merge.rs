@@ -8,7 +8,8 @@ use crate::json;
 
 pub(crate) use three_way::patch;
 
-/// The annotation in which `apply` stores the manifest. It is kubectl's, so the two tools can be mixed.
+/// The annotation in which `apply` stores the manifest. kubectl uses the same one, so both tools can apply the same
+/// object.
 pub(crate) const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
 /// The value of the last-applied annotation for a manifest, excluding any earlier such annotation. It matches kubectl's
@@ -31,7 +32,8 @@ pub(crate) fn last_applied(manifest: &Value) -> String {
     text
 }
 
-/// The manifest with its last-applied annotation set. The existing value `last` is kept if it is equivalent JSON.
+/// Returns the manifest with its last-applied annotation set. `last` is the annotation's current value, which is reused
+/// if it is equivalent JSON.
 pub(crate) fn with_last_applied(manifest: &Value, last: &str) -> Value {
     let mut text = last_applied(manifest);
     let read = |text: &str| serde_json::from_str::<Value>(text).ok();

@@ -131,8 +131,8 @@ fn env_file(item: &Item<'_>, context: &Context<'_>) -> Vec<(String, String)> {
     })
 }
 
-/// Converts `healthcheck` to a readiness probe. It is not a liveness probe, because Docker does not restart unhealthy
-/// containers either.
+/// Converts a Compose `healthcheck` to a readiness probe. A liveness probe would restart unhealthy containers, which
+/// Docker does not do.
 fn probe(mut check: Fields<'_>) -> Option<Value> {
     let test = check.take("test");
     let is_off = check.take_switch("disable");
@@ -142,7 +142,7 @@ fn probe(mut check: Fields<'_>) -> Option<Value> {
     let period = seconds(check.take("interval")).unwrap_or(30);
     let timeout = seconds(check.take("timeout")).unwrap_or(30);
     let retries = check.take("retries").and_then(|item| item.int());
-    // No start period is needed: a failed readiness probe only keeps a starting container unready.
+    // Ignore the start period: a readiness probe that fails during startup only keeps the container unready.
     check.ignore(&["start_period", "start_interval"]);
     check.finish();
     let test = test?;

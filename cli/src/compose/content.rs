@@ -16,11 +16,11 @@ use super::item::{Fields, Item};
 use super::storage::VOLUMES;
 use super::text;
 
-/// Maximum number of bytes copied from one path. `apply` stores the whole object in an annotation, and an object's
-/// annotations are limited to 256 KiB.
+/// Maximum number of bytes copied from one local path into a ConfigMap. `apply` stores the whole object in an
+/// annotation, and an object's annotations are limited to 256 KiB.
 const COPY_MAX: usize = 200 << 10;
 
-/// Maximum number of files copied from one directory.
+/// Maximum number of files copied from one local directory into a ConfigMap.
 const FILES_MAX: usize = 64;
 
 /// Docker's default directory for mounted secrets.
@@ -160,7 +160,8 @@ impl<'r> Contents<'r> {
         })
     }
 
-    /// Creates the ConfigMap or Secret for a definition, unless it is external, and returns the object's name.
+    /// Creates the ConfigMap or Secret for a top-level `configs` or `secrets` entry, unless the entry is `external`.
+    /// Returns the object's name.
     fn define(
         &mut self,
         kind: Kind,
@@ -245,8 +246,8 @@ impl<'r> Contents<'r> {
     }
 }
 
-/// Consumes a definition's `name` and `external` fields and returns the explicit name, if any. Calls `on_external` if the
-/// definition is external.
+/// Consumes the `name` and `external` fields of a top-level volume, config or secret, and returns its explicit name, if
+/// any. Calls `on_external` if it is marked `external`.
 fn own_name(fields: &mut Fields<'_>, mut on_external: impl FnMut(&Item<'_>)) -> Option<String> {
     let name = fields.take("name").and_then(|name| name.text());
     let Some(external) = fields.take("external") else {

@@ -39,9 +39,9 @@ pub(super) enum Severity {
 /// One warning or error.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Diagnostic {
-    /// The key path that it refers to.
+    /// The key path of the value that the diagnostic refers to.
     pub spot: KeyPath,
-    /// Its severity.
+    /// Whether this is a warning or an error.
     pub severity: Severity,
     /// The message.
     pub text: String,

@@ -12,7 +12,7 @@ use super::merge;
 use super::variables::{self, Variables};
 use crate::output::error::CliError;
 
-/// Maximum depth of `include` and `extends`. It is far above real use, and stops cycles.
+/// Maximum nesting depth of `include` and `extends`. Real files stay far below it; the limit exists to stop cycles.
 const DEPTH_MAX: usize = 32;
 
 /// A file's display name and its path.

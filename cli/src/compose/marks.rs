@@ -44,8 +44,8 @@ pub(super) fn manifests(
     objects.iter().filter_map(manifest).collect()
 }
 
-/// Annotates a workload's pods with a hash of their ConfigMaps and Secrets. Single-file mounts are not updated in a
-/// running pod, so a changed hash is needed to replace it.
+/// Annotates a workload's pods with a hash of their ConfigMaps and Secrets, so that changing a file replaces the pods.
+/// This is needed because single-file mounts are not updated in a running pod.
 pub(super) fn annotate_file_hash(workload: &mut Value, shared: &[Value]) {
     let is_pod = json::text(workload, "/kind") == "Pod";
     let pod = if is_pod { "" } else { "/spec/template" };

@@ -48,7 +48,7 @@ fn reshape(fields: &mut Map<String, Value>, name: &str, entry: impl Fn(String) -
     }
 }
 
-/// Merges `above` over `below`. `field` is the key of both values.
+/// Merges the overriding value (`above`) into the base value (`below`). `field` is the key under which both appear.
 pub(super) fn merge(field: &str, below: Value, above: Value) -> Value {
     match (below, above) {
         (below, Value::Null) => below,
@@ -119,7 +119,8 @@ fn relocate_service(service: &mut Value, dir: &Path) {
         } else {
             Some(volume)
         };
-        // A source that does not start with a dot is a volume name or needs no rewriting.
+        // Rewrite only volume sources that start with a dot. The others are volume names, or paths that are not
+        // relative.
         prefix_path(
             source.filter(|source| source.as_str().is_some_and(|s| s.starts_with('.'))),
             dir,

@@ -103,8 +103,8 @@ fn named_policy(name: &str, pods: &Value, ingress: &Value) -> Value {
         "spec": {"podSelector": pods, "ingress": ingress}})
 }
 
-/// A Service called `name` for the pods labeled `app=<pods>`. Without ports it is headless, so that the name reaches
-/// every port of the pods, as in Docker.
+/// Builds a Service called `name` that selects the pods labeled `app=<pods>`. A Service without ports is made headless,
+/// so that its DNS name reaches every port of the pods, as in Docker.
 pub(super) fn service(name: &str, pods: &str, ports: &[Port]) -> Value {
     let ports = ports::of_service(ports);
     let mut spec = ObjectBuilder::default();

@@ -104,8 +104,8 @@ fn pair(inside: &str, outside: &str, ip: &str, protocol: &'static str) -> Option
     let inside = range(inside)?;
     let outside = match outside {
         "" => None,
-        // For a single container port, Compose uses the first free port of the host range. Skiff always uses the
-        // first.
+        // For a single container port, Compose uses the first free port of the host range. Skiff uses the range's
+        // first port, free or not.
         text => Some(range(text)?),
     };
     let fits = |outside: &RangeInclusive<u16>| inside.len() == 1 || inside.len() == outside.len();

@@ -205,7 +205,8 @@ fn pod(service: &mut Fields<'_>, is_on_host: bool) -> ObjectBuilder {
         pod.set("hostNetwork", true)
             .set("dnsPolicy", "ClusterFirstWithHostNet");
     }
-    // With service links, a service `db` would set `DB_PORT=tcp://…` in every other container.
+    // Disable service links. Otherwise a Compose service named `db` would set `DB_PORT=tcp://…` in every other
+    // container.
     pod.set("enableServiceLinks", false);
     pod.set("runtimeClassName", text(service.take("runtime")));
     pod.set("hostname", text(service.take("hostname")));
@@ -269,7 +270,8 @@ fn hosts(service: &mut Fields<'_>) -> Vec<Value> {
     hosts
 }
 
-/// Converts container labels and annotations to pod annotations, because Kubernetes restricts label values.
+/// Converts Compose `labels` and `annotations` to pod annotations. Labels do not become pod labels, because Kubernetes
+/// restricts label values.
 fn annotations(service: &mut Fields<'_>) -> Map<String, Value> {
     let mut annotations = Map::new();
     for field in ["labels", "annotations"] {

@@ -122,7 +122,7 @@ impl Storage {
     }
 
     /// Mounts a file or directory of the project. A small file or small read-only directory is copied into a ConfigMap.
-    /// Anything else is a host path and must be at the same path on the node.
+    /// Anything else becomes a `hostPath` volume, so it must exist at the same path on the node.
     fn mount_project_path(
         &mut self,
         service: &str,
@@ -230,7 +230,7 @@ fn read(item: Item<'_>) -> Option<Mount<'_>> {
         ));
         return None;
     }
-    // The other options concern SELinux or Docker on macOS and are ignored.
+    // Only the `ro` mount option matters. The others concern SELinux or Docker on macOS.
     let is_read_only = options.split(',').any(|option| option == "ro");
     let target = target.to_owned();
     Some(Mount {

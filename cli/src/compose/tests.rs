@@ -1,4 +1,4 @@
-//! Whole Compose files → manifests and remarks, with files that exist only here.
+//! Tests that convert whole in-memory Compose projects to manifests and warnings.
 
 use std::io;
 use std::path::Path;
@@ -13,10 +13,10 @@ use super::files_of;
 use super::load::{Loader, Source};
 use super::variables::Variables;
 
-/// Files by their names.
+/// In-memory files, as pairs of name and content.
 type Files<'a> = &'a [(&'a str, &'a str)];
 
-/// Converts the files that are named `compose…`, in order; returns the remarks as lines.
+/// Converts the files whose names start with `compose`, in order. Also returns the warnings, one per line.
 fn converted(files: Files<'_>, profiles: &[&str]) -> (Conversion, Vec<String>) {
     let look = |path: &Path| -> io::Result<PathEntry> {
         let name = super::content::normalize_path(path);
@@ -73,7 +73,7 @@ fn converted(files: Files<'_>, profiles: &[&str]) -> (Conversion, Vec<String>) {
     (conversion, remarks.collect())
 }
 
-/// Converts one service `web`, given its fields; returns its objects and the remarks.
+/// Converts a project whose service `web` has the given fields. Returns the objects and the warnings.
 fn web(fields: &str) -> (Vec<Value>, Vec<String>) {
     let image = if fields.contains("image:") {
         ""
@@ -89,7 +89,7 @@ fn web(fields: &str) -> (Vec<Value>, Vec<String>) {
     (web.flat_map(|step| step.unit.objects).collect(), remarks)
 }
 
-/// A project with a bit of everything.
+/// A sample Compose project that uses most supported features.
 const SHOP: &str = include_str!("../../tests/compose/compose.yaml");
 
 #[test]

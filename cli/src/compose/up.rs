@@ -175,7 +175,7 @@ async fn remove(cluster: &Cluster, key: &Key, object: &Value) -> Result<(), CliE
     delete::until_gone(cluster, key, uid, None).await
 }
 
-/// Waits until the dependency `step` reaches the state `until`.
+/// Waits until the service in `step`, on which another service depends, reaches the given `depends_on` condition.
 async fn wait_for(
     cluster: &Cluster,
     step: &Step,
@@ -188,7 +188,8 @@ async fn wait_for(
         .map(|manifest| manifest.key.clone())
         .collect();
     match until {
-        // A service with a health check may start long before it is ready, so do not wait for readiness.
+        // The dependency only needs to have started. With a health check it may become ready much later, so do not
+        // wait for readiness.
         DependencyCondition::Started if step.unit.has_check => Ok(()),
         DependencyCondition::Started | DependencyCondition::Ready => {
             apply::follow(cluster, &keys, time_left(deadline)).await

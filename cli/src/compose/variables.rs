@@ -122,7 +122,7 @@ fn interpolate_braced(
         push(name, variables, out);
         return Ok(());
     }
-    // With a colon, an empty variable counts as unset.
+    // With a colon in the operator, as in `${NAME:-default}`, an empty variable counts as unset.
     let (counts_empty, rule) = match rule.strip_prefix(':') {
         Some(rule) => (false, rule),
         None => (true, rule),

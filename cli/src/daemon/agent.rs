@@ -91,7 +91,8 @@ pub(crate) async fn run_node(
         data_dir: Some(note.data_dir.clone()),
         ..DockerConfig::new(config.name.clone())
     };
-    // Write the state file before creating anything, so that `skiff node clean` sees that the resources are in use.
+    // Write the agent's state file before creating containers or networks, so that `skiff node clean` sees that they
+    // are in use.
     match note.write() {
         Ok(()) => config.note = Some(note),
         Err(error) => {

@@ -31,7 +31,8 @@ const LOG: &str = "warn";
 const LISTEN: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 6443);
 const PORTS_MAX: u16 = 100;
 
-/// Runs until a stop signal, then removes everything that it created on this machine, unless `--keep` is set.
+/// Runs `skiff dev` until a stop signal. Then removes the cluster's containers and network setup from this machine,
+/// unless `--keep` is set.
 pub(crate) async fn run(args: DevArgs) -> Result<(), CliError> {
     process::start_log(&args.log, LOG);
     let data_dir = connect::data_dir(args.data_dir.as_deref());
@@ -145,7 +146,7 @@ fn start_nodes(
         config.starts_max = Some(starts_max);
         config.network = args.network;
         config.labels.insert(MACHINE_LABEL.into(), "dev".into());
-        // The server stops together with its nodes, so no restart grace is needed.
+        // The server stops together with its nodes, so agents need not ask it to keep their pods during a restart.
         config.restart_grace = Duration::ZERO;
         config.grants = args.grants.clone().into();
         // Never remove images or react to disk usage on a developer's machine.

@@ -7,7 +7,7 @@ use skiff_control_plane::nodes::network::Range;
 use skiff_node_agent::agent::cleanup::ranges;
 
 /// The IPv4 ranges in use on this machine, including the Docker networks at `docker_host`. Empty if `data_dir` already
-/// holds a cluster, which keeps its ranges.
+/// holds a cluster, because an existing cluster keeps its ranges.
 pub(crate) async fn taken(data_dir: &Path, docker_host: Option<&str>) -> Vec<Range> {
     if data_dir.join("db").exists() {
         return Vec::new();

@@ -14,7 +14,7 @@ pub(crate) const EXIT_FAILED: u8 = 2;
 /// Exit code when a wait times out.
 pub(crate) const EXIT_TIMEOUT: u8 = 3;
 
-/// Exit code of an agent that the cluster rejects. Restarting it unchanged would fail again.
+/// Exit code of an agent that the cluster rejects. Restarting the agent with the same configuration would fail again.
 pub(crate) const EXIT_REFUSED: u8 = 4;
 
 /// Why a command failed.

@@ -18,8 +18,8 @@ use crate::output::print;
 const TERMINAL_EVERY: Duration = Duration::from_millis(500);
 /// Interval between lines when standard error is not a terminal.
 const LOG_EVERY: Duration = Duration::from_secs(10);
-/// Maximum time without upload progress. It exceeds the server's timeout for a node, so that the server's error is the
-/// one shown.
+/// Maximum time without upload progress. It is longer than the server's own timeout for the receiving node, so that the
+/// user sees the server's error.
 const UPLOAD_IDLE_MAX: Duration = Duration::from_secs(20 * 60);
 
 /// Displays the progress of a transfer. A short transfer shows nothing.

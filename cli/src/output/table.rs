@@ -134,7 +134,7 @@ impl Table {
                 text.push_str(cell);
                 padding = width - cell.chars().count() + GAP;
             }
-            // Unlike kubectl, do not pad the last column; scripts do not depend on that.
+            // Unlike kubectl, do not pad the last column. Scripts do not depend on trailing spaces.
             text.push('\n');
         }
         text

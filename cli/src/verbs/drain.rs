@@ -281,7 +281,7 @@ mod tests {
     fn no_pod_is_left_or_lost_in_silence() {
         let data = json!({"spec": {"volumes": [{"name": "v", "emptyDir": {}}]}});
         let over = json!({"status": {"phase": "Succeeded"}});
-        // evicted, noted, refused
+        // The last column counts the pods that are evicted, warned about and refused.
         let cases = [
             (
                 "a replaceable pod goes",

@@ -70,7 +70,8 @@ async fn connect(client: &Client, request: &Request) -> Result<Connection, CliEr
     Ok(Side::Client.open(client.websocket(request, V5, &websocket::key()).await?))
 }
 
-/// Relays the streams of a remote process until it exits. Its stdout goes to `out` if given, otherwise to our stdout.
+/// Relays the streams of a remote process until it exits. Its stdout is written to the file descriptor `out` if given,
+/// otherwise to the local stdout.
 ///
 /// # Errors
 /// [`CliError::Exited`] for a non-zero exit code.
@@ -128,7 +129,8 @@ async fn relay_streams(
     }
 }
 
-/// Reads `from` on a plain thread. A read from a terminal on a runtime thread would block the runtime's shutdown.
+/// Reads the session's input on a dedicated OS thread. On a Tokio thread, a pending terminal read would block the
+/// runtime's shutdown.
 fn spawn_reader(mut from: Box<dyn Read + Send>) -> mpsc::Receiver<io::Result<Input>> {
     let (to, pieces) = mpsc::channel(QUEUE);
     std::thread::spawn(move || {

@@ -37,7 +37,8 @@ impl WaitCondition {
             });
         }
         if let Some(path) = text.strip_prefix("jsonpath=") {
-            // The value follows the last closing brace, because the path's filters can contain `=`.
+            // Split off the expected value after the last closing brace, not at the first `=`, because JSONPath
+            // filters can contain `=`.
             let end = path
                 .rfind('}')
                 .map_or_else(|| path.find('=').unwrap_or(path.len()), |at| at + 1);

@@ -1,5 +1,5 @@
-//! A server on a thread: HTTP/1.1, one answer per connection, as a closure says; and running the
-//! program against it.
+//! A fake API server on a thread, and helpers that run the CLI against it. The server speaks HTTP/1.1 and sends one
+//! response per connection, computed by a closure.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 
 use serde_json::Value;
 
-/// One request.
+/// A request that the fake server received.
 #[derive(Clone, Debug)]
 pub(crate) struct Asked {
     pub method: &'static str,
@@ -23,7 +23,7 @@ impl Asked {
     }
 }
 
-/// A server that answers until the test ends.
+/// A fake API server that runs until the test ends.
 pub(crate) struct Fake {
     address: SocketAddr,
     asked: Arc<Mutex<Vec<Asked>>>,
@@ -96,7 +96,7 @@ fn read(stream: &TcpStream) -> Option<Asked> {
     })
 }
 
-/// Writes an answer. The texts of a list `warnings` in it become headers, too.
+/// Writes an HTTP response. Each entry of the body's `warnings` list is also sent as a `Warning` header.
 fn write(mut stream: &TcpStream, code: u16, body: &Value) {
     let texts = body["warnings"].as_array().into_iter().flatten();
     let warnings: String = texts
@@ -108,18 +108,18 @@ fn write(mut stream: &TcpStream, code: u16, body: &Value) {
          {warnings}connection: close\r\n\r\n",
         body.len()
     );
-    // A client that has gone needs no answer.
+    // Write errors are ignored: the client may have disconnected.
     if stream.write_all(head.as_bytes()).is_ok() {
         drop(stream.write_all(body.as_bytes()));
     }
 }
 
-/// Runs the program against a server.
+/// Runs the CLI against the fake server.
 pub(crate) fn skiff(fake: &Fake, args: &[&str]) -> Output {
     skiff_with(fake, args, "")
 }
 
-/// As [`skiff`], with something on standard input.
+/// Like [`skiff`], but writes `input` to standard input.
 pub(crate) fn skiff_with(fake: &Fake, args: &[&str], input: &str) -> Output {
     let mut child = Command::new(env!("CARGO_BIN_EXE_skiff"))
         .args(args)
@@ -135,7 +135,7 @@ pub(crate) fn skiff_with(fake: &Fake, args: &[&str], input: &str) -> Output {
     child.wait_with_output().unwrap()
 }
 
-/// The transcript of a run: the output, the errors, the exit code.
+/// Formats the stdout, stderr and exit code of a CLI run as one transcript.
 pub(crate) fn shown(output: &Output) -> String {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let mut shown = text(&output.stdout);

@@ -1,4 +1,4 @@
-//! The program as a process of its own, and a download that goes as a test wants.
+//! Helpers that run `skiff` as a child process and serve complete or truncated downloads.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{SocketAddr, TcpListener};
@@ -39,14 +39,15 @@ pub(crate) fn bad(output: &Output) -> String {
     error
 }
 
-/// A server as a process, killed at the end. It ends by itself when nobody reads its output.
+/// A `skiff server` child process, killed on drop. Its stdout is kept open, because the server exits if that pipe is
+/// closed.
 pub(crate) struct Server {
     child: Child,
     _out: BufReader<ChildStdout>,
 }
 
 impl Server {
-    /// Starts it; when this returns, it answers.
+    /// Starts the server and waits until it accepts requests.
     pub(crate) fn start(dir: &Path) -> Self {
         let dir = dir.to_str().unwrap();
         let mut child = skiff(&["server", "--data-dir", dir, "--listen", "127.0.0.1:0"])
@@ -68,7 +69,7 @@ impl Drop for Server {
     }
 }
 
-/// Runs a verb with the kubeconfig of a data directory.
+/// Runs a CLI command with the admin kubeconfig of the data directory `dir`.
 pub(crate) fn ask(dir: &Path, args: &[&str]) -> Output {
     let config = dir.join("admin.kubeconfig");
     skiff(args)
@@ -78,7 +79,7 @@ pub(crate) fn ask(dir: &Path, args: &[&str]) -> Output {
         .unwrap()
 }
 
-/// Serves one answer of these bytes, which says that it has `declared` of them.
+/// Serves one HTTP response with the body `bytes` and a `Content-Length` of `declared`.
 fn serve_once(bytes: Vec<u8>, declared: usize) -> (SocketAddr, std::thread::JoinHandle<()>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
@@ -91,13 +92,14 @@ fn serve_once(bytes: Vec<u8>, declared: usize) -> (SocketAddr, std::thread::Join
         }
         let head = format!("HTTP/1.1 200 OK\r\ncontent-length: {declared}\r\n\r\n");
         stream.write_all(head.as_bytes()).unwrap();
-        // A client that has seen enough hangs up.
+        // The client may disconnect before it has read the whole body.
         drop(stream.write_all(&bytes));
     });
     (address, thread)
 }
 
-/// Downloads from an answer of these bytes into a file.
+/// Runs the CLI to download a backup into `file`, from a server that sends `bytes` with a `Content-Length` of
+/// `declared`.
 pub(crate) fn download(bytes: &[u8], declared: usize, file: &Path) -> Output {
     let (address, thread) = serve_once(bytes.to_vec(), declared);
     let url = format!("http://{address}");

@@ -69,7 +69,7 @@ impl Request<'_> {
         self.custom.cloned().unwrap_or_else(|| kind.into())
     }
 
-    /// Removes `managedFields` from `new` and returns their updated value as JSON.
+    /// Removes `managedFields` from the `new` object. Returns them as JSON, updated with this request's changes.
     fn record(
         &self,
         of: &Resource,
@@ -237,8 +237,8 @@ pub fn update_status(
     finish_within(WITH_STATUS_MAX, kind, Some(old), new, owners)
 }
 
-/// The stored object normalized to the current storage form (as Go would serialize it), so that normalization does not
-/// count as a change by the request.
+/// The stored object, normalized as Go would serialize it. An update is compared with this form, so that normalization
+/// does not count as a change.
 fn normalized(of: &Resource, old: &Object) -> Value {
     if old.kind().is_custom() {
         let mut value = of.read(old);
@@ -259,7 +259,7 @@ fn keep(before: &Value, value: &mut Value, name: &str) {
     }
 }
 
-/// Replaces or removes the status. When replacing, the fields in `lasting` keep their old values.
+/// Replaces or removes an object's status. When replacing, the status fields named in `lasting` keep their old values.
 fn replace_status(lasting: &[&str], object: &mut Value, status: Option<Value>) {
     let old = map(object).remove("status");
     let Some(status) = status else { return };

@@ -43,13 +43,13 @@ use crate::state::stamp::Stamper;
 pub struct Reconciliation {
     /// The writes, to be proposed together as one command.
     pub writes: Vec<Write>,
-    /// When to reconcile this key again, because the result depends on time. A time not later than now means that work
-    /// remains. In every other case, a second pass after these writes are applied writes nothing.
+    /// When to reconcile this key again, if the result depends on time. A time at or before now means that work
+    /// remains. Otherwise, a second pass directly after the writes are applied must write nothing.
     pub requeue_at: Option<Millis>,
 }
 
 impl Reconciliation {
-    /// Adds the write for a draft, if the draft changed anything.
+    /// Adds the write that stores an edited object, unless the edit changed nothing.
     fn change(&mut self, draft: Draft) {
         self.writes.extend(draft.write());
     }

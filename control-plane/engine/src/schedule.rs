@@ -59,7 +59,7 @@ pub const KINDS: [Kind; 8] = [
 /// For each node, in name order, whether the pod fits there and if not, why.
 ///
 /// # Errors
-/// The reason why one of the pod's claims blocks it on all nodes.
+/// A message, if one of the pod's volume claims keeps it from running on any node.
 pub fn explain(state: &State, pod: &Object) -> Result<Vec<Verdict>, String> {
     let (cluster, demand) = (Cluster::read(state), Demand::read(pod));
     let filter = Filter::new(&cluster, &mut Snapshot::new(state), &demand, When::Now)?;

@@ -1,7 +1,7 @@
 //! The replicated state: all objects, and the indexes that controllers query.
 //!
-//! The maps are persistent, so a clone is a consistent snapshot in constant time. Only `apply` changes a state; all
-//! other code reads clones.
+//! The maps are persistent (copy-on-write) data structures, so cloning gives a consistent snapshot in constant time.
+//! Only `apply` changes a state; all other code reads clones.
 
 pub(crate) mod apply;
 pub(crate) mod command;

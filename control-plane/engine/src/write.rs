@@ -1,9 +1,11 @@
-//! The one write path: turns a client's request into a guarded [`Write`], or refuses it.
+//! The write path for all API requests: turns a client's request into a [`Write`] with a revision precondition, or
+//! refuses it.
 //!
 //! The order is Kubernetes': mutating webhooks, defaults, field ownership, validation, authorization of the change
-//! (with the RBAC escalation check), validating webhooks, then Service addresses and quota. This module performs no I/O.
-//! [`begin`] returns a [`Step`] when webhooks must be called, and [`Admitted::finish`] takes the state again, so that the
-//! caller can take the allocation lock first.
+//! (with the RBAC escalation check), validating webhooks, then Service addresses and quota.
+//!
+//! This module performs no I/O. [`begin`] returns a [`Step`] when webhooks must be called. [`Admitted::finish`] takes a
+//! fresh state as an argument, so that the caller can first take the lock for address and quota allocation.
 
 mod admitted;
 mod create;
@@ -59,7 +61,7 @@ impl Change<'_> {
     }
 }
 
-/// The sender of a request. The defaults describe Skiff itself, which may do anything.
+/// The sender of a request. The default method implementations describe Skiff itself, which may do anything.
 pub trait Requester: Sync {
     /// The user's name and groups.
     fn subject(&self) -> Subject<'_>;
@@ -69,7 +71,8 @@ pub trait Requester: Sync {
         false
     }
 
-    /// Applies the caller's own rules to a change, such as node restriction.
+    /// Applies extra authorization rules for this sender to a change, such as the restrictions on what a node may
+    /// write.
     ///
     /// # Errors
     /// The refusal to respond with.
@@ -94,7 +97,7 @@ impl Requester for Subject<'_> {
 
 /// Everything about a request except its [`Operation`].
 pub struct Request<'a> {
-    /// The state to decide on.
+    /// The cluster state that the request is checked against.
     pub state: &'a State,
     /// The time, and the UID and name suffix for a new object.
     pub stamp: Stamp,
@@ -118,7 +121,7 @@ pub enum Step<'a> {
     Admitted(Admitted<'a>),
 }
 
-/// Starts to decide a request.
+/// Starts processing a write request, up to the first webhook call or the end of admission.
 ///
 /// # Errors
 /// The refusal to respond with.

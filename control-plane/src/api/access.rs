@@ -262,7 +262,8 @@ fn access(who: &Identity, spec: &Value, state: &State) -> Result<Value, Refused>
             json!({"allowed": true, "reason": why})
         }
         (Ok(()), None) => json!({"allowed": true}),
-        // Usually give no reason: kubectl prints it after `no`, and scripts compare the output with that word.
+        // Give a reason for a denial only if a role is missing: `kubectl auth can-i` prints the reason after `no`,
+        // which breaks scripts that expect exactly `no`.
         (Err(_), _) => match state.policy().missing_role(who.subject(), namespace) {
             Some(role) => json!({"allowed": false, "reason": format!("RBAC: {role}")}),
             None => json!({"allowed": false}),
@@ -300,7 +301,8 @@ fn decide(
     };
     let method = action.verb.to_ascii_uppercase();
     let what = match action.path {
-        // Other paths may belong to the program that sent the review, so only RBAC roles decide on them.
+        // Paths outside `/skiff/` may belong to the program that sent the review, so only RBAC roles decide on them
+        // (except for nodes).
         Some(path) if path.starts_with("/skiff/") || who.node().is_some() => AccessRequest::Path {
             method: &method,
             path,

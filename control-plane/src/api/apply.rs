@@ -56,8 +56,8 @@ pub(super) async fn handle(call: &Call, body: Body) -> Result<Response, Refused>
     Err(Status::stale(key.kind, &key.name).into())
 }
 
-/// Applies `config` to `old` and normalizes the result to its stored form. The manager owns the empty fields that it
-/// applied, even though normalization drops them.
+/// Applies `config` to `old` and normalizes the result to its stored form. Normalization drops empty fields, but the
+/// field manager that applied them is still recorded as their owner.
 fn applied(old: Option<Value>, config: &Value, request: &Apply<'_>) -> Result<Value, Status> {
     let mut value = ownership::apply(old, config, request)?;
     if request.scope.part != Some(Subresource::Status) {
@@ -83,7 +83,7 @@ fn refuse_stale_uid(call: &Call, config: &Value) -> Result<(), Refused> {
 /// Reads and validates the apply configuration in the request body.
 async fn config(call: &Call, body: Body) -> Result<Value, Refused> {
     let bytes = body::read(body).await?;
-    // Most clients send JSON as their YAML, and the JSON parser is faster.
+    // Apply bodies are declared as YAML, but most clients send JSON, which is faster to parse.
     let is_json = serde_json::from_slice::<serde::de::IgnoredAny>(&bytes).is_ok();
     let of = if is_json {
         BodyType::Json

@@ -31,7 +31,7 @@ const ANONYMOUS_BODY_TIMEOUT: Duration = Duration::from_secs(10);
 const ANONYMOUS_BYTES_MAX: usize = 64 << 10;
 /// Maximum number of concurrent unauthenticated uploads; further ones get 429.
 const ANONYMOUS_REQUESTS_MAX: usize = 64;
-/// `Retry-After` of those 429 responses.
+/// `Retry-After` of the 429 response that is sent when too many uploads are in progress.
 const RETRY_SECONDS: u32 = 1;
 
 /// Middleware that buffers request bodies, so that later stages always see a complete body.
@@ -71,7 +71,7 @@ impl BodyReader {
         let reads = matches!(parts.method, Method::GET | Method::HEAD);
         let (body, part) = match parts.extensions.get::<Identity>() {
             Some(who) => self.read_authenticated(who, body).await?,
-            // No handler reads this body, so skip it instead of waiting for it.
+            // No handler reads the body of an unauthenticated GET or HEAD, so do not wait for it.
             None if reads => (Bytes::new(), None),
             None => (self.read_anonymous(&parts, body).await?, None),
         };

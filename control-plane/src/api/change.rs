@@ -1,7 +1,8 @@
 //! UPDATE and PATCH of objects and of their subresources, such as status, scale and resize.
 //!
-//! Each change is a function of the current object. If the write's guard fails, the function runs again on the newer
-//! object. Admission then refuses a request that specified a resourceVersion; any other request goes through.
+//! Each change is a function from the current object to the new one. If another write changes the object first, the
+//! function runs again on the newer object. That retry fails with a conflict only if the request specified a
+//! resourceVersion.
 
 use axum::body::Body;
 use axum::response::Response;
@@ -19,8 +20,7 @@ use crate::http::body::{self, FieldValidation};
 use crate::http::negotiate::{self, BodyType};
 use crate::http::response::{self, Refused};
 
-/// Maximum number of attempts when concurrent writes conflict. Each failed attempt means that another write succeeded,
-/// so this many in a row indicate competing writers.
+/// Maximum number of attempts to update an object. An attempt is repeated when another write changed the object first.
 const TRIES: usize = 16;
 
 /// Handles a PUT.
@@ -94,8 +94,8 @@ fn check(call: &Call, value: &mut Value) -> Result<(), Refused> {
     Ok(())
 }
 
-/// Updates the object to the value that `wanted` computes from its current value. For server-side apply, `wanted`
-/// receives the whole object even on the scale subresource.
+/// Updates the target object: `wanted` maps its current value to the new one. On the scale subresource, `wanted`
+/// receives a Scale, except for server-side apply, where it receives the whole object.
 ///
 /// # Errors
 /// 404 if the object does not exist, and any error from `wanted` or admission.

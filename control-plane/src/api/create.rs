@@ -1,4 +1,5 @@
-//! CREATE: runs admission against the current state, then proposes one guarded write.
+//! CREATE: runs admission against the current state, then proposes one write, which fails if the objects that admission
+//! relied on have changed.
 
 use std::time::Instant;
 
@@ -18,8 +19,8 @@ use super::request::Call;
 use crate::http::body::{self, FieldValidation};
 use crate::http::response::{Refused, refuse};
 
-/// Maximum number of attempts: a generated name may be taken, or the namespace may change while webhooks run. Even a
-/// second attempt is rare.
+/// Maximum number of attempts to create an object. A retry is rare: it is needed if a generated name is taken, or if
+/// the namespace changes while webhooks run.
 const TRIES: usize = 8;
 
 /// Handles a POST to a collection.
@@ -90,7 +91,7 @@ async fn create(call: &Call, mut value: Value, dry_run: bool) -> Result<Object, 
             .review(&state, webhook::Operation::Create, None, dry_run)
             .is_some();
     let is_generated = json::name(&value).is_empty();
-    // A request that cannot succeed on a second attempt needs no copy of its value.
+    // Retry only if a second attempt could succeed. Without retries, `value` need not be cloned.
     let mut retries = if is_conditional || is_generated {
         TRIES - 1
     } else {

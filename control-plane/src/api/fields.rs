@@ -34,7 +34,8 @@ pub(crate) fn check(of: &Resource, selector: &FieldSelector) -> Result<(), Refus
     }
 }
 
-/// Whether `object` matches the selector. Its JSON is parsed only for fields that are not in its summary.
+/// Whether `object` matches the selector. The object's JSON is parsed only if the selector uses a field that is not
+/// already decoded in its key or view.
 pub(crate) fn matches(selector: &FieldSelector, object: &Object) -> bool {
     let mut value = None;
     selector.matches(|path| {

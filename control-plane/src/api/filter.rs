@@ -278,7 +278,7 @@ mod tests {
     }
 
     proptest! {
-        /// Who applies what it is told to what it listed sees what a new list would show.
+        /// A client that applies watch events to its initial list ends up with the same objects as a fresh list.
         #[test]
         fn following_changes_is_as_good_as_listing(
             writes in proptest::collection::vec((0..4usize, 0..3usize), 0..40),

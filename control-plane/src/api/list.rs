@@ -44,7 +44,8 @@ pub(super) async fn handle(call: &Call) -> Result<Response, Refused> {
         filter,
         after,
     );
-    // Nodes get no pagination: each paginated list keeps a snapshot, and theirs would evict those of users.
+    // Lists for nodes are not paginated: each paginated list keeps a snapshot in a small cache, and nodes would evict
+    // the snapshots of users.
     let left = options.limit.filter(|_| call.who.node().is_none());
     let list = List {
         api: call.api.clone(),
@@ -111,7 +112,8 @@ pub(super) enum ListFlow {
 
 struct List {
     api: Arc<Api>,
-    /// The snapshot being listed, without heartbeats merged in; kept for later pages.
+    /// The snapshot being listed, kept for later pages. Unlike the copy in `objects`, it has no node heartbeats merged
+    /// in.
     state: State,
     objects: Objects,
     encoder: Encoder,
@@ -140,8 +142,8 @@ impl List {
         response::with_body(StatusCode::OK, response::JSON, Body::from_stream(chunks))
     }
 
-    /// Appends the next chunk and returns whether more follow. `begun` is the offset of the list's first item in `out`,
-    /// which needs no comma.
+    /// Appends the next chunk of the list to `out` and returns whether more chunks follow. `begun` is the offset in
+    /// `out` where the list's first item starts; no comma is written there.
     fn fill(&mut self, out: &mut Vec<u8>, begun: usize) -> bool {
         let Self {
             objects,

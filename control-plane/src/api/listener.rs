@@ -35,14 +35,15 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const ANONYMOUS_CONNECTIONS_MAX: usize = 2048;
 /// Limit on authenticated connections, including agents. Connections from other servers do not count.
 const AUTHENTICATED_CONNECTIONS_MAX: usize = 10_000;
-/// Idle timeouts. Most clients close idle connections after 90 seconds. Ours are longer, so that we do not close a
-/// connection just as a request is sent.
+/// Timeouts for idle connections. Most clients close an idle connection after 90 seconds. The server waits longer, so
+/// that it does not close a connection just as the client sends a request.
 const IDLE_TIMEOUTS: IdleTimeouts = IdleTimeouts {
     first: Duration::from_secs(15),
     unauthenticated: Duration::from_secs(120),
     authenticated: Duration::from_secs(180),
 };
-/// Percentage of the process's file descriptors that this port may use. A gateway may run in the same process.
+/// Percentage of the process's file descriptors that the API port may use. The rest is left for other components in the
+/// process, such as a gateway.
 const SHARE_PERCENT: u64 = 50;
 
 /// The handlers for each kind of connection.
@@ -100,7 +101,8 @@ pub(crate) async fn serve(
     stop.run_until_cancelled(async { tokio::join!(own, of_pods) })
         .await;
     connections.close();
-    // Each connection has its own drain timeout. This one covers connections that are stuck before draining.
+    // Each connection has its own drain timeout. This overall timeout covers connections that are stuck before they
+    // start to drain.
     drop(tokio::time::timeout(client::DRAIN_TIMEOUT * 2, connections.wait()).await);
 }
 
@@ -210,7 +212,8 @@ impl Shared {
         };
         // Exempt from the idle timeout: agents send a heartbeat every second, and the tunnel closes if they stop.
         let _busy = slot.begin();
-        // Check before serving, because an agent treats the request for heartbeats as acceptance.
+        // Check for revocation before serving the agent: once the server requests heartbeats, the agent assumes that
+        // it was accepted.
         let first = match &self.served.revocation {
             Some(revocation) => revocation.check_on_connect(node, &shown.key).await,
             None => None,
@@ -234,8 +237,8 @@ impl Shared {
         }
     }
 
-    /// Serves another server's connection. It lasts until the transport stops, after the store has stopped, because the
-    /// last client writes still need replication.
+    /// Serves a connection from another server. During shutdown the connection stays open until the store and then the
+    /// peer transport have stopped, because the last client writes must still be replicated.
     fn server(&self, stream: TlsStream<TcpStream>, shown: Option<&ClientCertificate>) {
         let shown = shown.filter(|shown| !shown.has_expired() && shown.identity.is_server());
         if let Some(shown) = shown {

@@ -86,7 +86,8 @@ pub(super) fn legacy(headers: &HeaderMap, state: &State) -> Response {
             json!({"swagger": "2.0", "info": info, "paths": {}, "definitions": definitions});
         return response::value(StatusCode::OK, &document);
     }
-    // Do not echo the media type that kubectl requests: its own parser rejects the "@" in it.
+    // Do not echo the media type that kubectl requests: it contains an "@", which kubectl rejects in a Content-Type
+    // header.
     let media = HeaderValue::from_static("application/octet-stream");
     response::full(
         StatusCode::OK,

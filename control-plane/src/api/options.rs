@@ -53,7 +53,7 @@ pub(crate) struct WatchOptions {
     pub(crate) timeout: Option<Duration>,
 }
 
-/// Upper limit on `timeoutSeconds`. The client restarts the watch afterwards anyway.
+/// Upper limit on a watch's `timeoutSeconds`. Ending a watch early is harmless, because the client restarts it.
 const TIMEOUT_SECONDS_MAX: u64 = 24 * 60 * 60;
 
 /// Parses the `resourceVersion` parameter; `None` if it is absent.
@@ -113,7 +113,8 @@ impl ListOptions {
         }
         let freshness = match query.get("resourceVersionMatch") {
             None => match revision {
-                // Legacy semantics from before `resourceVersionMatch`: a revision with a limit is an exact match.
+                // Without `resourceVersionMatch`, the legacy rule applies: a request with both `resourceVersion` and
+                // `limit` reads exactly that revision.
                 Some(exact) if limit.is_some() && exact != Revision(0) => Freshness::Exact(exact),
                 _ => not_older(revision),
             },

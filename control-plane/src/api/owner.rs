@@ -11,7 +11,7 @@ use crate::http::response::{Refused, refuse};
 /// Maximum length of a field manager's name, in bytes.
 const MANAGER_BYTES_MAX: usize = 128;
 
-/// The owner of the fields that the request writes. Agents and servers own no fields.
+/// Determines the field manager that will own the fields that the request writes. Agents and servers own no fields.
 ///
 /// # Errors
 /// 422 for an invalid field manager name, or for an apply request without one.

@@ -26,7 +26,8 @@ const SNAPSHOTS_MAX: usize = 32;
 pub(crate) struct Token {
     #[serde(rename = "v")]
     version: String,
-    /// The revision of all pages; -1 continues at the latest revision, which gives an inconsistent list.
+    /// The revision at which all pages are read. With -1 the list continues at the latest revision and may be
+    /// inconsistent.
     #[serde(rename = "rv")]
     revision: i64,
     /// `namespace/name` of the last object served, or `name`.

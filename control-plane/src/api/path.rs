@@ -201,7 +201,7 @@ fn subresource(of: &Resource, part: &str) -> Option<Subresource> {
 mod tests {
     use super::*;
 
-    /// `Kind namespace name subresource`, with `-` for what the path doesn't name.
+    /// Formats a route as `Kind namespace name subresource`, with `-` for absent parts.
     fn spell(route: Option<Route>) -> String {
         match route {
             Some(Route::Objects(target)) => format!(

@@ -146,10 +146,10 @@ fn append(path: &mut String, name: &str, value: &str) {
     write!(path, "&{name}={value}").unwrap_or_default();
 }
 
-/// Handles a POST of a `policy/v1 Eviction`: a deletion that a PodDisruptionBudget may refuse.
+/// Handles a POST of a `policy/v1 Eviction`: a pod deletion that a PodDisruptionBudget may refuse.
 ///
 /// # Errors
-/// 429 if it would violate a budget; otherwise as for deleting the pod.
+/// 429 if the eviction would violate a budget, and any error from deleting the pod.
 pub(super) async fn evict(call: &Call, body: Body) -> Result<Response, Refused> {
     let mut eviction = create::value(call, body).await?;
     let key = call.key()?;

@@ -29,8 +29,8 @@ use crate::nodes::{Caller, Pipe};
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(300);
 /// The number of slashes in `/api/v1/namespaces/NAMESPACE/pods/NAME/proxy`.
 const PREFIX_SLASHES: usize = 7;
-/// Content-Security-Policy that gives a pod's pages their own origin, so that their scripts cannot call the API with
-/// the viewer's credentials.
+/// Content-Security-Policy for pages served by a pod. It puts them in a separate origin, so that their scripts cannot
+/// call the API with the viewer's credentials.
 const SANDBOX: HeaderValue =
     HeaderValue::from_static("sandbox allow-scripts allow-forms allow-downloads");
 
@@ -124,8 +124,8 @@ fn without_credentials(sent: &HeaderMap) -> HeaderMap {
     headers
 }
 
-/// Sanitizes the pod's response headers. Redirects are rewritten to stay under the proxy path or are dropped, because a
-/// client would follow any other redirect with its credentials.
+/// Sanitizes the pod's response headers. A redirect is rewritten to stay under the proxy path, or dropped if that is
+/// impossible. Otherwise a pod could make the client send its credentials to any URL.
 fn sanitize_response_headers(headers: &mut HeaderMap, prefix: &str, host: &str) {
     strip(headers);
     headers.append(header::CONTENT_SECURITY_POLICY, SANDBOX);

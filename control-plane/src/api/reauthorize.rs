@@ -38,7 +38,8 @@ async fn access_lost(call: Call) {
     loop {
         tokio::time::sleep(RECHECK_INTERVAL).await;
         let is_valid = call.caller.as_ref().is_none_or(|caller| {
-            // A client resumes a watch with a fresh token. A shell cannot be resumed, so it may outlive its token.
+            // Token expiry ends only watches, which a client can resume with a fresh token. Other requests, such as a
+            // shell, cannot be resumed and may outlive their token.
             let has_expired = call.verb == Verb::Watch && caller.real.has_expired(now());
             !has_expired
                 && call

@@ -36,7 +36,8 @@ pub(super) struct DeleteRequest {
     pub(super) dry_run: bool,
 }
 
-/// Kinds whose DELETE response is the object even if it was removed at once, because typed clients expect that.
+/// For these kinds, a DELETE responds with the object instead of a Status even if the object was removed at once. Typed
+/// clients expect this.
 const KINDS_RETURNING_OBJECT: [Kind; 3] = [Kind::Pod, Kind::Service, Kind::ServiceAccount];
 
 /// Handles a DELETE of an object. Responds with the object if it was only marked for deletion, otherwise (for most

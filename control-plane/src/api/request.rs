@@ -65,8 +65,8 @@ impl Verb {
             ("POST", Some(Subresource::Binding | Subresource::Eviction | Subresource::Token)) => {
                 Self::Create
             }
-            // Counts as `create` even for GET: a WebSocket starts with a GET, and read permission must not grant a
-            // shell.
+            // Exec, attach and port-forward need the `create` verb even with GET: a WebSocket starts with a GET, and
+            // read permission must not grant a shell.
             (
                 "GET" | "POST",
                 Some(Subresource::Exec | Subresource::Attach | Subresource::PortForward),
@@ -178,8 +178,8 @@ impl Call {
     /// # Errors
     /// 403 if not; 503 if the decision needs a leader and there is none.
     pub(super) async fn authorize(&self, verb: Verb) -> Result<(), Refused> {
-        // A field selector can narrow the request enough to allow it. Only list and watch honor one here, and a
-        // malformed one counts as empty.
+        // A user may be allowed to read only one object or one node's pods, so pass the field selector to
+        // authorization. This applies only to list and watch. A malformed selector counts as empty.
         let fields = self
             .query
             .get("fieldSelector")
@@ -288,7 +288,7 @@ impl Call {
         self.dry_run_or([])
     }
 
-    /// Like `dry_run`, but also considers the `dryRun` values `listed` in the request body.
+    /// Like `dry_run`, but also considers `listed`, the `dryRun` values from the request body.
     ///
     /// # Errors
     /// 422 for any value other than `All`.

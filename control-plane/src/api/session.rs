@@ -115,8 +115,8 @@ pub(super) async fn port_forward(
     let ports: Vec<u16> = ports.into_iter().map(NonZeroU16::get).collect();
     let pod = link(call, &pod)?;
     match (protocol, ports.len()) {
-        // SPDY specifies ports per stream. If the query could list ports too, webhooks would approve ports other than
-        // those actually used.
+        // With SPDY, each stream specifies its own port. Reject ports in the query: webhooks would approve those,
+        // while the streams could use others.
         (PORT_FORWARD | TUNNELLED, 1..) => {
             return Err(bad(
                 "the ports parameter is not allowed with SPDY: each stream specifies its own port",
@@ -147,7 +147,8 @@ pub(super) async fn admit<T: DeserializeOwned>(
     call: &Call,
     mut options: Value,
 ) -> Result<T, Refused> {
-    // Always use the latest state here: a client may request a stale pod, but never stale webhook configurations.
+    // Read the latest state, so that webhook configurations are current even if the client accepted a stale read of
+    // the pod.
     let (state, key) = (call.api.read().await?, call.key()?);
     if let Some(review) = call.review(&state, Operation::Connect, Some(&key), false) {
         let (_, version, kind) = call.target.of.body_kind(call.target.subresource);
@@ -183,7 +184,8 @@ fn link(call: &Call, pod: &Object) -> Result<PodLink, Refused> {
     })
 }
 
-/// Picks the first protocol offered by the client that is supported. Returns it with the 101 response that confirms it.
+/// Picks the first of the client's protocols that the server supports. Returns the upgrade, that protocol and the 101
+/// response that confirms it.
 fn negotiate(
     call: &Call,
     upgrade: Option<Upgrade>,

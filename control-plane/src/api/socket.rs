@@ -1,5 +1,5 @@
-//! HTTP connection upgrades. Also serves watches over WebSocket, as Java clients use them: each event of the plain
-//! watch is sent as one text frame.
+//! HTTP connection upgrades. Also serves watches over WebSocket, which Java clients use. Each watch event is sent as
+//! one text frame.
 
 use std::io;
 
@@ -38,8 +38,8 @@ impl Upgrade {
     /// Extracts the upgrade from a request; `None` for plain HTTP.
     ///
     /// # Errors
-    /// 403 for a cross-origin request. Browsers let any page open a WebSocket, and present the user's client
-    /// certificate for it.
+    /// 403 for a cross-origin request. Browsers let any web page open a WebSocket, and would authenticate it with the
+    /// user's client certificate.
     pub(super) fn take(parts: &mut Parts) -> Result<Option<Self>, Refused> {
         let Some(protocol) = parts.headers.get(UPGRADE).cloned() else {
             return Ok(None);
@@ -89,8 +89,8 @@ impl Upgrade {
         answer
     }
 
-    /// Runs `talk` on the connection once the response is sent. Every upgraded connection starts here. Dropping its
-    /// future closes the connection and terminates its sessions.
+    /// Runs the `talk` closure on the upgraded connection once the 101 response is sent. Every upgraded connection
+    /// starts here. Dropping the closure's future closes the connection and terminates its sessions.
     pub(super) fn start<F>(self, talk: impl FnOnce(TokioIo<Upgraded>) -> F + Send + 'static)
     where
         F: Future<Output = io::Result<()>> + Send + 'static,
@@ -203,7 +203,7 @@ mod tests {
         events.send(Ok("{1}\n{2}\n")).await.unwrap();
         let cases: [(&[u8], &[u8]); 3] = [
             (b"", b"\x81\x03{1}\x81\x03{2}"),
-            // A text, which is passed over, and a ping with `a`.
+            // A text frame, which is ignored, followed by a ping with the payload `a`.
             (b"\x81\x81\0\0\0\0x\x89\x81\x01\0\0\0\x60", b"\x8a\x01a"),
             (b"\x88\x80\0\0\0\0", b"\x88\x02\x03\xe8"),
         ];

@@ -91,10 +91,10 @@ impl Api {
         }
     }
 
-    /// Waits for a revision that the client has seen, possibly on another server.
+    /// Waits until this server has applied `revision`, which the client may have seen on another server.
     ///
     /// # Errors
-    /// 504 if it did not arrive in time and no leader could confirm whether it exists.
+    /// 504 if the revision did not arrive in time and no leader could confirm whether it exists.
     pub(super) async fn reach(&self, revision: Revision) -> Result<Reached, Refused> {
         let state = self.store.state();
         if state.revision() >= revision {
@@ -103,7 +103,7 @@ impl Api {
         let latest = async {
             match self.store.read().await {
                 Ok(state) => state,
-                // Even without a leader, entries in flight may still arrive, so keep waiting.
+                // Even without a leader, Raft entries in flight may still deliver the revision, so keep waiting.
                 Err(_) => std::future::pending().await,
             }
         };
@@ -130,9 +130,9 @@ impl Api {
         State::restore(state.revision(), stored.chain(beating))
     }
 
-    /// Confirms that this server has been the leader throughout `term`. A paused leader may have been deposed without
-    /// knowing it. Its writes cannot commit, but clients would trust its errors, such as "not found" or "already
-    /// exists".
+    /// Confirms that this server has been the leader throughout `term`. A leader whose process was paused may have been
+    /// replaced without noticing. Such a server cannot commit writes, but could still return errors based on stale
+    /// state, such as "not found" or "already exists".
     ///
     /// # Errors
     /// 503 if leadership cannot be confirmed; the client's retry then reaches the current leader.
@@ -160,7 +160,8 @@ impl Api {
     }
 }
 
-/// The written object of a single-write proposal; `None` if its guard failed.
+/// Extracts the written object from the outcome of a single-write proposal; `None` if the write conflicted with a
+/// concurrent change.
 pub(super) fn outcome(outcomes: Vec<Outcome>) -> Result<Option<Object>, Refused> {
     match outcomes.into_iter().next() {
         Some(Outcome::Done(object)) => Ok(Some(object)),

@@ -1,4 +1,4 @@
-//! The API in memory: requests to the router, as the listener hands them over.
+//! In-memory API tests, which send requests directly to the router without a listener.
 
 mod about;
 mod applies;
@@ -32,7 +32,7 @@ use super::{Api, router};
 use crate::identity::auth::Identity;
 use crate::nodes::Nodes;
 
-/// An API over a store of its own, with the namespaces `default` and `shop`.
+/// An API server with its own store, which contains the namespaces `default` and `shop`.
 struct Server {
     api: Arc<Api>,
     service: TowerToHyperService<axum::Router>,
@@ -51,7 +51,7 @@ impl Answer {
         self.body
     }
 
-    /// Checks that it is a failure with this code and these words in its message.
+    /// Asserts that the response is a failure `Status` with this code and a message that contains `words`.
     #[track_caller]
     fn fails(self, code: u16, words: &str) -> Value {
         let body = self.is(code);
@@ -171,7 +171,7 @@ fn request(method: Method, path: &str, body: impl Into<Bytes>) -> Request {
         .unwrap()
 }
 
-/// What watches can reach back.
+/// Size of the change history from which watches can resume.
 const HISTORY_BYTES: usize = 1 << 20;
 
 fn config_map(name: &str) -> Value {

@@ -28,8 +28,8 @@ use crate::http::response::{self, Refused};
 const CHUNK: usize = 64 << 10;
 /// Interval between bookmarks, which report the current revision of an idle watch.
 const BOOKMARK_INTERVAL: Duration = Duration::from_secs(60);
-/// Range of the random duration of a watch without its own timeout. Ending watches spreads clients over the servers
-/// again.
+/// A watch without `timeoutSeconds` ends after a random duration in this range. Clients then reconnect, which
+/// rebalances them across the servers.
 const DEFAULT_DURATION_SECONDS: std::ops::Range<u64> = 1800..3600;
 
 /// Handles a WATCH.
@@ -47,8 +47,8 @@ pub(super) async fn handle(call: &Call) -> Result<Response, Refused> {
     }
     let (from, initial) = match options.start {
         Start::Behind(revision) => {
-            // This cluster cannot have served a future revision. The client has seen a different history and must
-            // relist.
+            // The requested revision is newer than any in this cluster, so the client has seen a different history and
+            // must relist.
             if let Reached::Never { latest } = call.api.reach(revision).await? {
                 let why = format!("too large resource version: {revision}, current: {latest}");
                 return Ok(refused(&why));
@@ -93,7 +93,7 @@ pub(super) async fn handle(call: &Call) -> Result<Response, Refused> {
     ))
 }
 
-/// A watch that starts with 200 OK and whose only event is an Expired error, as in Kubernetes.
+/// Builds the response for a watch that cannot start: 200 OK with a single Expired error event, as in Kubernetes.
 fn refused(why: &str) -> Response {
     let mut event = Vec::new();
     error(why, &mut event);
@@ -127,8 +127,8 @@ impl DefinitionWatch {
         call.api.hub.watch(interest, now).ok().map(Self)
     }
 
-    /// Completes when the CRD changes or is removed; never for a built-in kind. A terminating CRD does not count,
-    /// because the deletions of its objects must still be sent.
+    /// Completes when the CRD changes or is removed; never for a built-in kind. Marking the CRD for deletion does not
+    /// count, because the watch must still report the deletion of the custom objects.
     async fn happened(this: Option<&mut Self>) {
         let Some(Self(watch)) = this else {
             return std::future::pending().await;

@@ -21,10 +21,10 @@ pub(crate) struct Review<'a> {
 }
 
 impl Webhooks {
-    /// Calls the webhooks that the write path asks for, until the request is admitted.
+    /// Calls webhooks at each step where the engine's write path needs them, until the request is admitted.
     ///
     /// # Errors
-    /// The first denial, or the refusal of a later step.
+    /// The first denial by a webhook, or an error from a later step of the write path.
     pub(crate) async fn resolve<'a>(&self, mut step: Step<'a>) -> Result<Admitted<'a>, Status> {
         loop {
             let mut call = match step {
@@ -115,7 +115,8 @@ impl Review<'_> {
         Ok(warnings)
     }
 
-    /// Calls the mutating and then the validating webhooks, for a write without built-in admission between them.
+    /// Calls the mutating and then the validating webhooks. Used for writes that have no built-in admission step
+    /// between the two phases.
     ///
     /// # Errors
     /// As for [`Review::mutate`].

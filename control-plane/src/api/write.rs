@@ -1,8 +1,9 @@
-//! Runs the engine's write path for a request: calls the webhooks that it asks for, and proposes its write.
+//! Runs the engine's write path for a request: calls the required webhooks, then proposes the resulting write.
 //!
-//! Requests that allocate Service addresses or quota run one at a time, so that each sees the result of the last. All
-//! writes go to the leader, so a lock in its memory is enough. The lock is valid for one Raft term: an earlier leader's
-//! allocations are applied by then, and a deposed leader's proposal is rejected (docs/decisions/0014).
+//! Requests that allocate Service addresses or quota run one at a time, so that each sees the previous allocation. All
+//! writes go to the leader, so an in-memory lock on the leader is enough. The lock is valid for one Raft term. A new
+//! leader applies its predecessor's allocations before it allocates, and a deposed leader's proposal is rejected
+//! (docs/decisions/0014).
 
 use std::sync::Arc;
 
@@ -26,7 +27,7 @@ struct AllocationLock {
     held: OwnedMutexGuard<()>,
 }
 
-/// A decision that has not been proposed yet.
+/// The result of admission for a write that has not been proposed to the store yet.
 pub(super) struct Decided {
     pub(super) decision: Decision,
     lock: Option<AllocationLock>,
@@ -64,10 +65,11 @@ impl write::Requester for Call {
 }
 
 impl Call {
-    /// Decides an operation on `state`.
+    /// Runs admission and webhooks for `operation` against `state`, and returns the write to propose.
     ///
     /// # Errors
-    /// Any refusal of the write path or of a webhook; 503 if the request allocates and this server is not the leader.
+    /// Any rejection by admission or a webhook; 503 if the request allocates addresses or quota and this server is not
+    /// the leader.
     pub(super) async fn decide(
         &self,
         state: &State,
@@ -113,7 +115,8 @@ impl Api {
         Ok(AllocationLock { term, held })
     }
 
-    /// Proposes a decision's write, if it has one. Returns the object to respond with, or `None` if a guard failed.
+    /// Proposes a decision's write, if it has one. Returns the object to respond with, or `None` if the write
+    /// conflicted with a concurrent change.
     ///
     /// # Errors
     /// 503, 429, 413, 507 or 504, as the store reports.
@@ -130,7 +133,8 @@ impl Api {
             None => self.propose(vec![write]).await?,
             Some(AllocationLock { term, held }) => {
                 let store = self.store.clone();
-                // A task keeps the lock until the outcome is applied, even if the client disconnects.
+                // Propose in a separate task, so that the allocation lock is held until the write is applied, even if
+                // the client disconnects.
                 let proposed = tokio::spawn(async move {
                     let outcomes = store.propose_in(term, vec![write]).await;
                     drop(held);

@@ -104,7 +104,7 @@ pub enum BackupError {
     State(#[from] SnapshotError),
 }
 
-/// Encodes everything that precedes the state: magic bytes, format version, header and keys.
+/// Encodes the part of a backup file that precedes the state: magic bytes, format version, header and keys.
 #[must_use]
 pub fn head(header: &Header, keys: Option<&Keys>) -> Bytes {
     let mut out = Vec::from(MAGIC.as_slice());
@@ -265,7 +265,8 @@ impl Reader {
         header.is_some_and(|header| header.keys == self.keys.is_some())
     }
 
-    /// Parses the next part before the state. Returns `false` if more input is needed.
+    /// Parses the next part of the file's preamble: magic bytes and format version, header, or keys. Returns `false` if
+    /// more input is needed.
     fn step(&mut self) -> Result<bool, BackupError> {
         let taken = if !self.introduced {
             let seen = self.unread.len().min(MAGIC.len());

@@ -31,7 +31,7 @@ fn header(keys: bool) -> Header {
     }
 }
 
-/// The same at each call: its key is none of a CA, but one.
+/// Fake CA material, identical on every call. The private key is valid, but the certificate is a placeholder.
 fn keys() -> Keys {
     static KEY: LazyLock<String> = LazyLock::new(|| KeyPair::generate().unwrap().serialize_pem());
     Keys {
@@ -51,7 +51,7 @@ async fn store(writes: Vec<Write>) -> Store {
     store
 }
 
-/// The kinds of backups there are.
+/// All backup variants: with or without the CA keys, and plain or encrypted.
 const KINDS: [(bool, Form); 4] = [
     (false, Form::Plain),
     (true, Form::Plain),
@@ -61,7 +61,7 @@ const KINDS: [(bool, Form); 4] = [
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Form {
-    /// As backups were before they were encrypted.
+    /// The unencrypted format that older versions wrote.
     Plain,
     Sealed,
 }
@@ -139,7 +139,8 @@ async fn a_stolen_backup_gives_nothing_away_and_can_be_checked() {
 
 #[tokio::test]
 async fn no_flipped_bit_goes_unnoticed() {
-    // Checksums need no key, and parsing one for each bit takes a minute.
+    // The encrypted backup with keys is omitted: checksums do not depend on the key, and parsing it for every flipped
+    // bit would take a minute.
     let kinds = [
         (false, Form::Plain),
         (true, Form::Plain),
@@ -235,7 +236,7 @@ async fn a_damaged_backup_is_refused_or_holds_the_original_state() {
     }
 }
 
-/// A router over a store with some objects, as the listener hands requests to it.
+/// The backup routes over a store with some objects, called directly without a listener.
 struct Server {
     store: Store,
     pki: Arc<Pki>,

@@ -1,5 +1,5 @@
-//! Serves the change history of an object from the audit logs of all servers, since each logged the writes made while
-//! it was leader. The caller needs `get` permission on the object's `history` subresource.
+//! Serves the change history of an object. It merges the audit logs of all servers, because each server logs only the
+//! writes that it handled as leader. The caller needs `get` permission on the object's `history` subresource.
 
 use std::collections::VecDeque;
 use std::io::{BufRead as _, BufReader};
@@ -26,7 +26,7 @@ use crate::identity::audit::event::{CHANGED, DRY_RUN};
 use crate::identity::audit::{Audit, Log};
 use crate::identity::auth::{AccessRequest, Identity, Requester, permit};
 
-/// Query parameters, named after the fields of `objectRef`.
+/// The query parameters that identify the object. They are named after the fields of an audit event's `objectRef`.
 const FIELDS: [&str; 4] = ["apiGroup", "resource", "namespace", "name"];
 /// Maximum number of changes that one server returns; the newest are kept.
 const CHANGES_MAX: usize = 200;

@@ -22,8 +22,8 @@ use crate::identity::pki::{Pki, PkiError};
 use crate::identity::token::{self, Token, TokenTerms, Usage, expiry};
 
 const NAMESPACES: [&str; 4] = ["default", "kube-node-lease", "kube-public", "kube-system"];
-/// A token in the data directory is replaced when this much of its lifetime remains, which happens daily. A token read
-/// from there is therefore always valid for hours.
+/// A join token file in the data directory is replaced when only this much of the token's lifetime remains, which
+/// happens once a day. A token read from that file is therefore always valid for hours.
 const TOKEN_LEFT: Duration = Duration::from_secs(12 * 3600);
 const TOKEN_LIFE: Duration = Duration::from_secs(36 * 3600);
 
@@ -128,7 +128,7 @@ fn access(state: &State, pki: &Pki, stamper: &mut Stamper) -> Vec<Write> {
     let mut writes = skiff_engine::policy::built_in_roles::built_in(state, stamper);
     writes.extend(skiff_engine::policy::priority::built_in(state, stamper));
     writes.extend(skiff_engine::policy::volume::first_class(state, stamper));
-    // During an upgrade, some servers may not support these kinds yet.
+    // During an upgrade, skip objects whose kind some servers do not support yet.
     let written = write_format(&crate::cluster::members::of(state));
     writes.retain(|write| write.format() <= written);
     writes.extend(service_account::publish_trust(

@@ -20,7 +20,7 @@ use crate::identity::ca_rotation::{CA_ROTATION_SINCE, CaRotation, Stage, nodes_o
 use crate::identity::pki::{Ca, PkiError};
 use crate::identity::{instance, token};
 
-/// Timeout for querying another server's step. A healthy server responds immediately.
+/// Timeout for asking another server which CA rotation step it has reached. A healthy server responds immediately.
 const PEER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Progress of the CA rotation.
@@ -37,7 +37,7 @@ struct CaRotationView {
     nodes: Vec<Participant>,
 }
 
-/// A server or a node.
+/// A server or a node that takes part in the CA rotation.
 #[derive(Serialize)]
 struct Participant {
     name: String,
@@ -73,8 +73,8 @@ pub(super) async fn status(Shared(cluster): Shared<Cluster>) -> Result<Response,
     ok_response(&cluster.ca_rotation_view().await)
 }
 
-/// Reports this server's rotation step, after catching up. The leader calls this before it responds to `rotate-ca`, so
-/// every server that is reported as ready has a current `admin.kubeconfig`.
+/// Applies the latest CA rotation step on this server and reports that step. The leader calls this on every server
+/// before it responds to `rotate-ca`. A server that is reported as ready therefore has a current `admin.kubeconfig`.
 pub(super) async fn progress(Shared(cluster): Shared<Cluster>) -> Result<Response, Failure> {
     // Without a quorum, fall back to the local state.
     drop(timeout(PEER_TIMEOUT / 2, cluster.store().read()).await);
@@ -109,7 +109,7 @@ impl Cluster {
     /// Updates this server's CAs to the rotation step in the state. Returns whether anything changed.
     ///
     /// # Errors
-    /// As for [`Pki::apply_rotation`](crate::identity::pki::Pki::follow).
+    /// As for [`Pki::apply_rotation`](crate::identity::pki::Pki::apply_rotation).
     pub(crate) fn apply_ca_rotation(&self) -> Result<bool, PkiError> {
         let Some(to) = CaRotation::read(&self.store().state()) else {
             return Ok(false);
@@ -171,8 +171,8 @@ impl Cluster {
                 older.join(", ")
             )));
         }
-        // If the rotation Secret was deleted, continue from the local step and reuse the CA that it held, because
-        // agents may already have certificates from that CA.
+        // If the Secret with the rotation state was deleted mid-rotation, continue from this server's own step and
+        // reuse its copy of the new CA. Agents may already have certificates from that CA.
         let own = self.0.pki.authorities();
         let step = found.map_or(0, |found| found.step).max(own.step()) + 1;
         let (ca, key) = match own.introduced() {

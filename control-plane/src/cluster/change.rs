@@ -151,8 +151,9 @@ impl Cluster {
 
     /// Transfers leadership before this server stops. Returns once the new leader accepts writes.
     ///
-    /// Waits for a membership change in progress, because joint consensus also needs a quorum of the old voters, which
-    /// may include this server. For the same reason it waits until the new leader's first entry is committed.
+    /// A membership change needs a quorum of the old voters as well as the new ones (joint consensus), so it may need
+    /// this server's vote. The function therefore waits for any change in progress before the transfer, and afterwards
+    /// for the new leader's first committed entry.
     ///
     /// # Errors
     /// [`TransferError`]. This may wait forever, so the caller must apply a timeout.

@@ -80,7 +80,8 @@ struct Role {
 }
 
 impl Role {
-    /// The role of a ready leader. The other fields are irrelevant then.
+    /// The role of a leader that is ready for writes. `member` and `leader` are placeholders: they are ignored when
+    /// `leads` is true.
     const LEADS: Self = Self {
         member: 0,
         leads: true,
@@ -143,7 +144,7 @@ fn is_served_locally(method: &Method, path: &str, has_identity: bool) -> bool {
         || (!has_identity && !path.starts_with(protocol::PREFIX))
 }
 
-/// The response of a follower to a request that was forwarded to it.
+/// Builds the 503 with which a server that is not the leader rejects a forwarded request.
 pub(crate) fn not_leader(why: &str) -> Response {
     let mut response = response::status(&Status::failure(Reason::ServiceUnavailable, why));
     headers::mark_not_leader(response.headers_mut());

@@ -58,7 +58,8 @@ pub(crate) struct Announcement {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Done {}
 
-/// Adds a server. If the join is interrupted, the reconcile loop cleans up and the server retries.
+/// Handles a server's request to join the cluster. If the join is interrupted, the reconcile loop removes the
+/// half-added member and the joining server retries.
 pub(super) async fn join(
     Shared(cluster): Shared<Cluster>,
     body: Bytes,
@@ -76,8 +77,8 @@ pub(super) async fn join(
         id, name, address, ..
     } = &admission.member;
     tracing::info!(member = id, name, address, "a server joined");
-    // Catch up with a CA rotation first, so that the new server does not get the old CA while others already use the
-    // new one.
+    // Apply any pending CA rotation step first, so that the new server does not get the old CA while other servers
+    // already use the new one.
     cluster
         .apply_ca_rotation()
         .map_err(|err| pki_error_status(&err))?;
@@ -95,7 +96,7 @@ pub(super) async fn join(
     })
 }
 
-/// Handles a member's announcement.
+/// Handles an existing member's report of its current name, address and supported formats.
 pub(super) async fn announce(
     Shared(cluster): Shared<Cluster>,
     body: Bytes,
@@ -231,7 +232,7 @@ impl Cluster {
             }
             crate::cluster::members::format::check(&members, *formats).map_err(refuse)?;
             let taken = members.values().find(|one| one.name == member.name);
-            // An entry that is no longer in the Raft group does not reserve its name.
+            // A name is taken only if the server that has it is still in the Raft group.
             if let Some(other) = taken.filter(|one| role(status, one.id).is_some()) {
                 return Err(refuse(format!(
                     "the name {:?} is used by the server at {}; start this server with a different --name",

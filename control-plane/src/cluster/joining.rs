@@ -163,7 +163,8 @@ enum StartMode {
 fn start_mode(record: Option<Record>, has_log: bool, has_join_servers: bool) -> StartMode {
     match record {
         Some(record) => StartMode::Member(record),
-        // A founder saves its record only once it is serving, so a log without a record also identifies a founder.
+        // The server that creates a cluster saves its member record only once it is serving. A Raft log without a
+        // record therefore belongs to that server.
         None if has_log || !has_join_servers => StartMode::Found,
         None => StartMode::Join,
     }

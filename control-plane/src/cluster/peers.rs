@@ -65,7 +65,8 @@ const MESSAGES_PATH: &str = "/raft/messages";
 const SNAPSHOT_PATH: &str = "/raft/snapshot";
 /// Maximum number of snapshots received concurrently. Each holds a whole state in memory.
 const RECEIVED_AT_ONCE: usize = 2;
-/// Capacity of the queue of members whose snapshot had no link to be sent on. A group has far fewer members.
+/// Capacity of the queue of members to which a snapshot could not be sent because their address is unknown. A Raft
+/// group has far fewer members than this.
 const UNDELIVERABLE_MAX: usize = 64;
 
 /// The connections to the other servers. Cheap to clone.
@@ -76,7 +77,8 @@ struct Inner {
     member: u64,
     tls: TlsConnector,
     members: watch::Receiver<Arc<Members>>,
-    /// Cleared on stop, to break the reference cycle with the store.
+    /// The store that receives the Raft messages. Cleared on stop, to break the reference cycle between the store and
+    /// this transport.
     group: Mutex<Option<Arc<dyn Group>>>,
     links: Mutex<BTreeMap<u64, Arc<Link>>>,
     /// Queue of members that Raft tried to send a snapshot to but that have no known address.
@@ -150,8 +152,8 @@ impl Peers {
         self.0.tasks.spawn(inner.follow(group, undeliverable));
     }
 
-    /// Serves a connection from another server until it closes, `over` completes, or [`Peers::stop`] is called. The
-    /// caller must have checked its certificate. Forwarded requests go to `handler`.
+    /// Serves a connection from another server until it closes, the `over` future completes, or [`Peers::stop`] is
+    /// called. The caller must have checked that server's certificate. Forwarded requests go to `handler`.
     pub(crate) fn serve<S>(
         &self,
         stream: S,
@@ -228,7 +230,7 @@ impl Outbound for Peers {
 }
 
 impl Inner {
-    /// Keeps the links in sync with the member list until the transport stops.
+    /// Keeps one `Link` to each other server in the member list, until the transport stops.
     async fn follow(
         self: Arc<Self>,
         group: Arc<dyn Group>,

@@ -11,7 +11,8 @@ use super::Cluster;
 use crate::cluster::members::agreement::{ConditionTimers, Step, next_step};
 use crate::cluster::members::of;
 
-/// Interval between passes. The timeouts that it checks are measured in seconds.
+/// Interval between membership checks. It is short compared with the delays before a promotion or cleanup, which are a
+/// second or more.
 const INTERVAL: Duration = Duration::from_millis(250);
 
 /// Runs the loop whenever this server is the leader, until `stop` is cancelled.

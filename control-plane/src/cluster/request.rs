@@ -18,7 +18,8 @@ use tokio_rustls::TlsConnector;
 
 /// Timeout for connecting and the TLS handshake.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
-/// Response timeout. A membership change waits for a quorum to write it to disk.
+/// Timeout for the other server's response. It is long because a membership change must be written to disk by a quorum
+/// first.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Response size limit. A server list with some keys is only a few KB.
 const BODY_MAX: usize = 1 << 20;

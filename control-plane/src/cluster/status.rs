@@ -25,8 +25,8 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(1);
 struct Servers<'a> {
     servers: Vec<ServerAddress<'a>>,
     leader: Option<u64>,
-    /// Hex SHA-256 hashes of the trusted CAs, the signing CA first. An agent with a different list renews its
-    /// certificate.
+    /// Hex SHA-256 hashes of the trusted CAs, the signing CA first. An agent renews its certificate when this list
+    /// differs from its own.
     authorities: Vec<String>,
 }
 
@@ -45,7 +45,7 @@ struct ClusterView {
     leader: Option<u64>,
     /// The server that produced this view.
     answered_by: u64,
-    /// The command and snapshot format that all servers support.
+    /// The newest format version of Raft commands and snapshots that all servers support.
     format: u16,
     term: u64,
     commit: u64,

@@ -1,4 +1,4 @@
-//! Servers in this process, on sockets of this machine: joining and its refusals, looking, leaving.
+//! Tests of cluster membership with in-process servers on local sockets: joining, rejected joins, status and leaving.
 
 mod restarts;
 mod succession;
@@ -24,10 +24,10 @@ use crate::identity::pki::joining_tls;
 use crate::identity::token::{Token, TokenTerms, Usage};
 use crate::server::{Server, ServerConfig, ServerError};
 
-/// What takes longer on a loaded machine than this will not happen at all.
+/// Timeout for all waits, long enough for a heavily loaded machine.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// A server with a data directory of its own.
+/// A running server and its temporary data directory.
 struct Running {
     server: Server,
     dir: TempDir,
@@ -67,7 +67,7 @@ impl Running {
         }
     }
 
-    /// Asks with one of the certificates in the data directory: `admin` or `server`.
+    /// Sends a request with a client certificate from the data directory. `who` is `admin` or `server`.
     async fn ask(
         &self,
         who: &str,
@@ -88,7 +88,7 @@ impl Running {
         }
     }
 
-    /// Asks to join with a token.
+    /// Sends a server join request with the given token.
     async fn join(&self, token: &str, body: Value) -> Result<Value, ServerRequestError> {
         let hash = Token::parse(token).unwrap().ca_hash().to_owned();
         let address = self.address();
@@ -101,7 +101,7 @@ impl Running {
         ask.post(&body).await
     }
 
-    /// Makes a token known that was made at some other time.
+    /// Generates and stores a join token with the given expiry time.
     async fn make_token(&self, usage: Usage, expires: i64) -> String {
         let hash = Token::parse(&self.token(usage))
             .unwrap()
@@ -153,7 +153,7 @@ fn refused(answer: Result<Value, ServerRequestError>, code: u16, words: &str) {
     }
 }
 
-/// Looks until something is so.
+/// Polls until `is_so` returns true. Panics on timeout.
 async fn until(is_so: impl Fn() -> bool) {
     let mut looks = tokio::time::interval(Duration::from_millis(5));
     let seen = async {
@@ -217,14 +217,14 @@ async fn joining_answers_with_all_that_a_server_needs() {
         token.verify(usage, &state, now).unwrap();
     }
     assert_eq!(a.store().status().learners, [2]);
-    // A newer version that can still write the cluster's format comes in, and holds to it.
+    // A newer server may join if it can write the cluster's format. The cluster keeps that format.
     let newer = json!({"name": "c", "address": "127.0.0.1:7002",
         "formats": {"oldest": 1, "newest": FORMAT + 1}});
     assert_eq!(a.join(&token, newer).await.unwrap()["member"], 3);
     let members = of(&a.store().state());
     let formats = (members[&3].format, write_format(&members));
     assert_eq!(formats, (FORMAT + 1, FORMAT));
-    // The same server with an empty data directory: a new id, and the old one is gone.
+    // A server that rejoins with an empty data directory gets a new ID, and its old ID is removed.
     let again = a.join(&token, applicant("b", 7001)).await.unwrap();
     assert_eq!(again["member"], 4);
     let mut learners = a.store().status().learners;
@@ -272,7 +272,7 @@ async fn who_may_not_join_is_told_why() {
         refused(a.join(token, body).await, code, words);
     }
     assert_eq!(of(&a.store().state()).len(), 1);
-    // And the other way round: a server's token makes no node.
+    // Conversely, a server token cannot be used to join as a node.
     let request = json!({"node": "n", "agentId": "x", "csr": ""});
     let address = a.address();
     let ask = ServerRequest {
@@ -384,7 +384,7 @@ async fn an_invitation_is_a_token_for_servers_with_an_end() {
         .verify(Usage::Server, &state, now.after(day))
         .unwrap_err();
     assert!(expired.message.contains("expired"));
-    // Those that expired long ago are swept.
+    // Tokens that expired long ago are deleted.
     assert!(state.get(&Token::parse(&late).unwrap().key()).is_none());
     a.server.stop().await;
 }
@@ -401,7 +401,7 @@ async fn a_server_that_moved_tells_the_list() {
     until(|| at().address == "first.example.com:7443").await;
     assert_eq!(at().name, "first");
     server.stop().await;
-    // A restart without a name keeps the one that it has.
+    // A server that restarts without a configured name keeps its stored name.
     let mut again = config(dir.path(), "");
     again.name = None;
     let server = Server::start(again).await.unwrap();
@@ -488,8 +488,8 @@ async fn joined(name: &str, first: &Running) -> Running {
     Running { server, dir }
 }
 
-/// Three servers with votes, the first of which leads. The third one joins by way of the second
-/// one, with the token that is kept there.
+/// Starts three voting servers, of which the first is the leader. The third joins through the second, using the token
+/// stored on the second.
 async fn three() -> [Running; 3] {
     let a = founder().await;
     let b = joined("b", &a).await;
@@ -515,7 +515,7 @@ async fn three_servers_form_a_cluster_and_know_each_other() {
         let recorded = || Record::load(one.dir.path()).unwrap().unwrap().members.len();
         until(|| recorded() == 3).await;
     }
-    // Any of them says what only the leader knows.
+    // Every server returns the cluster status, although only the leader has that information.
     for one in &all {
         let status = one
             .ask("admin", "/skiff/v1/cluster/status", None)
@@ -564,7 +564,7 @@ async fn a_leader_hands_over_when_it_stops_and_comes_back_at_another_address() {
     let term = b.store().status().term;
     server.stop().await;
     until(|| b.store().is_leader() || c.store().is_leader()).await;
-    // One election and no more: nobody waited for a silent leader.
+    // Exactly one election took place: the leader handed over before it stopped.
     assert_eq!(
         b.store().status().term.max(c.store().status().term),
         term + 1

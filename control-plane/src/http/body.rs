@@ -67,8 +67,8 @@ pub(crate) async fn read_within(
     }
 }
 
-/// Drains the body, up to a size and time limit. A client that is still sending when its connection closes would never
-/// read the error response.
+/// Reads and discards the body, up to a size and time limit. Otherwise the connection would close while the client is
+/// still sending, and the client would never read the error response.
 async fn discard(body: &mut Body) {
     let mut left = DISCARDED_MAX;
     let reading = async {

@@ -33,7 +33,8 @@ type Failed = Box<dyn std::error::Error + Send + Sync>;
 #[derive(Debug)]
 pub(crate) struct HttpsError(pub(crate) String);
 
-/// The CAs in the PEM text `own`, or by default the system's trusted CAs. `None` if `own` is not valid PEM.
+/// Returns the CA certificates in the given PEM text, or the system's trusted CAs if no text is given. `None` if the
+/// text is not valid PEM.
 pub(crate) fn roots(own: Option<&str>) -> Option<RootCertStore> {
     let certificates = match own {
         Some(own) => CertificateDer::pem_slice_iter(own.as_bytes())
@@ -169,7 +170,8 @@ mod tests {
             stream.write_all(b"HTTP/1.1 204 OK\r\n\r\n").await.unwrap();
             head
         };
-        // Not exempt as loopback is, and still this test's own port if the proxy were ignored.
+        // Unlike loopback, `0.0.0.0` does not bypass the proxy. If the proxy were ignored, the request would still
+        // reach only this test's own port.
         let url = format!("http://0.0.0.0:{}/bucket/key?part=1", address.port());
         let request = Request::get(&url).body(Bytes::new()).unwrap();
         let (response, head) = tokio::join!(https.open(request), proxy);

@@ -63,7 +63,8 @@ impl Handler {
         })
     }
 
-    /// Sends requests that match `is_others` to `other` instead.
+    /// Returns a handler that passes a request to `other` if the predicate `is_others` returns true for it, and to this
+    /// handler otherwise.
     pub(crate) fn or(self, is_others: fn(&Request) -> bool, other: Self) -> Self {
         Self(Arc::new(move |request| {
             let handler = if is_others(&request) { &other } else { &self };

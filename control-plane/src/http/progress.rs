@@ -19,7 +19,7 @@ pub(crate) struct Report {
     /// The expected size.
     #[serde(skip_serializing_if = "Option::is_none")]
     total: Option<u64>,
-    /// The failure after which a request is being retried.
+    /// The last error, while a request of the transfer is being retried.
     #[serde(skip_serializing_if = "Option::is_none")]
     retrying: Option<String>,
 }
@@ -53,7 +53,7 @@ impl Progress {
         self.lock().0.retrying = cause;
     }
 
-    /// Runs `work` to completion, or fails if no bytes are counted for `idle`.
+    /// Runs `work` to completion. Fails if no bytes are transferred for the duration `idle`.
     pub(crate) async fn unless_idle<T>(
         &self,
         idle: Duration,
@@ -74,7 +74,7 @@ impl Progress {
     }
 }
 
-/// The error of a transfer that made no progress for `idle`.
+/// Builds the timeout error for a transfer that made no progress for the duration `idle`.
 pub(crate) fn stalled(idle: Duration) -> io::Error {
     let message = format!("the transfer made no progress for {}s", idle.as_secs());
     io::Error::new(io::ErrorKind::TimedOut, message)

@@ -35,7 +35,7 @@ pub(crate) fn with_body(code: StatusCode, media: HeaderValue, body: Body) -> Res
     response
 }
 
-/// Turns a response into that for a HEAD request: same headers, no body.
+/// Converts a response for a HEAD request: keeps the headers and drops the body.
 pub(crate) fn without_body(response: Response) -> Response {
     let (mut head, body) = response.into_parts();
     if let Some(length) = body.size_hint().exact() {

@@ -49,7 +49,8 @@ impl Default for AuditConfig {
 pub(crate) struct Audit {
     policy: Option<Policy>,
     pub(crate) allowed: Arc<Log>,
-    /// Rejected requests have a separate log, so that anonymous clients cannot rotate changes out by flooding it.
+    /// The log of rejected requests. It is separate so that a flood of anonymous requests cannot push the records of
+    /// changes out of the rotated files.
     refused: Arc<Log>,
 }
 
@@ -80,8 +81,8 @@ impl Audit {
     }
 }
 
-/// Handle to the audit record of a request, filled in while the request is processed. The record is logged at the
-/// latest when the last handle is dropped, which covers clients that disconnect before the response.
+/// Handle to the audit record of a request, filled in while the request is processed. If the client disconnects before
+/// the response, the record is logged when the last handle is dropped.
 #[derive(Clone, Default)]
 pub(crate) struct Entry(Option<Arc<Mutex<Record>>>);
 
@@ -188,7 +189,8 @@ impl Entry {
         self.with(|record| {
             let sides = match change {
                 Change::Create(new) => {
-                    // Discard earlier attempts, whose generated name was already in use.
+                    // Discard the changes recorded by earlier attempts, which failed because their generated name was
+                    // taken.
                     record.changes.clear();
                     [None, Some(new)]
                 }

@@ -183,7 +183,8 @@ impl Authenticator {
     /// # Errors
     /// 401 with the reason.
     pub(crate) async fn of_token(&self, token: &str) -> Result<Arc<Credential>, Refused> {
-        // Both counters only grow, so any key change gives a new cache version.
+        // The CA rotation step and the OIDC key epoch only grow, so their sum changes whenever a signing key changes.
+        // That invalidates the cached tokens.
         let version =
             self.authorities.borrow().step() + self.oidc.as_ref().map_or(0, |oidc| oidc.epoch());
         let credential = match self.tokens.get(token, version) {

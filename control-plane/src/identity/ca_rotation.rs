@@ -22,12 +22,13 @@ use crate::identity::credentials::has_agent;
 /// First format version in which servers support CA rotation.
 pub(crate) const CA_ROTATION_SINCE: u16 = 4;
 
-/// Namespace and name of the Secret. Nodes can never read it, even if their pods reference it.
+/// Namespace and name of the Secret that holds the CA rotation state. Nodes can never read it, even if their pods
+/// reference it.
 const SECRET: (&str, &str) = ("kube-system", "skiff-ca");
 const TYPE: &str = "skiff.io/ca";
 
-/// The current stage and step of CA rotation. Steps are counted across all rotations. A server never goes back a step,
-/// because its state may be older than its keys.
+/// The current stage of the CA rotation, and a step number that keeps growing across rotations. A server ignores a step
+/// lower than the one it has applied, because its replicated state may be older than the keys on its disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct CaRotation {
     pub(crate) step: u64,

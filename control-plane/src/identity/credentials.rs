@@ -15,8 +15,8 @@ use crate::identity::auth::Identity;
 use crate::identity::join::AGENT_ID;
 use crate::identity::pki::sha256_hex;
 
-/// First format version in which servers record each node's public key. Unbound node names stay unbound while older
-/// servers exist, because those renew certificates without recording the key.
+/// First format version in which servers record each node's public key. While older servers exist, existing node names
+/// are not bound to a key, because those servers renew certificates without recording the new key.
 pub(crate) const KEY_BINDING_SINCE: u16 = 3;
 
 /// Hex SHA-256 of a public key's DER encoding, including the algorithm.
@@ -109,8 +109,9 @@ pub(crate) fn has_agent(node: &Object) -> bool {
     is_of_before || value.pointer("/status/nodeInfo").is_some()
 }
 
-/// The keys to bind to a node after it renews its certificate from `presented` to `asked`. The old key stays valid
-/// until the next renewal, because the response may be lost.
+/// The comma-separated key hashes to record on a Node after a certificate renewal: the new key (`asked`), then the old
+/// key (`presented`). The old key stays valid until the next renewal, because the agent may never receive the new
+/// certificate.
 pub(crate) fn renewed(presented: &KeyHash, asked: &KeyHash) -> String {
     if presented == asked {
         asked.to_string()

@@ -35,7 +35,7 @@ pub(crate) struct Join {
     pub(crate) store: Store,
     /// Signs the certificates.
     pub(crate) pki: Arc<Pki>,
-    /// Its record of logged rejections is reset when a node rejoins.
+    /// The revocation check, whose record of logged rejections is cleared for a node that rejoins.
     pub(crate) revocation: RevocationCheck,
 }
 
@@ -81,8 +81,8 @@ async fn renew(
     let request: CertificateRequest = read(&body)?;
     let asked = key_of(&request.csr)?;
     let issuer = join.issuer(&request)?;
-    // Record the new CA only once the agent reports that it holds a certificate from it. This response may be lost, or
-    // the agent's disk may be full.
+    // Record the new CA on the Node only once the agent reports that it holds a certificate from that CA. Issuing one
+    // is not enough: the response may be lost, or the agent's disk may be full.
     let certified_by =
         Some(issuer.ca().hash()).filter(|ca| request.holds.as_ref().is_none_or(|held| held == ca));
     claim::renewed(
@@ -113,8 +113,9 @@ impl Issuer {
 }
 
 impl Join {
-    /// Chooses the CA for an agent. An older agent that would lose its containers with a new CA gets the old CA while
-    /// that is still in use.
+    /// Chooses the CA that signs an agent's certificate. Older agents derive the cluster's instance name from the CA,
+    /// so a new CA would make them lose track of their containers. They get the old CA while it is still in use, and an
+    /// error afterwards.
     fn issuer(&self, request: &CertificateRequest) -> Result<Issuer, Status> {
         let authorities = self.pki.authorities();
         let shown = authorities.serving().hash();

@@ -147,11 +147,11 @@ impl Pki {
         self.authorities.subscribe()
     }
 
-    /// Advances to the CA rotation step `to`. On return, TLS and all files, including `admin.kubeconfig`, are updated,
-    /// so the step survives a restart. Returns whether anything changed.
+    /// Applies a CA rotation step to this server, and returns whether anything changed. On return, the TLS
+    /// configuration and all files, including `admin.kubeconfig`, are updated, so the step survives a restart.
     ///
     /// # Errors
-    /// [`PkiError`] for the step that failed; the caller should retry.
+    /// [`PkiError`] for the operation that failed; the caller should retry.
     pub(crate) fn apply_rotation(&self, to: &CaRotation) -> Result<bool, PkiError> {
         let _replacing = lock(&self.replacing);
         let Some(next) = self.authorities().after_step(to, &self.dir)? else {
@@ -260,7 +260,7 @@ impl Pki {
         Ok(admin.path)
     }
 
-    /// Writes `admin.kubeconfig`. The caller must hold `replacing`.
+    /// Writes `admin.kubeconfig`. The caller must hold the `replacing` lock.
     fn write_admin(&self, admin: &AdminKubeconfig) -> Result<(), PkiError> {
         let AdminKubeconfig {
             path,

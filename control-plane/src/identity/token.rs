@@ -23,10 +23,10 @@ const RETENTION: Duration = Duration::from_secs(24 * 3600);
 pub(crate) const DEFAULT_LIFETIME: Duration = Duration::from_secs(24 * 3600);
 /// The type of token Secrets.
 const TYPE: &str = "bootstrap.kubernetes.io/token";
-/// Secret key with the token's expiry time.
+/// Key in the Secret's data that holds the token's expiry time.
 const EXPIRATION: &str = "expiration";
-/// Secret key with the token's purpose. Tokens without it are from older versions, which gave them a lifetime of a
-/// year.
+/// Key in the Secret's data that holds the token's purpose. A token without this key was created by an older version,
+/// with a lifetime of one year.
 const DESCRIPTION: &str = "description";
 
 /// Who may join with a token.
@@ -48,7 +48,7 @@ impl Usage {
         }
     }
 
-    /// The Secret key that enables this usage.
+    /// The key in the Secret's data that enables this usage.
     const fn field(self) -> &'static str {
         match self {
             Self::Agent => "usage-skiff-join-node",
@@ -249,7 +249,7 @@ mod tests {
     use super::*;
     use skiff_engine::Command;
 
-    /// A state with these tokens.
+    /// A state that contains the given join tokens, each with its usage and expiry time.
     fn knowing(tokens: &[(&Token, Usage, i64)]) -> State {
         let mut stamper = Stamper::new(Millis(0), 1);
         let drafts = tokens.iter().map(|(token, usage, expires)| {

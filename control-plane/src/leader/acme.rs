@@ -34,10 +34,12 @@ use self::renewal::RenewalChecks;
 use self::settings::{Revision, Settings};
 use crate::nodes::network::gateways::Gateways;
 
-/// Interval between passes, which is also the longest delay before a new request is noticed.
+/// Interval between passes of the certificate controller, and so the longest delay before it notices that an Ingress
+/// needs a certificate.
 const INTERVAL: Duration = Duration::from_secs(2);
 
-/// The inputs of an attempt. If any of them changes, the backoff after a failure is skipped.
+/// The inputs of an attempt to order a certificate. If any of them changes after a failure, the order is retried
+/// without waiting for the backoff.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct AttemptInputs {
     ingress: Uid,
@@ -91,7 +93,8 @@ impl Controller {
         let state = self.store.state();
         let directory = settings::directory(&state);
         let found = certificates(&state, directory.as_deref(), now());
-        // Record the issuers first, because an order may replace the account that they are read from.
+        // Before ordering, record the issuing ACME server on certificate Secrets that lack it. The value comes from
+        // the saved ACME account, which an order may replace.
         for stored in &found.current {
             if stored.directory.is_none()
                 && let Some(issuer) = account::directory(&state).or_else(|| directory.clone())
@@ -243,7 +246,7 @@ async fn record_event(
 
 /// Builds a write from the current state and proposes it, retrying on conflict. Returns whether it was applied.
 async fn write(store: &Store, make: impl Fn(&State, &mut Stamper) -> Option<Write>) -> bool {
-    /// These objects have few concurrent writers, so a few attempts are enough.
+    /// Maximum number of attempts. The Secrets and Events written here rarely have concurrent writers.
     const ATTEMPTS: usize = 5;
     for _ in 0..ATTEMPTS {
         let mut stamper = Stamper::new(now(), rand::random());

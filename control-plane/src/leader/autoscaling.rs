@@ -15,7 +15,8 @@ use crate::nodes::Caller;
 
 /// Interval between scaling decisions. Nodes are queried only if an autoscaler exists.
 const INTERVAL: Duration = Duration::from_secs(5);
-/// Attempts to scale up from zero per gateway report; controllers may be writing to the target concurrently.
+/// Number of attempts to scale a target up from zero after a gateway reports waiting requests. An attempt fails if a
+/// controller writes to the target concurrently.
 const WAKE_TRIES: usize = 5;
 
 /// Runs both loops until the future is dropped.
@@ -56,7 +57,7 @@ async fn wake(store: &Store, reports: &LiveReports) {
     }
 }
 
-/// Returns whether all writes were applied.
+/// Proposes the writes in batches and returns whether all were applied.
 async fn write(store: &Store, writes: &[Write]) -> bool {
     let mut is_done = true;
     for batch in writes.chunks(BATCH) {

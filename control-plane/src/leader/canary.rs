@@ -43,8 +43,8 @@ async fn pass(store: &Store, canaries: &Canaries, now: Instant) {
     }
 }
 
-/// Updates the Ingress and, if that succeeds, records the Event. Returns whether both writes were applied. A concurrent
-/// change wins, and the next pass decides again.
+/// Applies a canary decision: updates the Ingress and, if that succeeds, records the Event. Returns whether both writes
+/// were applied. If the Ingress was changed concurrently, the update is dropped and the next pass decides again.
 async fn steer(store: &Store, steering: CanaryUpdate) -> bool {
     if let Some(write) = steering.write
         && !is_done(store, write).await

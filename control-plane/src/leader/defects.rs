@@ -18,7 +18,8 @@ pub(super) async fn run(store: Store) {
             return;
         };
         if reports.is_empty() {
-            // This leader rejects new defects, so no further scan is needed during its term.
+            // Admission on this leader rejects malformed quantities, so no new ones can appear and no further scan is
+            // needed during its term.
             return std::future::pending().await;
         }
         for batch in reports.chunks(BATCH) {

@@ -1,5 +1,6 @@
-//! The fencing loop: grants leases in response to heartbeats, and deletes fenced pods whose lease has expired. One loop
-//! does both, so that no lease is granted for a pod that is being deleted.
+//! The fencing loop. A fenced pod may run only while its node holds a lease from the leader. This loop grants those
+//! leases in response to heartbeats, and deletes fenced pods whose lease has expired. One loop does both, so that no
+//! lease is granted for a pod that is being deleted.
 
 use std::time::Instant;
 
@@ -24,7 +25,7 @@ pub(super) async fn run(store: Store, nodes: Nodes) {
             grantor = LeaseGrantor::default();
         }
         let sent = nodes.sent();
-        // The linearizable read proves that this server was still the leader when those heartbeats arrived.
+        // The linearizable read proves that this server was still the leader when the heartbeats in `sent` arrived.
         let Some(state) = store
             .read()
             .await

@@ -1,5 +1,5 @@
-//! The loop that has other agents ping the pods of a node that is in its restart grace period. The leader cannot ping
-//! them itself, because it may have no route to pods.
+//! The loop that checks whether a node's pods still run while its agent restarts (the restart grace period). It asks
+//! the agents of other nodes to ping those pods, because the leader may have no route to pods.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;

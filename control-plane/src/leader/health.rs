@@ -15,9 +15,9 @@ use crate::nodes::Nodes;
 /// Interval between checks. Heartbeat timeouts are seconds long, so this adds little to the detection time.
 pub const INTERVAL: Duration = Duration::from_millis(250);
 
-/// Extra time for a node from which a new leader has never received a heartbeat, so that its agent can discover this
-/// server and connect. Other nodes get none: agents send heartbeats to every server, so those from before the election
-/// count.
+/// Extra time before a new leader considers a node lost if it has never received a heartbeat from that node. It lets
+/// the agent discover this server and connect. Other nodes get no extra time: agents send heartbeats to every server,
+/// so heartbeats from before the election count.
 pub const RECONNECT_GRACE: Duration = Duration::from_secs(10);
 
 /// Runs the loop until the future is dropped.
@@ -37,8 +37,8 @@ pub(super) async fn run(store: Store, nodes: Nodes) {
     }
 }
 
-/// Adjusts `heartbeats` as if this server had only started listening `since` after its startup. Callers include
-/// [`RECONNECT_GRACE`] in `since`.
+/// Subtracts `since` from the time for which this server has been listening for heartbeats, as if it had started that
+/// much later. Callers include [`RECONNECT_GRACE`] in `since`.
 #[must_use]
 pub fn heartbeats_since(mut heartbeats: Heartbeats, since: Duration) -> Heartbeats {
     heartbeats.listening = heartbeats.listening.saturating_sub(since);

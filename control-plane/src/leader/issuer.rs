@@ -35,7 +35,7 @@ pub(crate) async fn run(store: Store, hub: WatchHub, pki: Arc<Pki>) {
     }
 }
 
-/// Reconciles all objects, then each change, until a watch ends.
+/// Reconciles all CertificateSigningRequests and token Secrets, then each one that changes, until a watch ends.
 async fn follow(store: &Store, hub: &WatchHub, authorities: &Authorities) -> Option<()> {
     let state = store.state();
     let watch = |kind| hub.watch(Interest::Kind(kind), state.revision()).ok();
@@ -48,7 +48,8 @@ async fn follow(store: &Store, hub: &WatchHub, authorities: &Authorities) -> Opt
         .list(Kind::CertificateSigningRequest, None)
         .chain(state.list(Kind::Secret, None));
     let mut writes = reconcile(all, &state, authorities);
-    // Skip the sweep if this new leader has not yet loaded the latest CA rotation step.
+    // Delete outdated user records only if this server has applied the latest CA rotation step. Otherwise it would
+    // delete the records of certificates from a CA that it does not know yet.
     if crate::identity::ca_rotation::CaRotation::read(&state)
         .is_none_or(|told| told.step <= authorities.step())
     {

@@ -32,7 +32,7 @@ impl Queue {
         self.changed.notify_one();
     }
 
-    /// Waits until a key is due, then takes up to `most`.
+    /// Waits until a key is due, then takes a batch of due keys. `most` is the maximum batch size.
     pub(super) async fn take(&self, most: usize) -> Vec<Key> {
         loop {
             let next = {

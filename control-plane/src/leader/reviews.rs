@@ -1,6 +1,6 @@
 //! Runs admission webhooks on the pods that workload controllers create, as for pods from clients. Each workload waits
-//! for its webhooks in its own task, so a hanging webhook blocks no other workload, in particular not the one that runs
-//! the webhook.
+//! for its webhooks in its own task. A hanging webhook therefore blocks no other workload, including the workload that
+//! runs the webhook itself.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -130,7 +130,8 @@ impl PendingReview {
             &request,
             Operation::Create(&self.set.namespace, pod.to_value()),
         )?;
-        // This checks what the webhooks added against the quotas. `propose` charges them.
+        // `finish` checks the pod against the quotas, including resources that webhooks added. The quotas are charged
+        // later, in `propose`.
         Ok(self
             .webhooks
             .resolve(step)
@@ -156,7 +157,8 @@ impl write::Requester for WorkloadController<'_> {
         }
     }
 
-    /// Refuses a pod that the workload would not recognize, because it would create such pods forever.
+    /// Rejects a pod whose labels or owner reference no longer match the workload. Otherwise the workload's controller
+    /// would not count the pod and would keep creating replacements.
     fn authorize(&self, change: Change<'_>, state: &State) -> Result<(), Status> {
         match (change, state.get(self.set)) {
             (Change::Create(pod), Some(set)) if controllers::is_claimed_by(set, pod) => Ok(()),
@@ -165,8 +167,8 @@ impl write::Requester for WorkloadController<'_> {
     }
 }
 
-/// Replaces the pod's generated name in `message` with its prefix. The message is then the same for all pods of a
-/// workload, so the condition is written only once.
+/// Replaces the pod's generated name in `message` with its `generateName` prefix. The message is then the same for all
+/// pods of a workload, so the workload's failure condition is not rewritten for each pod.
 fn without_name(message: &str, pod: &Object) -> String {
     match json::text(&pod.to_value(), "/metadata/generateName") {
         "" => message.to_owned(),

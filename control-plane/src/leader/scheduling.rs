@@ -23,7 +23,7 @@ pub(super) async fn run(store: Store, hub: WatchHub) {
 /// The scheduler's view of the cluster, and the watches that keep it up to date.
 #[derive(Debug)]
 pub struct Scheduler {
-    /// The view. It must be rebuilt if the outcome of the scheduler's writes is unknown.
+    /// The scheduler's view of the cluster. It must be rebuilt if the outcome of the scheduler's writes is unknown.
     pub cluster: Cluster,
     watches: Vec<Watch>,
 }

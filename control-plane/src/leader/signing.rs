@@ -83,7 +83,8 @@ fn sign(spec: &Value, ca: &Ca, stamper: &mut Stamper) -> Result<(String, Object)
     let (_, request) =
         X509CertificationRequest::from_der(&block.contents).map_err(|_| UNREADABLE)?;
     let subject = &request.certification_request_info.subject;
-    // With several common names, tools differ in which one they show to the approver.
+    // Require exactly one common name. With several, the approver's tool might show a different one than the
+    // certificate is issued for.
     let names: Vec<_> = subject
         .iter_common_name()
         .map(|name| name.as_str())

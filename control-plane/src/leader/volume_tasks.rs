@@ -184,8 +184,9 @@ async fn back_up(transfer: &Transfer, volume: &Key, claim: &Key, to: &str) -> io
     Ok(())
 }
 
-/// Runs the write while renewing the copy so that it does not expire. Then records the archive's warning on the copy,
-/// or deletes the copy if the write failed.
+/// Awaits the transfer of a backup into the PersistentVolume `copy`. Meanwhile, periodically refreshes the volume's
+/// `COPYING_AT` annotation, so that the unfinished copy does not expire. Afterwards records the archive's warning, if
+/// any, on the volume, or deletes the volume if the transfer failed.
 async fn fill(
     store: &Store,
     copy: &Key,

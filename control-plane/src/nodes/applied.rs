@@ -1,4 +1,5 @@
-//! Which endpoint revision each node's nftables rules have applied, according to its heartbeats.
+//! Tracks which revision of the Service endpoints each node's nftables rules have applied, according to the node's
+//! heartbeats.
 
 use skiff_api::Revision;
 use tokio::sync::watch;

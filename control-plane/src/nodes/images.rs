@@ -20,7 +20,7 @@ use skiff_store::Store;
 use crate::http::query::Query;
 use crate::http::response::{status, value};
 
-/// The route for needed images.
+/// The route that tells nodes which images workloads still need.
 pub(crate) fn router(store: Store) -> Router {
     Router::new()
         .route(protocol::IMAGES_NEEDED, get(handle))
@@ -37,8 +37,8 @@ async fn handle(Shared(store): Shared<Store>, RawQuery(query): RawQuery) -> Resp
     }
 }
 
-/// Filters `names` to the images in current or earlier pod templates. Earlier templates are in ReplicaSets and
-/// ControllerRevisions.
+/// Returns those of `names` that are images in a workload's current or earlier pod template. Earlier templates are in
+/// ReplicaSets and ControllerRevisions.
 fn needed<'a>(state: &State, names: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
     let mut images = BTreeSet::new();
     for kind in Kind::all().filter(|kind| *kind != Kind::Pod) {

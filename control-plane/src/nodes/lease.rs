@@ -3,7 +3,8 @@
 use serde_json::json;
 use skiff_api::{Millis, Object};
 
-/// The Lease's duration in seconds: the time without a heartbeat after which a node counts as lost.
+/// The `leaseDurationSeconds` shown in a node's Lease. The leader does not use it: it marks a node unreachable after
+/// `UNREACHABLE_AFTER`.
 const DURATION_SECONDS: i64 = 4;
 
 pub(super) fn of(node: &str, renewed_at: Millis) -> Option<Object> {

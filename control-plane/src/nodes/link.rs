@@ -16,11 +16,12 @@ use super::slots::{RequestSlot, RequestSlots};
 
 /// Flow-control window: the maximum unread bytes of one response.
 const STREAM_WINDOW: u32 = 256 << 10;
-/// Larger than all stream windows together, so that stalled responses never block heartbeats.
+/// Flow-control window of the whole connection. It is larger than all stream windows together, so that stalled
+/// responses never block heartbeats.
 const CONNECTION_WINDOW: u32 = 1 << 30;
 /// Limit on the memory overhead of unread small frames. An agent that exceeds it is disconnected.
 const SMALL_FRAMES_MAX: usize = 64 << 20;
-/// Maximum frame size; large enough for the longest session record.
+/// Maximum HTTP/2 frame size; large enough for the longest message of an exec, attach or port-forward session.
 const FRAME_MAX: u32 = 64 << 10;
 /// Maximum size of a response's headers.
 const HEADERS_MAX: u32 = 16 << 10;
@@ -61,8 +62,8 @@ impl Link {
         Ok((Self { sender, clients }, connection))
     }
 
-    /// Sends the request headers. `target` is a path, or an authority for CONNECT. The response body holds the slot
-    /// `slot` until it is dropped.
+    /// Sends the request headers. `target` is a path, or an authority for CONNECT. The response body holds the user's
+    /// request slot, if any, until the body is dropped.
     pub(super) fn begin(
         &self,
         method: Method,
@@ -94,7 +95,7 @@ impl Link {
         Ok((Outgoing(body), response))
     }
 
-    /// Sends a GET on the server's own behalf, which needs no client slot.
+    /// Sends a GET on the server's own behalf. It does not count against the request limit of API users.
     pub(super) async fn get(&self, path: &str) -> io::Result<Response<Incoming>> {
         self.begin(Method::GET, path, None)?.1.await
     }
@@ -114,7 +115,8 @@ impl Stream for Incoming {
 }
 
 impl AsyncWrite for Outgoing {
-    /// Accepts a whole frame as soon as the window has any capacity, so that records are not split into small frames.
+    /// Sends up to a whole frame as soon as the flow-control window has any capacity, so that a message is not split
+    /// into small frames.
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,

@@ -1,6 +1,6 @@
-//! Detects pauses of this server, such as a stopped process or a suspended machine. After a pause all heartbeats look
-//! overdue, although new ones are waiting in the sockets, so their timeouts must restart. Reads no clock: times are
-//! arguments, measured from the server's start.
+//! Detects pauses of this server, such as a stopped process or a suspended machine. After a pause, all node heartbeats
+//! look overdue although new ones are waiting in the sockets, so the heartbeat timeouts must restart. Reads no clock:
+//! times are arguments, measured from the server's start.
 
 use std::time::Duration;
 
@@ -33,8 +33,8 @@ impl PauseDetector {
         self.last_tick = self.last_tick.max(now);
     }
 
-    /// Computes each node's heartbeat age from the time of its last heartbeat. Ages count from the end of the last
-    /// pause at the earliest, and pauses do not count as listening time.
+    /// Computes each node's heartbeat age: the time since its last heartbeat or since the last pause ended, whichever
+    /// is shorter. Also computes how long this server has been listening, excluding pauses.
     pub fn heartbeats(
         &mut self,
         now: Duration,
@@ -60,8 +60,8 @@ mod tests {
         Duration::from_millis(millis)
     }
 
-    /// Looks at the clock all the time but in the given pauses, is elected, and says at last
-    /// whether a node counts as lost.
+    /// Simulates a server that polls its clock continuously, except during `pauses`, and becomes leader at `elected`.
+    /// Returns whether a node whose last heartbeat was at `received` counts as lost at `now`.
     fn is_lost(received: Option<u64>, elected: u64, pauses: &[(u64, u64)], now: u64) -> bool {
         let mut attention = PauseDetector::default();
         let received = || received.map(|at| ("n1".to_owned(), millis(at))).into_iter();
@@ -86,11 +86,12 @@ mod tests {
         let never = None;
         type Row<'a> = (&'a str, Option<u64>, u64, &'a [(u64, u64)], u64, bool);
         let cases: [Row<'_>; 13] = [
-            // name, heard at, elected at, pauses, now, lost
+            // Columns: case name, time of the last heartbeat, time of the election, pauses, current time, whether the
+            // node is lost.
             ("it beats", Some(99_500), 50_000, &[], 100_000, false),
             ("it fell silent", Some(97_000), 50_000, &[], 100_000, true),
-            // A server and an agent on one machine die together: the next leader has heard the
-            // agent until then.
+            // The old leader and the agent share a machine and fail together. The new leader received the agent's
+            // heartbeats until then.
             (
                 "heard until the last leader died",
                 Some(97_000),

@@ -18,7 +18,8 @@ use super::link::{Incoming, Outgoing};
 
 /// Timeout for the response headers of a GET.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Timeout for opening a pipe. It is long because Docker may have hundreds of commands to start.
+/// Timeout for opening a `Pipe`, such as an exec session. It is long because Docker may have hundreds of commands to
+/// start.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(90);
 /// Maximum size of an error response body.
 const REFUSAL_MAX: usize = 4096;
@@ -102,7 +103,8 @@ impl Nodes {
         })
     }
 
-    /// Sends a request whose body starts with `first`, and keeps both directions open.
+    /// Opens a duplex stream to a node's agent: sends a request, writes the bytes in `first` to its body, and keeps
+    /// both directions open.
     ///
     /// # Errors
     /// As for [`Nodes::get`]; 400 or 503 with the agent's message if it refuses.

@@ -38,7 +38,8 @@ const CHUNK: usize = 64 << 10;
 /// A handle to one object in a bucket.
 pub(crate) struct S3Object {
     url: String,
-    /// Called for each request, because temporary credentials may be renewed during a transfer.
+    /// Returns the current S3 settings. Called for each request, because temporary credentials may be renewed during a
+    /// transfer.
     settings: Box<dyn Fn() -> Settings + Send + Sync>,
     https: Https,
     progress: Progress,

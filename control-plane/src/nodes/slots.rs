@@ -1,5 +1,5 @@
-//! Shares the request slots of one agent connection among API users. A user gets another slot only while more are free
-//! than it holds, so the first user leaves half of them for the others.
+//! Shares the request slots of one agent connection among API users. A user gets another slot only while the number of
+//! free slots exceeds the number that the user holds. A single user can therefore take at most half.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

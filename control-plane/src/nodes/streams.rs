@@ -79,9 +79,9 @@ impl PodLink {
 }
 
 impl Session {
-    /// Relays messages in both directions. Returns how the session ended, or `None` if the client disconnected first,
-    /// which closes `inputs`. `frame` encodes a channel's data, or returns `None` if the client did not open that
-    /// channel.
+    /// Relays messages between the client and the agent. Returns how the session ended, or `None` if the client
+    /// disconnected first. `inputs` carries the client's messages and closes when the client disconnects. `frame`
+    /// encodes a channel's data for the client, or returns `None` if the client did not open that channel.
     async fn run(
         self,
         mut inputs: mpsc::Receiver<Input>,
@@ -121,8 +121,8 @@ impl Session {
     }
 }
 
-/// Runs `reading` concurrently with `sessions`, and returns when `sessions` completes. Sessions continue after the
-/// reading has ended, to deliver the remaining input.
+/// Runs the `reading` future, which reads from the client, concurrently with `sessions`. Returns when `sessions`
+/// completes. The sessions keep running after the client has disconnected, to deliver the remaining input.
 async fn run_with_reader<T>(
     reading: impl Future<Output = io::Result<()>>,
     sessions: impl Future<Output = T>,

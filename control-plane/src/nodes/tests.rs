@@ -11,7 +11,8 @@ use tokio::sync::mpsc;
 
 use super::*;
 
-/// An agent on the other end of a pipe: beats when told, answers every other request with its path.
+/// Runs a fake agent on `stream`. It sends each heartbeat that is written to the returned channel, and responds to
+/// other requests with their path.
 pub(crate) fn agent(
     stream: tokio::io::DuplexStream,
     id: &'static str,

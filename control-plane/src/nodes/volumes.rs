@@ -4,7 +4,7 @@
 //!
 //! `POST /skiff/v1/volumes/data?from=LOCATION&to=LOCATION` copies data through any server and returns `{"taken":
 //! TIME}`. A location is `pv/NAME` or `s3://BUCKET/KEY`. Without `from`, the request body is the archive. Without `to`,
-//! the response body is the archive. If the archive records a defect, the response also has `"warning": TEXT`.
+//! the response body is the archive. If the archive is marked as incomplete, the response also has `"warning": TEXT`.
 //!
 //! With `to` and `progress=true`, the response starts immediately. It has one line `{"bytes": N}` per second, with
 //! `total` and `retrying` where they apply. The last line is the result or `{"error": STATUS}`.
@@ -45,7 +45,7 @@ const REPORT_EVERY: Duration = Duration::from_secs(1);
 /// Maximum attempts at a write that keeps conflicting.
 const ATTEMPTS: usize = 5;
 
-/// The route for volume steps.
+/// The route that performs one `Step` of a `skiff volume` command, such as reserving a copy of a volume.
 pub(crate) fn steps(store: Store) -> Router {
     let handle = async |Shared(store): Shared<Store>, RawQuery(query): RawQuery, body: Bytes| {
         step(&store, query.as_deref(), &body)
@@ -157,7 +157,7 @@ fn bad(error: impl ToString) -> Refused {
     refuse(Reason::BadRequest, error.to_string())
 }
 
-/// Performs a step, retrying on conflict. Returns the key of the volume copy that it wrote.
+/// Performs a `Step` for the claim, retrying on conflict. Returns the key of the object that the step wrote.
 pub(crate) async fn perform_step(store: &Store, claim: &Key, step: &Step) -> io::Result<Key> {
     for _ in 0..ATTEMPTS {
         let write = copies::decide(&store.state(), claim, step, &mut stamper())

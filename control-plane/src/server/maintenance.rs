@@ -23,7 +23,7 @@ use crate::cluster::members::{Formats, List, Member, Members, Role, role, urls};
 use crate::cluster::{Announcement, Cluster, TokensRequest};
 use crate::nodes::Nodes;
 
-/// Interval between passes. Also limits the delay after a lost wake-up.
+/// Interval between maintenance passes. Member list and leadership changes trigger a pass earlier.
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Interval for renewing certificates and deleting expired tokens. Neither is urgent.
 const RENEWAL: Duration = Duration::from_secs(3600);
@@ -172,7 +172,7 @@ impl Maintenance {
         written.map(drop).map_err(|err| Chain(&err).to_string())
     }
 
-    /// Announces this server if its entry in the member list is missing or out of date.
+    /// Reports this server's name and address to the leader if its entry in the member list is missing or out of date.
     async fn announce_if_changed(
         &self,
         memory: &mut MaintenanceState,
@@ -227,8 +227,8 @@ impl Maintenance {
         Ok(())
     }
 
-    /// Sends the announcement to the leader, or else to any other server. After an address change the leader cannot
-    /// reach this server, so this server may not know the leader.
+    /// Sends this server's name and address to the leader, or else to any other server. After an address change the
+    /// leader cannot reach this server, so this server may not know which server is the leader.
     async fn announce(&self, announcement: &Announcement) -> Result<(), String> {
         let members = self.roster.members();
         let leader = self.cluster.store().status().leader;
@@ -349,7 +349,7 @@ impl Maintenance {
                 member,
                 "caught up; waiting for the leader to promote this server to voter"
             ),
-            // Skip servers that were already voters at startup.
+            // Log only a promotion, not that the server was already a voter at startup.
             Some(Stage::Voter) if memory.stage.is_some() => {
                 tracing::info!(member, "this server is now a voter")
             }

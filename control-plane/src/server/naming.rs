@@ -40,7 +40,8 @@ pub(super) async fn resolve_identity(
         address: applicant.address,
         format: FORMAT,
     };
-    // Refresh this server's own entry: a founder has none yet, and another member's address may have changed.
+    // Refresh this server's own entry in the record's member list. The entry is missing if this server creates the
+    // cluster, and outdated if its address has changed.
     record.members.retain(|member| member.id != me.id);
     record.members.push(me.clone());
     Ok((record, me))
@@ -65,8 +66,8 @@ fn has_port(host: &str) -> bool {
     port.is_some_and(|port| !port.contains(']'))
 }
 
-/// The server URL for the admin kubeconfig. The advertised address is preferred, because people copy the file to other
-/// machines, but only if it resolves to this server's own listener. Otherwise `local`.
+/// The server URL for the admin kubeconfig. This is the advertised address if it resolves to this server's own
+/// listener, because people copy the file to other machines. Otherwise it is the URL passed as `local`.
 pub(super) async fn kubeconfig_url(
     config: &ServerConfig,
     address: SocketAddr,
@@ -131,7 +132,7 @@ mod tests {
         let cases = [
             ("0.0.0.0:7000", None, local),
             ("0.0.0.0:7000", Some("127.0.0.2"), "https://127.0.0.2:7000"),
-            // Another machine's, as of a router in front of this one.
+            // The advertised address belongs to another machine, such as a NAT router.
             ("0.0.0.0:7000", Some("198.51.100.7"), local),
             ("0.0.0.0:7000", Some("127.0.0.2:443"), local),
             ("127.0.0.1:7000", Some("127.0.0.2"), local),

@@ -39,7 +39,8 @@ pub(super) async fn read_files(
     names: &ServerNames,
 ) -> Result<(Arc<Pki>, Unopened), ServerError> {
     let open_pki = || Pki::open(&server.data_dir, names);
-    // Creating a log permanently makes this server a founder, so verify any existing certificates first.
+    // Verify any existing certificates before creating the Raft log. Once a log exists, this server is permanently
+    // treated as the creator of a cluster.
     let found = server.data_dir.join("pki").exists().then(open_pki);
     let found = found.transpose()?;
     let has_log = server.data_dir.join(skiff_store::DIR).exists();
@@ -60,7 +61,8 @@ pub(super) async fn read_files(
     Ok((Arc::new(pki?.with_node_life(server.node_life)), store?))
 }
 
-/// Starts the store, passing applied changes to the watch hub and the roster.
+/// Starts the store, and passes every applied change to the watch hub and to this server's copy of the member list
+/// (`Roster`).
 pub(super) async fn open_store(
     (mut config, stopped): Unopened,
     roster: &Roster,
@@ -83,7 +85,8 @@ pub(super) async fn open_store(
     Ok((store, hub))
 }
 
-/// Creates the system's objects if this server leads, and warns of flags that the cluster ignores.
+/// On the leader, creates the cluster's initial objects, such as system namespaces, join tokens and built-in roles.
+/// Also warns if `--pod-cidr` or `--service-cidr` differs from the existing cluster's range.
 pub(super) async fn set_up(
     config: &ServerConfig,
     store: &Store,

@@ -58,8 +58,8 @@ pub(super) fn all(
         .merge(network)
         .merge(volumes::steps(store.clone()))
         .merge(images::router(store.clone()));
-    // Only Skiff's routes get the path guard. The Kubernetes API authorizes requests itself, because that depends on
-    // the objects.
+    // Only routes under `/skiff/` are authorized by path (`auth::guard`). The Kubernetes API authorizes its own
+    // requests, because the decision depends on the objects involved.
     let api = Arc::new(api);
     let ours = auth::guard(ours, store.clone()).merge(api::router(Arc::clone(&api)));
     let is_ours = |request: &Request| request.uri().path().starts_with("/skiff/");

@@ -25,9 +25,9 @@ pub use sled_store::SledCheckpoints;
 pub struct Mark {
     /// The index of the last entry applied to the state.
     pub index: u64,
-    /// The term of that entry.
+    /// The Raft term of the last applied entry.
     pub term: u64,
-    /// The Raft membership as of that entry.
+    /// The Raft membership as of the last applied entry.
     pub conf_state: ConfState,
     /// The revision of the state.
     pub revision: u64,

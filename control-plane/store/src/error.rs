@@ -37,9 +37,9 @@ pub enum ProposeError {
     TooNew {
         /// The name of the kind.
         kind: &'static str,
-        /// The format that the write needs.
+        /// The storage format version that the write needs.
         needed: u16,
-        /// The newest format that all servers support.
+        /// The newest storage format version that all servers support.
         written: u16,
     },
     /// This member lost leadership while the writes were in flight. They may have been applied or may still be, so read

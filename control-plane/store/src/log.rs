@@ -43,8 +43,8 @@ use tail::FrameLocation;
 
 /// Entries are grouped into frames of about this size. A larger batch takes several syncs.
 const FRAME_PAYLOAD_BYTES_MAX: usize = 2 << 20;
-/// Maximum size of an entry. It must fit into one segment together with the base and hard state that start each
-/// segment.
+/// Maximum size of a log entry. The entry must fit into one segment, together with the [`Base`] and Raft hard state
+/// records that start each segment.
 pub const ENTRY_BYTES_MAX: usize = 6 << 20;
 /// A frame buffer larger than this is freed after use.
 const BUFFER_BYTES_KEPT: usize = 256 << 10;
@@ -54,7 +54,7 @@ const BUFFER_BYTES_KEPT: usize = 256 << 10;
 pub struct Base {
     /// The index of the last entry before the log's first.
     pub index: u64,
-    /// The term of that entry.
+    /// The Raft term of the entry at `index`.
     pub term: u64,
     /// The Raft membership as of `index`.
     pub conf_state: ConfState,
@@ -118,7 +118,8 @@ pub struct Log {
     full: Vec<(Arc<Segment>, u64)>,
     /// The highest index written to the active segment.
     active_last: u64,
-    /// The hard state as of the last durable frame, like `base`. Raft may already have newer values.
+    /// The Raft hard state as of the last durable frame; `base` is from the same point. Raft may already have newer
+    /// values.
     hard_state: HardState,
     base: Base,
     builder: FrameBuilder,
@@ -172,8 +173,8 @@ impl Log {
         Ok(log)
     }
 
-    /// Prepares a spare segment so that the next write leaves the unencrypted active segment. If there is no space for
-    /// one, the switch happens later.
+    /// Prepares a spare segment, so that the next write can switch from the unencrypted active segment to an encrypted
+    /// one. If the disk has no space for a spare, the switch happens later.
     fn prepare_encrypted_segment(&self) {
         let pool = self.view.pool();
         while pool.spare_bytes() == 0 {
@@ -202,8 +203,8 @@ impl Log {
         self.view.clone()
     }
 
-    /// Makes `batch` durable, removing from it what has been written. After [`LogError::NoSpace`] it holds the
-    /// unwritten remainder, so the call can be retried any number of times.
+    /// Makes `batch` durable. Written parts are removed from the batch, so after [`LogError::NoSpace`] only the
+    /// unwritten remainder is left and the call can be retried any number of times.
     ///
     /// # Errors
     /// [`LogError::NoSpace`] if no segment is left. [`LogError::Write`] if the disk failed: the on-disk state is then

@@ -14,7 +14,7 @@ pub mod format;
 
 pub use format::{FORMAT, FORMAT_OLDEST, Formats, write_format};
 
-/// The namespace and name of the ConfigMap.
+/// The namespace and name of the ConfigMap that lists the servers.
 const LIST: (&str, &str) = ("kube-system", "skiff-servers");
 /// Prefix of a member's key in the ConfigMap; the member's id follows.
 pub const PREFIX: &str = "server-";
@@ -25,13 +25,13 @@ pub const NEXT_ID: &str = "next-id";
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Member {
-    /// Its id in the Raft group; never reused.
+    /// The server's id in the Raft group; never reused.
     pub id: u64,
-    /// Its name, unique in the cluster.
+    /// The server's name, unique in the cluster.
     pub name: String,
-    /// The `HOST:PORT` at which other servers and clients reach it.
+    /// The `HOST:PORT` at which other servers and clients reach this server.
     pub address: String,
-    /// The newest command and snapshot format that it supports.
+    /// The newest command and snapshot format that the server supports.
     #[serde(default)]
     pub format: u16,
 }
@@ -91,8 +91,8 @@ impl List {
         self.object.as_ref().map_or(Revision(0), Object::revision)
     }
 
-    /// An id that no server has ever had. It is at least the stored counter, and above every listed id and every Raft
-    /// member's id, in case the list was deleted.
+    /// An id that no server has ever had. It is at least the stored `next-id` counter and above every listed id. It is
+    /// also above every Raft member's id, in case the ConfigMap was deleted.
     #[must_use]
     pub fn next_id(&self, status: &RaftStatus) -> u64 {
         let known = self.members.keys().chain(&status.voters);
@@ -100,7 +100,8 @@ impl List {
         self.next_id.max(highest + 1)
     }
 
-    /// The guarded write that replaces the list with `members`; `None` if nothing would change.
+    /// The write that replaces the server list with `members`, conditional on the list's revision; `None` if nothing
+    /// would change.
     #[must_use]
     pub fn replace_by(self, members: &Members, stamper: &mut Stamper) -> Option<Write> {
         let highest = self.members.keys().chain(members.keys()).copied().max();

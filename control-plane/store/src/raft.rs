@@ -54,8 +54,8 @@ const ELECTION_TICKS: usize = 10;
 const HEARTBEAT_TICKS: usize = 2;
 /// Maximum size of the entries in one message to a peer. Limits the cost of a lost message.
 const MESSAGE_BYTES_MAX: u64 = 1 << 20;
-/// Maximum number of unacknowledged messages per peer. Raft sends them all at once to a peer that is far behind;
-/// hundreds of MiB would delay heartbeats on both sides and trigger elections.
+/// Maximum number of unacknowledged messages per peer. Raft sends this many at once to a peer that is far behind. A
+/// burst of hundreds of MiB would delay heartbeats on both sides and trigger elections.
 const MESSAGES_IN_FLIGHT_MAX: usize = 16;
 /// Maximum size of proposed but uncommitted entries. Further proposals are refused.
 const UNCOMMITTED_BYTES_MAX: u64 = 64 << 20;
@@ -116,11 +116,12 @@ pub struct RaftStatus {
 pub struct FollowerStatus {
     /// The member's id.
     pub member: u64,
-    /// The last index known to be replicated to it.
+    /// The last log index known to be replicated to the member.
     pub matched: u64,
-    /// Whether it has responded recently. True if it did within the last 0.25 s, false if not for 0.75 s.
+    /// Whether the member has responded recently: true if it did within the last 0.25 s, false if it has not for 0.75
+    /// s, and either value in between.
     pub active: bool,
-    /// Whether it is being sent a snapshot.
+    /// Whether the leader is sending the member a snapshot.
     pub in_snapshot: bool,
 }
 

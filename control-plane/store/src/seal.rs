@@ -1,7 +1,7 @@
 //! Encryption at rest: AES-256-GCM with keys derived from one secret.
 //!
-//! A key is derived per purpose and salt (HKDF-SHA256), and each number is used as its nonce only once. Every writer
-//! starts with a fresh salt, so safety does not depend on earlier writes: no nonce is reused with the same key after a
+//! A key is derived per purpose and salt (HKDF-SHA256). The nonce is a frame or chunk number, used only once per key.
+//! Every writer starts with a fresh salt, and thus a fresh key, so no nonce is reused with the same key even after a
 //! crash, a truncation or a disk copy.
 
 use std::{fmt, io};

@@ -1,9 +1,9 @@
-//! The stream format of a whole state. A leader sends it to a member that is too far behind, and backup files contain
-//! it.
+//! The stream format for a snapshot of the whole cluster state. A leader sends such a stream to a member that is too
+//! far behind, and backup files contain one.
 //!
-//! It is a sequence of frames, each `length u32 | crc32 u32 | kind u8 | payload`, little-endian. The first holds the
-//! [`Mark`], the next ones hold the objects in key order, and the last holds the object count. Each frame can be
-//! verified on its own, so an interrupted transfer resumes after the last good frame.
+//! The stream is a sequence of frames, each `length u32 | crc32 u32 | kind u8 | payload`, little-endian. The first
+//! holds the [`Mark`], the next ones hold the objects in key order, and the last holds the object count. Each frame can
+//! be verified on its own, so an interrupted transfer resumes after the last good frame.
 
 use bytes::Bytes;
 use skiff_api::{Malformed, Object, Revision};

@@ -118,7 +118,8 @@ struct Inner {
     inbox: Arc<Inbox>,
     /// Limits concurrent linearizable reads.
     readers: Semaphore,
-    /// Cache: the revision of the server list, and the newest format that all those servers support.
+    /// Cached result of `write_format`: the revision of the server list, and the newest format that all listed servers
+    /// support.
     format: Mutex<(Option<Revision>, u16)>,
     threads: Mutex<Threads>,
 }
@@ -204,8 +205,8 @@ impl Store {
         Ok(outcomes)
     }
 
-    /// Checks that all servers support the format of `writes`. This covers joining servers too: they are listed before
-    /// they receive any data, and are admitted only if they support the current format.
+    /// Checks that all servers support the storage format that `writes` need. The check also covers joining servers: a
+    /// server is listed before it receives any data, and may join only if it supports the cluster's current format.
     fn check_format(&self, writes: &[Write]) -> Result<(), ProposeError> {
         let Some(newest) = writes.iter().max_by_key(|write| write.format()) else {
             return Ok(());
@@ -270,7 +271,7 @@ impl Store {
     }
 
     /// Waits until this member has applied every entry that it announced to others as committed. A follower may apply
-    /// an entry before its leader does, and a client that saw it there must also find it here.
+    /// an entry before the leader does, and a client that saw a write on that follower must also see it on the leader.
     ///
     /// # Errors
     /// [`ReadError`] on timeout or if the store has stopped.
@@ -391,8 +392,8 @@ impl Drop for Inner {
 /// Receives the result of one proposed command.
 pub(crate) type Reply = oneshot::Receiver<Result<Vec<Outcome>, ProposeError>>;
 
-/// Splits `writes` into commands stamped with the time `at` and queues them for Raft, restricted to the term `only_in`
-/// if given. Returns one reply channel per command.
+/// Splits `writes` into commands, stamps each with the timestamp `at`, and queues them for Raft. If `only_in` is set,
+/// they may be appended only in that term. Returns one reply channel per command.
 pub(crate) fn propose(
     shared: &Shared,
     inbox: &Inbox,

@@ -1,8 +1,8 @@
 //! Distributes applied changes to watchers: API clients, agents and control loops.
 //!
 //! `publish` runs on the apply thread and never waits for a reader. A reader that falls behind is dropped and must
-//! relist, as after `410 Gone`. Watches are indexed by their interest, so the cost of a change depends only on the
-//! watches that it matches. A new watch filters the earlier history on its own thread, outside the lock.
+//! relist, as after `410 Gone`. Watches are indexed by their [`Interest`], so the cost of a change depends only on the
+//! watches that it matches. A new watch filters the history of recent changes on its caller's thread, outside the lock.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,12 +14,13 @@ use tokio::sync::mpsc;
 
 use crate::raft::StateUpdate;
 
-/// Maximum number of changes queued for a watcher before it is dropped. At 2 KB per object that is a few MB, and a
-/// burst of a thousand writes drops no active reader.
+/// A watcher with more than this many unread changes is dropped. At 2 KB per object a full queue takes a few MB, and a
+/// burst of a thousand writes does not drop an active reader.
 const BEHIND_MAX: usize = 4096;
 
-/// After this many bytes of changes, drop readers that still have unread changes older than the history. All readers
-/// together then retain little more memory than the history itself.
+/// Interval, in bytes of published changes, between checks for slow watchers. A watcher is dropped if it has unread
+/// changes that the history has already evicted. So all watchers together hold little more memory than the history
+/// itself.
 const SLOW_CHECK_BYTES: usize = 4 << 20;
 
 /// The changes that a watch subscribes to. The reader applies any finer selectors itself.
@@ -55,7 +56,7 @@ struct Inner {
 #[derive(Debug)]
 struct Watcher {
     sender: mpsc::Sender<Change>,
-    /// The revision of the last change sent to it, or the latest revision when it started.
+    /// The revision of the last change sent to this watcher; initially, the latest revision when the watch started.
     sent: Revision,
     read: Arc<AtomicU64>,
 }
@@ -88,7 +89,8 @@ impl WatchHub {
         }
     }
 
-    /// Ends all watches, because the changes up to `revision` are unknown. New watches can start from there.
+    /// Ends all watches after a snapshot replaced the state, because the individual changes up to `revision` are
+    /// unknown. New watches can start at `revision`.
     fn restart_at(&self, revision: Revision) {
         let mut inner = self.lock();
         inner.history.restart_at(revision);
@@ -184,7 +186,8 @@ impl Inner {
 impl Watcher {
     /// Sends a change. Returns false if the queue is full or closed.
     fn send(&mut self, change: &Change) -> bool {
-        // A reader that has read everything is up to date until this change, however old its last one was.
+        // If the reader has read everything sent so far, advance its position to just before this change. Otherwise a
+        // watch that rarely matches would look slow.
         if self.read.load(Ordering::Relaxed) >= self.sent.0 {
             let before = change.revision.0.saturating_sub(1);
             self.read.store(before, Ordering::Relaxed);
@@ -244,8 +247,8 @@ pub struct Watch {
     hub: WatchHub,
     interest: Interest,
     id: u64,
-    /// Changes up to this revision are skipped. A state is published before its changes, so changes that the reader has
-    /// already listed may still arrive.
+    /// Changes up to this revision are skipped, because the reader's initial list already includes them. They can still
+    /// arrive, since the store publishes a state before it publishes the changes.
     from: Revision,
     /// The latest revision when the watch started; the backlog ends there.
     begun_at: Revision,

@@ -18,7 +18,8 @@ pub fn utilization(resource: &str, percent: &Value) -> Value {
     json!({"type": "Resource", "resource": {"name": resource, "target": target}})
 }
 
-/// The index and percentage of the first CPU utilization metric. `side` is `target` or `current`.
+/// The index and percentage of the first CPU utilization metric. `side` names the metric's field to read: `target` or
+/// `current`.
 fn cpu(metrics: &[Value], side: &str) -> Option<(usize, Value)> {
     metrics.iter().enumerate().find_map(|(index, metric)| {
         let percent = metric

@@ -24,7 +24,8 @@ pub const WEIGHT: &str = "gateway.skiff.io/canary-weight";
 /// The annotation in which the canary controller reports progress.
 pub const STATUS: &str = "gateway.skiff.io/canary-status";
 
-/// A canary Service at one weight. Counts can only be added up within the same step.
+/// One step of a canary rollout: a canary Service at one traffic weight. Response counts from different steps must not
+/// be added up.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Step {

@@ -149,7 +149,8 @@ impl Definition {
         })
     }
 
-    /// The schema of the version at index `version`. `source` reads the CustomResourceDefinition, on first use.
+    /// The schema of the version at index `version`. The first call parses all schemas from the
+    /// CustomResourceDefinition that `source` returns.
     pub(crate) fn structure(
         &self,
         source: impl FnOnce() -> Value,

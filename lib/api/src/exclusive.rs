@@ -7,8 +7,8 @@ use serde_json::Value;
 
 use crate::json::{at, flag, items, text};
 
-/// Annotation of a pod: the comma-separated names of the volumes that it must not share with its predecessor.
-/// Controllers set it unless the template does.
+/// The pod annotation that lists, comma-separated, the volumes that a replacement pod must not share with the pod it
+/// replaces. Controllers set the annotation unless the pod template already has it.
 pub const EXCLUSIVE_VOLUMES: &str = "skiff.io/exclusive-volumes";
 
 /// The storage behind a volume.
@@ -47,7 +47,7 @@ pub fn written(spec: &Value) -> impl Iterator<Item = (&Value, Data)> {
     })
 }
 
-/// Whether a value of [`EXCLUSIVE_VOLUMES`] names a volume.
+/// Whether `list`, the value of an [`EXCLUSIVE_VOLUMES`] annotation, contains the volume's name.
 #[must_use]
 pub fn is_listed(list: &str, volume: &Value) -> bool {
     list.split(',')

@@ -8,10 +8,11 @@ use crate::Uid;
 /// The annotation that marks a pod that must never run at the same time as its replacement: `"true"` or `"false"`.
 pub const FENCED: &str = "skiff.io/fenced";
 
-/// How long a node may run its fenced pods, measured from when it sent the last acknowledged heartbeat.
+/// How long a node may run its [`FENCED`] pods after it sends a heartbeat that the leader acknowledges.
 pub const LEASE: Duration = Duration::from_secs(6);
 
-/// How long the leader waits beyond [`LEASE`], to allow for killing the pods and for clock drift.
+/// How long the leader waits after a node's [`LEASE`] expires before it considers the node's fenced pods stopped. This
+/// allows for the time to kill them and for clock drift.
 pub const MARGIN: Duration = Duration::from_secs(1);
 
 /// The lease that the leader grants in response to a heartbeat.

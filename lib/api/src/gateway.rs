@@ -22,7 +22,7 @@ pub const PATH: &str = crate::protocol::NETWORK_GATEWAYS;
 /// The label that an administrator sets to `true` to let a node run a gateway. A node cannot set it on itself.
 pub const APPROVED: &str = "node-restriction.kubernetes.io/gateway";
 
-/// The Ingress annotation that requests certificates from an ACME server: `true`.
+/// The Ingress annotation that, when set to `true`, requests certificates from an ACME server.
 pub const ACME: &str = "gateway.skiff.io/acme";
 
 /// The status that a gateway reports about itself.
@@ -82,12 +82,13 @@ impl Report {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Told {
-    /// How many of the reported canaries are under analysis.
+    /// How many of the canaries in the gateway's report the leader is analyzing.
     pub judged: usize,
     /// The pending ACME challenges that the gateway must serve.
     #[serde(default)]
     pub challenges: Vec<Challenge>,
-    /// The gateway's tasks for autoscalers. `None`, which a new leader sends at first, keeps the current tasks.
+    /// The tasks that the gateway must perform for autoscalers. With `None`, the gateway keeps its current tasks. A
+    /// newly elected leader sends `None` at first.
     pub duties: Option<Duties>,
 }
 
@@ -110,7 +111,7 @@ pub struct Known {
     /// The status from its last report.
     #[serde(flatten)]
     pub gateway: Gateway,
-    /// Whether it runs on a `node` or a `server`.
+    /// Whether the gateway runs on a node or on a server.
     pub host: Host,
     /// Where clients reach the gateway: an IP address, or the host name of its server.
     pub address: Option<String>,

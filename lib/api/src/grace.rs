@@ -1,5 +1,5 @@
-//! The restart grace period of a node: annotations and limits shared by the stopping agent, the leader and the agents
-//! that probe the node's pods.
+//! Annotations and limits for the restart grace period, during which a node keeps its pods while its agent restarts.
+//! Used by the stopping agent, the leader and the agents that ping the node's pods.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -14,8 +14,8 @@ use crate::json::annotation;
 /// it.
 pub const SHUTDOWN: &str = "0s";
 
-/// The Node annotation with which an agent announces that it is about to stop: a random id. The leader responds with
-/// [`PROBES`]. The agent removes it on its next start.
+/// The Node annotation with which an agent announces that it is about to stop. The value is a random id. The leader
+/// responds by setting [`PROBES`]. The agent removes its announcement on its next start.
 pub const STOPPING: &str = "skiff.io/stopping";
 
 /// The annotation that holds a node's [`Probes`], as JSON. Only the leader writes it.
@@ -27,21 +27,23 @@ pub const PING_MAX: usize = 128;
 /// How long an agent waits for the replies to its pings.
 pub const PING_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// The addresses that other nodes could ping when a node's agent stopped. Later probes are compared with this baseline.
+/// The addresses on a node, such as those of its pods, that other nodes could ping when that node's agent stopped.
+/// Later pings are compared with this baseline.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
 pub struct Probes {
     /// The value of [`STOPPING`] for which the baseline was taken; empty for an older agent.
     pub stop: String,
-    /// For each witness node, the addresses that replied to its pings.
+    /// For each node that sent pings, the addresses that replied.
     pub baseline: BTreeMap<String, BTreeSet<Ipv4Addr>>,
-    /// Whether the pods have stopped replying, which ends the grace period.
+    /// Whether the node's pods have stopped replying to pings, which ends the node's restart grace period.
     pub failed: bool,
 }
 
 impl Probes {
-    /// The probes of a Node, unless they belong to an earlier stop of its agent.
+    /// Parses a Node's [`PROBES`] annotation. Returns `None` if it is missing or invalid, or was written for an earlier
+    /// stop of the node's agent.
     #[must_use]
     pub fn of(node: &Value) -> Option<Self> {
         let probes: Self = serde_json::from_str(annotation(node, PROBES)).ok()?;

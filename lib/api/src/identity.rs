@@ -1,11 +1,10 @@
-//! Identity constants and types shared by servers, agents and the CLI: for nodes, pods and users, and for the cluster's
-//! instance name on a machine.
+//! Constants and types that identify nodes, pods, users and the cluster itself. Shared by servers, agents and the CLI.
 
 /// The ConfigMap in each namespace that holds the cluster's CA certificates under `ca.crt`.
 pub const ROOT_CA: &str = "kube-root-ca.crt";
 
-/// The label of the user records: ConfigMaps in `kube-system`. A user's certificate is valid only while its record
-/// exists.
+/// The label that marks a ConfigMap in `kube-system` as the record of a user. A user's certificate is valid only while
+/// that record exists.
 pub const USER_RECORD: &str = "skiff.io/user";
 
 /// The Node annotation that binds the node's name to its key: the hex SHA-256 of the public key. During key rotation it

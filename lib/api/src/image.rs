@@ -94,7 +94,7 @@ mod tests {
     fn a_name_is_split_into_its_parts() {
         let digest = "reg.local/a/b@sha256:12ab";
         let cases = [
-            // written, registry, repository, is latest, canonical
+            // Columns: image name, registry, repository, whether the tag is `latest`, canonical name.
             ("web", "docker.io", "web", true, "docker.io/web:latest"),
             (
                 "library/web:latest",

@@ -93,12 +93,13 @@ impl Subresource {
 pub struct KindInfo {
     /// The kind described.
     pub kind: Kind,
-    /// The log format version that introduced the kind. Older servers cannot read objects of it.
+    /// The version of the replicated log's format that introduced the kind. Older servers cannot read objects of this
+    /// kind.
     pub since: u16,
     /// The API group; empty for the core group.
     pub group: &'static str,
-    /// The served version. Empty for custom kinds on servers, because they may have several: see
-    /// [`Resource`](crate::Resource).
+    /// The served API version. On servers it is empty for custom kinds, because a custom kind may have several
+    /// versions: see [`Resource`](crate::Resource).
     pub version: &'static str,
     /// The name in `kind:`.
     pub name: &'static str,

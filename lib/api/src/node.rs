@@ -41,7 +41,7 @@ pub const OLD_LABELS: [(&str, &str, &str); 5] = [
 ];
 
 /// Whether an agent may set the label on its own Node. Under `kubernetes.io` and `k8s.io`, only labels that describe
-/// the machine are allowed. So administrators can rely on `node-restriction.kubernetes.io/…` labels.
+/// the machine are allowed. An agent therefore cannot forge `node-restriction.kubernetes.io/…` labels.
 #[must_use]
 pub fn is_nodes_own_label(label: &str) -> bool {
     let Some((domain, _)) = label.split_once('/') else {

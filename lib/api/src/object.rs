@@ -1,8 +1,10 @@
 //! An object of any kind, held as serialized JSON.
 //!
 //! The JSON has sorted keys and no `metadata.resourceVersion`. The revision is known only once the write is applied, so
-//! it is spliced in on output. Serving a read therefore copies bytes and encodes nothing. The JSON of a custom resource
-//! is preceded by a line with its kind's stored name, so that it can be decoded without its CustomResourceDefinition.
+//! it is spliced in on output. Serving a read therefore copies bytes and encodes nothing.
+//!
+//! For a custom resource, a line with the kind's stored name precedes the JSON. This allows decoding the object without
+//! its CustomResourceDefinition.
 
 mod bind;
 
@@ -346,7 +348,8 @@ fn read_key(kind: Kind, value: &Value) -> Result<Key, Malformed> {
     Ok(Key::new(kind, text(&meta["namespace"]), name))
 }
 
-/// Serializes the top level by hand and returns the offset just after the opening brace of `metadata`.
+/// Appends an object's JSON to `out`. Writes the top-level fields one by one, in order to return the offset just after
+/// the opening brace of `metadata`.
 fn write_sorted(
     fields: &Map<String, Value>,
     owners: Option<&str>,
@@ -371,7 +374,8 @@ fn write_sorted(
     Ok(splice)
 }
 
-/// Appends `meta`, inserting `owners` as `managedFields` in sorted key order.
+/// Appends the `metadata` map to `out`. The JSON text in `owners` is inserted as `managedFields`, keeping the keys
+/// sorted.
 fn write_metadata(
     meta: &Map<String, Value>,
     owners: &str,
@@ -453,7 +457,7 @@ mod tests {
 
     #[test]
     fn stored_bytes_are_taken_as_they_are() {
-        // Written again, this number would be another one.
+        // This float would change if it were parsed and serialized again.
         let body = br#"{"apiVersion":"v1","data":{"a":"\u00e9"},"kind":"ConfigMap","metadata":{"managedFields":[{"fieldsV1":{"x":5.777727685858154e+49}}],"name":"a","namespace":"d"}}"#;
         let object = Object::from_body(body).unwrap();
         assert_eq!(object.body(), body);

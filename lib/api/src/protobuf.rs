@@ -19,8 +19,8 @@ use wire::{Content, Fields};
 pub const MAGIC: &[u8] = b"k8s\0";
 /// The maximum nesting depth of messages. Kubernetes' own types need 20 levels.
 const DEPTH_MAX: usize = 64;
-/// The limit on the total JSON size of field names; the same as the limit on a JSON body. It bounds memory use: a field
-/// can be two bytes of protobuf but take hundreds of bytes once decoded.
+/// The limit on the total size of all decoded field names, in bytes of JSON. It equals the size limit of a JSON body.
+/// This bounds memory use, because two bytes of protobuf can decode to a field of hundreds of bytes.
 const NAMES_MAX: usize = 3 << 20;
 /// The only media type that the envelope may declare.
 const MEDIA_TYPE: &str = "application/vnd.kubernetes.protobuf";
@@ -133,8 +133,8 @@ impl<'b> Envelope<'b> {
     }
 }
 
-/// Decodes the fields of a message into `object`. If JSON inlines this message into its parent, `outer` is its field
-/// number in the parent; otherwise `outer` is 0.
+/// Decodes the fields of a protobuf message into `object`. Some nested messages have their fields inlined into the
+/// parent in JSON. For those, `outer` is the message's field number in the parent; otherwise it is 0.
 fn message(
     bytes: &[u8],
     of: Type<'_>,

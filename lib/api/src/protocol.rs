@@ -15,7 +15,7 @@ pub const RENEW: &str = "/skiff/v1/renew";
 pub const SERVERS: &str = "/skiff/v1/servers";
 /// `POST`: a server joins with a token.
 pub const SERVER_JOIN: &str = "/skiff/v1/servers/join";
-/// `POST`: a server reports its name, address and formats.
+/// `POST`: a server reports its name, its address and the data format versions that it supports.
 pub const SERVER_ANNOUNCE: &str = "/skiff/v1/servers/announce";
 /// `POST`: a server asks the leader to renew the join tokens.
 pub const SERVER_TOKENS: &str = "/skiff/v1/servers/tokens";
@@ -39,7 +39,7 @@ pub const CLUSTER_PROMOTE: &str = "/skiff/v1/cluster/promote";
 pub const CLUSTER_TRANSFER: &str = "/skiff/v1/cluster/transfer";
 /// `GET`: the pods' addresses and labels, for network policies.
 pub const NETWORK_PODS: &str = "/skiff/v1/network/pods";
-/// `GET`: whether all nodes have applied a revision's endpoints.
+/// `GET`: whether all nodes have applied the Service endpoints as of a given revision.
 pub const NETWORK_APPLIED: &str = "/skiff/v1/network/applied";
 /// `GET`: whether one server's own gateway has applied a revision.
 pub const NETWORK_GATEWAY: &str = "/skiff/v1/network/gateway";
@@ -51,7 +51,7 @@ pub const USERS: &str = "/skiff/v1/users";
 pub const HISTORY: &str = "/skiff/v1/history";
 /// `POST`: sends an image archive to nodes.
 pub const IMAGES: &str = "/skiff/v1/images";
-/// `GET`: which of the named images workloads use.
+/// `GET`: which of the given images are in use by workloads.
 pub const IMAGES_NEEDED: &str = "/skiff/v1/images/needed";
 /// `POST`: one [`Step`](crate::volume::Step) of a volume backup, restore or move.
 pub const VOLUME_STEP: &str = "/skiff/v1/volumes/step";
@@ -74,8 +74,8 @@ pub struct JoinRequest {
 pub struct CertificateRequest {
     /// The certificate signing request, as PEM.
     pub csr: String,
-    /// Whether the agent stores the cluster's instance name. Older agents derive it from the CA, so they would lose
-    /// track of their containers if the CA changed.
+    /// Whether the agent stores the cluster's instance name, which labels its containers. Older agents derive that name
+    /// from the CA, so they would lose track of their containers if the CA changed.
     #[serde(default)]
     pub keeps_instance: bool,
     /// Hash of the CA that signed the certificate on the agent's disk. Older agents omit it.
@@ -90,6 +90,7 @@ pub struct NodeCertificate {
     pub certificate: String,
     /// The CA certificates to trust, as PEM.
     pub ca: String,
-    /// The cluster's instance name on the node's machine. Older servers omit it, and it is then derived from the CA.
+    /// The cluster's instance name, which labels its containers and networks on the node. Older servers omit it, and
+    /// the agent then derives the name from the CA.
     pub instance: Option<String>,
 }

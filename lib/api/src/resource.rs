@@ -295,7 +295,8 @@ impl Resource {
             .chain(defined)
     }
 
-    /// The version to which writes are converted before admission. It uses the stored field names.
+    /// The API version that admission works on, which uses the stored field names. Written objects are first converted
+    /// to this version.
     #[must_use]
     pub fn internal(&self) -> Self {
         match self.source {

@@ -119,7 +119,8 @@ pub struct Field {
 /// A field's number in protobuf.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Number {
-    /// If the field is in a nested message that JSON inlines, the field number of that message; otherwise 0.
+    /// The protobuf field number of the nested message that holds this field, if JSON inlines that message into its
+    /// parent; otherwise 0.
     pub outer: u8,
     /// The field's own number; 0 if the field does not exist in protobuf.
     pub own: u16,

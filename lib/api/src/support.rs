@@ -37,7 +37,7 @@ impl fmt::Display for Unmet {
 /// The unsupported fields that are set in a pod spec. `place` is the path of the spec within its object.
 #[must_use]
 pub fn unmet(spec: &Value, place: &str) -> Vec<Unmet> {
-    /// Only the rows for ignored or refused fields, which need a warning.
+    /// The rows of the support table for ignored or refused fields. Only those fields need a warning.
     static ROWS: LazyLock<Rows> = LazyLock::new(|| {
         let mut rows = rows();
         rows.retain(|_, row| {
@@ -77,7 +77,7 @@ enum SupportLevel {
     Ignored(Vec<&'static str>),
     /// The pod does not start. Holds the values that are equivalent to leaving the field unset.
     Refused(Vec<&'static str>),
-    /// The subfields have the same support as the subfields of this other path.
+    /// The field's subfields have the same support levels as the subfields of the field at the given path.
     As(&'static str),
 }
 
@@ -132,7 +132,7 @@ fn rows() -> Rows {
             rows.insert([steps(path), steps(field)].concat(), row.clone());
         }
     }
-    // Resolve references in table order, because a reference may point to rows that an earlier one added.
+    // Resolve `as` references in table order, because a reference may point to rows that an earlier reference added.
     for Line { path, row, .. } in TABLE.lines().filter_map(line) {
         let SupportLevel::As(model) = row.verdict else {
             continue;
@@ -190,7 +190,7 @@ fn visit(
     }
 }
 
-/// Whether a value is set to something other than an empty or `harmless` value.
+/// Whether a field's value is neither empty nor one of the values listed in `harmless`.
 fn is_set(value: &Value, harmless: &[&str]) -> bool {
     match value {
         Value::Null => false,

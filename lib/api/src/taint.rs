@@ -1,4 +1,4 @@
-//! Node taints and pod tolerations, which decide the pods that a node rejects or evicts.
+//! Node taints and pod tolerations, which decide which pods a node rejects or evicts.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ pub const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
 /// The taint key for a node whose disk is nearly full.
 pub const DISK_PRESSURE: &str = "node.kubernetes.io/disk-pressure";
 
-/// How long a pod stays on a not-ready or unreachable node if it has no toleration for that. The same default as in
+/// How long a pod without a matching toleration stays on a not-ready or unreachable node. The same default as in
 /// Kubernetes.
 pub const PATIENCE: Duration = Duration::from_secs(300);
 

@@ -13,7 +13,8 @@ pub const VERSION: &str = "v1beta1";
 pub const REQUESTS: &str = "requests-per-second";
 /// The autoscaler metric for a Service's mean time to the start of a response.
 pub const LATENCY: &str = "latency-seconds";
-/// The autoscaler annotation that sets how long its target may be idle before it is scaled to zero.
+/// The HorizontalPodAutoscaler annotation that sets how long the scaled workload may be idle before it is scaled to
+/// zero.
 pub const ZERO_AFTER: &str = "skiff.io/scale-to-zero-after";
 
 /// The resource usage of a node or a container.
@@ -46,7 +47,7 @@ pub struct NodeUsage {
 pub enum Duty {
     /// Count the Service's requests.
     Count,
-    /// Count the requests, and also hold them while no pod is ready.
+    /// Count the Service's requests, and also make them wait while none of its pods is ready.
     Hold,
 }
 

@@ -23,16 +23,16 @@ use crate::webhook::Webhook;
 
 pub use requests::{HostPort, Requests};
 
-/// The Node annotation set by an agent that stops cleanly: how soon it expects to be back, such as `300s`. The node's
-/// pods are not replaced during that time. The agent removes the annotation on its next start.
+/// The Node annotation in which a cleanly stopping agent states how soon it expects to be back, such as `300s`. The
+/// node's pods are not replaced during that time. The agent removes the annotation on its next start.
 pub const BACK_WITHIN: &str = "skiff.io/back-within";
 
 /// The `status.reason` of a pod that is being replaced because its node is unreachable, as in Kubernetes. The node's
 /// agent clears it on reconnecting.
 pub const NODE_LOST: &str = "NodeLost";
 
-/// The `Ready=False` reason for a pod whose container exited while Docker is down on its node, so that it cannot be
-/// restarted there.
+/// The reason of a pod's `Ready=False` condition when a container has exited and cannot be restarted, because Docker is
+/// down on the pod's node.
 pub const STRANDED: &str = "ContainerRuntimeDown";
 
 /// The `metadata` fields that controllers need.
@@ -67,7 +67,7 @@ impl Meta {
 pub struct Owner {
     /// The API group of the owner's kind; empty for the core group.
     pub group: Box<str>,
-    /// The owner's kind, as written. Skiff may not serve it, even if it serves a kind of the same name in another
+    /// The owner's kind, as written. Check `group` too: a built-in kind of the same name may belong to a different API
     /// group.
     pub kind: Box<str>,
     /// The owner's name.
@@ -383,8 +383,8 @@ impl PodView {
     }
 }
 
-/// Hashes the scheduling-related fields of a pod's spec, so that the scheduler parses them only once for all pods of a
-/// template.
+/// Hashes the scheduling-related fields of a pod's spec. Pods from one template share the hash, so the scheduler needs
+/// to parse these fields only once for all of them.
 fn constraints(pod: &Value, requests: &Requests, ports: &[HostPort]) -> u64 {
     const FIELDS: [&str; 9] = [
         "affinity",

@@ -18,7 +18,8 @@ pub const FOLDER: &str = "volumes";
 pub const USED: &str = "skiff.io/used-bytes";
 /// Volume annotation that marks a copy of a claim: `NAMESPACE/CLAIM`. The volume binder ignores copies.
 pub const COPY_OF: &str = "skiff.io/copy-of";
-/// Annotation of a complete copy: when its data was copied.
+/// Annotation of a PersistentVolume that holds a copy of a claim: when the data was copied. Set only once the copy is
+/// complete.
 pub const TAKEN: &str = "skiff.io/taken";
 /// Volume annotation: the destination of scheduled backups, `node/NAME` or `s3://BUCKET/KEY`.
 pub const BACKUP_TO: &str = "skiff.io/backup-to";
@@ -28,11 +29,13 @@ pub const BACKUP_EVERY: &str = "skiff.io/backup-every";
 pub const LAST_BACKUP: &str = "skiff.io/last-backup";
 /// Volume annotation: when the last backup began.
 pub const LAST_BACKUP_AT: &str = "skiff.io/last-backup-at";
-/// Annotation of a copy: the warning from the source archive, such as that a file shrank while it was read.
+/// Annotation of a PersistentVolume that holds a copy of a claim: a warning raised while the data was archived, such as
+/// that a file shrank while it was read.
 pub const BACKUP_WARNING: &str = "skiff.io/backup-warning";
-/// Annotation of an incomplete copy: when its writer was last known to be active. The copy expires a day later.
+/// Annotation of a PersistentVolume that holds an incomplete copy of a claim: when copying was last known to be in
+/// progress. The copy expires a day after that time.
 pub const COPYING_AT: &str = "skiff.io/copying-at";
-/// How often the writer of a copy renews [`COPYING_AT`].
+/// How often the [`COPYING_AT`] annotation is renewed while a volume's data is being copied.
 pub const RENEW_COPY_EVERY: Duration = Duration::from_secs(3600);
 
 /// A change to API objects that precedes or follows copying a claim's data.
@@ -52,7 +55,8 @@ pub enum Step {
         /// When the backup began.
         taken: String,
     },
-    /// Swaps the directories of the claim's volume and the named copy.
+    /// Swaps directories between the claim's PersistentVolume and the named PersistentVolume, which holds a copy of the
+    /// data.
     Switch(String),
     /// Deletes the named copy after a move, unless a pod may have started to use its directory.
     Discard(String),
@@ -99,8 +103,8 @@ pub fn volume_ref(claim: &Value) -> Option<Key> {
     (!name.is_empty()).then(|| Key::cluster(Kind::PersistentVolume, name))
 }
 
-/// Whether a claim and a volume refer to each other. The claim's reference alone is not trusted, because users can
-/// write it.
+/// Whether a claim and a volume refer to each other. The claim's `spec.volumeName` alone is not trusted, because users
+/// can set it.
 #[must_use]
 pub fn are_bound(claim: &Value, volume: &Value) -> bool {
     text(claim, "/spec/volumeName") == json::name(volume)

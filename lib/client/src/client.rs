@@ -357,7 +357,8 @@ async fn read_error_response(response: Response<Incoming>) -> Failed {
         .filter(|s| s.kind == "Status");
     let failure = match code {
         StatusCode::TOO_MANY_REQUESTS => Some(Failure::Busy { retry_after }),
-        // Only a `Status` body proves that the 503 came from the server, which did nothing, and not from a proxy.
+        // A 503 with a `Status` body comes from the API server, which has not executed the request, so a retry is
+        // safe. Any other 503 may come from a proxy.
         StatusCode::SERVICE_UNAVAILABLE if status.is_some() => {
             Some(Failure::Unready { retry_after })
         }

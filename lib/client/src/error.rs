@@ -54,7 +54,7 @@ pub enum ClientError {
     /// The response body was interrupted.
     #[error("the server's response was interrupted")]
     Body(#[source] hyper::Error),
-    /// The response body sent no data for this long.
+    /// The server sent no body data for the given duration.
     #[error("the server's response stalled for {}s", .0.as_secs())]
     BodyStalled(Duration),
     /// The body, or one of its lines, exceeds the client's size limit.
@@ -91,8 +91,8 @@ impl ClientError {
         self.status().is_some_and(|status| status.is(reason))
     }
 
-    /// Whether the server rejected the client's credentials. An agent receives the reason over its reverse connection
-    /// and logs it once.
+    /// Whether the server rejected the client's credentials. An agent learns the reason separately, over the connection
+    /// that it keeps open to a server, and logs the reason once.
     #[must_use]
     pub fn is_unauthorized(&self) -> bool {
         self.is(Reason::Unauthorized)

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// How long a server is tried last after a broken connection or a failed connect.
+/// How long other servers are preferred after a connection to a server breaks or cannot be opened.
 const COOLDOWN: Duration = Duration::from_secs(5);
 
 /// The time of a server's last failure, if any.

@@ -77,8 +77,9 @@ impl FromStr for Proxy {
 }
 
 impl Proxy {
-    /// Opens a connection for requests to `authority` (`HOST:PORT`). The proxy resolves the host name. Without TLS,
-    /// pass each request to [`Self::forward`] first. The caller must apply a timeout.
+    /// Opens a connection through the proxy for requests to `authority` (`HOST:PORT`). The proxy resolves the host
+    /// name. If `tls` is false, pass each request to [`Self::forward`] before sending it. The caller must apply a
+    /// timeout.
     ///
     /// # Errors
     /// The proxy is unreachable or refuses the connection; the error names the proxy.
@@ -93,7 +94,7 @@ impl Proxy {
         tls: bool,
     ) -> Result<TcpStream, Box<dyn Error + Send + Sync>> {
         let stream = TcpStream::connect(&self.address).await?;
-        // Most HTTP proxies allow CONNECT to port 443 only.
+        // Send plain HTTP to the proxy without a tunnel, because most HTTP proxies allow CONNECT only to port 443.
         if !tls && !self.is_socks {
             return Ok(stream);
         }
@@ -113,8 +114,9 @@ impl Proxy {
         Ok(tunnel.call(target).await?.into_inner())
     }
 
-    /// Prepares a request with an absolute URL for a connection from [`Self::connect`]. Returns true if the proxy
-    /// parses the request instead of tunneling it; the request must then keep its absolute URL (RFC 9112, 3.2.2).
+    /// Prepares a request to be sent on a connection from [`Self::connect`], adding the proxy's credentials if needed.
+    /// Returns true if the proxy parses the request instead of tunneling it. In that case the request must keep its
+    /// absolute URL (RFC 9112, 3.2.2).
     pub fn forward<B>(&self, request: &mut Request<B>) -> bool {
         let is_read = !self.is_socks && request.uri().scheme_str() == Some("http");
         if is_read && let Some(authorization) = self.authorization() {
@@ -146,7 +148,8 @@ impl fmt::Debug for Proxy {
     }
 }
 
-/// Passes an open connection to hyper-util, whose own connector would hide why a proxy is unreachable.
+/// A connector that hands an already open proxy connection to hyper-util. The connector built into hyper-util would
+/// hide why a proxy is unreachable.
 struct Connected(Option<TcpStream>);
 
 impl Service<Uri> for Connected {

@@ -39,7 +39,7 @@ impl Backoff {
         }
     }
 
-    /// Returns the next delay. `chance` in `0.0..1.0` scales it to between 50% and 100%.
+    /// Returns the next delay, scaled to between 50% and 100% by the random number `chance` (`0.0..1.0`).
     pub(crate) fn wait(&mut self, chance: f64) -> Duration {
         let wait = spread(self.next, chance);
         self.next = (self.next * 2).min(self.longest);
@@ -177,7 +177,8 @@ impl Attempts {
         }
     }
 
-    /// Schedules a retry after `wait`. A response shows that the cluster is up, so every server may be tried again.
+    /// Schedules a retry after the delay `wait`. The server's response showed that the cluster is up, so servers that
+    /// failed earlier may be tried again.
     fn after(&mut self, wait: Duration) -> RetryDecision {
         self.others = self.servers.saturating_sub(1);
         self.stale_allowed = true;
@@ -185,8 +186,8 @@ impl Attempts {
     }
 }
 
-/// Index of the first healthy server after `at`, wrapping around (possibly to `at` itself). If none is healthy, the
-/// index right after `at`.
+/// Index of the first healthy server after index `at`, wrapping around and checking `at` last. If no server is healthy,
+/// returns the next index.
 pub(crate) fn next(at: usize, unhealthy: &[bool]) -> usize {
     let count = unhealthy.len().max(1);
     let well = |index: &usize| unhealthy.get(*index) == Some(&false);

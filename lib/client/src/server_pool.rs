@@ -68,8 +68,8 @@ impl ServerPool {
         }
     }
 
-    /// The failover order for one request. Starts at the preferred server, unless that failed recently and another did
-    /// not.
+    /// The failover order for one request. Starts at the preferred server, unless that server failed recently and
+    /// another one did not.
     pub(crate) fn cursor(&self) -> ServerCursor {
         let (all, current) =
             self.read(|known| (Arc::clone(&known.all), Arc::clone(&known.preferred)));

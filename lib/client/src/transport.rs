@@ -30,8 +30,8 @@ const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for upgrade requests. Longer than the server's timeout for an agent to open a session.
 const UPGRADE_TIMEOUT: Duration = Duration::from_secs(100);
 
-/// HTTP/2 keep-alive. A dead or stopped peer is detected within interval plus timeout, whether the connection is idle
-/// or busy, so watches and writes fail over within five seconds.
+/// The interval and timeout of HTTP/2 keep-alive pings, on both idle and busy connections. A dead or stopped server is
+/// detected within their sum, so watches and writes fail over within five seconds.
 const PING_INTERVAL: Duration = Duration::from_secs(2);
 const PING_TIMEOUT: Duration = Duration::from_millis(2500);
 

@@ -108,8 +108,8 @@ impl Watcher {
         self
     }
 
-    /// Requests event objects in another format, such as a table. For callers that do their own listing: this watcher's
-    /// lists still contain plain objects.
+    /// Sets the `Accept` header of watch requests, for example to receive tables. It does not affect the watcher's list
+    /// requests, so it suits callers that do their own listing.
     #[must_use]
     pub fn accept(mut self, accept: &'static str) -> Self {
         self.accept = accept;

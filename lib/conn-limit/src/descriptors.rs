@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// Upper limit for the raised limit; more than all listeners need. Some hard limits exceed a billion, and older child
-/// programs close every possible descriptor at startup.
+/// The highest value to which the file descriptor limit is raised; more than all listeners need. The cap matters
+/// because some hard limits exceed a billion, and older child programs close every possible descriptor at startup.
 const USEFUL_MAX: u64 = 128 * 1024;
 
 /// Descriptors reserved for internal use: log segments, checkpoints, pipes, and connections to other servers and to
@@ -43,7 +43,7 @@ pub fn raise_limit() -> u64 {
 pub struct DescriptorShare(u64);
 
 impl DescriptorShare {
-    /// Reserves `wanted` descriptors, but at most `percent` percent of the free ones.
+    /// Reserves `wanted` descriptors, capped at the given percentage of the free descriptors.
     #[must_use]
     pub fn take(wanted: usize, percent: u64) -> Self {
         let limit = raise_limit();
@@ -78,7 +78,7 @@ impl Drop for DescriptorShare {
     }
 }
 
-/// The most descriptors that one listener can get: `percent` percent of those not reserved or taken, but at least `LEAST`.
+/// The most descriptors that one listener can get: the given percentage of the free descriptors, but at least `LEAST`.
 fn possible(limit: u64, taken: u64, percent: u64) -> u64 {
     /// Minimum share, so that a listener stays usable under a very low limit.
     const LEAST: u64 = 32;

@@ -22,8 +22,8 @@ const BACKLOG: u32 = 4096;
 /// Delay before retrying after `accept` fails.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(20);
 
-/// Evicted connections that may still be open in addition to the limits. Beyond this, new connections wait in the
-/// kernel's accept queue.
+/// How many evicted connections may still be open on top of the connection limits. While there are more, new
+/// connections wait in the kernel's accept queue.
 pub(crate) const CLOSING_MAX: usize = 64;
 
 /// Maximum numbers of concurrent connections of one listener.
@@ -213,7 +213,7 @@ impl Inner {
 
     pub(crate) fn mark_authenticated(&self, id: Id) {
         let mut hall = self.pools();
-        // An evicted or already authenticated connection is not in this pool.
+        // Nothing to do if the connection was evicted or is already authenticated.
         let Some(slot) = hall.unauthenticated.remove(id) else {
             return;
         };

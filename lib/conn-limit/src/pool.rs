@@ -1,5 +1,5 @@
-//! Chooses the connection to evict: the longest idle one of the client with the most connections. A client that floods
-//! the listener therefore evicts only its own connections. Uses no clock and no socket.
+//! Chooses the connection to evict: among the connections of the client that has the most, the one idle the longest. A
+//! client that floods the listener therefore evicts only its own connections. Uses no clock and no socket.
 
 use std::collections::BTreeMap;
 
@@ -31,8 +31,8 @@ pub(crate) struct Pool<M> {
     members: BTreeMap<Id, M>,
     /// How many connections each client has.
     counts: BTreeMap<ClientKey, usize>,
-    /// Cached eviction candidates, the next one last. `largest` is the highest per-client count at the time of the
-    /// scan.
+    /// Eviction candidates cached by the last scan, to be evicted from the end. `largest` is the highest connection
+    /// count of any client at that scan.
     next: Vec<(Id, EvictionRank)>,
     largest: usize,
 }
@@ -86,8 +86,8 @@ impl<M: Member> Pool<M> {
         self.remove(id)
     }
 
-    /// Whether a cached candidate is still valid: it has had no activity since the scan, and its client still has at
-    /// least 7/8 of `largest` connections.
+    /// Whether a connection cached for eviction may still be evicted. It must have had no activity since the scan. Its
+    /// client must also still have at least 7/8 of the highest per-client connection count in that scan.
     fn is_still_candidate(&self, id: Id, worth: EvictionRank) -> bool {
         let count = self.counts.get(&id.0).copied().unwrap_or(0);
         let unchanged = |member: &M| member.rank() == worth;
@@ -126,7 +126,8 @@ mod tests {
         ClientKey::of([10, 0, 0, last].into())
     }
 
-    /// `1:5 2:7*` are a connection of client 1 since 5, and one of client 2 since 7 with a request.
+    /// Builds a pool from `client:since` entries, one per connection, such as `1:5 2:7*`. A `*` marks a connection with
+    /// a request in flight.
     fn pool(text: &str) -> Pool<EvictionRank> {
         let mut pool = Pool::default();
         for (number, word) in text.split_whitespace().enumerate() {
@@ -167,7 +168,7 @@ mod tests {
     }
 
     proptest! {
-        /// Whatever a flood does, a client that has less than its part loses nothing.
+        /// During a connection flood, a client that holds less than its fair share of the slots loses no connection.
         #[test]
         fn a_small_client_loses_nothing_to_a_large_one(
             large in 16_usize..300,

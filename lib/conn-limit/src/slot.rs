@@ -1,5 +1,5 @@
-//! The slot of one connection. The connection's task records activity in it, and learns from it when the connection is
-//! evicted.
+//! The state shared between one connection and the connection limiter. The connection's task uses it to record activity
+//! and to learn that the connection was evicted.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -45,8 +45,8 @@ impl SlotState {
         }
     }
 
-    /// Whether the idle timeout has passed: `first` before the first request, `next` afterwards. A connection with a
-    /// request in flight is never idle.
+    /// Whether the connection has exceeded its idle timeout. The timeout is `first` until the connection has had a
+    /// request, and `next` after that. A connection with a request in flight is never idle.
     pub(crate) fn is_overdue(&self, now_ms: u64, first: Duration, next: Duration) -> bool {
         let EvictionRank {
             in_flight,

@@ -35,9 +35,9 @@ use node_syncer::NodeSyncer;
 use statuses::Statuses;
 use work::PodWork;
 
-/// Interval of periodic passes, which limits the delay after a lost wake-up.
+/// Interval of the agent's periodic reconcile passes. It bounds the delay that a lost wake-up can cause.
 const RESYNC: Duration = Duration::from_secs(10);
-/// Minimum time between passes. Wake-ups within it are merged.
+/// Minimum time between reconcile passes. Wake-ups during that time are merged into one pass.
 const PASS_GAP: Duration = Duration::from_millis(50);
 /// Heartbeat interval.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
@@ -84,7 +84,7 @@ struct AgentProcess {
     /// Requests that are waiting for a response, by id.
     pending: BTreeMap<u64, PendingCall>,
     leases: Leases,
-    /// Set after the shutdown notice was sent. The agent then only waits for the response.
+    /// Set once the agent has told the servers that it is shutting down. It then only waits for the response.
     is_stopping: bool,
     node_syncer: NodeSyncer,
     follow: Watcher,
@@ -114,7 +114,8 @@ impl Agent {
         self.process.is_some()
     }
 
-    /// Whether `incarnation` is the current incarnation of the process, so that events for earlier ones can be ignored.
+    /// Whether an event's `incarnation` number matches the current run of the agent process. Events scheduled by
+    /// earlier runs are ignored.
     pub(crate) const fn is_incarnation(&self, incarnation: u64) -> bool {
         self.incarnation == incarnation
     }
@@ -291,7 +292,8 @@ impl AgentStep<'_> {
         self.pass_in(context, next.max(PASS_GAP));
     }
 
-    /// Reconciles all pods and starts the actions of those with no work in progress. Returns the next wake-up time.
+    /// Computes the actions for all pods, and starts them for each pod that has no work in progress. Returns the next
+    /// wake-up time.
     fn work(&mut self, context: &mut Context, sights: &ObservedPods) -> Option<Millis> {
         let plans = next_actions(&actions::ActionInputs {
             desired: &self.process.pods,

@@ -75,7 +75,8 @@ impl Context {
         self.options.mutation == Some(mutation)
     }
 
-    /// If this mutation is enabled, returns the distorted state that the leader's loops see.
+    /// If the given deliberate bug is enabled, returns the falsified state to show to the leader's controllers and
+    /// scheduler.
     pub(crate) fn distorted_state(&self, mutation: Mutation, state: &State) -> Option<State> {
         self.has_mutation(mutation).then(|| mutation.distort(state))
     }
@@ -93,7 +94,8 @@ impl Context {
         }
     }
 
-    /// Whether the message belongs to a watch whose connection is broken. Items after a lost one must never arrive.
+    /// Whether the message belongs to a watch whose connection is broken. Once a watch item is lost, later items of
+    /// that watch must never arrive.
     pub(crate) fn is_broken(&self, message: &Message) -> bool {
         if let Message::Watch { id, .. } = message {
             self.broken.contains(id)

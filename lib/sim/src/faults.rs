@@ -90,7 +90,7 @@ pub fn schedule(options: &Options, rng: &mut Rng) -> Vec<ScheduledFault> {
             faults.extend(ends.map(|act| ScheduledFault { at: until, act }));
         }
     }
-    // Drop later actions, because `Calm` ends all faults anyway.
+    // Drop the actions that fall after the fault period, because the final `Calm` action ends all faults anyway.
     faults.retain(|fault| fault.at < end);
     let stays = options.has(Fault::Crash) && options.nodes > 2;
     let stays = stays && rng.per_mille(DEAD_FOR_EVER_PER_MILLE);
@@ -188,11 +188,11 @@ fn partition(options: &Options, rng: &mut Rng) -> Vec<(Peer, Peer)> {
     let mut all: Vec<Peer> = (0..options.servers).map(Peer::Server).collect();
     let server = Peer::Server(rng.index(options.servers));
     let others: Vec<Peer> = match rng.below(4) {
-        // Cut off from the servers only, so clients still reach it.
+        // Cut the links to all servers, but not those to clients.
         0 | 1 => all.clone(),
-        // Cut off from one server.
+        // Cut the link to one server.
         2 => vec![Peer::Server(rng.index(options.servers))],
-        // Cut off from all servers, agents and clients.
+        // Cut the links to all servers, agents and clients.
         _ => {
             all.extend((0..options.nodes).map(Peer::Agent));
             all.extend((0..crate::world::CLIENTS).map(Peer::Client));

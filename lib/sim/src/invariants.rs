@@ -1,5 +1,5 @@
-//! The invariants that must hold under any faults, one per module. They only observe. Wherever possible their inputs
-//! are independent of the servers' own bookkeeping.
+//! The invariants that must hold under any faults, one per module. The checks never change the simulation. Wherever
+//! possible they do not rely on the servers' own bookkeeping.
 
 pub mod acknowledged;
 pub mod agreement;
@@ -57,7 +57,7 @@ impl Log {
             .get(usize::try_from(revision.0.checked_sub(1)?).ok()?)
     }
 
-    /// The changes after revision `behind`, up to and including `to`.
+    /// The changes whose revision is greater than `behind` and at most `to`.
     pub fn between(&self, behind: Revision, to: Revision) -> impl Iterator<Item = &Change> {
         let index = |revision: Revision| usize::try_from(revision.0).unwrap_or(usize::MAX);
         let changes = self.0.iter().take(index(to));

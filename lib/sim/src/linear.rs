@@ -33,7 +33,7 @@ struct Step {
     act: KeyOperation,
     found: Option<u64>,
     invoked: Time,
-    /// The time by which it had certainly taken effect; `None` if it may never have.
+    /// The time by which the operation had certainly taken effect; `None` if it may never have taken effect.
     returned: Option<Time>,
 }
 
@@ -93,7 +93,7 @@ struct Search {
     /// Visited search states: `first`, a bitmap of the done steps from there on, and the key's value.
     seen: BTreeSet<(usize, Vec<u64>, Option<u64>)>,
     budget: usize,
-    /// The most steps that were ever done, and the operation that blocked the search there.
+    /// The length of the longest order found so far, and the index of the operation that could not extend it.
     furthest: (usize, usize),
 }
 
@@ -103,7 +103,7 @@ struct Choice {
     left: Vec<usize>,
     /// The step that is currently being tried.
     chosen: Option<usize>,
-    /// The key's value before that step.
+    /// The key's value before the step in `chosen`.
     before: Option<u64>,
 }
 

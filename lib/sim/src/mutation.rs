@@ -35,7 +35,7 @@ pub enum Mutation {
     ResumeFromNow,
     /// The scheduler decides on a stale state and binds pods without a revision check.
     BindUnguarded,
-    /// A wake-up that arrives while its loop is running is lost.
+    /// A controller misses any wake-up that arrives while its writes are in flight.
     ForgetWakeUp,
     /// Pods are evicted from an unreachable node immediately, ignoring their tolerations.
     ForgetTolerations,
@@ -88,7 +88,7 @@ impl Mutation {
 }
 
 impl Mutation {
-    /// The state as the leader's loops see it under this mutation.
+    /// The falsified state that the leader's controllers and scheduler see under this mutation.
     pub(crate) fn distort(self, state: &State) -> State {
         let objects = state.objects().map(|object| {
             let mut value = object.to_value();

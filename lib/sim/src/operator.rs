@@ -57,7 +57,7 @@ impl Operator {
         context.after(delay, Event::Operator);
     }
 
-    /// Takes the next step once the previous one has taken effect.
+    /// Takes the next step of the server replacement, once the previous membership change has taken effect.
     pub(crate) fn step(&mut self, context: &mut Context, servers: &mut [Server]) {
         let Some(replacement) = &mut self.0 else {
             return;

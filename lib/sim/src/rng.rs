@@ -76,7 +76,8 @@ mod tests {
     fn a_seed_draws_the_same_numbers_for_ever() {
         let mut rng = Rng::new(42);
         let drawn = [(); 3].map(|()| rng.draw());
-        // The first numbers of xoshiro256** for this seed: a change of them changes every seed.
+        // The first outputs of xoshiro256** for this seed. If they change, no recorded seed reproduces its simulation
+        // any more.
         assert_eq!(
             drawn,
             [

@@ -69,14 +69,14 @@ pub(crate) struct ServerProcess {
     /// The threads that already have a step scheduled.
     scheduled: BTreeSet<ServerThread>,
     started: Time,
-    /// For each node, when its last heartbeat arrived and when it was sent by the node's clock.
+    /// For each node, when its last heartbeat arrived, and the send time according to the node's own clock.
     last_heartbeats: BTreeMap<String, (Time, Duration)>,
     attention: PauseDetector,
     requests: PendingRequests,
     watching: OpenWatches,
     installs: Installs,
     loops: Option<Loops>,
-    /// When the loops' next timer-driven step is scheduled.
+    /// When the leader's controllers and scheduler are next woken by a timer.
     loops_timer: Option<Time>,
 }
 
@@ -116,7 +116,7 @@ impl Server {
         self.paused
     }
 
-    /// Whether `life` is the current incarnation of the process.
+    /// Whether `incarnation` identifies the current run of the server process.
     pub(crate) const fn is_incarnation(&self, incarnation: u64) -> bool {
         self.incarnation == incarnation
     }
@@ -320,7 +320,8 @@ impl ServerStep<'_> {
         Ok(())
     }
 
-    /// Starts the loops when this server becomes the leader, and stops them when it loses leadership.
+    /// Starts the controllers and the scheduler when this server becomes the leader, and stops them when it loses
+    /// leadership.
     fn sync_leadership(&mut self, context: &mut Context) {
         let leads = self.running.member.is_leader();
         if leads && self.running.loops.is_none() {

@@ -10,8 +10,8 @@ use skiff_api::Millis;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Time(pub u64);
 
-/// Wall-clock time at the start of a simulation: 2026-01-01T00:00:30Z. A full minute, when CronJobs are due, then falls
-/// in the middle of a short run.
+/// Wall-clock time at the start of a simulation: 2026-01-01T00:00:30Z. CronJobs are due on the minute, so starting at
+/// 30 seconds makes one due in the middle of a short run.
 const EPOCH: Millis = Millis(1_767_225_630_000);
 
 impl Time {

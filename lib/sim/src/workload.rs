@@ -1,4 +1,5 @@
-//! The basic workload: the registers and Deployments that clients work on, and random requests for them.
+//! The basic workload: the Deployments and registers (ConfigMaps that hold one value) that clients work on, and random
+//! requests for them.
 
 pub(crate) mod objects;
 pub(crate) mod stack;
@@ -74,7 +75,8 @@ pub(crate) fn setup_calls() -> Vec<Call> {
 
 fn deployment(index: usize, replicas: u64) -> Value {
     let name = format!("shop-{index}");
-    // The first Deployment gets a short toleration, because no simulated outage outlasts the default one.
+    // The first Deployment tolerates an unreachable node only briefly. With the default toleration, no simulated
+    // outage would last long enough to cause an eviction.
     let impatient = json!([{"key": skiff_api::UNREACHABLE, "operator": "Exists",
         "effect": "NoExecute", "tolerationSeconds": TOLERATED_SECONDS}]);
     let tolerations = if index == 0 { impatient } else { json!([]) };

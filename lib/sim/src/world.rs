@@ -210,7 +210,8 @@ impl World {
             return;
         }
         if refused && matches!(message, Message::SnapshotDone { .. }) {
-            // The snapshot's sender is down, and its next process must not get this outcome.
+            // The server that sent the snapshot is down. Drop the outcome, so that the server does not receive it
+            // after a restart.
             return;
         }
         if refused || context.network.is_cut(from, to) {

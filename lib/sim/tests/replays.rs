@@ -1,4 +1,4 @@
-//! The same seed does the same.
+//! Tests that a simulation is deterministic: the same seed gives the same run.
 
 use skiff_sim::{Options, simulate};
 

@@ -12,7 +12,8 @@ use tokio_util::task::AbortOnDropHandle;
 const QUEUE: usize = 4;
 /// A ping is sent after this long without an outgoing frame. This detects a dead peer even while nothing is being read.
 const PING_AFTER: Duration = Duration::from_secs(5);
-/// How long the peer may take to read the last frames. Long, because its output may be blocked by a pager.
+/// How long the peer may take to read the last frames. The limit is long because the client may be piping its output to
+/// a pager.
 const LINGER_MAX: Duration = Duration::from_secs(600);
 
 /// The read half of a connection.
@@ -72,8 +73,8 @@ impl Connection {
         }
     }
 
-    /// Sends the last frames and waits for the peer to close. A socket that closes earlier responds to further input
-    /// with a TCP reset, which discards output that the peer has not read yet.
+    /// Sends the last frames and waits for the peer to close. If this side closed first, further input would trigger a
+    /// TCP reset. The reset would discard output that the peer has not read yet.
     ///
     /// # Errors
     /// The frames could not be sent in time.

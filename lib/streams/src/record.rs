@@ -8,8 +8,8 @@ use tokio::io::{AsyncRead, AsyncReadExt as _};
 
 use crate::{PIECE_MAX, Target, invalid};
 
-/// Shorter data is padded to this length. HTTP/2 flow control counts bytes, but each unread frame costs memory, and
-/// `h2` closes a connection that has too many small frames waiting.
+/// A record's data is padded to at least this length, to limit the number of tiny HTTP/2 frames. Flow control counts
+/// only bytes, and the `h2` crate closes a connection that has too many small unread frames, because each costs memory.
 const PADDED: usize = 256;
 /// Size limit of the encoded [`Target`]. Large, because a command line may contain a script.
 const TARGET_MAX: usize = 1 << 20;

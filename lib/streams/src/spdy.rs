@@ -37,7 +37,7 @@ pub enum Event {
     Reset(u32),
 }
 
-/// Takes over a connection after the handshake.
+/// Wraps a stream as a SPDY connection, after the HTTP upgrade handshake.
 pub fn open(stream: impl AsyncRead + AsyncWrite + Send + 'static) -> Connection {
     // Server pings must have even IDs.
     Connection::new(stream, frame(PING, 0, &2_u32.to_be_bytes()))

@@ -1,4 +1,4 @@
-//! The codecs with good and with hostile bytes.
+//! Tests of the WebSocket and SPDY codecs with valid and malicious input.
 
 use base64::Engine as _;
 use proptest::prelude::*;
@@ -9,12 +9,13 @@ use super::spdy::Event;
 use super::websocket::Side::{Client, Server};
 use super::*;
 
-/// `streamType: text/plain` twice, as zlib compresses it with SPDY's dictionary.
+/// Two header blocks, each `streamType: text/plain`, compressed by zlib with the SPDY dictionary.
 const BLOCKS: [&str; 2] = ["ePnjxqfCAqYjRnA6KylKTcwNgRQlXAg3AAAAAP//", "IiQPAAAA//8="];
-/// 20,000 zeros.
+/// A compression bomb that expands to 20,000 zero bytes.
 const BOMB: &str = "ePnjxqfC7MExAQAAAMIg+6deDQ9gAAAAAAAAAAAAAAAAAAAAAAAAAFwIAAD//w==";
 
-/// The data by channel that a server reads from a WebSocket, and the error that ends the reading.
+/// Decodes `bytes` as a WebSocket server would. Returns the (channel, data) messages and the error, if any, that
+/// stopped the decoding.
 #[tokio::main(flavor = "current_thread")]
 async fn by_websocket(bytes: &[u8]) -> (Vec<(u8, Bytes)>, Option<io::ErrorKind>) {
     let mut client = Server.open(join(io::Cursor::new(bytes.to_vec()), sink()));

@@ -51,7 +51,7 @@ pub enum Side {
 }
 
 impl Side {
-    /// Takes over a connection after the handshake.
+    /// Wraps a stream as a WebSocket connection, after the HTTP upgrade handshake.
     pub fn open(self, stream: impl AsyncRead + AsyncWrite + Send + 'static) -> Connection {
         Connection::new(stream, self.frame(PING, &[]))
     }
@@ -119,7 +119,7 @@ impl Side {
     }
 }
 
-/// Masks or unmasks data. Its offset in the frame's payload must be a multiple of four.
+/// Masks or unmasks part of a frame's payload. The part must start at a payload offset that is a multiple of four.
 fn apply(mask: Option<[u8; 4]>, data: &mut [u8]) {
     let Some(mask) = mask else { return };
     let (words, rest) = data.as_chunks_mut();

@@ -120,9 +120,10 @@ impl Gateway {
         reject(&self.fronts).await
     }
 
-    /// Watches the API and serves requests until `stop`, then drains the requests in flight.
+    /// Watches the API and serves requests until `stop` is cancelled, then drains the requests in flight.
     ///
-    /// The watched objects are published in `published`. Its initial value is served until a server responds.
+    /// The watched API objects are sent to the `published` channel. Until a server responds, requests are routed
+    /// according to that channel's initial value.
     ///
     /// # Errors
     /// [`GatewayError::Worker`] if a worker thread cannot be started.

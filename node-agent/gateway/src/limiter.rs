@@ -13,8 +13,9 @@ use crate::balance::limit::{self, Nanos};
 /// Number of shards in a table.
 const SHARDS: usize = 16;
 
-/// Maximum clients per shard, so that a flood of addresses cannot exhaust memory: 65,536 in total, about 4 MB. A full
-/// shard first drops clients whose bucket is full, and is cleared if that frees nothing.
+/// Maximum clients per shard, so that a flood of addresses cannot exhaust memory: 65,536 in total, about 4 MB. A shard
+/// at this limit first drops the clients whose token bucket has refilled completely. If there are none, the shard is
+/// cleared.
 const CLIENTS_MAX: usize = 4096;
 
 /// The token buckets of all clients of one rate limit.

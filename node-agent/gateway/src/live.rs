@@ -114,8 +114,8 @@ impl LiveTable {
         next
     }
 
-    /// The statistics of a route's canary while analysis is running. All routes of an Ingress share them, and they
-    /// survive table rebuilds.
+    /// The statistics of a route's canary, while automatic canary analysis is running. All routes of an Ingress share
+    /// the same statistics, which survive rebuilds of the routing table.
     fn canary_stats(
         &self,
         route: &Route,
@@ -131,7 +131,8 @@ impl LiveTable {
         Some(Arc::clone(trial))
     }
 
-    /// Sets for each upstream whether it counts or holds requests for an autoscaler.
+    /// Tells each upstream what its service's autoscaler needs: counting requests, or also holding them until a pod is
+    /// ready.
     pub(crate) fn assign(&self, duties: &Duties) {
         for (backend, upstream) in &self.upstreams {
             let duty = duties.get(&backend.service.to_string());

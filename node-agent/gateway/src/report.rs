@@ -18,7 +18,8 @@ use crate::serve::Shared;
 /// Interval between reports. Also the maximum delay before the servers see a failing canary.
 const INTERVAL: Duration = Duration::from_secs(2);
 
-/// Minimum time between reports. Applies when a held request triggers an immediate report.
+/// Minimum time between reports. Limits the immediate reports that are sent when a request is held for a service with
+/// no ready pods.
 const INTERVAL_MIN: Duration = Duration::from_millis(50);
 
 /// Request counts since the gateway started, including routes that no longer exist.

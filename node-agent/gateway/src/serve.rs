@@ -62,7 +62,7 @@ pub(crate) struct Shared {
     pub(crate) clock: Clock,
     pub(crate) log: Option<AccessLog>,
     pub(crate) totals: Totals,
-    /// Notified to trigger a report before the next interval.
+    /// Notified to send the gateway's status report to the servers at once, instead of at the next interval.
     pub(crate) urgent: tokio::sync::Notify,
     pub(crate) logins: Logins,
     pub(crate) challenges: AcmeChallenges,
@@ -277,7 +277,7 @@ async fn serve_http1(connection: &Arc<Connection>, mut io: Io, slot: &Connection
 mod tests {
     use super::*;
 
-    /// The size of what a function returns; nothing is called.
+    /// The size of a function's return type. The function is not called.
     fn size<A, B, C, D, R>(_: fn(A, B, C, D) -> R) -> usize {
         size_of::<R>()
     }

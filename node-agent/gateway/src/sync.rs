@@ -40,7 +40,8 @@ pub(crate) type File = Result<Vec<u8>, Arc<str>>;
 /// The certificate chain and private key of a TLS Secret, or why they are unavailable.
 pub type Pair = Result<(Vec<u8>, Vec<u8>), Arc<str>>;
 
-/// The API objects that configure a gateway, other than those in the catalog.
+/// The Ingresses, IngressClasses and Secrets that configure a gateway. Services and endpoints come from the [`Catalog`]
+/// instead.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Objects {
     /// All Ingresses, including those of other controllers.

@@ -86,13 +86,13 @@ pub enum Reach {
 /// A parsed Service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Service {
-    /// Its namespace and name.
+    /// The service's namespace and name.
     pub key: ServiceKey,
-    /// How it is reached inside the cluster.
+    /// How the service is reached inside the cluster.
     pub reach: Reach,
-    /// Its external addresses: `externalIPs` and the ingress addresses in a LoadBalancer's status.
+    /// The service's external addresses: `externalIPs` and the ingress addresses in a LoadBalancer's status.
     pub external_ips: Vec<IpAddr>,
-    /// Its ports.
+    /// The service's ports.
     pub ports: Vec<Port>,
     /// The timeout of `sessionAffinity: ClientIP`, if enabled.
     pub affinity: Option<Duration>,
@@ -150,7 +150,7 @@ pub struct SlicePort {
 /// One endpoint, usually a pod.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Endpoint {
-    /// Its IP address. FQDN endpoints are ignored.
+    /// The endpoint's IP address. FQDN endpoints are ignored.
     pub address: IpAddr,
     /// The `ready` condition. With `publishNotReadyAddresses` it is true even for a terminating pod.
     pub ready: bool,
@@ -160,7 +160,7 @@ pub struct Endpoint {
     pub terminating: bool,
     /// The node that the endpoint runs on.
     pub node: Option<Arc<str>>,
-    /// Its hostname, which forms a DNS name under the service's name.
+    /// The endpoint's hostname, which forms a DNS name under the service's name.
     pub hostname: Option<Arc<str>>,
     /// The pod's UID, if the endpoint is a pod.
     pub pod_uid: Option<Arc<str>>,
@@ -202,8 +202,8 @@ pub struct Node {
     /// The annotations that start with [`ANNOTATION_PREFIX`], with the prefix removed. They say how to route to the
     /// node's pods.
     pub annotations: Vec<(Arc<str>, Arc<str>)>,
-    /// The address of the node's network probe. Set only if the probe should respond: the node announces one, is ready,
-    /// and its agent is not restarting.
+    /// The address that other nodes ping to check this node's pod network (its probe). Set only if a reply is expected:
+    /// the node announces a probe, is ready, and its agent is not restarting.
     #[serde(skip)]
     pub probe: Option<Ipv4Addr>,
 }
@@ -364,8 +364,8 @@ impl Catalog {
         found
     }
 
-    /// Whether a terminating pod is still an endpoint that receives new connections. If not, includes the revision that
-    /// every node must apply before the pod can stop.
+    /// Whether a terminating pod is still an endpoint that receives new connections. Once it is not, the result holds
+    /// the revision that every node must apply before the pod can stop.
     #[must_use]
     pub fn drain_state(&self, namespace: &str, pod_uid: &str) -> DrainState {
         let mut last: Option<Revision> = None;
@@ -403,15 +403,16 @@ pub enum DrainState {
     DrainingSince(Revision),
 }
 
-/// Prefix length of the smallest pod CIDR that can spare an address for a probe.
+/// Prefix length of the smallest pod CIDR that can spare an address for the node's network probe, which other nodes
+/// ping.
 pub(crate) const PREFIX_MAX: u8 = 28;
 
-/// The type of the entry in a Node's `status.addresses` that announces its probe. Older agents overwrite that list, so
-/// a downgraded node stops announcing a probe.
+/// The type of the entry in a Node's `status.addresses` that announces the node's network probe. Older agents overwrite
+/// that list, so a downgraded node stops announcing a probe.
 pub const ADDRESS_TYPE: &str = "PodNetworkProbe";
 
-/// The address of a node's probe: the last usable one in its pod CIDR. Docker assigns the lowest free address, so the
-/// two do not collide.
+/// The address of a node's network probe: the last usable one in the node's pod CIDR. Docker gives containers the
+/// lowest free address, so they do not collide with the probe.
 #[must_use]
 pub fn probe_address(range: Cidr) -> Option<Ipv4Addr> {
     let IpAddr::V4(first) = range.address else {

@@ -19,14 +19,14 @@ pub use self::fault::{Context, DnsFault, PeerFault, Route, diagnose_dns, diagnos
 pub use self::monitor::Monitor;
 pub use self::probe::{Probe, ProbeError};
 
-/// A peer to check in one round.
+/// Another node whose pod network is checked in one round.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Target {
     /// The node's name.
     pub node: Arc<str>,
-    /// The address of its probe.
+    /// The address of the node's [`Probe`].
     pub probe: Ipv4Addr,
-    /// Two addresses that the node's pods probably use. An unused address does no harm.
+    /// Two addresses that the node's pods probably use. The check also works if an address is unused.
     pub pods: [Ipv4Addr; 2],
     /// Whether the node runs on this machine.
     pub same_host: bool,
@@ -35,14 +35,14 @@ pub struct Target {
 /// Which pings to a [`Target`] got a reply.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PeerReplies {
-    /// A small ping to its probe.
+    /// A small ping to the peer's probe.
     pub small: bool,
-    /// A ping of the pods' MTU to its probe.
+    /// A ping as large as the pods' MTU to the peer's probe.
     pub large: bool,
-    /// A ping to its probe whose TTL expires on the peer's host, as in traceroute.
+    /// A ping to the peer's probe with a TTL that expires on the peer's host, as in traceroute.
     pub host: bool,
-    /// Such expiring pings to all of [`Target::pods`]. They pass Docker's per-container `PREROUTING` rules, and expire
-    /// before the `FORWARD` hook, where NetworkPolicies apply.
+    /// Pings to all of [`Target::pods`] with a TTL that expires on the peer's host. They go through Docker's
+    /// per-container `PREROUTING` rules, but expire before the `FORWARD` hook, where NetworkPolicies apply.
     pub pods: bool,
 }
 

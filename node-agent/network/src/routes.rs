@@ -1,8 +1,9 @@
 //! Routes to other nodes' pods: directly if both nodes are on the same link, otherwise through a VXLAN device.
 //!
 //! A pure function computes the desired routes, [`diff`](diff::diff) compares them with the kernel's, and [`Kernel`]
-//! applies the changes through netlink. Only routes with [`PROTOCOL`] and the cluster's mark, and the cluster's own
-//! VXLAN device, are ever changed. Agents on the same machine compute the same routes, so they do not conflict.
+//! applies the changes through netlink. Skiff changes only the cluster's own VXLAN device, and the routes that have
+//! [`PROTOCOL`] and are marked with the cluster's route realm. Agents on the same machine compute the same routes, so
+//! they do not conflict.
 
 pub mod desired;
 pub mod diff;
@@ -104,8 +105,8 @@ fn overhead(address: Option<IpAddr>) -> u32 {
 pub struct Mac(pub [u8; 6]);
 
 impl Mac {
-    /// The MAC address of a node's VXLAN device, derived from the node's IP address so that it is stable. It is locally
-    /// administered, so it cannot collide with hardware.
+    /// The MAC address of a node's VXLAN device. It is derived from the node's IP address, so it is stable. The locally
+    /// administered bit is set, so it cannot collide with a hardware address.
     #[must_use]
     pub fn of(address: IpAddr) -> Self {
         let [a, b, c, d] = match address {
@@ -166,10 +167,10 @@ impl Overlay {
     }
 }
 
-/// Selects the routes of [`PROTOCOL`] that belong to this cluster.
+/// Selects which of the kernel's routes with protocol number [`PROTOCOL`] belong to this cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Claim {
-    /// The cluster's VXLAN network. Its VNI is the mark on the routes.
+    /// The cluster's VXLAN network. The cluster's routes are marked with its VNI as their route realm.
     pub overlay: Overlay,
     /// The cluster's pod CIDR.
     pub pods: Cidr,
@@ -177,12 +178,13 @@ pub struct Claim {
     pub unmarked: Unmarked,
 }
 
-/// Which unmarked routes to treat as this cluster's. Agents of older releases did not mark their routes.
+/// Which routes without a cluster mark (route realm) to treat as this cluster's. Agents of older releases did not mark
+/// their routes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unmarked {
-    /// Those into the cluster's pod CIDR.
+    /// Unmarked routes into the cluster's pod CIDR.
     ToPods,
-    /// All of them. Older agents added a route to any range that a Node claimed.
+    /// All unmarked routes. Older agents added a route to any range that a Node claimed, even outside the pod CIDR.
     All,
 }
 

@@ -49,8 +49,8 @@ pub use self::text::{replace_table, transaction};
 pub struct NodeView {
     /// The node's name.
     pub name: Arc<str>,
-    /// The table's name without the `skiff-` prefix. It is separate from `name`, because another cluster on this
-    /// machine may have a node with the same name.
+    /// The nftables table's name without the `skiff-` prefix. It can differ from the node's name, because another
+    /// cluster on this machine may have a node with the same name.
     pub table: Arc<str>,
     /// The name of the pod bridge.
     pub bridge: Arc<str>,

@@ -1,5 +1,5 @@
-//! The packet rules in a real kernel: a node with pods in namespaces of their own, the real `nft`,
-//! real sockets. Needs root, iproute2 and nftables.
+//! Tests of the nftables rules in a real kernel, with pods in network namespaces, the real `nft` and real sockets.
+//! Requires root, iproute2 and nftables.
 
 #[cfg(test)]
 #[path = "rules/known.rs"]
@@ -18,10 +18,10 @@ use world::{Answer, World};
 
 const CLUSTER_IP: &str = "10.43.0.9";
 
-/// One client got no answer at all.
+/// The result of a single connection attempt that timed out.
 const SILENCE: [Answer; 1] = [Err(ErrorKind::TimedOut)];
 
-/// A service with these further fields, and the fake pods that serve it.
+/// A Service `cart` with the extra spec fields `more`, backed by the named fake pods.
 fn cart(world: &World, more: serde_json::Value, endpoints: &[&str]) -> Known {
     let mut known = Known::default();
     known.service("cart", more);
@@ -87,7 +87,8 @@ fn a_port_of_the_node_leads_to_all_endpoints_by_way_of_the_node() {
     let answers = world.ask("outside", world::NODE, 30080, 30);
     assert_eq!(askers(&answers), BTreeSet::from(["a", "far"]));
     for seen in answers.iter().flatten() {
-        // The endpoint answers to the node: outside, nobody would take its answer.
+        // The source address is rewritten to the node's, because the external client would reject a reply sent
+        // directly by the endpoint.
         assert!(
             ["10.42.0.1", world::NODE].contains(&&*seen.client),
             "{seen:?}"
@@ -113,7 +114,7 @@ fn a_local_policy_for_outside_keeps_the_client_and_stays_on_the_node() {
     for seen in answers.iter().flatten() {
         assert_eq!(seen.client, world.address("outside"));
     }
-    // Pods are not outside.
+    // The external traffic policy does not apply to traffic from pods.
     let pod = world.ask("client", world::NODE, 30080, 20);
     assert_eq!(askers(&pod), BTreeSet::from(["a", "far"]));
     known.endpoints("cart", [endpoint(&world, "far")].into_iter());
@@ -247,7 +248,7 @@ fn rules_stay_when_their_keeper_ends_and_the_next_one_takes_them_over() {
         BTreeSet::from(["b"])
     );
     drop(second);
-    // A keeper that hasn't noticed its end yet puts back what it sees removed.
+    // Retry the removal: a rule syncer that has not stopped yet restores the removed rules.
     world::until("removed", || {
         let remove = || world::run_to_end(skiff_network::rules::remove("n1"));
         world.within("host", remove).unwrap();
@@ -263,7 +264,7 @@ fn two_nodes_of_one_machine_do_not_stand_in_each_others_way() {
         "internalTrafficPolicy": "Local"});
     let mut known = cart(&world, more, &["a"]);
     known.node_port("cart", 30080);
-    // The other node has another bridge, no endpoints, and its rules may come first or last.
+    // Another node on this host has its own bridge and no endpoints. Its rules may be installed before or after ours.
     let mut other = world.view("n2");
     other.bridge = "pods1".into();
     other.pod_cidr = "10.42.7.0/24".parse().unwrap();
@@ -329,7 +330,7 @@ fn policies_decide_who_reaches_a_pod_and_whom_it_reaches() {
         "what goes out is not restricted"
     );
 
-    // A pod that is gone may be somebody else's address.
+    // A deleted pod's address loses its access, because it may be reused by another pod.
     let gone = json!({"type": "DELETE", "namespace": "shop", "name": "client"});
     policies.apply_line(gone.to_string().as_bytes()).unwrap();
     world.restrict(&keeper, &policies);

@@ -33,7 +33,8 @@ pub(super) async fn open(config: &AgentConfig) -> Result<Option<Gateway>, AgentE
     Ok(Some(opened.map_err(AgentError::Gateway)?))
 }
 
-/// Awaits `wait`, a prerequisite of the gateway. The gateway responds with 503 in the meantime.
+/// Awaits `wait`, a startup step that must finish before the gateway can serve. Meanwhile the gateway responds to every
+/// request with 503.
 pub(super) async fn rejecting<T>(gateway: Option<&Gateway>, wait: impl Future<Output = T>) -> T {
     let Some(gateway) = gateway else {
         return wait.await;
@@ -82,8 +83,9 @@ pub(super) fn start(
     })
 }
 
-/// Forwards each synced catalog from the servers to the gateway. The gateway has its own channel because it may also
-/// get a saved catalog, which the rest of the agent must not mistake for the current one.
+/// Forwards each synced catalog (nodes, services and endpoints) from the servers to the gateway. The gateway has its
+/// own channel because it may also get a catalog saved on disk, which the rest of the agent must not mistake for the
+/// current one.
 async fn forward(mut live: watch::Receiver<Arc<Catalog>>, shown: &watch::Sender<Arc<Catalog>>) {
     loop {
         let catalog = Arc::clone(&live.borrow_and_update());
@@ -129,7 +131,7 @@ async fn fill<T>(
 }
 
 impl Agent {
-    /// Returns a channel with the revision that both the nftables rules and the gateway have applied.
+    /// Returns a channel with the newest endpoints revision that both the nftables rules and the gateway have applied.
     pub(super) fn min_applied_revision(
         &mut self,
         rules: watch::Receiver<Revision>,
@@ -142,8 +144,9 @@ impl Agent {
     }
 }
 
-/// Continuously publishes the lower of the two applied revisions. If the gateway exits, only the nftables revision
-/// counts from then on. Otherwise every terminating pod in the cluster would wait for this node.
+/// Continuously publishes the endpoints revision that both the nftables rules and the gateway have applied. If the
+/// gateway exits, its revision is ignored from then on, or every terminating pod in the cluster would wait for this
+/// node to catch up.
 async fn publish_min_revision(
     mut rules: watch::Receiver<Revision>,
     gateway: watch::Receiver<Revision>,

@@ -1,5 +1,5 @@
 //! Stops the pods of a node that was removed from the cluster, before the agent exits. The cluster has already deleted
-//! and replaced them, and nothing else on this machine would stop them.
+//! and replaced those pods, and nothing else on this machine would stop their containers.
 
 use std::time::Duration;
 

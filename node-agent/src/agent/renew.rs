@@ -20,7 +20,7 @@ use crate::identity::{Identity, IdentityError, IdentityStore, validity, wall_clo
 /// Delay before a failed renewal is retried. A third of the certificate's lifetime remains for retries.
 const RETRY: Duration = Duration::from_secs(60);
 
-/// Minimum time before a new certificate is renewed, even if it is invalid according to the local clock.
+/// Minimum wait before a new certificate is renewed. Applies even if the local clock considers the certificate invalid.
 const RENEW_INTERVAL_MIN: Duration = Duration::from_secs(60);
 
 /// The task that renews the certificate.
@@ -30,7 +30,7 @@ pub(super) struct Renewal {
     pub(super) known: watch::Sender<Arc<Identity>>,
     /// The agent's configuration, needed to rejoin.
     pub(super) config: AgentConfig,
-    /// Rejections received on the reverse connections.
+    /// The servers' rejections of this agent, as reported by its tunnels (reverse connections).
     pub(super) refused: watch::Receiver<Option<Refused>>,
     /// The CAs that the servers trust, from server discovery; empty until a server has reported them.
     pub(super) authorities: watch::Receiver<Vec<String>>,
@@ -79,9 +79,9 @@ impl Renewal {
         }
     }
 
-    /// Renews the certificate. Returns a delay if another renewal is needed early: after a failure, or after the
-    /// signing CA changed. In the second case, the next renewal tells the servers that the node has stored the new CA's
-    /// certificate.
+    /// Renews the node's certificate. Returns a delay if the next renewal is needed early: after a failure, or when a
+    /// different CA signed the new certificate. That extra renewal tells the servers that the node has stored a
+    /// certificate from the new CA.
     async fn renew(&self, node: &str) -> Option<Duration> {
         let held = Arc::clone(&self.known.borrow());
         let renewed = async {
@@ -101,7 +101,8 @@ impl Renewal {
         }
     }
 
-    /// Handles a rejection: rejoins with the token if that can fix it, and otherwise waits or fails.
+    /// Handles a server's rejection of this agent: rejoins with the token if that can help, and otherwise waits or
+    /// fails.
     async fn rejoin(&mut self, node: &str, refused: Refused) -> Result<(), AgentError> {
         let Refused { why, .. } = refused;
         let refusal = || AgentError::Refused {
@@ -133,7 +134,7 @@ impl Renewal {
             self.home.forget_next_key()?;
         }
         let joined = match joined {
-            // The token belongs to the old CA too.
+            // The join token does not match the server's CA either.
             Err(JoinError::WrongCa { .. }) if why == Refusal::OtherCa => {
                 self.wait(refusal());
                 return Ok(());
@@ -150,8 +151,8 @@ impl Renewal {
         Ok(())
     }
 
-    /// Joins with a new key, unless the node's name is still bound to the old key. The node may have been removed
-    /// because its key was stolen, and that key must not become valid again.
+    /// Joins with a new key, and falls back to the old key only if the node's name is still bound to it. The node may
+    /// have been removed because the old key was stolen, so that key must not become valid again.
     async fn join(
         &self,
         node: &str,

@@ -13,10 +13,12 @@ use tokio::time::{sleep, timeout};
 
 use crate::servers::MANAGER;
 
-/// Timeout of each step. Short, because the user or the init system is waiting for the agent to exit.
+/// Timeout of each step of sending the shutdown notice. Short, because the user or the init system is waiting for the
+/// agent to exit.
 const STEP_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Timeout for asking the init system. It normally responds at once, but is busiest during a shutdown.
+/// Timeout for asking the init system whether the host is shutting down. The init system normally responds at once, but
+/// is busiest during a shutdown.
 const INIT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Interval between reads of the Node while the leader records which pods respond to pings.
@@ -37,7 +39,8 @@ pub(super) async fn await_baseline(client: &Client, node: &str) -> bool {
     matches!(timeout(STEP_TIMEOUT, taken).await, Ok(Ok(())))
 }
 
-/// Requests the restart grace period. Returns whether the servers accepted the request.
+/// Asks the servers not to replace the node's pods for the duration `within`, while the agent restarts. Returns whether
+/// they accepted.
 pub(super) async fn announce_restart(client: &Client, node: &str, within: Duration) -> bool {
     let within = format!("{}s", within.as_secs().max(1));
     tracing::info!("stopping; containers keep running, with a restart grace of {within}");

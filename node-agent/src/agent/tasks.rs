@@ -268,7 +268,8 @@ impl Agent {
 
 impl Agent {
     /// Spawns `task` once a server has accepted this process as the node's agent. Every task that modifies the machine
-    /// or the cluster must wait for this, because an agent with a copied data directory has the same key.
+    /// or the cluster must wait for acceptance: a second agent with a copied data directory has the same key, and only
+    /// one of the two may act.
     fn spawn_once_accepted(&mut self, task: impl Future<Output = ()> + Send + 'static) {
         let mut accepted = self.accepted.subscribe();
         self.tasks.spawn(async move {
@@ -289,14 +290,15 @@ impl Agent {
             self.tasks.shutdown().await;
             shutdown_notice::announce_shutdown(client, node).await;
         } else if !within.is_zero() {
-            // Heartbeats continue during this wait.
+            // The tasks still run, so the node keeps sending heartbeats while other nodes ping its pods.
             let is_probed = shutdown_notice::await_baseline(client, node).await;
             self.tasks.shutdown().await;
             if shutdown_notice::announce_restart(client, node, within).await {
                 self.fence
                     .extend(Duration::from_secs(within.as_secs()))
                     .await;
-                // The first attempt may have hit a leader election, if a server on this host is stopping too.
+                // Retry: if a server on this host is stopping too, the first request to ping the pods may have failed
+                // during the leader election.
                 if !is_probed && !shutdown_notice::await_baseline(client, node).await {
                     tracing::warn!("the servers did not confirm that they probe this node's pods");
                 }

@@ -1,4 +1,4 @@
-//! Host devices that can be allocated exclusively to a container, and their allocation. Pure: container labels record
+//! Allocates host devices, each exclusively to one container. Does no I/O and keeps no state: container labels record
 //! which devices are in use.
 
 use std::collections::BTreeMap;
@@ -146,7 +146,7 @@ mod tests {
     fn nobody_gets_what_another_has() {
         let all = devices("a.b/c=/dev/1 a.b/c=/dev/2 a.b/d=/dev/3");
         let cases = [
-            // name, taken, wanted, chosen
+            // Columns: case name, devices already allocated, requested resources, devices chosen.
             ("nothing is wanted", "", vec![], Some("")),
             (
                 "the first one",

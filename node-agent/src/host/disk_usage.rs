@@ -123,7 +123,7 @@ mod tests {
             steps += 1;
         }
         assert!(steps > 5, "{steps} steps of one file");
-        // The file, and some blocks for folders.
+        // Expect the size of the file plus a few blocks for the directories.
         let range = (1 << 16)..(1 << 18);
         assert!(range.contains(&walk.bytes()), "{} bytes", walk.bytes());
     }

@@ -46,7 +46,8 @@ impl Stat {
         Self::read(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
     }
 
-    /// Counts fields from the end of the program name, because the name may contain any character.
+    /// Parses the contents of `/proc/PID/stat`. Fields are counted from the end of the program name, which may contain
+    /// any character.
     fn read(stat: &str) -> Option<Self> {
         let (_, fields) = stat.rsplit_once(") ")?;
         let fields: Vec<&str> = fields.split(' ').collect();

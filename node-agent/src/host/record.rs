@@ -51,8 +51,8 @@ pub struct Ranges {
 }
 
 impl AgentRecord {
-    /// Creates the record of the agent in this process. Keeps the address ranges of an earlier record: they never
-    /// change, and the rules and routes for them still exist.
+    /// Creates the record of the agent in this process. Keeps the cluster's address ranges from an earlier record,
+    /// because the ranges never change and their rules and routes still exist.
     #[must_use]
     pub fn own(whose: AgentId, data_dir: &Path, docker_host: &str) -> Self {
         let earlier = all().into_iter().find(|note| note.whose == whose);

@@ -2,7 +2,7 @@
 
 use skiff_api::identity::Refusal;
 
-/// A rejection received on a reverse connection.
+/// A server's rejection of this agent, received on the agent's tunnel (reverse connection).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Refused {
     /// The reason for the rejection.
@@ -20,7 +20,7 @@ pub struct RejectionContext {
     pub has_expired: bool,
 }
 
-/// How to handle a rejection.
+/// What the agent does when a server rejects it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Remedy {
     /// Rejoin with the configured token.
@@ -85,7 +85,8 @@ mod tests {
     fn a_token_helps_who_may_come_back() {
         use Refusal::{Expired, OtherCa, OtherKey, Removed, Taken};
         use Remedy::{Exit, Join, Wait};
-        // name, why, worked before, has a token
+        // Columns of `cases`: case name, rejection reason, whether the agent was accepted earlier in this run, whether
+        // it has a join token, expected remedy.
         let context = |has_token| RejectionContext {
             has_token,
             has_expired: true,

@@ -10,11 +10,11 @@ use skiff_api::image::ImageName;
 use crate::config::Thresholds;
 use crate::runtime::{Disk, ImageSummary, LOADED};
 
-/// Minimum age of an image before removal, as in Kubernetes. Another program may have just pulled it for a new
-/// container.
+/// Minimum age of an image before removal, as in Kubernetes. Protects an image that another program has just pulled for
+/// a new container.
 const AGE_MIN: Duration = Duration::from_secs(120);
 
-/// Before a pull, the high threshold is lowered by at most this many percentage points.
+/// Maximum number of percentage points by which the high disk usage threshold is lowered before a pull.
 const MARGIN_MAX: u64 = 10;
 
 /// What triggered a garbage collection check.
@@ -46,7 +46,8 @@ pub(super) enum Retention {
     Unneeded,
     /// Kept if possible: a rollback may need the image, or a user loaded it manually.
     Preferred,
-    /// Never removed: a container or pod on this machine uses the image, or it could not be restored.
+    /// Never removed: a container or pod on this machine uses the image, or the image could not be restored after
+    /// removal.
     Required,
 }
 
@@ -69,7 +70,7 @@ impl ImageReferences {
         let is_loaded = names().any(|name| name.name == LOADED);
         // Only an image with a registry digest is known to exist in a registry.
         let is_in_registry = names().any(|name| name.digest.is_some());
-        // A loaded image whose original name has moved to a newer image.
+        // An uploaded image is replaced once its original name points to a newer image.
         let is_replaced = is_loaded && names().all(|name| name.name == LOADED);
         if self.by_containers.contains(&image.id)
             || names().any(|name| self.by_pods.contains(&name.canonical()))
@@ -89,8 +90,8 @@ impl ImageReferences {
     }
 }
 
-/// The least recently used image that should be removed, if any. Preferred images go last, and only while usage is at
-/// or above the high threshold.
+/// The least recently used image that should be removed, if any. `Retention::Preferred` images are removed last, and
+/// only while disk usage is at or above the high threshold.
 #[must_use]
 pub(super) fn next<'a>(
     images: &'a [LocalImage],
@@ -151,7 +152,8 @@ impl Thresholds {
     pub fn is_due(&self, disk: &Disk, trigger: GcTrigger) -> bool {
         let most = match trigger {
             GcTrigger::Routine => self.high,
-            // Before a pull, start at the low threshold, so that the new image does not exceed the high one.
+            // Before a pull, start removing at the low threshold, so that the new image does not push disk usage over
+            // the high one.
             GcTrigger::Pull => self.low + 1,
         };
         self.high < 100 && disk.used_percent() >= most
@@ -164,7 +166,7 @@ mod tests {
 
     const NOW: Millis = Millis(1_000_000_000);
 
-    /// An image by its letter, used so many minutes ago.
+    /// A local image that was last used `minutes` ago.
     fn stored(id: &str, minutes: i64, need: Retention) -> LocalImage {
         LocalImage {
             image: ImageSummary {
@@ -186,7 +188,7 @@ mod tests {
             ..stored("y", 9, Unneeded)
         };
         let cases = [
-            // name, percent of the disk, images, the next to go
+            // Columns: case name, disk usage in percent, local images, the image to remove next.
             ("there is room", 80, vec![stored("a", 9, Unneeded)], None),
             (
                 "below the lower threshold it ends",
@@ -265,7 +267,7 @@ mod tests {
     #[test]
     fn a_small_disk_needs_more_room_for_one_more() {
         let cases = [
-            // percent of the disk that each image has, how full the disk may be before the next, and before one is missed
+            // Columns: image size, expected low threshold, expected high threshold. All are percentages of the disk.
             (0, 80, 85),
             (2, 80, 81),
             (5, 74, 75),

@@ -12,7 +12,7 @@ use crate::runtime::{Archive, Runtime, RuntimeError};
 pub struct Loader {
     /// The runtime that stores the images.
     pub runtime: Arc<dyn Runtime>,
-    /// Failed starts. Those caused by a missing image are cleared after an import.
+    /// Failed container starts. An import clears those caused by a missing image, so that they are retried.
     pub failures: Arc<Mutex<Failures>>,
     /// Wakes the reconciler.
     pub wake: Arc<Notify>,

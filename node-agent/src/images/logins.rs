@@ -15,7 +15,7 @@ use crate::runtime::Credentials;
 /// Maximum number of logins to try for one pull, since each attempt can be slow.
 const TRIES_MAX: usize = 16;
 
-/// Accepts missing padding, because some tools write `auth` without it.
+/// A Base64 decoder that accepts missing padding, because some tools write the `auth` field without it.
 const BASE64: GeneralPurpose = GeneralPurpose::new(
     &alphabet::STANDARD,
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
@@ -38,8 +38,8 @@ impl fmt::Display for Login {
     }
 }
 
-/// All logins that match an image, most specific first: exact hosts before wildcards, then longer paths before shorter
-/// ones. `secrets` yields names and contents. Secrets other than `kubernetes.io/dockerconfigjson` and
+/// All registry logins that match an image, most specific first: exact hosts before wildcards, then longer paths before
+/// shorter ones. `secrets` yields each Secret's name and data. Secrets other than `kubernetes.io/dockerconfigjson` and
 /// `kubernetes.io/dockercfg` are ignored.
 #[must_use]
 pub fn logins<'a>(image: &str, secrets: impl Iterator<Item = (&'a str, &'a Data)>) -> Vec<Login> {
@@ -124,7 +124,7 @@ struct RegistryScope<'a> {
 }
 
 impl<'a> RegistryScope<'a> {
-    /// Parses a key of `auths`. Docker Hub's key is `https://index.docker.io/v1/`.
+    /// Parses a key of the `auths` map in Docker's `config.json`. Docker Hub's key is `https://index.docker.io/v1/`.
     fn parse(server: &'a str) -> Self {
         let bare = server
             .trim_start_matches("https://")
@@ -200,7 +200,8 @@ mod tests {
     fn all_that_fit_are_tried_the_most_exact_first() {
         let hub = "https://index.docker.io/v1/";
         let cases: &[(&str, &str, &[&str], &[&str])] = &[
-            // name, image, places of the logins, the chosen ones in their order
+            // Columns: case name, image, registry keys of the credentials, the matching keys in the order in which
+            // they are tried.
             ("Docker's own", "shop/web:1", &[hub, "reg.local"], &[hub]),
             (
                 "its official ones",
@@ -262,7 +263,7 @@ mod tests {
             ),
         ];
         for (name, image, places, expected) in cases {
-            // Each place in a secret of its own, for the order of the secrets counts as well.
+            // First put each credential in a separate Secret, because the order across Secrets matters too.
             let secrets: Vec<Data> = places.iter().map(|place| secret(&[place])).collect();
             let found = logins(image, places.iter().copied().zip(&secrets));
             let found: Vec<&str> = found

@@ -26,10 +26,11 @@ const REQUESTS_MAX: usize = 64;
 /// Maximum number of in-progress pulls to remember; more than a node has pods.
 const FETCHED_MAX: usize = 1024;
 
-/// How long a pull waits for space to be freed. It then proceeds, since it may fit anyway.
+/// How long a pull waits for disk space to be freed. The pull then proceeds, since the image may fit anyway.
 const RECLAIM_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How long disk pressure persists after space is available again, as in Kubernetes. Prevents flapping with each image.
+/// How long disk pressure persists after space is available again, as in Kubernetes. Keeps the condition from flapping
+/// as images are pulled and removed.
 const PRESSURE_HOLD: Duration = Duration::from_secs(300);
 
 /// Lets a pull request disk space. Cheap to clone.
@@ -91,7 +92,7 @@ pub struct ImageManager {
     known: BTreeMap<Arc<str>, ImageTimes>,
     /// Canonical names of the images being pulled for pods, until they appear locally.
     fetched: BTreeSet<String>,
-    /// Whether images have been listed before. Those in the first listing are assumed to be old.
+    /// Whether the local images have been listed before. Images in the first listing are assumed to be old.
     began: bool,
     /// When free space was last below the minimum.
     last_low_space: Option<Instant>,
@@ -180,7 +181,8 @@ impl ImageManager {
                 used: Millis(0),
             });
             if is_fetched {
-                // The pod protects the image while it needs it, so the minimum age does not apply.
+                // This agent pulled the image for a pod, and images that pods need are never removed. The minimum age
+                // is therefore waived.
                 known.seen = Millis(0);
             }
             if is_fetched || stock.used.contains(id) {
@@ -221,7 +223,7 @@ impl ImageManager {
                     let (names, bytes) = (image.names.join(", "), image.size_bytes);
                     tracing::info!(names, bytes, "removed an unused image to free disk space");
                 }
-                // A container was just created from the image.
+                // Docker refuses if a container was just created from the image.
                 Err(RuntimeError::Refused { message, .. }) => {
                     tracing::debug!(id = %image.id, message, "Docker refused to remove an image");
                 }
@@ -250,7 +252,7 @@ impl ImageManager {
         let names: Vec<String> = unused.flat_map(|image| image.names.clone()).collect();
         let by_workloads = match self.deps.servers.needed_images(&names).await {
             Ok(needed) => needed,
-            // Without a response, assume that all of them are needed.
+            // Without a response from the servers, assume that workloads need every unused image.
             Err(error) => {
                 tracing::debug!(error = %Chain(&error), "cannot fetch the list of images that workloads need");
                 names.into_iter().collect()
@@ -263,7 +265,8 @@ impl ImageManager {
         }
     }
 
-    /// Updates the disk pressure state: on if either disk is nearly full, or was within `PRESSURE_HOLD`.
+    /// Updates the disk pressure state: on if the image disk or the volume disk is nearly full, or was so within the
+    /// last `PRESSURE_HOLD`.
     fn update_pressure(&mut self, images: &Disk) {
         let volumes = Disk::of(&self.deps.data_dir).unwrap_or_default();
         let free = images.free_percent().min(volumes.free_percent());

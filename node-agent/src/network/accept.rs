@@ -66,7 +66,7 @@ impl Chain {
             Self::Forward => ["-j DROP", "-j REJECT", "-j ufw-after-"]
                 .iter()
                 .any(|end| rule.starts_with(end)),
-            // Go first, since it is unknown which of a firewall's chains drops packets.
+            // Put Skiff's rules first, since it is unknown which of a firewall's chains drops packets.
             Self::Input => true,
             // Docker appends `-d CONTAINER/32 ! -i BRIDGE -j DROP`; 28.0 and 28.1 also name a port.
             Self::Raw => {
@@ -90,8 +90,9 @@ pub(super) fn jumps_to_docker_user(listed: &str) -> bool {
     Chain::Forward.parse(listed).contains(&"-j DOCKER-USER")
 }
 
-/// The commands that put Skiff's rules into a chain, given its listing. They go after the administrator's rules, which
-/// take precedence, and before the chain's final drop or return. A misplaced Skiff rule is moved, except in `INPUT`.
+/// The commands that put Skiff's rules into a chain, given its listing. Skiff's rules go after the administrator's
+/// rules, which take precedence, and before the chain's final drop or return. A misplaced Skiff rule is moved, except
+/// in `INPUT`.
 pub(super) fn steps(chain: Chain, listed: &str, pods: Cidr) -> Vec<Step> {
     let mut rules = chain.parse(listed);
     let mut steps = Vec::new();
@@ -111,8 +112,8 @@ pub(super) fn steps(chain: Chain, listed: &str, pods: Cidr) -> Vec<Step> {
                 rules.remove(at);
                 steps.extend([delete, insert]);
             }
-            // Insert first, so that no packet is dropped in between. `-D` deletes the first matching rule, which is
-            // the old one even if another program changes the chain meanwhile.
+            // Insert the new copy before deleting the old one, so that no packet is dropped in between. `-D` deletes
+            // the first matching rule, which is the old copy even if another program changes the chain meanwhile.
             Some(at) => {
                 rules.remove(at);
                 steps.extend([insert, delete]);
@@ -150,7 +151,7 @@ mod tests {
         format!("{end} {range} -m comment --comment skiff-pods -j ACCEPT")
     }
 
-    /// What `iptables` would do.
+    /// Applies one `iptables` insert or delete command to a simulated chain.
     fn take(chain: &mut Vec<String>, step: &[String]) {
         match step[0].as_str() {
             "-I" => chain.insert(step[2].parse::<usize>().unwrap() - 1, step[3..].join(" ")),

@@ -20,14 +20,14 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::{Network, Settings};
 use crate::runtime::NodeNetwork;
 
-/// Interval between the starts of two rounds. A fault is reported 15 to 19 seconds after it begins.
+/// Interval between the starts of two rounds of network checks. A fault is reported 15 to 19 seconds after it begins.
 const PERIOD: Duration = Duration::from_secs(4);
 
 /// Retry delay after the probe could not be created.
 const RETRY: Duration = Duration::from_secs(10);
 
-/// The probe releases its IP address when a pod gets one within this distance, because Docker does not know that it is
-/// in use.
+/// The network probe releases its IP address once a pod's address is at most this many addresses below it. Docker does
+/// not know about the probe, and could otherwise assign the same address to a pod.
 const MARGIN: u32 = 8;
 
 /// Runs the network checks until dropped.
@@ -89,7 +89,8 @@ async fn run(network: &Network, settings: &Settings, pod_network: &NodeNetwork) 
         let mut attached = true;
         while attached {
             let next = Instant::now() + PERIOD;
-            // Skip rounds without a server connection: the catalog would not show which peers are down.
+            // Skip the round while no server is connected: the stale node list would not show which other nodes are
+            // down.
             if !network.connected.borrow().is_empty() {
                 attached = round(network, settings, &probe, &mut monitor).await;
                 publish(network, Some(probe.address), monitor.verdict(&context));
@@ -99,7 +100,7 @@ async fn run(network: &Network, settings: &Settings, pod_network: &NodeNetwork) 
     }
 }
 
-/// Runs one round. Returns whether the probe is still on the bridge.
+/// Runs one round of network checks. Returns whether the probe is still attached to the pod bridge.
 async fn round(
     network: &Network,
     settings: &Settings,
@@ -123,7 +124,8 @@ async fn round(
     true
 }
 
-/// Diagnoses the failed peers of a round. Peers without a route are skipped, because `NetworkUnavailable` reports them.
+/// Diagnoses the other nodes that failed a round of network checks. Nodes without a route are skipped, because the
+/// `NetworkUnavailable` condition reports them.
 async fn faults(
     network: &Network,
     settings: &Settings,

@@ -1,7 +1,9 @@
-//! Manages the node's DNS server: a separate process that listens on the first address of the node's pod CIDR and
-//! receives the catalog from the agent. The process outlives the agent. A new agent adopts it, or replaces it without
-//! dropping queries if it runs a different binary. If the process has died and no server responds, a new one is started
-//! from the saved state.
+//! Manages the node's DNS server: a separate process that listens on the first address of the node's pod CIDR. The
+//! agent sends it the catalog of nodes, services and endpoints.
+//!
+//! The process outlives the agent, and the next agent adopts it. A process that runs a different binary is replaced
+//! without dropping queries. If the process has died and no API server responds, a new one is started from the state
+//! saved on disk.
 
 mod child;
 
@@ -88,14 +90,14 @@ pub(crate) struct DnsServerManager {
     pub(crate) catalog: watch::Receiver<Arc<Catalog>>,
     /// Publishes the DNS settings for pods.
     pub(crate) shown: watch::Sender<Option<ClusterDns>>,
-    /// Whether a server has accepted this agent. Until then, a running DNS server is left alone.
+    /// Whether an API server has accepted this agent. Until then, a running DNS server is left alone.
     pub(crate) accepted: watch::Receiver<bool>,
-    /// The saved state, which is served until a server responds.
+    /// The state saved on disk, which the DNS server uses until an API server responds.
     pub(crate) last_state: LastState,
 }
 
 impl DnsServerManager {
-    /// Runs until dropped. The DNS server keeps running afterwards.
+    /// Manages the DNS server until this future is dropped. The DNS server keeps running afterwards.
     pub(crate) async fn run(self) {
         let mut child = DnsProcess::new(&self.program, &self.dir);
         let settings = tokio::select! {
@@ -148,8 +150,8 @@ impl DnsServerManager {
         Some(settings)
     }
 
-    /// Starts a DNS server from the saved state whenever the port is free. A running server is left alone, since its
-    /// data is at least as recent.
+    /// Starts a DNS server from the state saved on disk whenever the DNS port is free. A running DNS server is left
+    /// alone, since its data is at least as recent.
     async fn serve_last_state(&self, child: &mut DnsProcess) -> Infallible {
         sleep(SERVERS_WAIT).await;
         let saved = self.last_state.network().await;
@@ -162,8 +164,8 @@ impl DnsServerManager {
         };
         let mut failing = false;
         loop {
-            // After a reboot the bind fails too, because the address belongs to the pod network. No pod runs without
-            // that network, so no DNS server is needed yet.
+            // The bind fails if a DNS server is running, or if the pod network that owns the address is missing, as
+            // after a reboot. No pod runs without that network, so no DNS server is needed then.
             if UdpSocket::bind(config.listen).is_ok() {
                 let started = start_with(child, &config, &lines).await;
                 if let Some(error) = started.as_ref().err().filter(|_| !failing) {
@@ -224,8 +226,8 @@ impl DnsServerManager {
         sent.map_err(DnsServerError::Update)
     }
 
-    /// Delays replacing a DNS server that listens on the right address until the catalog is synced, since it has better
-    /// data until then.
+    /// Waits for the catalog to sync before a running DNS server is replaced, because the old process has better data
+    /// until then. Does not wait if the old process listens on the wrong address.
     async fn await_replaceable(&self, found: &Hello, wanted: &Hello) {
         if found.listen != wanted.listen {
             return;

@@ -9,7 +9,8 @@ use std::time::Duration;
 use super::state::{self, NetworkComponent};
 use super::{Network, program};
 
-/// Interval between checks. Long, because firewall setups rarely change and each check runs `nft` twice.
+/// Interval between checks of the host's firewall. Long, because firewall setups rarely change and each check runs
+/// `nft` twice.
 const RECHECK: Duration = Duration::from_secs(30);
 
 const OLD_NETWORK: &str = "Docker's nftables backend drops traffic from other nodes, because the pod network was \

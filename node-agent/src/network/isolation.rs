@@ -1,6 +1,6 @@
 //! Applies network policies to a new pod before its containers start. The servers learn a pod's IP address only from
-//! its status, so the agent passes its own pods directly to the nftables syncer. The start then waits until the pod's
-//! rules are in the kernel. A pod that no policy selects does not wait.
+//! its status, which is too late. The agent therefore passes its own pods directly to the nftables syncer, and starts
+//! the containers once the pod's rules are in the kernel. A pod that no policy selects does not wait.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
@@ -15,8 +15,8 @@ use tokio::time::timeout;
 use crate::pod::observed::ObservedPods;
 use crate::pod::{DesiredPod, Pods, Role};
 
-/// How long a start waits for the rules. A failure to install rules must not block pods: the node's condition reports
-/// it, and the pod gets an Event.
+/// How long a starting pod waits for its network policy rules. The pod then starts anyway and gets an Event, and the
+/// node's condition reports the failure.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Registers this node's pods with the nftables syncer and tracks which policies are enforced.
@@ -39,7 +39,7 @@ pub struct Enforcement {
 }
 
 impl Isolation {
-    /// Creates both ends, with no pods and with the policies unknown.
+    /// Creates the `Isolation` and `Enforcement` ends of the channels, with no pods and with the policies unknown.
     #[must_use]
     pub fn new() -> (Self, Enforcement) {
         let own = watch::Sender::new(OwnPods::new());
@@ -58,8 +58,8 @@ impl Isolation {
         (isolation, enforcement)
     }
 
-    /// Publishes the pods that have a sandbox. A `busy` pod without a listed sandbox keeps its registered address,
-    /// because its running task may have created a sandbox since the last list.
+    /// Sends the pods that have a sandbox to the nftables syncer. A pod with a task in progress (`busy`) keeps its
+    /// registered address even if no sandbox is listed, because the task may have created one since the listing.
     pub(crate) fn publish_pods(
         &self,
         desired: &Pods,

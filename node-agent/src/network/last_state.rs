@@ -1,5 +1,6 @@
-//! Saves the latest state of the gateway and the DNS server in the data directory. An agent that starts while there is
-//! no leader serves this state until a server responds. It is never used for anything else.
+//! Saves the latest state of the gateway and the DNS server in the data directory. An agent that starts while the
+//! cluster has no leader serves this state until an API server responds. The saved state is never used for anything
+//! else.
 
 mod file;
 #[cfg(test)]
@@ -26,8 +27,8 @@ use crate::network::{Settings, settings};
 /// The directory of the files, in the agent's data directory.
 const DIRECTORY: &str = "last-state";
 
-/// How long a starting agent waits for the servers before it reads the files. They may be weeks old, so a normal
-/// start does not use them.
+/// How long a starting agent waits for the servers before it reads the saved state. The saved state may be weeks old,
+/// so a normal start does not use it.
 pub(crate) const SERVERS_WAIT: Duration = Duration::from_secs(1);
 
 /// Minimum and maximum interval between two writes of a file.

@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use tokio::process::Command;
 
-/// Searched in addition to `PATH`, which may lack the directories of administrative programs.
+/// Directories searched in addition to `PATH`, which may lack those of administrative programs.
 const MORE_DIRS: [&str; 2] = ["/usr/sbin", "/sbin"];
 
-/// Timeout for a program. They normally take milliseconds, and a hung one must not block the calling loop.
+/// Timeout for running a program such as `iptables`. A run normally takes milliseconds, and a hung program must not
+/// block the calling loop.
 const RUN_MAX: Duration = Duration::from_secs(30);
 
 /// Why running a program failed.

@@ -84,7 +84,7 @@ fn is_bridged() -> bool {
     Path::new(sysctl::BRIDGED).exists()
 }
 
-/// Waits until `is_bridged` no longer returns `bridged`.
+/// Waits until `br_netfilter` is loaded or unloaded. `bridged` is whether it is loaded now.
 async fn bridged_changed(bridged: bool) {
     while is_bridged() == bridged {
         sleep(RECHECK).await;

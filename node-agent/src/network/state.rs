@@ -35,7 +35,7 @@ pub struct NetworkState {
     pub network: Option<NodeNetwork>,
     /// The current error of each failing component.
     pub errors: BTreeMap<NetworkComponent, Arc<str>>,
-    /// The IP address of this node's probe, which other nodes' checks target.
+    /// The IP address of this node's network probe, to which other nodes send their connectivity checks.
     pub probe: Option<Ipv4Addr>,
     /// The result of this node's network checks.
     pub verdict: Verdict,

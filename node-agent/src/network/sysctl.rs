@@ -12,7 +12,8 @@ pub(super) const FORWARD: &str = "/proc/sys/net/ipv4/ip_forward";
 /// address. Exists only if `br_netfilter` is loaded.
 pub(super) const BRIDGED: &str = "/proc/sys/net/bridge/bridge-nf-call-iptables";
 
-/// Loads `br_netfilter` unless `setting` already exists. Docker stopped loading it in version 27.3.
+/// Loads the kernel module `br_netfilter`, unless its sysctl file `setting` already exists. Docker stopped loading the
+/// module in version 27.3.
 pub(super) async fn load_br_netfilter(setting: &Path, modprobe: Option<PathBuf>) {
     if setting.exists() {
         return;
@@ -66,7 +67,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (setting, calls) = (dir.path().join("setting"), dir.path().join("calls"));
         let modprobe = dir.path().join("modprobe");
-        // Written by another process: one of our own threads could still hold the file open when it is run.
+        // Write the script from a child process. If this process wrote it, another thread could still hold the file
+        // open when it is executed.
         let write = "printf '#!/bin/sh\\necho $1 >>%s\\n' \"$1\" >\"$0\"; chmod +x \"$0\"";
         let mut shell = tokio::process::Command::new("sh");
         shell.args(["-c", write]).args([&modprobe, &calls]);
@@ -95,7 +97,7 @@ mod tests {
             assert_eq!(ensure(&[&path]).is_ok(), done, "{case}");
             assert_eq!(fs::read_to_string(&path).ok().as_deref(), after, "{case}");
         }
-        // A directory can be no setting.
+        // A directory cannot be written as a sysctl, so this must fail.
         let odd = path("odd");
         fs::create_dir(&odd).unwrap();
         let why = ensure(&[&odd]).unwrap_err();

@@ -1,4 +1,4 @@
-//! What is told of the network, and which pods move.
+//! Tests of the node's network condition, and of which sandboxes are abandoned because they are unreachable.
 
 use std::sync::Arc;
 

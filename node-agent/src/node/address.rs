@@ -23,8 +23,8 @@ pub fn address(config: &AgentConfig) -> Option<IpAddr> {
     config.node_ip.or_else(found)
 }
 
-/// Waits until the machine's address differs from `held`, and returns the new one. Never completes if the address is
-/// configured.
+/// Waits until the machine's IP address differs from `current`, and returns the new one. Never completes if the node's
+/// address is set in the configuration.
 pub async fn address_changed(
     config: &AgentConfig,
     known: &watch::Receiver<Arc<KnownServers>>,
@@ -68,7 +68,7 @@ impl AddressMonitor {
     }
 }
 
-/// The first non-loopback address, or `None` if `held` is still in the list. A machine with no link up has only its
+/// The first non-loopback address, or `None` if `current` is still in the list. A machine with no link up has only its
 /// loopback address, which other nodes cannot use.
 fn other_than(current: Option<IpAddr>, addresses: &[IpAddr]) -> Option<IpAddr> {
     if current.is_some_and(|current| addresses.contains(&current)) {

@@ -26,8 +26,8 @@ struct DesiredCondition {
     message: String,
 }
 
-/// The full updated list of conditions, or `None` if the agent's own are already correct. Conditions of other
-/// components are preserved.
+/// The node's full updated list of conditions, or `None` if the conditions that the agent manages are already correct.
+/// Conditions set by other components are preserved.
 pub(super) fn conditions(health: &NodeHealth, found: &Value, now: Millis) -> Option<Value> {
     let mut all: Vec<Value> = found.as_array().cloned().unwrap_or_default();
     let mut changed = false;

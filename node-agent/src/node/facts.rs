@@ -102,7 +102,8 @@ pub(super) fn is_short_of_memory() -> bool {
     bytes.is_some_and(|bytes| bytes < MEMORY_LOW)
 }
 
-/// The configured labels. Drops, with a warning, those that only an administrator may set.
+/// The node's labels from the agent's configuration. Labels that only an administrator may set are dropped with a
+/// warning.
 fn labels(config: &AgentConfig) -> BTreeMap<String, String> {
     let mut labels = config.labels.clone();
     labels.retain(|label, value| {

@@ -22,7 +22,8 @@ pub(super) fn unapproved(facts: &NodeFacts, found: &Value) -> Option<String> {
     })
 }
 
-/// The warning as an Event about the node. Its name is fixed, so it is never duplicated.
+/// Builds the Event that warns about the node's unapproved gateway. The Event's name is fixed, so it is never
+/// duplicated.
 pub(super) fn event(facts: &NodeFacts, found: &Value, message: &str, now: Millis) -> Value {
     let note = ("Warning", "GatewayNotApproved", message);
     super::event::object(&facts.name, found, "gateway-not-approved", note, now)

@@ -4,8 +4,8 @@ use serde_json::Value;
 use skiff_api::json::{condition, text};
 use skiff_network::check::Verdict;
 
-/// The condition is true while a check fails. It sets no taint, because one firewall rule can fail the checks of every
-/// node.
+/// The node condition that is true while a network check fails. It sets no taint, because one firewall rule can fail
+/// the checks of every node.
 pub(super) const CONDITION: &str = "NetworkDegraded";
 
 const PASSED: &str = "NetworkChecksPassed";

@@ -22,7 +22,7 @@ fn labels(facts: &NodeFacts) -> BTreeMap<String, String> {
 /// The annotations that the agent manages. `None` means that the annotation must be removed.
 fn annotations(facts: &NodeFacts) -> BTreeMap<String, Option<String>> {
     let mut annotations = facts.network.clone();
-    // Older agents published their id here, which allowed others to impersonate them.
+    // Remove the id that older agents published in this annotation. It allowed others to impersonate them.
     annotations.insert("skiff.io/agent-id".into(), None);
     // Clear the previous agent's shutdown notice, since its successor is now running.
     annotations.insert(BACK_WITHIN.into(), None);

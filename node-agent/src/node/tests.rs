@@ -1,4 +1,4 @@
-//! The node's object, and what is written when.
+//! Tests of the Node object that the agent maintains, and of when the agent patches it.
 
 use std::collections::BTreeMap;
 
@@ -27,7 +27,7 @@ fn facts() -> NodeFacts {
     }
 }
 
-/// The object as the servers make it for an agent that joins, with what the agent then adds.
+/// The Node that the server creates when an agent joins, with the agent's first patch applied.
 fn object(facts: &NodeFacts) -> Value {
     let mut node = json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1",
         "annotations": {"skiff.io/public-key": "k"}}});
@@ -43,7 +43,7 @@ fn health(engine: Result<(), String>) -> NodeHealth {
     }
 }
 
-/// Merges a patch as the servers do.
+/// Applies a JSON merge patch, as the API server does.
 fn merge(into: &mut Value, patch: &Value) {
     match (into, patch) {
         (Value::Object(into), Value::Object(patch)) => {

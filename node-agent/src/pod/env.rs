@@ -191,8 +191,8 @@ pub fn expand_all(text: &str, env: &[(String, String)]) -> Result<String, Vec<St
     }
 }
 
-/// `budget` is the byte budget for substituted values. Substitution stops when it is used up, since the text is then too
-/// long for any program.
+/// Expands `$(NAME)` references in `text`, looking them up with `find`. `budget` limits the total bytes substituted.
+/// Substitution stops when the budget is used up, since the text is then too long for any program.
 fn expand_with(text: &str, find: &dyn Fn(&str) -> Option<String>, budget: &mut usize) -> String {
     let mut out = String::with_capacity(text.len());
     let mut rest = text;

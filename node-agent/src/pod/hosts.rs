@@ -89,7 +89,7 @@ pub fn hostname(pod: &DesiredPod) -> String {
 pub fn of_pod(spec: &PodSpec, address: IpAddr, name: &Hostname) -> String {
     let Hostname { short, domain } = name;
     let names = match domain {
-        // `hostname -f` prints the first name.
+        // The FQDN goes first, because `hostname -f` prints the first name.
         Some(domain) => format!("{short}.{domain}\t{short}"),
         None => short.clone(),
     };

@@ -1,5 +1,5 @@
-//! The runtime's sandboxes and containers, grouped by pod: the observed state from which actions are computed. Each
-//! pass takes a new snapshot.
+//! The runtime's sandboxes and containers, grouped by pod. The reconciler compares this observed state with the desired
+//! pods, and takes a new snapshot on each pass.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -60,7 +60,7 @@ impl ObservedPod {
         self.containers.get(name)?.last()
     }
 
-    /// The two newest attempts of the named container that were started, newest first.
+    /// The two newest attempts of the named container, newest first. Attempts that were never started are skipped.
     #[must_use]
     pub fn started(&self, name: &str) -> [Option<&ObservedContainer>; 2] {
         let attempts = self.containers.get(name).into_iter().flatten().rev();

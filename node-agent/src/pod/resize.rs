@@ -17,7 +17,7 @@ use crate::pod::observed::is_running;
 use crate::pod::{ContainerSummary, DesiredPod, Pods};
 use crate::runtime::{ObservedContainer, Resources};
 
-/// The key under which resize failures are stored. It is not a valid container name.
+/// The key under which resize failures are stored, in place of a container name. No real container can have this name.
 pub const RESIZE: &str = "/resize";
 
 /// Why a resize is not granted, in Kubernetes' wording.

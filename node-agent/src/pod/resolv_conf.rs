@@ -11,8 +11,8 @@ const SERVERS_MAX: usize = 3;
 /// Maximum number of search domains, as in Kubernetes.
 const SEARCHES_MAX: usize = 32;
 
-/// Kubernetes' default: names with fewer than five dots try the search list first. `cart.shop.svc` has two dots, and
-/// SRV names of ports have four.
+/// Kubernetes' default resolver option: names with fewer than five dots are tried with the search domains first. Five
+/// covers `cart.shop.svc` (two dots) and the SRV names of ports (four).
 const NDOTS: &str = "ndots:5";
 
 /// The pod needs the node's DNS server, whose address is not known yet.

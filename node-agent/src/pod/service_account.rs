@@ -8,7 +8,7 @@ use skiff_api::k8s_openapi::api::core::v1::{PodSpec, ServiceAccountTokenProjecti
 
 use crate::pod::{DesiredPod, seconds};
 
-/// Name of the token volume. It cannot collide with a user's volume, whose name has no dots.
+/// Name of the token volume. It cannot collide with a user's volume, because those names cannot contain dots.
 pub(crate) const VOLUME: &str = "kube.api-access";
 const PATH: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 /// Lifetime of the default token. Long, as in Kubernetes, because some programs read the token only once. The token
@@ -79,7 +79,8 @@ pub(crate) fn automount(spec: &mut PodSpec) {
         .chain(&mut spec.containers)
     {
         let mounts = container.volume_mounts.get_or_insert_default();
-        // `/var/run` links to `/run` in most images, and a mount point cannot be created inside a read-only volume.
+        // A mount at `/run/secrets` conflicts too: it may be read-only, so the token's mount point could not be
+        // created inside it. In most images, `/var/run` links to `/run`.
         let conflicts = |mount: &VolumeMount| {
             matches!(
                 mount.mount_path.trim_end_matches('/'),

@@ -22,10 +22,12 @@ pub const BACKOFF_MAX: Duration = Duration::from_secs(300);
 /// for their fix to take effect.
 const RETRY_CONFIG: Duration = Duration::from_secs(5);
 
-/// Retry delay while waiting for the pod network or a predecessor pod. The check is free.
+/// Retry delay while a pod waits for the pod network, or for a deleted pod to stop using its volumes. Short, because
+/// the check costs nothing.
 const RETRY_NETWORK: Duration = Duration::from_secs(1);
 
-/// How long the status shows a failure's own reason before it switches to the back-off reason.
+/// How long a container's status shows the failure's own reason, such as `ErrImagePull`, before it switches to the
+/// back-off reason, such as `ImagePullBackOff`.
 const FRESH: Duration = Duration::from_secs(2);
 
 /// The container name under which pod-level failures are stored.
@@ -173,8 +175,8 @@ impl Failures {
 pub struct Health {
     /// The probe results.
     pub verdicts: BTreeMap<ContainerId, ProbeResults>,
-    /// Containers that the runtime reported as exited, with the time of the report, while its list still shows them as
-    /// running.
+    /// Containers that have exited according to a runtime event, but that the runtime still lists as running. The value
+    /// is the time of the event.
     pub ended: BTreeMap<ContainerId, Instant>,
     /// Containers whose `postStart` hook has not finished yet.
     pub hooked: BTreeSet<ContainerId>,
@@ -229,7 +231,7 @@ impl PendingRestarts {
         ids.insert(id);
     }
 
-    /// Marks these containers in the observed state, and forgets those that no longer exist.
+    /// Marks the containers with a pending restart in `observed_pods`, and forgets those that no longer exist.
     pub fn mark(&self, observed_pods: &mut ObservedPods) {
         let mut ids = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if ids.is_empty() {

@@ -58,10 +58,11 @@ use names::Owner;
 const PING_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for `/info`, which is slow because Docker scans its plugins and its disk.
 const INFO_TIMEOUT: Duration = Duration::from_secs(30);
-/// Timeout for creating or starting a container. These normally take 10 ms and 300 ms, but seconds with dozens in
-/// flight on two cores.
+/// Timeout for creating or starting a container. Creating normally takes 10 ms and starting 300 ms, but both take
+/// seconds with dozens of calls in flight on two cores.
 const CREATE_TIMEOUT: Duration = Duration::from_secs(120);
-/// Timeout for stopping or removing a container. It takes 50 ms of CPU, but unmounting may wait for a slow disk.
+/// Timeout for stopping or removing a container. The work takes only 50 ms of CPU, but unmounting may wait for a slow
+/// disk.
 const END_TIMEOUT: Duration = Duration::from_secs(60);
 /// Effectively disables bollard's own timeout, because every call here has its own.
 const CLIENT_TIMEOUT_SECONDS: u64 = 365 * 86_400;
@@ -76,8 +77,8 @@ pub struct DockerConfig {
     /// The cluster's instance name, which prefixes every container and network name. Clusters that share a Docker
     /// daemon need different ones. Defaults to `skiff`.
     pub instance: String,
-    /// The agent's data directory. It is stored in a label of the network, so that cleanup can tell whether the agent
-    /// still exists.
+    /// The agent's data directory. Its path is stored in a label on the node's Docker network, so that cleanup can tell
+    /// whether the agent still exists.
     pub data_dir: Option<PathBuf>,
 }
 
@@ -184,8 +185,8 @@ impl DockerRuntime {
     }
 }
 
-/// Creates a Docker client for a Unix socket. bollard sends no API version, so each daemon uses its newest one.
-/// Requests must therefore set every option whose default has changed since 20.10.
+/// Creates a Docker client for a Unix socket. The `bollard` crate sends no API version, so each daemon uses its newest
+/// one. Requests must therefore set every option whose default has changed since Docker 20.10.
 fn open(host: &str) -> Result<Docker, RuntimeError> {
     let path = host.strip_prefix("unix://").unwrap_or(host);
     if !path.starts_with('/') {
@@ -440,8 +441,9 @@ impl Runtime for DockerRuntime {
     }
 
     fn events(&self) -> RuntimeStream<Wake> {
-        // The agent resubscribes after a Docker restart. A new Docker version may need different network options, so
-        // make the next sandbox check the network. It is recreated if no pod survived.
+        // The agent calls this again after a Docker restart, and a new Docker version may need different network
+        // options. Make the next sandbox start check the pod network, which is then recreated if it is outdated and no
+        // pod uses it.
         self.prerequisites.invalidate();
         events::events(&self.docker, &self.owner)
     }

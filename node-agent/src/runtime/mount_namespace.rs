@@ -1,5 +1,5 @@
-//! The mount namespace in which Docker resolves paths. The agent's may differ, because a service manager gives a
-//! sandboxed service its own.
+//! The mount namespace in which Docker resolves paths. The agent may run in a different one, because service managers
+//! give sandboxed services their own.
 
 use std::fs::File;
 use std::os::fd::AsFd as _;
@@ -30,7 +30,7 @@ impl MountNamespace {
         Ok(Self((!is_own).then(|| Arc::new(theirs))))
     }
 
-    /// Runs `work` in this namespace, on a separate thread unless it is the agent's own.
+    /// Runs `work` in this mount namespace. Uses a separate thread if the agent is in a different namespace.
     ///
     /// # Errors
     /// `work` fails, or the agent lacks permission to enter the namespace.

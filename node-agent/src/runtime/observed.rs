@@ -53,11 +53,11 @@ pub struct ObservedContainer {
     pub image_id: Arc<str>,
     /// The container's lifecycle state.
     pub state: ContainerState,
-    /// The hash of the spec from which it was created.
+    /// The hash of the spec from which the container was created.
     pub spec_hash: Arc<str>,
-    /// The devices assigned exclusively to it.
+    /// The devices assigned exclusively to the container.
     pub devices: Vec<Device>,
-    /// Its resizable limits, or `None` if they are unknown.
+    /// The container's resizable limits, or `None` if they are unknown.
     pub resources: Option<Resources>,
     /// When it was created.
     pub created_at: Millis,
@@ -77,9 +77,9 @@ pub enum ContainerState {
     Exited {
         /// The exit code; 128 + n after signal n.
         code: i64,
-        /// Whether the OOM killer killed it.
+        /// Whether the OOM killer killed the container.
         oom_killed: bool,
-        /// When it started. Equal to `finished_at` if it never started.
+        /// When the container started. Equal to `finished_at` if it never started.
         started_at: Millis,
         /// When it exited.
         finished_at: Millis,

@@ -38,7 +38,7 @@ pub struct SimRuntime {
     world: Mutex<World>,
     clock: Box<dyn Fn() -> Millis + Send + Sync>,
     info: Arc<RuntimeInfo>,
-    /// The steps whose calls are blocked by [`SimRuntime::hold`].
+    /// The runtime operations that [`SimRuntime::hold`] currently blocks.
     held: watch::Sender<BTreeSet<Step>>,
 }
 
@@ -114,8 +114,8 @@ impl SimRuntime {
         self.lock().write(id, stream, lines, now);
     }
 
-    /// Makes containers exit whose run time has elapsed. Every runtime call does this too; call this after advancing
-    /// the clock, to wake event subscribers.
+    /// Terminates the containers whose scripted run time has elapsed. Every runtime call does so too. Call this after
+    /// advancing the clock, to wake event subscribers.
     pub fn tick(&self) {
         let now = (self.clock)();
         self.lock().tick(now);
@@ -157,7 +157,8 @@ impl SimRuntime {
         self.world.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Runs one runtime call: waits while `step` is held, applies any injected fault, then runs `act`.
+    /// Runs one runtime call: waits while [`SimRuntime::hold`] blocks `step`, applies any injected fault, then runs
+    /// `act`.
     fn call<'a, T: Send + 'a>(
         &'a self,
         step: Step,

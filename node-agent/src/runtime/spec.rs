@@ -248,7 +248,7 @@ pub struct Mount {
     pub source: PathBuf,
     /// The path in the container.
     pub target: String,
-    /// Whether the container may only read it.
+    /// Whether the mount is read-only.
     pub read_only: bool,
     /// The mount propagation mode.
     pub propagation: Propagation,

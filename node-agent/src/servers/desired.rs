@@ -15,16 +15,17 @@ use crate::pod::{DesiredPod, Pods};
 /// The desired state of this node, as reported by the servers.
 #[derive(Clone, Debug, Default)]
 pub struct Desired {
-    /// Whether the initial pod list has arrived. Until then, a pod's absence means nothing.
+    /// Whether the initial pod list has arrived. Until then, a pod missing from `pods` must not be treated as deleted.
     pub synced: bool,
     /// The pods bound to this node.
     pub pods: Pods,
-    /// Pods that were force-deleted since the watch started; any other deletion waits for this node's confirmation.
-    /// Their containers must be killed immediately.
+    /// The uids of pods that were force-deleted since the watch started. Their containers must be killed immediately. A
+    /// normally deleted pod stays in the API until this node confirms that it has stopped.
     pub killed: BTreeSet<Arc<str>>,
 }
 
-/// Maximum size of `killed`. The set is cleared when it is full; by then its older pods are long gone.
+/// Maximum number of force-deleted pods to remember in `Desired::killed`. The set is cleared when it is full; by then
+/// its older pods are long gone.
 const KILLED_MAX: usize = 1024;
 
 /// Watches the node's pods and publishes them to `desired`. Runs until dropped.
@@ -105,7 +106,8 @@ mod tests {
         );
         apply(&mut desired, Event::Deleted(pod("a")));
         apply(&mut desired, Event::Deleted(pod("never seen")));
-        // It may have gone in any way, or not have been there in an older state of the cluster.
+        // Pod `c` is missing from the relist but is not killed: how it was deleted is unknown, and the list may come
+        // from an older cluster state.
         apply(&mut desired, Event::Restarted(vec![pod("b")]));
         assert_eq!(desired.killed, BTreeSet::from(["a".into()]));
         assert_eq!(desired.pods.len(), 1);

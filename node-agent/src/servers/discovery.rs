@@ -26,17 +26,18 @@ const RETRY: Duration = Duration::from_secs(2);
 /// Minimum interval between refreshes, however often connections open and close.
 const REFRESH_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
-/// Timeout of the request. The response is small.
+/// Timeout for fetching the server list. The response is small.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Sanity limit on the length of the list, since the agent connects to every server.
+/// Sanity limit on the number of discovered servers, since the agent connects to every one.
 const SERVERS_MAX: usize = 64;
 
 /// The configured and the discovered servers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KnownServers {
     given: Vec<Server>,
-    /// The list that a server last reported, possibly to an earlier process; empty if none ever did.
+    /// The discovered servers, as last reported to this or an earlier agent process; empty if no list was ever
+    /// received.
     learned: Vec<Server>,
 }
 
@@ -67,9 +68,9 @@ impl KnownServers {
         self.given.iter().chain(further).cloned().collect()
     }
 
-    /// The servers to keep a reverse connection to. A configured server that is missing from the discovered list may be
-    /// an alias of a discovered one (such as a load balancer), or the only route to it. It is therefore dialled only
-    /// while some discovered server is disconnected.
+    /// The servers to keep a reverse connection to: all discovered servers, plus the other configured ones while some
+    /// discovered server is disconnected. Such a configured address may be just an alias of a discovered server (a load
+    /// balancer, for example), but may also be the only route to it.
     #[must_use]
     pub fn wanted(&self, connected: &BTreeSet<Server>) -> BTreeSet<Server> {
         let complete =
@@ -147,7 +148,7 @@ fn read(response: &ServerList) -> Result<Vec<Server>, DiscoveryError> {
 
 /// The task that keeps the server list up to date.
 pub struct ServerDiscovery {
-    /// Fetches the list. Its own server list is updated from the result.
+    /// The API client that fetches the server list. It also receives the new list for its own requests.
     pub client: Client,
     /// The data directory, where the list is stored.
     pub home: IdentityStore,
@@ -212,7 +213,8 @@ impl ServerDiscovery {
             Err(error) => return Err(DiscoveryError::Ask(error)),
         };
         let learned = read(&response)?;
-        // Published on every pass, even if unchanged, so that a failed renewal is retried.
+        // Publish the trusted CAs even if unchanged: this wakes the certificate renewal, which retries if it had
+        // failed.
         self.authorities.send_replace(response.authorities);
         let known = self.known.borrow().with(learned);
         if **self.known.borrow() != known {

@@ -81,7 +81,8 @@ impl Events {
         reason: &'static str,
         message: String,
     ) {
-        // `name` may be that of an image volume, whose pull events come through here too. It has no field path.
+        // Pulls of image volumes are reported here too. `name` is then a volume's name, and the Event gets no field
+        // path.
         let list = pod.part(name).map(|part| match part.role {
             Role::Init | Role::Sidecar => "initContainers",
             Role::Main => "containers",

@@ -38,8 +38,8 @@ pub(crate) async fn connect(
     .await
 }
 
-/// Waits for the server's first bytes. In TLS 1.3 the server verifies the client certificate after the client's
-/// handshake has completed, so only these bytes confirm that it was accepted.
+/// Waits for the server's first bytes, which confirm that it accepted the client certificate. In TLS 1.3 the server
+/// verifies that certificate only after the client's handshake has completed.
 ///
 /// # Errors
 /// [`DialError::Tls`].

@@ -64,7 +64,8 @@ impl Statuses {
             .as_ref()
             .is_some_and(|(sent, at)| *sent == status && at.elapsed() < RESEND_AFTER);
         if known {
-            // The watch has confirmed the status. If the servers overwrite it now, it is resent immediately.
+            // The pod watch has confirmed the status. Forget that it was sent, so that it is resent immediately if the
+            // servers overwrite it.
             entry.sent = None;
         }
         if known || recently_sent {
@@ -136,9 +137,9 @@ impl Statuses {
     }
 }
 
-/// Builds the strategic merge patch for a status. The uid keeps it from applying to a new pod with the same name.
-/// Absent reasons and messages are set to null. Conditions owned by others are omitted, because they may have changed
-/// meanwhile.
+/// Builds the strategic merge patch for a pod's status. It includes the uid, so it cannot apply to a new pod with the
+/// same name. Absent reasons and messages are set to null. Conditions that the agent does not own are omitted, because
+/// they may have changed meanwhile.
 #[must_use]
 pub fn patch(uid: &str, status: &PodStatus) -> Value {
     let mut status = json!(status);

@@ -32,7 +32,7 @@ pub const EVICTED: &str = "Evicted";
 /// Grace period for the containers of an evicted pod, as in the kubelet.
 const EVICTION_GRACE: Duration = Duration::from_secs(1);
 
-/// Attempts kept per container: the newest, and the one before for `logs --previous`.
+/// Number of runs (attempts) kept per container: the newest, and the one before for `logs --previous`.
 const ATTEMPTS_KEPT: usize = 2;
 
 /// All inputs needed to compute the actions.
@@ -117,15 +117,15 @@ pub enum StopReason {
     Deleted,
     /// Its pod no longer exists in the API.
     Orphaned,
-    /// Its liveness or startup probe failed.
+    /// The container's liveness or startup probe failed.
     Unhealthy(ProbeFailure),
-    /// Its definition has changed.
+    /// The container's definition has changed.
     Changed,
     /// Its pod has finished, was evicted or has reached its deadline.
     Finished,
-    /// Its sandbox has died, so it has no network.
+    /// The container's sandbox has died, so the container has no network.
     SandboxLost,
-    /// It is an old attempt that was restarted outside the agent after a newer attempt replaced it.
+    /// The container is an old attempt that was restarted outside the agent, although a newer attempt has replaced it.
     Duplicate,
 }
 
@@ -230,8 +230,8 @@ fn finalize(pod: &DesiredPod, observed: &ObservedPod) -> PodActions {
     }
 }
 
-/// Whether an evicted pod's containers and volumes can now be removed. This deletes its logs too, as in Kubernetes, so
-/// the servers must first have its containers' final states.
+/// Whether an evicted pod's containers and volumes can now be removed. The servers must first have received the
+/// containers' final states. As in Kubernetes, the removal also deletes the pod's logs.
 fn can_remove_evicted(pod: &DesiredPod, observed: &ObservedPod) -> bool {
     let status = pod.wire.status.as_ref();
     let reason = status.and_then(|status| status.reason.as_deref());
@@ -244,8 +244,8 @@ fn can_remove_evicted(pod: &DesiredPod, observed: &ObservedPod) -> bool {
     pod.terminal && reason == Some(EVICTED) && !observed.is_empty() && ended.all(is_known)
 }
 
-/// Stops a deleted pod, then removes it. These are separate passes, so that the containers' exit statuses can be
-/// reported in between.
+/// Returns the actions that stop a deleted pod or, once it has stopped, remove it. Stopping and removing happen in
+/// separate reconcile passes, so that the containers' exit statuses can be reported in between.
 fn delete(pod: &DesiredPod, observed: &ObservedPod, grace: Duration) -> PodActions {
     let mut actions = stop_all(Some(pod), observed, grace, &StopReason::Deleted);
     if actions.is_empty() {

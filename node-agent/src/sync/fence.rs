@@ -1,5 +1,6 @@
-//! The node's side of fencing: a fenced pod's containers start only under a lease and are killed when it expires. The
-//! [`watchdog`] process kills them, because the agent may be stopped or dead by then.
+//! The node's side of fencing, which ensures that a pod never runs at the same time as its replacement. A fenced pod's
+//! containers start only under a lease from the leader, and are killed when the lease expires. The [`watchdog`] process
+//! kills them, because the agent may be stopped or dead by then.
 
 mod leases;
 pub mod watchdog;
@@ -26,7 +27,7 @@ const INTERVAL: Duration = Duration::from_millis(500);
 /// A started container that is not in Docker's list after this time is assumed not to exist.
 const UNSEEN_MAX: Duration = Duration::from_secs(120);
 
-/// Whether a pod runs under a lease.
+/// Whether a pod is fenced: it may run only while the leader renews its lease.
 #[must_use]
 pub fn is_fenced(pod: &DesiredPod) -> bool {
     let annotations = pod.wire.metadata.annotations.as_ref();
@@ -39,8 +40,8 @@ pub fn is_fenced(pod: &DesiredPod) -> bool {
 #[derive(Default)]
 pub struct Fence {
     leases: watch::Sender<Leases>,
-    /// The fenced containers, each with its pod's uid and the time it was first tracked. Locked while the watchdog is
-    /// updated.
+    /// The fenced containers, each with its pod's uid and the time it was first tracked. The lock is held while the
+    /// watchdog is updated.
     held: Mutex<FencedContainers>,
     watchdog: Watchdog,
 }
@@ -48,7 +49,8 @@ pub struct Fence {
 type FencedContainers = BTreeMap<ContainerId, (Arc<str>, Duration)>;
 
 impl Fence {
-    /// Takes over from a previous agent, and revokes the lease extension which that agent made when it stopped.
+    /// Creates the fencing state of a starting agent. The previous agent extended the leases to cover its restart; this
+    /// revokes that extension in the watchdog.
     pub(crate) async fn take_over(config: &AgentConfig) -> Self {
         let watchdog = Watchdog {
             program: config.program.clone(),
@@ -165,7 +167,7 @@ fn track_containers(held: &mut FencedContainers, view: &View) {
     });
 }
 
-/// Also kills the container through Docker, in case the watchdog lacks the permission.
+/// Asks Docker to kill a container whose lease has expired, in case the watchdog lacks the permission to do so.
 fn kill(
     tools: &Arc<PodServices>,
     view: &View,

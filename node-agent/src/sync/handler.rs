@@ -20,7 +20,8 @@ use crate::runtime::{ContainerId, Runtime};
 /// Maximum number of response bytes to read. They may be quoted in an Event.
 const RESPONSE_BYTES_MAX: usize = 1024;
 
-/// Same as the kubelet's, because applications filter on `kube-probe` in their logs and metrics.
+/// The `User-Agent` of probe requests. Same as the kubelet's, because applications filter on `kube-probe` in their logs
+/// and metrics.
 const USER_AGENT: &str = "kube-probe/1.33";
 
 /// The action of a probe or lifecycle hook.

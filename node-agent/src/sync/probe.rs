@@ -119,7 +119,7 @@ impl Prober {
         tokio::join!(liveness, readiness);
     }
 
-    /// Runs the readiness probe forever, restarting it on each recheck.
+    /// Runs the readiness probe forever. Each notification of `recheck` restarts the probe's schedule.
     async fn watch_readiness(&self, probe: &Probe, is_ready: bool) {
         let mut pauses: &[Duration] = if is_ready { &[] } else { &INITIAL_RETRY_DELAYS };
         let mut tally = Tally::default();

@@ -35,16 +35,18 @@ use repeats::RepeatBackoff;
 use skiff_util::Chain;
 use termination::TerminationCache;
 
-/// Maximum interval between passes. Limits the delay after a lost wake-up.
+/// Maximum interval between reconcile passes. Limits the delay if a change notification is lost.
 const RESYNC: Duration = Duration::from_secs(10);
 
 /// Retry interval while Docker is unreachable.
 const DOCKER_RETRY: Duration = Duration::from_secs(1);
 
-/// Minimum interval between passes. Coalesces wake-ups, because each pass lists every container.
+/// Minimum interval between reconcile passes. Each pass lists every container, so several wake-ups are combined into
+/// one pass.
 const PASS_GAP: Duration = Duration::from_millis(50);
 
-/// Extra passes run at these delays after a wake-up, because Docker reports an exit before its list shows it.
+/// Extra reconcile passes run at these delays after a wake-up, because Docker sends a container's exit event before its
+/// container list shows the exit.
 const RECHECK_DELAYS: [Duration; 2] = [Duration::from_millis(250), Duration::from_secs(1)];
 
 /// The interval between passes is at least this multiple of a pass's duration. Limits the load on a slow Docker daemon,
@@ -246,8 +248,8 @@ impl Reconciler {
         wake_at
     }
 
-    /// Reports pods with exited containers as unready right away, using the previous list. Docker is slow to list while
-    /// it handles an exit, and Services would keep sending traffic to the pod meanwhile.
+    /// Immediately reports pods with exited containers as unready, using the previous container list. Waiting for a new
+    /// list would keep Services sending traffic to those pods, because Docker lists slowly while it handles an exit.
     fn report_exits(&self, state: &LoopState) {
         if self.probes.take_exits() && !state.outage.is_active() {
             let view = self.view.borrow().clone();
@@ -395,7 +397,8 @@ fn longest_grace(actions: &[Action]) -> Option<Duration> {
 }
 
 impl LoopState {
-    /// The delay from the start of `pass` to the next extra pass in `RECHECK_DELAYS`, if any remains.
+    /// The delay until the next extra reconcile pass in `RECHECK_DELAYS`, if any remains. It is counted from `pass`,
+    /// the start time of the current pass.
     fn next_recheck(&self, pass: Instant) -> Option<Duration> {
         let woken = self.woken?;
         let looks = RECHECK_DELAYS.iter().map(|after| woken + *after);

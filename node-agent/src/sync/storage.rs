@@ -94,7 +94,8 @@ fn size_limit(volume: &Volume) -> Option<(i64, &str)> {
     (source.medium.as_deref() != Some("Memory")).then_some((bytes, text))
 }
 
-/// The pods that this node is evicting, with their messages, until their phase on the servers is terminal.
+/// The pods that this node is evicting, with their eviction messages. A pod is listed until the servers have stored its
+/// terminal phase.
 #[derive(Debug, Default)]
 pub struct Evicted(Mutex<BTreeMap<Arc<str>, Arc<str>>>);
 
@@ -148,7 +149,7 @@ mod tests {
             files: 0,
         };
         let cases = [
-            // name, first container, volumes, what is used, the verdict
+            // Columns: case name, first container, volumes, disk usage, expected eviction message (empty if none).
             (
                 "no limits",
                 free(),

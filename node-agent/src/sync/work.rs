@@ -307,7 +307,8 @@ impl PodWorker {
             .is_some_and(|part| matches!(part.role, Role::Main | Role::Ephemeral))
     }
 
-    /// Whether the pod should keep running. If so, failing to remove an old sandbox must not block it.
+    /// Whether the pod should keep running. If so, a failure to remove an old sandbox must not block the pod's
+    /// remaining actions.
     fn should_keep_running(&self) -> bool {
         let pod = self.desired.as_ref();
         pod.is_some_and(|pod| pod.deletion.is_none())

@@ -50,8 +50,8 @@ impl Admission {
 }
 
 impl Redial {
-    /// Updates the reconnect state after a connection closes. Returns the rejection, unless there is none or it may be
-    /// temporary.
+    /// Updates the reconnect state after a connection closes. Returns the server's rejection of this agent, unless
+    /// there was none or it may be temporary.
     pub(super) fn record_outcome(
         &mut self,
         admission: &Admission,

@@ -73,7 +73,7 @@ impl Heartbeats {
     }
 }
 
-/// Waits until a newer revision is applied and `soonest` has passed.
+/// Waits until the node has applied a newer endpoints revision and the time `soonest` has passed.
 async fn revision_changed(applied: &mut watch::Receiver<Revision>, soonest: Instant) {
     if applied.changed().await.is_err() {
         // The sender is gone, so the revision will never change again.

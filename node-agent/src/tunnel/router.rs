@@ -21,8 +21,8 @@ use super::admission::Admission;
 use super::{Tunnel, heartbeats, logs};
 use crate::runtime::RuntimeError;
 
-/// Older servers send no explicit acceptance. The agent counts as accepted once heartbeats have run this long, since a
-/// rejection arrives sooner.
+/// The agent considers itself accepted once it has sent heartbeats for this long, since a rejection would have arrived
+/// sooner. Needed for older servers, which send no explicit acceptance.
 const IMPLICIT_ACCEPT_AFTER: Duration = Duration::from_secs(2);
 
 /// An HTTP response on the reverse connection.

@@ -117,7 +117,8 @@ impl Tunnel {
     }
 }
 
-/// Relays input and output independently, until the server's request ends or it accepts no output for `stall_timeout`.
+/// Relays a session's input and output independently. Stops when the server's request ends, or when the server accepts
+/// no output for `stall_timeout`.
 async fn relay(
     process: Process,
     mut from: impl AsyncRead + Unpin,
@@ -141,7 +142,8 @@ async fn relay(
             // Errors are ignored: they mean that the process has exited, which the output stream reports.
             match (Input::decode(message), &mut input, &terminal) {
                 (Some(Input::Data(data)), Some(input), _) => drop(input.write_all(&data).await),
-                // Half-close only without a terminal. With one, Docker would close the output too.
+                // Close the process's input only if it has no terminal. With a terminal, Docker would close the output
+                // too.
                 (Some(Input::Eof), Some(input), None) => drop(input.shutdown().await),
                 (Some(Input::Resize(size)), _, Some(resize)) => drop(resize(size).await),
                 (Some(Input::Data(_) | Input::Eof | Input::Resize(_)) | None, ..) => {}

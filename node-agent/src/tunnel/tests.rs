@@ -1,4 +1,4 @@
-//! The reverse connection over a pipe: this test is the server's end.
+//! Tests of the agent's reverse tunnel over an in-memory pipe. The test acts as the server.
 
 use bytes::Bytes;
 use http::{Method, Request};
@@ -13,17 +13,17 @@ use crate::runtime::simulated::{Images, SimRuntime};
 use crate::runtime::{Container, ContainerSpec, LogStream, SandboxSpec};
 use crate::servers::desired::Desired;
 
-/// An agent behind a pipe, with one pod that has written two lines.
+/// Starts an agent on an in-memory pipe, with one pod that has logged two lines.
 async fn agent() -> SendRequest<Empty<Bytes>> {
     agent_that(watch::channel(Revision(0)).1).await
 }
 
-/// The same; it has put endpoints into effect.
+/// Like `agent`, but `applied` supplies the endpoint revision that the agent has applied.
 async fn agent_that(applied: watch::Receiver<Revision>) -> SendRequest<Empty<Bytes>> {
     agent_of(applied, watch::Sender::new(false)).await
 }
 
-/// The same; it says whether it is welcome.
+/// Like `agent_that`, and the agent reports on `welcome` whether the server has accepted it.
 #[expect(clippy::too_many_lines, reason = "one agent of many parts")]
 async fn agent_of(
     applied: watch::Receiver<Revision>,
@@ -180,7 +180,8 @@ async fn the_heart_beats_at_once_and_every_second() {
 
 #[tokio::test(start_paused = true)]
 async fn a_server_takes_the_agent_by_a_word_or_by_listening_on() {
-    // what the server asks for, whether a word follows, seconds until the agent is welcome
+    // Columns: whether the server sends `/welcome` after it requests heartbeats, seconds until the agent considers
+    // itself accepted.
     for (word, expected) in [(true, 0), (false, 3)] {
         let (welcome, mut said) = watch::channel(false);
         let mut sender = agent_of(watch::channel(Revision(0)).1, welcome).await;

@@ -20,7 +20,7 @@ use crate::runtime::{ContainerId, ContainerState, Runtime};
 /// Minimum interval between samples, however frequent the requests. The first request waits this long for its second
 /// sample.
 const GAP: Duration = Duration::from_millis(500);
-/// The period that a CPU rate covers when requests are frequent enough.
+/// The period over which CPU usage is averaged, if requests are frequent enough to provide the samples.
 const WINDOW: Duration = Duration::from_secs(10);
 /// Samples older than this are discarded.
 const AGE_MAX: Duration = Duration::from_secs(70);

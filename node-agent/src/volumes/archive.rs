@@ -2,9 +2,9 @@
 //! and the archive are untrusted: nothing outside the volume is read or written. Devices, pipes and sockets are
 //! skipped.
 //!
-//! The root directory's entry comes first and again last. The last entry's link name, which other programs ignore for
-//! directories, holds the SHA-256 of the preceding entries. An optional warning goes just before the last entry, as
-//! `skiff_api::volume::trailer` describes.
+//! The root directory's entry comes first and again last. The last entry holds the SHA-256 of the preceding entries in
+//! its link name field, which other programs ignore for directories. An optional warning goes just before the last
+//! entry, as `skiff_api::volume::trailer` describes.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -22,14 +22,14 @@ use tar::{Archive, Builder, EntryType, Header};
 
 use super::tree::Entry;
 
-/// The user name of the root entry. It marks the entry's mtime as the time of the backup.
+/// The user name on the tar entry of the root directory. It signals that the entry's mtime is the time of the backup.
 const MARK: &str = "skiff-backup";
-/// The group name of the root entry. It marks the archive as ending with a checksum.
+/// The group name on the tar entry of the root directory. It signals that the archive ends with a checksum.
 const SUMMED: &str = "sha256";
 /// The tar block size. Each entry's content is padded with zeros to a whole number of blocks.
 const BLOCK: u64 = 512;
-/// Memory budget, in bytes, for the paths of hard-linked files. Above it, further hard links are stored as regular
-/// files.
+/// Memory budget, in bytes, for remembering the paths of hard-linked files. Once it is used up, further hard links are
+/// archived as regular files.
 const LINK_BYTES_MAX: usize = 16 << 20;
 /// Maximum header bytes between two files' contents. Needed because the tar library buffers long names in memory.
 const HEADERS_MAX: u64 = 1 << 20;

@@ -42,8 +42,9 @@ pub(super) fn write(dir: &Path, content: &Content, group: Option<u32>) -> io::Re
     clean(dir, &version)
 }
 
-/// Creates a mount point inside a volume. For a container that mounts the whole volume, it goes at the top level. For
-/// one that mounts only the subdirectory `below`, it goes into the current version.
+/// Creates a mount point inside a volume. `below` is the `subPath` that the container mounts, or empty for the whole
+/// volume. With a `subPath`, the mount point goes into the directory of the current version (`..data`); otherwise it
+/// goes at the volume's top level.
 pub(super) fn create_mount_point(
     dir: &Path,
     below: &Path,

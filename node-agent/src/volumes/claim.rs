@@ -23,8 +23,8 @@ const RECORDS: &str = "claims";
 pub(crate) struct ResolvedVolume {
     source: Source,
     pub(super) read_only: bool,
-    /// Whether the managed directory may be created. Always false when read from a record, because the directory has
-    /// existed before.
+    /// Whether the agent may create the managed volume's directory. Always false when loaded from a pod's claim record,
+    /// because the directory has existed before and must not be recreated empty.
     #[serde(skip)]
     is_new: bool,
 }
@@ -156,7 +156,7 @@ impl Volumes {
         }
     }
 
-    /// Prepares the storage for mounting, and writes its record.
+    /// Prepares a volume's storage for mounting, and records the resolved claim in the pod's directory.
     pub(crate) fn attach(
         &self,
         pod: &DesiredPod,
@@ -199,7 +199,8 @@ impl Volumes {
         &self.managed
     }
 
-    /// Whether the managed volume `directory` is attached to any pod for whose uid `counts` returns true.
+    /// Whether the managed volume `directory` is attached to any pod. Only pods whose uid passes the `counts` filter
+    /// are considered.
     pub(crate) fn is_attached(&self, directory: &str, counts: impl Fn(&str) -> bool) -> bool {
         let directories = self
             .stored()
@@ -212,8 +213,8 @@ impl Volumes {
     }
 }
 
-/// Applies `fsGroup` to a volume. If another pod uses the volume and its root already matches, file modes are left
-/// alone, because a running database rejects wider ones.
+/// Applies `fsGroup` to a volume. File modes are left alone if another pod uses the volume and its root directory
+/// already has the right group and mode, because a running database rejects wider permissions on its files.
 fn apply_fs_group(pod: &DesiredPod, dir: &Path, is_used: bool) -> io::Result<()> {
     let spec = pod.spec();
     let Some(context) = &spec.security_context else {
@@ -234,7 +235,7 @@ fn read(record: &Path) -> io::Result<ResolvedVolume> {
     Ok(serde_json::from_slice(&fs::read(record)?)?)
 }
 
-/// The write is not atomic: a torn record fails to parse and is then rewritten.
+/// Writes a claim record. The write is not atomic: a partly written record fails to parse and is then rewritten.
 fn write(record: &Path, claimed: &ResolvedVolume) -> io::Result<()> {
     fs::create_dir_all(record.parent().unwrap_or(record))?;
     File::create(record)?.write_all(&serde_json::to_vec(claimed)?)

@@ -94,7 +94,8 @@ fn in_memory(dir: &Path, size: i64, group: Option<u32>) -> io::Result<()> {
     )?)
 }
 
-/// World-writable, as in Kubernetes, because the container's user is not known here.
+/// The mode of an `emptyDir` directory. World-writable, as in Kubernetes, because the container's user is not known
+/// here.
 const fn mode(group: Option<u32>) -> u32 {
     match group {
         Some(_) => 0o2777,

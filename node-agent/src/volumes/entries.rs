@@ -1,5 +1,6 @@
-//! Maintains the visible entries of a volume of generated files: symlinks into the current version, and mount points. A
-//! mount point is a real directory or file and lasts as long as the volume, because deleting it would detach the mount.
+//! Maintains the entries that containers see in a ConfigMap, Secret, downward API or projected volume: symlinks into
+//! the current version's directory (`..data`), and mount points. A mount point is a real directory or file. It lasts as
+//! long as the volume, because deleting it would detach the mount.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -132,8 +133,8 @@ fn put(dir: &Path, path: &Path, wanted: &Entries) -> io::Result<()> {
     remove(&draft)
 }
 
-/// Copies a volume file into the mount point at its path, since other containers still read the file there. Writes in
-/// place, because replacing the file would detach the mount.
+/// Copies a volume file's content into the mount point file that occupies its path, so that containers without that
+/// mount can still read it. Writes in place, because replacing the mount point would detach the mount.
 fn copy(from: &Path, to: &Path) -> io::Result<()> {
     let bytes = fs::read(from)?;
     if fs::read(to)? != bytes {
@@ -195,7 +196,7 @@ mod tests {
     #[test]
     fn entries_are_links_around_mount_points() {
         let cases = [
-            // name, files, mount points (folders end with a slash), entries
+            // Columns: case name, files, mount points (directories end with a slash), expected directory entries.
             ("files alone", "a b/c", "", "a>..data/a b>..data/b"),
             ("a folder beside them", "a", "rules/", "a>..data/a rules/"),
             (

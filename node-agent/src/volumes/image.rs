@@ -77,7 +77,7 @@ fn is_of_image(entry: &Entry<'_, impl Read>) -> io::Result<bool> {
     let kind = entry.header().entry_type();
     let is_device = kind.is_character_special() || kind.is_block_special() || kind.is_fifo();
     let is_added = if kind.is_dir() {
-        // If one of these has content from the image, unpacking that content creates it anyway.
+        // Skipping these directories is safe: if the image has files in one, unpacking them creates it anyway.
         is_one_of(&ADDED_DIRECTORIES)
     } else {
         entry.size() == 0 && is_one_of(&ADDED_FILES)
@@ -93,12 +93,12 @@ mod tests {
 
     use super::*;
 
-    /// An archive of entries: path, type, link or text.
+    /// Builds a tar archive. Each entry is (path, entry type, link target or file content).
     fn archive(entries: &[(&str, EntryType, &str)]) -> Vec<u8> {
         let mut builder = Builder::new(Vec::new());
         for (path, kind, content) in entries {
             let mut header = Header::new_gnu();
-            // The builder refuses paths that lead out.
+            // Write the name into the header directly, because the builder rejects paths that escape the archive.
             let name = &mut header.as_gnu_mut().expect("as made").name;
             name[..path.len()].copy_from_slice(path.as_bytes());
             header.set_entry_type(*kind);
@@ -158,7 +158,7 @@ mod tests {
         );
     }
 
-    /// Names, what they are, and their text or target.
+    /// Tar entries as (path, entry type, link target or file content).
     type Entries<'a> = &'a [(&'a str, EntryType, &'a str)];
 
     #[test]
@@ -192,7 +192,7 @@ mod tests {
         ];
         for (name, entries) in cases {
             let dir = home.path().join("v");
-            // Some are refused, others end up inside.
+            // The result is ignored: some archives are rejected, and the others are unpacked inside the volume.
             unpack(archive(entries).as_slice(), &dir).ok();
             let text = fs::read_to_string(&secret).expect("there");
             let count = fs::read_dir(&outside).expect("read").count();

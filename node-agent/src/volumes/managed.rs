@@ -29,7 +29,8 @@ impl ManagedVolumes {
         self.root.join(name)
     }
 
-    /// A volume's temporary path while it is unpacked or removed. It cannot collide, since volume names have no dots.
+    /// A volume's temporary path while it is unpacked or removed. The path cannot collide with another volume's, since
+    /// volume names have no dots.
     fn draft(&self, name: &str) -> PathBuf {
         self.dir(name).with_extension("draft")
     }
@@ -60,7 +61,8 @@ impl ManagedVolumes {
             .create(&self.root)?;
         fs::create_dir(dir)?;
         fs::set_permissions(dir, Permissions::from_mode(0o777))?;
-        // Sync the parent directories too: a database syncs its own files, but cannot reach these.
+        // Sync the parent directories too: a database in the volume syncs its own files, but has no access to the
+        // directories above the volume.
         dir.ancestors()
             .take(3)
             .try_for_each(|dir| File::open(dir)?.sync_all())

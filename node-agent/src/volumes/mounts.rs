@@ -1,5 +1,5 @@
 //! Computes a container's mounts: its pod's volumes and the files that the agent adds. Also creates the mount points
-//! for mounts nested inside volumes of generated files.
+//! for mounts nested inside volumes of generated files (ConfigMap, Secret, downward API and projected volumes).
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -50,7 +50,8 @@ pub struct Mounts {
 struct ResolvedMount {
     mount: Mount,
     shape: MountPointType,
-    /// Set for volumes of generated files. They are read-only, so only the agent can create mount points in them.
+    /// Where to create nested mount points. Set only for ConfigMap, Secret, downward API and projected volumes: they
+    /// are mounted read-only, so only the agent can create mount points in them.
     parent: Option<MountPointParent>,
 }
 
@@ -183,8 +184,8 @@ impl Volumes {
     }
 }
 
-/// Creates the token volume's directory. A pod started by an older agent lacks it, and gets its token at the next
-/// refresh.
+/// Creates the directory of the ServiceAccount token volume. A pod started by an older agent lacks this directory, and
+/// gets its token at the next volume refresh.
 fn create_token_dir(volume: &Volume, dir: &Path) -> Result<(), VolumeError> {
     if volume.name != crate::pod::service_account::VOLUME {
         return Ok(());
@@ -264,7 +265,7 @@ fn stage_read_only(
     })
 }
 
-/// The staging directory for this start. Created on first use, since few containers need one.
+/// The staging directory for a container's bind mounts. Created on first use, since few containers need one.
 fn opened<'s>(
     stage: &'s mut Option<StagingDir>,
     start: &ContainerStart<'_>,
@@ -299,7 +300,8 @@ fn propagation(mount: &VolumeMount, below: &str) -> Result<Propagation, VolumeEr
         Some("Bidirectional") => Propagation::Bidirectional,
         _ => return Ok(Propagation::None),
     };
-    // Docker gets a private bind mount of a `subPath`, to which mounts in the volume do not propagate.
+    // Propagation works only for a whole volume. For a `subPath`, Docker gets a private bind mount, which does not
+    // receive the volume's new mounts.
     if below.is_empty() {
         return Ok(wanted);
     }
@@ -321,7 +323,8 @@ pub(crate) fn absolute(path: &str) -> String {
     format!("/{}", parts.join("/"))
 }
 
-/// The mount points to create: one for each mount whose closest enclosing mount is a volume of generated files.
+/// The mount points to create: one for each mount whose closest enclosing mount is a ConfigMap, Secret, downward API or
+/// projected volume.
 fn points(found: &[ResolvedMount]) -> Vec<(&MountPointParent, MountPoint<'_>)> {
     let all = found
         .iter()
@@ -348,7 +351,8 @@ mod tests {
     #[test]
     fn mount_points_are_made_in_the_closest_volume_of_files() {
         let cases = [
-            // name, mounts (volumes of files begin with a colon, files end with an x), points
+            // Columns: case name, mounts, expected mount points. A leading `:` marks a volume whose files the agent
+            // writes, and a path that ends in `x` is a single file.
             ("side by side", ":/a :/b /ab", ""),
             ("a volume inside", ":/a /a/b/c", "b/c/ in /a"),
             ("a file inside", ":/a /a/x", "x in /a"),

@@ -23,8 +23,8 @@ use super::mounted::{detach, make_read_only};
 use super::subpath::{self, IfMissing};
 use crate::runtime::MountNamespace;
 
-/// The parent of the staging directories. Outside the data directory, because deleting that recursively would also
-/// delete the mounted data.
+/// The parent of the staging directories. It is outside the agent's data directory, because a recursive delete there
+/// would also delete the mounted volumes' data.
 pub(super) const STAGING_ROOT: &str = "/run";
 
 /// A staging directory with bind mounts for Docker. Dropping it unmounts them; the containers' own mounts are
@@ -57,10 +57,10 @@ impl StagingDir {
         Ok(Self { dir, space, count })
     }
 
-    /// Stages a path inside a volume. Returns the staged path and its file type.
+    /// Bind-mounts a volume's `subPath` in the staging directory. Returns the staged path and its file type.
     ///
     /// # Errors
-    /// [`below::open`] or the mount failed.
+    /// [`subpath::open`] or the mount failed.
     pub(super) fn add_sub_path(
         &mut self,
         volume: &Path,

@@ -8,7 +8,8 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{Mode, OFlags, ResolveFlags, fchmod, fstat, mkdirat, openat, openat2};
 use rustix::io::{Errno, Result};
 
-/// Maximum `openat2` attempts. It fails with `EAGAIN` for a path with `..` during a concurrent rename.
+/// Maximum number of `openat2` attempts. The call fails with `EAGAIN` if the path contains `..` and a rename happens
+/// concurrently.
 const TRIES_MAX: u32 = 64;
 
 /// What to do if the path does not exist.
@@ -127,7 +128,7 @@ mod tests {
         );
     }
 
-    /// Somebody swaps a folder for a link without a pause.
+    /// Another thread keeps swapping a directory for a symlink while the `subPath` is resolved.
     #[test]
     fn a_link_that_comes_in_between_leads_nowhere() {
         const LOOKS: usize = 20_000;

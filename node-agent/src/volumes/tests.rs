@@ -1,4 +1,4 @@
-//! Volumes on a real disk.
+//! Tests of pod volumes on a real disk.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
@@ -140,7 +140,7 @@ fn changes_replace_all_files_at_once() {
     prepare(json!({"a": "2", "c": "2"}));
     assert_eq!(files(&root), "a=2 c=2 raw=\0\u{1}\u{2}");
     assert!(!root.join(before).exists(), "the old version is gone");
-    // As after a power cut, once in a version and once in the one that took its place.
+    // Empty a file, as a power cut can. Do it twice, so that the version that repaired the first damage is tested too.
     for _ in 0..2 {
         fs::write(root.join("a"), "").expect("emptied");
         prepare(json!({"a": "2", "c": "2"}));
@@ -224,7 +224,7 @@ fn start(volumes: &Volumes, pod: &DesiredPod, container: Value) -> Result<Mounts
     })
 }
 
-/// What is mounted in a volume of files is lost when its place is removed, even for a moment.
+/// A mount inside a ConfigMap volume is lost if its mount point is removed, even briefly.
 #[test]
 fn mount_points_stay_while_files_change() {
     let dir = tempfile::tempdir().expect("a directory");

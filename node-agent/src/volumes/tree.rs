@@ -78,8 +78,8 @@ pub(super) fn is_shared(dir: &Path, group: u32) -> io::Result<bool> {
     Ok(meta.gid() == group && meta.mode() & SHARED_DIRECTORY == SHARED_DIRECTORY)
 }
 
-/// Gives a group read and write access to a volume (`fsGroup`). The root is changed last, so that it marks the work as
-/// complete.
+/// Gives a group read and write access to a volume (`fsGroup`). The root directory is changed last, so that its group
+/// and mode show whether the work is complete.
 pub(super) fn share(dir: &Path, group: u32) -> io::Result<()> {
     let mut change = |entry: &Entry| {
         let mode = match &entry.meta {

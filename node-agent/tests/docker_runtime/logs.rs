@@ -1,4 +1,4 @@
-//! Logs that the Engine keeps in pieces.
+//! Tests of container logs that Docker stores in several pieces.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The Docker runtime against the real Engine of this machine.
+//! Tests of the Docker runtime against this machine's real Docker daemon.
 
 mod logs;
 mod newer_engine;
@@ -190,7 +190,7 @@ async fn a_stop_asks_first_and_kills_after_the_grace() {
     let rig = Rig::new("stops").await;
     let sandbox = rig.sandbox().await;
     let cases = [
-        // name, script, exit code
+        // Columns: container name, shell script, expected exit code.
         (
             "polite",
             "trap 'exit 3' TERM; echo ready; while :; do sleep 0.05; done",
@@ -258,7 +258,7 @@ async fn a_signal_reaches_the_container() {
     );
 }
 
-/// All of a log; a base for the options of the tests.
+/// Options that read a whole log. Tests override individual fields.
 const WHOLE: LogOptions = LogOptions {
     follow: false,
     tail: None,
@@ -298,7 +298,7 @@ async fn a_log_is_followed_while_it_grows() {
         })
     };
     assert_eq!(next().await, line(b"one\n"));
-    // Opening a pipe waits for its reader: the container is still there.
+    // Opening the FIFO blocks until the container reads it, which shows that the container is still running.
     tokio::task::spawn_blocking(move || std::fs::write(gate, "open\n"))
         .await
         .unwrap()
@@ -429,7 +429,7 @@ async fn a_command_runs_in_a_container() {
         rig.runtime.exec(&id, &slow).await.unwrap(),
         ExecOutcome::TimedOut
     );
-    // What has ended has no command line, even if nobody has asked how it ended.
+    // An exited process has an empty `cmdline`, even if it has not been reaped yet.
     let running = "/bin/busybox grep -l 'slee[p]' /proc/[0-9]*/cmdline";
     let begun = tokio::time::Instant::now();
     while rig.exec(&id, &["/bin/sh", "-c", running]).await.1 != "/proc/1/cmdline\n" {
@@ -590,7 +590,7 @@ async fn images_are_found_or_said_to_be_missing() {
         matches!(&missing, RuntimeError::ImageMissing { image } if image == "skiff-test-none:1"),
         "{missing:?}"
     );
-    // Nobody listens on port 1 of this machine.
+    // Nothing listens on local port 1, so the connection is refused.
     let failed = rig
         .runtime
         .pull("127.0.0.1:1/none:1", None, &Progress::default())
@@ -627,7 +627,8 @@ async fn what_every_pod_needs_is_made_again_when_it_was_lost() {
 async fn a_sandbox_ends_at_once_when_the_engine_asks() {
     let rig = Rig::new("pause").await;
     let sandbox = rig.sandbox().await;
-    // As the first process of its namespace it would be deaf to a signal that it has not asked for.
+    // The pause process is PID 1 of its namespace, so it would ignore SIGTERM unless it explicitly handled that
+    // signal.
     rig.runtime
         .signal_container(&ContainerId(sandbox.0), "SIGTERM")
         .await
@@ -666,7 +667,7 @@ async fn without_an_engine_every_error_says_so() {
     let err = DockerRuntime::connect(config).unwrap_err();
     assert!(matches!(err, RuntimeError::Refused { .. }), "{err:?}");
 
-    // A socket that nobody listens on is what a stopped Engine leaves behind.
+    // Simulate a stopped Docker daemon, which leaves a socket file without a listener.
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("docker.sock");
     drop(std::os::unix::net::UnixListener::bind(&path).unwrap());

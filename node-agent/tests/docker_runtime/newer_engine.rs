@@ -1,6 +1,5 @@
-//! A newer Engine as far as an agent can tell: a socket before this machine's Engine. Calls of API
-//! versions that Engine 29 refuses are refused, and answers lack what the versions up to 1.52 have
-//! dropped.
+//! A proxy in front of this machine's Docker daemon that imitates Docker 29. It rejects the API versions that Docker 29
+//! rejects, and strips the response fields that were removed up to API version 1.52.
 
 use serde_json::Value;
 use tokio::io::{AsyncBufRead, AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
@@ -8,10 +7,11 @@ use tokio::net::{UnixListener, UnixStream};
 
 use crate::rig::SOCKET;
 
-/// The oldest API version that Engine 29 answers: 1.44.
+/// The minor number of the oldest API version that Docker 29 supports, 1.44.
 const OLDEST: u32 = 44;
 
-/// What answers no longer have: a part of the path, the object (none for the answer itself), its fields.
+/// The response fields to strip. Columns: substring of the request path, nested object (`None` for the top level),
+/// field names.
 const DROPPED: [(&str, Option<&str>, &[&str]); 7] = [
     (
         "/containers/",
@@ -83,17 +83,17 @@ const DROPPED: [(&str, Option<&str>, &[&str]); 7] = [
     ("/events", None, &["from", "id", "status"]),
 ];
 
-/// Answers until the test ends.
+/// Serves proxy connections in the background until the test ends.
 pub(crate) fn serve(listener: UnixListener) {
     tokio::spawn(async move {
         while let Ok((client, _)) = listener.accept().await {
-            // A client that goes away in the middle of an answer is no failure.
+            // Errors are ignored: a client may disconnect in the middle of a response.
             tokio::spawn(async move { exchange(client).await.ok() });
         }
     });
 }
 
-/// Passes on one request and its answer; the connection ends with it.
+/// Forwards one request and its response, then closes the connection.
 async fn exchange(client: UnixStream) -> std::io::Result<()> {
     let (asked, mut answer) = client.into_split();
     let mut asked = BufReader::new(asked);
@@ -109,7 +109,7 @@ async fn exchange(client: UnixStream) -> std::io::Result<()> {
         );
         return answer.write_all(text.as_bytes()).await;
     }
-    // An answer to HTTP/1.0 comes in one piece and ends with the connection.
+    // Downgrade to HTTP/1.0, so that the response is not chunked and ends when the connection closes.
     if !head.to_ascii_lowercase().contains("upgrade:") {
         head = head.replacen("HTTP/1.1", "HTTP/1.0", 1);
     }
@@ -147,14 +147,14 @@ async fn reply(
     Ok(())
 }
 
-/// All lines up to the empty one, that included.
+/// Reads an HTTP head, including the empty line that ends it.
 async fn head(from: &mut (impl AsyncBufRead + Unpin)) -> std::io::Result<String> {
     let mut head = String::new();
     while !head.ends_with("\r\n\r\n") && from.read_line(&mut head).await? > 0 {}
     Ok(head)
 }
 
-/// The minor version that a path names: `/v1.41/info`.
+/// The minor API version in a request path, such as 41 for `/v1.41/info`.
 fn version(path: &str) -> Option<u32> {
     let (version, _) = path.strip_prefix("/v1.")?.split_once('/')?;
     version.parse().ok()
@@ -171,7 +171,7 @@ fn drop_old(path: &str, answer: &mut Value) {
             None => Some(&mut *answer),
         };
         if let Some(Value::Object(object)) = object.filter(|_| path.contains(part)) {
-            // A configuration names only what is set.
+            // Newer Docker versions omit unset fields from `Config`.
             let is_unset = |value: &Value| inner == Some("Config") && value.is_null();
             object.retain(|name, value| !fields.contains(&name.as_str()) && !is_unset(value));
         }

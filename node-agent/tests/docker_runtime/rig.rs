@@ -1,5 +1,5 @@
-//! A node on this machine's Docker Engine, under a name of its own, that cleans up after itself
-//! even if its test fails.
+//! Test fixture: a uniquely named node on this machine's Docker daemon. It removes its Docker objects even if the test
+//! fails.
 
 #![expect(
     clippy::unwrap_used,
@@ -28,22 +28,22 @@ use skiff_node_agent::runtime::{
 
 pub(crate) const SOCKET: &str = "/var/run/docker.sock";
 const BUSYBOX: [&str; 2] = ["/bin/busybox", "/usr/bin/busybox"];
-/// How long a fact may take to become true on a loaded machine.
+/// Timeout for all waits, long enough for a heavily loaded machine.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// How long a lost event may delay a test.
+/// Interval at which waits list the containers again, in case a Docker event was missed.
 const RESYNC: Duration = Duration::from_secs(1);
 
-/// One node with an image to run.
+/// A Docker runtime for one test node, with a test image.
 pub(crate) struct Rig {
     pub(crate) runtime: DockerRuntime,
     /// An image with busybox at `/bin/busybox` and `/bin/sh`, and nothing else.
     pub(crate) image: String,
-    /// The network that the pod is on.
+    /// The pod network of the test node.
     pub(crate) network: NetworkSpec,
     instance: String,
 }
 
-/// One of the ranges that nobody else is likely to take at the same time.
+/// A pod network with a random subnet, so that concurrent tests are unlikely to collide.
 fn network() -> NetworkSpec {
     let [second, third] = rand::random::<[u8; 2]>();
     let subnet = format!("10.{}.{third}.0/24", 200 + second % 48);
@@ -76,12 +76,12 @@ impl Rig {
         rig
     }
 
-    /// Another agent for this node, or one for another node: all that it knows, it lists.
+    /// A new runtime for the given node, as a freshly started agent has. It knows only what it lists from Docker.
     pub(crate) fn agent(&self, node: &str) -> DockerRuntime {
         Self::connect(&self.instance, node)
     }
 
-    /// Another agent of the rig's node, that reaches the Engine at another socket.
+    /// A new runtime for the test node that connects to Docker through `socket`.
     pub(crate) fn agent_at(&self, socket: &Path) -> DockerRuntime {
         let config = DockerConfig {
             host: format!("unix://{}", socket.display()),
@@ -99,7 +99,7 @@ impl Rig {
         DockerRuntime::connect(config).unwrap()
     }
 
-    /// A container that runs a shell script in the pod of that sandbox.
+    /// The spec of a container that runs a shell script in the given sandbox.
     pub(crate) fn script(&self, sandbox: &SandboxId, name: &str, script: &str) -> ContainerSpec {
         let container = Container {
             pod: pod(),
@@ -112,7 +112,7 @@ impl Rig {
         spec
     }
 
-    /// The sandbox of the one pod that most tests need.
+    /// Starts the sandbox of the default test pod.
     pub(crate) async fn sandbox(&self) -> SandboxId {
         self.runtime
             .run_sandbox(&SandboxSpec::new(pod()))
@@ -120,7 +120,7 @@ impl Rig {
             .unwrap()
     }
 
-    /// A sandbox that keeps its memory for itself, as older agents made them.
+    /// Starts a sandbox with a private IPC namespace, as older agents did.
     pub(crate) async fn older_sandbox(&self) -> SandboxId {
         let label = ("io.skiff.instance".to_owned(), self.instance.clone());
         let host = HostConfig {
@@ -149,7 +149,7 @@ impl Rig {
         id
     }
 
-    /// Waits, woken by events, until the list satisfies `fact`.
+    /// Waits until the container list satisfies `fact`, checking again after each Docker event.
     pub(crate) async fn until(&self, what: &str, fact: impl Fn(&Observed) -> bool) -> Observed {
         let mut events = self.runtime.events();
         let begun = tokio::time::Instant::now();
@@ -168,14 +168,14 @@ impl Rig {
         }
     }
 
-    /// Waits until a container has ended.
+    /// Waits until a container has exited, and returns its state.
     pub(crate) async fn ended(&self, id: &ContainerId) -> ContainerState {
         let ended = |observed: &Observed| matches!(find(observed, id), Some(c) if matches!(c.state, ContainerState::Exited { .. }));
         let observed = self.until("the end of the container", ended).await;
         find(&observed, id).unwrap().state.clone()
     }
 
-    /// A container's whole log so far, or to its end, as (stdout, stderr).
+    /// Reads a container's log with the given options, as (stdout, stderr).
     pub(crate) async fn log(&self, id: &ContainerId, options: LogOptions) -> (String, String) {
         let chunks: Vec<_> = self.runtime.logs(id, options).try_collect().await.unwrap();
         let text = |stream: LogStream| {
@@ -187,7 +187,7 @@ impl Rig {
         (text(LogStream::Stdout), text(LogStream::Stderr))
     }
 
-    /// Runs a command in a container: its exit code and output.
+    /// Runs a command in a container and returns its exit code and output.
     pub(crate) async fn exec(&self, id: &ContainerId, command: &[&str]) -> (i64, String) {
         let command = command.iter().map(|&word| word.to_owned()).collect();
         let exec = ExecSpec {
@@ -203,7 +203,7 @@ impl Rig {
     }
 }
 
-/// The pod of most tests.
+/// The default test pod.
 pub(crate) fn pod() -> PodRef {
     PodRef {
         namespace: "shop".into(),
@@ -247,11 +247,12 @@ async fn import(busybox: &Path, name: &str) {
         .unwrap();
 }
 
-/// Removes every container, network and image of the rig, whatever became of the test.
+/// Removes the fixture's containers, networks and images, even if the test failed.
 impl Drop for Rig {
     fn drop(&mut self) {
         let (instance, image) = (self.instance.clone(), self.image.clone());
-        // The test's own tokio may be shutting down, and this must be done when `drop` returns.
+        // Use a separate thread and runtime. The test's Tokio runtime may be shutting down, and cleanup must finish
+        // before `drop` returns.
         let cleaner = std::thread::spawn(move || {
             let tokio = tokio::runtime::Builder::new_current_thread()
                 .enable_all()

@@ -1,4 +1,4 @@
-//! Paths below volumes, given to real containers while others change the volume.
+//! Tests of `subPath` mounts in real containers while the volume is modified concurrently.
 
 #![expect(
     clippy::unwrap_used,
@@ -23,7 +23,7 @@ use skiff_node_agent::volumes::{ContainerStart, Mounts, VolumeError, VolumeInput
 
 use crate::rig::Rig;
 
-/// A pod with an emptyDir, of which its container sees a part.
+/// A pod whose container mounts a `subPath` of an `emptyDir` volume.
 struct Volume {
     dir: tempfile::TempDir,
     volumes: Volumes,
@@ -59,7 +59,7 @@ impl Volume {
         }
     }
 
-    /// The volume itself.
+    /// The host path of the volume's root directory.
     fn path(&self) -> PathBuf {
         let pod = self.dir.path().join("pods").join(&self.uid);
         pod.join("volumes/v")
@@ -76,7 +76,7 @@ impl Volume {
         })
     }
 
-    /// What is left of the pod's paths where the engine finds them.
+    /// The pod's remaining staging directories under `/run`, from which Docker mounts the sub-paths.
     fn stages(&self) -> Vec<PathBuf> {
         let prefix = format!("skiff-{}", self.uid);
         let all = fs::read_dir("/run").unwrap().map(|one| one.unwrap());
@@ -86,7 +86,8 @@ impl Volume {
     }
 }
 
-/// A container swaps a folder for a link to the host's, again and again, while others start with it.
+/// Containers start with a `subPath` mount while that directory is repeatedly swapped for a symlink to a host
+/// directory.
 #[tokio::test]
 async fn no_container_gets_a_folder_of_the_host() {
     const STARTS: u32 = 12;
@@ -112,7 +113,7 @@ async fn no_container_gets_a_folder_of_the_host() {
     };
     let mut seen = Vec::new();
     for attempt in 0..STARTS {
-        // The link may be there just now, which is refused.
+        // Retry, because the mount is rejected whenever the path is currently the symlink.
         let mounts = (0..1000).find_map(|_| volume.mounts(attempt, &space).ok());
         let Mounts { list, stage } = mounts.expect("the folder is there half of the time");
         let mut spec = rig.script(&sandbox, "web", "cat /x/which");
@@ -129,7 +130,7 @@ async fn no_container_gets_a_folder_of_the_host() {
     assert!(volume.stages().is_empty(), "nothing is left mounted");
 }
 
-/// An agent may live in a mount namespace of its own; the engine's is the one that counts.
+/// The agent may run in its own mount namespace, so sub-paths must be staged in Docker's mount namespace.
 #[tokio::test]
 async fn what_is_shown_is_shown_to_the_engine() {
     let _rig = Rig::new("space").await;
@@ -143,7 +144,7 @@ async fn what_is_shown_is_shown_to_the_engine() {
     assert_eq!(fs::read_to_string(&there).unwrap(), "text");
     assert!(!list[0].source.exists(), "it is mounted there, not here");
 
-    // As if the agent had been killed before the container had started.
+    // Skip the cleanup, as if the agent had been killed before the container started.
     std::mem::forget(stage);
     assert!(there.exists());
     volume.volumes.remove(&volume.uid, &space).unwrap();
@@ -151,7 +152,7 @@ async fn what_is_shown_is_shown_to_the_engine() {
     assert!(volume.stages().is_empty());
 }
 
-/// A process with mounts of its own.
+/// A child process in its own mount namespace.
 struct Elsewhere(Child);
 
 impl Elsewhere {
@@ -166,7 +167,7 @@ impl Elsewhere {
         Self(child)
     }
 
-    /// A path as that process finds it.
+    /// Translates a path in the child's mount namespace to one that this process can open.
     fn path(&self, path: &Path) -> PathBuf {
         let root = format!("/proc/{}/root", self.0.id());
         Path::new(&root).join(path.strip_prefix("/").unwrap())

@@ -1,4 +1,4 @@
-//! Volumes as real containers find them.
+//! Tests of volumes as seen from inside real containers.
 
 #![expect(
     clippy::unwrap_used,
@@ -50,7 +50,7 @@ impl Fixture {
         Volumes::new(self.dir.path())
     }
 
-    /// Makes the volumes with one text in all keys of the ConfigMap `settings`.
+    /// Prepares the pod's volumes, with `text` as the value of every key in the ConfigMap `settings`.
     fn prepare(&self, text: &str) {
         let mut refs = Refs::default();
         let (kind, name) = (RefKind::ConfigMap, "settings".to_owned());
@@ -116,12 +116,13 @@ async fn what_is_inside_a_volume_of_files_stays_there() {
     let read = "cd /etc && cat main sub/file rules/rule one/rule over && echo > sub/scratch/x";
     assert_eq!(fixture.sh(&id, read).await, (0, "11111".to_owned()));
     fixture.prepare("2");
-    // What is mounted by a subPath does not follow.
+    // Files mounted with `subPath` do not receive ConfigMap updates.
     assert_eq!(fixture.sh(&id, read).await, (0, "22211".to_owned()));
     fixture.remove();
 }
 
-/// A volume in memory ends at its limit. What is mounted in a volume outlives it.
+/// A memory-backed `emptyDir` enforces its size limit. Removing a volume does not delete the contents of file systems
+/// mounted inside it.
 #[tokio::test]
 async fn volumes_take_no_more_and_remove_no_more_than_their_own() {
     let mounts = json!([
@@ -138,7 +139,7 @@ async fn volumes_take_no_more_and_remove_no_more_than_their_own() {
     let fill =
         "busybox head -c 60000 /dev/zero > /memory/x && busybox head -c 9000 /dev/zero > /memory/y";
     assert_ne!(fixture.sh(&id, fill).await.0, 0, "there is no space left");
-    // It is there when a container starts again.
+    // The data survives when the volumes are prepared again for a container restart.
     fixture.prepare("");
     assert_eq!(fixture.sh(&id, "cat /memory/x").await.1.len(), 16 * 1024);
 
@@ -172,7 +173,7 @@ async fn an_image_is_a_volume_that_nobody_can_write() {
         name: "v.files".into(),
         attempt: 0,
     };
-    // An agent that was killed has left the first one.
+    // Leave the first helper container behind, as a killed agent would.
     let left = rig.runtime.image_files(&container, &rig.image).await;
     drop(left.unwrap());
     let files = rig.runtime.image_files(&container, &rig.image).await;

@@ -1,4 +1,4 @@
-//! Users, roles, tokens and the audit log, with real kubectl: see `tests/clients/access/`.
+//! Tests of users, roles, tokens and the audit log with real kubectl. The cases are in `tests/clients/access/`.
 
 use std::fs;
 use std::process::Command;

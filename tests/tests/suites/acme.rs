@@ -1,4 +1,4 @@
-//! Certificates from Pebble, for the gateway of a server that has no node.
+//! Tests of ACME certificate issuance for the gateway of a server without nodes, using the Pebble test CA.
 
 use std::process::Command;
 use std::time::Duration;
@@ -22,10 +22,10 @@ const SECRET: &str = "/api/v1/namespaces/default/secrets/web-tls";
 const DIRECTORY: &str = "gateway.skiff.io/acme-directory";
 const RENEW_AT: &str = "gateway.skiff.io/acme-renew-at";
 
-/// For one order with all its retries, on a loaded machine.
+/// Timeout for one ACME order including its retries, on a loaded machine.
 const ORDER_MAX: Duration = Duration::from_secs(120);
 
-/// A server with a gateway, and an Ingress that asks for a certificate.
+/// A server with a gateway, and an Ingress that requests a certificate.
 struct Site {
     cluster: Cluster,
     api: Api,
@@ -62,7 +62,7 @@ impl Site {
         self.api.create(CONFIGS, &config);
     }
 
-    /// Changes the settings, which ends any pause.
+    /// Patches the ACME settings. Any change also ends the retry backoff.
     fn configure(&self, data: &Value) {
         self.patch(&format!("{CONFIGS}/skiff-acme"), &json!({"data": data}));
     }
@@ -92,7 +92,7 @@ impl Site {
         });
     }
 
-    /// The chain in the Secret; empty if there is none.
+    /// The certificate chain in the TLS Secret, or an empty string if there is none.
     fn chain(&self) -> String {
         let secret = self.api.send(&Call::get(SECRET)).json();
         let chain = STANDARD
@@ -108,7 +108,7 @@ impl Site {
         })
     }
 
-    /// Waits until curl accepts the gateway's certificate with nothing but Pebble's root.
+    /// Waits until curl accepts the gateway's certificate while trusting only Pebble's root.
     fn until_trusted_by(&self, pebble: &Pebble) {
         let root = self.cluster.file("root.crt", &pebble.root());
         let mut curl = Command::new("curl");
@@ -167,12 +167,12 @@ fn a_certificate_is_renewed_when_the_acme_server_requests_it_or_is_changed() {
     site.use_authority(&staging);
     let first = site.until_other_chain("");
 
-    // A Secret of an older version names no authority, and stays.
+    // A Secret written by an older version has no ACME directory annotation. Its certificate is kept.
     site.annotate(&json!({DIRECTORY: null}));
     site.until_annotated(DIRECTORY, &staging.directory());
     assert_eq!(staging.front.seen(NEW_ORDER).len(), 1);
 
-    // A new leader asks for renewal information at once.
+    // A new leader fetches the ACME renewal information immediately.
     staging.suggest_renewal(&first, "2020-01-01T00:00:00Z", "2020-01-02T00:00:00Z");
     let proxy = ForwardProxy::start();
     site.cluster.server.kill();
@@ -185,7 +185,7 @@ fn a_certificate_is_renewed_when_the_acme_server_requests_it_or_is_changed() {
     assert_eq!(staging.front.seen(NEW_ACCOUNT).len(), 1);
     assert!(proxy.take_targets().is_empty(), "loopback is exempt");
 
-    // This one validates at the HTTPS port only, and is behind the proxy.
+    // The second ACME server can validate only through the HTTPS port, and is reached through the proxy.
     let production = Pebble::start([&free_address(), &site.https], true);
     let directory = not_exempt(&production.directory());
     site.configure(
@@ -221,7 +221,8 @@ mod full {
         site.configure(&json!({"directory": pebble.directory()}));
         let first = site.until_other_chain("");
 
-        // Pebble refuses `replaces` from the new account.
+        // After the account is recreated, Pebble rejects an order whose `replaces` field names the old account's
+        // certificate.
         let lost = Fault::Problem(400, "accountDoesNotExist", None);
         pebble.front.inject(NEW_ORDER, lost);
         site.annotate(&json!({RENEW_AT: "2020-01-01T00:00:00Z"}));

@@ -1,11 +1,11 @@
-//! Metrics and autoscalers, on three hosts, with real kubectl: see `tests/clients/autoscaling/`.
+//! Tests of metrics and autoscalers on three hosts with real kubectl. The cases are in `tests/clients/autoscaling/`.
 
 use skiff_tests::clients::{run_table, shell};
 use skiff_tests::cluster::Cluster;
 use skiff_tests::hosts::Hosts;
 use skiff_tests::world::World;
 
-/// This version makes autoscalers in `autoscaling/v1`.
+/// This kubectl version creates autoscalers through `autoscaling/v1`.
 const KUBECTL: &str = "kubectl-1.27";
 
 #[test]

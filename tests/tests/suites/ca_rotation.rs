@@ -1,5 +1,5 @@
-//! The cluster gets another CA: while everything runs, and by a restore for when the old one's key was stolen.
-//! Neither stops a container.
+//! Tests of replacing the cluster CA, by live rotation and by a restore (for a stolen CA key). Neither may stop a
+//! container.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -13,7 +13,7 @@ use skiff_tests::given::{self, BUSYBOX};
 use skiff_tests::skiff::{binary, run, skiff};
 use skiff_tests::wait;
 
-/// Agents hear at once that there is a new CA, and ask again after half a minute.
+/// Timeout for agents to adopt a new CA. They are notified immediately and retry after 30 seconds.
 const FOLLOWED_MAX: Duration = Duration::from_secs(60);
 
 #[test]
@@ -109,7 +109,7 @@ fn a_node_that_was_removed_under_another_ca_comes_back_with_a_new_key() {
     assert_ne!(key, stolen);
 }
 
-/// The pod's container, and since when it runs.
+/// The ID and start time of each container of the pod.
 fn container(cluster: &Cluster, pod: &Value) -> Vec<String> {
     let containers = cluster.containers_of(pod).into_iter();
     let format = "{{.Id}} {{.State.StartedAt}}";
@@ -125,7 +125,7 @@ fn wait_for_stage(cluster: &Cluster, words: &str) {
     });
 }
 
-/// A pod that runs, and its container.
+/// Starts a pod. Returns the pod, and the ID and start time of its container.
 fn begin(cluster: &Cluster) -> (Value, Vec<String>) {
     let pod = given::pod("solo", "echo up; exec sleep 86400");
     cluster
@@ -136,7 +136,7 @@ fn begin(cluster: &Cluster) -> (Value, Vec<String>) {
     (pod, container)
 }
 
-/// Waits until the servers and the node's agent deal with each other.
+/// Waits until the server can reach the node's agent, by fetching a pod's log.
 fn wait_for_agent(cluster: &Cluster) {
     wait::until("the agent answers", FOLLOWED_MAX, || {
         let log = cluster.skiff("logs solo").result()?;
@@ -144,7 +144,7 @@ fn wait_for_agent(cluster: &Cluster) {
     });
 }
 
-/// A backup that needs nothing else to be restored.
+/// Takes a backup that includes the CA keys, so that it can be restored on its own.
 fn back_up(cluster: &Cluster) -> PathBuf {
     let file = cluster.temp_dir().join("backup");
     let verb = format!("cluster backup --with-keys {}", file.display());
@@ -152,7 +152,8 @@ fn back_up(cluster: &Cluster) -> PathBuf {
     file
 }
 
-/// Puts a server in the place of the cluster's, whose data directory is then `gone`; what the command tells.
+/// Replaces the server with one restored from `backup`. The old data directory is renamed to `gone`. Returns the output
+/// of the restore command.
 fn restore(cluster: &mut Cluster, backup: &Path, options: &[&str]) -> String {
     cluster.server.kill();
     let gone = cluster.temp_dir().join("gone");

@@ -1,4 +1,4 @@
-//! kubectl, Helm and the Python clients, each against a cluster of its own: see `tests/clients/`.
+//! Runs kubectl, Helm and the Python clients, each against its own cluster. The cases are in `tests/clients/`.
 
 use skiff_tests::clients::{assert_section, run_table, shell};
 use skiff_tests::cluster::Cluster;

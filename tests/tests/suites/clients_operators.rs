@@ -1,5 +1,5 @@
-//! A kopf operator and a kube-rs Controller own a custom kind while three servers fail in turn.
-//! Each notes its events in a file, as lines `NAME TYPE REVISION CREW`.
+//! A kopf operator and a kube-rs controller manage a custom resource while three servers fail in turn. Each operator
+//! logs its events to a file, as lines of `NAME TYPE REVISION CREW`.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -24,14 +24,14 @@ use skiff_tests::wait;
 
 const BOATS: &str = "/apis/example.com/v1/namespaces/default/boats";
 const OPERATORS: [&str; 2] = ["kopf", "kube-rs"];
-/// Changes of each boat. A server is down during the middle third of them.
+/// Number of updates to each test resource (a "boat"). One server is down during the middle third of the updates.
 const CHANGES: u64 = 9;
-/// Between two changes.
+/// Interval between two updates.
 const PACE: Duration = Duration::from_millis(400);
-/// kube-rs pauses for up to a minute before it watches again.
+/// Timeout for an operator to react. kube-rs backs off for up to a minute before it restarts a watch.
 const REACT_MAX: Duration = Duration::from_secs(120);
 
-/// Each of four faults strikes once; they repeat until `$SKIFF_OPERATOR_SECONDS` have passed.
+/// Injects each of four faults once, and repeats them until `$SKIFF_OPERATOR_SECONDS` have passed.
 #[test]
 fn operators_miss_no_event_and_get_none_twice() {
     let seconds = std::env::var("SKIFF_OPERATOR_SECONDS");
@@ -107,7 +107,7 @@ fn life_of_a_boat(cluster: &mut Cluster, round: usize) {
     }
 }
 
-/// Repeats a call until the answer has one of the statuses and contains the words.
+/// Repeats a request until the response has one of `statuses` and its body contains `words`.
 fn ask(cluster: &Cluster, server: usize, call: &Call, statuses: &[u16], words: &str) {
     let api = cluster.api_of(server);
     wait::until(
@@ -126,7 +126,8 @@ fn events(cluster: &Cluster, operator: &str) -> String {
     fs::read_to_string(cluster.temp_dir().join(format!("{operator}.events"))).unwrap_or_default()
 }
 
-/// Revisions rise and no change is skipped. A new list, as after `410 Gone`, may skip but never go back.
+/// Checks an operator's event log: revisions must increase, and no update may be missing. A relist, as after `410
+/// Gone`, may skip updates but must never go back.
 fn judge(operator: &str, events: &str) {
     let (mut last_revision, mut last_crew) = (0, 0);
     for line in events.lines() {
@@ -171,7 +172,8 @@ async fn control(kubeconfig: PathBuf, mut notes: File) {
         .await;
 }
 
-/// Applies the crew to a ConfigMap that the boat owns, and to the boat's status.
+/// The kube-rs reconciler. Copies `spec.crew` of a boat (the test's custom resource) to the boat's status and to a
+/// ConfigMap that the boat owns.
 async fn reconcile(boat: Arc<DynamicObject>, client: Arc<Client>) -> kube::Result<Action> {
     let (name, crew) = (boat.name_any(), &boat.data["spec"]["crew"]);
     let manager = PatchParams::apply("kube-rs");

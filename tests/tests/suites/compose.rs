@@ -1,4 +1,4 @@
-//! A project of Docker Compose in the cluster: its order, its names, its files, its end.
+//! Runs a Docker Compose project in the cluster and checks its start order, DNS names, mounted files and removal.
 
 use std::fs;
 use std::io::{Read as _, Write as _};
@@ -8,7 +8,8 @@ use skiff_tests::cluster::{Cluster, PODS_MAX, free_address};
 use skiff_tests::given::BUSYBOX;
 use skiff_tests::wait;
 
-/// `migrate` runs once and needs the database; `web` is not there before it has ended well.
+/// The test's Compose file. `migrate` runs once and depends on the database. `web` starts only after `migrate` has
+/// succeeded.
 fn project(address: &str, data: &str) -> String {
     format!(
         r#"
@@ -92,7 +93,7 @@ fn a_compose_project_runs_in_its_order_and_ends() {
     assert_eq!(fs::read_to_string(data.join("rows")).unwrap(), "a row\n");
 }
 
-/// The page that is served at an address.
+/// Fetches `/` from an address over HTTP.
 fn page(address: &str) -> Result<String, String> {
     let mut stream = TcpStream::connect(address).map_err(|why| why.to_string())?;
     let mut answer = String::new();

@@ -1,5 +1,5 @@
-//! What somebody can do who only reaches the ports: fill them with silence, with bodies that never end,
-//! or send what is expensive to read. Everybody else is served as if nothing were.
+//! Tests that other clients are still served during an unauthenticated flood of idle connections, endless request
+//! bodies, or input that is expensive to parse.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -15,14 +15,14 @@ use tokio::net::TcpStream;
 use tokio::runtime::Runtime;
 use tokio::task::JoinSet;
 
-/// What most systems give a service.
+/// The default file descriptor limit for a service on most systems.
 const DESCRIPTORS: u64 = 1024;
-/// The slowest answer that is still one, on a loaded machine and with a binary for tests.
+/// The longest acceptable response time, allowing for a loaded machine and a test build.
 const ANSWER_MAX: Duration = Duration::from_secs(3);
-/// A client that says nothing is closed after this, with some time for a loaded machine.
+/// The server must close an idle connection within this time, which includes a margin for a loaded machine.
 const SILENCE_MAX: Duration = Duration::from_secs(25);
 
-/// Starts a server with a gateway that has few descriptors until it asks for more.
+/// Starts a server with a gateway under a low soft limit on file descriptors, which the server has to raise itself.
 fn start(gateway: &str) -> Cluster {
     let given = getrlimit(Resource::Nofile);
     let limit = |current| Rlimit {
@@ -40,7 +40,7 @@ fn runtime() -> Runtime {
     builder.enable_all().build().expect("a runtime")
 }
 
-/// Connections that are held open. Some may be closed by the other side at once.
+/// Connections that the test holds open. The server may close some of them immediately.
 #[derive(Default)]
 struct Held {
     plain: Vec<TcpStream>,
@@ -55,7 +55,7 @@ impl Held {
         }
     }
 
-    /// Connections that shake hands, say this, and nothing else.
+    /// Opens `count` connections that complete the TLS handshake, send `said` and then stay idle.
     async fn secure(
         &mut self,
         who: &Arc<Identity>,
@@ -87,14 +87,14 @@ impl Held {
         &mut self,
         opened: Option<Result<Result<tokio_rustls::client::TlsStream<TcpStream>, T>, E>>,
     ) {
-        // One that had to go already for a later one is no loss.
+        // Ignore failures: the server may already have evicted this connection for a newer one.
         if let Some(Ok(Ok(stream))) = opened {
             self.secure.push(stream);
         }
     }
 }
 
-/// Writes and reads for a while, each time on a new connection; the longest time that one took.
+/// Sends a series of writes and reads, each on a new connection, and returns the longest duration.
 async fn slowest(who: &Identity, gateway: &str, label: &str) -> Duration {
     let mut slowest = Duration::ZERO;
     for number in 0..40 {
@@ -117,7 +117,7 @@ async fn ask(who: &Identity, call: &Call) -> ApiResponse {
     connection.send(call).await.expect("an answer")
 }
 
-/// Leads `/pub`, and no other path, to a server.
+/// Routes the path `/pub`, and no other, through the gateway to a test backend.
 fn publish(cluster: &Cluster) {
     let api = cluster.api();
     let server = upstream::fixed_response(200, "public");

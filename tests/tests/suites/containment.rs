@@ -1,5 +1,5 @@
-//! Containers stay in their place: inside their volumes, within their number of processes, and within
-//! what their namespace allows.
+//! Tests that containers cannot escape their volumes, exceed their process limit, or exceed what their namespace
+//! allows.
 
 use serde_json::{Value, json};
 use skiff_tests::api::Call;
@@ -10,9 +10,9 @@ use skiff_tests::skiff::CommandOutput;
 use skiff_tests::wait;
 
 const PODS: &str = "/api/v1/namespaces/default/pods";
-/// Containers that look at the folder while it is swapped.
+/// Number of containers that mount the directory while it is being swapped for a symlink.
 const LOOKERS: usize = 8;
-/// Processes that a container may have here, and those that one tries to have.
+/// The `--pod-pids-limit` of the node, and the number of processes that the test container tries to start.
 const PROCESSES: (&str, u32) = ("64", 300);
 
 #[test]
@@ -58,7 +58,8 @@ fn list(value: &Value) -> impl Iterator<Item = &Value> {
     value.as_array().into_iter().flatten()
 }
 
-/// One container swaps a folder of a volume for a link to `/`, others have that folder mounted.
+/// A pod in which one container keeps swapping a volume directory for a symlink to `/`, while the other containers
+/// mount that directory.
 fn swapped_folder() -> Value {
     let script = "cd /v; end=$(($(date +%s) + 10)); \
         while [ $(date +%s) -lt $end ]; do \
@@ -81,7 +82,7 @@ fn swapped_folder() -> Value {
     pod
 }
 
-/// A container that starts one process after the other, and ends with all of them.
+/// A pod that starts processes in a loop. It prints `all of them` and exits if every start succeeded.
 fn many_processes() -> Value {
     let script = format!(
         "i=0; while [ $i -lt {} ]; do sleep 60 & i=$((i + 1)); done; echo all of them",
@@ -180,7 +181,7 @@ fn a_namespace_without_labels_has_the_clusters_level() {
     });
 }
 
-/// What a command that succeeded was warned of.
+/// Asserts that a command succeeded, and returns its warnings (stderr).
 fn warnings(said: CommandOutput) -> String {
     let warned = said.err.clone();
     said.ok();

@@ -1,5 +1,5 @@
-//! Names, as pods ask for them: the node's resolver, what it says of services, what it asks others,
-//! and that it goes on when the agent dies.
+//! Tests of the node's DNS server as pods use it: Service records, forwarding to upstream servers, and staying up when
+//! the agent dies.
 
 use std::fs;
 use std::net::{Ipv4Addr, UdpSocket};
@@ -17,14 +17,14 @@ use skiff_tests::wait;
 const PODS: &str = "/api/v1/namespaces/default/pods";
 const SERVICES: &str = "/api/v1/namespaces/default/services";
 
-/// Where the upstream server of these tests answers, and where nobody does.
+/// The address of the tests' upstream DNS server. Nothing listens on `NOBODY`.
 const UPSTREAM: Ipv4Addr = Ipv4Addr::new(127, 53, 7, 1);
 const NOBODY: Ipv4Addr = Ipv4Addr::new(127, 53, 7, 2);
 
-/// What upstream says of every name.
+/// The address that the upstream DNS server returns for every name.
 const OUTSIDE: [u8; 4] = [192, 0, 2, 80];
 
-/// How late a client hears of a change: the watch, and nothing is kept by `dig`.
+/// Timeout for a change to appear in DNS. The only delay is the watch, because `dig` does not cache.
 const SEEN_MAX: Duration = Duration::from_secs(15);
 
 #[test]
@@ -89,7 +89,8 @@ fn pods_find_services_each_other_and_the_world() {
         ("head", &ip),
         ("somebody.example", "192.0.2.80"),
     ] {
-        // The search list is the resolver library's: `ping` asks it, and tells before it waits.
+        // Use `ping` to exercise the resolver library's search list. It prints the resolved address before it waits
+        // for a reply.
         let said = inside(&["ping", "-c", "1", "-W", "1", name]);
         assert!(said.out.contains(address), "{name}: {said:?}");
     }
@@ -148,7 +149,7 @@ fn names_outlive_the_agent_and_servers_upstream() {
     assert_eq!(town.dig(question), cart, "and names of the cluster go on");
 }
 
-/// A cluster of one node whose upstream server is ours.
+/// A one-node cluster that uses the test's upstream DNS server.
 struct Town {
     cluster: Cluster,
     agent: String,
@@ -220,12 +221,12 @@ impl Town {
         said.out.trim().to_owned()
     }
 
-    /// The data of an answer, a line for each record.
+    /// Runs `dig +short` and returns the record data, one line per record.
     fn dig(&self, question: &str) -> String {
         self.ask(question, &["+short"])
     }
 
-    /// The code of an answer.
+    /// Runs `dig` and returns the DNS response code.
     fn status(&self, question: &str) -> String {
         let out = self.ask(question, &[]);
         let after = out.split("status: ").nth(1).unwrap_or_default();
@@ -248,7 +249,8 @@ fn service(name: &str, more: Value) -> Value {
     json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": name}, "spec": spec})
 }
 
-/// Answers every question of this process's tests in the same way. A second one finds the first.
+/// Starts the upstream DNS server, which gives the same response to every query. Does nothing if another test has
+/// already started it.
 fn serve_upstream() {
     let Ok(socket) = UdpSocket::bind((UPSTREAM, 53)) else {
         return;
@@ -263,7 +265,7 @@ fn serve_upstream() {
     });
 }
 
-/// The question again, and one address; what else the packet had is left out.
+/// Builds a DNS response from the query's question and one A record. Other sections of the query are dropped.
 fn answer(packet: &[u8]) -> Option<Vec<u8>> {
     let name = packet.get(12..)?.iter().position(|byte| *byte == 0)?;
     let question = packet.get(12..12 + name + 5)?;

@@ -1,4 +1,4 @@
-//! Faults on a node: images, programs and hooks that fail, agents and Engines that die, clocks that lie.
+//! Tests of node faults: failing images, programs and hooks, crashes of the agent or Docker, and wrong clocks.
 
 use std::fs;
 use std::path::PathBuf;
@@ -239,7 +239,7 @@ fn pods_survive_a_restart_of_docker() {
     let before = starts();
     restart(&mut dockerd);
     assert_eq!(starts(), before, "with live-restore");
-    // The containers go before their Engine does.
+    // Remove the containers before their Docker daemon is stopped.
     cluster.agent(&node).kill();
     cluster.docker.remove(&cluster.instance());
 }
@@ -284,7 +284,7 @@ fn a_clock_that_is_an_hour_off_does_not_matter() {
         agent
             .env("LD_PRELOAD", libfaketime())
             .env("FAKETIME", shift);
-        // Only the calendar is off: no fault of a clock makes monotonic time jump.
+        // Shift only the wall clock, because a real clock fault does not affect monotonic time.
         agent.env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
         agent.args(cluster.agent_args(&node));
         cluster.start_agent(&node, &mut agent);
@@ -308,7 +308,7 @@ fn a_clock_that_is_an_hour_off_does_not_matter() {
     }
 }
 
-/// Day and hour of the first line of a log: `2026-11-23T04`.
+/// The date and hour of the first line of a log, such as `2026-11-23T04`.
 fn hour(log: &str) -> String {
     let start = log.find("20").expect("a log line has a time");
     log.chars()
@@ -317,8 +317,8 @@ fn hour(log: &str) -> String {
         .collect()
 }
 
-/// What the command `faketime` loads into a program. That command itself would stay in between, and
-/// be killed in the agent's place.
+/// The path of the library that `faketime` preloads. Tests load it directly, because the `faketime` wrapper process
+/// would be killed instead of the agent.
 fn libfaketime() -> PathBuf {
     let folders = fs::read_dir("/usr/lib").expect("a folder of libraries");
     folders
@@ -360,7 +360,7 @@ fn gone(cluster: &Cluster, pod: &str) {
     });
 }
 
-/// The message of the first event of that reason about a pod.
+/// Waits for an Event with the given reason about a pod, and returns its message.
 fn event(cluster: &Cluster, pod: &str, reason: &str) -> String {
     let path = format!(
         "/api/v1/namespaces/default/events?fieldSelector=involvedObject.name={pod},reason={reason}"

@@ -1,5 +1,5 @@
-//! Bad input: each is refused with the status, the reason and the words that Kubernetes' users know,
-//! and changes nothing.
+//! Tests that invalid input changes nothing and is rejected with the same status code, reason and message as in
+//! Kubernetes.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -333,7 +333,7 @@ fn nobody_gets_in_without_an_identity_or_without_tls() {
         .write_all(b"GET /version HTTP/1.1\r\nhost: skiff\r\n\r\n")
         .expect("send a request");
     let mut answer = Vec::new();
-    // Being cut off is an answer too; only an answer with data in it would be wrong.
+    // Ignore read errors: the server may reset the connection. It must only not return API data.
     plain.read_to_end(&mut answer).unwrap_or_default();
     let answer = String::from_utf8_lossy(&answer);
     assert!(!answer.contains("gitVersion"), "{answer}");
@@ -460,7 +460,7 @@ fn a_pod_that_fits_nowhere_says_why_for_each_node() {
             "0/2 nodes are available: 2 node(s) didn't match Pod's node affinity/selector",
         ),
     ] {
-        // A node that was not ready yet is another reason, for a moment.
+        // Poll, because the message briefly gives a different reason while a node is not yet ready.
         wait::until("the reason is given", Duration::from_secs(20), || {
             let pod = api.get(&format!("{PODS}/{name}"));
             let conditions = pod["status"]["conditions"]

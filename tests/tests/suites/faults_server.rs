@@ -1,4 +1,4 @@
-//! Faults of the server: killed in the middle of writes, its log torn or damaged, its disk full.
+//! Tests of server faults: a kill during writes, a torn or corrupted log, and a full disk.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -24,7 +24,7 @@ fn a_hundred_kills_in_the_middle_of_writes_lose_nothing_and_leave_nothing_half()
     for round in 0..KILLS {
         let label = format!("r{round}");
         let writers = Writers::start(&Identity::of(&cluster.kubeconfig()), WRITERS, &label);
-        // At another moment each time: between a few writes and some hundreds.
+        // Vary the delay, so that the kill comes after anywhere from a few writes to a few hundred.
         wait::pause(Duration::from_millis(5 + round * 37 % 150));
         cluster.server.kill();
         let acknowledged = writers.stop();
@@ -167,7 +167,7 @@ fn a_torn_end_of_the_log_is_cut_off_and_damage_before_it_stops_the_server() {
         .rposition(|byte| *byte != 0)
         .expect("the log is not empty");
 
-    // A power cut in the middle of a write: part of a record that nobody was told about.
+    // Simulate a power cut during a write: append part of a record that was never acknowledged.
     let mut torn = bytes.clone();
     let tail = torn
         .get(end / 2..end / 2 + 300)
@@ -180,9 +180,9 @@ fn a_torn_end_of_the_log_is_cut_off_and_damage_before_it_stops_the_server() {
     kept.unwrap_or_else(|why| panic!("after a torn end: {why}"));
     cluster.server.kill();
 
-    // The same segment: its frames are followed by others, so this cannot be a torn end.
+    // Now corrupt the middle of the same segment. Valid frames follow, so this cannot be mistaken for a torn write.
     let mut damaged = fs::read(&log).expect("read the log");
-    // Two sectors: wherever they lie, some of it is covered by a checksum and not mere padding.
+    // Corrupt two sectors' worth of bytes, so that the damage always hits checksummed data and not only padding.
     let middle = end / 2;
     for byte in damaged
         .get_mut(middle..middle + 1024)
@@ -204,7 +204,7 @@ fn a_torn_end_of_the_log_is_cut_off_and_damage_before_it_stops_the_server() {
     );
 }
 
-/// The log's last segment that is in use; those written in advance hold nothing but zeros.
+/// The path of the newest log segment in use. Preallocated segments, which contain only zeros, are skipped.
 fn newest_log(cluster: &Cluster) -> PathBuf {
     let folder = cluster.data().join("db/log");
     let entries = fs::read_dir(&folder).unwrap_or_else(|why| panic!("{}: {why}", folder.display()));

@@ -1,6 +1,7 @@
-//! A StatefulSet leaves a node that has failed, and never runs twice: by both Engines' time stamps, and by
-//! the file that its pods write to. A Deployment's pod beside it is replaced as well.
-//! `SKIFF_FENCING_ROUNDS=20` repeats each fault; the times are printed.
+//! Tests that a StatefulSet pod moves off a failed node and never runs twice. Overlap is detected from both Docker
+//! daemons' timestamps and from a file that the pods write. A Deployment pod on the same node must be replaced too.
+//!
+//! `SKIFF_FENCING_ROUNDS=20` repeats each fault. The recovery times are printed.
 
 use std::time::{Duration, Instant};
 
@@ -13,7 +14,7 @@ use skiff_tests::{given, wait};
 
 const WRITER: &str = "trap exit TERM; read me </proc/sys/kernel/random/uuid; \
     while echo $me >>/data/log; do sleep 0.1; done";
-/// Longer than a lease and the leader's margin.
+/// How long the agent is down during a simulated upgrade: longer than a fencing lease plus the leader's safety margin.
 const UPGRADE: Duration = Duration::from_secs(9);
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -22,7 +23,7 @@ enum Fault {
     Freeze,
     Power,
     Engine,
-    /// An Engine that has crashed stops all containers, and waits long for one that ignores SIGTERM.
+    /// Docker crashes. On restart it stops all containers, and waits a long time for one that ignores SIGTERM.
     SlowEngine,
 }
 
@@ -30,7 +31,7 @@ enum Fault {
 fn a_fenced_pod_has_ended_before_its_successor_starts() {
     let mut world = World::new(Hosts::new(3), 3, &[]);
     let shared = world.cluster.temp_dir().join("shared");
-    // The server's host never fails.
+    // Keep pods off the server's host, because the test never injects a fault there.
     world.cluster.skiff("cordon n0").ok();
     world.cluster.skiff("delete pods --all --wait=false").ok();
     let mut set = given::deployment("db", 1, WRITER);
@@ -70,7 +71,7 @@ fn a_fenced_pod_has_ended_before_its_successor_starts() {
     assert!(turns.len() > 5 * rounds);
 }
 
-/// The node and the container of a pod.
+/// The node number and container ID of a pod.
 fn place(pod: &Value) -> (usize, String) {
     let id = text(&pod["status"]["containerStatuses"][0]["containerID"]);
     let node = text(&pod["spec"]["nodeName"])
@@ -97,7 +98,8 @@ fn an_upgrade_of_the_agent_stops_nothing(world: &mut World) {
     assert_eq!(database(world), (node, container));
 }
 
-/// Waits until another container of a workload is ready, and says after what time.
+/// Waits until a container other than `old` is ready for the workload, and prints the time since the fault. Returns its
+/// node number and container ID.
 fn successor(
     world: &World,
     app: &str,
@@ -119,7 +121,7 @@ fn successor(
 
 fn survive(world: &mut World, fault: Fault) {
     let (node, old) = database(world);
-    // A node that has just come back may still be tainted.
+    // Retry until the web pod lands on the database's node, which may still be tainted if it has just recovered.
     let web = wait::until("a new pod runs beside the database", PODS_MAX, || {
         world.cluster.skiff("delete pods -l app=web").ok();
         let (other, web) = place(&world.cluster.wait_for_pods("default", "app=web", 1)[0]);
@@ -140,7 +142,7 @@ fn survive(world: &mut World, fault: Fault) {
             world.cluster.agent(&name).kill();
             engine.kill(&engine.containers(&[], false));
         }
-        // A service manager starts it again at once.
+        // Restart Docker immediately, as a service manager would.
         Fault::Engine | Fault::SlowEngine => world.dockerd(node).crash_and_launch(),
     }
     let (next, _) = successor(world, "web", &web, (fault, began));
@@ -148,7 +150,8 @@ fn survive(world: &mut World, fault: Fault) {
     let has_moved = next != node && other != node;
     assert!(has_moved || fault == Fault::Engine, "{fault:?}");
     world.dockerd(node).wait();
-    // An Engine that was away when a container ended has no time for that: only the file tells.
+    // If Docker was down when the container exited, it has no accurate exit time. Only the shared file can show an
+    // overlap then.
     if other == node || !matches!(fault, Fault::Engine | Fault::SlowEngine) {
         assert_eq!(
             engine.inspect(&old, "{{.State.Running}}"),

@@ -1,4 +1,4 @@
-//! The commands of a first installation, typed as documented and with the usual mistakes.
+//! Runs the commands of a first installation, both as documented and with common mistakes.
 
 use std::fs;
 use std::path::Path;
@@ -21,7 +21,7 @@ fn start(cluster: &Cluster, name: &str, line: &str) -> Process {
     )
 }
 
-/// Runs a server or an agent that must refuse to start, with these words.
+/// Runs a server or agent command line and asserts that it fails to start with a message containing `words`.
 #[track_caller]
 fn refused(cluster: &Cluster, name: &str, line: &str, words: &str) {
     let mut process = start(cluster, name, line);
@@ -56,7 +56,7 @@ fn server(dir: &Path) -> String {
     format!("server --listen 127.0.0.1:0 --data-dir {}", dir.display())
 }
 
-/// An agent that gets as far as joining, and then waits for a Docker Engine that is not there.
+/// The command line of an agent that joins the cluster and then waits for a Docker daemon that does not exist.
 fn agent(cluster: &Cluster, dir: &Path) -> String {
     format!(
         "agent --server https://{} --token-file {} --name {} --data-dir {} --docker-host unix://{}",

@@ -1,5 +1,5 @@
-//! What released versions have stored opens whole: data directories, cluster backups and volume archives.
-//! `tests/formats/make.sh` had those versions write the files.
+//! Tests that data directories, cluster backups and volume archives from released versions open without data loss.
+//! `tests/formats/make.sh` generated the files with those versions.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -49,7 +49,8 @@ fn opens_whole(format: u16) {
         let deleted = cluster.skiff("get configmap deleted --namespace old");
         assert_eq!(deleted.code == 0, data != "restored", "{deleted:?}");
 
-        // The newest kinds can be written, and what this version has added opens as well.
+        // Check that the newest kinds can be written, and that the data still opens after this version has written to
+        // it.
         let role = json!({"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRole",
             "metadata": {"name": "new"}});
         let roles = "/apis/rbac.authorization.k8s.io/v1/clusterroles";
@@ -67,7 +68,7 @@ fn opens_whole(format: u16) {
     }
 }
 
-/// Every object is there, with all that it had apart from what controllers keep up to date.
+/// Asserts that every expected object exists with all its fields, except those that controllers update.
 fn assert_has_all(cluster: &Cluster, expected: &Value) {
     assert!(items(expected).count() > 15, "{expected}");
     let api = cluster.api();
@@ -89,7 +90,7 @@ fn assert_has_all(cluster: &Cluster, expected: &Value) {
         old.as_object_mut().expect("an object").remove("status");
         let meta = old["metadata"].as_object_mut().expect("metadata");
         meta.remove("resourceVersion");
-        // These hold the server's address, which is another in this test.
+        // Skip the objects that contain the server's address, which is different in this test.
         let name = text(&meta["name"]);
         if name == "skiff-servers" || name == "kubernetes" && old["kind"] != "Service" {
             continue;
@@ -98,7 +99,7 @@ fn assert_has_all(cluster: &Cluster, expected: &Value) {
     }
 }
 
-/// A newer version may add fields, but loses and changes none.
+/// Asserts that `new` contains every field of `old` unchanged. A newer version may add fields.
 fn assert_contains(new: &Value, old: &Value, path: &str) {
     if let Some(fields) = old.as_object() {
         assert!(new.is_object(), "{path}: {new}");

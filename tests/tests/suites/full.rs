@@ -1,4 +1,4 @@
-//! Suites that are too slow for the gate, or need a large installation.
+//! Test suites that are too slow for the merge gate or need large dependencies installed.
 
 mod guest;
 mod java;

@@ -1,4 +1,4 @@
-//! The gateway of a server that has no node: Services without pods, and endpoints by hand.
+//! Tests of the gateway on a server without nodes, using Services with manually created endpoints.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -16,7 +16,7 @@ const SERVICES: &str = "/api/v1/namespaces/default/services";
 const SLICES: &str = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices";
 const INGRESSES: &str = "/apis/networking.k8s.io/v1/namespaces/default/ingresses";
 
-/// For a canary to get from nothing to its verdict: three steps of a second, on a loaded machine.
+/// Timeout for a canary to reach its verdict: three one-second steps, on a loaded machine.
 const JUDGED_MAX: Duration = Duration::from_secs(60);
 
 struct Town {
@@ -25,12 +25,12 @@ struct Town {
     admin: String,
     access_log: PathBuf,
     runtime: Runtime,
-    // Dropped last: the gateway writes to it.
+    // Declared last so that it is dropped last: the gateway writes its access log to this directory.
     _folder: tempfile::TempDir,
 }
 
 impl Town {
-    /// A server with a gateway, and services called after what they say.
+    /// Starts a server with a gateway, and creates one Service for each (name, backend address) pair.
     fn start(services: &[(&str, SocketAddr)]) -> Self {
         let (gateway, secure, admin) = (free_address(), free_address(), free_address());
         let folder = tempfile::tempdir().expect("a temporary folder");
@@ -72,18 +72,18 @@ impl Town {
         })
     }
 
-    /// What the gateway tells its host.
+    /// Fetches `path` from the gateway's admin port.
     fn told(&self, path: &str) -> String {
         let answer = self.ask_at(&self.admin, path).expect("an answer");
         assert_eq!(answer.status, 200, "{path}: {}", answer.text());
         answer.text()
     }
 
-    /// The line of the access log about a path.
+    /// Waits for the access log line of a request for `path`, and returns it.
     fn logged(&self, path: &str) -> Value {
         wait::until(&format!("{path} is in the log"), UP_MAX, || {
             let log = fs::read_to_string(&self.access_log).map_err(|why| why.to_string())?;
-            // What has no end yet is no line.
+            // Ignore a partially written last line.
             let whole = log.rfind('\n').map_or("", |end| &log[..end]);
             let lines = whole.lines().map(serde_json::from_str::<Value>);
             let lines: Result<Vec<_>, _> = lines.collect();
@@ -103,7 +103,7 @@ impl Town {
         });
     }
 
-    /// Asks again and again until the canary's status begins like this.
+    /// Sends requests through the gateway until the canary status starts with `phase`.
     fn until_judged(&self, phase: &str) {
         let path = format!("{INGRESSES}/web");
         wait::until("the canary is judged", JUDGED_MAX, || {

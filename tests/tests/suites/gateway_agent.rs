@@ -1,5 +1,5 @@
-//! The gateway of an agent: certificates that come and change, what is wrong with Ingresses, and all
-//! that clients speak through it. Its backends are in this process, behind endpoints by hand.
+//! Tests of an agent's gateway: adding and replacing certificates, Events about invalid Ingresses, and every supported
+//! client protocol. The backends run in this process, behind manually created endpoints.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -37,20 +37,20 @@ const HOST: &str = "shop.example";
 const OTHER_HOST: &str = "blog.example";
 const UNKNOWN_HOST: &str = "nobody.example";
 
-/// Until the gateway has heard of a change; of Secrets it hears every ten seconds, and the leader
-/// tells of gateways some seconds after it began to lead.
+/// Timeout for the gateway to apply a change. It polls Secrets every ten seconds, and a new leader takes a few seconds
+/// to report on gateways.
 const HEARD_MAX: Duration = Duration::from_secs(30);
 
-/// Until what was sent has come through.
+/// Timeout for data to pass through the gateway.
 const THROUGH_MAX: Duration = Duration::from_secs(10);
 
-/// How long `curl` waits, in seconds.
+/// The timeout of `curl`, in seconds.
 const ANSWER_MAX: &str = "5";
 
-/// The code with which `curl` ends where there is no certificate for the name.
+/// The exit code of `curl` for a failed TLS handshake, as when the gateway has no certificate for the host.
 const NO_HANDSHAKE: i32 = 35;
 
-/// A cluster of one agent with a gateway, and a backend behind the services `shop` and `blog`.
+/// A cluster with one agent that runs a gateway, and backends for the Services `shop` and `blog`.
 struct Town {
     cluster: Cluster,
     api: Api,
@@ -58,7 +58,7 @@ struct Town {
     http: String,
     https: String,
     shop: Backend,
-    // It answers for as long as it is here.
+    // Held only to keep the backend running.
     _blog: Backend,
 }
 
@@ -105,7 +105,7 @@ impl Town {
         kubectl.expect("there is one").run(line).ok()
     }
 
-    /// `curl` by HTTPS of a host's `/`, as somebody who trusts one certificate.
+    /// Fetches `/` of a host over HTTPS with `curl`, trusting only the certificate `trusted`.
     fn curl(&self, host: &str, trusted: &Certificate, more: &[&str]) -> CommandOutput {
         let file = self.cluster.file("trusted.pem", &trusted.chain);
         let port = self.https.rsplit_once(':').map(|(_, port)| port);
@@ -128,7 +128,7 @@ impl Town {
         });
     }
 
-    /// `curl` without TLS.
+    /// Polls a host and path over plain HTTP with `curl` until the response is `expected`.
     fn until_plain(&self, host: &str, path: &str, expected: &str) {
         wait::until(&format!("{host}{path} says {expected}"), HEARD_MAX, || {
             let mut curl = Command::new("curl");
@@ -145,7 +145,7 @@ impl Town {
         });
     }
 
-    /// Waits for an Event of that reason about an Ingress, and returns what it says.
+    /// Waits for an Event with the given reason about an Ingress, and returns its message.
     fn event(&self, ingress: &str, reason: &str) -> String {
         wait::until(&format!("{reason} of {ingress}"), HEARD_MAX, || {
             let events = self.api.get("/api/v1/namespaces/default/events");
@@ -171,7 +171,7 @@ impl Town {
     }
 }
 
-/// Approves the gateway of a node as the node's own Event says it.
+/// Approves a node's gateway by following the instructions in its `GatewayNotApproved` Event.
 fn approve(api: &Api, node: &str) {
     wait::until("the gateway says who can approve it", HEARD_MAX, || {
         let events = api.get("/api/v1/namespaces/default/events");
@@ -194,7 +194,7 @@ fn approve(api: &Api, node: &str) {
     assert_eq!(answer.status, 200, "{}", answer.text());
 }
 
-/// A certificate that vouches for itself, and its key.
+/// A self-signed certificate and its key.
 struct Certificate {
     chain: String,
     key: String,
@@ -255,14 +255,14 @@ fn each_host_has_its_certificate_and_a_new_one_is_taken_while_a_bad_one_is_not()
     town.until_says(HOST, &next, "shop");
     assert_ne!(town.curl(HOST, &shop, &[]).code, 0, "the old one is gone");
 
-    // The key of another certificate.
+    // Store a certificate with a key that does not match it.
     town.put_secret("shop", &Certificate::of(HOST).chain, &next.key);
     let told = town.event("shop", "BadTlsSecret");
     assert!(told.contains("stays in use"), "{told}");
     town.until_says(HOST, &next, "shop");
     town.until_says(OTHER_HOST, &blog, "blog");
 
-    // What it knows it goes on serving.
+    // The gateway keeps serving its last configuration while the server is down.
     town.cluster.server.kill();
     town.until_says(HOST, &next, "shop");
     town.until_says(OTHER_HOST, &blog, "blog");
@@ -283,7 +283,7 @@ fn clients_speak_through_it_whatever_they_like() {
     checks_health(&town, &certificate);
 }
 
-/// A WebSocket: what is said comes back, more than once.
+/// Checks that several messages are echoed over a WebSocket through the gateway.
 fn chats(town: &Town) {
     let mut stream = TcpStream::connect(&town.http).expect("the gateway listens");
     stream
@@ -313,7 +313,7 @@ fn chats(town: &Town) {
     }
 }
 
-/// Server-sent events: each has come before the next one is sent.
+/// Checks that server-sent events are not buffered: each arrives before the next is sent.
 fn hears_events_one_by_one(town: &Town) {
     let mut curl = Command::new("curl");
     curl.args([
@@ -349,7 +349,7 @@ fn hears_events_one_by_one(town: &Town) {
     reading.join().expect("the reader ends");
 }
 
-/// gRPC's health check by TLS and HTTP/2, with its trailers.
+/// Checks that a gRPC health check over TLS and HTTP/2 passes through the gateway, including its trailers.
 fn checks_health(town: &Town, trusted: &Certificate) {
     let mut roots = rustls::RootCertStore::empty();
     let der = CertificateDer::from_pem_slice(trusted.chain.as_bytes());
@@ -370,7 +370,7 @@ fn checks_health(town: &Town, trusted: &Certificate) {
         let stream = TokioIo::new(tls.expect("a handshake"));
         let handshake = http2::handshake(TokioExecutor::new(), stream).await;
         let (mut sender, connection) = handshake.expect("HTTP/2");
-        // Its errors come back through the sender.
+        // Connection errors are reported through `sender`.
         tokio::spawn(connection);
         let request = Request::post(format!("https://{HOST}{HEALTH_PATH}"))
             .header("content-type", "application/grpc")
@@ -442,7 +442,7 @@ fn people_see_what_it_serves_and_what_is_wrong() {
         let table = town.kubectl("get ingress a-elder");
         let line = table.lines().last().unwrap_or_default();
         let words: Vec<&str> = line.split_whitespace().collect();
-        // NAME CLASS HOSTS ADDRESS PORTS AGE
+        // The table's columns are NAME, CLASS, HOSTS, ADDRESS, PORTS and AGE.
         match words.get(3) {
             Some(&"127.0.0.1") => Ok(()),
             _ => Err(table),

@@ -1,4 +1,4 @@
-//! The harness itself: a tool that can't tell broken from whole would let every suite pass.
+//! Tests of the test harness itself. A harness that cannot detect failures would let every suite pass.
 
 use std::fs::{self, File};
 use std::io::Write;

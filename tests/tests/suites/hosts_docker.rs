@@ -1,5 +1,5 @@
-//! Skiff on the hosts that people have: current and mixed versions of Docker, upgrades of Docker under a running
-//! node, the containerd image store, and ufw.
+//! Tests of common host setups: current and mixed Docker versions, Docker upgrades on a running node, the containerd
+//! image store, and ufw.
 
 use std::thread;
 
@@ -14,7 +14,7 @@ use skiff_tests::wait;
 use skiff_tests::world::{PORT, Pod, RequestSource, World, echo};
 
 const GATEWAY: &str = "--gateway=0.0.0.0:8090";
-/// What docs/machine.md says must be open: the API, the gateway and VXLAN.
+/// The ports that `docs/machine.md` requires to be open: the API, the gateway and VXLAN.
 const ALLOWED: [&str; 2] = ["6443,8090/tcp", "8472/udp"];
 /// The host that is not a node.
 const OUTSIDE: RequestSource<'_> = RequestSource::Host(3);
@@ -29,11 +29,11 @@ fn the_shop_works_across_hosts_with_ufw() {
     shop.works();
 }
 
-/// The demo's shop on three nodes with ufw. `n2` is behind a router, and so reached by VXLAN.
+/// The demo shop application on three nodes with ufw. `n2` is behind a router, so it is reached through VXLAN.
 struct Shop {
     world: World,
     firewalls: Vec<Ufw>,
-    /// One on each node.
+    /// Client pods that send the test requests, one on each node.
     askers: Vec<Pod>,
     node_port: Value,
 }
@@ -70,7 +70,7 @@ impl Shop {
     fn works(&self) {
         let (world, cluster) = (&self.world, &self.world.cluster);
         let fronts = cluster.wait_for_pods("shop", "app=front", 3);
-        // There is one cart, so two of the three ways to it cross to another node.
+        // There is only one `cart` pod, so requests from two of the three nodes cross to another node.
         let service = cluster.api().get("/api/v1/namespaces/shop/services/cart");
         let (service, cart) = (text(&service["spec"]["clusterIP"]), r#""service":"cart""#);
         for (node, pod) in self.askers.iter().enumerate() {
@@ -120,7 +120,8 @@ impl Shop {
     }
 }
 
-/// Replaces a node's network with one without a gateway mode. A container on it keeps the agent from recreating it.
+/// Replaces a node's Docker network with one that has no gateway mode, as older Skiff versions created. A container
+/// attached to it stops the agent from recreating the network.
 fn use_an_older_skiffs_network(world: &mut World, node: usize) {
     let engine = world.docker(node);
     let old = wait::until("the node has a network", PODS_MAX, || network(world, node));
@@ -146,7 +147,7 @@ fn use_an_older_skiffs_network(world: &mut World, node: usize) {
     world.start_agent(node, &[GATEWAY]);
 }
 
-/// A node's network, as Docker describes it.
+/// The output of `docker network inspect` for a node's pod network.
 fn network(world: &World, node: usize) -> Result<Value, String> {
     let (engine, label) = (
         world.docker(node),
@@ -192,8 +193,8 @@ fn network_is_available(world: &World, node: usize) {
 fn pods_run_from_the_containerd_image_store() {
     let mut world = World::with_daemons(Cluster::server_on(Hosts::new(1)), &[Version::Newest]);
     let (engine, registry) = (world.docker(0), Registry::on(world.hosts(), 0));
-    // Two images with a layer in common, uncompressed in an archive and compressed in the registry. Docker does not
-    // download it again, and before 29.1.2 then describes the second image as empty.
+    // Build two images that share a layer, which is uncompressed in the archive and compressed in the registry. Docker
+    // does not download the shared layer again, and versions before 29.1.2 then report the second image as empty.
     let archive = world
         .cluster
         .temp_dir()
@@ -207,7 +208,7 @@ fn pods_run_from_the_containerd_image_store() {
         .ok();
     engine.invoke(&["rm", "base"]).ok();
     let image = registry.push(&engine, "derived", "derived:1");
-    // A namespace of its own, in case it uses the machine's containerd.
+    // Use a separate containerd namespace, in case this Docker daemon shares the machine's containerd.
     let config =
         json!({"features": {"containerd-snapshotter": true}, "containerd-namespace": "skiff-test"});
     world.dockerd(0).configure(&config.to_string());
@@ -263,8 +264,8 @@ mod full {
     fn the_shop_works_on_mixed_versions_of_docker() {
         let shop = Shop::open([Version::System, Version::Newest, Version::V26]);
         shop.works();
-        // With this setting ufw deletes everybody's rules and chains. That leaves no DOCKER-USER, as with Docker's
-        // nftables backend.
+        // With `MANAGE_BUILTINS`, ufw deletes all iptables rules and chains, including Docker's. The `DOCKER-USER`
+        // chain is then missing, as it is with Docker's nftables backend.
         for firewall in &shop.firewalls {
             firewall.set("MANAGE_BUILTINS", "yes");
             firewall.run("disable");

@@ -1,4 +1,5 @@
-//! An agent that restarts while there is no leader serves the last Ingresses, certificates, DNS names and Services.
+//! Tests that an agent that restarts while there is no leader serves its last known Ingresses, certificates, DNS names
+//! and Services.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -14,7 +15,7 @@ use skiff_tests::world::{CurlOutcome, PORT, Pod, RequestSource, World, echo};
 
 const HOST: &str = "shop.example";
 const GATEWAY: &str = "--gateway=127.0.0.1:80,127.0.0.1:443";
-/// Generous: the gateway reads Secrets every ten seconds, and the machine may be busy.
+/// Timeout for all waits. It is long because the gateway reads Secrets every ten seconds and the machine may be busy.
 const SOON: Duration = Duration::from_secs(60);
 
 #[test]

@@ -1,5 +1,5 @@
-//! Nodes check their network: real firewall rules become conditions and Events, and nothing else does.
-//! `n0` and `n1` share a link, and reach `n2` through VXLAN.
+//! Tests of the nodes' network check: real firewall faults must produce Node conditions and Events, with no false
+//! alarms. `n0` and `n1` share a link, and reach `n2` through VXLAN.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -13,10 +13,10 @@ use skiff_tests::world::World;
 
 const NODES: usize = 3;
 
-/// Several times what a node needs to report or clear a fault. The measured times are printed.
+/// Timeout for a node to report or clear a fault, several times the usual duration. The measured times are printed.
 const LIMIT: Duration = Duration::from_secs(90);
 
-/// The cluster, with a policy that denies all traffic of its pods, once every node's checks pass.
+/// Starts a cluster with a deny-all NetworkPolicy, and waits until every node's network check passes.
 fn world() -> World {
     let world = World::new(Hosts::with_far(NODES, 2), NODES, &[]);
     let deny_all = json!({"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy",
@@ -60,7 +60,7 @@ fn wait_for_fault(world: &World, number: usize, phrases: &[&str], since: Instant
     message
 }
 
-/// The Events of a node's agent about the node, as `TYPE REASON`.
+/// The Events that a node's agent has reported about its Node, as `TYPE REASON`.
 fn events(world: &World, number: usize) -> Vec<String> {
     let all = world.cluster.api().get("/api/v1/namespaces/default/events");
     let own = items(&all).filter(|event| {
@@ -92,7 +92,7 @@ fn firewall_faults_are_reported_with_their_cause_and_clear_by_themselves() {
     block(&world, 1, "input", "udp dport 53 iifname != lo");
     let large = format!("ip saddr {} ip length > 1400", world.hosts().address(0));
     block(&world, 2, "input", &format!("{large} udp dport 8472"));
-    // As Docker 28 does for each container.
+    // Drop packets addressed directly to a container, as Docker 28 does.
     let container = format!("ip saddr {} ip daddr {}", range(1), pods[2].address);
     block(&world, 2, "prerouting", &container);
 
@@ -106,7 +106,7 @@ fn firewall_faults_are_reported_with_their_cause_and_clear_by_themselves() {
     wait::until("the list of nodes shows it", LIMIT, || {
         let table = world.cluster.skiff("get nodes").ok();
         let shown = table.matches(" Ready,NetworkDegraded ").count() == NODES;
-        // The test machine's disk may be nearly full.
+        // Allow the disk-pressure taint, because the test machine's disk may be nearly full.
         let is_untainted = |number| {
             let taints = node(&world, number)["spec"]["taints"].take();
             let mut taints = taints.as_array().into_iter().flatten();
@@ -138,7 +138,7 @@ mod full {
 
     use super::*;
 
-    /// Longer than a node needs to report a fault.
+    /// How long to watch for false alarms: longer than a node needs to report a fault.
     const QUIET: Duration = Duration::from_secs(28);
 
     fn assert_quiet(world: &World, fact: &str) {
@@ -148,7 +148,7 @@ mod full {
         });
     }
 
-    /// The host's end of a node's probe, as `ip` lists it.
+    /// The host side of the veth pair that a node's network check uses, as `ip link` lists it.
     fn probe(world: &World, number: usize) -> Result<String, String> {
         let links = world.hosts().run_on(number, "ip -o link show type veth");
         let found = links.lines().find(|link| link.contains("vethsk"));

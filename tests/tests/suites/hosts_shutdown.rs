@@ -1,6 +1,7 @@
-//! A host that is shut down is out of service about as quickly as one that loses power, with or without an init
-//! system that says so. An agent restart disturbs nothing. Each host has a server and an agent.
-//! The times are printed side by side.
+//! Tests that a host that shuts down is taken out of service about as quickly as one that loses power, whether or not
+//! its init system announces the shutdown. An agent restart must cause no disruption.
+//!
+//! Each host runs a server and an agent. The recovery times are printed for comparison.
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::time::{Duration, Instant};
@@ -14,30 +15,32 @@ use skiff_tests::world::{RequestSource, World};
 use skiff_tests::{given, skiff, wait};
 
 const NODES: usize = 3;
-/// The host that fails. The others keep the quorum.
+/// The index of the host that fails. The other hosts keep the quorum.
 const VICTIM: usize = 2;
 const PODS: &str = "/api/v1/namespaces/default/pods";
 const SLICES: &str = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices";
 
-/// Far above the usual four seconds, and far below the restart grace of five minutes.
+/// Timeout for recovery: far above the usual four seconds, and far below the five-minute grace period for an agent
+/// restart.
 const RECOVERY_MAX: Duration = Duration::from_secs(60);
 const STOP_MAX: Duration = Duration::from_secs(30);
-/// Longer than a silence, and than the probes need to end a grace.
+/// How long the agent stays down during a restart. This exceeds the heartbeat timeout, and the time that probes need to
+/// end the restart grace period.
 const RESTART: Duration = Duration::from_secs(5);
 
-/// Ready while `/www/ok` exists.
+/// The test pod's script: a web server that is ready while `/www/ok` exists.
 const WEB: &str = "mkdir -p /www; echo ok > /www/ok; exec httpd -f -p 8080 -h /www";
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Fault {
     PowerCut,
-    /// The init system says that it is stopping.
+    /// A shutdown during which the init system reports the state `stopping`.
     Shutdown,
     /// SIGTERM to the agent and to the leading server, then power-off.
     UnannouncedShutdown,
-    /// During the grace, and after a change of the leader.
+    /// The containers stop during the agent's restart grace period, after a leader change.
     ContainersStop,
-    /// During the grace.
+    /// The network link goes down during the agent's restart grace period.
     CablePulled,
 }
 
@@ -118,7 +121,7 @@ impl Site {
             api: world.cluster.api(),
             world,
         };
-        // The victim's init system is a script.
+        // Fake the failing host's init system with a `systemctl` script.
         let script = "#!/bin/sh\nexec cat \"$0.state\"\n";
         let systemctl = site.world.cluster.file("systemctl", script);
         std::fs::set_permissions(systemctl, std::fs::Permissions::from_mode(0o755)).expect("chmod");
@@ -147,7 +150,7 @@ impl Site {
         assert!(status.success(), "{status}");
     }
 
-    /// A Service with one pod, which runs on the victim.
+    /// Creates a Service and a one-pod Deployment whose pod runs on the host that will fail.
     fn deploy(&self, name: &str) {
         let mut web = given::deployment(name, 1, WEB);
         let spec = &mut web["spec"]["template"]["spec"];
@@ -179,7 +182,8 @@ impl Site {
         self.world.curl_with(RequestSource::Host(0), &args).output()
     }
 
-    /// Whether a pod of the victim is a ready endpoint; none during an election.
+    /// Whether the Service has a ready endpoint on the failing host. Returns `None` if the request fails, as during an
+    /// election.
     fn is_endpoint(&self, name: &str) -> Option<bool> {
         let path = format!("{SLICES}?labelSelector=kubernetes.io/service-name={name}");
         let answer = self.api.try_send(&Call::get(&path)).ok();
@@ -210,7 +214,7 @@ impl Site {
         self.stop_agent();
         self.stays_in_service("kept");
         self.start_agent();
-        // Any moment of not being ready would show in the conditions' times.
+        // If the pod had been unready even briefly, the transition times of its conditions would have changed.
         assert_eq!(self.pods("kept")[0]["status"], before["status"]);
         self.world.cluster.skiff("delete deployment kept").ok();
     }
@@ -233,8 +237,9 @@ impl Site {
         engine.kill(&engine.containers(&[], false));
     }
 
-    /// Returns when the host was gone from the network. Its containers, which nobody reaches any more, are
-    /// killed before it boots: that takes long enough to spoil the measurement.
+    /// Disconnects the failing host and kills its agent and server. Returns the time of the disconnection. The host's
+    /// unreachable containers are killed only before it boots again, because killing them is slow enough to distort the
+    /// measurement.
     fn power_off(&mut self) -> Instant {
         self.world.hosts().plug(VICTIM, "down");
         let began = Instant::now();
@@ -243,7 +248,7 @@ impl Site {
         began
     }
 
-    /// Returns when the pods stopped answering.
+    /// Injects a fault and returns the time at which the pods stopped responding.
     fn cause(&mut self, fault: Fault) -> Instant {
         match fault {
             Fault::PowerCut => self.power_off(),
@@ -272,7 +277,8 @@ impl Site {
         }
     }
 
-    /// The times until the victim's pod is no endpoint, and until its replacement answers at the Service.
+    /// Measures the time from `began` until the failed pod is removed from the endpoints, and until its replacement
+    /// responds through the Service.
     fn recovery(&self, name: &str, began: Instant) -> [Duration; 2] {
         wait::until("the pod is no endpoint", RECOVERY_MAX, || {
             let is_out = self.is_endpoint(name) == Some(false);

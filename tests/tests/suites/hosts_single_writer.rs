@@ -1,5 +1,5 @@
-//! One-replica Deployments on a ReadWriteOnce claim or a host path never have two writers, whatever happens to their
-//! node. Each container appends its own id to a file there, so an overlap shows in the data.
+//! Tests that a one-replica Deployment on a ReadWriteOnce claim or a host path never has two writers, under any node
+//! fault. Each container keeps appending its own ID to a file in the volume, so an overlap shows in the data.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -13,7 +13,7 @@ use skiff_tests::{given, wait};
 
 const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/default/deployments";
 const CLAIMS: &str = "/api/v1/namespaces/default/persistentvolumeclaims";
-/// It ignores SIGTERM, like a database that takes its time to shut down.
+/// The writer's script. It ignores SIGTERM, like a database that is slow to shut down.
 const WRITER: &str =
     "read me </proc/sys/kernel/random/uuid; while echo $me >>/data/log; do sleep 0.1; done";
 const WRITERS: [&str; 3] = ["recreate", "rolling", "host-path"];
@@ -24,16 +24,16 @@ const NAME: &str = "n1";
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Fault {
     Power,
-    /// The containers keep running.
+    /// The network link goes down, but the containers keep running.
     Cable,
     DockerStopped,
 }
 
-/// What happens to the pods while their node is away.
+/// What happens to the pods while their node is unreachable.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Pods {
     Stay,
-    /// As at the end of their toleration.
+    /// The pods are deleted, as when their toleration of an unreachable node expires.
     Deleted,
     ForceDeleted,
 }
@@ -53,7 +53,7 @@ mod full {
     #[test]
     fn twenty_power_cuts_never_give_two_writers() {
         let mut site = Site::new();
-        // A new pod after every other cut keeps the restart back-off short.
+        // Replace the pod after every second power cut, to keep the restart backoff short.
         for pods in [Pods::Stay, Pods::Deleted, Pods::Stay, Pods::ForceDeleted].repeat(5) {
             site.survive(Fault::Power, pods);
         }
@@ -69,7 +69,7 @@ mod full {
 
 struct Site {
     world: World,
-    /// The file of each of [`WRITERS`].
+    /// The file that each of the [`WRITERS`] appends to.
     logs: Vec<PathBuf>,
 }
 
@@ -139,7 +139,7 @@ impl Site {
             cluster.wait_for_pods("default", &format!("app={app}"), 1);
             assert_one_writer(log);
         }
-        // A force-deleted pod is in no list of the API, and may have gone on writing.
+        // Check Docker directly: a force-deleted pod no longer appears in the API but could still be writing.
         let engine = self.world.docker(NODE);
         for (app, log) in WRITERS.iter().zip(&self.logs) {
             wait::until(&format!("{app} has one container"), PODS_MAX, || {
@@ -159,7 +159,7 @@ impl Site {
         println!("{fault:?}, {pods:?}: one writer at a time");
     }
 
-    /// Returns when the controllers have dealt with the loss of all writers.
+    /// Injects a fault on the node, and waits until the controllers have reacted to the loss of all writer pods.
     fn fail(&mut self, fault: Fault) {
         match fault {
             Fault::Cable => self.world.hosts().plug(NODE, "down"),
@@ -237,7 +237,7 @@ fn writer(name: &str, mut volume: Value) -> Value {
     set
 }
 
-/// Where the data of a claim is.
+/// The host directory that holds a claim's data.
 fn directory(cluster: &Cluster, node: &str, claim: &str) -> PathBuf {
     let name = text(&cluster.api().get(&format!("{CLAIMS}/{claim}"))["spec"]["volumeName"]);
     let volume = cluster
@@ -249,7 +249,7 @@ fn directory(cluster: &Cluster, node: &str, claim: &str) -> PathBuf {
         .join(text(&volume["spec"]["local"]["path"]))
 }
 
-/// Who has written to a file, one after the other.
+/// The IDs of the containers that wrote to a file, in order, with consecutive duplicates removed.
 fn turns(log: &std::path::Path) -> Vec<String> {
     let text = fs::read_to_string(log).unwrap_or_default();
     let lines = text

@@ -17,11 +17,11 @@ use skiff_tests::world::World;
 
 const CLAIMS: &str = "/api/v1/namespaces/default/persistentvolumeclaims";
 const SECRETS: &str = "/api/v1/namespaces/kube-system/secrets";
-/// Three parts.
+/// The test file's size in bytes, which makes a multipart upload of three parts.
 const SIZE: u64 = 18_000_000;
-/// Bytes per second, at which [`SIZE`] takes 36 s.
+/// The slow link's rate in bytes per second, at which [`SIZE`] takes 36 s.
 const SLOW: u64 = 500_000;
-/// The client's limit for an ordinary request.
+/// The client's timeout for an ordinary request.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(35);
 
 #[test]
@@ -36,7 +36,7 @@ fn slow_transfers_with_faults_finish_and_defects_are_reported() {
         "/plain/interrupted" if request.call == "part 2" => (Fault::None, Some(SLOW)),
         "/plain/denied" if request.call == "part 2" => (Fault::Error(403, "AccessDenied"), None),
         "/plain/shrunk" if request.call == "part 1" => {
-            // The node has not read much more than the first part.
+            // Shrink the file now, when the node has read little more than the first part.
             resize(&log, 1);
             (Fault::None, None)
         }
@@ -71,7 +71,7 @@ fn slow_transfers_with_faults_finish_and_defects_are_reported() {
         head.contains("x-amz-object-lock-mode: compliance"),
         "{head}"
     );
-    // MinIO checks Content-MD5, but unlike AWS it does not demand it.
+    // Check that `Content-MD5` is sent. AWS requires it, but MinIO only verifies it if it is present.
     let parts = proxy.seen("/locked/slow-up", "part");
     assert!(
         parts
@@ -104,7 +104,7 @@ fn download_fault(request: &Request) -> Fault {
     }
 }
 
-/// Runs a transfer that outlasts an ordinary request, and shows its progress meanwhile.
+/// Runs a transfer command. Asserts that it shows progress and takes longer than the ordinary request timeout.
 fn slowly(cluster: &Cluster, command: &str) -> Duration {
     let began = Instant::now();
     let said = cluster.skiff(command);
@@ -172,7 +172,8 @@ fn a_shrunk_file_is_reported(cluster: &Cluster) {
     warns(cluster.skiff("volume restore log"), SHRANK);
 }
 
-/// A copy on a node is plain files, so its object has to keep the warning.
+/// A backup on a node is stored as plain files, so the warning about a shrunk file has to be kept in the backup's API
+/// object.
 fn a_shrunk_file_is_reported_on_a_node(cluster: &Cluster) {
     let file = file_of(cluster, "log");
     let has_begun = || {
@@ -184,7 +185,7 @@ fn a_shrunk_file_is_reported_on_a_node(cluster: &Cluster) {
             .map(|one| one.path());
         volumes.any(|path| path.extension().is_some() && path.join("file").exists())
     };
-    // The copy may be faster than this thread.
+    // Retry, because the copy may finish before this thread shrinks the file.
     wait::until("a file shrinks during a backup", 2 * PODS_MAX, || {
         resize(&file, SIZE);
         let said = std::thread::scope(|scope| {
@@ -206,7 +207,8 @@ fn a_shrunk_file_is_reported_on_a_node(cluster: &Cluster) {
 }
 
 fn an_incomplete_copy_is_reported(cluster: &Cluster) {
-    // A backup that is interrupted just before its last step. This is also the answer that an older CLI gets.
+    // Run a backup's steps by hand and omit the last one, as if it were interrupted. This also checks the response
+    // that an older CLI gets.
     let reserve = json!({"Reserve": {"node": "n1", "purpose": "Backup"}});
     let reserve = Call::post(
         "/skiff/v1/volumes/step?namespace=default&claim=log",
@@ -240,7 +242,7 @@ fn an_incomplete_copy_is_reported(cluster: &Cluster) {
 mod full {
     use super::*;
 
-    /// The data shares each agent's connection with its heartbeats.
+    /// The volume data shares each agent's connection with that agent's heartbeats.
     #[test]
     fn a_volume_moves_there_and_back_over_a_link_of_four_megabits() {
         let world = world(2);
@@ -305,7 +307,8 @@ fn world(nodes: usize) -> World {
     world
 }
 
-/// Gives the cluster temporary keys for the server behind a new proxy.
+/// Starts a fault-injecting proxy in front of MinIO, and stores a Secret with the proxy's endpoint and temporary
+/// credentials.
 fn connect(
     cluster: &Cluster,
     minio: &Minio,
@@ -317,7 +320,7 @@ fn connect(
     proxy
 }
 
-/// Creates a claim on `n0` that holds `file` with random content. Returns its checksum.
+/// Creates a claim on `n0` that holds `file` with random content. Returns the file's checksum.
 fn fill(cluster: &Cluster, claim: &str, size: u64) -> String {
     let object = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": claim},
         "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "4Gi"}}}});

@@ -1,5 +1,4 @@
-//! Who is who, and how somebody is locked out: names that belong to keys, nodes that are removed,
-//! certificates whose time is over.
+//! Tests of node identity and lockout: node names bound to keys, removed nodes, and expired certificates.
 
 use std::path::Path;
 use std::process::Command;
@@ -12,12 +11,12 @@ use skiff_tests::process::Process;
 use skiff_tests::skiff::binary;
 use skiff_tests::wait;
 
-/// An agent that is refused knows it within this, on a loaded machine.
+/// Timeout for an agent to notice that it was rejected, on a loaded machine.
 const SOON: Duration = Duration::from_secs(20);
-/// The exit code of an agent that the cluster does not take.
+/// The exit code of an agent that the cluster rejects.
 const REFUSED: i32 = 4;
 
-/// Runs an agent until it ends by itself, and returns what it said.
+/// Runs an agent, asserts that it exits as rejected, and returns its log.
 fn refused(cluster: &Cluster, name: &str, args: &[String], limit: Duration) -> String {
     let mut process = Process::start(name, Command::new(binary()).args(args), cluster.temp_dir());
     assert_eq!(
@@ -29,7 +28,7 @@ fn refused(cluster: &Cluster, name: &str, args: &[String], limit: Duration) -> S
     process.log()
 }
 
-/// The arguments of an agent with another value for one flag; without the flag if there is none.
+/// Replaces the value of `flag` in an agent's arguments. Removes the flag if `value` is `None`.
 fn with(mut args: Vec<String>, flag: &str, value: Option<&Path>) -> Vec<String> {
     let at = args
         .iter()

@@ -1,4 +1,4 @@
-//! How images come to nodes: from a registry that wants a password, and from the command line.
+//! Tests of getting images onto nodes: from a registry that requires a password, and with `skiff image load`.
 
 use serde_json::{Value, json};
 use skiff_tests::api::Call;
@@ -7,7 +7,7 @@ use skiff_tests::given::{self, BUSYBOX, FOREVER};
 use skiff_tests::registry::{PASSWORD, Registry};
 use skiff_tests::wait;
 
-/// The pods of a Deployment get the pull secrets of their ServiceAccount, and each login is tried.
+/// The pods of a Deployment inherit the pull secrets of their ServiceAccount, and each credential is tried.
 #[test]
 fn images_are_pulled_from_a_private_registry() {
     let cluster = &Cluster::dev(1);
@@ -37,7 +37,7 @@ fn images_are_pulled_from_a_private_registry() {
     forget(cluster, &image);
 }
 
-/// A pod that waits for an image starts soon after `skiff image load` has brought it.
+/// A pod that is waiting for an image starts soon after `skiff image load` has loaded that image.
 #[test]
 fn images_are_loaded_without_a_registry() {
     let cluster = &Cluster::dev(1);
@@ -71,20 +71,20 @@ fn images_are_loaded_without_a_registry() {
     assert!(refused.contains("nodes \"ghost\" not found"), "{refused}");
     cluster.skiff("delete pod waiting").ok();
     forget(cluster, image);
-    // The other name that loaded images get.
+    // Also remove the `skiff.io/loaded` tag that every loaded image gets.
     let id = cluster.docker.inspect(BUSYBOX, "{{.Id}}");
     let id = id.trim_start_matches("sha256:");
     forget(cluster, &format!("skiff.io/loaded:{}", &id[..12]));
 }
 
-/// An object whose pod, at that place in it, has another image.
+/// Sets the image of the first container. `pod` is the JSON pointer to the pod or pod template within `object`.
 fn with_image(mut object: Value, pod: &str, image: &str) -> Value {
     let path = format!("{pod}/spec/containers/0/image");
     *object.pointer_mut(&path).expect("an image") = image.into();
     object
 }
 
-/// Takes a name away from an image, once no container of it is left.
+/// Removes an image tag, retrying until no container uses the image.
 fn forget(cluster: &Cluster, image: &str) {
     wait::until(&format!("{image} is gone"), PODS_MAX, || {
         let said = cluster.docker.invoke(&["rmi", image]);

@@ -1,4 +1,4 @@
-//! How the command line finds and reaches its cluster: `KUBECONFIG`, the proxy variables and `proxy-url`.
+//! Tests of how the CLI finds and connects to its cluster: `KUBECONFIG`, the proxy variables and `proxy-url`.
 
 use std::fs;
 use std::process::Command;
@@ -7,7 +7,7 @@ use skiff_tests::cluster::{Cluster, free_address};
 use skiff_tests::forward_proxy::{ForwardProxy, not_exempt};
 use skiff_tests::skiff::{CommandOutput, binary, run};
 
-/// `skiff get namespaces` with nothing in its environment but these variables.
+/// Runs `skiff get namespaces` with only the given environment variables.
 fn get(variables: &[(&str, &str)]) -> CommandOutput {
     let mut command = Command::new(binary());
     command.env_clear().envs(variables.iter().copied());
@@ -41,7 +41,7 @@ fn the_command_line_uses_a_proxy_and_servers_among_themselves_do_not() {
         let entry = &mut config["clusters"][0]["cluster"];
         entry["server"] = format!("https://{address}").into();
         entry["tls-server-name"] = "127.0.0.1".into();
-        // No further servers to fail over to.
+        // Remove the list of failover servers.
         entry["extensions"] = serde_json::json!([]);
         entry[field] = value.into();
         cluster.file(field, &config.to_string())
@@ -93,7 +93,7 @@ fn the_command_line_uses_a_proxy_and_servers_among_themselves_do_not() {
         ])
         .arg("--data-dir")
         .arg(cluster.temp_dir().join("second"));
-    // It gets as far as the server's certificate, which is not for 0.0.0.0.
+    // The join connects directly and fails only at the server's certificate, which is not valid for 0.0.0.0.
     let error = run(&mut join).refused();
     assert!(error.contains("the certificate of the server"), "{error}");
     assert_eq!(proxy.take_targets(), [""; 0]);

@@ -1,5 +1,4 @@
-//! Real kubectl, every version that the machine has, against a `skiff dev`. Each version works in a
-//! namespace of its own.
+//! Tests with real kubectl versions against `skiff dev`. Each version uses its own namespace.
 
 use std::process::Stdio;
 use std::time::Duration;
@@ -11,7 +10,7 @@ use skiff_tests::kubectl::Kubectl;
 use skiff_tests::process::Process;
 use skiff_tests::wait;
 
-/// From this version on, kubectl sends the bodies of its `create TYPE` verbs as protobuf.
+/// From this minor version on, kubectl sends the bodies of its `create TYPE` commands as protobuf.
 const PROTOBUF_BODIES_SINCE: u32 = 32;
 /// From this version on, `kubectl events` and `wait --for=jsonpath` exist.
 const EVENTS_SINCE: u32 = 26;
@@ -272,7 +271,7 @@ fn kubectl_writes() {
     }
 }
 
-/// The `create TYPE` verbs.
+/// Tests the `kubectl create TYPE` commands.
 fn creates(cluster: &Cluster, kubectl: &Kubectl, ns: &str) {
     for line in [
         format!("create namespace {ns}-more"),
@@ -321,7 +320,8 @@ fn kubectl_rolls_out_and_back() {
             .run(&format!("rollout status -n {ns} deploy/web --timeout=60s"))
             .ok();
         assert!(said.contains("successfully rolled out"), "{said}");
-        // Only for the rollout that must fail: on a busy machine a healthy pod can take this long to start.
+        // Use a short progress deadline only for the rollout that must fail. On a busy machine, a healthy pod can take
+        // this long to start.
         set_deadline(2);
         kubectl
             .run(&format!("set image -n {ns} deploy/web main={NO_IMAGE}"))
@@ -396,7 +396,7 @@ fn kubectl_drains_a_node() {
     }
 }
 
-/// A cluster, each kubectl, and a namespace for it.
+/// Starts a cluster and creates a namespace for each selected kubectl version.
 fn fresh() -> Vec<(std::rc::Rc<Cluster>, Kubectl, String)> {
     let cluster = std::rc::Rc::new(Cluster::dev(3));
     cluster.docker.busybox_image(BUSYBOX);
@@ -412,7 +412,7 @@ fn fresh() -> Vec<(std::rc::Rc<Cluster>, Kubectl, String)> {
         .collect()
 }
 
-/// The oldest, the last one whose `create TYPE` verbs send JSON, and the newest.
+/// Selects three kubectl versions: the oldest, the newest, and the last whose `create TYPE` commands send JSON.
 fn chosen(all: Vec<Kubectl>) -> Vec<Kubectl> {
     let last_json = all
         .iter()

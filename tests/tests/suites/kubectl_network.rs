@@ -1,5 +1,5 @@
-//! Real kubectl with the kinds of the network, against one `skiff dev` per test. What they make
-//! happen on the wire is tested elsewhere; here it is what a person types and reads.
+//! Tests of real kubectl's commands and output for the networking kinds, with one `skiff dev` per test. Their effect on
+//! traffic is tested in other suites.
 
 use serde_json::{Value, json};
 use skiff_tests::cluster::{Cluster, PODS_MAX};
@@ -7,7 +7,7 @@ use skiff_tests::given::{BUSYBOX, FOREVER};
 use skiff_tests::kubectl::Kubectl;
 use skiff_tests::{given, wait};
 
-/// From this version on, kubectl sends the bodies of its `create TYPE` verbs as protobuf.
+/// From this minor version on, kubectl sends the bodies of its `create TYPE` commands as protobuf.
 const PROTOBUF_BODIES_SINCE: u32 = 32;
 
 const WAYS_IN: &str = r"
@@ -47,11 +47,11 @@ metadata: {name: NAME}
 spec: {controller: example.com/other}
 ";
 
-/// What `kubectl describe ingress` says of the class: 1.20 says nothing of it yet, 1.27 does.
+/// The class line of `kubectl describe ingress`. kubectl 1.27 prints it, but 1.20 does not.
 const CLASS_SHOWN: &str = "Ingress Class: skiff";
 const CLASS_SHOWN_SINCE: u32 = 27;
 
-/// Words with one space between them, whatever the columns are.
+/// Collapses each run of whitespace to one space, so that column widths do not matter.
 fn squeezed(text: &str) -> String {
     text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
@@ -146,7 +146,7 @@ fn reads(kubectl: &Kubectl, ns: &str) {
     assert!(found.contains("service/door"), "{found}");
 }
 
-/// `kubectl expose`, and what stands behind the service then.
+/// Tests `kubectl expose` and the endpoints of the resulting Service.
 fn exposes(cluster: &Cluster, kubectl: &Kubectl, ns: &str) {
     let file = cluster.file(
         "web.json",
@@ -181,7 +181,7 @@ fn exposes(cluster: &Cluster, kubectl: &Kubectl, ns: &str) {
         .ok();
 }
 
-/// What `edit` and `patch` send, and what they must not change.
+/// Tests the Service updates that `kubectl edit` and `patch` send, and the fields that they must preserve.
 fn changes(kubectl: &Kubectl, ns: &str) {
     let before = json_of(kubectl, &format!("get svc door -n {ns} -o json"));
     let port = before["spec"]["ports"][0]["nodePort"].clone();
@@ -214,7 +214,7 @@ fn changes(kubectl: &Kubectl, ns: &str) {
     kubectl.run(&format!("delete svc lb -n {ns}")).ok();
 }
 
-/// The `create TYPE` verbs.
+/// Tests the `kubectl create TYPE` commands for Services and Ingresses.
 fn creates(kubectl: &Kubectl, ns: &str) {
     for line in [
         "create service clusterip inner --tcp=80:8080",
@@ -241,7 +241,7 @@ fn json_of(kubectl: &Kubectl, line: &str) -> Value {
     serde_json::from_str(&kubectl.run(line).ok()).expect("kubectl prints JSON")
 }
 
-/// The oldest, the last one whose `create TYPE` verbs send JSON, and the newest.
+/// Selects three kubectl versions: the oldest, the newest, and the last whose `create TYPE` commands send JSON.
 fn chosen(all: Vec<Kubectl>) -> Vec<Kubectl> {
     let minors: Vec<u32> = all.iter().map(|one| one.minor).collect();
     let last_json = minors

@@ -1,4 +1,4 @@
-//! The whole path: manifests in, containers out, and the repairs that a user was promised.
+//! End-to-end tests from applied manifests to running containers, including automatic recovery from failures.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -211,10 +211,10 @@ fn what_changes_is_watched_described_and_taken_back_to_a_revision() {
     }
 }
 
-/// Ends as soon as it is told to.
+/// A container script that exits promptly on SIGTERM.
 const BRISK: &str = "trap 'exit 0' TERM; while true; do sleep 0.1; done";
 
-/// Scales `web` to two under the eyes of a watch, which shows the second pod come up.
+/// Scales `web` to two replicas and checks that `skiff get pods -w` shows the second pod starting.
 fn watch_two(cluster: &Cluster) {
     let mut command = Command::new(binary());
     command.arg("--kubeconfig").arg(cluster.kubeconfig());
@@ -246,7 +246,7 @@ fn watch_two(cluster: &Cluster) {
     );
 }
 
-/// Waits until the history of `web` is this: `REVISION CAUSE, …`.
+/// Waits until the rollout history of `web` equals `expected`, written as `REVISION CAUSE, …`.
 fn history(cluster: &Cluster, expected: &str) {
     wait::until("the history is as expected", PODS_MAX, || {
         let said = cluster.skiff("rollout history deploy/web").ok();
@@ -264,7 +264,7 @@ fn describe(cluster: &Cluster, what: &str) -> String {
     squeezed(&cluster.skiff(&format!("describe {what}")).ok())
 }
 
-/// A text with one space wherever there is some.
+/// Collapses each run of whitespace to one space.
 fn squeezed(text: &str) -> String {
     text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
@@ -523,7 +523,7 @@ fn apply_with_wait_is_honest_about_the_end() {
     );
 
     let mut failing = given::deployment("failing", 1, "exit 1");
-    // Without it a pod that lives for a moment would count as available for a moment.
+    // Without `minReadySeconds`, a pod that exits immediately would briefly count as available.
     failing["spec"]["minReadySeconds"] = json!(3);
     failing["spec"]["progressDeadlineSeconds"] = json!(5);
     let said = apply("failing", &failing, "--timeout 60s");
@@ -567,7 +567,7 @@ fn uids(pods: &[Value]) -> BTreeSet<String> {
         .collect()
 }
 
-/// A POST to a service of the shop, at its address in the cluster: the whole answer.
+/// Sends a POST to the cluster IP of a Service in the namespace `shop`, and returns the raw response.
 fn post(cluster: &Cluster, service: &str, target: &str) -> String {
     let found = cluster
         .api()

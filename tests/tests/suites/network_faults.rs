@@ -1,5 +1,5 @@
-//! What befalls a node's network: its packet rules are removed, its address becomes another one, its
-//! agent dies, nobody upstream knows names. Services and their names go on, or are back within seconds.
+//! Tests of node network faults: deleted nftables rules, a changed node address, a killed agent, and an unresponsive
+//! upstream DNS server. Services and their DNS names must keep working or recover within seconds.
 
 use std::fs;
 use std::process::Stdio;
@@ -14,22 +14,22 @@ use skiff_tests::world::{CurlOutcome, PORT, Pod, RequestSource, World};
 
 const SERVICES: &str = "/api/v1/namespaces/default/services";
 
-/// At the start: a word of the servers.
+/// Timeout for the initial configuration to reach the nodes.
 const SOON: Duration = Duration::from_secs(20);
 
-/// Until rules that somebody removed are back: they are looked after all the time, those that let the
-/// Engine forward every five seconds.
+/// Timeout for deleted rules to be restored. The nftables rules are monitored continuously, and the forwarding rules in
+/// Docker's chain are checked every five seconds.
 const REPAIRED_MAX: Duration = Duration::from_secs(10);
 
-/// Until a node whose address has become another one is reached as before: its agent looks every three
-/// seconds and believes what it sees twice.
+/// Timeout for a node to be reachable again after its address changes. The agent polls its address every three seconds,
+/// and accepts a change after seeing it twice.
 const RENUMBERED_MAX: Duration = Duration::from_secs(30);
 
-/// How long it is watched that everything goes on.
+/// How long a test checks that traffic keeps working.
 const WATCHED: Duration = Duration::from_secs(3);
 
-/// Times that a name is asked for while nobody upstream answers, and how slow the slowest may be: far
-/// below the seconds that are waited for upstream, on a machine whose processors are shared.
+/// Number of DNS queries sent while the upstream server is unresponsive. `NAMED_MAX_MS` limits the time of each: it
+/// allows for a busy machine but is far below the upstream timeout.
 const QUESTIONS: usize = 20;
 const NAMED_MAX_MS: u64 = 500;
 
@@ -39,7 +39,7 @@ struct Town {
     world: World,
     pods: Vec<Pod>,
     service: String,
-    /// It holds the file that says who is upstream.
+    /// Holds the `resolv.conf` that names the upstream DNS server.
     folder: tempfile::TempDir,
 }
 
@@ -64,7 +64,7 @@ impl Town {
         let hosts = Hosts::new(NODES);
         let folder = tempfile::tempdir().expect("a temporary folder");
         let file = folder.path().join("resolv.conf");
-        // An address of their link that nobody has: what is sent there is lost.
+        // Use an unassigned address on the hosts' link as the upstream DNS server, so that queries to it are lost.
         let net = hosts.address(0);
         let net = net.rsplit_once('.').map(|(net, _)| net.to_owned());
         let nobody = format!("nameserver {}.200\n", net.expect("an address"));
@@ -86,7 +86,7 @@ impl Town {
         self.folder.path().join("resolv.conf").display().to_string()
     }
 
-    /// A service that leads to the last pod; its address.
+    /// Creates a Service for the pod `p1` and returns its cluster IP.
     fn create_service(&self, name: &str) -> String {
         let service = json!({"metadata": {"name": name}, "spec": {"selector": {"app": "p1"},
             "ports": [{"port": 80, "targetPort": PORT}]}});
@@ -98,7 +98,7 @@ impl Town {
         self.all_is_well_by("far")
     }
 
-    /// Every pod and every host reaches the service, and is told its name.
+    /// Checks that every pod and every host can reach the Service, and that every pod resolves the Service's name.
     fn all_is_well_by(&self, name: &str) -> Result<(), String> {
         let url = format!("http://{}/cgi-bin/name", self.service);
         let pods = self.pods.iter().map(RequestSource::Pod);
@@ -123,7 +123,7 @@ impl Town {
             dig.args(["+tries=1", "+time=5", &format!("n{number}.example")]);
             dig.stdout(Stdio::null()).spawn().expect("dig starts")
         };
-        // All the time somebody waits for a name that only upstream could tell.
+        // Keep queries for external names pending on the upstream server while the Service name is resolved.
         let mut waiting: Vec<_> = (0..QUESTIONS).map(asks).collect();
         for _ in 0..QUESTIONS {
             let (seen, took) = dig(pod, "far").expect("an answer");
@@ -136,7 +136,7 @@ impl Town {
         }
     }
 
-    /// The name of a node's table.
+    /// The name of a node's nftables table.
     fn table(&self, node: usize) -> Result<String, String> {
         let instance = self.world.cluster.instance();
         let name = instance.rsplit('=').next().unwrap_or_default();
@@ -156,7 +156,8 @@ impl Town {
         wait::until("services are", REPAIRED_MAX, || self.all_is_well());
     }
 
-    /// An Engine that is started again begins with chains of its own.
+    /// A restarted Docker daemon recreates its iptables chains, so the agent must restore its forwarding rules in
+    /// `DOCKER-USER`.
     fn leave_to_be_forwarded_is_asked_for_again(&self) {
         let _nothing = self.world.hosts().run_on(1, "iptables -F DOCKER-USER");
         wait::until("the leave is there again", REPAIRED_MAX, || {
@@ -230,7 +231,7 @@ impl Town {
     }
 }
 
-/// A service's address by its name, and how many milliseconds it took to tell.
+/// Resolves a Service name from a pod. Returns the address and the query time in milliseconds.
 fn dig(pod: &Pod, service: &str) -> Result<(String, u64), String> {
     let name = format!("{service}.default.svc.cluster.local");
     let mut dig = pod.command("dig");

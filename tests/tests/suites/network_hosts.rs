@@ -1,6 +1,5 @@
-//! The pod network over several hosts, each with an Engine of its own: routes and VXLAN, packets of
-//! full size, Engines that drop what they did not allow, agents that die, nodes that go, cables that
-//! are pulled.
+//! Tests of the pod network across several hosts, each with its own Docker daemon: direct routes and VXLAN, full-size
+//! packets, Docker's default drop policy, killed agents, removed nodes and link failures.
 
 use std::path::Path;
 use std::process::Command;
@@ -13,10 +12,10 @@ use skiff_tests::process::Process;
 use skiff_tests::wait;
 use skiff_tests::world::{BIG, PORT, Pod, RequestSource, World, plain};
 
-/// What follows once the pods run: a word of the servers, and some packets.
+/// Timeout for a change to reach the nodes and take effect, once the pods are running.
 const SOON: Duration = Duration::from_secs(20);
 
-/// Waits until every pod reaches every other by its own address and is seen with its own.
+/// Waits until every pod can reach every other pod's IP without source NAT.
 fn wait_until_all_meet(world: &World, pods: &[Pod]) {
     for from in pods {
         for to in pods.iter().filter(|to| to.address != from.address) {
@@ -39,7 +38,7 @@ fn get(world: &World, from: &Pod, address: &str, path: &str) -> Result<String, S
     world.curl(RequestSource::Pod(from), &url).output()
 }
 
-/// How a host would send something to a pod.
+/// The route from a host to a pod, as `ip route get` prints it.
 fn route(world: &World, number: usize, pod: &Pod) -> String {
     let question = format!("ip route get {}", pod.address);
     world.hosts().run_on(number, &question)
@@ -74,7 +73,8 @@ fn pods_of_hosts_on_one_link_meet_by_routes() {
         });
     }
 
-    // A plain host knows no way to pods: its answers come back only if the node stands in for them.
+    // A host outside the cluster has no route to pods, so its replies arrive only if the node masquerades the pod's
+    // address.
     let folder = world.cluster.temp_dir().join("outside");
     std::fs::create_dir(&folder).expect("a folder");
     std::fs::write(folder.join("index.html"), "outside").expect("a page");
@@ -86,7 +86,7 @@ fn pods_of_hosts_on_one_link_meet_by_routes() {
         get(&world, &pods[0], &outside, "").map(drop)
     });
 
-    // The rules of the pod network outlive the agent, and a new one finds nothing to change.
+    // The pod network keeps working while the agent is down, and after a new agent starts.
     world.cluster.agent("n0").kill();
     wait_until_all_meet(&world, &pods);
     world.start_agent(0, &["--network", "direct"]);

@@ -1,5 +1,5 @@
-//! Network policies over two hosts, by real packets: who still reaches whom after each of them came,
-//! and that everything is as before when they went.
+//! Tests of NetworkPolicies with real traffic between two nodes. Checks connectivity after each policy is created, and
+//! that it is restored after the policies are deleted.
 
 use std::time::Duration;
 
@@ -15,24 +15,24 @@ use skiff_tests::world::{CurlOutcome, OTHER_PORT, PORT, Pod, RequestSource, Worl
 const SERVICES: &str = "/api/v1/namespaces/default/services";
 const POLICIES: &str = "/apis/networking.k8s.io/v1/namespaces/default/networkpolicies";
 
-/// A word of the servers, and packets that are waited for in vain.
+/// Timeout for a policy to take effect, including the time spent waiting for dropped packets.
 const SOON: Duration = Duration::from_secs(30);
 
 /// How long `curl` waits for packets that a policy drops, in seconds.
 const DROPPED_MAX: &str = "1";
 
-/// The nodes, and two hosts beside them.
+/// The number of nodes. `FRIEND` and `STRANGER` are the indexes of two more hosts outside the cluster.
 const NODES: usize = 2;
 const FRIEND: usize = 2;
 const STRANGER: usize = 3;
 
-/// A port of the second node that one of its pods has.
+/// A `hostPort` that a pod on the second node uses.
 const HOST_PORT: u16 = 18080;
 
-/// The service that lets hosts in with their own address.
+/// The name of the NodePort Service that preserves the source address of external clients.
 const DOOR: &str = "door";
 
-/// Whether packets pass.
+/// Whether a connection is allowed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Way {
     Open,
@@ -40,29 +40,29 @@ enum Way {
 }
 use Way::{Closed, Open};
 
-/// Where somebody wants to go.
+/// The destination of a test connection.
 #[derive(Clone, Copy, Debug)]
 enum To {
-    /// A pod, at its first port.
+    /// The named pod's main port.
     Pod(&'static str),
-    /// A pod, at its other port.
+    /// The named pod's second port.
     Other(&'static str),
-    /// The pod `p1` by its service.
+    /// The pod `p1`, through its Service's cluster IP.
     Service,
-    /// The same by the port of its node.
+    /// The pod `p1`, through its Service's node port.
     Door,
-    /// A pod that has a port of its host.
+    /// A pod, through its `hostPort`.
     HostPort,
 }
 use To::{Door, HostPort, Other, Service};
 
-/// Somebody, where they want to go, and whether they get there.
+/// One expectation: the client's name, the destination, and whether the connection is allowed.
 type Row = (&'static str, To, Way);
 
 struct Town {
     world: World,
     api: Api,
-    /// `p0` and `p1` of the namespace `default`, `q0` and `q1` of another one, by node.
+    /// The test pods: `p0` and `p1` in the namespace `default`, `q0` and `q1` in another. The digit is the node number.
     pods: Vec<(&'static str, Pod)>,
 }
 
@@ -96,7 +96,7 @@ fn policies_say_who_reaches_whom() {
         ("p0", Service, Closed),
         ("friend", Door, Closed),
         ("friend", HostPort, Closed),
-        // It is about what comes in, in one namespace; and a node reaches its own pods.
+        // The policy restricts only ingress, and only in its own namespace. A node can always reach its own pods.
         ("p0", To::Pod("q0"), Open),
         ("p0", To::Pod("q1"), Open),
         ("n0", To::Pod("p0"), Open),
@@ -261,7 +261,7 @@ impl Town {
         }
     }
 
-    /// The service's own address.
+    /// The cluster IP of the test Service.
     fn door(&self) -> String {
         let door = self.api.get(&format!("{SERVICES}/{DOOR}"));
         text(&door["spec"]["clusterIP"])
@@ -279,7 +279,7 @@ impl Town {
         }
     }
 
-    /// Waits until everybody gets where they may and nowhere else.
+    /// Waits until every connection in `rows` is allowed or blocked as expected.
     fn until(&self, fact: &str, rows: &[Row]) {
         wait::until(fact, SOON, || {
             rows.iter().try_for_each(|row| self.look(row))
@@ -288,7 +288,7 @@ impl Town {
 
     fn look(&self, &(asker, to, expected): &Row) -> Result<(), String> {
         let url = self.url(to);
-        // Not `--fail`: a server without a page was reached as well.
+        // Use `--no-fail`, because an HTTP error response also shows that the server was reached.
         let args = ["--connect-timeout", DROPPED_MAX, "--no-fail", &url];
         let seen = match self.world.curl_with(self.asker(asker), &args) {
             CurlOutcome::Said(_) => Open,

@@ -1,5 +1,5 @@
-//! Services over several hosts, by real packets: who reaches them from where, whose address is seen,
-//! which endpoint answers, and what becomes of clients when endpoints come and go.
+//! Tests of Services with real traffic across several hosts: reachability, source addresses, endpoint selection, and
+//! the effect on clients when endpoints change.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -24,27 +24,27 @@ const PODS: &str = "/api/v1/namespaces/default/pods";
 const SERVICES: &str = "/api/v1/namespaces/default/services";
 const ENDPOINTS: &str = "/api/v1/namespaces/default/endpoints";
 
-/// A word of the servers, and some packets.
+/// Timeout for a change to reach the nodes and take effect.
 const SOON: Duration = Duration::from_secs(20);
 
-/// A refusal comes at once: before a first packet that was lost would be sent again. In seconds.
+/// Timeout in seconds for a connection to be refused. The refusal must come before a lost SYN would be retransmitted.
 const REFUSED_MAX: &str = "1";
 
-/// The nodes, and the host beside them that is no node.
+/// The number of nodes. `OUTSIDE` is the index of one more host, which is not a node.
 const NODES: usize = 3;
 const OUTSIDE: usize = 3;
 
-/// Questions after which each of three endpoints was asked, but for one time in a hundred thousand.
+/// Enough requests to reach each of three endpoints, except in about one run in 100,000.
 const QUESTIONS: usize = 30;
 
-/// Serves a page on which it says that it is here.
+/// A container script that serves a page with the text `here`.
 const SERVES: &str = "mkdir /www; echo here > /www/index.html; exec httpd -f -p 8080 -h /www";
 
-/// How many seconds a slow pod takes to end, and how long it is watched meanwhile.
+/// Seconds that the slow pod takes to terminate. `SLOW_WATCHED` is how long the test observes it meanwhile.
 const SLOW: u32 = 4;
 const SLOW_WATCHED: Duration = Duration::from_secs(3);
 
-/// A port of the pods that serve UDP, and of the host that a pod asks for.
+/// The port of the UDP server pods. `HOST_PORT` is the `hostPort` that a test pod requests.
 const UDP_PORT: u16 = 5300;
 const HOST_PORT: u16 = 18080;
 
@@ -128,12 +128,12 @@ impl Town {
         text(&self.service(name)["spec"]["clusterIP"])
     }
 
-    /// The address of a script of the echo pods behind a service's own address.
+    /// The URL of an echo pod's CGI script, through a Service's cluster IP.
     fn url(&self, service: &str, script: &str) -> String {
         url(&self.address(service), 80, script)
     }
 
-    /// The same behind a service's port on a node.
+    /// The URL of an echo pod's CGI script, through a Service's node port on the given node.
     fn url_on(&self, node: usize, service: &str, script: &str) -> String {
         let port = &self.service(service)["spec"]["ports"][0]["nodePort"];
         let port = port.as_u64().and_then(|port| u16::try_from(port).ok());
@@ -141,7 +141,7 @@ impl Town {
         url(&self.world.hosts().address(node), port, script)
     }
 
-    /// Everybody in the cluster: the pods, and a program on each node.
+    /// All request sources inside the cluster: each pod and each node's host.
     fn everybody(&self) -> impl Iterator<Item = RequestSource<'_>> {
         let pods = self.pods.iter().map(RequestSource::Pod);
         pods.chain((0..NODES).map(RequestSource::Host))
@@ -153,9 +153,9 @@ impl Town {
         });
     }
 
-    /// The names of the pods that answer many questions.
+    /// Sends `QUESTIONS` requests and returns the names of the pods that responded.
     fn who_answers(&self, asker: RequestSource<'_>, url: &str) -> Result<BTreeSet<String>, String> {
-        // The part in brackets makes it so many requests, each over a connection of its own.
+        // curl expands the range in brackets to that many requests, each on a new connection.
         let said = self
             .world
             .curl(asker, &format!("{url}?[1-{QUESTIONS}]"))
@@ -185,7 +185,8 @@ impl Town {
         for pod in &self.pods {
             let seen = self.world.curl(RequestSource::Pod(pod), &who).output();
             let seen = seen.map(|seen| plain(&seen));
-            // Only to itself no pod may come as itself: it would answer past the service.
+            // The source address is preserved, except when a pod reaches itself. Without source NAT, that reply would
+            // bypass the Service.
             if pod.name != "p1" {
                 assert_eq!(seen.as_ref(), Ok(&pod.address), "a pod comes as itself");
             }
@@ -236,7 +237,7 @@ impl Town {
             let name = self.url_on(node, "one-kept", "name");
             let seen = self.world.curl(outside, &name);
             assert_eq!(seen, CurlOutcome::Silence, "another node may serve");
-            // The policy is about clients outside the cluster.
+            // The external traffic policy applies only to clients outside the cluster.
             let said = CurlOutcome::Said("p1".to_owned());
             for asker in [
                 RequestSource::Host(node),
@@ -275,7 +276,7 @@ impl Town {
             let seen = self.who_answers(asker, &name);
             assert_eq!(seen.as_ref().map(BTreeSet::len), Ok(1), "{seen:?}");
         }
-        // The endpoint is one no more, though its pod lives.
+        // Relabel the chosen pod, so that it stops being an endpoint but keeps running.
         let asker = RequestSource::Pod(&self.pods[0]);
         let first = self.world.curl(asker, &name).output();
         let first = first.expect("some endpoint answers");
@@ -291,7 +292,7 @@ impl Town {
         self.label(&first, &json!(EVERYWHERE.1));
     }
 
-    /// Lets services choose a pod, or not.
+    /// Sets the label by which the test Services select a pod.
     fn label(&self, pod: &str, value: &Value) {
         let patch = json!({"metadata": {"labels": {EVERYWHERE.0: value}}});
         let said = self
@@ -336,7 +337,7 @@ impl Town {
 
     fn pods_reach_the_servers(&self) {
         for pod in &self.pods {
-            // Who asks without a name is told so, by a server and nobody else.
+            // An anonymous request gets an authentication error, which shows that an API server responded.
             let args = [
                 "--no-fail",
                 "--insecure",
@@ -512,7 +513,7 @@ impl Town {
         self.until("it serves", asker, &url, &said);
         let gone = self.api.send(&Call::delete(&format!("{PODS}/slow")));
         assert_eq!(gone.status, 200, "{}", gone.text());
-        // Where nobody else serves, who is leaving is better than nobody.
+        // A terminating endpoint keeps receiving traffic if the Service has no other endpoint.
         wait::throughout("the last one serves", SLOW_WATCHED, || {
             self.world.curl(asker, &url).expect(&said)
         });
@@ -549,7 +550,7 @@ impl Town {
             let seen = client.request()?;
             if seen == first { Ok(client) } else { Err(seen) }
         });
-        // They never pause for as long as the kernel remembers, so nothing is forgotten by itself.
+        // The clients send too often for their conntrack entries to expire, so the agent has to delete those entries.
         let gone = self.api.send(&Call::delete(&format!("{PODS}/{first}")));
         assert_eq!(gone.status, 200, "{}", gone.text());
         wait::until("the other endpoint answers both", SOON, || {
@@ -583,7 +584,7 @@ fn service(name: &str, selector: Option<&Value>, more: Value) -> Value {
     for (key, value) in more.as_object().into_iter().flatten() {
         spec[key] = value.clone();
     }
-    // A port by hand has no name, and neither may its service's.
+    // The manually created endpoint port has no name, so the Service port must have none either.
     if selector.is_none() {
         spec["ports"] = json!([{"port": 80}]);
     }

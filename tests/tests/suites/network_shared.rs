@@ -1,5 +1,5 @@
-//! The network of agents that share a machine and its Engine, as those of `skiff dev` do: several
-//! bridges and several tables in one kernel, which must not be in each other's way.
+//! Tests of networking for agents that share one machine and Docker daemon, as in `skiff dev`. Their bridges and
+//! nftables tables must not interfere with each other.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -16,12 +16,12 @@ const PODS: &str = "/api/v1/namespaces/default/pods";
 const SERVICES: &str = "/api/v1/namespaces/default/services";
 const POLICIES: &str = "/apis/networking.k8s.io/v1/namespaces/default/networkpolicies";
 
-/// A word of the servers, and some packets.
+/// Timeout for a change to reach the nodes and take effect.
 const SOON: Duration = Duration::from_secs(20);
 
 const NODES: usize = 3;
 
-/// Questions after which each of three endpoints was asked, but for one time in a hundred thousand.
+/// Enough requests to reach each of three endpoints, except in about one run in 100,000.
 const QUESTIONS: usize = 30;
 
 #[test]
@@ -64,7 +64,8 @@ fn agents_that_share_a_docker_daemon_share_nothing_else() {
         });
     }
     for pod in &pods {
-        // Only to itself no pod may come as itself: it would answer past the service.
+        // The source address is preserved, except when a pod reaches itself. Without source NAT, that reply would
+        // bypass the Service.
         let url = format!("http://{one}/cgi-bin/who");
         let seen = curl(pod.command("curl"), &[&url]).output();
         let seen = seen.map(|seen| plain(&seen) == pod.address);

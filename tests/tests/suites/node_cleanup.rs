@@ -1,5 +1,5 @@
-//! What is left of Skiff on a machine once it has ended: nothing. And the next start never trips over
-//! the one before, whether that ended well or not.
+//! Tests that Skiff leaves nothing on a machine after it stops, and that a new start works whether or not the previous
+//! run exited cleanly.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -15,7 +15,7 @@ use skiff_tests::process::Process;
 use skiff_tests::skiff::{binary, run};
 use skiff_tests::wait;
 
-/// Containers get two seconds to end, and everything else is done by then.
+/// Timeout for shutdown and cleanup. Containers get two seconds to stop, and the other steps finish within that time.
 const END_MAX: Duration = Duration::from_secs(30);
 
 const PODS: &str = "/api/v1/namespaces/default/pods";
@@ -32,7 +32,7 @@ fn dev_leaves_nothing_behind_and_never_trips_over_another() {
     assert_eq!(seen(&of_first), "");
     beside.still_runs_its_pod();
 
-    // Killed, and its data removed: nobody can adopt what is left.
+    // Kill a cluster and delete its data directory, so that no later start can adopt its leftovers.
     beside.process.kill();
     fs::remove_dir_all(&beside.data).expect("remove the data");
     fs::remove_dir_all(&first.data).expect("remove the data");
@@ -41,7 +41,7 @@ fn dev_leaves_nothing_behind_and_never_trips_over_another() {
     first.runs_a_pod();
     assert_eq!(seen(&of_beside), "", "the next one does");
 
-    // With its data it is adopted, by the same command.
+    // If the data directory still exists, restarting with the same command adopts the running containers.
     let marks = first.marks();
     first.process.kill();
     first.restart();
@@ -56,7 +56,7 @@ fn what_an_agent_has_left_that_is_gone_is_removed_on_request() {
     let mut kept = Dev::start_with("kept", &["--keep"]);
     kept.runs_a_pod();
     let marks = kept.marks();
-    // Only its own: other tests have containers here, too.
+    // Clean only this instance, because other tests also have containers on this machine.
     let instance = marks.first().expect("the cluster's name").clone();
     let clean = |flags: &[&str]| {
         let mut command = Command::new(binary());
@@ -77,13 +77,13 @@ fn what_an_agent_has_left_that_is_gone_is_removed_on_request() {
     assert!(said.contains(all), "{said}");
     assert!(said.ends_with("Removed.\n"), "{said}");
     wait::until("nothing is left", END_MAX, || {
-        // The resolver ends by itself, since its folder is gone.
+        // The DNS server process exits by itself once its directory is deleted.
         let left = seen(&marks);
         if left.is_empty() { Ok(()) } else { Err(left) }
     });
 }
 
-/// A `skiff dev` that is told nothing but where its data is.
+/// A `skiff dev` process that uses default settings except for its data directory.
 struct Dev {
     data: PathBuf,
     flags: Vec<String>,
@@ -120,7 +120,7 @@ impl Dev {
         let kubeconfig = self.data.join("admin.kubeconfig");
         wait::until("the API is up", UP_MAX, || {
             let log = self.process.log();
-            // Behind it the file is that of this start.
+            // Once the log shows this line, the kubeconfig is from the current start and not from an earlier one.
             if log.contains("Ctrl-C") && kubeconfig.is_file() {
                 Ok(())
             } else {
@@ -148,7 +148,7 @@ impl Dev {
         });
     }
 
-    /// What all that it has made here is called, or contains: the cluster's name first.
+    /// Strings that identify this cluster's resources on the machine. The first is the cluster's instance name.
     fn marks(&self) -> Vec<String> {
         let label = instance_label(&self.data);
         let engine = DockerCli::default();
@@ -163,7 +163,7 @@ impl Dev {
         let marks = vec![
             label.rsplit('=').next().unwrap_or_default().to_owned(),
             inspect("{{index .Options \"com.docker.network.bridge.name\"}}"),
-            // The range of the whole cluster.
+            // The pod CIDR of the whole cluster.
             range.replace(".0.0/24", ".0.0/16"),
             range,
             self.folder.path().display().to_string(),
@@ -175,7 +175,7 @@ impl Dev {
         marks
     }
 
-    /// Ctrl-C, once.
+    /// Sends one SIGINT, like Ctrl-C, and asserts a clean exit.
     fn interrupt(&mut self) {
         self.process.signal(Signal::INT);
         let status = self.process.ended(END_MAX);
@@ -184,14 +184,14 @@ impl Dev {
     }
 }
 
-/// Each start has a log of its own.
+/// Starts `skiff dev`. `number` gives each start its own log file.
 fn start(folder: &Path, number: u32, data: &Path, flags: &[String]) -> Process {
     let mut command = Command::new(binary());
     command.arg("dev").arg("--data-dir").arg(data).args(flags);
     Process::start(&format!("dev-{number}"), &mut command, folder)
 }
 
-/// Whatever Skiff makes on a machine, one of these shows.
+/// Commands that together list every kind of resource that Skiff creates on a machine.
 const LISTS: [&[&str]; 8] = [
     &["docker", "ps", "--all", "--format", "{{.Names}}"],
     &["docker", "network", "ls", "--format", "{{.Name}}"],
@@ -203,7 +203,7 @@ const LISTS: [&[&str]; 8] = [
     &["find", "/run/skiff"],
 ];
 
-/// What of something this machine shows.
+/// The output lines of the `LISTS` commands that contain any of `marks`.
 fn seen(marks: &[String]) -> String {
     LISTS.iter().map(|list| matching(list, marks)).collect()
 }

@@ -1,5 +1,5 @@
-//! Three servers on hosts of their own whose network is cut: the majority goes on, the minority
-//! refuses, and after the repair all hold the same.
+//! Tests of network partitions between three servers on separate hosts. The majority keeps working, the minority
+//! rejects requests, and all servers agree after the partition heals.
 
 use std::time::Duration;
 
@@ -26,7 +26,8 @@ fn a_leader_that_is_cut_off_refuses_and_the_others_go_on() {
     wait::until("the cut-off leader refuses", ELECTION_MAX, || {
         let call = Call::post(CONFIG_MAPS, &map);
         let answer = cluster.api_of(leader).send(&call);
-        // Until it notices it cannot say whether the write will happen; it must not say that it did.
+        // Until the isolated leader notices the partition, it cannot know the outcome of the write. It must never
+        // report success.
         assert_ne!(answer.status, 201, "{}", answer.text());
         if answer.status == 503 {
             Ok(())
@@ -65,7 +66,7 @@ fn a_cut_in_one_direction_neither_stops_the_cluster_nor_makes_it_flap() {
     let all: Vec<_> = (0..3).map(|number| cluster.identity_of(number)).collect();
     let writers = Writers::start_with_failover(&all, 4, "oneway");
     hosts.cut(leader, deaf);
-    // Long enough for many elections, if the deaf server could force any.
+    // Wait long enough for many elections, in case the server that is cut off from the leader can trigger them.
     wait::pause(Duration::from_secs(5));
     let before = (writers.count(), term(&cluster));
     wait::pause(Duration::from_secs(5));
@@ -104,7 +105,7 @@ fn without_a_quorum_nothing_is_acknowledged_until_the_network_is_back() {
         let map = given::config_map("after", "key", "value");
         let answer = cluster.api_of(0).send(&Call::post(CONFIG_MAPS, &map));
         match answer.status {
-            // One that was not answered in time may have been carried out.
+            // 409 also counts as success, because an earlier attempt that timed out may have been committed.
             201 | 409 => Ok(()),
             _ => Err(answer.text()),
         }

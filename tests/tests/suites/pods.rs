@@ -1,4 +1,4 @@
-//! Fields of a pod's specification, as its containers meet them on a real Engine; and the commands that change pods.
+//! Tests of pod spec fields as seen from containers on real Docker, and of the commands that modify pods.
 
 use serde_json::{Value, json};
 use skiff_tests::cluster::{Cluster, PODS_MAX, summary, text};
@@ -74,7 +74,7 @@ fn containers_get_what_their_pods_ask_for() {
         let spec = &mut pod["spec"];
         spec[field] = value.clone();
         spec["restartPolicy"] = "Never".into();
-        // Guaranteed pods have an OOM score that not every machine can give.
+        // Not every machine allows the OOM score adjustment that Guaranteed pods get.
         spec["containers"][0]["resources"] = json!({"limits": {"cpu": "200m", "memory": "64Mi"}});
         spec["volumes"] = json!([{"name": "v", "emptyDir": {}}]);
         spec["containers"][0]["volumeMounts"] = json!([{"name": "v", "mountPath": "/v"}]);
@@ -96,7 +96,7 @@ fn containers_get_what_their_pods_ask_for() {
 fn containers_have_their_images_user_but_not_its_health_check() {
     const IMAGE: &str = "skiff-test/checked:1";
     let mut cluster = Cluster::server();
-    // An agent whose data directory is named relative to where it starts.
+    // Start the agent with a relative path as its data directory.
     let (node, folder) = (
         format!("{}-1", cluster.prefix),
         format!("{}/", cluster.temp_dir().display()),
@@ -184,7 +184,7 @@ fn replace_and_patch_win_against_controllers() {
 fn the_version_names_its_commit() {
     let version = Cluster::server().api().get("/version");
     assert!(text(&version["gitVersion"]).contains("+skiff."));
-    // Only release builds and those on CI record the commit.
+    // Only release builds and CI builds record the commit.
     if std::env::var_os("CI").is_some() && skiff_tests::skiff::root().join(".git").exists() {
         assert_eq!(text(&version["gitCommit"]).len(), 40, "{version}");
         assert_eq!(version["gitTreeState"], "clean");

@@ -1,5 +1,5 @@
-//! Power cuts: the server is frozen in mid-write, its disk's blocks are copied without what was only in
-//! memory, and a new server opens the copy. (A disk that lies about its own cache is not modelled.)
+//! Simulated power cuts. The server is frozen during a write, its disk's blocks are copied without the unflushed data,
+//! and a new server opens the copy. Disks that ignore cache flushes are not modelled.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! The way back when most servers are lost for good, with real servers, an agent and a pod: what
-//! `docs/backup.md` says of `skiff cluster recover`, step by step.
+//! Tests recovery after most servers are permanently lost, with real servers, an agent and a pod. Follows the steps for
+//! `skiff cluster recover` in `docs/backup.md`.
 
 use serde_json::Value;
 use skiff_tests::cluster::{Cluster, UP_MAX, text};
@@ -13,11 +13,11 @@ const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/default/deployments";
 const WRITERS: usize = 6;
 const WRITES: usize = 200;
 
-/// The one that is left: it joined, and what only the founder had is gone.
+/// The index of the surviving server. It is not the founding server, so any files that only the founder had are lost.
 const SURVIVOR: usize = 1;
 const LOST: [usize; 2] = [0, 2];
 
-/// How far recovery moves revisions on.
+/// The amount by which recovery advances the revision.
 const MARGIN: u64 = 1_000_000;
 
 #[test]
@@ -51,7 +51,7 @@ fn one_server_that_is_left_goes_on_with_everything_and_others_join_it() {
     let revision = text(&map["metadata"]["resourceVersion"]).parse::<u64>();
     assert!(revision.is_ok_and(|at| at > MARGIN), "{map}");
 
-    // The agent knew the founder only, at first.
+    // Check that the agent reaches the surviving server, although it was configured with only the founder's address.
     cluster.skiff("scale deployment/web --replicas=2").ok();
     let pods = cluster.wait_for_pods("default", "app=web", 2);
     let same = |pod: &&Value| pod["metadata"]["uid"] == before["metadata"]["uid"];
@@ -65,7 +65,7 @@ fn one_server_that_is_left_goes_on_with_everything_and_others_join_it() {
     cluster.wait_until_all_agree(&acknowledged);
 }
 
-/// Writers that have written a good deal.
+/// Starts background writers and waits until many of their writes are acknowledged.
 fn write(cluster: &Cluster) -> Writers {
     let servers: Vec<_> = (0..cluster.count())
         .map(|number| cluster.identity_of(number))
@@ -80,7 +80,7 @@ fn write(cluster: &Cluster) -> Writers {
     writers
 }
 
-/// A server's name, as the cluster has it.
+/// A server's name in the cluster's member list.
 fn name_of(cluster: &Cluster, number: usize) -> String {
     let status = cluster.status().expect("a status");
     let address = cluster.address_of(number);
@@ -90,7 +90,7 @@ fn name_of(cluster: &Cluster, number: usize) -> String {
         .expect("it is listed")
 }
 
-/// Looks at what the survivor has, and makes it the only member.
+/// Runs `cluster recover` on the surviving server: first for a report, then to make it the only member.
 fn recover(cluster: &Cluster, lost: &[String]) {
     let data = cluster.data_of(SURVIVOR).display().to_string();
     let recover = |flags: &str| {

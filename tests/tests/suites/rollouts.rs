@@ -1,6 +1,6 @@
-//! No request is lost while a service's pods come and go, though they end in the moment they are told
-//! to: whoever sends to them has heard of it before, even if that takes a while. The load comes from
-//! a pod of another node.
+//! Tests that no request is lost during scaling and rollouts, even though the pods exit immediately on SIGTERM. Every
+//! node must stop routing to a pod before the pod is stopped, even if that node is slow. The load comes from a pod on
+//! another node.
 
 use std::time::Duration;
 
@@ -17,30 +17,30 @@ const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/default/deployments";
 const INGRESSES: &str = "/apis/networking.k8s.io/v1/namespaces/default/ingresses";
 const SERVICES: &str = "/api/v1/namespaces/default/services";
 
-/// The nodes; the last one has the load and no replica.
+/// The number of nodes. The last node generates the load and runs no replica.
 const NODES: usize = 3;
 const REPLICAS: u32 = 4;
 const FEWER: u32 = 2;
 
-/// How often the service shrinks and grows, and how often it is rolled out.
+/// How many times the Deployment is scaled down and up. `UPDATES` is the number of rollouts.
 const SCALINGS: usize = 3;
 const UPDATES: usize = 2;
 
-/// How long the load's node hears of nothing. The pods' nodes wait for it three seconds at most.
+/// How long the agent of the load-generating node is frozen. The other nodes wait at most three seconds for it.
 const DEAF: Duration = Duration::from_secs(1);
 
-/// Where each node has a gateway, and its port.
+/// The agent flag that starts a gateway on each node, on `GATEWAY_PORT`.
 const GATEWAY: &str = "--gateway=0.0.0.0:8090";
 const GATEWAY_PORT: u16 = 8090;
 
-/// Clients, and how often each of them asks: some hundred requests a second, over as many
-/// connections, so that no moment of a change is without any.
+/// The number of load clients, each sending one request per `PACE`. That gives a few hundred new connections per
+/// second, so every moment of a change sees traffic.
 const CLIENTS: usize = 2;
 const PACE: Duration = Duration::from_millis(10);
 
 const WHOLE_MAX: Duration = Duration::from_secs(60);
 
-/// A first process that has the shell end at once, and its server with it.
+/// A container script that exits immediately on SIGTERM, which also kills its web server.
 const ABRUPT: &str = "mkdir /www; echo here > /www/index.html; trap 'exit 0' TERM; \
     httpd -f -p 8080 -h /www & wait";
 
@@ -90,7 +90,7 @@ fn pods_that_end_at_once_lose_no_request() {
         patch(&api, &format!("{DEPLOYMENTS}/web"), &scaled);
     };
     for _ in 0..SCALINGS {
-        // A node that hears late goes on sending to pods that are to end.
+        // Freeze the client node's agent, so that the node keeps sending traffic to the pods that are being removed.
         let deaf = world.cluster.agent(&node);
         deaf.freeze();
         scale(FEWER);
@@ -142,14 +142,14 @@ fn patch(api: &Api, path: &str, patch: &Value) {
 fn deployment() -> Value {
     let mut deployment = given::deployment("web", REPLICAS, ABRUPT);
     let spec = &mut deployment["spec"]["template"]["spec"];
-    // Half of the grace bounds the wait for those who send.
+    // A pod's node waits at most half of the grace period for other nodes to stop routing to the pod.
     spec["terminationGracePeriodSeconds"] = json!(10);
     let probe = json!({"tcpSocket": {"port": PORT}, "periodSeconds": 1});
     spec["containers"][0]["readinessProbe"] = probe;
     deployment
 }
 
-/// Waits until all replicas are of the newest template, ready, and the only ones.
+/// Waits until all replicas are updated and ready, and no other pod remains.
 fn wait_until_whole(world: &World, replicas: u32) {
     let api = world.cluster.api();
     wait::until("all replicas are new and ready", WHOLE_MAX, || {
@@ -159,7 +159,7 @@ fn wait_until_whole(world: &World, replicas: u32) {
         let all = ["replicas", "updatedReplicas", "readyReplicas"];
         let whole = all.iter().all(|field| status[field] == replicas);
         let pods = world.cluster.pods("default", "app=web").len();
-        // Pods on their way out are counted here: their end is what this is about.
+        // Terminating pods count too, because the test must cover the moment when they exit.
         if seen && whole && u32::try_from(pods) == Ok(replicas) {
             return Ok(());
         }

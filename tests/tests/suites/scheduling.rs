@@ -1,4 +1,5 @@
-//! The scheduler on three hosts: a gang that stays apart, preemption within a budget, and a move to a new node.
+//! Scheduler tests on three hosts: a gang with anti-affinity, preemption within a disruption budget, and rebalancing
+//! onto a new node.
 
 use std::time::Duration;
 

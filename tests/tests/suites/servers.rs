@@ -1,5 +1,5 @@
-//! Three or five servers as processes on real disks: killed, stopped, cut off from their disks, replaced.
-//! Nothing acknowledged is lost, and workloads never notice.
+//! Tests with three or five server processes on real disks, which are killed, suspended, lose their disks or are
+//! replaced. No acknowledged write may be lost, and workloads must be unaffected.
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -13,7 +13,7 @@ use skiff_tests::writers::{self, CONFIG_MAPS, Writers};
 use skiff_tests::{given, wait};
 
 const WRITERS: usize = 6;
-/// Longer than any election takes, on a machine that does other things as well.
+/// Timeout for a leader election, long enough for a busy machine.
 const ELECTION_MAX: Duration = Duration::from_secs(10);
 
 fn everybody(cluster: &Cluster) -> Vec<Identity> {
@@ -22,7 +22,7 @@ fn everybody(cluster: &Cluster) -> Vec<Identity> {
         .collect()
 }
 
-/// Waits until more was acknowledged than before.
+/// Waits until at least one more write is acknowledged, and returns how long that took.
 fn go_on(writers: &Writers, what: &str) -> Duration {
     let (before, began) = (writers.count(), Instant::now());
     wait::until(&format!("writes go on {what}"), ELECTION_MAX, || {
@@ -44,7 +44,7 @@ fn leaders_are_killed_under_load_and_nothing_acknowledged_is_lost() {
         go_on(&writers, "before the kill");
         wait::pause(Duration::from_millis(50 + round * 173 % 400));
         let leader = cluster.leader();
-        // Every third time a follower dies instead.
+        // In every third round, kill a follower instead of the leader.
         let victim = if round % 3 == 2 {
             (leader + 1) % 3
         } else {
@@ -67,7 +67,8 @@ fn a_server_that_missed_many_large_writes_catches_up_and_its_log_stays_small() {
     let leader = cluster.leader();
     let away = (leader + 1) % 3;
     cluster.process(away).kill();
-    // All of it is in the leader's log, and comes faster than segments are made ready for it.
+    // These writes stay in the leader's log. When the follower catches up, they arrive faster than it can preallocate
+    // log segments.
     let (value, api) = ("v".repeat(900_000), cluster.api_of(leader));
     let names: Vec<String> = (0..60).map(|number| format!("large-{number}")).collect();
     for name in &names {
@@ -119,7 +120,7 @@ fn five_servers_go_on_without_two_and_nothing_acknowledged_is_lost() {
     for number in dead {
         cluster.process(number).kill();
     }
-    // One more could be an answer that was on its way.
+    // Wait for several writes, because a single acknowledgement could have been in flight before the kill.
     for _ in 0..3 {
         go_on(&writers, "without two");
     }
@@ -201,7 +202,7 @@ fn a_server_that_lost_its_disk_is_replaced() {
     let writers = Writers::start_with_failover(&everybody(&cluster), WRITERS, "disk");
     go_on(&writers, "at first");
     let victim = (cluster.leader() + 1) % 3;
-    // The first one is in everybody's --join.
+    // Do not pick server 0, because all other servers use its address in `--join`.
     let victim = if victim == 0 {
         (cluster.leader() + 2) % 3
     } else {
@@ -240,7 +241,7 @@ fn a_server_with_a_damaged_log_refuses_to_start_and_names_the_way_out() {
     drop(writers.stop());
 }
 
-/// Flips bits in the middle of what a server's log holds.
+/// Corrupts a server's log by flipping bits in the middle of its data.
 fn damage(cluster: &Cluster, number: usize) {
     let folder = cluster.data_of(number).join("db/log");
     let mut used: Vec<_> = fs::read_dir(&folder)
@@ -303,7 +304,7 @@ fn workloads_do_not_notice_that_the_leader_dies_and_the_cluster_goes_on_working(
     DockerCli::default().busybox_image(given::BUSYBOX);
     let mut cluster = Cluster::servers(3);
     for number in 1..=2 {
-        // Agents know the first server only; they learn of the others.
+        // The agents are given only the first server's address, and discover the others.
         cluster.add_agent(&format!("{}-{number}", cluster.prefix));
     }
     cluster.wait_for_nodes(2);

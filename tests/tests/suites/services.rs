@@ -1,5 +1,5 @@
-//! Services over real HTTP, their addresses and ports, and the endpoints behind them; and that a pod
-//! is kept to its network policies from its first moment.
+//! Tests of Services through the HTTP API: cluster IPs, node ports and endpoints. Also tests that NetworkPolicies apply
+//! to a pod from the moment it starts.
 
 use std::collections::BTreeSet;
 use std::thread;
@@ -14,10 +14,10 @@ use skiff_tests::wait;
 const SERVICES: &str = "/api/v1/namespaces/default/services";
 const SLICES: &str = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices";
 
-/// What one pass of a plan and a write take, on a loaded machine.
+/// Timeout for one controller pass and its write, on a loaded machine.
 const PLANNED_MAX: Duration = Duration::from_secs(10);
 
-/// Writers at the same time, and what each creates.
+/// The number of concurrent writers. Each creates `EACH` Services.
 const WRITERS: usize = 8;
 const EACH: usize = 12;
 
@@ -103,7 +103,7 @@ fn the_api_service_is_there_from_the_start() {
     assert_eq!(settings["data"]["podCIDR"], cluster.pod_cidr());
 }
 
-/// Each endpoint behind `web` as `name+` or `name-`: ready or not.
+/// The endpoints of the Service `web`, as `name+` if ready and `name-` if not.
 fn endpoints(api: &Api) -> BTreeSet<String> {
     let listed = api.get(&format!(
         "{SLICES}?labelSelector=kubernetes.io/service-name=web"
@@ -179,7 +179,7 @@ fn endpoints_follow_the_pods() {
     assert_eq!(cidr, Some(first.into()));
 }
 
-/// Pods that start at the same time, each of which tries at once what it must not do.
+/// The number of pods that start concurrently and immediately attempt a forbidden connection.
 const HASTY: usize = 6;
 
 #[test]
@@ -198,7 +198,7 @@ fn new_pods_are_kept_to_their_policies_before_they_start() {
         "/apis/networking.k8s.io/v1/namespaces/default/networkpolicies",
         &policy,
     );
-    // An answer of any kind means that packets came through.
+    // The script exits with code 7 if the connection succeeds, which means that the policy was not enforced.
     let script = format!("busybox nc -w 2 {address} 8080 </dev/null && exit 7; exit 0");
     let pod = |name: &str, kept: &str| {
         let mut pod = given::pod(name, &script);

@@ -1,11 +1,11 @@
-//! The simulator's net has no holes: each mistake that servers, agents or clients could make is noticed within two
-//! hundred seeds, by a sentence that it violates. Seeds that once found something find nothing any more.
+//! Tests that the simulator detects bugs. Each bug injected into servers, agents or clients must violate an invariant
+//! within 200 seeds. Seeds that once exposed real bugs must now pass.
 
 use std::process::Command;
 
 use skiff_tests::skiff::{CommandOutput, binary, root, run};
 
-// The sentences of `lib/sim/src/invariants/`, by words that only they have.
+// Unique fragments of the invariant descriptions in `lib/sim/src/invariants/`.
 const ACKNOWLEDGED: &str = "no acknowledged write is lost";
 const AGREEMENT: &str = "all servers have the same state";
 const ALIVE: &str = "a server does not stop by itself";
@@ -14,16 +14,16 @@ const LEADERS: &str = "one leader per term";
 const LINEARIZABLE: &str = "is linearizable";
 const WATCHES: &str = "a watch shows every change once";
 
-/// `skiff sim` with a small cluster, for a short time.
+/// Runs a short `skiff sim` with a small cluster.
 fn simulate(line: &str) -> CommandOutput {
-    // At a low priority it uses the time that the other suites spend waiting.
+    // Run at low priority, so that the simulation uses the CPU time that other suites leave idle.
     let mut command = Command::new("nice");
     command.arg(binary());
     command.args(["sim", "--nodes", "5", "--seconds", "60"]);
     run(command.args(line.split_whitespace()))
 }
 
-/// Makes a mistake in one seed after the other until it is noticed.
+/// Injects the bug `mistake` into one seed after another, and asserts that one of the invariants in `by` detects it.
 fn is_noticed(mistake: &str, flags: &str, by: &[&str]) {
     let said = simulate(&format!("--seeds 1..201 --mistake {mistake} {flags}"));
     let sentence = said.out.lines().find(|line| line.starts_with("violated: "));
@@ -31,7 +31,7 @@ fn is_noticed(mistake: &str, flags: &str, by: &[&str]) {
     let is_expected = by.iter().any(|words| sentence.contains(words));
     assert!(is_expected, "{mistake} was noticed otherwise: {}", said.out);
     assert_eq!(said.code, 2, "{mistake}");
-    // Without the mistake the same seed finds nothing.
+    // The same seed must pass without the injected bug.
     let (_, replay) = said.out.split_once("replay: skiff ").expect("a replay");
     let (replay, _) = replay.split_once(" (with").expect("the mistake");
     run(Command::new(binary()).args(replay.split(' '))).ok();
@@ -44,10 +44,10 @@ fn what_is_acknowledged_must_be_durable_and_the_same_everywhere() {
         "",
         &[ALIVE, AGREEMENT, ACKNOWLEDGED],
     );
-    // The log notices that a frame is missing before the vote is given twice.
+    // The log may detect the missing frame, and stop the server, before the server votes twice.
     is_noticed("ForgetVote", "--faults crash,torn-write", &[ALIVE, LEADERS]);
     is_noticed("ForgetDisk", "", &[ALIVE, AGREEMENT, LEADERS, ACKNOWLEDGED]);
-    // Agents believe what they are told as well.
+    // Agents also act on uncommitted writes, so this bug can violate `HEALED` too.
     is_noticed(
         "AcknowledgeBeforeCommit",
         "",
@@ -101,7 +101,7 @@ fn without_a_mistake_nothing_is_found() {
     }
 }
 
-/// Seeds are always the same, so that a failure is never bad luck.
+/// Asserts that the given seeds violate no invariant. The seeds are fixed, so a failure is always reproducible.
 fn seeds_find_nothing(workload: &str, seeds: &str) {
     simulate(&format!("--workload {workload} --seeds {seeds}")).ok();
 }
@@ -127,7 +127,7 @@ mod full {
             &[LINEARIZABLE],
         );
         is_noticed("StaleRead", "", &[LINEARIZABLE, WATCHES]);
-        // An agent was told that its pod is gone, and never asked again.
+        // With this bug, a deposed leader tells an agent that its pod no longer exists, and the agent never retries.
         is_noticed("RefuseUnsure", "--faults pause", &[HEALED, ACKNOWLEDGED]);
         is_noticed("DropWatchEvent", "", &[WATCHES]);
         is_noticed("ResumeFromNow", "", &[WATCHES]);

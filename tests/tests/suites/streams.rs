@@ -1,5 +1,5 @@
-//! exec, attach, cp, port-forward, proxy and debug with the oldest and the newest kubectl and with `skiff`,
-//! all through a server that does not lead. Then the faults.
+//! Tests of exec, attach, cp, port-forward, proxy and debug through a follower, using the oldest and newest kubectl and
+//! `skiff`. Also tests these sessions under faults.
 
 use std::io::{Read as _, Write as _};
 use std::process::{Child, Command, Stdio};
@@ -17,7 +17,7 @@ use tokio::time::timeout;
 
 const CLIENTS: [&str; 3] = ["kubectl-1.27", "kubectl-1.37", "skiff"];
 const SESSIONS: usize = 200;
-/// Of those, the sessions whose client writes without end and reads nothing.
+/// The number of stalled sessions, whose clients write continuously and never read.
 const STALLED: usize = 8;
 
 struct Scene {
@@ -89,7 +89,7 @@ impl Scene {
         scene
     }
 
-    /// A kube-rs client of the follower. Needs a tokio runtime.
+    /// A kube-rs pod client that connects to the follower. Must be called within a Tokio runtime.
     fn pods(&self) -> Pods {
         let kubeconfig =
             kube::config::Kubeconfig::read_from(self.cluster.kubeconfig_of(self.follower));
@@ -104,7 +104,7 @@ impl Scene {
         });
     }
 
-    /// Runs `SHELL COMMAND => WORDS IT PRINTS`.
+    /// Runs one case, written as `SHELL COMMAND => EXPECTED OUTPUT`, with the given client.
     fn row(&self, client: &str, row: &str) {
         let (line, words) = row.split_once(" => ").unwrap_or((row, ""));
         let (name, kubeconfig) = (
@@ -119,7 +119,7 @@ impl Scene {
         assert!(said.code == 0 && all.contains(words), "{said:?}");
     }
 
-    /// A client whose `cat` in the pod has answered.
+    /// Starts `exec -i … cat` with the given client, and waits until `cat` has echoed some input.
     fn cat(&self, client: &str) -> Child {
         let mut child = Command::new(program(client))
             .args(["exec", "-i", &self.pod, "-c", "main", "--", "cat"])
@@ -247,7 +247,8 @@ async fn kube_rs(pods: &Pods, pod: &str) -> Outcome {
     Ok(())
 }
 
-/// Sessions answer beside stalled ones, and nothing stays of the stalled ones when their clients die.
+/// Checks that sessions keep working alongside stalled ones, and that stalled sessions are cleaned up when their
+/// clients die.
 async fn crowd(pods: &Pods, scene: &Scene) -> Outcome {
     let began = Instant::now();
     let stalled = CLIENTS.iter().cycle().take(STALLED).map(|client| {
@@ -287,7 +288,7 @@ async fn crowd(pods: &Pods, scene: &Scene) -> Outcome {
     Ok(())
 }
 
-/// Clients end when the agent or the server does, and new sessions work once it is back.
+/// Checks that clients exit when the agent or the server stops, and that new sessions work after a restart.
 fn losses(scene: &mut Scene) {
     let succeeded = |mut child: Child| {
         wait::until("the client ends", UP_MAX, || {
@@ -308,7 +309,7 @@ fn losses(scene: &mut Scene) {
             .terminate(UP_MAX)
             .success()
     );
-    // With SPDY, kubectl takes a closed connection for a success.
+    // Skip the oldest kubectl: it uses SPDY, and treats a closed connection as success.
     assert_eq!(clients.map(succeeded)[1..], [false; 2]);
     scene.cluster.start_server_again(scene.follower);
     scene.cluster.wait_for_server(scene.follower);

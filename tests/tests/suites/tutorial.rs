@@ -45,7 +45,7 @@ fn the_tutorial_works_as_written() {
     assert!(!session.home.path().join(DIRECTORY).exists());
 }
 
-/// An instruction to the reader.
+/// One step of the tutorial.
 enum Step {
     /// A block of commands, and the output that the page shows for it, which may be empty.
     Run { script: String, shown: String },
@@ -91,7 +91,7 @@ fn compare(shown: &str, output: &str) -> Result<(), String> {
     }
 }
 
-/// The reader's two terminals. Dropping the session removes everything that a failed run has left.
+/// The two terminals that the tutorial uses. Dropping the session removes everything that a failed run has left.
 struct Session {
     /// The `skiff dev` process.
     dev: Option<Process>,

@@ -1,6 +1,6 @@
-//! Nodes of which nothing is heard for a while: an agent that was stopped in order, one that was
-//! killed, a cable that was out. Whatever ran before runs on as it was, and what was started in its
-//! place is gone within a minute.
+//! Tests of temporarily unreachable nodes: an agent that is stopped gracefully, an agent that is killed, and a link
+//! failure. The original containers must keep running, and any replacement pods must be removed within a minute of the
+//! node's return.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,18 +16,18 @@ const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/default/deployments";
 const NODES: usize = 3;
 const REPLICAS: u32 = 6;
 
-/// An agent that was stopped in order is away for longer than a node may be silent.
+/// How long a gracefully stopped agent stays down. This exceeds the heartbeat timeout.
 const UPGRADE: Duration = Duration::from_secs(7);
 
-/// Three seconds of silence, and the start of some containers.
+/// Timeout for pods to be replaced: three seconds of missed heartbeats, plus container startup.
 const REPLACED_MAX: Duration = Duration::from_secs(20);
 
-/// Until what was started in the place of others is gone.
+/// Timeout for replacement pods to be removed after the node returns.
 const TIDY_MAX: Duration = Duration::from_secs(60);
 
 struct Town {
     world: World,
-    /// The containers that ran before anything happened, and since when.
+    /// The containers that were running before any fault, with their start times.
     before: BTreeMap<String, String>,
 }
 
@@ -48,7 +48,7 @@ impl Town {
         world
             .cluster
             .wait_for_pods("default", "app=web", REPLICAS as usize);
-        // Nobody owns the pods that are on each node from the start.
+        // Each node also starts with one pod that has no owner.
         assert_eq!(world.pods().len(), NODES);
         let before = running(&world);
         assert_eq!(
@@ -82,7 +82,7 @@ impl Town {
         self.world.cluster.agent("n2").kill();
         self.wait_until_replaced(2);
         self.start_agent(2);
-        // Else these replacements would pass for those of the next node.
+        // Wait until these replacement pods are gone, or they would be mistaken for replacements in the next fault.
         self.all_is_as_before();
     }
 
@@ -101,7 +101,8 @@ impl Town {
         self.world.cluster.wait_for_nodes(NODES);
     }
 
-    /// Waits until as many pods as are wanted serve elsewhere. Nothing may be deleted for that.
+    /// Waits until the desired number of pods is ready on other nodes. The original pods do not have to be deleted for
+    /// that.
     fn wait_until_replaced(&self, node: usize) {
         let name = format!("n{node}");
         wait::until("all replicas serve elsewhere", REPLACED_MAX, || {
@@ -132,14 +133,14 @@ impl Town {
     }
 }
 
-/// All containers of all hosts that run, and since when.
+/// The running containers on all hosts, with their start times.
 fn running(world: &World) -> BTreeMap<String, String> {
     let mut all = BTreeMap::new();
     for node in 0..NODES {
         let engine = world.docker(node);
         for id in engine.containers(&[], false) {
             let since = engine.invoke(&["inspect", "--format", "{{.State.StartedAt}}", &id]);
-            // One that is on its way out may be gone by now.
+            // A terminating container may have been removed since it was listed.
             if since.code == 0 {
                 all.insert(id, since.out);
             }

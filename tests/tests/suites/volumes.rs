@@ -1,4 +1,4 @@
-//! Data that outlives its pods, its agent and its node, on three hosts.
+//! Tests on three hosts that volume data survives the loss of its pods, its agent and its node.
 
 use std::fs;
 use std::path::PathBuf;
@@ -16,11 +16,12 @@ use skiff_tests::world::World;
 const PODS: &str = "/api/v1/namespaces/default/pods";
 const CLAIMS: &str = "/api/v1/namespaces/default/persistentvolumeclaims";
 const VOLUMES: &str = "/api/v1/persistentvolumes";
-/// Where the data is written, where it moves to, and where its backups go. The server is on the last one's host.
+/// The node on which the data is first written. The data moves to `AWAY`, and backups go to `SPARE`, whose host also
+/// runs the server.
 const HOME: &str = "n1";
 const AWAY: &str = "n2";
 const SPARE: &str = "n0";
-/// Whether the claim `data` holds what its first pod wrote.
+/// A script that succeeds if the claim `data` still holds what its first pod wrote.
 const INTACT: &str = "cd /v/sub && busybox md5sum -c sum && [ $(busybox stat -c %u:%g big) = 7:8 ]";
 
 #[test]
@@ -84,7 +85,7 @@ fn grown(cluster: &Cluster) {
     shows(cluster, "volume ls", "1Gi");
 }
 
-/// A path of the node, read-only; and an ephemeral claim on a volume of Docker.
+/// Tests two more volume sources: a read-only host path, and an ephemeral claim backed by a Docker volume.
 fn other_sources(cluster: &Cluster, engine: &DockerCli) {
     let _file = cluster.file("given", "");
     let given = json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": "given"},
@@ -133,7 +134,7 @@ fn in_a_file(cluster: &Cluster) {
         .ok();
     assert!(said.contains("s old"), "{said}");
     run(cluster, &pod(HOME, "twin", INTACT));
-    // Data that has vanished is not replaced by an empty directory.
+    // If a volume's directory is missing, it must not be recreated empty.
     fs::remove_dir_all(directory(cluster, HOME, "twin")).expect("remove");
     cluster.api().create(PODS, &pod(HOME, "twin", "true"));
     shows(cluster, "get events", "directory is not on this node");
@@ -231,7 +232,7 @@ fn claim(name: &str, class: Option<&str>) -> Value {
         "spec": {"accessModes": ["ReadWriteOnce"], "storageClassName": class, "resources": {"requests": {"storage": "1Mi"}}}})
 }
 
-/// The pod `p`, with a claim at `/v`.
+/// A pod named `p` that runs `script` on `node`, with the claim mounted at `/v`.
 fn pod(node: &str, claim: &str, script: &str) -> Value {
     let mut pod = given::pod("p", script);
     let spec = &mut pod["spec"];

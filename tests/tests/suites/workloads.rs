@@ -1,5 +1,5 @@
-//! StatefulSets, DaemonSets, Jobs, CronJobs, budgets, quotas, claims and priorities on three hosts, with real kubectl: see
-//! `tests/clients/workloads/`.
+//! Tests of StatefulSets, DaemonSets, Jobs, CronJobs, disruption budgets, quotas, claims and priorities on three hosts
+//! with real kubectl. The cases are in `tests/clients/workloads/`.
 
 use skiff_tests::clients::run_table;
 use skiff_tests::hosts::Hosts;

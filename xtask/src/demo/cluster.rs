@@ -62,7 +62,7 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Starts or restarts a server. One that has already joined ignores `--join` and the token.
+    /// Starts or restarts a server. A server that has already joined the cluster ignores `--join` and the token.
     pub(super) fn start_server(&mut self, number: usize) -> Done {
         let name = server_name(number);
         let data = self.demo_dir.join(&name).display().to_string();
@@ -107,7 +107,7 @@ impl Cluster {
         self.active_server
     }
 
-    /// The gateway port of the server in use, which survives the demo's failures.
+    /// The gateway port of the active server. The demo switches to another server if it kills the active one.
     pub(super) fn gateway(&self) -> u16 {
         gateway_port(self.active_server)
     }

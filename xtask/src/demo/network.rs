@@ -1,4 +1,5 @@
-//! Removes the network state that the demo's agents leave in the kernel so that pods can outlive them.
+//! Cleans up the kernel network state of the demo's agents. An agent leaves that state behind on exit, so that its pods
+//! keep working.
 
 use std::fs;
 

@@ -16,7 +16,7 @@ pub(super) enum DemoAction {
 /// Options for running the demo.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Options {
-    /// Number of servers. It is odd, because one more would not tolerate more failures.
+    /// Number of servers. Always odd, because adding a server to make it even would not tolerate more failures.
     pub(super) servers: usize,
     /// Leave everything running at the end.
     pub(super) keep: bool,

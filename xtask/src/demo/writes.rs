@@ -17,8 +17,7 @@ const WRITE_INTERVAL: Duration = Duration::from_millis(100);
 const ATTEMPT_MAX: &str = "--request-timeout=1s";
 /// Name of the ConfigMap that is written.
 const OBJECT: &str = "beat";
-/// The initial ConfigMap. It is applied rather than created, because newer kubectl versions send `create` in a format
-/// that is not supported yet.
+/// The manifest of the initial ConfigMap.
 const MANIFEST: &str =
     "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: beat}\ndata: {beat: \"0\"}\n";
 /// Output format that selects the written counter.

@@ -46,7 +46,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &BackupArgs) -> Result<(), CliE
     lines.into_iter().try_for_each(|line| print::line(&line))
 }
 
-/// Streams a backup to standard output. Corruption may be detected only after all of it was written.
+/// Streams a backup to standard output. A corrupt backup may be detected only after all of its bytes have been written.
 async fn stream_to_stdout(mut stream: ByteStream) -> Result<Backup, CliError> {
     let (mut reader, mut meter) = (Reader::default(), Meter::new(None));
     while let Some(piece) = next(&mut stream).await? {
@@ -91,8 +91,8 @@ async fn next(stream: &mut ByteStream) -> Result<Option<bytes::Bytes>, CliError>
     Ok(waited.map_err(|_| ClientError::BodyStalled(IDLE_TIMEOUT))??)
 }
 
-/// Reads and verifies a backup; `-` is standard input. Without the CA `keys`, an encrypted backup is returned without
-/// its state.
+/// Reads and verifies a backup file; `-` is standard input. An encrypted backup can be decrypted only with the CA key
+/// in `keys`. Without that key, the result contains no cluster state.
 pub(super) fn read(path: &Path, keys: Option<&Keys>) -> Result<Backup, CliError> {
     let failed = |source| CliError::File {
         doing: "read",

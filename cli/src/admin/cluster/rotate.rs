@@ -77,7 +77,7 @@ fn format_status(view: &Value) -> String {
     }
 }
 
-/// Formats how many entries of `list` are ready, as in `2 of 3; waiting for b`.
+/// Formats how many of the servers or nodes at the JSON pointer `list` are ready, as in `2 of 3; waiting for b`.
 fn format_progress(view: &Value, list: &str) -> String {
     let all = json::items(view, list);
     let late = all.iter().filter(|one| !json::flag(one, "/ready"));

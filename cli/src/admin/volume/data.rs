@@ -16,8 +16,8 @@ use tokio::time::timeout;
 use crate::output::error::CliError;
 use crate::output::progress::{self, Meter};
 
-/// Timeout for the start of a response. An older server responds only when the copy is done, or gives up within this
-/// time.
+/// Timeout for the start of a response. It is long because an older server responds only once the copy has finished or
+/// failed.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 /// Maximum time between chunks once a response has started.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(90);

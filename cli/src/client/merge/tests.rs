@@ -1,11 +1,11 @@
-//! What is remembered of manifests, and the law of differences.
+//! Tests of the last-applied manifest and property tests of merge patch generation.
 
 use proptest::prelude::*;
 use serde_json::json;
 
 use super::*;
 
-/// RFC 7386, to check differences by what they do.
+/// Applies a JSON merge patch (RFC 7386), so that tests can check a patch by its effect.
 fn apply(target: &Value, patch: &Value) -> Value {
     let Value::Object(patch) = patch else {
         return patch.clone();
@@ -67,7 +67,7 @@ fn both_tools_remember_in_the_same_letters() {
     }
 }
 
-/// Values as they stand in objects.
+/// Generates nested JSON maps without nulls, like those in stored objects.
 fn any_map() -> impl Strategy<Value = Value> {
     let scalar = prop_oneof![
         (0..3i64).prop_map(Value::from),

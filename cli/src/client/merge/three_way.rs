@@ -19,8 +19,8 @@ struct Versions<'v, T: ?Sized> {
     current: &'v T,
 }
 
-/// The strategic merge patch that updates `current` to match `modified`, where `original` is the last applied manifest.
-/// An empty map if nothing changes.
+/// The strategic merge patch that updates the live object (`current`) to match the new manifest (`modified`), given the
+/// last applied manifest (`original`). An empty map if nothing changes.
 pub(crate) fn patch(
     of: Type<'_>,
     original: Option<&Value>,

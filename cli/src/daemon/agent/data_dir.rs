@@ -52,8 +52,8 @@ pub(super) async fn lock(dir: &Path) -> Result<File, CliError> {
     Ok(file)
 }
 
-/// Rejects a server's data directory: removing a node includes deleting the agent's directory, which would also delete
-/// the cluster's state.
+/// Fails if `dir` is a server's data directory. Users delete the agent's directory when they remove a node, which would
+/// then also delete the cluster's state.
 fn reject_server_dir(dir: &Path) -> Result<(), CliError> {
     let has = |name: &&str| dir.join(name).exists();
     if !["member.json", "pki/ca.crt", "db/log"].iter().any(has) {
@@ -65,7 +65,8 @@ fn reject_server_dir(dir: &Path) -> Result<(), CliError> {
             "{shown} is a server's data directory; give the agent its own --data-dir, such as /var/lib/skiff-agent"
         )));
     }
-    // An agent already uses this directory. Older versions allowed that, and an upgrade must not stop the node.
+    // Only warn if an agent already shares this directory with a server. Older versions allowed that, and an upgrade
+    // must not stop the node.
     tracing::warn!(
         "{shown} is also a server's data directory: do not delete it when you remove this node"
     );

@@ -10,8 +10,8 @@ use crate::output::error::CliError;
 use crate::output::print;
 use crate::process;
 
-/// Removes the leftovers of killed `skiff dev` processes. Containers from our own data directory are kept and adopted
-/// if they belong to the same cluster.
+/// Removes the leftovers of killed `skiff dev` processes. Containers that were created from `data_dir` for the same
+/// cluster are kept, so that this run can adopt them.
 pub(super) async fn remove_abandoned(data_dir: &Path, docker_host: &str) {
     let notes = record::all();
     let mut ended = notes.iter().filter(|note| note.is_abandoned());

@@ -107,7 +107,7 @@ async fn poll<'a>(
 /// The last version read of each Job.
 type Jobs = BTreeMap<Key, Value>;
 
-/// Reads an object. A Job can be deleted as soon as it finishes; in that case, returns its final state.
+/// Reads an object. A Job may be deleted as soon as it finishes, so for a deleted Job this returns its final state.
 async fn read(cluster: &Cluster, key: &Key, jobs: &mut Jobs) -> Result<Value, CliError> {
     let object = match (cluster.client.get::<Value>(key).await, jobs.get(key)) {
         (Err(gone), Some(seen)) if gone.is_not_found() => {
@@ -121,7 +121,8 @@ async fn read(cluster: &Cluster, key: &Key, jobs: &mut Jobs) -> Result<Value, Cl
     Ok(object)
 }
 
-/// Recovers the final state of a deleted Job by watching from the `seen` version. `None` if it never finished.
+/// Recovers the final state of a deleted Job by watching from the last version that was read (`seen`). `None` if the
+/// Job never finished.
 async fn final_state(cluster: &Cluster, key: &Key, seen: &Value) -> Option<Value> {
     /// Timeout for each watch event. It is short because the server only replays past changes.
     const EVENT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -163,7 +164,7 @@ impl Unready<'_> {
     async fn with_cause(&self, cluster: &Cluster) -> String {
         match blocking::first(cluster, self.key.kind, &self.object).await {
             Ok(Some(blocker)) => format!("{}; {blocker}", self.why),
-            // The reason is still useful without a blocking pod.
+            // If no blocking pod is found, still report why the object is not ready.
             Ok(None) | Err(_) => self.why.clone(),
         }
     }

@@ -20,7 +20,7 @@ pub(super) async fn users(cluster: &Cluster, claim: &Value) -> Option<Vec<String
         let named = |volume: &Value| {
             json::text(volume, "/persistentVolumeClaim/claimName") == json::name(claim)
         };
-        // A pod owns the claims of its ephemeral volumes.
+        // Also count a pod that owns the claim, because pods own the claims of their ephemeral volumes.
         json::items(pod, "/spec/volumes").iter().any(named) || json::controls(pod, claim)
     };
     Some(

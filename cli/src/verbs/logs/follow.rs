@@ -92,7 +92,8 @@ pub(super) async fn all(
 /// A pod that the selector matches.
 struct Followed {
     pod: Value,
-    /// The selected containers, each with the restart count of the last run whose log was requested.
+    /// The selected containers. Each has the restart count at which its log was last requested, or `None` if it never
+    /// was.
     runs: Vec<(String, Option<i64>)>,
 }
 
@@ -150,7 +151,8 @@ fn uid(pod: &Value) -> String {
     json::text(pod, "/metadata/uid").to_owned()
 }
 
-/// Follows the pods that match a selector, starting with `first`, until all have finished or the user stops it.
+/// Follows the logs of the pods that match a selector, until all have finished or the user interrupts the command.
+/// `first` holds the pods that matched at the start.
 pub(super) async fn selected(
     cluster: &Cluster,
     args: &LogsArgs,
@@ -190,7 +192,7 @@ pub(super) async fn selected(
                 }
             },
         }
-        // At the limit, a new log waits until another one ends.
+        // Follow newly started containers. With `FOLLOWED_MAX` logs open, a new log waits until another one ends.
         while streams.tasks.len() < FOLLOWED_MAX
             && let Some(source) = pods.values_mut().find_map(Followed::take_started)
         {

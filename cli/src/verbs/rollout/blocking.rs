@@ -7,8 +7,8 @@ use skiff_client::{ClientError, ListOptions};
 use crate::client::connect::Cluster;
 use crate::json;
 
-/// Describes the first pod (by name) that keeps a workload from being ready, as `pod "x": cause`, or why its pods
-/// cannot be created.
+/// Explains why a workload is not ready. Returns why its pods cannot be created, or else describes its first unready
+/// pod (by name) as `pod "x": cause`.
 pub(crate) async fn first(
     cluster: &Cluster,
     kind: Kind,

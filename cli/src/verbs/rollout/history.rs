@@ -156,8 +156,8 @@ fn find(revisions: &BTreeMap<u64, Value>, number: u64) -> Result<&Value, CliErro
     })
 }
 
-/// The workload's annotations after a rollback to `set`. The revision's annotations, such as its change cause, are
-/// restored.
+/// The workload's annotations after a rollback to the ReplicaSet or ControllerRevision `set`. That revision's
+/// annotations, such as its change cause, are restored.
 fn annotations(workload: &Value, set: &Value) -> Map<String, Value> {
     const ANNOTATIONS: &str = "/metadata/annotations";
     let own = json::entries(workload, ANNOTATIONS)

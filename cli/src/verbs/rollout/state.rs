@@ -175,7 +175,8 @@ mod tests {
 
     #[test]
     fn deployments_are_judged_as_kubectl_does() {
-        // generation, observed, wanted, updated, available, all, reason → state
+        // Columns: (generation, observed generation, desired, updated, available and total replicas, condition
+        // reason), expected rollout state.
         let rows = [
             (
                 (2, 1, 3, 3, 3, 3, ""),

@@ -102,8 +102,8 @@ fn debugger(args: &DebugArgs, name: &str) -> Value {
     container
 }
 
-/// Builds a debug pod for a node. Except with the baseline and restricted profiles, it shares the node's namespaces and
-/// mounts its root at `/host`.
+/// Builds a debug pod for a node. Unless the profile is baseline or restricted, the pod shares the node's namespaces
+/// and mounts the node's root directory at `/host`.
 fn on_node(node: &str, profile: Profile, mut debugger: Value) -> Value {
     let on_host = !matches!(profile, Profile::Baseline | Profile::Restricted);
     let mut spec = json!({"nodeName": node, "restartPolicy": "Never", "tolerations": [{"operator": "Exists"}],
@@ -123,7 +123,8 @@ fn on_node(node: &str, profile: Profile, mut debugger: Value) -> Value {
     json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec})
 }
 
-/// Builds a copy of a pod. `debugger` is merged into the container of the same name, or else added.
+/// Builds a copy of a pod for debugging. The container spec `debugger` is merged into the container of the same name,
+/// or else added as a new container.
 fn copy(pod: &Value, args: &DebugArgs, debugger: Value) -> Result<Value, CliError> {
     let mut containers = items(pod, "/spec/containers").to_vec();
     for (name, image) in &args.set_image {
@@ -197,8 +198,8 @@ fn remove(from: &mut Value, names: &[&str]) {
     }
 }
 
-/// Attaches once the container is running. Without `-i`, or if the container has already exited, prints its log
-/// instead, which includes the earliest output.
+/// Attaches once the container is running. Without `-i`, or if the container has already exited, prints the container's
+/// log instead. Unlike attaching, the log includes the earliest output.
 async fn attach(container: &Container<'_>, pod: &Value, args: &DebugArgs) -> Result<(), CliError> {
     let runs = tokio::time::timeout(START_TIMEOUT, started(container)).await;
     if runs.map_err(|late| failed("the container did not start", late))?? && args.stdio.stdin {

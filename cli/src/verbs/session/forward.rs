@@ -1,5 +1,5 @@
-//! `skiff port-forward`: forwards local ports to a pod. Each connection uses its own WebSocket, so a stalled one does
-//! not block the others, and a server restart closes only the open connections.
+//! `skiff port-forward`: forwards local ports to a pod. Each TCP connection uses its own WebSocket, so a stalled
+//! connection does not block the others. A server restart closes the open connections, but new ones still work.
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr};
@@ -127,7 +127,7 @@ async fn serve(
 }
 
 async fn forward(socket: TcpStream, client: Client, pod: Key, port: u16) -> Result<(), CliError> {
-    // This request fails over to a reachable server before the WebSocket is opened.
+    // Fetch the pod first, so that the client fails over to a reachable server. Opening the WebSocket is not retried.
     client.get::<Value>(&pod).await?;
     let request = Request::get(object_path(&pod, Some(Subresource::PortForward)))
         .query("ports", port.to_string());
@@ -149,7 +149,7 @@ async fn relay(mut socket: TcpStream, mut server: Connection) -> io::Result<()> 
     };
     let mut reader = Side::Client.reader(&mut server.from, &server.to);
     let down = async {
-        // Skip the first message of the data and error channels; it holds the port number.
+        // Skip the first message on each of the data and error channels: it holds only the port number.
         reader.on_channel().await?;
         reader.on_channel().await?;
         while let Some((channel, data)) = reader.on_channel().await? {

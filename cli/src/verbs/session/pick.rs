@@ -31,8 +31,8 @@ pub(super) async fn named(cluster: &Cluster, args: &PodArgs) -> Result<(Kind, Va
     ))
 }
 
-/// The named pod, or the running pod of a workload or Service that has been ready the longest. Waits for one if
-/// necessary.
+/// The named pod or, for a workload or Service, its running pod that has been ready the longest. Waits for a running
+/// pod if there is none yet.
 pub(super) async fn pod(
     cluster: &Cluster,
     args: &PodArgs,

@@ -44,7 +44,7 @@ pub(super) fn unpack(from: impl Read, name: &Path, to: &Path) -> io::Result<()> 
         }
         left.set(HEADERS_MAX);
     }
-    // Read the trailing padding, because tar's exit code arrives only after it.
+    // Read the archive's trailing padding too, because the server sends tar's exit code only after all output.
     io::copy(&mut archive.into_inner(), &mut io::sink()).map(drop)
 }
 
@@ -69,7 +69,7 @@ fn local_path(entry: &Path, name: &Path, to: &Path) -> io::Result<PathBuf> {
     Ok(path)
 }
 
-/// A reader that fails after `left` bytes.
+/// A reader that fails once it has read more bytes than the budget in `left`.
 struct LimitedReader<'a, R> {
     from: R,
     left: &'a Cell<u64>,

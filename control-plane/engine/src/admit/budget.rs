@@ -1,7 +1,7 @@
 //! PodDisruptionBudgets: decides whether a pod may be evicted.
 //!
-//! Pods are counted from the state; a budget's status is informational only. Each eviction is grouped atomically with a
-//! write to its budgets, so two evictions decided on the same state conflict instead of both succeeding.
+//! Pods are counted from the cluster state; a budget's status is informational only. Each eviction also writes to the
+//! pod's budgets, atomically. Two evictions decided on the same state therefore conflict instead of both succeeding.
 #![expect(
     clippy::indexing_slicing,
     reason = "JSON indexing: a missing field reads as null and is created on write"
@@ -111,7 +111,7 @@ fn expected(state: &State, pods: &[&Object]) -> i64 {
     workloads.into_values().map(wanted).sum()
 }
 
-/// The eviction would violate this budget.
+/// Error: the eviction would violate the named PodDisruptionBudget.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("The disruption budget {name} needs {needed} healthy pods and has {healthy} currently")]
 pub struct Exhausted {
@@ -141,7 +141,8 @@ pub fn evict(
     Ok(budgets.charge(marked, now))
 }
 
-/// The budgets in a state, minus the evictions reserved so far. Clone it to try further evictions.
+/// The PodDisruptionBudgets of a cluster state, with the evictions reserved so far deducted. Clone it to try further
+/// evictions without keeping them.
 #[derive(Clone, Debug)]
 pub(crate) struct Budgets<'a> {
     state: &'a State,

@@ -107,7 +107,8 @@ impl Propagation {
 pub enum Deletion {
     /// Remove the object.
     Now,
-    /// Store this marked object. It is removed once its grace period has ended and it has no finalizers.
+    /// Store this copy of the object, which is marked for deletion. It is removed once its grace period has ended and
+    /// it has no finalizers.
     Mark(Object),
     /// The object is already being deleted, and this request changes nothing.
     Unchanged(Object),
@@ -210,8 +211,8 @@ fn grace_seconds(old: &Object, value: &Value, options: &DeleteOptions) -> i64 {
         let own = value
             .get("spec")
             .and_then(|spec| spec.get("terminationGracePeriodSeconds"));
-        // Fenced and StatefulSet pods get at least 1 s. With 0, a replacement could start before the node confirms
-        // that the pod has stopped.
+        // Fenced pods (which must never run twice at once) and StatefulSet pods get a grace period of at least 1 s.
+        // With 0, a replacement could start before the node confirms that the old pod has stopped.
         let controller = old
             .meta()
             .controller()

@@ -58,8 +58,8 @@ pub(crate) fn delete(
     }
 }
 
-/// Adds the `DisruptionTarget` condition to a pod's graceful deletion. A Job's failure policy uses it to tell
-/// disruptions from failures of the pod itself.
+/// Adds the `DisruptionTarget` condition to the pod in a graceful-deletion write. A Job's failure policy uses this
+/// condition to distinguish disruptions from failures of the pod itself.
 pub(crate) fn disrupted(deletion: Write, reason: &str, message: &str, now: Millis) -> Write {
     let Write::Put { expect, object } = deletion else {
         return deletion;

@@ -112,8 +112,9 @@ impl Scope<'_> {
     }
 }
 
-/// Updates `managedFields` for a new or changed object: changed fields are taken from their previous owners. Removes
-/// `managedFields` from `new` and returns the result as serialized JSON, since no later step reads it.
+/// Updates `managedFields` for a new or changed object: the previous owners of changed fields lose them. Removes
+/// `managedFields` from the `new` object and returns the updated value already serialized, since no later admission
+/// step reads it.
 pub(crate) fn record(
     writer: Writer<'_>,
     scope: &Scope<'_>,
@@ -194,7 +195,7 @@ fn release(owners: &mut [Entry], changes: &Changes) {
     }
 }
 
-/// Whether the same managers own the same fields, ignoring timestamps.
+/// Whether two `managedFields` values give the same fields to the same managers, ignoring timestamps.
 fn same_owners(one: Option<&Value>, other: Option<&Value>, scope: &Scope<'_>) -> bool {
     let read = |entries: Option<&Value>| {
         let mut owners = entries::read(entries?, &scope.version()).ok()?;

@@ -19,7 +19,7 @@ const PODS_MAX: usize = 3000;
 pub struct SecurityFindings {
     /// Warnings returned to the client.
     pub warnings: Vec<String>,
-    /// The violation of the `audit` level, for the server's log.
+    /// The message to log on the server if the object violates its namespace's Pod Security `audit` level.
     pub audit: Option<String>,
 }
 

@@ -1,4 +1,4 @@
-//! Admission by tables: what is filled in, what is refused and in which words, what may change.
+//! Table-driven admission tests: defaults, validation errors and their messages, and allowed updates.
 
 mod defaults;
 mod delete;
@@ -55,14 +55,14 @@ fn request(state: &State) -> Request<'_> {
     }
 }
 
-/// A value in the form in which the API hands it on.
+/// Normalizes a value against its schema, as the API layer does before admission.
 fn received(kind: Kind, mut value: Value) -> Value {
-    // Wrong types are refused there; here they show that the admission can take them.
+    // The API layer rejects wrong types. These tests let them through to check that admission tolerates them.
     drop(kind.schema().conform(&mut value));
     value
 }
 
-/// Creates an object in `shop`, or cluster-wide.
+/// Creates an object, in the namespace `shop` if its kind is namespaced.
 fn created(kind: Kind, value: Value) -> Result<Object, Status> {
     let state = state();
     let namespace = match kind.info().scope {
@@ -80,7 +80,7 @@ fn updated(old: &Object, value: Value) -> Result<Object, Status> {
     update(old, received(old.kind(), value), &request(&state()))
 }
 
-/// The least that a pod must say.
+/// A minimal valid pod.
 fn pod() -> Value {
     json!({"metadata": {"name": "front"}, "spec": {"containers": [{"name": "web", "image": "web:1"}]}})
 }
@@ -100,7 +100,7 @@ fn deployment() -> Value {
             "spec": {"containers": [{"name": "web", "image": "web:1"}]}}}})
 }
 
-/// The causes of a refusal, one a line.
+/// Formats the causes of a validation error, one per line.
 fn causes(result: Result<Object, Status>) -> String {
     let status = match result {
         Ok(object) => return format!("admitted {object:?}"),
@@ -115,7 +115,7 @@ fn causes(result: Result<Object, Status>) -> String {
     lines.join("\n")
 }
 
-/// Sets, or with null removes, what a JSON pointer names; the way there is made.
+/// Sets the field at the JSON pointer `path`, creating missing parents. A null value removes the field.
 fn set(mut object: Value, path: &str, value: Value) -> Value {
     let mut at = &mut object;
     for part in path.split('/').skip(1) {

@@ -1,5 +1,6 @@
-//! The one driver of controllers and the scheduler: a pass turns a snapshot into the writes to propose and the keys to
-//! requeue. The server, the simulator and the unit tests differ only in how they wait between passes.
+//! Runs the controllers and the scheduler. One pass turns a snapshot of the cluster state into writes to propose and
+//! keys to requeue. The server, the simulator and the unit tests all use this code, and differ only in how they wait
+//! between passes.
 
 mod keys;
 pub mod reviews;
@@ -28,14 +29,15 @@ const SCHEDULER_BATCH: usize = 1024;
 /// Delay before a key is reconciled again after its writes were refused for quota or size.
 const REFUSED_RETRY_DELAY: Duration = Duration::from_secs(10);
 
-/// The result of a pass.
+/// The result of running a controller once on a batch of keys.
 #[derive(Clone, Debug, Default)]
 pub struct Pass {
     /// Writes to propose together. Their keys must not be reconciled again until the outcome is known.
     pub writes: Vec<Write>,
     /// Keys to requeue, each with its delay.
     pub requeues: Vec<(Key, Duration)>,
-    /// The writes of keys that create pods which admission webhooks must see first. They are not charged to quotas yet.
+    /// Writes held back for admission webhooks, by controller key: all writes of each key that creates a pod which a
+    /// webhook must review. These writes are not charged to quotas yet.
     pub for_review: BTreeMap<Key, Vec<Write>>,
     /// The key that produced each write, parallel to `writes`.
     write_keys: Vec<Key>,
@@ -65,7 +67,7 @@ impl Pass {
         pass
     }
 
-    /// Removes and returns all writes of every key that has at least one `chosen` write.
+    /// Removes and returns the writes of every key for which the predicate `chosen` accepts at least one write.
     fn take_writes_by_key(&mut self, chosen: impl Fn(&Write) -> bool) -> BTreeMap<Key, Vec<Write>> {
         let keys = self
             .write_keys
@@ -129,7 +131,7 @@ impl Pass {
             .collect()
     }
 
-    /// The keys to requeue because a write of theirs was refused or has an unknown outcome.
+    /// The keys to requeue because one of their writes was refused or has an unknown outcome.
     #[must_use]
     pub fn refused(self, outcomes: &[Outcome]) -> Vec<Key> {
         let refused =

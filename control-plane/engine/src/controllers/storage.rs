@@ -1,4 +1,5 @@
-//! Controllers for claims and volumes, and the decisions about backups and moves.
+//! Controllers for PersistentVolumeClaims and PersistentVolumes, and the logic for backing up volumes and moving them
+//! between nodes.
 
 pub mod copies;
 pub(crate) mod ephemeral_volume;

@@ -5,7 +5,7 @@ use super::world::{World, deployment};
 use super::*;
 use crate::state::command::{Command, Write};
 
-/// The keys that each controller is woken for, `controller: key` by `controller: key`.
+/// Applies a write and lists the keys that it enqueues for each controller, as `controller: key`.
 fn woken(world: &mut World, write: Write) -> String {
     let command = Command {
         term: 1,
@@ -24,7 +24,7 @@ fn woken(world: &mut World, write: Write) -> String {
     words.join(", ")
 }
 
-/// A Deployment `web` of one pod, at rest.
+/// A converged cluster with a one-replica Deployment `web`. Also returns its ReplicaSet and its pod.
 fn world() -> (World, Object, Object) {
     let mut world = World::new(1);
     world.put(deployment("web", 1, "one"));

@@ -57,7 +57,8 @@ impl World {
         self.state.get(object.key()).unwrap().clone()
     }
 
-    /// Creates the [`workload`] `w` in namespace `d` through admission, with `more` merged into its spec.
+    /// Creates the minimal [`workload`] named `w` in namespace `d` through admission. The JSON in `more` is merged into
+    /// its spec.
     pub(crate) fn admit(&mut self, kind: Kind, more: Value) -> Result<Key, String> {
         let patch = json!({"spec": more});
         let value =
@@ -67,7 +68,7 @@ impl World {
         Ok(key)
     }
 
-    /// Creates an object in `d` through the write path.
+    /// Creates an object in namespace `d` through the API server's write path, including admission.
     pub(crate) fn create(&mut self, kind: Kind, value: Value) -> Result<Key, String> {
         let request = write::Request {
             stamp: Stamp::draw(&mut self.stamper()),
@@ -301,7 +302,7 @@ fn workload(kind: Kind) -> Value {
     json!({"apiVersion": kind.info().api_version(), "kind": kind.info().name, "metadata": {field: "w"}, "spec": spec})
 }
 
-/// A world that contains one such object, with `spec` merged in.
+/// A new test cluster with one minimal workload of `kind`. The JSON in `spec` is merged into the workload's spec.
 pub(crate) fn with(kind: Kind, spec: Value) -> (World, Key) {
     let mut world = World::new(1);
     let key = world.admit(kind, spec).unwrap();

@@ -79,10 +79,10 @@ pub(super) fn range(at: &At<'_, '_>, errors: &mut Errors) -> Option<IpNet> {
     parsed
 }
 
-/// Stricter than `IpNet`'s own parser, which accepts leading zeros in an address.
+/// Parses a CIDR range. Unlike `IpNet`'s own parser, rejects leading zeros in the address.
 fn parse_range(text: &str) -> Option<IpNet> {
     let (address, prefix) = text.split_once('/')?;
-    // Require digits, because `parse` would also accept `+8`.
+    // Reject a prefix length with a plus sign, such as `+8`, which `parse` would accept.
     let prefix = Some(prefix).filter(|prefix| !prefix.starts_with('+'))?;
     IpNet::new(address.parse().ok()?, prefix.parse().ok()?).ok()
 }

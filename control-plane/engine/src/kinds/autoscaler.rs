@@ -155,8 +155,8 @@ fn service_metric(source: &At<'_, '_>, errors: &mut Errors) {
     }
 }
 
-/// Validates a metric target. As in Kubernetes, a resource target may set either allowed value field, whichever `type`
-/// it names.
+/// Validates a metric target. As in Kubernetes, the target of a resource metric may set either `averageValue` or
+/// `averageUtilization`, regardless of its `type`.
 fn target(target: &At<'_, '_>, types: &[&str], errors: &mut Errors) {
     errors.one_of(&target.field("type"), types);
     let fields = [
@@ -275,7 +275,7 @@ pub(crate) fn source_field(kind: &str) -> Option<&'static str> {
         .map(|(_, field)| *field)
 }
 
-/// Fills in Kubernetes' defaults.
+/// Fills in Kubernetes' defaults for an autoscaler's `spec.behavior`.
 pub(crate) fn complete_behavior(behavior: &mut Value) {
     let policy = |kind, value| json!({"type": kind, "value": value, "periodSeconds": 15});
     for (direction, window, policies) in [

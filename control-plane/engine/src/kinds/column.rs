@@ -82,7 +82,8 @@ pub(super) fn or_none(text: &str) -> &str {
     if text.is_empty() { "<none>" } else { text }
 }
 
-/// Joins the first [`NAMED_MAX`] items and appends the number omitted. Returns `none` for an empty list.
+/// Joins the first [`NAMED_MAX`] items and appends how many were omitted. For an empty list, returns the placeholder
+/// text `none`.
 pub(super) fn some_of(mut all: Vec<String>, none: &str) -> String {
     let more = all.len().saturating_sub(NAMED_MAX);
     all.truncate(NAMED_MAX);

@@ -1,5 +1,5 @@
 //! CustomResourceDefinitions: defaults, validation and status. A kind is served as soon as its definition is stored.
-//! Objects are never converted between versions, so all versions must have the same fields.
+//! Custom resources are never converted between versions, so all versions must have the same fields.
 
 mod schema;
 
@@ -254,7 +254,8 @@ fn conversion(definition: &At<'_, '_>, errors: &mut Errors) {
 }
 
 fn scale(paths: &At<'_, '_>, errors: &mut Errors) {
-    /// Maximum number of path segments. Each one adds a nesting level to the scaled object.
+    /// Maximum number of segments in a replica count's JSON path. Each segment adds a nesting level to the object when
+    /// it is scaled.
     const DEPTH_MAX: usize = 32;
     for (name, part) in [
         ("specReplicasPath", "spec"),

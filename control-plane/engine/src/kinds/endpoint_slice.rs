@@ -13,7 +13,8 @@ use crate::object::edit::{fill, map};
 use crate::object::field::{At, Errors};
 use crate::object::names;
 
-/// The same limits as in Kubernetes, so that every slice valid there is valid here.
+/// Limits on the size of an EndpointSlice. They match Kubernetes', so that Skiff accepts every slice that Kubernetes
+/// does.
 const SLICE_ENDPOINTS_MAX: usize = 1000;
 const SLICE_PORTS_MAX: usize = 20_000;
 const ENDPOINT_ADDRESSES_MAX: usize = 100;
@@ -48,7 +49,7 @@ fn default(value: &mut Value) {
         fill(port, "name", "");
         fill(port, "protocol", "TCP");
     }
-    // The wire format always has the list, even without endpoints.
+    // Serialized slices always have an `endpoints` list, even if it is empty.
     fill(fields, "endpoints", Value::Array(Vec::new()));
 }
 

@@ -14,7 +14,7 @@ use crate::object::field::{At, Errors};
 use crate::object::names;
 
 const PATH_TYPES: [&str; 3] = ["Exact", "ImplementationSpecific", "Prefix"];
-/// Rejected in paths, because proxies interpret these sequences differently.
+/// Character sequences that are rejected in Ingress paths, because different proxies interpret them differently.
 const PATH_PARTS_REFUSED: [&str; 5] = ["//", "/./", "/../", "%2f", "%2F"];
 const PATH_ENDS_REFUSED: [&str; 2] = ["/..", "/."];
 
@@ -101,8 +101,8 @@ fn validate(object: &At<'_, '_>, errors: &mut Errors) {
     }
 }
 
-/// On create, `ingressClassName` and the legacy annotation must agree. On update, the field takes precedence and is not
-/// checked.
+/// In a new Ingress, `ingressClassName` and the legacy class annotation must agree. Updates are not checked; if the two
+/// differ, `ingressClassName` takes precedence.
 fn one_class(old: Option<&Object>, object: &At<'_, '_>, errors: &mut Errors) {
     let spec = object.field("spec");
     let class = spec.field("ingressClassName");

@@ -13,7 +13,7 @@ use crate::object::edit::{entry, fill, map};
 use crate::object::field::{At, Errors};
 
 const TYPES: [&str; 3] = ["Container", "PersistentVolumeClaim", "Pod"];
-/// The fields of a limit, in the ascending order that their values must have.
+/// The fields of a LimitRange item. For each resource, their values must not decrease in this order.
 const RISING: [&str; 4] = ["min", "defaultRequest", "default", "max"];
 
 pub(super) static RULES: Rules = Rules {

@@ -68,7 +68,7 @@ pub(crate) fn restore_owned(old: &Map<String, Value>, meta: &mut Map<String, Val
     restore(old, meta, &["namespace", "generateName"]);
 }
 
-/// Copies the metadata that a status update may not change from the stored object.
+/// For a status update: restores, from the stored object, the metadata that such an update may not change.
 pub(crate) fn restore_beside_status(
     kind: Kind,
     old: &Map<String, Value>,
@@ -88,7 +88,8 @@ fn restore(old: &Map<String, Value>, meta: &mut Map<String, Value>, fields: &[&s
     }
 }
 
-/// Increments `generation` if the desired state changed: any field other than `metadata` and a status subresource.
+/// Increments `generation` if the desired state changed. That is every field except `metadata`, and except `status` if
+/// the kind has a status subresource.
 pub(crate) fn count_generation(of: &Resource, old: &Object, before: &Value, value: &mut Value) {
     let has_status = of.has(Subresource::Status);
     let fields = |object| At::root(object).entries();
@@ -224,8 +225,8 @@ fn finalizers(kind: Kind, at: &At<'_, '_>, errors: &mut Errors) {
     for one in at.each() {
         let name = one.text();
         errors.problems(&one, name, &names::qualified(name));
-        // Only core kinds require a qualified name. Operators use names such as
-        // `resources-finalizer.argocd.argoproj.io`.
+        // Only kinds in the core API group require finalizer names with a `/`. On other kinds, operators use names
+        // such as `resources-finalizer.argocd.argoproj.io`.
         if kind.info().group.is_empty() && !name.contains('/') && !STANDARD.contains(&name) {
             errors.invalid(
                 &one,

@@ -10,7 +10,7 @@ use crate::object::edit::{entry, fill};
 use crate::object::field::{At, Errors};
 
 const TYPES: [&str; 2] = ["Ingress", "Egress"];
-/// In the order of Kubernetes' error message for NetworkPolicies.
+/// The allowed protocols, in the order in which Kubernetes' NetworkPolicy error message lists them.
 const PROTOCOLS: [&str; 3] = ["TCP", "UDP", "SCTP"];
 
 pub(super) static RULES: Rules = Rules {

@@ -68,8 +68,8 @@ fn default(value: &mut Value) {
     }
 }
 
-/// Keeps the annotations that bind a node name to its key, so that replacing the Node does not free the name for
-/// another key.
+/// Preserves the annotations that bind a node name to the node's public key. Otherwise, replacing the Node object would
+/// let a host with another key take the name.
 fn keep(before: &Value, node: &mut Value) {
     for name in [PUBLIC_KEY, CERTIFIED_BY] {
         let known = annotation(before, name);
@@ -102,7 +102,8 @@ fn validate(object: &At<'_, '_>, errors: &mut Errors) {
     }
 }
 
-/// The pod CIDRs and `providerID` are immutable once set. Pods may already have addresses from the range.
+/// Rejects changes to a node's pod CIDRs and `providerID` once they are set. Pods may already have addresses from the
+/// CIDRs.
 fn validate_update(old: &At<'_, '_>, new: &At<'_, '_>, errors: &mut Errors) {
     let (old, new) = (old.field("spec"), new.field("spec"));
     for name in ["podCIDR", "podCIDRs", "providerID"] {

@@ -70,7 +70,7 @@ fn validate(group: &At<'_, '_>, errors: &mut Errors) {
     }
 }
 
-/// Only `minCount` may change.
+/// Rejects changes to a PodGroup's spec, except to `minCount`.
 fn validate_update(old: &At<'_, '_>, new: &At<'_, '_>, errors: &mut Errors) {
     let fixed = |group: &At<'_, '_>| {
         let mut spec = group.field("spec").value().cloned().unwrap_or_default();
@@ -87,5 +87,5 @@ fn validate_update(old: &At<'_, '_>, new: &At<'_, '_>, errors: &mut Errors) {
     }
 }
 
-/// The PodGroup condition set by the scheduler. Once true, it never changes.
+/// The condition that the scheduler sets on a PodGroup. Once true, it never changes.
 pub(crate) const GROUP_SCHEDULED: &str = "PodGroupInitiallyScheduled";

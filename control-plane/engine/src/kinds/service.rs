@@ -100,14 +100,14 @@ fn default(value: &mut Value) {
     mirror_cluster_ip(spec);
 }
 
-/// Fills `clusterIPs` from `clusterIP`, for clients that only set the older field.
+/// Fills `clusterIPs` from `clusterIP`, because older clients set only `clusterIP`.
 fn mirror_cluster_ip(spec: &mut Map<String, Value>) {
     let single = spec.get("clusterIP").and_then(Value::as_str).unwrap_or("");
     let single = single.to_owned();
     let list = spec.get("clusterIPs").and_then(Value::as_array);
     let empty = list.is_none_or(Vec::is_empty);
     if single.is_empty() {
-        // Normalize empty to absent, which is what the IP allocator checks for.
+        // Remove an empty `clusterIP`: the IP allocator assigns an address only if the field is absent.
         spec.remove("clusterIP");
     }
     match (single.is_empty(), empty) {
@@ -129,7 +129,7 @@ fn affinity(spec: &mut Map<String, Value>) {
     }
 }
 
-/// Sets a string field that is missing or empty. Go does not distinguish the two.
+/// Sets a string field to a default if it is missing or empty. Go clients do not distinguish these two cases.
 fn blank(fields: &mut Map<String, Value>, name: &str, word: &str) {
     if fields.get(name).is_none_or(|value| *value == json!("")) {
         fields.insert(name.into(), word.into());

@@ -1,4 +1,4 @@
-//! Cells against what kubectl prints.
+//! Tests that table cells match the output of `kubectl get`.
 
 use serde_json::{Value, json};
 use skiff_api::{Kind, Millis};
@@ -14,7 +14,7 @@ fn now() -> Millis {
     Millis::parse("2026-11-22T17:40:00Z").unwrap()
 }
 
-/// The cells between a row's NAME and its AGE.
+/// The cells of a pod's table row between the NAME and AGE columns.
 fn pod_row(pod: &Value) -> String {
     let cells = cells(Kind::Pod, pod, now());
     let middle = cells[1..4].iter().map(|cell| cell.as_str().unwrap());
@@ -41,7 +41,7 @@ fn crashed(restarts: i64) -> Value {
         "lastState": {"terminated": {"exitCode": 1, "finishedAt": "2026-11-22T17:36:00Z"}}})
 }
 
-/// A pod with one container for each status given.
+/// A pod with one container for each of the given container statuses.
 fn pod(phase: &str, statuses: &[Value]) -> Value {
     let containers: Vec<Value> = statuses
         .iter()
@@ -373,7 +373,7 @@ fn other_kinds_print_as_recorded() {
     }
 }
 
-/// The cells between a row's NAME and its AGE, and those behind.
+/// The cells of an object's table row, except NAME and AGE.
 fn row(kind: Kind, object: &Value) -> String {
     let cells = cells(kind, object, now());
     let texts = cells.iter().skip(1).map(|cell| cell.as_str().unwrap());

@@ -1,5 +1,5 @@
-//! Warnings about fields that this version accepts but ignores. Such fields are stored, and the response carries a
-//! warning for each; they must never be ignored silently.
+//! Warnings about fields that this version of Skiff accepts but ignores. Such fields are stored, and the response
+//! carries a warning for each; they must never be ignored silently.
 
 use serde_json::{Value, json};
 use skiff_api::Kind;

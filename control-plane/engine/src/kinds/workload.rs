@@ -74,7 +74,8 @@ pub(super) fn default_template(value: &mut Value) {
     }
 }
 
-/// Defaults `revisionHistoryLimit`, and the strategy in `field` to `RollingUpdate` with these parameters.
+/// Applies a workload's update defaults: `revisionHistoryLimit`, and a `RollingUpdate` strategy in the spec field named
+/// `field`. `bounds` holds the defaults for the `rollingUpdate` parameters.
 pub(super) fn default_strategy(
     spec: &mut Map<String, Value>,
     field: &str,
@@ -214,7 +215,8 @@ pub(super) fn non_negative(at: &At<'_, '_>, errors: &mut Errors) {
     }
 }
 
-/// Validates an update strategy whose type must be `RollingUpdate` or `other`.
+/// Validates an update strategy. Its type must be `RollingUpdate` or the alternative given in `other` (`Recreate` or
+/// `OnDelete`).
 pub(super) fn strategy(strategy: &At<'_, '_>, other: &str, errors: &mut Errors) {
     let rolling = strategy.field("rollingUpdate");
     match strategy.field("type").text() {

@@ -9,7 +9,8 @@ use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use skiff_api::{Millis, duration};
 
-/// The shortest period. A Job's name contains its scheduled minute, so two runs cannot share a minute.
+/// The shortest interval between a CronJob's runs. A Job's name contains its scheduled minute, so two runs cannot share
+/// a minute.
 const PERIOD_MIN: Duration = Duration::from_secs(60);
 
 /// A parsed schedule.
@@ -73,7 +74,8 @@ fn go_duration(text: &str) -> Option<Duration> {
     (nanos <= i64::MAX as f64).then(|| Duration::from_secs_f64(seconds))
 }
 
-/// Rewrites the day fields where croner would read them differently from Kubernetes' robfig/cron.
+/// Rewrites a schedule's day fields so that the `croner` crate interprets them like robfig/cron, the library that
+/// Kubernetes uses.
 fn for_croner(schedule: &str) -> String {
     let schedule = schedule.replace('?', "*").replace("@midnight", "@daily");
     match schedule.split_whitespace().collect::<Vec<_>>().as_slice() {
@@ -85,8 +87,9 @@ fn for_croner(schedule: &str) -> String {
     }
 }
 
-/// Normalizes a day-of-month or day-of-week field. If both are restricted, either may match. croner treats only a bare
-/// `*` as unrestricted; robfig/cron also `*/1`, and any list that contains either.
+/// Normalizes a day-of-month or day-of-week field to `*` if it is unrestricted. This matters because, when both day
+/// fields are restricted, a date needs to match only one. The `croner` crate treats only a bare `*` as unrestricted;
+/// Kubernetes also treats `*/1`, and lists that contain either form, that way.
 fn days(field: &str, range: fn(&str) -> String) -> String {
     let parts = || field.split(',').filter(|part| !part.is_empty());
     let is_any = |part: &str| match part.split_once('/') {
@@ -99,7 +102,8 @@ fn days(field: &str, range: fn(&str) -> String) -> String {
     parts().map(range).collect::<Vec<_>>().join(",")
 }
 
-/// Normalizes one weekday range. croner's week ends with a second Sunday (7); robfig/cron's ends on Saturday.
+/// Normalizes one weekday range for the `croner` crate. Its week ends with a second Sunday (7), whereas in Kubernetes'
+/// cron library the week ends on Saturday.
 fn weekdays(range: &str) -> String {
     let range = range
         .to_ascii_lowercase()
@@ -136,7 +140,8 @@ impl Schedule {
         ))
     }
 
-    /// Returns the latest scheduled time in `(since, now]`, and the first scheduled time after both.
+    /// Returns the latest scheduled time in `(since, now]`, and the first scheduled time that is later than both
+    /// `since` and `now`.
     pub(crate) fn around(&self, since: Millis, now: Millis) -> (Option<Millis>, Option<Millis>) {
         let now = now.max(since);
         let (last, next) = match self {

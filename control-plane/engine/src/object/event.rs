@@ -1,7 +1,8 @@
 //! Records Kubernetes Events.
 //!
-//! An Event's name is derived from its content, so a repeated Event increments the count of the existing one.
-//! Controllers must only record transitions: one that records an Event on every pass would never converge.
+//! An Event's name is derived from its content, so recording the same Event again increments the count of the existing
+//! one. Controllers must only record state changes: a controller that records an Event on every pass would never stop
+//! writing.
 
 #![expect(
     clippy::indexing_slicing,

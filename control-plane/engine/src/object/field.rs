@@ -148,7 +148,7 @@ impl Errors {
         }
     }
 
-    /// Like [`Errors::invalid`], but prints `shown` instead of the field's value.
+    /// Like [`Errors::invalid`], but the message quotes the `shown` argument instead of the field's value.
     pub(crate) fn invalid_as(&mut self, at: &At<'_, '_>, shown: impl Serialize, detail: &str) {
         self.add(
             "FieldValueInvalid",
@@ -158,7 +158,7 @@ impl Errors {
         );
     }
 
-    /// Reports `shown` as invalid once for each problem.
+    /// Reports one "Invalid value" error for each message in `problems`. `shown` is the value to quote.
     pub(crate) fn problems(&mut self, at: &At<'_, '_>, shown: &str, problems: &[&str]) {
         for problem in problems {
             self.invalid_as(at, shown, problem);

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::ops::Range;
 
-/// Sorted, disjoint, non-adjacent ranges.
+/// A set of Job completion indexes, stored as sorted, disjoint, non-adjacent ranges.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Indexes(Vec<Range<usize>>);
 

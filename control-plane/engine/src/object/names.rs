@@ -58,7 +58,8 @@ pub(crate) fn dns_label(text: &str) -> Problems {
     problems
 }
 
-/// Validates a DNS-1035 label. Service names must be one, because they begin DNS names and environment variable names.
+/// Validates a DNS-1035 label, which must start with a letter. Service names need this form, because DNS names and
+/// environment variable names begin with them.
 pub(crate) fn dns_1035_label(text: &str) -> Problems {
     let mut problems = Vec::new();
     if text.len() > 63 {

@@ -41,7 +41,7 @@ pub enum PatchError {
     TooLarge(String),
 }
 
-/// Applies a patch to an object with the schema `of`.
+/// Applies a patch to an object. `of` is the object's schema.
 ///
 /// # Errors
 /// The patch is malformed, does not apply, or exceeds a limit. No partial result is returned.

@@ -9,7 +9,8 @@ pub(crate) enum Round {
     Down,
 }
 
-/// Resolves a count, or a percentage of `whole`. A missing value counts as 25%.
+/// Converts an integer-or-percentage value to a pod count. A percentage is relative to the total `whole`. A missing
+/// value counts as 25%.
 pub(crate) fn scaled(amount: &Value, whole: i64, round: Round) -> i64 {
     if let Some(count) = amount.as_i64() {
         return count.max(0);

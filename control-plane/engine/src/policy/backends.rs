@@ -1,5 +1,5 @@
-//! Resolves a Service to backends that a server can connect to. Servers are not on the pod network, so they reach pods
-//! through their agents.
+//! Resolves a Service to backends that an API server can connect to. API servers are not on the pod network, so they
+//! reach a pod through the agent on its node.
 
 use std::sync::Arc;
 
@@ -31,7 +31,7 @@ pub enum Backend {
 /// The ready endpoints of a Service's port. The result is never empty.
 ///
 /// # Errors
-/// Why there are none, in Kubernetes' wording.
+/// A message, in Kubernetes' wording, that says why there is no ready endpoint.
 pub fn backends(state: &State, key: &Key, port: u16) -> Result<Vec<Backend>, String> {
     let name = &*key.name;
     let service = state

@@ -7,13 +7,14 @@ use skiff_api::{Key, Kind};
 use crate::state::rbac::{GROUP, Rule};
 use crate::{Draft, Stamper, State, Write};
 
-/// The aggregated roles, each with the role that it is itself aggregated into.
+/// The built-in aggregated ClusterRoles. Each is paired with the role that includes it in turn: `view` is part of
+/// `edit`, which is part of `admin`.
 const AGGREGATED: [(&str, Option<&str>); 3] = [
     ("view", Some("edit")),
     ("edit", Some("admin")),
     ("admin", None),
 ];
-/// Default bindings: each role is bound to the group by a ClusterRoleBinding of the same name.
+/// The default ClusterRoleBindings, as (role, group). Each binding has the same name as its role.
 const BOUND: [(&str, &str); 3] = [
     ("cluster-admin", "system:masters"),
     ("system:basic-user", "system:authenticated"),

@@ -1,5 +1,5 @@
-//! Reports, enforces and repairs objects that an older version stored with a malformed quantity or another [`Defect`].
-//! The API rejects new defects.
+//! Handles objects that an older version of Skiff stored with a malformed quantity or another [`Defect`]: reports them,
+//! interprets their malformed limits, and lets users repair them. The API rejects new defects.
 
 use std::borrow::Cow;
 
@@ -13,7 +13,7 @@ use crate::{Stamper, State, Write};
 /// Maximum number of fields listed in one report.
 const FIELDS_MAX: usize = 5;
 
-/// A stored object with defects.
+/// A report about a stored object that has malformed fields.
 #[derive(Clone, Debug)]
 pub struct Report {
     /// The affected object.
@@ -23,7 +23,7 @@ pub struct Report {
 }
 
 impl Report {
-    /// Builds the Warning Event, unless the object's namespace is being deleted.
+    /// Builds the Warning Event about the object's malformed fields, unless its namespace is being deleted.
     #[must_use]
     pub fn event(&self, state: &State, stamper: &mut Stamper) -> Option<Write> {
         let note = Note {
@@ -38,10 +38,10 @@ impl Report {
     }
 }
 
-/// Finds all objects with defects. Parses nearly the whole state.
+/// Finds all stored objects with malformed fields. Expensive: it parses nearly every object in the cluster.
 #[must_use]
 pub fn scan(state: &State) -> Vec<Report> {
-    // Skip the largest and most numerous kinds, which have no checked fields.
+    // Skip the largest and most numerous kinds. They have no fields that are checked for malformed values.
     let is_exempt = |kind: Kind| {
         kind.is_custom() || matches!(kind, Kind::ConfigMap | Kind::Event | Kind::Secret)
     };
@@ -78,7 +78,8 @@ fn report(object: &Object) -> Option<Report> {
     Some(Report { object, message })
 }
 
-/// The value at which a stored limit is enforced, such as `1G` for `1GB`. `None` if it cannot be parsed.
+/// The quantity to enforce for a stored quota or LimitRange value that may be misspelled: `1G` for `1GB`. `None` if it
+/// cannot be parsed.
 pub(crate) fn enforced(limit: &str) -> Option<String> {
     if quantity::is_well_formed(limit) {
         Some(limit.to_owned())
@@ -87,8 +88,8 @@ pub(crate) fn enforced(limit: &str) -> Option<String> {
     }
 }
 
-/// The stored value with each defective field replaced by its value in `new`. Immutability checks compare against this,
-/// so that a defect can be fixed or removed even in an immutable field.
+/// The stored object, with each malformed field replaced by its value in the `new` object. Immutability checks compare
+/// an update with this result, so that a malformed value can be fixed or removed even in an immutable field.
 pub(crate) fn as_repaired<'v>(kind: Kind, stored: &'v Value, new: &Value) -> Cow<'v, Value> {
     let mut repaired = Cow::Borrowed(stored);
     for Defect { pointer, .. } in kind.schema().defects(stored) {
@@ -108,11 +109,12 @@ pub(crate) fn as_repaired<'v>(kind: Kind, stored: &'v Value, new: &Value) -> Cow
     repaired
 }
 
-/// Rejects malformed values, such as invalid quantities, in a whole object. Defects that the `stored` object already
-/// has are tolerated so that it can still be updated and deleted; a warning is returned for each one in the spec.
+/// Rejects malformed values, such as invalid quantities, anywhere in an object. Those that the `stored` object already
+/// has are tolerated, so that the object can still be updated and deleted. Returns a warning for each tolerated value
+/// in the spec.
 ///
 /// # Errors
-/// 400 for the first new defect.
+/// 400 for the first new malformed value.
 pub(crate) fn check(
     of: &Resource,
     stored: Option<&Object>,
@@ -133,7 +135,7 @@ pub(crate) fn check(
     Ok(in_spec.map(|defect| defect.message).collect())
 }
 
-/// The 400 for a body that Kubernetes' types could not decode.
+/// The 400 error for a request body that Kubernetes' Go types could not decode.
 #[must_use]
 pub fn cannot_be_handled(of: &Resource, why: &str) -> Status {
     let (kind, version) = (of.kind().info().name, of.version());

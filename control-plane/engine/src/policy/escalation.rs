@@ -5,8 +5,8 @@ use skiff_api::{Object, Status};
 
 use crate::state::rbac::{Action, GROUP, Policy, Rule, Subject, is_role, role_of};
 
-/// Maximum string comparisons per check, some tens of milliseconds of work. Even a short rule can expand to billions of
-/// combinations.
+/// Maximum number of string comparisons in one privilege escalation check: some tens of milliseconds of work. The limit
+/// is needed because even a short RBAC rule can expand to billions of verb and resource combinations.
 const COMPARISONS_MAX: usize = 20_000_000;
 /// Maximum number of missing permissions listed in an error.
 const NAMED_MAX: usize = 16;
@@ -23,7 +23,8 @@ pub fn escalation(
 ) -> Result<(), Status> {
     let (key, value) = (new.key(), new.to_value());
     let before = old.map(Object::to_value);
-    // Labels are compared too, because they decide which roles this one is aggregated into.
+    // A label change also counts as a change to the role, because its labels decide which ClusterRoles it is
+    // aggregated into.
     let is_same = |before: &serde_json::Value| {
         let fields = [
             "/rules",
@@ -80,7 +81,8 @@ pub fn escalation(
     }
 }
 
-/// The first [`NAMED_MAX`] granted permissions that are not held; `None` if there are too many to compare.
+/// The first [`NAMED_MAX`] permissions that the `granted` rules allow and the user's `held` rules do not. `None` if
+/// there are too many to compare.
 fn lacking(held: &[&Rule], granted: &[Rule]) -> Option<Vec<String>> {
     let entries: usize = held.iter().map(|rule| rule.entry_count()).sum();
     let mut actions = granted.iter().flat_map(Rule::actions);

@@ -31,21 +31,22 @@ use crate::state::stamp::Stamper;
 
 /// The namespace of the ConfigMap that holds the network settings.
 pub const CONFIG_NAMESPACE: &str = "kube-system";
-/// The ConfigMap's name.
+/// The name of the ConfigMap that holds the network settings.
 pub const CONFIG_NAME: &str = "skiff-network";
 
 /// Namespace and name of the Service for the API servers.
 pub const API_SERVICE: (&str, &str) = ("default", "kubernetes");
 
-/// The smallest Service range. The API takes the first address, and a few hundred Services are common.
+/// The longest prefix allowed for the Service range. The API servers' Service takes the first address, and clusters
+/// commonly have a few hundred Services.
 const SERVICE_PREFIX_MAX: u8 = 24;
-/// The largest Service range. Same limit as in Kubernetes; anything larger is probably a typo.
+/// The shortest prefix allowed for the Service range. Same limit as in Kubernetes; a larger range is probably a typo.
 const SERVICE_PREFIX_MIN: u8 = 12;
 /// Prefix length of each node's pod CIDR.
 const NODE_PREFIX: u8 = 24;
-/// The smallest pod range. It must fit at least two nodes.
+/// The longest prefix allowed for the cluster's pod range, which must hold the pod CIDRs of at least two nodes.
 const POD_PREFIX_MAX: u8 = NODE_PREFIX - 1;
-/// The largest pod range: the size of 10.0.0.0/8, the largest private range.
+/// The shortest prefix allowed for the cluster's pod range: that of 10.0.0.0/8, the largest private range.
 const POD_PREFIX_MIN: u8 = 8;
 
 /// The cluster's network settings, fixed when the cluster is created.

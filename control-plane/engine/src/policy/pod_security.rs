@@ -193,8 +193,8 @@ impl Policy {
         Self::read(defaults, |name| labels.get(&format!("{PREFIX}{name}")))
     }
 
-    /// Parses the settings over `defaults`. An invalid level counts as `restricted` for `enforce`, and as `privileged`
-    /// for `audit` and `warn`.
+    /// Parses the Pod Security levels and versions; those that are not given come from `defaults`. An invalid level
+    /// counts as `restricted` for `enforce`, and as `privileged` for `audit` and `warn`.
     fn read<'a>(
         defaults: Self,
         given: impl Fn(&str) -> Option<&'a str>,

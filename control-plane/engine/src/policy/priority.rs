@@ -68,7 +68,8 @@ impl Class {
     }
 }
 
-/// The class marked `globalDefault`. If a race has left several, the one with the lowest value.
+/// The PriorityClass marked `globalDefault`. If concurrent writes have marked several, returns the one with the lowest
+/// value.
 pub(crate) fn global_default(state: &State) -> Option<Value> {
     state
         .list(Kind::PriorityClass, None)
@@ -107,7 +108,8 @@ pub(crate) fn complete(state: &State, pod: &mut Value) {
     }
 }
 
-/// Restores the fields set by [`complete`] if an update omits them.
+/// Restores a pod's priority fields from the stored pod if an update omits them. [`complete`] set them when the pod was
+/// created.
 pub(crate) fn keep(old: &Value, new: &mut Value) {
     for field in ["priority", "preemptionPolicy", "priorityClassName"] {
         if let Some(value) = at(old, "/spec").get(field) {

@@ -25,8 +25,8 @@ pub struct Destination {
     pub is_tls: bool,
 }
 
-/// Resolves a key whose name is `NAME`, `NAME:PORT` or `SCHEME:NAME:PORT`. `random` is a random number that picks one
-/// of a Service's pods.
+/// Resolves a pod's or Service's key, whose name is `NAME`, `NAME:PORT` or `SCHEME:NAME:PORT`, to a pod and port. For a
+/// Service, `random` picks one of its pods.
 ///
 /// # Errors
 /// 400 for an invalid name or port, 404 if the object does not exist, 503 if the Service has no pod available.
@@ -54,7 +54,8 @@ pub fn destination(state: &State, key: &Key, random: u16) -> Result<Destination,
         _ => (object, port),
     };
     let value = pod.to_value();
-    // With the host network, undeclared ports may belong to the node's own processes.
+    // A pod with `hostNetwork` is only reachable on its declared ports, because other ports may belong to the node's
+    // own processes.
     if flag(&value, "/spec/hostNetwork")
         && !ports(&value).iter().any(|(_, declared)| *declared == port)
     {

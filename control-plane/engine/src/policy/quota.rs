@@ -21,8 +21,8 @@ pub(crate) use self::usage::{Measure, SCOPES};
 use crate::policy::defects;
 use crate::{Draft, Expect, State, Write};
 
-/// Annotation with the revision at which a quota was last charged. It ensures that every charge changes the quota
-/// object.
+/// ResourceQuota annotation: the cluster revision at which usage was last charged to the quota. Setting it makes every
+/// charge modify the quota object, so that concurrent charges conflict.
 const CHARGED: &str = "skiff.io/charged-at";
 
 /// One entry of `spec.hard` with its usage. CPU is in millicores, everything else in whole units.
@@ -127,7 +127,8 @@ impl Quota {
         }
     }
 
-    /// How much a change adds to each limit, or the rejection message in Kubernetes' wording.
+    /// How much additional usage the change from `old` to `new` causes for each of the quota's limits. If the quota
+    /// rejects the change, returns the message in Kubernetes' wording.
     fn growth(&self, old: Option<&Object>, new: &Object) -> Result<Vec<i64>, String> {
         let name = &self.object.key().name;
         if old.is_none() && new.kind() == Kind::Pod {

@@ -10,7 +10,8 @@ use skiff_api::{Key, Kind, Object};
 use crate::object::edit::{entry, fill};
 use crate::{Draft, Stamper, State, Write};
 
-/// The account of pods that do not specify one. It exists in every namespace, or soon will.
+/// The ServiceAccount of pods that do not specify one. A controller creates it in every namespace, so it can be assumed
+/// to exist.
 pub(crate) const DEFAULT: &str = "default";
 
 const AUTOMOUNT: &str = "automountServiceAccountToken";

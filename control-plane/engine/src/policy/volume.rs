@@ -96,7 +96,7 @@ pub(crate) fn bound_claim<'a>(state: &'a State, volume: &Value) -> Option<&'a Ob
     (volume["spec"]["claimRef"]["uid"] == claim.meta().uid.as_str()).then_some(claim)
 }
 
-/// The node and the directory of a managed volume.
+/// The node and the directory of a volume that Skiff manages as a directory on a node; `None` for other volumes.
 #[must_use]
 pub fn managed_location(volume: &Value) -> Option<(&str, &str)> {
     volume::node(volume).zip(volume::directory(volume))
@@ -131,8 +131,8 @@ pub(crate) fn users<'a>(
     pods.filter_map(|pod| Some((pod, pod.pod()?.node.as_deref()?)))
         .filter(|(pod, _)| claim.name.starts_with(&*pod.key().name) || mentions(pod, &claim.name))
         .filter(|(pod, _)| claims_of(pod).contains(claim))
-        // A replacement pod with the same name does not count as a user of its predecessor's ephemeral claim, which
-        // must be deleted first.
+        // An ephemeral claim belongs to one pod. A replacement pod with the same name does not count as its user: the
+        // old claim must be deleted first.
         .filter(move |(pod, _)| {
             owner.is_none_or(|owner| *owner.name != *pod.key().name || owner.uid == pod.meta().uid)
         })
@@ -172,8 +172,8 @@ pub(crate) fn is_lost(state: &State, node: &str) -> bool {
         .is_none_or(has_failed)
 }
 
-/// Picks a node for a volume that no pod has selected one for: ready and schedulable, with the fewest taints and then
-/// the fewest pods.
+/// Picks a node for a volume when no pod's placement determines one. The node is ready and schedulable, with the fewest
+/// taints and then the fewest pods.
 pub(crate) fn any_node(state: &State) -> Option<&str> {
     let nodes = state
         .list(Kind::Node, None)
@@ -183,7 +183,7 @@ pub(crate) fn any_node(state: &State) -> Option<&str> {
         .map(|(name, _)| name)
 }
 
-/// Drafts a volume that matches a claim. The caller adds the source.
+/// Builds a new PersistentVolume that matches a claim. The caller adds the volume source, such as `spec.local`.
 pub(crate) fn draft_for(
     claim: &Value,
     name: &str,
@@ -208,7 +208,7 @@ pub(crate) fn draft_for(
         .with("spec", spec)
 }
 
-/// `spec.local` of a managed volume.
+/// The `spec.local` source of a volume that is a Skiff-managed directory on a node.
 pub(crate) fn local_source(directory: &str) -> Value {
     json!({"path": format!("{FOLDER}/{directory}")})
 }

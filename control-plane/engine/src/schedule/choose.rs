@@ -1,8 +1,8 @@
-//! Chooses nodes for a class of pods with identical scheduling constraints.
+//! Chooses nodes for a group of pods with identical scheduling constraints.
 //!
-//! Candidate nodes are kept in heaps, best first. Nodes in the same topology domains (such as a zone) share a heap: a
-//! placement changes their domain counts equally, so their order holds, and only the chosen node is scored again.
-//! Placing a pod costs one peek per heap plus O(log nodes).
+//! Candidate nodes are kept in heaps, best first. Nodes in the same topology domains (such as a zone) share a heap.
+//! Placing a pod changes the per-domain pod counts equally for all nodes of a heap, so the heap stays ordered and only
+//! the chosen node is scored again. Each placement costs one peek per heap plus O(log nodes).
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -16,7 +16,8 @@ use super::topology::Tally;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Candidate {
-    /// Excludes the shared tallies, which are added when the tops of the heaps are compared.
+    /// The node's score, without the pod counts of topology domains that span several nodes. Those are added when the
+    /// best nodes of the heaps are compared.
     score: Score,
     /// The node's position in name order, for breaking ties.
     rank: usize,
@@ -24,13 +25,14 @@ struct Candidate {
     heap: usize,
 }
 
-/// The remaining candidate nodes for a class of pods.
+/// The remaining candidate nodes for a group of pods with identical scheduling constraints.
 pub(super) struct Choice<'a> {
     pub(super) filter: Filter<'a>,
     heaps: Vec<BinaryHeap<Reverse<Candidate>>>,
-    /// Nodes that did not fit. They are retried when the minimum count of a per-node spread constraint rises.
+    /// Nodes that did not fit. They are retried when the lowest pod count of a per-node spread constraint rises,
+    /// because the skew may then allow them.
     rejected: Vec<Candidate>,
-    /// The number of pods with the same controller on each node, indexed by slot.
+    /// For each node, the number of its pods that have the same controller as the pods being placed.
     siblings: Vec<i64>,
 }
 

@@ -16,15 +16,15 @@ use crate::{Change, State};
 #[derive(Clone, Debug)]
 pub(super) struct Template {
     pub(super) demand: Arc<Demand>,
-    /// The number of these pods on each node.
+    /// How many of the group's pods are on each node, by node index and pod state.
     pub(super) counts: BTreeMap<(Slot, Presence), i64>,
-    /// The total number of these pods, including pending ones.
+    /// The total number of pods in the group, including pending ones.
     pods: usize,
 }
 
 /// The scheduler's view of the cluster.
 ///
-/// Rows of deleted nodes stay until the cluster is read again, so their number is limited by the node churn under one
+/// The entries of deleted nodes are kept until the view is rebuilt, so they accumulate only while the same server is
 /// leader.
 #[derive(Clone, Debug, Default)]
 pub struct Cluster {
@@ -38,7 +38,8 @@ pub struct Cluster {
     /// The number of pods that use each claim on each node.
     claims: BTreeMap<(Key, Slot), i64>,
     pub(super) queue: Queue,
-    /// Pods written in atomic groups by the last pass. If a group fails, no change event arrives for them.
+    /// The pods that the last scheduling pass wrote as part of an atomic group of writes. They must be checked against
+    /// the state, because a failed group produces no change events.
     pub(super) unconfirmed: Vec<Key>,
 }
 
@@ -55,12 +56,14 @@ impl Cluster {
         cluster
     }
 
-    /// Applies a change. Each kind's changes must arrive in order, starting from the state that was read.
+    /// Updates the view with a change. The changes of each kind must arrive in order, starting from the state that the
+    /// view was built from.
     pub fn observe(&mut self, change: &Change) {
         self.update(change.key(), change.now.as_ref(), change.revision);
     }
 
-    /// Replaces the last pass's assumptions about its grouped writes with the actual state.
+    /// Re-reads the pods that the last pass wrote in atomic groups, because a group may have failed without producing
+    /// change events.
     pub(super) fn confirm(&mut self, state: &State) {
         for key in std::mem::take(&mut self.unconfirmed) {
             self.set_pod(&key, state.get(&key));
@@ -119,7 +122,8 @@ impl Cluster {
         }
     }
 
-    /// Adds a pod to its template. Only the first pod of a template is parsed.
+    /// Adds a pod to the group of pods with the same labels and scheduling requirements. Only the first pod of a group
+    /// is parsed.
     fn join_template(&mut self, object: &Object) -> Pod {
         let id = TemplateId::of(object, |_| true);
         let template = self.templates.entry(id).or_insert_with(|| {
@@ -163,7 +167,7 @@ impl Cluster {
         })
     }
 
-    /// Accounts a known pod to a node, removing it from its previous node.
+    /// Counts a pod that is already in the view against a node's resources, and removes it from its previous node.
     pub(super) fn place(&mut self, pod: &Pod, slot: Slot, presence: Presence) {
         let known = self.pods.get_mut(pod.key());
         if let Some(before) = known.and_then(|(_, place)| place.replace(slot)) {
@@ -214,7 +218,8 @@ impl Cluster {
         self.claims.range(all).map(|((_, slot), _)| *slot)
     }
 
-    /// A pod's scheduling class. Pods share one if they differ only in labels that no term refers to, such as an index.
+    /// The ID that a pod shares with all pods that are scheduled identically. Labels that no affinity or spread term
+    /// refers to, such as a pod index, are ignored.
     pub(super) fn class_of(&self, pod: &Pod) -> TemplateId {
         TemplateId::of(&pod.object, |key| self.label_keys.contains_key(key))
     }
@@ -233,7 +238,7 @@ impl Cluster {
         &self.nodes[slot.0]
     }
 
-    /// The slot of the named node, if that node exists.
+    /// The named node's index in the node table, if that node exists.
     pub(super) fn find(&self, name: &str) -> Option<Slot> {
         self.slots
             .get(name)
@@ -247,7 +252,7 @@ impl Cluster {
         all.filter(|(_, node)| node.exists)
     }
 
-    /// The number of slots, for sizing tables indexed by slot.
+    /// The length of the node table, including deleted nodes. Used to size other per-node tables.
     pub(super) const fn rows(&self) -> usize {
         self.nodes.len()
     }

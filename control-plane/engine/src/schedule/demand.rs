@@ -17,19 +17,20 @@ const MEMORY_ASSUMED_BYTES: i64 = 200 << 20;
 /// The taint that represents a cordoned node.
 const CORDONED: &str = "node.kubernetes.io/unschedulable";
 
-/// Identifies the pods that share a [`Demand`]. It includes the namespace, so a forged hash collision cannot affect
-/// other namespaces.
+/// Identifies the pods that have the same scheduling requirements ([`Demand`]), by hashes of their labels and
+/// constraints. It includes the namespace, so a forged hash collision cannot affect other namespaces.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct TemplateId {
     labels: u64,
     constraints: u64,
     pub(super) namespace: Arc<str>,
-    /// Included because the pods of one controller are spread across nodes.
+    /// The UID of the pods' controller. It affects scheduling because the pods of one controller are spread across
+    /// nodes.
     pub(super) controller: Option<Uid>,
 }
 
 impl TemplateId {
-    /// The ID of a pod, using only the labels whose keys pass `counts`.
+    /// The ID of a pod, using only the labels whose keys the predicate `counts` accepts.
     pub(super) fn of(pod: &Object, counts: impl Fn(&str) -> bool) -> Self {
         let labels = pod.meta().labels.iter().filter(|(key, _)| counts(key));
         Self {

@@ -12,7 +12,8 @@ use super::verdict::{Unfit, Verdict};
 use super::volumes::Volumes;
 use crate::State;
 
-/// The state for one pass, with lazily computed data that all pod classes share.
+/// The cluster state for one scheduling pass, with a cache of topology domains and available volumes that is filled on
+/// first use.
 pub(super) struct Snapshot<'a> {
     pub(super) state: &'a State,
     domains: BTreeMap<Box<str>, Rc<Domains>>,
@@ -38,8 +39,8 @@ impl<'a> Snapshot<'a> {
     }
 }
 
-/// All filters for one class of pods. While it exists, pods must be placed and unplaced through it, to keep its tallies
-/// correct.
+/// All scheduling filters for a group of pods with identical requirements. While a `Filter` exists, pods must be added
+/// to and removed from nodes through its methods, so that its per-domain pod counts stay correct.
 pub(super) struct Filter<'a> {
     state: &'a State,
     pub(super) demand: &'a Demand,
@@ -48,8 +49,10 @@ pub(super) struct Filter<'a> {
 }
 
 impl<'a> Filter<'a> {
+    /// Builds the filters for pods with these requirements.
+    ///
     /// # Errors
-    /// The reason why a claim blocks these pods on all nodes.
+    /// A message, if a volume claim keeps these pods from running on any node.
     pub(super) fn new<'s: 'a>(
         cluster: &Cluster,
         snapshot: &mut Snapshot<'s>,
@@ -78,13 +81,14 @@ impl<'a> Filter<'a> {
             && cluster.has_ports(node, &self.demand.ports)
     }
 
-    /// Why other pods block the next pod on a node, through volumes, pod affinity or topology spread.
+    /// Why the pods already placed keep another pod of this group off a node: shared volumes, pod affinity or topology
+    /// spread.
     fn conflict(&self, cluster: &Cluster, slot: Slot) -> Option<Unfit> {
         let terms = || self.tallies.iter().find_map(|tally| tally.unfit(slot));
         self.volumes.conflict(cluster, slot).or_else(terms)
     }
 
-    /// The filter result of every node for the next pod.
+    /// For every node, whether another pod of this group fits there and if not, why.
     pub(super) fn verdicts(&self, cluster: &Cluster) -> Vec<Verdict> {
         let verdict = |(slot, node): (Slot, &Node)| {
             let mut unfit = self
@@ -101,7 +105,7 @@ impl<'a> Filter<'a> {
         cluster.nodes().map(verdict).collect()
     }
 
-    /// Accounts an unplaced pod to a node and updates the tallies.
+    /// Counts an unplaced pod against a node's resources, and updates the per-domain pod counts.
     pub(super) fn place(
         &mut self,
         cluster: &mut Cluster,
@@ -113,7 +117,7 @@ impl<'a> Filter<'a> {
         self.count(pod, slot, presence, 1);
     }
 
-    /// Removes a pod from its node and updates the tallies.
+    /// Removes a pod from its node, and updates the per-domain pod counts.
     pub(super) fn unplace(&mut self, cluster: &mut Cluster, pod: &Pod) {
         if let Some((slot, presence)) = cluster.unplace(pod.key()) {
             self.count(pod, slot, presence, -1);

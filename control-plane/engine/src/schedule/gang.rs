@@ -18,7 +18,7 @@ pub(super) struct Gang<'a> {
 }
 
 impl<'a> Gang<'a> {
-    /// Reads the PodGroup of a pending member.
+    /// Reads the PodGroup that a pending pod belongs to.
     ///
     /// # Errors
     /// The group does not exist.
@@ -61,7 +61,8 @@ impl<'a> Gang<'a> {
         )
     }
 
-    /// The PodGroup write to group with the bindings. It conflicts if the PodGroup has changed.
+    /// The write that marks the PodGroup as scheduled, to be applied atomically with its pods' bindings. It conflicts
+    /// if the PodGroup has changed.
     pub(super) fn scheduled(&self, now: Millis) -> Write {
         self.report("True", "Scheduled", "Enough pods were scheduled.", now)
             .unwrap_or_else(|| Write::unchanged(self.object))

@@ -22,11 +22,11 @@ pub(super) enum Presence {
     Nominated,
 }
 
-/// A row of the cluster's node table.
+/// The scheduler's record of one node.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Node {
     pub(super) name: Arc<str>,
-    /// Whether the Node object exists. Pods can be bound to a name without one.
+    /// Whether the Node object exists. A pod can be bound to a node name that has no Node object.
     pub(super) exists: bool,
     pub(super) unschedulable: bool,
     pub(super) taints: Vec<Taint>,
@@ -39,7 +39,7 @@ pub(super) struct Node {
 }
 
 impl Node {
-    /// Updates the row from the Node object; `None` if it was deleted.
+    /// Updates this record from the Node object. `now` is `None` if the Node was deleted.
     pub(super) fn set(&mut self, now: Option<&Object>) {
         self.exists = now.is_some();
         let Some(object) = now else { return };
@@ -63,7 +63,7 @@ impl Node {
     pub(super) fn remove(&mut self, key: &Key) -> Option<(Pod, Presence)> {
         let at = self.pods.iter().rposition(|(pod, _)| pod.key() == key)?;
         let removed = self.pods.swap_remove(at);
-        // Recompute the sum, because subtracting from a saturated sum would be wrong.
+        // Recompute the node's usage instead of subtracting the pod's share, because the sum may have saturated.
         let amounts = self.pods.iter().map(|(pod, _)| pod.demand.amounts);
         self.used = amounts.fold(Amounts::default(), Amounts::plus);
         Some(removed)

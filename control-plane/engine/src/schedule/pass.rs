@@ -24,7 +24,8 @@ use super::verdict::unavailable;
 use super::writes::Decisions;
 use crate::{Stamper, State};
 
-/// Victims per pass after which further preemptions are postponed, because each search visits all nodes.
+/// Once a scheduling pass has chosen this many pods to preempt, it postpones further preemptions, because each search
+/// for victims visits all nodes.
 const VICTIMS_MAX: usize = 64;
 
 /// Pending pods with the same requirements.
@@ -60,18 +61,18 @@ struct Pass<'a> {
     /// The claims whose node was selected in this pass.
     selected: BTreeSet<Key>,
     victims: usize,
-    /// The disruption budgets that this pass writes to.
+    /// The PodDisruptionBudgets that this pass's evictions write to.
     charged: BTreeSet<Key>,
-    /// Set when a write group is certain to conflict, being the second for the same budget. No further decisions may
-    /// build on it.
+    /// Set when this pass has produced a second group of writes for the same PodDisruptionBudget. That group is certain
+    /// to conflict, so the pass must not make further decisions that assume it succeeds.
     has_conflict: bool,
 }
 
 impl Cluster {
-    /// Schedules about `most` pending pods. Returns `None` if no pod needs an attempt.
+    /// Schedules a batch of roughly `most` pending pods. Returns `None` if no pod needs an attempt.
     ///
     /// Placed pods are assumed to be bound from now on, so the state passed to the next call must include the outcome
-    /// of the writes. If that outcome is unknown, read the cluster again.
+    /// of the writes. If that outcome is unknown, rebuild the `Cluster` from the state.
     pub fn schedule(
         &mut self,
         state: &State,
@@ -104,8 +105,7 @@ impl Cluster {
                 pods(&unit).for_each(|pod| pass.cluster.queue.add(pod.clone()));
                 continue;
             }
-            // A nomination only reserves resources against equal and lower priorities, and not against the nominated
-            // pod itself.
+            // A nominated pod reserves its node's resources only against other pods of equal or lower priority.
             let lowest = priority(&unit);
             while let Some((pod, slot)) = nominated.pop_if(|(pod, _)| pod.demand.priority >= lowest)
             {
@@ -123,7 +123,8 @@ impl Cluster {
     }
 }
 
-/// Groups a batch into units, ordered by priority and then by the age of each unit's first pod.
+/// Groups a batch of pods into units that are scheduled together: either pods with identical requirements, or all pods
+/// of a PodGroup. Units are ordered by priority, then by the age of their first pod.
 fn units(cluster: &Cluster, batch: Vec<Pod>) -> Vec<Vec<Class>> {
     let mut units: Vec<Vec<Class>> = Vec::new();
     let (mut classes, mut groups) = (BTreeMap::new(), BTreeMap::new());
@@ -145,7 +146,7 @@ fn pods(unit: &[Class]) -> impl Iterator<Item = &Pod> {
     unit.iter().flat_map(|class| &class.pods)
 }
 
-/// A unit's priority is the lowest priority among its pods.
+/// The priority of a set of pods that are scheduled together: the lowest among them.
 fn priority(unit: &[Class]) -> i64 {
     pods(unit).map(|pod| pod.demand.priority).min().unwrap_or(0)
 }
@@ -180,7 +181,8 @@ impl Pass<'_> {
         let mut placed = self.place(&mut unit);
         if placed.len() >= gang.needed.max(1) {
             if gang.needed == 0 {
-                // No minimum is left, so only the first binding is grouped with the PodGroup's status.
+                // The PodGroup already has its minimum number of pods, so the pods can be bound individually. Only the
+                // first binding is written atomically with the PodGroup's status.
                 self.bind_each(placed.split_off(1));
             }
             self.bind_together(&placed, Some(gang));
@@ -208,7 +210,7 @@ impl Pass<'_> {
         self.preempt(unit, fitting, gang.needed);
     }
 
-    /// Places the pods that fit. The others stay in the unit.
+    /// Tentatively places the pods of `unit` that fit on a node, and leaves the others in `unit`.
     fn place(&mut self, unit: &mut Vec<Class>) -> Vec<Placement> {
         let mut placed = Vec::new();
         loop {
@@ -219,7 +221,8 @@ impl Pass<'_> {
                 }
             }
             unit.retain(|class| !class.pods.is_empty());
-            // Repeat while there is progress: one class of a gang may have an affinity to a later one.
+            // Repeat while there is progress: some pods of a PodGroup may have an affinity to members that are placed
+            // after them.
             if classes == 1 || placed.len() == before {
                 return placed;
             }
@@ -263,8 +266,8 @@ impl Pass<'_> {
         Err(unavailable(&choice.filter.verdicts(cluster)))
     }
 
-    /// Preempts for a unit's pods, provided that at least `needed` of them get a node. Reports the rest as
-    /// unschedulable.
+    /// Preempts lower-priority pods to make space for the pods in `unit`, but only if at least `needed` of them get a
+    /// node. Reports the pods without a node as unschedulable.
     fn preempt(&mut self, unit: Vec<Class>, mut nominations: Vec<Nomination>, needed: usize) {
         let mut preemption = Preemption::new(self.snapshot.state);
         let mut postponed = Vec::new();
@@ -301,7 +304,8 @@ impl Pass<'_> {
         } else {
             self.nominate(nominations, preemption);
         }
-        // If this pass evicted nothing, an immediate retry would get no further, so park the pods.
+        // If this pass evicted nothing, an immediate retry of the postponed pods would get no further, so they wait
+        // until the cluster changes.
         let wait = if self.victims > 0 {
             Queue::add
         } else {

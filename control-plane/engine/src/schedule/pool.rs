@@ -48,8 +48,8 @@ impl Pool {
         }
     }
 
-    /// The sorted slots of the nodes that lack a volume for one of the `wanted` claims. Other claims that already have
-    /// a node get their volumes first.
+    /// The sorted indexes of the nodes that have no available volume for at least one of the `wanted` claims. Other
+    /// unbound claims that already have a node get their volumes first.
     pub(super) fn unserved(&self, cluster: &Cluster, wanted: &[Key]) -> Vec<Slot> {
         let (own, others): (Vec<_>, Vec<_>) = self
             .claims

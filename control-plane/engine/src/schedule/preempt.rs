@@ -1,7 +1,8 @@
 //! Preemption: for a pod that fits no node, finds the node where the fewest and lowest-priority pods must be evicted.
 //!
 //! A victim always has a lower priority, and no eviction violates a disruption budget. Lower-priority pods that are
-//! already terminating cost nothing, so a pod that is waiting for its victims evicts no more.
+//! already terminating count as free space, so a pod that is waiting for its victims to exit does not evict further
+//! pods.
 
 use std::cmp::Reverse;
 
@@ -12,10 +13,11 @@ use super::node::{Presence, Slot};
 use crate::State;
 use crate::admit::budget::{Budgets, Exhausted};
 
-/// The victims' highest priority, their number, and the sum of their priorities. Lower is better.
+/// The cost of a preemption: the victims' highest priority, their number, and the sum of their priorities. Lower is
+/// better.
 type Cost = (Option<i64>, usize, i64);
 
-/// The evictions for one class of pods, or for one gang.
+/// The evictions chosen to make space for a set of identical pods, or for one PodGroup.
 pub(super) struct Preemption<'a> {
     pub(super) budgets: Budgets<'a>,
     /// The chosen victims, already accounted as terminating in the cluster.
@@ -93,8 +95,8 @@ impl<'a> Preemption<'a> {
         Some(slot)
     }
 
-    /// Finds the victims on one node: removes all lower-priority pods, then puts back each one with which the pod still
-    /// fits. Leaves the cluster unchanged.
+    /// Finds the pods to preempt on one node. Removes all lower-priority pods, then puts them back one by one, keeping
+    /// each if the pending pod still fits. Leaves the cluster unchanged.
     fn victims_on(
         &mut self,
         cluster: &mut Cluster,
@@ -124,8 +126,8 @@ impl<'a> Preemption<'a> {
         victims
     }
 
-    /// The order in which pods are spared: those protected by a budget first, then by higher priority, smaller size and
-    /// greater age.
+    /// Sorts preemption candidates so that the pods to spare come first: those protected by a PodDisruptionBudget, then
+    /// by higher priority, smaller requests and greater age.
     fn in_order_of_reprieve(&mut self, lower: &[(Pod, Presence)]) -> Vec<Pod> {
         let bound = lower
             .iter()

@@ -16,12 +16,15 @@ type SubQueue = BTreeMap<Rank, Pod>;
 pub(super) struct Queue {
     /// Pods not tried since they were created or changed.
     fresh: SubQueue,
-    /// Parked pods that are due for a retry. Refilled only when empty, so that no parked pod starves.
+    /// Unschedulable pods that are due for a retry. This queue is refilled only when it is empty, so that every waiting
+    /// pod gets its turn.
     retries: SubQueue,
-    /// Nominated pods. They are in every batch, because each pass must reserve their resources.
+    /// Pods with a nominated node, which are waiting for preempted pods to exit. They are in every batch, because each
+    /// pass must reserve their resources.
     nominated: SubQueue,
     parked: Parked,
-    /// Parked pods that may fit once another pod is placed.
+    /// Unschedulable pods that may fit once another pod is placed, because of pod affinity, topology spread or a
+    /// PodGroup.
     dependents: Parked,
 }
 
@@ -42,7 +45,7 @@ impl Queue {
         }
     }
 
-    /// Parks an unschedulable pod.
+    /// Sets an unschedulable pod aside until a change in the cluster might let it fit.
     pub(super) fn park(&mut self, pod: Pod) {
         let line = if pod.nominated().is_some() {
             &mut self.nominated
@@ -72,8 +75,8 @@ impl Queue {
         self.dependents.is_woken = true;
     }
 
-    /// Removes the next batch: up to `most` fresh pods and `most` retries, all nominated pods, and all other members of
-    /// their PodGroups.
+    /// Removes and returns the next batch: up to `most` pods that were not tried yet, up to `most` retries, all
+    /// nominated pods, and all other pending members of these pods' PodGroups.
     pub(super) fn batch(&mut self, most: usize) -> Vec<Pod> {
         let is_woken = self.dependents.is_woken;
         if self.retries.is_empty() {

@@ -31,8 +31,8 @@ pub(crate) const MOVE_INTERVAL: Duration = Duration::from_secs(10);
 /// How many of a Deployment's fullest nodes are tried as the source of a move. Each try visits all nodes.
 const TRIES_MAX: usize = 8;
 
-/// The eviction that moves one pod to a new node, if one is due. `None` if there is no new node, or no Deployment has
-/// opted in; otherwise the caller checks again after [`MOVE_INTERVAL`].
+/// The eviction that moves one pod to a new node; an empty list if no move is due now. The caller then checks again
+/// after [`MOVE_INTERVAL`]. Returns `None` if there is no new node, or no Deployment has opted in.
 pub(crate) fn next_move(state: &State, stamper: &mut Stamper) -> Option<Vec<Write>> {
     let now = stamper.at();
     state
@@ -84,7 +84,7 @@ fn last_moved(pod: &Object) -> Millis {
         .map_or(meta.created, |deletion| deletion.due.before(deletion.grace))
 }
 
-/// Whether a Deployment has exactly its replicas, all ready and of one revision.
+/// Whether a Deployment has exactly its desired number of pods, all ready and of one revision.
 fn is_stable(state: &State, deployment: &Object) -> bool {
     let pods: Vec<_> = pods(state, deployment).collect();
     usize::try_from(int(&deployment.to_value(), "/spec/replicas")) == Ok(pods.len())

@@ -20,7 +20,8 @@ pub(super) struct Score {
 }
 
 impl Score {
-    /// The score of a node that already has `sisters` pods of the same controller.
+    /// The score of a node for a pod. `siblings` is the number of pods with the same controller that the node already
+    /// has.
     pub(super) fn of(node: &Node, demand: &Demand, siblings: i64) -> Self {
         let used = node.used.plus(demand.amounts);
         let all = node.allocatable;

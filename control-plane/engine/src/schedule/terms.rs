@@ -9,7 +9,7 @@ use skiff_api::{Key, Kind, LabelSelector, Object};
 use super::demand::Demand;
 use crate::State;
 
-/// All terms of a pod.
+/// All pod affinity, anti-affinity and topology spread terms of one pod.
 #[derive(Debug, Default)]
 pub(super) struct Terms {
     pub(super) affinity: Vec<Term>,
@@ -92,7 +92,8 @@ impl Terms {
         self.preferred.iter().map(|(weight, term)| (*weight, term))
     }
 
-    /// Whether the placement of another pod can make a node fit.
+    /// Whether placing another pod can make this pod schedulable: it has required pod affinity or a required spread
+    /// constraint.
     pub(super) fn need_others(&self) -> bool {
         !self.affinity.is_empty() || self.spread.iter().any(|spread| spread.is_required)
     }

@@ -16,7 +16,7 @@ use super::*;
 use crate::object::condition;
 use crate::{Command, Stamper, Write};
 
-/// `n1 cpu=2 mem=4Gi gpu=1 pods=5 zone=a cordon down taint=gpu:NoSchedule`
+/// Builds a Node from a description such as `n1 cpu=2 mem=4Gi gpu=1 pods=5 zone=a cordon down taint=gpu:NoSchedule`.
 fn node(text: &str) -> Value {
     let mut words = text.split(' ');
     let name = words.next().unwrap();
@@ -44,7 +44,8 @@ fn node(text: &str) -> Value {
     node
 }
 
-/// `p1 cpu=500m mem=1Gi gpu=1 of=web on=n1 port=80@10.0.0.1 zone=a tolerates=gpu prefers=zone:a done`
+/// Builds a Pod from a description such as `p1 cpu=500m mem=1Gi gpu=1 of=web on=n1 port=80@10.0.0.1 zone=a
+/// tolerates=gpu prefers=zone:a done`.
 fn pod(text: &str) -> Value {
     let mut words = text.split(' ');
     let name = words.next().unwrap();
@@ -132,14 +133,15 @@ fn schedule(state: &State, stamper: &mut Stamper) -> Vec<Write> {
     decisions.unwrap_or_default().writes(state, stamper)
 }
 
-/// Schedules what waits, applies it, and tells where each pod is: `a→n1 b→?`.
+/// Schedules the pending pods and returns each pod's node, as in `a→n1 b→?` (`?` means unscheduled).
 fn placed(state: &mut State) -> String {
     let writes = schedule(state, &mut stamper());
     apply(state, writes);
     places(state)
 }
 
-/// `†` marks a pod that is being deleted, `?n1` a nomination.
+/// Formats each pod as `pod→node`. `†` marks a terminating pod, and `?n1` an unscheduled pod that is nominated for
+/// `n1`.
 fn places(state: &State) -> String {
     let places = state.list(Kind::Pod, None).map(|pod| {
         let node = pod.pod().unwrap().node.as_deref().unwrap_or("?");
@@ -150,7 +152,7 @@ fn places(state: &State) -> String {
     places.collect::<Vec<_>>().join(" ")
 }
 
-/// Name, nodes, pods, where they are then.
+/// Columns: case name, nodes, pods, expected placement.
 const PLACEMENTS: &[(&str, &str, &str, &str)] = &[
     ("one node takes a pod", "n1", "a", "a→n1"),
     ("no node has huge pages", "n1", "a hugepages-2Mi=2Mi", "a→?"),
@@ -277,7 +279,7 @@ fn pods_go_where_they_fit_best() {
     }
 }
 
-/// What is said of the first pod's place.
+/// The message of the first pod's `PodScheduled` condition, which must be `Unschedulable`.
 fn said(state: &State) -> String {
     let pod = state.list(Kind::Pod, None).next().unwrap().to_value();
     let condition = condition::find(&pod["status"], "PodScheduled")
@@ -434,7 +436,7 @@ proptest! {
         for index in ends {
             let writes = world.decide().unwrap_or_default();
             world.apply(writes);
-            // Now and then a pod ends and makes room.
+            // Remove a random pod to free some capacity.
             let pods: Vec<Object> = world.state.list(Kind::Pod, None).cloned().collect();
             if !pods.is_empty() {
                 world.remove(&index.get(&pods).key().name);
@@ -455,7 +457,7 @@ proptest! {
             prop_assert!(i64::try_from(on.len()).unwrap() <= limit("pods"));
             prop_assert!(on.iter().filter(|pod| !pod.pod().unwrap().host_ports.is_empty()).count() <= 1);
         }
-        // Whatever still waits fits nowhere.
+        // A pod that is still pending must not fit on any node.
         for pod in waiting(&state) {
             let verdicts = explain(&state, pod).unwrap();
             prop_assert!(verdicts.iter().all(|verdict| !verdict.unfit.is_empty()), "{pod:?}");

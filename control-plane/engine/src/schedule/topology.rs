@@ -1,4 +1,5 @@
-//! Counts matching pods per topology domain, both for one class's own terms and for other pods' terms that select it.
+//! Counts matching pods per topology domain. The counts serve both the affinity and spread terms of the pods being
+//! scheduled, and the terms of other pods that select them.
 //!
 //! The counts are summed from the cluster's per-template, per-node counts; individual pods are never visited.
 
@@ -15,7 +16,8 @@ use crate::State;
 
 /// The score penalty per pod in a domain, for a preferred spread with a `maxSkew` of 1.
 const CROWDING: i64 = 1 << 10;
-/// The penalty for a node that lacks a preferred spread's topology label. Higher than that of any domain.
+/// The score penalty for a node that lacks the topology label of a preferred spread constraint. Higher than any penalty
+/// for a crowded domain.
 const UNLABELLED: i64 = 1 << 40;
 
 /// Whether the pod is evaluated for binding now or for running after a preemption.
@@ -30,7 +32,7 @@ pub(super) enum When {
 /// The topology domains of one node label: its distinct values, numbered.
 #[derive(Clone)]
 pub(super) struct Domains {
-    /// Each node's domain, indexed by slot.
+    /// The number of each node's topology domain, by node index; `None` if the node lacks the label.
     of: Vec<Option<usize>>,
     len: usize,
     /// Whether any domain has more than one node.
@@ -61,7 +63,8 @@ enum Rule<'a> {
     AntiAffinity(&'a Term),
     /// The required anti-affinity of other pods, for one topology key.
     Repulsion(Box<str>),
-    /// The weights of the pod's own terms and of those of other pods, for one topology key.
+    /// The preferred pod affinity and anti-affinity for one topology key: the weights of the pod's own terms, and of
+    /// other pods' terms that select it.
     Preference(Box<str>),
     Spread(&'a Spread),
 }
@@ -105,7 +108,8 @@ impl<'a> Rule<'a> {
         }
     }
 
-    /// What one pod of `other` adds to the count of its domain.
+    /// How much one pod with the requirements `other` adds to this rule's count in its topology domain. `own` describes
+    /// the pods being scheduled.
     fn weight(&self, state: &State, own: &Demand, other: &Demand) -> i64 {
         let applies =
             |term: &Term, to| *term.topology_key == *self.topology_key() && term.selects(state, to);
@@ -133,23 +137,23 @@ impl<'a> Rule<'a> {
     }
 }
 
-/// One rule with its pod counts per domain.
+/// One pod affinity or spread rule, with its pod counts per topology domain.
 pub(super) struct Tally<'a> {
     rule: Rule<'a>,
     when: When,
     domains: Rc<Domains>,
-    /// The counts, indexed by domain.
+    /// The rule's pod count in each topology domain.
     counts: Vec<i64>,
     total: i64,
-    /// How much placing one pod of this class adds to its domain's count.
+    /// How much each newly placed pod adds to the count of its own topology domain.
     own: i64,
-    /// The number of domains with each count, for finding the minimum. Empty if the minimum is not needed, or is 0
-    /// because of `minDomains`.
+    /// Maps each pod count to the number of topology domains that have it, for finding the lowest count. Empty if the
+    /// rule does not need the lowest count, or if `minDomains` makes it 0.
     histogram: BTreeMap<i64, i64>,
 }
 
 impl<'a> Tally<'a> {
-    /// Builds the tallies for all rules that affect a class of pods.
+    /// Builds the per-domain pod counts for every rule that affects pods with these requirements.
     pub(super) fn all(
         cluster: &Cluster,
         snapshot: &mut Snapshot<'_>,
@@ -185,7 +189,8 @@ impl<'a> Tally<'a> {
             .collect()
     }
 
-    /// Excludes the nodes that a spread constraint ignores, and initializes the histogram.
+    /// Excludes the nodes that a spread constraint ignores, and initializes the tracking of the lowest per-domain pod
+    /// count.
     fn keep_eligible(
         &mut self,
         cluster: &Cluster,
@@ -217,7 +222,8 @@ impl<'a> Tally<'a> {
         }
     }
 
-    /// What one pod of `other` adds to the count of its domain.
+    /// How much one pod with the requirements `other` adds to this rule's count in its topology domain. `own` describes
+    /// the pods being scheduled.
     pub(super) fn weight(&self, state: &State, own: &Demand, other: &Demand) -> i64 {
         self.rule.weight(state, own, other)
     }
@@ -243,12 +249,13 @@ impl<'a> Tally<'a> {
         self.domains.of[slot.0]
     }
 
-    /// Whether placing a pod of the class changes the count for other nodes, too.
+    /// Whether placing one of the pods being scheduled also changes this rule's count for other nodes, because they
+    /// share a topology domain.
     pub(super) fn is_shared(&self) -> bool {
         self.own != 0 && self.domains.are_shared
     }
 
-    /// The count against which the skew is measured.
+    /// The lowest pod count of any topology domain, against which the skew is measured.
     pub(super) fn minimum(&self) -> i64 {
         self.histogram.keys().next().copied().unwrap_or(0)
     }
@@ -259,7 +266,8 @@ impl<'a> Tally<'a> {
         let has_pods = pods.is_some_and(|pods| pods > 0);
         match self.rule {
             Rule::Affinity(_) => {
-                // The first pod of a class with affinity to itself may go anywhere, or none could ever start.
+                // If the pods have affinity to each other, the first one may go to any topology domain. Otherwise none
+                // could ever start.
                 let is_first = self.total == 0 && self.own > 0 && pods.is_some();
                 (!has_pods && !is_first).then_some(Unfit::PodAffinity)
             }

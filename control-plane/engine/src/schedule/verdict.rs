@@ -51,7 +51,7 @@ pub enum Unfit {
     ClaimInUse,
 }
 
-/// Kubernetes' wording, written to follow the number of nodes.
+/// Kubernetes' wording. The text is meant to be printed after a node count, as in `2 node(s) were unschedulable`.
 impl fmt::Display for Unfit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

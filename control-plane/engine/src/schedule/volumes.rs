@@ -64,15 +64,17 @@ pub(super) struct Volumes {
     selected: Vec<Slot>,
     /// Claims that need a manually created volume.
     pooled: Vec<Key>,
-    /// The sorted slots of the nodes that lack a volume for one of the `pooled` claims.
+    /// The sorted indexes of the nodes that have no available volume for at least one of the `pooled` claims.
     unserved: Vec<Slot>,
     for_one_node: Vec<Key>,
     for_one_pod: Vec<Key>,
 }
 
 impl Volumes {
+    /// Collects the node constraints of a pod's claims.
+    ///
     /// # Errors
-    /// The reason why a claim blocks the pod on all nodes.
+    /// A message, if a claim keeps the pod from running on any node.
     pub(super) fn read(
         cluster: &Cluster,
         snapshot: &mut Snapshot<'_>,
@@ -144,7 +146,7 @@ impl Volumes {
             return Ok(());
         }
         self.unselected.push(claim.clone());
-        // The first pod that is placed selects the node for all that share the claim.
+        // If several pods share the unbound claim, the first one placed determines the node for all of them.
         self.for_one_node.push(claim.key().clone());
         self.affinities
             .push((Affinity::of_class(&class), Unfit::NoVolume));

@@ -18,8 +18,9 @@ use crate::{Draft, Stamper, State, Write};
 
 const SCHEDULED: &str = "PodScheduled";
 
-/// The `PodScheduled` field that records when its message was last written. A message that differs only in its numbers
-/// is rewritten at most once per `REPORT_INTERVAL`, so that thousands of pending pods do not flood the log.
+/// The field of the `PodScheduled` condition that records when its message was last written. A message that differs
+/// only in its numbers is rewritten at most once per `REPORT_INTERVAL`, so that thousands of pending pods do not flood
+/// the Raft log.
 const REPORTED_AT: &str = "lastProbeTime";
 pub(super) const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -71,7 +72,7 @@ pub(super) fn bind(
     ])
 }
 
-/// Sets a claim's selected node, for which its volume is then provisioned or matched.
+/// Records the selected node on a claim. The claim's volume is then provisioned or chosen on that node.
 pub(super) fn select(claim: &Object, node: &str) -> Write {
     let mut draft = Draft::of(claim);
     draft.annotate(SELECTED_NODE, Some(node));
@@ -134,8 +135,8 @@ fn is_reported(status: &Value, why: &str, now: Millis) -> bool {
     })
 }
 
-/// Gracefully deletes the pod that `note` is about, and records the Event. `cause` is the reason of its
-/// `DisruptionTarget` condition.
+/// Gracefully deletes the pod that the Event `note` is about, and records that Event. `cause` becomes the reason of the
+/// pod's `DisruptionTarget` condition.
 pub(super) fn evict(
     state: &State,
     note: &Note<'_>,

@@ -3,9 +3,12 @@
 
 use skiff_api::{Key, Kind, Malformed, Millis, Object, Revision};
 
-/// The newest format of commands and snapshots, covering both their encoding and the kinds they may contain. Servers of
-/// different versions share a log, so a leader only writes what all servers support; see [`Write::format`]. Formats 3
-/// and 4 add no kinds: from 3, servers record which key owns a node name; from 4, they support CA rotation.
+/// The newest format version of commands and snapshots. A format covers both their encoding and the kinds they may
+/// contain. Servers of different versions share a Raft log, so a leader only writes what all servers support; see
+/// [`Write::format`].
+///
+/// Formats 3 and 4 add no kinds. Since format 3, servers record which public key owns a node name; since format 4, they
+/// support CA rotation.
 pub const FORMAT: u16 = 8;
 
 /// The first format that supports write groups.
@@ -267,7 +270,7 @@ fn put_write(out: &mut Vec<u8>, write: &Write) {
 }
 
 fn put_len(out: &mut Vec<u8>, len: usize) {
-    // The API server limits request bodies to far less than 4 GiB.
+    // The length always fits in 32 bits, because the API server limits request bodies to far less than 4 GiB.
     out.extend_from_slice(&u32::try_from(len).unwrap_or(u32::MAX).to_le_bytes());
 }
 

@@ -21,7 +21,7 @@ pub struct Expired {
 /// A size-limited, gapless sequence of recent changes.
 #[derive(Debug)]
 pub struct History {
-    /// A persistent vector, so that readers can clone it cheaply.
+    /// The changes, in a persistent (copy-on-write) vector that readers can clone cheaply.
     changes: Vector<Change>,
     /// Changes up to and including this revision have been dropped.
     forgotten: Revision,
@@ -57,7 +57,8 @@ impl History {
 
     /// Appends a change and drops the oldest ones beyond the size limit.
     pub fn push(&mut self, change: Change) {
-        // The first change reveals the revision of the recovered state. Later changes follow without gaps.
+        // After a restart, the first change tells the history which revision it starts at. Later changes follow
+        // without gaps.
         self.begin_at(Revision(change.revision.0.saturating_sub(1)));
         self.bytes += weight(&change);
         self.changes.push_back(change);

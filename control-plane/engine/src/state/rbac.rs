@@ -131,7 +131,7 @@ impl Policy {
         }
     }
 
-    /// Applies `change` to the grant list of each of a binding's subjects.
+    /// Calls the `change` function on the grant list of each subject of a binding.
     fn change_grants(&mut self, binding: &Object, change: fn(&mut Vec<Grant>, &Grant)) {
         let (value, namespace) = (binding.to_value(), &binding.key().namespace);
         let grant = Grant {
@@ -180,7 +180,7 @@ pub(crate) fn role_of(binding: &Value, namespace: &str) -> Key {
     Key::new(kind, namespace, text(binding, "/roleRef/name"))
 }
 
-/// The user name of an account.
+/// The user name of a ServiceAccount.
 #[must_use]
 pub fn user(namespace: &str, name: &str) -> String {
     format!("{USER_PREFIX}{namespace}:{name}")

@@ -1,5 +1,5 @@
-//! Generates name suffixes and UIDs for new objects from a seed supplied by the proposer. The same seed gives the same
-//! values, so controllers are deterministic.
+//! Generates name suffixes and UIDs for new objects from a seed, supplied by the server that proposes the write. The
+//! same seed gives the same values, so controllers are deterministic.
 
 use skiff_api::{Millis, Uid};
 
@@ -23,7 +23,7 @@ impl Stamper {
         Self { at, seed }
     }
 
-    /// The proposer's clock.
+    /// The current time, according to the server that proposes the writes.
     #[must_use]
     pub const fn at(&self) -> Millis {
         self.at
@@ -89,7 +89,7 @@ pub(crate) fn letters(mut number: u64, count: usize) -> String {
 /// The timestamp and random values for one new object.
 #[derive(Clone, Debug)]
 pub struct Stamp {
-    /// The proposer's clock.
+    /// The current time, according to the server that proposes the write.
     pub at: Millis,
     /// The UID for a new object.
     pub uid: Uid,

@@ -14,7 +14,8 @@ pub struct Decision {
     pub object: Object,
     /// Whether the object is removed from the state.
     pub removes: bool,
-    /// The write to propose; `None` for a dry run or if nothing changes. If its guard fails, decide again.
+    /// The write to propose; `None` for a dry run or if nothing changes. If the write conflicts, the caller must
+    /// process the request again on the current state.
     pub write: Option<Write>,
 }
 
@@ -36,7 +37,7 @@ pub struct Admitted<'a> {
 }
 
 enum Pending<'a> {
-    /// A new object, and a further guard for its write.
+    /// A new object, and an optional precondition write to apply atomically with its creation.
     Create(Object, Option<Write>),
     Update(&'a Object, Object),
     Decided(Decision),
@@ -68,7 +69,8 @@ impl<'a> Admitted<'a> {
     }
 
     /// Whether the request allocates addresses, ports or quota. Two such requests must not be finished on the same
-    /// state: the caller holds a lock from before it reads the state for [`Self::finish`] until the write is applied.
+    /// state. The caller must therefore take a lock, read the state for [`Self::finish`], and hold the lock until the
+    /// write is applied.
     #[must_use]
     pub const fn needs_lock(&self) -> bool {
         self.allocates

@@ -15,7 +15,8 @@ pub(super) fn create<'a>(
     namespace: &'a str,
     value: Value,
 ) -> Result<Step<'a>, Status> {
-    // Controllers copy pod templates that an older version may have stored with a defect.
+    // Skip the check for malformed values if a Skiff controller is the writer: controllers copy pod templates, which
+    // an older version may have stored with such values.
     if request.writer != Writer::Skiff {
         defects::check(request.of, None, &value)?;
     }
@@ -48,7 +49,8 @@ fn after_mutation<'a>(
     let Some(reviewed) = reviewed else {
         return Ok(Admitted::create(request, object, None));
     };
-    // Webhooks can be slow and the namespace may be deleted meanwhile, so require it to be unchanged.
+    // The namespace may be deleted while slow webhooks run, so make the write conditional on the namespace being
+    // unchanged.
     let guard = state
         .get(&Key::cluster(Kind::Namespace, namespace))
         .map(Write::unchanged);

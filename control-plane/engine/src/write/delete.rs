@@ -17,7 +17,8 @@ pub(super) fn delete<'a>(
 ) -> Result<Step<'a>, Status> {
     let key = old.key();
     request.authorize(Change::Delete(old)).map_err(|denied| {
-        // A node that repeats a pod's deletion may hit a new pod with the same name. It then gets 404 instead of 403.
+        // A node that retries a pod's deletion may target a new pod with the same name, which it is not allowed to
+        // delete. Respond with 404 instead of 403, because the pod that it meant is gone.
         match options.uid.as_deref() {
             Some(uid) if uid != old.meta().uid.as_str() => Status::not_found(key.kind, &key.name),
             Some(_) | None => denied,
@@ -25,7 +26,8 @@ pub(super) fn delete<'a>(
     })?;
     let deletion = admit::delete(old, options, &request.admission())?;
     let next = move |_| Ok(Admitted::decided(request, decide(request, old, deletion)?));
-    // Webhooks see an eviction as the creation of an Eviction, which the caller has shown them.
+    // Skip the DELETE webhooks for an eviction. Webhooks see it as the creation of an Eviction object, and the caller
+    // has already sent them that review.
     let reviewed = Reviewed::of(request, Operation::Delete, &key.namespace, &key.name);
     match reviewed.filter(|_| request.part.is_none()) {
         Some(reviewed) => {

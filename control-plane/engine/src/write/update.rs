@@ -19,7 +19,8 @@ pub fn view(of: &Resource, part: Option<Subresource>, object: &Object) -> Value 
     }
 }
 
-/// Whether a request is a server-side apply of a Scale. Its new value is the whole object, and not a Scale.
+/// Whether a request is a server-side apply to the `scale` subresource. The new value of such a request is the whole
+/// object, not a Scale.
 #[must_use]
 pub fn applies_scale(part: Option<Subresource>, writer: Writer<'_>) -> bool {
     part == Some(Subresource::Scale) && writer == Writer::Applier

@@ -10,15 +10,15 @@ use crate::admit::webhook::{Attempt, Operation};
 /// Which webhooks to call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
-    /// The mutating ones.
+    /// The mutating webhooks.
     Mutate,
-    /// The validating ones.
+    /// The validating webhooks.
     Validate,
-    /// The mutating ones, then the validating ones.
+    /// The mutating webhooks, then the validating ones.
     Both,
 }
 
-/// The rest of the write path, given the new object as the webhooks left it.
+/// The rest of the write path. Its argument is the new object, including any changes made by mutating webhooks.
 type Continuation<'a> = Box<dyn FnOnce(Value) -> Result<Step<'a>, Status> + Send + 'a>;
 
 /// A request that waits for webhooks.
@@ -60,7 +60,7 @@ pub(super) struct Reviewed<'a> {
 }
 
 impl<'a> Reviewed<'a> {
-    /// `None` if no webhook matches. `name` is empty for a create.
+    /// Finds out whether any webhook's rules match the request; `None` if none does. `name` is empty for a create.
     pub(super) fn of(
         request: &'a Request<'a>,
         operation: Operation,

@@ -51,7 +51,8 @@ impl BodyBudget {
     }
 }
 
-/// A user may hold at most as many bytes as remain free for the others.
+/// Whether a user who holds `own` bytes may reserve `bytes` more, when all users together hold `taken`. Afterwards, the
+/// user must not hold more than remains free for other users.
 const fn may_reserve(own: usize, taken: usize, bytes: usize) -> bool {
     let left = BYTES_MAX.saturating_sub(taken).saturating_sub(bytes);
     own + bytes <= left

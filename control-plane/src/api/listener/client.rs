@@ -185,7 +185,7 @@ fn builder(limits: &HttpLimits) -> auto::Builder<TokioExecutor> {
     builder
 }
 
-/// A response body that keeps its request counted as in progress until it is fully sent.
+/// A response body that keeps its request counted as in progress until the body is fully sent.
 struct TrackedBody {
     body: Body,
     _under_way: InFlightRequest,

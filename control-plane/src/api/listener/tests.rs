@@ -14,12 +14,12 @@ use tokio_rustls::client::TlsStream;
 use super::*;
 use crate::identity::pki::{Pki, ServerNames};
 
-/// The port of a server with one route, which anybody may ask.
+/// A test listener with one route that needs no authorization.
 struct Port {
     address: SocketAddr,
-    /// Shows a certificate.
+    /// TLS config of a client that presents a certificate.
     known: Arc<rustls::ClientConfig>,
-    /// Shows none.
+    /// TLS config of a client without a certificate.
     stranger: Arc<rustls::ClientConfig>,
     _until_dropped: tokio_util::sync::DropGuard,
 }

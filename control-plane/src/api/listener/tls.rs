@@ -19,8 +19,8 @@ pub struct Tls {
     cached: Mutex<CachedConfig>,
 }
 
-/// A TLS configuration and the CAs it was built for. Replacing it also discards the session cache, so a session with a
-/// certificate that is no longer trusted cannot be resumed.
+/// A TLS configuration and the CAs it was built for. Replacing the configuration also discards its session cache, so
+/// clients cannot resume a session whose certificate is no longer trusted.
 struct CachedConfig {
     of: Arc<Authorities>,
     config: Arc<rustls::ServerConfig>,

@@ -1,5 +1,5 @@
 //! Converts the server's own schema to OpenAPI type definitions, including the `x-kubernetes-…` extensions that clients
-//! need for merging. They are generated for each request and have no descriptions.
+//! need for merging. The definitions are generated for each request and have no descriptions.
 
 use serde_json::{Map, Value, json};
 use skiff_api::json::{entries, flag};
@@ -22,7 +22,8 @@ impl OpenApiVersion {
         }
     }
 
-    /// The schema of a value that is either a string or of type `other`. Only v3 can express that; v2 gets a string.
+    /// The schema of a value that is either a string or of the JSON type named by `other`. Only OpenAPI v3 can express
+    /// this choice; the v2 schema is a plain string.
     fn text_or(self, other: &str, format: &str) -> Value {
         match self {
             Self::V2 => json!({"type": "string", "format": format}),

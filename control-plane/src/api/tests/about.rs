@@ -1,4 +1,4 @@
-//! What is said about the API, and what is refused before it is looked at.
+//! Tests of the discovery endpoints and of requests that are rejected before they are processed.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Server-side apply, and who owns what after other writes.
+//! Tests of server-side apply, and of field ownership after other kinds of writes.
 
 use super::*;
 
@@ -108,7 +108,8 @@ async fn defaults_belong_to_nobody_who_applies() {
         .await
         .is(200);
     assert_eq!(again, created);
-    // Somebody scales: the replicas are theirs until the manifest leaves them alone.
+    // After `hpa` scales the Deployment, it owns `replicas`. An apply conflicts until the manifest stops setting that
+    // field.
     let scale = json!({"spec": {"replicas": 5}});
     let by = format!("{at}/scale?fieldManager=hpa");
     server.patch(&by, "merge-patch", scale).await.is(200);

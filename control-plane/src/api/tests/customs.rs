@@ -1,4 +1,4 @@
-//! Kinds that users define, in every verb.
+//! Tests of every API verb on custom resources.
 
 use super::*;
 
@@ -321,7 +321,8 @@ async fn what_is_stored_can_be_read_again_and_is_the_same() {
     };
     post("deep", nested(100)).await.is(201);
     post("deeper", nested(122)).await.fails(413, "nest deeper");
-    // Pruned of its first key, the map would begin with the other.
+    // The reserved key is rejected in any position, because pruning the key before it would make it the first key of
+    // the map.
     let reserved = json!({"!": 1, "$serde_json::private::RawValue": 1});
     post("reserved", reserved.clone())
         .await

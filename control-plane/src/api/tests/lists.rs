@@ -1,4 +1,4 @@
-//! Lists: pages, selectors, freshness, forms.
+//! Tests of list requests: pagination, selectors, resource versions and response formats.
 
 use super::*;
 
@@ -34,7 +34,7 @@ async fn a_list_is_read_in_pages_of_one_revision() {
             whole["metadata"]["resourceVersion"]
         );
         seen.extend(names(&list).into_iter().map(str::to_owned));
-        // What happens between two pages is not seen by them.
+        // Writes between two page requests do not appear in later pages.
         server
             .delete(&format!("{CONFIG_MAPS}/c06"), Value::Null)
             .await;
@@ -91,7 +91,7 @@ async fn a_revision_that_is_gone_or_yet_to_come_is_refused() {
     ] {
         server.get(&format!("{CONFIG_MAPS}?{fine}")).await.is(200);
     }
-    // {"v":"meta.k8s.io/v1","rv":3,"start":"shop/c00"}
+    // The token decodes to `{"v":"meta.k8s.io/v1","rv":3,"start":"shop/c00"}`.
     let token = "eyJ2IjoibWV0YS5rOHMuaW8vdjEiLCJydiI6Mywic3RhcnQiOiJzaG9wL2MwMCJ9";
     let expired = server.get(&format!("{CONFIG_MAPS}?continue={token}")).await;
     let expired = expired.fails(410, "too old to display a consistent list");

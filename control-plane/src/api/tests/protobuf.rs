@@ -1,10 +1,10 @@
-//! Bodies in protobuf, as typed clients in Go send them.
+//! Tests of protobuf request bodies, as typed Go clients send them.
 
 use super::*;
 
 const SECRETS: &str = "/api/v1/namespaces/shop/secrets";
 
-/// A body with an object of fewer than 128 bytes.
+/// Wraps an encoded object, which must be under 128 bytes, in the Kubernetes protobuf envelope.
 fn body(version: &str, kind: &str, object: &[u8]) -> Vec<u8> {
     let field = |number: u8, content: &[u8]| {
         let length = u8::try_from(content.len()).unwrap();

@@ -1,4 +1,5 @@
-//! Malformed quantities: refused in every kind of write, and tolerated in objects that hold one already.
+//! Tests that malformed quantities are rejected in every kind of write, but tolerated in stored objects that already
+//! contain one.
 
 use super::*;
 

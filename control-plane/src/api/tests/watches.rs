@@ -1,8 +1,8 @@
-//! Watches: what is told, in which order, and how they end.
+//! Tests of watches: which events are sent, in which order, and how a watch ends.
 
 use super::*;
 
-/// The events of a watch, one by one.
+/// Reads the events of a watch response one at a time.
 struct Events {
     body: Body,
     lines: Vec<u8>,
@@ -18,7 +18,7 @@ impl Events {
         }
     }
 
-    /// The next event; `None` at the end.
+    /// The next event, or `None` if the watch has ended.
     async fn next(&mut self) -> Option<Value> {
         loop {
             if let Some(end) = self.lines.iter().position(|byte| *byte == b'\n') {
@@ -154,7 +154,7 @@ async fn a_watch_ends_in_time_and_says_how_far_it_got() {
     let path = format!("{CONFIG_MAPS}?{query}&allowWatchBookmarks=true");
     let mut events = Events::begin(&server, &path).await;
     let mut silent = Events::begin(&server, &format!("{CONFIG_MAPS}?{query}")).await;
-    // It is for another namespace: only the bookmark can tell that the watch has seen it.
+    // This write is in another namespace, so only the bookmark shows that the watch has advanced past it.
     server
         .post("/api/v1/namespaces/default/configmaps", config_map("x"))
         .await

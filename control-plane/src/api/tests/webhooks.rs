@@ -1,4 +1,4 @@
-//! Admission webhooks, answered over TLS by a server of the test.
+//! Tests of admission webhooks, using a local TLS webhook server.
 
 mod slow;
 
@@ -17,7 +17,7 @@ use super::*;
 
 const CONFIGURATIONS: &str = "/apis/admissionregistration.k8s.io/v1";
 
-/// An API, and webhooks that do what their path says.
+/// An API server and a webhook server. The URL path of a webhook selects its behavior.
 struct Hooked {
     server: Server,
     port: u16,
@@ -95,7 +95,8 @@ impl Hooked {
         }
     }
 
-    /// Installs a `mutating` or `validating` webhook for everything, unless `more` says otherwise.
+    /// Registers a `mutating` or `validating` webhook that matches all requests. Fields in `more` override the
+    /// defaults.
     async fn install(&self, phase: &str, path: &str, more: Value) -> Answer {
         let mut hook = json!({"name": "hook.example.com", "sideEffects": "None", "admissionReviewVersions": ["v1"],
             "clientConfig": {"url": format!("https://127.0.0.1:{}/{path}", self.port), "caBundle": self.ca},
@@ -116,7 +117,7 @@ impl Hooked {
         std::mem::take(&mut self.asked.lock().unwrap())
     }
 
-    /// Waits until an object of a kind has a text in its JSON.
+    /// Waits for an object of the given kind whose JSON contains `text`.
     async fn until(&self, kind: Kind, text: &str) -> Object {
         let mut watch = self
             .server

@@ -1,4 +1,4 @@
-//! Creating, changing and deleting.
+//! Tests of create, update, patch and delete requests.
 
 use snapbox::IntoData as _;
 
@@ -328,7 +328,7 @@ async fn three_kinds_of_patches_are_applied() {
 async fn patches_that_name_no_revision_do_not_collide() {
     let server = Arc::new(Server::new().await);
     server.post(CONFIG_MAPS, config_map("a")).await.is(201);
-    // One of those that collide always wins, so fewer than there are tries never run out of them.
+    // One patch wins each conflict. There are fewer patches than allowed attempts, so none exhausts its retries.
     let patches = (0..12).map(|n| {
         let server = server.clone();
         let body = json!({"data": {(format!("k{n}")): "x"}});
@@ -392,7 +392,7 @@ async fn status_and_scale_have_paths_of_their_own() {
 async fn the_path_says_of_what_type_a_strategic_patch_is() {
     let server = Server::new().await;
     server.post(DEPLOYMENTS, deployment("web")).await.is(201);
-    // As Ansible's k8s_scale sends it.
+    // This is the patch that Ansible's `k8s_scale` module sends.
     let body = json!({"apiVersion": "apps/v1", "kind": "Deployment", "spec": {"replicas": 1}});
     let path = format!("{DEPLOYMENTS}/web/scale");
     let scaled = server

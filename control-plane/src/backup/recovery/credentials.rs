@@ -15,9 +15,10 @@ pub(super) enum RestoredCa {
     New,
 }
 
-/// Revokes all join tokens, which may have leaked since the backup. Also stores the instance name, derived from
-/// `ca_hash` if there is none, so that agents still recognize their containers. With a new CA, drops the CA rotation
-/// state.
+/// Revokes all join tokens, which may have leaked since the backup. With a new CA, also drops the CA rotation state.
+///
+/// If the state has no instance name, stores one derived from `ca_hash`. Agents use that name to recognize this
+/// cluster's containers.
 pub(super) fn reset_credentials(
     mut at: StateAt,
     ca: RestoredCa,

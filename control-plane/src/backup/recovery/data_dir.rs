@@ -71,7 +71,8 @@ impl DataDir {
         })
     }
 
-    /// Reads the store. If the state has no name for this member, it is taken from the member record.
+    /// Reads the store and builds a report on this member. If the stored state lacks the member's name, the name comes
+    /// from the member record in the data directory.
     ///
     /// # Errors
     /// [`RecoveryError`] if the store is damaged or in use.
@@ -118,10 +119,10 @@ impl Keys {
         })
     }
 
-    /// Checks that the certificate has this hash and matches the key.
+    /// Checks that the CA certificate has the hash `ca_hash` and matches the CA key.
     ///
     /// # Errors
-    /// [`RecoveryError::RestoredCa`] if not.
+    /// [`RecoveryError::Ca`] if not.
     pub fn check(&self, ca_hash: &str) -> Result<(), RecoveryError> {
         let (der, found) = hash(&self.ca_cert)?;
         if found != ca_hash {

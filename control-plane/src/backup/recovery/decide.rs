@@ -1,5 +1,5 @@
-//! Decides which survivor is most up to date, whether recovery is needed at all, and what may be lost. Pure: takes
-//! reports and returns a verdict.
+//! After a loss of quorum, decides which surviving server is most up to date, whether recovery is needed at all, and
+//! which writes may be lost. Pure: takes the survivors' reports and returns a verdict.
 
 use std::collections::BTreeSet;
 
@@ -22,9 +22,9 @@ pub struct Verdict {
     pub missing: Vec<u64>,
     /// Whether the survivors still form a quorum, so that no recovery is needed.
     pub quorum_survives: bool,
-    /// Whether the missing members form a quorum, so that only they may have some acknowledged writes.
+    /// Whether the missing members form a quorum. If so, they may have acknowledged writes that no survivor has.
     pub may_have_lost: bool,
-    /// Whether the chosen survivor is a member according to the most up-to-date one.
+    /// Whether the most up-to-date survivor still lists the chosen survivor as a member.
     pub member: bool,
     /// The highest known commit index, if the chosen survivor's log does not reach it.
     pub forfeits_committed: Option<u64>,

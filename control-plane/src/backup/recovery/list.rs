@@ -24,8 +24,8 @@ pub(super) fn fresh_id(at: &StateAt) -> u64 {
     behind.max(next_id(&at.state).unwrap_or(1))
 }
 
-/// Advances the state's revision by `margin` and reduces the member list to `kept`, or to nothing if `kept` is not
-/// listed. New members get ids from `next` on. The returned mark has the new revision.
+/// Advances the revision of the state and of its log position by `margin`. Removes every member except the one with id
+/// `kept` from the member list. Members that join later get ids of at least `next`.
 pub(super) fn advance_revision(
     at: StateAt,
     kept: u64,

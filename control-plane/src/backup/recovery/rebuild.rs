@@ -36,7 +36,8 @@ pub fn rebuild(
     let term = log.view().hard_state().term + 1;
     let mut at = list::advance_revision(at, config.member, next, margin)?;
     at.mark.conf_state = only(config.member);
-    // Write two checkpoints: a start may fall back to the second newest, which must not restore the old group.
+    // Write the checkpoint twice: at startup a server may fall back to the second newest checkpoint, which must not
+    // contain the old membership.
     config
         .checkpoints
         .write(&at.mark, at.bytes(), &mut at.records())?;
@@ -44,7 +45,8 @@ pub fn rebuild(
         .checkpoints
         .write(&at.mark, at.bytes(), &mut at.records())?;
     match begin(&mut log, &at.mark, term) {
-        // The checkpoint is authoritative. The first start with free disk space truncates the log.
+        // A full disk is not an error here: the checkpoint is already in effect, and the server truncates the log at
+        // its first start with free space.
         Ok(()) | Err(LogError::NoSpace) => {}
         Err(err) => return Err(err.into()),
     }

@@ -91,7 +91,7 @@ pub fn examine(config: &mut StoreConfig, cluster: &str) -> Result<ExaminedStore,
     })
 }
 
-/// Checks for a log without opening it, because opening would create one.
+/// Whether a Raft log exists. Does not open the log, because opening would create it.
 fn holds_a_store(config: &StoreConfig) -> bool {
     let names = config.disk.list(&log::dir_below(&config.dir));
     names.is_ok_and(|names| !names.is_empty())

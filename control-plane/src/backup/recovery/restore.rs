@@ -10,8 +10,8 @@ use super::{RecoveryError, list};
 /// Summary of a restore.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Restored {
-    /// Id of the only member. The old cluster never used it, so surviving old servers cannot mistake this member for a
-    /// peer.
+    /// Id of the restored cluster's only member. The old cluster never used this id, so its surviving servers cannot
+    /// mistake the member for a peer.
     pub member: u64,
     /// The revision from which the cluster continues.
     pub revision: u64,

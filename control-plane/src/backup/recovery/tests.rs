@@ -1,5 +1,5 @@
-//! Recovery and restore as a whole: nothing that a survivor has is lost, whenever the power fails;
-//! what was restored goes on.
+//! End-to-end tests of recovery and restore: no entry of a surviving server is lost, even after a power failure at any
+//! point, and the restored cluster accepts writes.
 
 mod dirs;
 mod worlds;
@@ -26,9 +26,9 @@ use super::*;
 use crate::cluster::members;
 
 const MARGIN: u64 = 1000;
-/// Entries of commands in a survivor's log.
+/// Index of the last entry in the surviving server's log.
 const WRITTEN: u64 = 12;
-/// How far the survivor knows them to be committed: two entries are not.
+/// The commit index that the surviving server knows, which is behind the end of its log.
 const COMMIT: u64 = 11;
 
 fn config_map(name: &str, len: usize) -> Write {
@@ -37,7 +37,7 @@ fn config_map(name: &str, len: usize) -> Write {
     Write::create(Object::from_value(value).unwrap())
 }
 
-/// The list of servers, as it is kept.
+/// A write that stores the cluster's member list with the given server IDs.
 fn server_list(ids: &[u64], next: u64) -> Write {
     let mut data = json!({"next-id": next.to_string()});
     for id in ids {
@@ -76,7 +76,7 @@ fn entry(index: u64, term: u64, data: Vec<u8>) -> Entry {
     }
 }
 
-/// An entry with one command.
+/// A Raft log entry that contains one write.
 fn writing(index: u64, term: u64, write: Write) -> Entry {
     let command = Command {
         term,
@@ -102,7 +102,7 @@ fn changing(index: u64, term: u64, changes: &[(ConfChangeType, u64)]) -> Entry {
     entry
 }
 
-/// Checkpoints that fail from some write on, as a full disk makes them.
+/// A checkpoint store that fails after a set number of writes, to simulate a full disk.
 #[derive(Clone, Debug, Default)]
 struct Failing {
     kept: MemoryCheckpoints,
@@ -213,7 +213,7 @@ fn run<T>(work: impl Future<Output = T>) -> T {
     })
 }
 
-/// Member 1 of three, with entries that it does not know to be committed.
+/// Member 1 of a three-member group. Its log ends with entries that it does not know to be committed.
 fn lone_survivor(seed: u64) -> World {
     let world = World::new(1, seed);
     let mut entries = vec![entry(1, 1, Vec::new())];
@@ -226,7 +226,7 @@ fn lone_survivor(seed: u64) -> World {
     world
 }
 
-/// Checks that the member leads a group of one that has everything and takes writes.
+/// Asserts that the member leads a single-member group, has all the data and accepts writes.
 fn assert_goes_on(world: &World, context: &str) {
     run(async {
         let store = world.open();

@@ -1,7 +1,7 @@
 //! The initial network objects: the network settings, and the `kubernetes` Service for the API servers.
 //!
-//! No controller manages that Service, because its endpoints are not pods. The leader periodically syncs them with the
-//! member list. Pure: takes a state and returns writes.
+//! No controller manages that Service, because its endpoints are servers, not pods. Instead, the leader periodically
+//! syncs the endpoints with the member list. Pure: takes a state and returns writes.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
@@ -67,8 +67,9 @@ pub(crate) fn names(settings: &Settings) -> (Vec<String>, IpAddr) {
     (dns, settings.api_address().into())
 }
 
-/// The address at which pods reach a server that listens on loopback. All its nodes run on its machine, which owns the
-/// first address of each node's pod CIDR.
+/// The address at which pods reach a server that listens on loopback: the first address of a node's pod CIDR, which
+/// belongs to the pod bridge. Any node will do, because all nodes of such a server run on the server's machine. Ready
+/// nodes are preferred.
 pub(crate) fn bridge_address(state: &State, settings: &Settings) -> Ipv4Addr {
     let nodes = state.list(Kind::Node, None).filter_map(|node| node.node());
     let ranges = nodes
@@ -225,7 +226,8 @@ mod tests {
         (1..).zip(addresses).map(member).collect()
     }
 
-    /// Applies what is written until nothing more is; the slices as `name:port address …`.
+    /// Applies the bootstrap writes and asserts that a second pass writes nothing. Returns the EndpointSlices as
+    /// `name:port address …`.
     fn settle(state: &mut State, addresses: &[&str]) -> Vec<String> {
         let members = members(addresses);
         let mut stamper = Stamper::new(Millis(0), 1);

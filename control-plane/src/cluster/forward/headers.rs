@@ -19,10 +19,11 @@ const GROUP: HeaderName = HeaderName::from_static("skiff-group");
 const KEY: HeaderName = HeaderName::from_static("skiff-key");
 /// Response header: the server is not the leader, and the request had no effect.
 const NOT_LEADER: HeaderName = HeaderName::from_static("skiff-not-leader");
-/// Common prefix of these headers.
+/// Prefix of the header names that only servers may set.
 const SKIFF_PREFIX: &str = "skiff-";
 
-/// Hop-by-hop headers (RFC 9110, 7.6.1), plus those that the next connection sets itself.
+/// Headers that are not forwarded: the hop-by-hop headers (RFC 9110, 7.6.1), plus those that the HTTP client sets anew
+/// for each connection.
 const HOP_BY_HOP: [HeaderName; 11] = [
     header::CONNECTION,
     HeaderName::from_static("keep-alive"),
@@ -70,7 +71,7 @@ pub(super) fn add_key(headers: &mut HeaderMap, key: &KeyHash) {
     }
 }
 
-/// Whether the request is marked as forwarded. Not to be trusted on a client connection.
+/// Whether the request has the `skiff-forwarded` header. Trust the result only on a server-to-server connection.
 pub(crate) fn is_forwarded(headers: &HeaderMap) -> bool {
     headers.contains_key(FORWARDED)
 }

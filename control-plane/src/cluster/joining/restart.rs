@@ -15,7 +15,7 @@ use crate::identity::pki::{Pki, joining_tls};
 /// Timeout for probing a `--join` server at startup.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The facts that can be established without contacting another server.
+/// What a restarting server can tell about its join options without contacting another server.
 #[derive(Clone, Copy, Debug)]
 struct Facts {
     /// The token is for a CA that this server does not trust.
@@ -36,8 +36,9 @@ enum Verdict {
     ProbeForOwnCa,
 }
 
-/// Decides how to check the options. A member that joined earlier must start even if the `--join` host now belongs to
-/// another cluster: that host may have been rebuilt, and then the quorum needs this server.
+/// Decides how a restarting member checks `--join` and the token. A member that once joined must start even if the
+/// `--join` host now belongs to another cluster. That host may have been reinstalled, in which case the old cluster
+/// needs this member for its quorum.
 const fn verdict(facts: Facts) -> Verdict {
     match facts {
         Facts {

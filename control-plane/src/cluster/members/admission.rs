@@ -7,8 +7,8 @@ use skiff_store::raft::RaftStatus;
 use super::format::{self, Formats};
 use super::{List, Member, Members, Role, is_active, role};
 
-/// Maximum number of servers. Each adds a message to every write, and seven already tolerate three simultaneous
-/// failures.
+/// Maximum number of servers. Each server adds a replication message to every write, and seven servers already tolerate
+/// three simultaneous failures.
 pub const MEMBERS_MAX: usize = 9;
 /// Maximum length of `HOST:PORT`: a DNS name plus a port.
 const ADDRESS_MAX: usize = 260;
@@ -19,9 +19,9 @@ const ADDRESS_MAX: usize = 260;
 pub struct ServerJoinRequest {
     /// The requested server name.
     pub name: String,
-    /// `HOST:PORT` at which other servers reach it.
+    /// `HOST:PORT` at which other servers reach the joining server.
     pub address: String,
-    /// The formats that it supports. Defaults to those of the first version.
+    /// The data format versions that the joining server supports. Defaults to those of the first Skiff version.
     #[serde(default)]
     pub formats: Formats,
 }
@@ -37,8 +37,8 @@ pub struct Admission {
     pub replaced: Vec<u64>,
 }
 
-/// Admits a server. A learner with the same name or address is treated as an earlier attempt of the same server, which
-/// is retrying with an empty data directory.
+/// Decides whether a server may join, and assigns its member id. An existing learner with the same name or address is
+/// replaced: it is taken to be left over from an earlier join attempt by the same server.
 ///
 /// # Errors
 /// A message with the cause and the remedy.
@@ -149,7 +149,7 @@ mod tests {
         }
     }
 
-    /// Three voters `a`, `b`, `c` of which `c` is silent, and a learner `d`.
+    /// A cluster with the voters `a`, `b` and `c` and the learner `d`. `c` is unreachable.
     fn cluster() -> (List, RaftStatus) {
         let mut state = State::default();
         list(&mut state, &members([1, 2, 3, 4]));

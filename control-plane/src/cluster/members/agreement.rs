@@ -2,8 +2,8 @@
 //! calls it periodically and passes the time.
 //!
 //! A list entry without a Raft member is left over from an interrupted join or removal, and is dropped. An unreachable
-//! learner without a list entry is removed for the same reason. A voter without an entry is never removed; it announces
-//! itself again.
+//! learner without a list entry is removed for the same reason. A voter without a list entry is never removed, because
+//! it will ask the leader to add the entry again.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,7 +16,8 @@ use super::{Members, Role, role};
 const LAG_MAX: u64 = 1000;
 /// How long a learner must stay caught up before it is promoted.
 const STEADY: Duration = Duration::from_secs(1);
-/// How long the list and the group must disagree before a leftover is cleaned up.
+/// How long the member list and the Raft group must disagree about a server before its list entry or learner is
+/// removed.
 const STALE: Duration = Duration::from_secs(10);
 
 /// A membership change to perform.
@@ -30,7 +31,7 @@ pub enum Step {
     RemoveLearner(u64),
 }
 
-/// When each condition was first observed. Reset when leadership is lost.
+/// When each `MemberCondition` was first observed for each member. Reset when leadership is lost.
 #[derive(Clone, Debug, Default)]
 pub struct ConditionTimers(BTreeMap<(MemberCondition, u64), Duration>);
 
@@ -107,7 +108,7 @@ mod tests {
     use super::super::tests::{group, members};
     use super::*;
 
-    /// What is planned when everything stays as it is for so long.
+    /// The membership step that is chosen after the member list and the Raft status stay unchanged for `wait`.
     fn after(wait: Duration, members: &Members, status: &RaftStatus) -> Option<Step> {
         let mut timers = ConditionTimers::default();
         let at = Duration::from_secs(100);

@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     type Ids = &'static [u64];
-    /// Name, voters, learners, those that are silent, whom to remove, words of the refusal.
+    /// Columns: case name, voters, learners, unreachable members, member to remove, expected error text.
     type Case = (&'static str, Ids, Ids, Ids, u64, Option<&'static str>);
 
     #[test]

@@ -4,7 +4,7 @@ use skiff_store::raft::FollowerStatus;
 
 use super::*;
 
-/// A server with the name of its id: 1 is `a`.
+/// A member whose name is derived from its ID: 1 is `a`, 2 is `b`, and so on.
 pub(crate) fn member(id: u64) -> Member {
     let letter = char::from(b'`' + u8::try_from(id).unwrap());
     Member {
@@ -19,7 +19,7 @@ pub(crate) fn members(ids: impl IntoIterator<Item = u64>) -> Members {
     ids.into_iter().map(|id| (id, member(id))).collect()
 }
 
-/// A group as server 1, its leader, sees it; `silent` are not heard.
+/// The Raft status as seen by the leader, server 1. The members in `silent` are unreachable.
 pub(crate) fn group(voters: &[u64], learners: &[u64], silent: &[u64]) -> RaftStatus {
     let others = voters.iter().chain(learners).filter(|id| **id != 1);
     let followers = others.map(|id| FollowerStatus {

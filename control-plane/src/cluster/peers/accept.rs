@@ -41,7 +41,7 @@ pub(super) const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 type TextResponse = (StatusCode, String);
 
 impl Inner {
-    /// Serves a peer connection until it closes, `over` completes, or the transport stops.
+    /// Serves a peer connection until it closes, the `over` future completes, or the transport stops.
     pub(super) async fn accept<S>(
         self: Arc<Self>,
         stream: S,
@@ -88,8 +88,8 @@ impl Inner {
         };
         let forwarded = headers::is_forwarded(request.headers());
         if let Some(why) = self.refusal(from, group.as_ref()) {
-            // For a forwarded request, respond "not the leader", so that the sender keeps looking for one on the
-            // client's behalf.
+            // Reject a forwarded request with "not the leader", so that the forwarding server keeps looking for the
+            // leader instead of failing its client's request.
             return if forwarded {
                 crate::cluster::forward::not_leader(&why)
             } else {

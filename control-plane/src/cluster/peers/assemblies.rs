@@ -1,5 +1,5 @@
-//! Receives snapshots. Frames are assembled on a blocking thread. A partly received snapshot is kept for a while, so
-//! that the sender can resume.
+//! Receives Raft snapshots from other servers. Frames are assembled on a blocking thread. A partly received snapshot is
+//! kept for a while, so that the sender can resume the transfer.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -18,7 +18,8 @@ pub(super) const KEPT_FOR: Duration = Duration::from_secs(30);
 /// Number of chunks buffered between the connection and the assembler. A full buffer slows the sender down.
 const PIECES: usize = 16;
 
-/// Identifies a snapshot. It includes the sender, because two senders may encode the same index differently.
+/// Identifies a snapshot. The sender is part of the id, because two servers may encode the state at the same log index
+/// differently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct SnapshotId {
     pub(super) from: u64,

@@ -18,8 +18,8 @@ const PING_EVERY: Duration = Duration::from_millis(500);
 /// The connection is closed if a ping gets no response within this time. A slower link could not sustain a leader
 /// anyway.
 const PING_TIMEOUT: Duration = Duration::from_millis(1500);
-/// Callers within this time after a failed attempt share its error, so that many waiting writes do not each open a
-/// connection.
+/// Minimum delay after a failed connection attempt. Callers during this delay get that attempt's error, so that many
+/// waiting writes do not each open a connection.
 const REDIAL_AFTER: Duration = Duration::from_millis(50);
 /// Flow control window for the response to one request.
 const WINDOW_BYTES: u32 = 1 << 20;
@@ -42,7 +42,7 @@ pub(super) enum DialError {
     JustFailed(String),
 }
 
-/// A connection; dropping it closes it.
+/// An HTTP/2 connection to another server, closed on drop.
 pub(super) struct Connection {
     pub(super) sender: SendRequest<Body>,
     _driver: AbortOnDropHandle<()>,
@@ -77,7 +77,8 @@ pub(super) async fn connect(tls: &TlsConnector, address: &str) -> Result<Connect
     })
 }
 
-/// The connection for snapshots and forwarded requests, separate so that they never delay heartbeats. Opened on demand.
+/// The connection for snapshots and forwarded requests, opened on demand. It is separate from the connection for Raft
+/// messages, so that large transfers never delay heartbeats.
 #[derive(Default)]
 pub(super) struct BulkConnection(Mutex<BulkState>);
 

@@ -24,9 +24,10 @@ mod stream;
 
 /// Path of the request that carries the stream.
 pub(super) const PATH: &str = "/raft/requests";
-/// Path prefixes of resource requests. Other routes may have responses that do not fit in a frame.
+/// Only requests under these path prefixes use the forwarding stream. Other routes may have responses that do not fit
+/// in a frame.
 const OBJECTS: [&str; 2] = ["/api/", "/apis/"];
-/// Body size limit. Larger requests would delay the ones behind them.
+/// Maximum body size of a request on the forwarding stream. A larger request would delay the ones behind it.
 const BODY_BYTES_MAX: usize = 64 << 10;
 /// How long to avoid the stream after a server turned out not to support it. The server may be upgraded meanwhile.
 const UNSUPPORTED_FOR: Duration = Duration::from_secs(60);
@@ -49,8 +50,8 @@ fn carries(request: &Request<Bytes>) -> bool {
 }
 
 impl Forwarding {
-    /// Sends a request to the member and returns the response. `None` means that it must be sent as an ordinary
-    /// request.
+    /// Sends a request to the member over the forwarding stream and returns the response. `None` means that the caller
+    /// must send it as an ordinary HTTP/2 request instead.
     pub(super) async fn send(
         &self,
         link: &Arc<Link>,

@@ -15,7 +15,7 @@ pub(super) struct TooLong {
 /// Appends the output of `write` as one frame. On failure `out` is left unchanged.
 ///
 /// # Errors
-/// The error of `write`, or [`TooLong`] if it writes more than `most` bytes.
+/// The error of `write`, or [`TooLong`] if the output's length in bytes exceeds the limit `most`.
 pub(super) fn append<E: From<TooLong>>(
     out: &mut Vec<u8>,
     most: usize,
@@ -46,7 +46,7 @@ pub(super) struct Frames {
 }
 
 impl Frames {
-    /// Creates a decoder for frames of at most `most` bytes.
+    /// Creates a decoder. `most` is the maximum frame size in bytes.
     pub(super) fn new(most: usize) -> Self {
         Self {
             unread: BytesMut::new(),

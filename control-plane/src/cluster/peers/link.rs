@@ -27,10 +27,11 @@ use super::{MEMBER, MESSAGES_PATH};
 const BACK_OFF_MIN: Duration = Duration::from_millis(50);
 /// Maximum reconnect delay, so that a restarted server is found within a second.
 const BACK_OFF_MAX: Duration = Duration::from_secs(1);
-/// After a connection that lasted this long, reconnect immediately, because the election timeout is running.
+/// If a lost connection had lasted at least this long, the link reconnects without delay, because a Raft election
+/// timeout is already running.
 pub(super) const STEADY: Duration = Duration::from_secs(2);
-/// Number of consecutive rejections after which an error is logged. A few are normal, until all servers know a new
-/// member.
+/// Number of consecutive rejections by a peer after which an error is logged. A new member is normally rejected a few
+/// times, until every server has learned of it.
 const REFUSALS: u32 = 5;
 /// Maximum number of bytes read from an error response.
 const WHY_BYTES_MAX: usize = 1024;
@@ -111,7 +112,8 @@ impl Link {
             Ok(connection) => connection,
             Err(err) => return err.into(),
         };
-        // End the body when this call returns, so that a broken connection cannot consume the next one's messages.
+        // End the request body when this call returns. Otherwise a broken connection could keep taking queued messages
+        // that the next connection should send.
         let over = CancellationToken::new();
         let _ends_with_this_call = over.clone().drop_guard();
         let body = messages(self.queue.clone(), over);

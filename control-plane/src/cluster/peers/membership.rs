@@ -39,9 +39,9 @@ pub(super) fn changes(dialled: &BTreeMap<u64, String>, listed: &Members, own: u6
 
 /// Whether a connecting server must be rejected as a non-member.
 ///
-/// The local list may be stale: a server that was added while this one was down is missing from it, yet may be the
-/// leader or need this server's vote. So a server rejects others only while it knows a leader, and never rejects that
-/// leader.
+/// The local member list may be stale. It lacks any server that was added while this server was down, and such a server
+/// may be the leader or need this server's vote. So unknown servers are rejected only while a leader is known, and the
+/// leader is never rejected.
 pub(super) fn is_non_member(from: u64, own: u64, listed: &Members, status: &RaftStatus) -> bool {
     let known = listed.contains_key(&from)
         || status.voters.contains(&from)
@@ -55,7 +55,7 @@ mod tests {
     use super::*;
     use crate::cluster::members::Member;
 
-    /// `1=a 2=b`
+    /// Parses a member list of `id=address` pairs, such as `1=a 2=b`.
     fn listed(text: &str) -> Members {
         let members = text.split_whitespace().map(|word| {
             let (id, address) = word.split_once('=').unwrap();

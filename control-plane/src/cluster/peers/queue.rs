@@ -11,8 +11,8 @@ use super::message;
 
 /// Maximum number of queued messages. Further ones are dropped, and Raft resends them.
 const COUNT_MAX: usize = 4096;
-/// Maximum bytes of queued entries. This keeps a slow link from exhausting the leader's memory, and the receiver could
-/// not accept more at once anyway.
+/// Maximum total size of the Raft log entries in the queue. The limit keeps a slow connection from exhausting the
+/// leader's memory. The receiver could not accept more at once anyway.
 const BYTES_MAX: usize = 32 << 20;
 /// Maximum size of one batch, which limits how long a heartbeat waits behind entries.
 const BATCH_BYTES: usize = 1 << 20;

@@ -1,5 +1,5 @@
-//! Sends snapshots. A member that is too far behind receives the whole state in frames, as fast as it reads them. An
-//! interrupted transfer resumes after the last frame that the member received.
+//! Sends Raft snapshots. A member that is too far behind receives the whole state in frames, as fast as it reads them.
+//! An interrupted transfer resumes after the last frame that the member received.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -19,18 +19,18 @@ use super::message::{self, MessageError};
 use super::{DialError, SNAPSHOT_PATH};
 use crate::http::progress::Progress;
 
-/// Maximum number of concurrent transfers over all members. Each uses the leader's CPU and network.
+/// Maximum number of concurrent snapshot transfers, across all members. Each uses the leader's CPU and network.
 pub(super) const AT_ONCE: usize = 2;
-/// Attempts at a transfer before the failure is reported to Raft.
+/// Number of attempts to send a snapshot before the failure is reported to Raft.
 const TRIES: u32 = 8;
-/// Delay before an interrupted transfer is resumed.
+/// Delay before an interrupted snapshot transfer is resumed.
 const RESUME_DELAY: Duration = Duration::from_millis(500);
 /// Initial delay after a failed snapshot, before Raft may start another. It doubles after each failure.
 const FAILED_MIN: Duration = Duration::from_secs(1);
-/// Maximum of that delay. Sending the whole state in vain is expensive.
+/// Maximum delay after a failed snapshot. It is long because every failed attempt may send the whole state.
 const FAILED_MAX: Duration = Duration::from_secs(60);
-/// Timeout for a transfer without progress. It includes the time that the member needs to build its state after the
-/// last frame.
+/// A snapshot transfer fails after this long without progress. The timeout must cover the time that the receiving
+/// member needs to build its state after the last frame.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(900);
 
 /// Why a snapshot transfer failed.
@@ -87,7 +87,7 @@ impl Link {
                 drop(permit);
                 let end = sent.unwrap_or(End::Failed);
                 if matches!(end, End::Failed) {
-                    // Delay the failure report, because Raft starts the next snapshot as soon as it gets it.
+                    // Delay reporting the failure to Raft, which would otherwise start the next snapshot immediately.
                     tokio::time::sleep(wait).await;
                     wait = (wait * 2).min(FAILED_MAX);
                 } else {
@@ -192,7 +192,8 @@ impl Link {
     }
 }
 
-/// The frames after the first `there`. Skipped frames must still be encoded, so that runs on a blocking thread.
+/// Returns the snapshot's frames, skipping as many as the member already has (`there`). Skipping uses a blocking
+/// thread, because each skipped frame must still be encoded.
 async fn frames_from(
     snapshot: &StateAt,
     there: u64,

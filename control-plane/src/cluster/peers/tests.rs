@@ -1,5 +1,5 @@
-//! The way between servers over real sockets and certificates: with small stand-ins for the stores
-//! here, with real ones in `servers`.
+//! Tests of the server-to-server transport over real sockets and TLS. This module uses fake stores; the `servers`
+//! module uses real ones.
 
 mod applied;
 mod gate;
@@ -33,7 +33,7 @@ use crate::identity::pki::{Pki, ServerNames};
 use crate::nodes::Nodes;
 use gate::Gate;
 
-/// Waits for a fact.
+/// Polls until `fact` returns true. Panics after 30 seconds.
 async fn until(what: &str, mut fact: impl FnMut() -> bool) {
     let mut looks = tokio::time::interval(Duration::from_millis(5));
     let waited = tokio::time::timeout(Duration::from_secs(30), async {
@@ -63,7 +63,7 @@ fn member(id: u64, address: SocketAddr) -> (u64, Member) {
     (id, member)
 }
 
-/// Stands in for a store: notes what it is told.
+/// A fake store that records the calls it receives.
 #[derive(Default)]
 struct Fake {
     status: Mutex<RaftStatus>,
@@ -101,7 +101,7 @@ impl Group for Arc<Fake> {
     }
 }
 
-/// A server without a store: its part of the port, and a gate in front of it.
+/// The peer transport of one server, with a fake store and a fault-injecting proxy in front of its listener.
 struct Half {
     fake: Arc<Fake>,
     peers: Peers,
@@ -167,7 +167,7 @@ fn list(halves: &[(u64, &Half)]) -> Arc<Members> {
     )
 }
 
-/// Servers 1 and 2 that know each other.
+/// Starts servers 1 and 2, each with both in its member list.
 async fn two(router: Router) -> (Half, Half) {
     let pki = pki();
     let one = Half::start(1, &pki, router.clone()).await;
@@ -187,7 +187,7 @@ fn append(to: u64, index: u64) -> Message {
     }
 }
 
-/// Sends until one arrives: what is sent while there is no connection may be dropped.
+/// Resends a Raft message until it arrives, because messages may be dropped while there is no connection.
 async fn until_heard(from: &Half, to: &Half, index: u64) {
     until("a message", || {
         from.peers.send(vec![append(2, index)]);
@@ -302,7 +302,7 @@ async fn only_servers_certificates_are_let_in() {
     receiver.end().await;
 }
 
-/// What an agent would dial with.
+/// The TLS client config of a node agent.
 fn agent_tls(pki: &Pki) -> rustls::ClientConfig {
     use rustls::pki_types::pem::PemObject as _;
     use rustls::pki_types::{CertificateDer, PrivateKeyDer};

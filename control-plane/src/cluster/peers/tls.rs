@@ -2,8 +2,9 @@
 
 use crate::identity::pki::Pki;
 
-/// A TLS configuration that trusts the cluster's CA and presents this server's certificate. Only servers have
-/// certificates that are valid for server authentication, so a verified peer is a server with the dialed name.
+/// A TLS configuration that trusts the cluster's CA and presents this server's certificate. The CA issues
+/// server-authentication certificates only to Skiff servers, so a peer that passes verification is the server that was
+/// dialed.
 ///
 /// # Errors
 /// [`TlsError`] if the keys and certificates do not match.

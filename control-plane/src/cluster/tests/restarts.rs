@@ -1,4 +1,4 @@
-//! A server starts again: with the command line of its first start, and on what an older version stored.
+//! Tests of restarting a server with its original command line, and with data stored by an older version.
 
 use skiff_api::{Kind, Object};
 use skiff_engine::Write;

@@ -1,4 +1,4 @@
-//! Another CA takes the place of the cluster's, under three servers and a node, one server being away at first.
+//! Tests CA rotation with three servers and a node. One server is down when the rotation begins.
 
 use rcgen::{CertificateParams, KeyPair};
 
@@ -6,7 +6,7 @@ use super::*;
 
 const CA: &str = "/skiff/v1/cluster/ca";
 
-/// What a node has once it has joined.
+/// The credentials of a node that has joined.
 struct Node {
     key: KeyPair,
     joined: Value,
@@ -31,13 +31,13 @@ impl Node {
         Self { key, joined }
     }
 
-    /// How many CAs it trusts.
+    /// The number of CAs that the node trusts.
     fn authorities(&self) -> usize {
         let ca = self.joined["ca"].as_str().unwrap();
         ca.matches("BEGIN").count()
     }
 
-    /// Asks for a new certificate with the one that it has.
+    /// Renews the node's certificate, authenticating with the current one.
     async fn renew(&mut self, server: &Running) -> Result<(), ServerRequestError> {
         let pem = |name: &str| self.joined[name].as_str().unwrap().as_bytes();
         let mut roots = RootCertStore::empty();
@@ -66,7 +66,7 @@ impl Node {
 }
 
 impl Running {
-    /// Looks at the CA, or changes something about it, with the certificates of some kubeconfig.
+    /// Gets the CA rotation status, or posts the rotation request `what`, using the given admin credentials.
     async fn rotate(
         &self,
         as_admin: &Arc<rustls::ClientConfig>,
@@ -85,7 +85,7 @@ impl Running {
         }
     }
 
-    /// The file of a CA in the data directory.
+    /// The CA certificate in this server's data directory.
     fn ca(&self) -> String {
         std::fs::read_to_string(self.dir.path().join("pki/ca.crt")).unwrap()
     }
@@ -118,7 +118,7 @@ async fn the_ca_is_replaced_and_nobody_is_locked_out_without_a_word() {
     assert_eq!(view["stage"], "introduced");
     assert_ne!(admin(), old_admin, "reissued before the answer");
     until(|| a.step() == 1 && b.step() == 1).await;
-    // A second time, on another server, changes nothing.
+    // Repeating the request on another server changes nothing.
     let again = b.rotate(&before, begin()).await.unwrap();
     assert_eq!(again["ca"], view["ca"]);
     no(
@@ -158,7 +158,7 @@ async fn the_ca_is_replaced_and_nobody_is_locked_out_without_a_word() {
     }
 }
 
-/// A server that joins afterwards: with new tokens, and it gets to know the new CA alone.
+/// Joins another server after the rotation, using a new token. That server receives only the new CA.
 async fn late(first: &Running) -> Running {
     let has_token = || {
         let token = Token::parse(&first.token(Usage::Server)).unwrap();

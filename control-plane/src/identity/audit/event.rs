@@ -159,7 +159,8 @@ impl Record {
         self.log(code).append(&event);
     }
 
-    /// The URI to log. An authorized exec is not truncated, because its URI contains the command.
+    /// The request URI for the audit event. Long URIs are truncated, except that of an authorized exec, which contains
+    /// the command.
     fn uri_of(&self, action: &Action<'_>) -> &str {
         let uri = self.uri.path_and_query().map_or("", |all| all.as_str());
         if self.is_allowed && action.subresource == "exec" {
@@ -169,8 +170,8 @@ impl Record {
         }
     }
 
-    /// Selects the log. A collection delete that was rejected partway goes to the main log, because it may have deleted
-    /// objects.
+    /// Selects the main log or the log of rejected requests. A collection delete that was rejected partway goes to the
+    /// main log, because it may have deleted objects.
     fn log(&self, code: u16) -> &std::sync::Arc<super::Log> {
         let is_refused = (400..CLIENT_LEFT).contains(&code) && self.changes.len() < 2;
         if self.is_allowed && !is_refused {

@@ -120,7 +120,7 @@ impl Log {
             .append(true)
             .create(true)
             .open(&self.path)?;
-        // Truncate after a failure, because a partial line would corrupt the next one.
+        // After a failed write, truncate the file to its previous size: a partial line would corrupt the next line.
         file.write_all(lines)
             .inspect_err(|_| drop(file.set_len(size)))
     }

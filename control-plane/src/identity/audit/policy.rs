@@ -135,8 +135,8 @@ fn any<T>(list: &[T], matches: impl FnMut(&T) -> bool) -> bool {
     list.is_empty() || list.iter().any(matches)
 }
 
-/// Default rules: record denials, backups and changes. Frequent automated writes (leases, events, status from nodes)
-/// are skipped, because they would rotate everything else out.
+/// The audit level without a policy file: denials, backups and changes are recorded. Frequent automated writes (Leases,
+/// Events, status updates from nodes) are skipped, because they would push all other records out of the rotated files.
 pub(super) fn default_level(user: &Identity, action: &Action<'_>, code: u16) -> Level {
     let is_recorded = match (action.verb, action.resource, action.path) {
         _ if matches!(code, 401 | 403) => true,

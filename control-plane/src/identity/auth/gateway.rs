@@ -25,7 +25,8 @@ pub(super) fn is_served(namespace: &str, name: &str, state: &State) -> bool {
     };
     let secret = secret.to_value();
     let has_type = |wanted| secret.get("type").is_some_and(|of| of == wanted);
-    // Require the passwords key, so that referencing an arbitrary Secret from an Ingress does not expose it.
+    // An Opaque Secret counts only if it has the `PASSWORDS` key. Otherwise an Ingress could expose any Secret to
+    // gateways by referencing it.
     let has_passwords = has_type(OPAQUE)
         && secret
             .get("data")

@@ -36,8 +36,8 @@ async fn authorize_path(Shared(store): Shared<Store>, request: Request, next: Ne
     }
 }
 
-/// Calls [`authorize`]. Before denying, a follower retries with the latest state, because a node may have learned of
-/// its pod from a more up-to-date server.
+/// Calls [`authorize`]. Before denying a request, a follower checks again on the latest state, because its own state
+/// may lag. For example, a node may request the Secret of a pod that this server has not seen yet.
 ///
 /// # Errors
 /// The error of [`authorize`], or 503 if the latest state is needed and there is no leader.

@@ -23,7 +23,7 @@ pub(super) fn allows_request(node: &str, what: &Attributes<'_>, state: &State) -
     let reads = matches!(what.verb, "get" | "list" | "watch");
     let writes = matches!(what.verb, "update" | "patch");
     match (what.kind, what.subresource) {
-        // Every node needs the routes to other nodes' pods.
+        // A node may read all Nodes, because it needs routes to the pods on other nodes.
         (Kind::Node, None) if reads => true,
         (Kind::Node, None | Some(Subresource::Status)) => writes && what.name == Some(node),
         (Kind::Pod, None) => match what.verb {
@@ -41,7 +41,7 @@ pub(super) fn allows_request(node: &str, what: &Attributes<'_>, state: &State) -
         (Kind::PersistentVolumeClaim | Kind::PersistentVolume, None) => {
             what.verb == "get" && mounts(node, what, state)
         }
-        // The Event's content is checked later, with the change.
+        // The Event's content is checked by `denial_reason`, once the request body has been read.
         (Kind::Event, None) => what.verb == "create" || writes,
         (
             Kind::Namespace

@@ -1,4 +1,4 @@
-//! Who may do what, on a small state; and everything of a server, asked for by those who should not.
+//! Authorization tests: decisions on a small state, and unauthorized requests to every route of a real server.
 
 mod matrix;
 
@@ -16,8 +16,8 @@ fn of(user: &str, group: &str) -> Identity {
     }
 }
 
-/// Two nodes, `n1` and `n3` whose gateway is approved, a pod on each of `n1` and `n2`, and an Ingress
-/// with certificates. Each pod names a ConfigMap and a Secret of its own name.
+/// A state with the nodes `n1` and `n3` (which has an approved gateway), one pod each on `n1` and `n2`, and an Ingress
+/// with certificates. Each pod references a ConfigMap and a Secret with the pod's name.
 pub(super) fn state() -> State {
     let make = |value: Value| Write::create(Object::from_value(value).unwrap());
     let pod = |name: &str, node: &str| {
@@ -77,8 +77,8 @@ pub(super) fn state() -> State {
     state
 }
 
-/// `verb resource[/subresource] [name]`, as one would say it. Other namespaces than `d` come before
-/// the name: `kube-system:name`.
+/// Authorizes a request written as `verb resource[/subresource] [name]`. The namespace is `d` unless the name has a
+/// prefix, as in `kube-system:name`.
 fn ask(who: &Identity, request: &str) -> Result<(), Status> {
     let words: Vec<&str> = request.split(' ').collect();
     let (plural, part) = words[1].split_once('/').unwrap_or((words[1], ""));

@@ -48,7 +48,8 @@ pub(super) fn demand(
     Err(status)
 }
 
-/// Denies changes to the cluster's own keys and settings, and unauthorized decisions on signing requests.
+/// Denies a change to the cluster's own keys and settings unless the user is a cluster admin. Also checks the extra
+/// permissions needed to approve, deny or sign a CertificateSigningRequest.
 pub(super) fn change(who: &Identity, change: Change<'_>, state: &State) -> Result<(), Status> {
     let key = change.key();
     if is_reserved(key) && !who.may("", &Action::ANY, state) {
@@ -72,7 +73,8 @@ fn is_reserved(key: &Key) -> bool {
             .any(|start| key.name.starts_with(start))
 }
 
-/// Approving or denying a request needs the `approve` permission on its signer; setting its certificate needs `sign`.
+/// Approving or denying a CertificateSigningRequest needs the `approve` permission on its signer. Setting its
+/// certificate needs `sign`.
 fn signing(who: &Identity, old: &Object, new: &Object, state: &State) -> Result<(), Status> {
     let (old, new) = (old.to_value(), new.to_value());
     let signer = text(&old, "/spec/signerName");

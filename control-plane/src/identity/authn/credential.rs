@@ -12,7 +12,8 @@ use super::unauthorized;
 use crate::http::response::Refused;
 use crate::identity::auth::Identity;
 
-/// Cache size limit, in bytes of tokens. Verifying a signature costs more than the rest of a request.
+/// Size limit of the credential cache, as the total bytes of the cached tokens. The cache exists because verifying a
+/// signature costs more than the rest of a request.
 const CACHE_BYTES_MAX: usize = 4 << 20;
 /// How long a token stays valid after the deletion time of its bound object, as in Kubernetes.
 const DELETION_LEEWAY: Duration = Duration::from_secs(60);
@@ -94,7 +95,8 @@ impl Credential {
     }
 }
 
-/// Cache of verified credentials, each with the version of its source, plus the total size of the cache keys.
+/// Cache of verified credentials, by token or by user record name. Each entry has the version of the signing keys or
+/// record that it was verified against. The `usize` is the total length of the cache keys.
 #[derive(Default)]
 pub(super) struct CredentialCache(Mutex<(HashMap<Box<str>, Versioned>, usize)>);
 

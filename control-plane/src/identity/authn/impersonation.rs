@@ -72,7 +72,8 @@ impl<'a> Impersonation<'a> {
         })
     }
 
-    /// Fails with 403 unless `real` may impersonate the user, groups, UID and extras.
+    /// Fails with 403 unless the authenticated caller (`real`) may impersonate the requested user, groups, UID and
+    /// extras.
     pub(super) fn check(&self, real: &Identity, state: &State) -> Result<(), Refused> {
         let demand =
             |namespace: &str, group: &str, resource: &str, subresource: &str, name: &str| {

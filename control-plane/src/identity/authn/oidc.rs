@@ -190,8 +190,8 @@ impl Oidc {
 }
 
 impl OidcConfig {
-    /// Whether the groups are a distributed claim (OpenID Connect Core, 5.6.2), which is not fetched, or are
-    /// replaced by Entra ID's `hasgroups`.
+    /// Whether the token only refers to the user's groups instead of listing them. It does so with a distributed claim
+    /// (OpenID Connect Core, 5.6.2), which Skiff does not fetch, or with Entra ID's `hasgroups` claim.
     fn omits_groups(&self, jwt: &Jwt<'_>) -> bool {
         self.groups_claim.as_deref().is_some_and(|claim| {
             let distributed = jwt

@@ -18,7 +18,7 @@ const PREFIX: &str = "skiff-user-";
 /// Maximum length of a user or group name, in bytes.
 const NAME_MAX: usize = 512;
 
-/// The name of the record that a certificate depends on.
+/// The name of the ConfigMap that records a user certificate; `None` if the certificate names no such record.
 pub(super) fn record_of(shown: &Identity) -> Option<&str> {
     shown
         .groups

@@ -104,14 +104,15 @@ impl RevocationCheck {
         self.check(node, Some(key)).await.unwrap_or(None)
     }
 
-    /// Waits until the node's certificate is revoked, returning immediately if it already is. Meanwhile binds an
-    /// unbound node name to this key.
+    /// Waits until the node's certificate is revoked, returning immediately if it already is. While waiting, records
+    /// `key` on the Node if the Node has no key yet.
     pub(crate) async fn rejection(&self, node: &str, key: &KeyHash) -> Refusal {
         loop {
             match self.check(node, Some(key)).await {
                 Ok(Some(refusal)) => return refusal,
                 Ok(None) => self.claim(node, key).await,
-                // Keep the connection: without a leader, the node cannot be removed.
+                // The check failed because there is no leader. Keep the connection, since no Node can be deleted
+                // without a leader.
                 Err(err) => {
                     tracing::debug!(node, error = %err, "cannot check the node's certificate")
                 }
@@ -170,7 +171,8 @@ impl RevocationCheck {
             tracing::info!(who, reason = refusal.word(), "rejected a certificate");
         }
     }
-    /// Forgets a user's logged rejections after it has rejoined, so that a new one is logged again.
+    /// Clears the record of a user's logged rejections, so that the next rejection is logged again. Called when a node
+    /// rejoins.
     pub(crate) fn forget(&self, who: &str) {
         let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
         logged.retain(|(logged, _), _| logged != who);

@@ -30,8 +30,8 @@ pub(super) async fn joined(
     write(store, decide).await
 }
 
-/// Records the key `asked` that a node is renewing its certificate for. `shown` is the key that it authenticated with,
-/// absent if an older server forwarded the request.
+/// Records a certificate renewal on the Node. `asked` is the key of the new certificate. `shown` is the key that the
+/// node authenticated with; `None` if an older server forwarded the request.
 ///
 /// # Errors
 /// 404 if the Node was deleted; 503 if the write fails.
@@ -129,7 +129,7 @@ fn renew(
     if certified_by.is_some() {
         draft.annotate(CERTIFIED_BY, certified_by);
     }
-    // A name without any key yet is bound later, when the new certificate is first used.
+    // If no key is known for the node yet, record none now: it is recorded when the new certificate is first used.
     if let Some(shown) = shown.or(known.as_ref()) {
         draft.annotate(PUBLIC_KEY, Some(&credentials::renewed(shown, asked)));
     }
@@ -169,7 +169,8 @@ mod tests {
     fn a_name_belongs_to_the_key_that_joined_first() {
         let [one, two] = [b"1", b"2"].map(|key| KeyHash::of(key));
         let ours = json!({PUBLIC_KEY: one.to_string()});
-        // name, the Node, who joins as n1, whose the name is then
+        // Columns: case name, annotations of the Node `n1`, key that joins as `n1`, key that owns the name afterwards
+        // (or the error).
         let cases = [
             ("its own key again", ours.clone(), &one, Ok(&one)),
             ("another key", ours, &two, Err("skiff node remove n1")),

@@ -113,7 +113,7 @@ impl Authorities {
             .any(|(_, der)| certificate::subject(der).as_deref() == Some(issuer))
     }
 
-    /// The CAs after the rotation step `to`; `None` if this server has already reached it.
+    /// The CAs that result from applying a rotation step; `None` if this server has already reached that step.
     ///
     /// # Errors
     /// [`PkiError::MissedRotation`] if this server lacks the new CA's key.

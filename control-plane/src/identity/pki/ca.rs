@@ -87,7 +87,8 @@ impl Ca {
         sha256_hex(&self.der)
     }
 
-    /// Signs a token with ES256. Using the CA's key is safe, because a token's signed bytes can never be a certificate.
+    /// Signs a token with ES256. Reusing the CA's key for tokens is safe: the signed bytes of a token never parse as a
+    /// certificate, so the signature cannot be used to forge one.
     pub(crate) fn sign_token(&self, message: &[u8]) -> Option<Signature> {
         let random = SystemRandom::new();
         let key = EcdsaKeyPair::from_pkcs8(

@@ -22,7 +22,8 @@ pub(super) fn load_or_create_ca(
     if let Some(pair) = load(dir, "ca")? {
         return Ok(pair);
     }
-    // The kubeconfig is outside `pki/`, so it reveals an earlier CA even if that whole directory was lost.
+    // Check for files that an earlier CA signed. `admin.kubeconfig` is outside `pki/`, so it remains even if that
+    // whole directory was lost.
     let signed = [dir.join("server.crt"), dir.with_file_name(KUBECONFIG)];
     if signed.iter().any(|file| file.exists()) {
         let files = ["ca.crt", "ca.key"].map(|file| dir.join(file));
@@ -37,8 +38,8 @@ pub(super) fn load_or_create_ca(
     Ok(pair)
 }
 
-/// Loads `NAME.crt` and `NAME.key`, or creates both if they are missing, not `usable`, or mismatched. They can be
-/// mismatched if the server was killed between writing them.
+/// Loads `NAME.crt` and `NAME.key`. Creates both anew if one is missing, if the `usable` check rejects the certificate,
+/// or if the two do not match. A mismatch occurs if the server was killed between writing the two files.
 pub(super) fn load_or_create(
     dir: &Path,
     name: &str,

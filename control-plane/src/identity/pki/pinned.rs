@@ -27,8 +27,8 @@ fn load(pki: &Path) -> Option<Pinned> {
     serde_json::from_slice(&fs::read(pki.with_file_name(FILE)).ok()?).ok()
 }
 
-/// Records the CAs. Call it after `pki/` was written: each step of a rotation uses a CA that the step
-/// before it trusted, so a record that is one step behind still matches.
+/// Records the hashes of the trusted CAs. Call this after writing `pki/`. A crash in between leaves the record one
+/// rotation step behind, which is harmless: the serving CA of each step was already trusted in the previous step.
 pub(super) fn save(pki: &Path, authorities: &Authorities) -> Result<(), PkiError> {
     let (step, sha256) = (authorities.step(), authorities.hashes());
     let pinned = Pinned { step, sha256 };
@@ -45,7 +45,8 @@ pub(super) fn save(pki: &Path, authorities: &Authorities) -> Result<(), PkiError
 pub(super) fn check(pki: &Path, authorities: &Authorities) -> Result<(), PkiError> {
     let known = match load(pki) {
         Some(pinned) if pinned.step == authorities.step() => pinned.sha256,
-        // The record is stale, for example after an older version ran. Also accept the CAs in admin.kubeconfig.
+        // The record is from a different rotation step, for example because an older Skiff version ran and did not
+        // update it. Also accept the CAs in `admin.kubeconfig`.
         Some(pinned) => [pinned.sha256, of_kubeconfig(pki)].concat(),
         None => of_kubeconfig(pki),
     };
@@ -89,7 +90,8 @@ mod tests {
         fs::write(dir.join("pki/ca.key"), key).unwrap();
     }
 
-    /// With either of the two records alone, a foreign CA is refused and the directory's own one is taken.
+    /// Asserts that a foreign CA is rejected and the data directory's own CA is accepted, even if either the pin file
+    /// or the kubeconfig is missing.
     fn assert_pinned(dir: &Path, foreign: &(String, String)) {
         let read = |name: &str| fs::read_to_string(dir.join(name)).unwrap();
         let (own, server) = (
@@ -136,7 +138,7 @@ mod tests {
                 "at once"
             );
             assert_pinned(dir, &foreign);
-            // A crash before the two were updated.
+            // Simulate a crash before the pin file and the kubeconfig were updated.
             for (name, content) in before {
                 fs::write(dir.join(name), content).unwrap();
             }

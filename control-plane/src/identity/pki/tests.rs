@@ -1,4 +1,4 @@
-//! What the PKI makes, keeps and refuses, in directories on a real disk.
+//! Tests of which PKI files are created, reused and rejected, using directories on a real disk.
 
 use std::fs::read_to_string;
 
@@ -9,7 +9,7 @@ use rustls::pki_types::pem::PemObject as _;
 use super::ca::SERVER_LIFETIME;
 use super::*;
 
-/// A file of the PKI in a data directory.
+/// Reads a file from the `pki` subdirectory of a data directory.
 fn file(dir: &tempfile::TempDir, name: &str) -> String {
     read_to_string(dir.path().join("pki").join(name)).unwrap()
 }
@@ -68,7 +68,7 @@ fn a_lost_directory_gives_no_new_ca() {
 #[test]
 fn a_lost_ca_is_not_replaced_and_a_start_that_was_killed_is_repeated() {
     let cases = [
-        // name, files that are gone, whether it starts
+        // Columns: case name, missing files, whether the PKI opens.
         ("a restore without the key", ["ca.key"].as_slice(), false),
         ("without the certificate", &["ca.crt"], false),
         ("without both", &["ca.crt", "ca.key"], false),
@@ -99,7 +99,7 @@ fn a_key_without_its_certificate_is_replaced() {
     let first = Pki::open(one.path(), &names("one")).unwrap();
     Pki::open(two.path(), &names("one")).unwrap();
     let other = file(&two, "server.key");
-    // As if the server had been killed while it renewed them.
+    // Simulate a server that was killed while renewing its key and certificate, so that they do not match.
     std::fs::write(one.path().join("pki/server.key"), &other).unwrap();
     let again = Pki::open(one.path(), &names("one")).unwrap();
     assert_eq!(again.ca_hash(), first.ca_hash());

@@ -101,8 +101,8 @@ pub(crate) fn bundle_tls(bundle: &[u8]) -> Result<ClientConfig, Error> {
     Ok(trusting(TrustAnchors::Bundle(certificates))?.with_no_client_auth())
 }
 
-/// TLS configuration for the proxy to a pod. Any certificate is accepted, as in Kubernetes; the pod's own agent opens
-/// the connection.
+/// TLS configuration for the proxy to a pod. Any certificate is accepted, as in Kubernetes. The connection to the pod
+/// is opened by the agent on the pod's node.
 ///
 /// # Errors
 /// If rustls has no protocol version to offer.
@@ -161,8 +161,9 @@ impl TrustVerifier {
     }
 }
 
-/// Checks the name and validity period of a certificate that is itself in the bundle. Go accepts such a certificate
-/// even if it is marked as a CA, as `openssl req -x509` does, but rustls does not.
+/// Verifies a server certificate that is itself in the CA bundle, by checking only its name and validity period.
+/// `openssl req -x509` marks self-signed certificates as CAs. Go accepts those as server certificates, but rustls' own
+/// verifier does not.
 fn verify_listed(
     certificate: &CertificateDer<'_>,
     name: &ServerName<'_>,

@@ -1,5 +1,5 @@
-//! One attempt to get a certificate (RFC 8555, 7.4). Each pass fetches the order and continues from its status, so a
-//! pass can be repeated after any failure, also when only a response was lost.
+//! One attempt to get a certificate (RFC 8555, 7.4). Each pass fetches the ACME order and continues from its status, so
+//! a pass can be repeated after any failure, including a lost response.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -25,8 +25,8 @@ const ATTEMPT_MAX: Duration = Duration::from_secs(180);
 /// Polling policy for an order's status, used unless the ACME server sends `Retry-After`.
 const POLL: RetryPolicy = RetryPolicy::new().backoff(1.5).timeout(ATTEMPT_MAX);
 
-/// An order for which a certificate may already have been issued. It is kept across attempts until the certificate is
-/// stored, because CAs issue only a few certificates per week for the same hosts.
+/// An ACME order for which a certificate may already have been issued. Later attempts resume this order until the
+/// certificate is stored, because CAs issue only a few certificates per week for the same hosts.
 pub(super) struct Finalized {
     pub(super) directory: String,
     url: String,
@@ -92,7 +92,8 @@ pub(super) async fn order(
             }
             Err(Failure::Rejected(_) | Failure::Other(_)) if attempt.drop_replaces() => {}
             Err(why @ (Failure::Rejected(_) | Failure::Other(_))) if attempt.is_resumed() => {
-                // The order was rejected in two attempts, so the next attempt starts a new one.
+                // The order resumed from an earlier attempt has failed again. Discard it, so that the next attempt
+                // creates a new one.
                 *attempt.finalized = None;
                 return Err(why);
             }
@@ -102,8 +103,9 @@ pub(super) async fn order(
 }
 
 impl Attempt<'_> {
-    /// If creating the order failed, removes `replaces` for the next pass and returns whether it was set. The old
-    /// certificate may belong to another account or be replaced already, or the ACME server may not support the field.
+    /// After a failure to create the order, removes the `replaces` field so that the next pass omits it. Returns
+    /// whether the field was removed. The field can cause the failure if the old certificate belongs to another account
+    /// or was already replaced, or if the ACME server does not support it.
     fn drop_replaces(&mut self) -> bool {
         let is_creating = self.account.is_some() && self.url.is_none() && self.finalized.is_none();
         is_creating && self.request.replaces.take().is_some()
@@ -231,7 +233,7 @@ impl Attempt<'_> {
 
 /// Finds out why an order is invalid. The errors of its challenges are more specific than the order's own.
 async fn why_invalid(account: &Account, url: &str) -> Result<Failure, Failure> {
-    // Fetched again, because an order caches its authorizations.
+    // Fetch the order again, because an `Order` value caches the outdated status of its authorizations.
     let mut order = account.order(url.to_owned()).await?;
     let mut authorizations = order.authorizations();
     while let Some(authorization) = authorizations.next().await {

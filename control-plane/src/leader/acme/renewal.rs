@@ -1,5 +1,5 @@
 //! ACME Renewal Information (ARI, RFC 9773): asks the ACME server when each certificate should be renewed and records
-//! the time on its Secret. This replaces a certificate in time when the CA is about to revoke it.
+//! the time on its Secret. A certificate that the CA is about to revoke is thereby renewed early.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -66,7 +66,7 @@ async fn check(store: &Store, stored: &StoredCertificate) -> Result<Duration, Fa
     let Some((Some(id), certificate)) = certificate.map(|one| (one.id.clone(), one)) else {
         return Ok(DAY);
     };
-    // The request is unsigned, but the library requires an account to send it. Any key works.
+    // A renewal information request is unsigned, but `instant-acme` needs an account to send it. Use a throwaway key.
     let (_, key) = instant_acme::Key::generate_pkcs8()?;
     let anonymous = builder(&settings)?.from_parts(String::new(), key, settings.directory.clone());
     let (info, retry_after) = match anonymous.await?.renewal_info(&id).await {

@@ -19,7 +19,8 @@ const WAIT_MAX: Duration = MINUTE;
 /// Backoff after the first failed order; it doubles with each further failure. CAs allow five failures per host per
 /// hour.
 const PAUSE_FIRST: Duration = Duration::from_secs(300);
-/// Maximum backoff while there is no valid certificate, so that a host gets one on the day its DNS record is fixed.
+/// Maximum backoff between orders while there is no valid certificate. Once a host's DNS record is fixed, the host gets
+/// its certificate within this time.
 const PAUSE_MAX: Duration = Duration::from_secs(12 * 3600);
 
 /// Interval between renewal information requests, unless the ACME server specifies one (RFC 9773, 4.3.3).
@@ -47,8 +48,9 @@ impl Retries {
     }
 }
 
-/// Backoff after a failed order that was preceded by `earlier` failures. `remaining` is the remaining validity of the
-/// current certificate. The backoff is at most a quarter of it, unless the ACME server demands more.
+/// The backoff after a failed order. `earlier` is the number of previous consecutive failures, and `remaining` is how
+/// long the current certificate stays valid. The backoff is limited to a quarter of that time, unless the ACME server
+/// demands a longer wait.
 pub(super) fn pause(earlier: u32, why: &Failure, remaining: Duration) -> Duration {
     let longest = match remaining.is_zero() {
         true => PAUSE_MAX,
@@ -87,8 +89,8 @@ pub(super) fn suggested_renewal(
     (start < end).then(|| start.after(offset).min(latest))
 }
 
-/// Delay between issuance and the first renewal information request. Without it, an ACME server that only suggests past
-/// windows would cause an endless renewal loop.
+/// Delay between issuing a certificate and the first renewal information request. Without this delay, an ACME server
+/// that always suggests a renewal window in the past would cause an endless renewal loop.
 pub(super) fn first_check(certificate: &Certificate) -> Duration {
     (certificate.lifetime() / 10).clamp(MINUTE, CHECK_DEFAULT)
 }

@@ -30,7 +30,7 @@ pub(super) struct Settings {
     external_account: Option<Key>,
 }
 
-/// The revisions of the ConfigMap and of the Secret that it names.
+/// The revisions of the ACME settings ConfigMap and of the external account Secret that it names.
 pub(super) type Revision = [Option<u64>; 2];
 
 pub(super) fn revision(state: &State) -> Revision {

@@ -18,13 +18,13 @@ use super::*;
 use crate::identity::auth::{Identity, guard};
 use crate::nodes::network::gateways::{self, Gateways};
 
-/// A leader with an Ingress `web` whose canary `web-2` judges itself, and two nodes, of which `n1` runs
-/// an approved gateway.
+/// Test fixture: a leader, two nodes, and an Ingress `web` with the automatically evaluated canary `web-2`. Node `n1`
+/// runs an approved gateway.
 struct Leader {
     store: Store,
     canaries: Canaries,
     router: axum::Router,
-    /// When the last pass was: there is one each second.
+    /// The time of the last pass. Passes are one second apart.
     now: Instant,
 }
 
@@ -87,7 +87,7 @@ impl Leader {
         answer.unwrap().status().as_u16()
     }
 
-    /// The gateway of `n1` says what it has counted so far at this weight.
+    /// Sends a report from the gateway of `n1` with its cumulative counts at the given canary weight.
     async fn report(&self, weight_percent: u8, errors: u64, requests: u64) {
         let counts = |errors, requests| Counts {
             errors,
@@ -133,7 +133,7 @@ impl Leader {
     }
 }
 
-/// The report of a gateway that has counted nothing.
+/// A gateway report without any canary statistics.
 fn empty(name: &str) -> Report {
     let mut report = Report::new(name, (std::net::Ipv4Addr::UNSPECIFIED, 80).into(), None);
     "i".clone_into(&mut report.instance);
@@ -191,7 +191,7 @@ async fn a_canary_that_is_well_is_promoted_step_by_step() {
     assert_eq!(leader.annotation("canary-weight"), "50");
     let mut sum = 0;
     for (at, next) in [(50, "100"), (100, "100")] {
-        // The leader sees the step; then the gateway has it in effect and counts.
+        // First the leader observes the new step. Then the gateway applies the weight and reports its counts.
         leader.pass().await;
         leader.report(at, 0, sum).await;
         sum += 100;
@@ -210,7 +210,7 @@ async fn a_canary_that_is_well_is_promoted_step_by_step() {
         "Normal CanaryPromoted",
     ];
     assert_eq!(leader.events(), expected);
-    // Whatever is reported now changes nothing.
+    // Reports after the promotion have no effect.
     leader.report(100, 900, 1000).await;
     leader.pass().await;
     assert_eq!(leader.events(), expected);

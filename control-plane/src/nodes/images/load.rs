@@ -53,7 +53,8 @@ struct ImageLoader {
     slots: Semaphore,
 }
 
-/// The upload route. Its bodies can be of any size, so it must not be behind middleware that buffers them.
+/// The image upload route. Its request bodies can be of any size, so it must not be behind middleware that buffers
+/// them.
 pub(crate) fn router(store: Store, nodes: Nodes) -> Router {
     let slots = Semaphore::new(LOADS_MAX);
     let loads = ImageLoader {
@@ -193,7 +194,8 @@ fn targets<'a>(
     Ok(targets)
 }
 
-/// Body of the request to an agent. It fails if the upload is aborted.
+/// Turns the archive's chunks into the body of a request to an agent. The stream ends with an error if the client's
+/// upload is aborted.
 fn frames(pieces: mpsc::Receiver<Piece>) -> impl Stream<Item = io::Result<Bytes>> + Send {
     stream::unfold(Some(pieces), async |pieces| {
         let mut pieces = pieces?;
@@ -258,7 +260,7 @@ mod tests {
         stream::iter(pieces)
     }
 
-    /// What a node gets: the text, and whether it was whole.
+    /// Collects the archive data that one node receives. Also returns whether the stream ended without an error.
     async fn received(pieces: mpsc::Receiver<Piece>) -> (String, bool) {
         let frames: Vec<_> = frames(pieces).collect().await;
         let is_whole = frames.iter().all(Result::is_ok);
@@ -277,7 +279,7 @@ mod tests {
         for (name, pieces, text, is_whole) in cases {
             let (first, one) = mpsc::channel(PIECES);
             let (second, two) = mpsc::channel(PIECES);
-            // Nobody reads this one's pieces, so it is left behind.
+            // This channel is never read, so the relay drops this node.
             let (stuck, _held) = mpsc::channel(1);
             let passed = relay(archive(pieces), vec![first, second, stuck]).await;
             assert_eq!(passed.is_ok(), is_whole, "{name}");

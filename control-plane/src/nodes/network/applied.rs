@@ -1,10 +1,11 @@
-//! Tracks which revision of the endpoints each consumer has applied. Consumers are the nodes' nftables rules, reported
-//! in heartbeats, and the gateways in servers. Before stopping a pod, an agent checks here whether anything may still
-//! route traffic to it.
+//! Tracks which revision of the Service endpoints each consumer has applied. The consumers are the nodes' nftables
+//! rules, which report through heartbeats, and the gateways that run inside servers. Before stopping a pod, an agent
+//! checks here whether any consumer may still route traffic to the pod.
 //!
 //! `GET /skiff/v1/network/applied?revision=R&timeoutMillis=T` responds with `{"revision":R,"waitingFor":["n1","server
-//! s2"]}`. It does so as soon as all consumers have caught up, or after `T` ms (default 2000, at most 10000) with those
-//! that have not. It does not wait for a node without a recent heartbeat or for an unreachable server.
+//! s2"]}`. It responds as soon as all consumers have caught up, or after `T` ms (default 2000, at most 10000).
+//! `waitingFor` lists the consumers that still lag. Nodes without a recent heartbeat and unreachable servers are not
+//! waited for.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,7 +38,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Maximum size of another server's response.
 const RESPONSE_BYTES_MAX: usize = 64 << 10;
 
-/// This server's view of which consumer has applied which revision. Cheap to clone.
+/// This server's view of which endpoint revision each node and gateway has applied. Cheap to clone.
 #[derive(Clone)]
 pub struct Applied(Arc<Inner>);
 
@@ -124,7 +125,7 @@ impl Applied {
         response(wanted.revision, own.into_iter().collect())
     }
 
-    /// Waits for all nodes to apply `revision`. Returns those that still lag at the deadline `until`.
+    /// Waits for all nodes to apply the endpoints of `revision`. Returns the nodes that still lag at the deadline.
     async fn nodes(&self, revision: Revision, until: Instant) -> Vec<String> {
         let mut changes = self.0.nodes.subscribe_applied();
         loop {
@@ -155,8 +156,9 @@ impl Applied {
         join_all(queries).await.into_iter().flatten().collect()
     }
 
-    /// Waits for another server's gateway and returns its name if it lags. An unreachable server has no gateway to wait
-    /// for; one that times out counts as lagging.
+    /// Waits for another server's gateway to apply `revision`, and returns the server's name if the gateway still lags
+    /// at the deadline. A server that cannot be reached does not count as lagging; one that does not respond in time
+    /// does.
     async fn query_peer(&self, member: u64, revision: Revision, until: Instant) -> Option<String> {
         let request = gateway_request(revision, until)?;
         let exchange = async {

@@ -1,6 +1,7 @@
-//! The leader's statistics for automatically evaluated canaries, as reported by the gateways.
+//! The leader's request statistics for canary Ingresses that are evaluated automatically, as reported by the gateways.
 //!
-//! They are kept only in memory, so after a restart or a leader change the canary's current step starts over.
+//! The statistics are kept only in memory, so after a restart or a leader change each canary's current rollout step
+//! starts over.
 
 mod windows;
 
@@ -79,7 +80,7 @@ impl Canaries {
         trials
     }
 
-    /// Notes that the Event saying why this canary is waiting has been recorded.
+    /// Marks that an Event has already explained why this canary is waiting, so that the Event is not repeated.
     pub(crate) fn mark_wait_reported(&self, ingress: &Uid) {
         self.lock().wait_reported(ingress.as_str());
     }

@@ -1,9 +1,9 @@
 //! The leader's registry of gateways and their latest reports. It is kept only in memory, because gateways report again
 //! within seconds.
 //!
-//! `POST /skiff/v1/network/gateways` accepts a [`Report`] from an administrator (which includes a server's gateway) or
-//! from a node whose gateway an administrator has approved. The response says how many of its canaries are under
-//! evaluation. `GET` returns [`Heard`], which only the leader knows.
+//! `POST /skiff/v1/network/gateways` accepts a [`Report`] from an administrator, or from a node whose gateway an
+//! administrator has approved. A gateway inside a server reports as an administrator. The response says how many of the
+//! reported canaries are under evaluation. `GET` returns the active gateways ([`Heard`]), which only the leader knows.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -44,7 +44,7 @@ struct GatewayRegistry {
     latest: BTreeMap<(Host, String), Last>,
     /// The ACME challenges sent to every gateway in the response to its report.
     challenges: Vec<Challenge>,
-    /// The Services whose traffic gateways must count or hold for autoscalers.
+    /// For autoscalers: the Services whose requests gateways must count, or hold while the Service is scaled to zero.
     duties: Option<Duties>,
     /// Notified when a gateway reports that it is holding a request.
     held: Arc<Notify>,
@@ -180,7 +180,8 @@ impl Gateways {
         }
     }
 
-    /// Sets the gateways' autoscaling duties. Each gateway receives them with its next report.
+    /// Sets the Services whose requests gateways must count or hold for autoscalers. Each gateway receives the list in
+    /// the response to its next report.
     pub(crate) fn assign(&self, duties: Duties) {
         self.lock().duties = Some(duties);
     }
@@ -198,7 +199,7 @@ impl Gateways {
         sum
     }
 
-    /// Waits until a gateway reports a held request.
+    /// Waits until a gateway reports that it is holding a request for a Service that is scaled to zero.
     pub(crate) async fn held(&self) {
         let held = Arc::clone(&self.lock().held);
         held.notified().await;
@@ -218,8 +219,9 @@ impl Gateways {
             registry.challenges = challenges;
             count(&registry)
         };
-        // A gateway receives the challenges in the response to its next report, and the report after that confirms it.
-        // Stop waiting for a gateway after the time at which it would count as gone.
+        // Wait for two more reports from each gateway: the response to the first delivers the challenges, and the
+        // second confirms that they arrived. Give up after `REPORT_EXPIRY`, when a gateway that has not reported
+        // counts as gone.
         let knows = |(named, now): (&(Host, String), &u64)| {
             let before = before.get(named).copied().unwrap_or(0);
             *now >= before + 2

@@ -77,7 +77,8 @@ impl Settings {
             "auto" => {
                 let is_host = |(start, end)| host.starts_with(start) && host.ends_with(end);
                 let is_aws = self.get("AWS_ENDPOINT_URL").is_none();
-                // The endpoint's wildcard certificate does not cover a bucket with a dot.
+                // A bucket name with a dot needs path style, because the endpoint's wildcard certificate would not
+                // cover the host name.
                 Ok(is_label(bucket) && (is_aws || VIRTUAL_ONLY.into_iter().any(is_host)))
             }
             other => Err(format!(

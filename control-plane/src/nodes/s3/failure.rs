@@ -24,7 +24,7 @@ const TRANSIENT_CODES: [&str; 7] = [
 /// Maximum number of characters of S3's message to include in an error, which may become an Event.
 const TEXT_MAX: usize = 400;
 
-/// One failed attempt.
+/// A failed attempt at an S3 request.
 #[derive(Debug, Default)]
 pub(super) struct Failure {
     message: String,

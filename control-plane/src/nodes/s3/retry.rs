@@ -47,7 +47,7 @@ impl Retries {
 mod tests {
     use super::*;
 
-    /// All waits in milliseconds, if every attempt fails at once in this way.
+    /// Returns all retry delays in milliseconds, assuming that every attempt fails immediately with `failure`.
     fn waits(failure: &Failure, has_responded: bool, jitter: f64) -> Vec<u128> {
         let (mut retries, mut now) = (Retries::default(), Instant::now());
         let next = || {

@@ -36,7 +36,7 @@ const PART_UNKNOWN: u64 = 48 * MIB;
 const ETAG_MAX: usize = 256;
 /// How long S3 may take to assemble the parts before it responds.
 const COMPLETE_TIMEOUT: Duration = Duration::from_secs(900);
-/// How long a failed upload waits for its abort before it reports the failure.
+/// How long a failed upload waits for S3 to abort it before the failure is reported.
 const ABORT_WAIT: Duration = Duration::from_secs(5);
 /// Metadata header with a random value that distinguishes this upload's object from an earlier one.
 const MARKER: &str = "x-amz-meta-skiff-upload";
@@ -44,14 +44,15 @@ const MARKER: &str = "x-amz-meta-skiff-upload";
 /// The uploads of this process that are neither completed nor aborted.
 static OPEN: LazyLock<TaskTracker> = LazyLock::new(TaskTracker::new);
 
-/// Waits until all uploads are completed or aborted, so that a stopping server can abort the ones that it dropped.
+/// Waits until all multipart uploads are completed or aborted. A stopping server calls this to give the aborts of its
+/// cancelled uploads time to reach S3.
 pub(crate) async fn uploads_ended() {
     OPEN.close();
     OPEN.wait().await;
 }
 
-/// Chooses one size for all parts but the last, as Cloudflare R2 requires. It leaves space for twice the expected size.
-/// `None` if the content is too large.
+/// Chooses the part size of an upload. All parts but the last have the same size, as Cloudflare R2 requires. Where
+/// possible, the size allows for content twice as large as expected. `None` if the content is too large.
 fn part_size(expected: Option<u64>) -> Option<u64> {
     let Some(expected) = expected else {
         return Some(PART_UNKNOWN);

@@ -27,7 +27,8 @@ use crate::nodes::{Caller, Nodes, refusal};
 
 /// Idle timeout for the sender of an archive.
 const STALL: Duration = Duration::from_secs(60);
-/// Idle timeout of an import. It covers the retries of a download and the node's final sync.
+/// Idle timeout for importing an archive into a volume. It must cover the retries of an S3 download and the node's
+/// final sync to disk.
 const IMPORT_IDLE_TIMEOUT: Duration = Duration::from_secs(900);
 /// Timeout for measuring or removing a volume, which may have millions of files.
 const WALK_TIMEOUT: Duration = Duration::from_secs(3600);
@@ -49,7 +50,7 @@ pub(crate) struct Source {
 pub(crate) struct Written {
     /// When the backup was taken; set only if a node unpacked the archive.
     taken: Option<String>,
-    /// The defect recorded in the archive, if any.
+    /// The warning recorded in the archive's trailer if the archive is incomplete.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) warning: Option<String>,
 }
@@ -79,8 +80,8 @@ impl Transfer {
             let (archive, size) = self.object(location, progress)?.get().await?;
             return Ok(Source { archive, size });
         };
-        // The measured disk usage is too low for sparse files, which take their full size in an archive. Older agents
-        // cannot estimate.
+        // Ask the node to estimate the archive's size. The volume's measured disk usage would be too low for sparse
+        // files, which take their full size in an archive. Older agents cannot estimate, so the size may be unknown.
         let estimate = self.walk(&self.volume(name).await?.1, "estimate").await;
         let size = estimate.ok().and_then(|reply| reply.get("bytes")?.as_u64());
         let archive = self.read(location, progress).await?;
@@ -118,7 +119,8 @@ impl Transfer {
         Ok(Written { taken, warning })
     }
 
-    /// Has a node unpack the archive into a new copy. Returns when the backup was taken.
+    /// Has a node unpack the archive into the named PersistentVolume, which must be an unused, newly reserved copy.
+    /// Returns the time at which the backup was taken.
     async fn import(
         &self,
         name: &str,
@@ -143,7 +145,7 @@ impl Transfer {
         S3Object::at(location, move || bucket_settings(&store), progress.clone())
     }
 
-    /// Runs an operation on a node that visits all files of a volume.
+    /// Has the volume's node run an operation that visits every file of the volume: `measure`, `estimate` or `remove`.
     pub(crate) async fn walk(&self, data: &DataLocation, verb: &str) -> io::Result<Value> {
         timeout(
             WALK_TIMEOUT,

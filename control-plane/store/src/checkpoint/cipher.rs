@@ -15,10 +15,11 @@ use crate::seal::{Purpose, Salt, Sealer, StorageKey};
 const FILE: &str = "COVER";
 /// Start of the file; the salt and the key id follow.
 const HEADER_PREFIX: &str = "skiff-checkpoint 2 ";
-/// The nonce for the closing record. A chunk's nonce is its index.
+/// The nonce for the closing record, which holds the checkpoint's metadata. Data chunks use their index as the nonce.
 const MARK: u64 = u64::MAX;
 
-/// Encrypts the values of one checkpoint, binding each to its index. `None` for a legacy unencrypted checkpoint.
+/// Encrypts the database values of one checkpoint. Each value's index is its nonce, so values cannot be swapped. Holds
+/// `None` for a legacy unencrypted checkpoint.
 #[derive(Debug)]
 pub(super) struct CheckpointCipher(Option<Sealer>);
 

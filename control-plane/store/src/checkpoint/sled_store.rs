@@ -25,7 +25,8 @@ const MARK_KEY: &[u8] = b"mark";
 const SPACE_MIN_BYTES: u64 = 1 << 20;
 /// Number of retries while the database's file lock is held.
 const LOCK_TRIES: u32 = 100;
-/// Delay between those retries. A forked child releases the lock on `exec`, within milliseconds.
+/// Delay between attempts to take the database's file lock. A forked child process shares the lock, but releases it on
+/// `exec`, within milliseconds.
 const LOCK_WAIT: Duration = Duration::from_millis(10);
 
 /// Stores checkpoints as sled databases in one directory.

@@ -1,4 +1,4 @@
-//! Checkpoints on the real disk: what is written reads back, what is damaged is set aside.
+//! Tests of checkpoints on a real disk: written data reads back, and damaged checkpoints are quarantined.
 
 use std::fs;
 use std::path::Path;
@@ -136,7 +136,7 @@ fn checkpoints_from_before_are_read_and_replaced() {
     write(&mut sled(dir.path()), 1, &records(9, 700));
     write(&mut sled(dir.path()), 2, &records(9, 700));
     sled_store::unseal(dir.path(), &StorageKey::simulated(1));
-    // What an earlier start has set aside.
+    // Simulate a damaged checkpoint that an earlier start quarantined.
     fs::create_dir(dir.path().join("gen-00000000.damaged")).unwrap();
 
     let mut checkpoints = sled(dir.path());

@@ -9,9 +9,9 @@ use crate::seal::StorageKey;
 
 const FILE: &str = "FORMAT";
 const FILE_NEW: &str = "FORMAT.new";
-/// Start of the file of an encrypted log; the salt and the key id follow.
+/// Prefix of the `FORMAT` file of an encrypted log; the salt and the key id follow.
 const SEALED_PREFIX: &str = "skiff-log 2 ";
-/// Start of the file of a legacy unencrypted log that no newer version has opened yet; the salt follows.
+/// Prefix of the `FORMAT` file of a legacy unencrypted log; the salt follows. Opening such a log replaces this prefix.
 const PLAIN_PREFIX: &str = "skiff-log 1 ";
 /// The file is one sector long, so it is written atomically.
 const BYTES: usize = SECTOR;

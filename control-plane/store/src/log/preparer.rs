@@ -20,8 +20,8 @@ pub struct Preparer {
 }
 
 impl Preparer {
-    /// Starts the thread. `changed` is called after every attempt, so that code which refuses or delays proposals can
-    /// check [`LogView::room`] again.
+    /// Starts the thread. `changed` is called after every attempt to prepare a segment, so that proposals that wait for
+    /// log space can be checked against [`LogView::space`] again.
     ///
     /// # Errors
     /// The thread could not be spawned.
@@ -46,7 +46,8 @@ impl Preparer {
     }
 }
 
-/// Performs one step of the preparer's work; also usable without the thread. Returns whether a step was completed.
+/// Recycles, removes or creates one log segment. Can also be called without the preparer thread. Returns whether any
+/// work was completed.
 pub(crate) fn prepare(view: &LogView, changed: &impl Fn()) -> bool {
     let pool = view.pool();
     match pool.prepare() {

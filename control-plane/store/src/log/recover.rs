@@ -204,7 +204,8 @@ impl Scan {
         Ok(())
     }
 
-    /// Fails if a later intact frame exists anywhere from `offset` on.
+    /// Fails if the segment holds, at or after `offset`, an intact frame numbered above the expected one. Such a frame
+    /// proves that an earlier one was lost.
     fn refuse_later(
         &mut self,
         segment: &Arc<Segment>,

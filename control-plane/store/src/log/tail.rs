@@ -12,8 +12,8 @@ use raft::eraftpb::{Entry, HardState};
 use super::segment::Segment;
 use super::{Base, frame};
 
-/// Size limit for cached entries that are already durable and applied, kept for slightly lagging peers. Small, because
-/// an idle server holds this memory too.
+/// Size limit for cached entries that are already durable and applied. They are kept to serve slightly lagging peers.
+/// The limit is small because an idle server holds this memory too.
 const CACHE_BYTES_MAX: usize = 2 << 20;
 
 /// The disk location of a frame. It is valid for the entries from `first` up to the next location's `first`.

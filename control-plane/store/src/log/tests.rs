@@ -1,4 +1,5 @@
-//! The log over a disk that tears and loses: what was acknowledged is there, nothing half there.
+//! Tests of the Raft log on a simulated disk with torn and lost writes. Acknowledged entries must survive, and partial
+//! entries must never appear.
 
 use proptest::prelude::*;
 use raft::{GetEntriesContext, Storage};
@@ -46,7 +47,7 @@ fn open_with(disk: &MemoryDisk, key: u8) -> Result<Log, LogError> {
     Log::open(Arc::new(disk.clone()), Path::new(DIR), &base(0, 0), key)
 }
 
-/// Appends as the raft thread and the writer do together.
+/// Appends entries to the in-memory view and to disk, as the Raft thread and the writer thread do.
 fn append(log: &mut Log, entries: Vec<Entry>) -> Result<(), LogError> {
     let term = entries.last().unwrap().term;
     let hard_state = HardState {
@@ -61,7 +62,7 @@ fn append(log: &mut Log, entries: Vec<Entry>) -> Result<(), LogError> {
     })
 }
 
-/// Everything that raft can read, from the disk where the cache is empty.
+/// Reads all log entries as Raft would, from disk if they are not cached.
 fn all(log: &Log) -> Vec<Entry> {
     let view = log.view();
     let (mut low, end) = (view.first_index().unwrap(), view.last() + 1);
@@ -186,7 +187,8 @@ fn damage_in_the_middle_is_refused_with_the_way_out() {
     }
     let segment = log.active.path.clone();
     drop(log);
-    // The first frame says where the log begins; the entries follow, each in a sector.
+    // Damage an entry in the middle. The first sector holds the log's base, and each entry fills one of the following
+    // sectors.
     disk.damage(&segment, 512 * 3 + 60).unwrap();
     let err = open(&disk).unwrap_err();
     assert!(
@@ -275,7 +277,7 @@ fn a_new_segment_begins_with_the_base_that_is_durable() {
     let mut log = open(&disk).unwrap();
     prepare_all(&log);
     append(&mut log, entries(1..=3, 1, 9)).unwrap();
-    // Raft has taken a snapshot, whose base waits behind older entries for its turn to be written.
+    // Raft has installed a snapshot, but the new log base is still queued behind older entries and not yet on disk.
     log.view().rebase(base(100, 2));
     let left = log.active.path.clone();
     log.append(&mut Batch {
@@ -360,7 +362,7 @@ fn a_batch_larger_than_all_spares_goes_on_where_it_found_no_space() {
     assert!(all(&open(&disk).unwrap()) == expected);
 }
 
-/// One step of a writer's life.
+/// One random operation on the log.
 #[derive(Clone, Debug)]
 enum Step {
     Append { back: u64, count: u64, len: usize },
@@ -385,12 +387,12 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     prop::collection::vec(step, 1..25)
 }
 
-/// What must be in the log: everything acknowledged, and what the step under way may leave.
+/// The expected log contents: all acknowledged entries, plus the possible effects of the unfinished operation.
 #[derive(Default)]
 struct Model {
     base: u64,
     entries: Vec<Entry>,
-    /// A batch that was not acknowledged: any number of its entries may be there.
+    /// The unacknowledged batch. Any prefix of it may be in the log.
     open: Vec<Entry>,
     base_open: Option<u64>,
     term: u64,
@@ -478,7 +480,7 @@ proptest! {
                 let found = all(&log);
                 let base = log.view().base().index;
                 prop_assert!(model.allows(base, &found), "opened with {} entries", found.len());
-                // What was found counts from now on, whatever became of the step before.
+                // The recovered log becomes the new model, whether or not the interrupted operation took effect.
                 model = Model { base, entries: found, term: model.term, ..Model::default() };
                 for step in &steps {
                     if model.run(&mut log, &disk, step).is_err() {

@@ -98,7 +98,8 @@ mod tests {
         }
     }
 
-    /// Name, formats of the servers, formats of the new one, words of the refusal.
+    /// Columns: case name, formats of the current servers, (oldest, newest) format of the joining server, expected
+    /// error text.
     type Case = (
         &'static str,
         &'static [u16],

@@ -20,11 +20,11 @@ use crate::snapshot::StateAt;
 
 /// After a postponed or failed checkpoint, this many more bytes of entries are applied before the next attempt.
 const RETRY_BYTES: u64 = 8 << 20;
-/// Bytes of entries applied, per byte of the last checkpoint, before the next checkpoint. A sled database takes about
-/// twice its data size, so checkpoints cause no more disk writes than the log.
+/// The next checkpoint is due once the applied entries total this multiple of the last checkpoint's size. A sled
+/// database takes about twice its data size, so at this ratio checkpoints cause no more disk writes than the log.
 const BYTES_PER_BYTE: u64 = 2;
-/// A graceful shutdown takes a checkpoint only if at least this much would otherwise be replayed. Less replays in a
-/// fraction of a second, which is not worth a slower shutdown.
+/// A graceful shutdown takes a checkpoint only if the next startup would otherwise replay at least this many bytes of
+/// log. A shorter log replays in a fraction of a second, which does not justify a slower shutdown.
 const WORTH_A_CHECKPOINT_BYTES: u64 = 32 << 20;
 
 /// The applier's state and its channels to the other threads.
@@ -40,7 +40,8 @@ pub(crate) struct Applier {
     pub(crate) checkpoint_status: Arc<CheckpointStatus>,
     /// Bytes of entries applied since the last checkpoint.
     pub(crate) bytes: u64,
-    /// If legacy unencrypted data is on disk: the applied index from which a checkpoint can replace it all.
+    /// Set while legacy unencrypted data is on disk. Once this log index is applied, a checkpoint can replace all of
+    /// that data.
     pub(crate) plain_until: Option<u64>,
     pub(crate) on_applied: OnApplied,
     pub(crate) fatal: OnFatal,
@@ -133,7 +134,8 @@ impl Applier {
         Ok(())
     }
 
-    /// Requests, once and as early as possible, the checkpoints that replace legacy unencrypted data.
+    /// Requests the checkpoints that replace legacy unencrypted data with encrypted data. Does so only once, as soon as
+    /// the index `plain_until` has been applied.
     pub(crate) fn renew_if_due(&mut self) {
         let index = self.at.mark.index;
         let due = self.plain_until.is_some_and(|until| until <= index) && index > 0;

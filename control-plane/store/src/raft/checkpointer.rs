@@ -80,8 +80,8 @@ impl CheckpointStatus {
     }
 }
 
-/// Lowers the priority of this thread, and of the sled threads that it starts, so that client writes go first. They
-/// still get a tenth of a busy core.
+/// Lowers the priority of the checkpoint thread, and of the sled threads that it starts, so that client writes go
+/// first. These threads still get a tenth of a busy core.
 fn lower_priority() {
     if let Err(err) = rustix::process::nice(NICE) {
         tracing::debug!(%err, "cannot lower the priority of the checkpoint thread");
@@ -143,8 +143,8 @@ impl Checkpointer {
         }
     }
 
-    /// Writes two checkpoints of the same state. Startup falls back to the second newest, so with both at the same
-    /// index the log can be truncated there.
+    /// Writes two checkpoints of the same state, so that the log can be truncated right up to that state. One would not
+    /// be enough: the log must reach back to the second-newest checkpoint, which is the fallback at startup.
     fn renew(&mut self, state: &StateAt) {
         let mark = &state.mark;
         let newest = self.newest.as_ref();

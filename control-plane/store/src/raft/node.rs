@@ -61,7 +61,8 @@ pub(crate) struct Node {
     voted: (u64, u64),
     /// The number of the write that persists `voted`, until it is durable.
     voting: Option<u64>,
-    /// The followers that had responded before the last quorum check. Cleared shortly after that check.
+    /// The followers that were active just before the last Raft quorum check, which resets raft-rs's own activity
+    /// flags. Cleared shortly after that check.
     active_before_check: Vec<u64>,
     pinned: Option<pinned::Pinned>,
 }
@@ -86,7 +87,8 @@ impl Node {
             read_only_option: ReadOnlyOption::Safe,
             max_uncommitted_size: UNCOMMITTED_BYTES_MAX,
             max_committed_size_per_ready: COMMITTED_BYTES_MAX,
-            // `broadcast_commit` broadcasts the commit index instead, unless an append follows immediately.
+            // Skip raft-rs's automatic broadcast. `broadcast_commit` sends the commit index instead, and only if no
+            // append message has carried it.
             skip_bcast_commit: true,
             ..Config::default()
         };

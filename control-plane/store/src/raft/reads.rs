@@ -20,7 +20,8 @@ const READ_TIMEOUT: Duration = Duration::from_secs(5);
 /// Batches reads: all requests that arrive during one ReadIndex round share the next round.
 #[derive(Debug)]
 pub(super) struct Reads {
-    /// The member id and a per-run number, which make contexts unique.
+    /// The member id and a number that differs after each restart. They prefix every ReadIndex context (request id) to
+    /// make it unique.
     origin: [u64; 2],
     last_context: u64,
     in_flight: Option<Round>,
@@ -29,7 +30,8 @@ pub(super) struct Reads {
 
 #[derive(Debug)]
 struct Round {
-    /// All contexts used for this round. A response to any of them completes it.
+    /// The ReadIndex contexts (request ids) sent for this round, one per attempt. A response to any of them completes
+    /// the round.
     contexts: Vec<Vec<u8>>,
     sent_at: Instant,
     requests: Vec<(ReadRequest, Instant)>,

@@ -20,7 +20,7 @@ const RETAINED_MAX: usize = 4;
 struct Elected {
     /// The term in which this member was elected, while it is the leader.
     term: Option<u64>,
-    /// Whether it has applied all writes acknowledged in earlier terms.
+    /// Whether this member, as the leader, has applied all writes acknowledged in earlier terms.
     ready: bool,
     /// Whether the driver has exited.
     ended: bool,

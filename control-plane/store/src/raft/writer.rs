@@ -17,7 +17,8 @@ use crate::log::{Base, Batch, Log, LogError};
 
 /// How long to wait for a spare segment before checking whether the server is stopping.
 const SPACE_WAIT: Duration = Duration::from_millis(100);
-/// Number of such waits after which a stopping server gives up. The writes lost then were never acknowledged.
+/// A stopping server gives up on a full disk after waiting this many times for a spare segment. The writes that it then
+/// drops were never acknowledged.
 const SPACE_WAITS_AT_STOP: usize = 20;
 
 /// A job for the log writer.
@@ -127,8 +128,8 @@ impl Writer {
             }
             Err(err) => return Err(err),
         }
-        // Report durability before sending. Otherwise a peer's response could reach Raft before it knows that the
-        // write is durable.
+        // Report durability before sending the messages. Otherwise a peer's response could reach Raft while Raft still
+        // considers the write unsynced.
         if let Some(number) = group.number {
             self.inbox.durable(number);
         }
@@ -161,8 +162,8 @@ impl Writer {
         waiting.or_else(|| self.jobs.try_recv().ok())
     }
 
-    /// Runs the truncations queued behind a group that has no space. They free segments and affect only data that is
-    /// already durable.
+    /// Runs the log truncations that are queued behind a write blocked by a full disk. Running them early is safe
+    /// because they affect only durable data, and it frees segments.
     fn free_space(&mut self, cut: Option<Base>) -> Result<(), LogError> {
         let mut truncations: Vec<Base> = cut.into_iter().collect();
         self.unfinished.waiting.extend(self.jobs.try_iter());

@@ -115,8 +115,9 @@ impl StorageKey {
         }
     }
 
-    /// Loads the key of the server with data directory `dir`. Uses the file `named` if given, otherwise the default
-    /// file, which the first startup creates. `store` is the directory already encrypted with the key, if any.
+    /// Loads the storage key of the server whose data directory is `dir`. The key is read from the path in `named`, if
+    /// given, and otherwise from the default file, which the first startup creates. `store` is the directory already
+    /// encrypted with the key, if any.
     ///
     /// # Errors
     /// [`KeyError`], with a message for the operator.
@@ -159,7 +160,8 @@ impl StorageKey {
         &self.id
     }
 
-    /// Checks that `id`, stored with the encrypted data at `sealed`, is this key's id.
+    /// Checks that encrypted data belongs to this key. `id` is the key id stored with the data, and `sealed` is the
+    /// data's path, for the error message.
     pub(crate) fn check(&self, id: &str, sealed: &Path) -> Result<(), WrongKey> {
         if id == self.id {
             return Ok(());

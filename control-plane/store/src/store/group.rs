@@ -14,10 +14,11 @@ use crate::snapshot::StateAt;
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for a leadership transfer.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
-/// Interval between transfer attempts. A member that has not yet applied a membership change silently ignores the
-/// transfer. Raft aborts it after an election timeout, and it can then be repeated.
+/// Interval between attempts to transfer leadership. An attempt can fail silently: the successor ignores it while it
+/// has an unapplied membership change. Raft aborts the attempt after an election timeout, and only then accepts a new
+/// one.
 const TRANSFER_RETRY: Duration = Duration::from_millis(600);
-/// Interval for polling the current leader during a transfer.
+/// Interval for polling who the leader is during a leadership transfer.
 const TRANSFER_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 impl Store {
@@ -32,18 +33,18 @@ impl Store {
         self.inner.shared.state_at()
     }
 
-    /// The state that belongs to this member's snapshot message for `index`; `None` if it is no longer retained. The
-    /// message itself carries no data.
+    /// The state to send with the Raft snapshot message for `index`, since the message itself carries no data. `None`
+    /// if that state is no longer retained.
     #[must_use]
     pub fn snapshot_at(&self, index: u64) -> Option<StateAt> {
         self.inner.shared.retained(index)
     }
 
-    /// Persists a snapshot from the leader, then passes it to Raft with the message that announced it. Returns once it
-    /// is durable.
+    /// Persists a snapshot from the leader, then passes it to Raft with the message that announced it. Returns once the
+    /// snapshot is durable.
     ///
     /// # Errors
-    /// The reason why it could not be stored. The caller must report the failure to the leader.
+    /// The reason why the snapshot could not be stored. The caller must report the failure to the leader.
     pub async fn install(&self, message: Message, snapshot: StateAt) -> Result<(), String> {
         let stopped = || "the server is stopping".to_owned();
         let tasks = self.inner.threads().tasks.clone().ok_or_else(stopped)?;
@@ -61,7 +62,7 @@ impl Store {
         stored.await.unwrap_or_else(|_| Err(stopped()))
     }
 
-    /// Reports that a member is unreachable. Raft sends it less until it responds.
+    /// Reports that a member is unreachable. Raft then throttles replication to that member until it responds.
     pub fn report_unreachable(&self, member: u64) {
         self.inner.inbox.report(Report::Unreachable(member));
     }

@@ -152,7 +152,7 @@ impl Member {
     /// Like [`Store::propose`](crate::store::Store::propose), with `at` as the current time.
     ///
     /// # Errors
-    /// The errors of that method that are known immediately.
+    /// Only the errors that are known before the writes are queued. The ticket delivers any later ones.
     pub fn propose(&self, writes: Vec<Write>, at: Millis) -> Result<WriteTicket, ProposeError> {
         if !self.is_leader() {
             let RaftStatus { member, leader, .. } = self.status();
@@ -178,7 +178,7 @@ impl Member {
         self.inbox.message(message);
     }
 
-    /// The state that belongs to this member's snapshot message for `index`.
+    /// The state to send with the Raft snapshot message for `index`, if it is still retained.
     #[must_use]
     pub fn snapshot_at(&self, index: u64) -> Option<StateAt> {
         self.shared.retained(index)

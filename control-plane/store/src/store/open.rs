@@ -27,7 +27,8 @@ const LOCK_LIMIT: Duration = Duration::from_secs(2);
 const LOCK_RETRY: Duration = Duration::from_millis(20);
 /// Batch size for scanning log entries at startup.
 const SCAN_BYTES: u64 = 4 << 20;
-/// Capacity of the checkpoint task queue. Further states would only go stale while they wait.
+/// Capacity of the checkpoint task queue. Each task holds a copy of the state, which would only go stale in a longer
+/// queue.
 const TASKS_QUEUED: usize = 1;
 
 pub(super) fn resume(

@@ -1,5 +1,5 @@
-//! The whole store: what was acknowledged is there after any crash, full disks are survived,
-//! checkpoints and the log make the same state, three members agree.
+//! End-to-end tests of the store: acknowledged writes survive any crash, a full disk is tolerated, checkpoints and the
+//! log give the same state, and three members agree.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -34,7 +34,7 @@ fn ignore() -> OnApplied {
     Box::new(|_, _| ())
 }
 
-/// A world that a store can be opened in again and again.
+/// A simulated disk and checkpoint store, on which a store can be reopened repeatedly.
 #[derive(Clone)]
 struct World {
     disk: MemoryDisk,
@@ -53,7 +53,7 @@ impl World {
         StoreConfig {
             disk: Arc::new(self.disk.clone()),
             checkpoints: Box::new(self.checkpoints.clone()),
-            // A fault of the disk ends the store, not the test.
+            // A fatal disk error must stop only the store, not the test process.
             on_fatal: Arc::new(|_| ()),
             ..StoreConfig::new(Path::new("/store"), 1, StorageKey::simulated(1))
         }
@@ -156,7 +156,7 @@ fn a_large_batch_goes_in_parts_and_comes_back_whole() {
             })
             .collect();
         assert_eq!(names, (0..20).map(|n| format!("c{n}")).collect::<Vec<_>>());
-        // More than may be under way at once.
+        // These writes together exceed the limit on bytes in flight.
         let write = |n| Write::create(config_map(&format!("large{n}"), 4 << 20));
         let outcomes = store.propose((0..17).map(write).collect()).await.unwrap();
         assert_eq!(outcomes.len(), 17);
@@ -181,7 +181,7 @@ fn a_stuck_disk_holds_writes_back_and_neither_reads_nor_leadership() {
                 tokio::spawn(async move { store.propose(create(&format!("c{n}"), 10)).await })
             })
             .collect();
-        // Longer than an election time-out: a leader whose clock waited for the disk steps down.
+        // Wait longer than the election timeout. If the stalled disk blocked Raft's ticks, the leader would step down.
         let mut leads = store.leadership();
         let lost = leads.wait_for(|leads| !leads);
         assert!(
@@ -236,7 +236,7 @@ fn a_full_disk_refuses_writes_serves_reads_and_recovers() {
     });
 }
 
-/// A list of servers that understand these formats.
+/// Writes that store a member list with one server for each of the given format versions.
 fn servers(store: &Store, formats: &[u16]) -> Vec<Write> {
     let members = (1_u64..).zip(formats).map(|(id, format)| {
         let member = members::Member {
@@ -364,7 +364,7 @@ fn a_lost_log_is_not_taken_for_a_new_server() {
     });
 }
 
-/// Proposes from several tasks until the disk fails; returns what was acknowledged.
+/// Proposes writes from several tasks until the disk fails. Returns the acknowledged writes.
 async fn write_until_failure(store: &Store, life: usize) -> BTreeMap<String, usize> {
     let tasks: Vec<_> = (0..4)
         .map(|task| {

@@ -27,7 +27,7 @@ impl Structure {
         Ok(unknown)
     }
 
-    /// Prunes and defaults a stored object, which may be older than the schema.
+    /// Prunes and defaults a stored object, which may have been written under an older schema.
     pub fn renew(&self, object: &mut Value) {
         prune(&self.schema, object, ValuePath::Root, true, &mut Vec::new());
         self.complete(object);
@@ -148,8 +148,8 @@ fn complete(schema: &Value, value: &mut Value, is_resource: bool, added: &mut us
 
 /// Returns the default of a field, and adds its size in bytes to `added`.
 fn default<'s>(schema: &'s Value, name: &str, added: &mut usize) -> Option<&'s Value> {
-    /// Nested defaults can grow exponentially. Stop defaulting at this size: the object is rejected as too large
-    /// anyway.
+    /// The limit on the bytes that defaulting may add, because nested defaults can grow exponentially. An object that
+    /// reaches the limit is rejected as too large anyway.
     const ADDED_MAX: usize = 5 << 20;
     let default = schema.get("default").filter(|_| *added < ADDED_MAX)?;
     *added += name.len() + default.to_string().len();

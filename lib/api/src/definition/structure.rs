@@ -39,8 +39,8 @@ impl Structure {
         self.types.at(crate::schema::Id(0))
     }
 
-    /// Whether `text` matches a `pattern` of the schema. Invalid patterns match everything: a definition that has one
-    /// is rejected at admission.
+    /// Whether `text` matches a regular expression from the schema. An invalid expression matches everything, but
+    /// admission rejects any CustomResourceDefinition that contains one.
     #[must_use]
     pub fn matches(&self, pattern: &str, text: &str) -> bool {
         let pattern = self.patterns.get(pattern);
@@ -58,8 +58,9 @@ pub fn pattern(text: &str) -> Result<Regex, regex::Error> {
         .build()
 }
 
-/// Translates a pattern from Go's `regexp` syntax to that of the `regex` crate. In Go, classes such as `\w` are ASCII
-/// only, brackets and set operators inside a class are literal, and so is a brace that does not start a repetition.
+/// Translates a pattern from Go's `regexp` syntax to that of the `regex` crate. Go differs in three ways: classes such
+/// as `\w` are ASCII only; brackets and set operators inside a class are literal; and a brace that does not start a
+/// repetition is literal.
 fn from_go(pattern: &str) -> String {
     let (mut out, mut rest, mut in_class) = (String::new(), pattern, false);
     while let Some(first) = rest.chars().next() {

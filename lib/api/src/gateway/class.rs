@@ -1,5 +1,5 @@
-//! Decides which Ingresses Skiff serves: those of its own class, and those without a class if its class is the default
-//! or no IngressClass exists.
+//! Decides which Ingresses Skiff serves. It serves those that name its IngressClass. It also serves those that name no
+//! class, if Skiff's class is the default or no IngressClass exists.
 
 use std::fmt;
 
@@ -22,7 +22,7 @@ pub struct Class<'a> {
     pub name: &'a str,
     /// `spec.controller`.
     pub controller: &'a str,
-    /// Whether it is marked as the default.
+    /// Whether the IngressClass is marked as the default.
     pub is_default: bool,
     /// `metadata.creationTimestamp`, unparsed. If several classes are marked as default, the newest wins.
     pub created: &'a str,
@@ -70,8 +70,8 @@ impl fmt::Display for Elsewhere<'_> {
     }
 }
 
-/// Returns why Skiff does not serve an Ingress, or `None` if it does. `named` is the class from the Ingress's field, or
-/// else from the legacy annotation.
+/// Returns why Skiff does not serve an Ingress, or `None` if Skiff serves it. `named` is the Ingress's
+/// `spec.ingressClassName`, or else its legacy class annotation.
 #[must_use]
 pub fn elsewhere<'a>(named: Option<&'a str>, classes: &'a [Class<'a>]) -> Option<Elsewhere<'a>> {
     let is_other = |class: &&Class<'_>| class.controller != CONTROLLER;

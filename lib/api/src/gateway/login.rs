@@ -10,8 +10,8 @@ const SECRET_ANNOTATIONS: [&str; 2] = [
 /// The key of the Secret that holds the `htpasswd` file.
 pub const PASSWORDS: &str = "auth";
 
-/// The name of the password Secret in an Ingress's annotations. `NAMESPACE/NAME` is accepted only for the Ingress's own
-/// namespace, so that it cannot use the passwords of another namespace.
+/// The name of the password Secret in an Ingress's annotations. The form `NAMESPACE/NAME` must name the Ingress's own
+/// namespace, so that an Ingress cannot use another namespace's passwords.
 pub fn login_secret<'a>(
     namespace: &str,
     annotation: impl Fn(&str) -> Option<&'a str>,

@@ -21,7 +21,7 @@ pub struct CustomKind<'a> {
     pub plural: &'a str,
     pub name: &'a str,
     pub scope: Scope,
-    /// Empty on servers.
+    /// The API version, set by clients from API discovery. Empty on servers.
     pub version: &'a str,
     pub singular: &'a str,
     pub short_names: &'a [&'a str],
@@ -146,7 +146,8 @@ pub(super) fn info(kind: Kind) -> &'static KindInfo {
         .expect("every custom kind is registered")
 }
 
-/// The discovered kinds in a category, each in the version that was discovered first.
+/// The custom kinds in a category, as registered through API discovery. A kind with several versions is listed once, in
+/// the version that was discovered first.
 pub(super) fn in_category(category: &str) -> Vec<Kind> {
     let kinds = KINDS.read().unwrap_or_else(PoisonError::into_inner);
     let mut seen = std::collections::BTreeSet::new();

@@ -5,7 +5,8 @@
 //! find where each token begins. Where libyaml would stop with an error, this scanner continues. That is harmless,
 //! because such a text is rejected either way.
 
-/// The parser has the same depth limit, but enforces it only after scanning the whole text.
+/// The maximum nesting depth of lists and maps. The YAML parser has the same limit, but enforces it only after scanning
+/// the whole text.
 const DEPTH_MAX: usize = 128;
 /// The limit on `%YAML` and `%TAG` lines. Real manifests have none.
 const DIRECTIVES_MAX: usize = 16;
@@ -68,7 +69,8 @@ struct Scanner<'a> {
     directives: usize,
     /// The columns of the open block collections, innermost last.
     indents: Vec<usize>,
-    /// Outside brackets only: whether a key may begin here. `key` is the most recent candidate key.
+    /// Whether a mapping key may begin at the current position. Used only outside brackets, as is `key`, the most
+    /// recent candidate key.
     key_may_begin: bool,
     key: Option<Key>,
 }
@@ -160,7 +162,8 @@ impl<'a> Scanner<'a> {
         self.indicator(self.depth == 0 && key.is_none());
     }
 
-    /// Consumes an anchor, alias or tag: its first character, then all for which `belongs` is true.
+    /// Consumes an anchor, alias or tag: its first character, then the following characters for which `belongs` returns
+    /// true.
     fn property(&mut self, belongs: impl Fn(u8) -> bool) {
         self.save_key();
         self.key_may_begin = false;

@@ -6,8 +6,8 @@ use serde_json::Value;
 use crate::kind::Kind;
 use crate::schema::{Node, Type};
 
-/// Converts strings to booleans or integers where the schema requires them. If the type is unknown, it is taken from
-/// the value's `apiVersion` and `kind`, as for documents and `List` items.
+/// Converts strings to booleans or integers where the schema requires them. If the schema allows any type, as for whole
+/// documents and `List` items, the value's `apiVersion` and `kind` select the schema.
 pub(super) fn coerce(of: Type<'_>, value: &mut Value) {
     let own = matches!(of.node(), Node::Any).then(|| own_type(value));
     let of = own.flatten().unwrap_or(of);
@@ -59,8 +59,8 @@ fn parse_bool(text: &str) -> Option<bool> {
     }
 }
 
-/// Parses integers with underscores or a leading zero. Any other number can only be a string because it was quoted, so
-/// it stays a string.
+/// Parses YAML 1.1 integers: those with underscores or a leading zero. Returns `None` for ordinary integers, which
+/// reach this function only if the user quoted them.
 fn parse_integer(text: &str) -> Option<i64> {
     let plain = text.replace('_', "");
     let sign = if plain.starts_with('-') { "-" } else { "" };

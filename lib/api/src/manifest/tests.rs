@@ -1,4 +1,4 @@
-//! Manifests as people write them, and a law for the way back.
+//! Tests of parsing hand-written manifests, and a round-trip property test.
 
 use proptest::prelude::*;
 use serde_json::json;

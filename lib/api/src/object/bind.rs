@@ -16,7 +16,8 @@ impl Object {
     /// A copy of this pod with `spec.nodeName` set and `status.nominatedNodeName` removed; `None` if the object is not
     /// a pod with a spec.
     ///
-    /// `mark` sets the `PodScheduled` condition in the status. It must not change any field that [`PodView`] reads.
+    /// The callback `mark` sets the `PodScheduled` condition in the status. The callback must not change any field that
+    /// [`PodView`] reads.
     #[must_use]
     pub fn bound_to(&self, node: &Arc<str>, mark: impl FnOnce(&mut Value)) -> Option<Self> {
         let view = PodView {
@@ -39,7 +40,8 @@ impl Object {
             meta: self.meta().clone(),
             view: View::Pod(view),
             body: serde_json::to_vec(&pod).ok()?.as_slice().into(),
-            // Keys are sorted, so nothing before `spec` has moved.
+            // The offsets `json` and `splice` are still valid: keys are sorted, so `metadata` precedes the edited
+            // `spec` and `status`.
             json: self.data.json,
             splice: self.data.splice,
         };

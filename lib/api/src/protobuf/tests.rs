@@ -9,10 +9,10 @@ use crate::schema::{Id, Merge, Number, Object, Schema};
 const DEPLOYMENT: &str = "azhzAAoVCgdhcHBzL3YxEgpEZXBsb3ltZW50EsIBCh8KA3dlYhIAGgAiACoAMgA4AEIAWgoKA2FwcBIDd2ViEpABCAAS\
     DAoKCgNhcHASA3dlYhp2ChwKABIAGgAiACoAMgA4AEIAWgoKA2FwcBIDd2ViElYSOAoFbmdpbngSBW5naW54GgVzbGVlcBoBMSoAMgoKABAAGFAiACoAQ\
     gBqAHIAgAEAiAEAkAEAogEAGgAyAEIASgBSAFgAYABoAIIBAIoBAJoBAMIBACICCgAoADgAGgwIABAAGAAgACgAOAAaACIA";
-/// For `create service nodeport s --tcp=80:8080 --node-port=30001`.
+/// The body that kubectl sends for `create service nodeport s --tcp=80:8080 --node-port=30001`.
 const SERVICE: &str = "azhzAAoNCgJ2MRIHU2VydmljZRJkChsKAXMSABoAIgAqADIAOABCAFoICgNhcHASAXMSQQodCgc4MC04MDgwEgNUQ1AYUCIHCA\
     AQkD8aACix6gESCAoDYXBwEgFzGgAiCE5vZGVQb3J0OgBCAFIAWgBgAGgAGgIKABoAIgA=";
-/// For `create ingress i --rule=a.com/x*=svc:80,tls=t`.
+/// The body that kubectl sends for `create ingress i --rule=a.com/x*=svc:80,tls=t`.
 const INGRESS: &str = "azhzAAofChRuZXR3b3JraW5nLms4cy5pby92MRIHSW5ncmVzcxJPChEKAWkSABoAIgAqADIAOABCABI2EgoKBWEuY29tEgF0GigK\
     BWEuY29tEh8KHQobCgIveBINIgsKA3N2YxIECgAQUBoGUHJlZml4GgIKABoAIgA=";
 
@@ -65,12 +65,12 @@ fn varint(mut number: u64) -> Vec<u8> {
     bytes
 }
 
-/// A field with a number.
+/// Encodes a varint field.
 fn number(field: u64, content: i64) -> Vec<u8> {
     [varint(field << 3), varint(content.cast_unsigned())].concat()
 }
 
-/// A field with a text, bytes or a message made of these parts.
+/// Encodes a length-delimited field whose payload is the concatenation of `content`.
 fn parts(field: u64, content: &[&[u8]]) -> Vec<u8> {
     let content = content.concat();
     let length = varint(content.len() as u64);
@@ -298,7 +298,7 @@ fn a_short_body_does_not_fill_the_memory() {
     assert!(said.ends_with("too many fields"), "{said}");
 }
 
-/// How many values a value is made of.
+/// Counts the nodes of a JSON value, including the value itself.
 fn size(value: &Value) -> usize {
     1 + match value {
         Value::Array(items) => items.iter().map(size).sum(),
@@ -339,13 +339,14 @@ fn a_damaged_message_is_rejected_or_ends_on_a_field_boundary() {
             .iter()
             .fold(object, |outer, field| child(outer, *field));
         cases.bytes(valid, |damaged| {
-            // The enclosing messages get correct lengths, or they would reject almost every input.
+            // Wrap the damaged bytes in enclosing messages with correct lengths. Otherwise almost every input would
+            // fail the length check.
             let wrap = |inner: Vec<u8>, field: &u16| parts((*field).into(), &[&inner]);
             let object = path.iter().rfold(damaged.to_vec(), wrap);
             let Ok(mut value) = decode(&body(version, kind, &[&object])) else {
                 return false;
             };
-            // Besides the fields, there are the object itself, its version and its kind.
+            // The 3 extra JSON values are the object itself, its `apiVersion` and its `kind`.
             assert!(size(&value) <= object.len() + 3);
             // Concatenated messages are merged, so an appended field changes only that field.
             let generation = parts(1, &[&number(7, 9)]);

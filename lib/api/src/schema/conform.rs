@@ -14,8 +14,8 @@ use serde_json::{Map, Value};
 use super::{Field, Node, Type};
 use crate::{quantity, typed};
 
-/// The nesting limit for untyped values. The JSON parser stops at 128 levels, and a stored object that cannot be parsed
-/// again would stop every server.
+/// The nesting limit for untyped values. The JSON parser rejects more than 128 levels, and every server would stop on a
+/// stored object that it cannot parse.
 const DEPTH_MAX: usize = 64;
 
 /// Decodes base64 as Go does, ignoring trailing bits after the last byte.
@@ -45,8 +45,8 @@ impl Type<'_> {
         ConformPass::default().within(self, value)
     }
 
-    /// Like [`Type::conform`], for a fragment of an object that may be compared with what the client sent. Empty, zero
-    /// and false fields are kept, and quantities stay as written.
+    /// Like [`Type::conform`], but for a fragment of an object. The result must stay comparable with what the client
+    /// sent, so empty, zero and false fields are kept, and quantities stay as written.
     ///
     /// # Errors
     /// Same as [`Type::conform`].
@@ -264,7 +264,8 @@ fn mismatch(of: Type<'_>, value: &Value, place: ValuePath<'_>) -> String {
     cannot_unmarshal(value, is_whole, place, &of.go_name())
 }
 
-/// Go's message for a value that is not of the `expected` type. `is_whole` is true if that is an integer type.
+/// Go's error message for a value that does not have the type named by `expected`. `is_whole` is true if the expected
+/// type is an integer.
 pub(super) fn cannot_unmarshal(
     value: &Value,
     is_whole: bool,

@@ -14,8 +14,8 @@ use crate::quantity::{self, InvalidQuantity};
 /// The maximum number of characters of a malformed value to quote in a message.
 const QUOTED_MAX: usize = 40;
 
-/// A value that Go clients cannot decode. It makes them fail on the whole object, and on every list that contains the
-/// object.
+/// A value that Go clients cannot decode. One such value makes them reject the whole object, and every list that
+/// contains the object.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Defect {
     /// The location of the value, as a JSON pointer.
@@ -63,7 +63,7 @@ impl Type<'_> {
         found
     }
 
-    /// The first of `defects` that the `old` value does not have.
+    /// The first entry of `defects` that is not already a defect of the previous object, `old`.
     #[must_use]
     pub fn new_defect<'d>(self, old: &Value, defects: &'d [Defect]) -> Option<&'d Defect> {
         let known: BTreeSet<Defect> = self.defects(old).into_iter().collect();

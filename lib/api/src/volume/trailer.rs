@@ -4,7 +4,8 @@
 //! An archive with a warning ends with a one-block pax `comment`, an entry for the root directory with the user name
 //! [`MARK`], and two blocks of zeros. `tar` and earlier versions of Skiff ignore both the comment and the name.
 
-/// The user name in the last entry of an archive that has a warning. File contents cannot forge it.
+/// The user name that marks the last tar entry of an archive that has a warning. It is in a tar header, so file
+/// contents cannot forge it.
 pub const MARK: &str = "skiff-warning";
 /// The maximum length of a warning in bytes, so that it fits into one block with its pax key.
 pub const WARNING_MAX: usize = 490;

@@ -1,4 +1,4 @@
-//! The client against servers in this process: protocols, errors, fail-over, paging.
+//! Tests of the client against in-process servers: protocols, errors, failover and pagination.
 
 mod failover;
 
@@ -55,7 +55,7 @@ async fn each_protocol_carries_requests_over_one_connection() {
 
 #[tokio::test]
 async fn a_request_s_own_timeout_overrides_the_client_s() {
-    // The kernel accepts connections, and nobody answers.
+    // The kernel accepts connections on this socket, but no response is ever sent.
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let server = format!("http://{}", silent.local_addr().unwrap());
     let mut config = Fake::start(Protocols::Plain, |_| ok("")).await.config();

@@ -29,8 +29,8 @@ struct Variable {
 }
 
 impl Plugin {
-    /// Runs the plugin and returns its token. A relative command path is resolved against `base_dir`. The error text
-    /// completes [`crate::ConfigError::Plugin`].
+    /// Runs the plugin and returns its token. A relative command path is resolved against `base_dir`. The caller wraps
+    /// an error message in [`crate::ConfigError::Plugin`].
     pub(super) fn token(&self, base_dir: &Path) -> Result<Token, String> {
         let program = &self.command;
         let interactive = self.interactive_mode != "Never" && std::io::stdin().is_terminal();

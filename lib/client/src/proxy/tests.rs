@@ -1,4 +1,4 @@
-//! The choice of a proxy, and what is sent to one.
+//! Tests of proxy selection and proxy handshakes.
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
@@ -77,7 +77,7 @@ fn an_invalid_variable_fails_only_where_it_applies_and_hides_its_password() {
     }
 }
 
-/// Connects through a proxy that expects these bytes and answers with those.
+/// Connects through a fake proxy. Each `script` entry holds the bytes that the proxy expects and its reply.
 async fn handshake(url: &str, script: &[(&[u8], &[u8])]) -> io::Result<TcpStream> {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("{url}{}", listener.local_addr().unwrap());

@@ -1,4 +1,4 @@
-//! The machine against a server that does what servers do to watches.
+//! Tests of the watch state machine against a fake server with scripted responses and failures.
 
 use std::collections::VecDeque;
 
@@ -21,8 +21,8 @@ fn line(kind: &str, revision: &str) -> String {
     format!("{}\n", json!({"type": kind, "object": object(revision)}))
 }
 
-/// Plays a script of answers, then stays silent; returns the events and the revisions that were
-/// watched from (`list` for a list).
+/// Runs a watch against a server that sends the responses in `script` and then stops responding. Returns the events
+/// received, and the starting revision of each request (`list` for a list request).
 async fn play(script: Vec<FakeResponse>, events: usize) -> (Vec<String>, Vec<String>) {
     let mut script = VecDeque::from(script);
     let fake = Fake::start(Protocols::Plain, move |_| {

@@ -40,7 +40,8 @@ impl Watchdog {
         context.now.since(self.booted)
     }
 
-    /// When a new agent starts, undoes the lease extension from its predecessor's shutdown notice.
+    /// Caps each pod's kill deadline at one normal lease from now. Called when an agent starts, because the previous
+    /// agent may have extended the leases on shutdown.
     pub(super) fn take_over(&mut self, context: &mut Context, node: usize) {
         let last = self.clock(context) + LEASE;
         for (uid, end) in self.ends.clone() {

@@ -1,5 +1,5 @@
-//! Keeps the node's own Node object up to date, like the real agent, and corrects changes by others. If the object is
-//! missing it is created, which stands for joining.
+//! Keeps the node's own Node object up to date, like the real agent, and corrects changes by others. A missing Node is
+//! created, which simulates joining the cluster.
 
 use std::time::Duration;
 

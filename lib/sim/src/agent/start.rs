@@ -26,12 +26,14 @@ use crate::time::Time;
 use crate::watcher::Watcher;
 use crate::workload::stack::{BATCH, BATCH_RUNS};
 
-/// CPUs of a node. Its capacity lets a few nodes hold all pods of a simulation.
+/// The CPU count of a simulated node. The capacities here are large enough for a few nodes to hold all pods of a
+/// simulation.
 const CPUS: u32 = 4;
 const MEMORY_BYTES: u64 = 8 << 30;
 const DISK_BYTES: u64 = 100 << 30;
 const PODS: u32 = 110;
-/// The restart grace that an agent announces when it shuts down gracefully. Some restarts exceed it.
+/// The time within which a gracefully stopping agent announces that it will be back. Some simulated restarts take
+/// longer.
 const GRACE: Duration = Duration::from_secs(8);
 /// How long a stopping agent waits for the response to its shutdown notice.
 const SHUTDOWN_NOTICE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -128,7 +130,7 @@ impl Agent {
         }
     }
 
-    /// Shuts the agent down gracefully, after sending a shutdown notice with its restart grace.
+    /// Shuts the agent down gracefully. It first sends a shutdown notice, which says how soon it will be back.
     pub(crate) fn end(&mut self, context: &mut Context) {
         if let Some(mut running) = self.running() {
             let patch = json!({"metadata": {"annotations": {BACK_WITHIN: format!("{GRACE:?}")}}});

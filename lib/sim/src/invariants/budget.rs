@@ -12,8 +12,8 @@ use crate::workload::stack::{BULK, BULK_MIN};
 /// The invariant's name, as printed on a violation.
 pub const SENTENCE: &str = "a budget is never broken by an eviction";
 
-/// Pods that failed or were scaled down since the budget was last written. They still count as healthy, because an
-/// eviction in flight could not know about them.
+/// Pods that failed or were scaled down since the PodDisruptionBudget was last written. The check still counts them as
+/// healthy, because an eviction that was already in flight could not have known that they were gone.
 #[derive(Debug, Default)]
 pub(super) struct Budget(BTreeSet<Key>);
 

@@ -31,7 +31,8 @@ struct NodeHeartbeats {
 }
 
 impl NodeHeartbeats {
-    /// The longest heartbeat gap that a decision committed now may be based on.
+    /// The longest gap in the node's heartbeats that the leader may have seen when it made a decision that commits at
+    /// `now`.
     fn silence(&self, now: Time) -> Duration {
         let ended = self
             .before
@@ -52,7 +53,7 @@ impl HeartbeatGaps {
         heard.last = now;
     }
 
-    /// Checks a change. `state` is the state after the whole command.
+    /// Checks that a pod deletion was justified. `state` is the state after the whole command that contains the change.
     pub(super) fn changed(&self, state: &State, change: &Change, now: Time) -> CheckResult {
         match Deletion::of(change) {
             Some(one) if one.reason == "DeletionByTaintManager" => {
@@ -92,7 +93,7 @@ fn check_replacement(state: &State, pod: &Object) -> CheckResult {
     let Some(set) = set.filter(lives) else {
         return Ok(());
     };
-    // Lost pods do not count, because no pod is stopped in favour of them.
+    // Do not count pods marked `NodeLost`, because the controller never stops another pod in their favour.
     let counts = |other: &&Object| {
         let view = other.pod();
         let runs = view.is_some_and(|view| !view.lost && !view.phase.is_terminal());
@@ -103,7 +104,8 @@ fn check_replacement(state: &State, pod: &Object) -> CheckResult {
     let replicas = value.pointer("/spec/replicas").and_then(Value::as_u64);
     let wanted = replicas.unwrap_or(1);
     if u64::try_from(left).is_ok_and(|left| left > wanted) {
-        // There is still a surplus: other pods were to be deleted too but changed meanwhile, and are deleted next.
+        // The ReplicaSet still has too many pods. The other deletions failed because those pods changed concurrently,
+        // and they will be retried.
         return Ok(());
     }
     let is_replacement = |other: &&Object| {

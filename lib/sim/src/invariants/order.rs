@@ -13,8 +13,8 @@ use crate::workload::stack::DATABASE;
 /// The invariant's name, as printed on a violation.
 pub const SENTENCE: &str = "a StatefulSet's pods come upwards, and change and go downwards";
 
-/// The ordinals that were ready at any time since the StatefulSet's last status update. Its next pass may have seen
-/// them ready.
+/// The ordinals of the pods that were ready at any time since the StatefulSet's last status update. The controller may
+/// have seen any of them as ready.
 #[derive(Debug, Default)]
 pub(super) struct Order(BTreeSet<u32>);
 

@@ -178,7 +178,8 @@ fn the_operation_that_fits_nowhere_is_named() {
 }
 
 proptest! {
-    /// Runs operations against one real register, each at some point between its begin and its end.
+    /// Builds a history by running operations on a real register. Each operation takes effect at some point between its
+    /// start and its end.
     #[test]
     fn what_one_register_did_is_linearizable_and_with_one_read_spoilt_it_is_not(
         plan in prop::collection::vec((0..4_u8, 0..30_u64, 0..30_u64, any::<bool>()), 1..40),

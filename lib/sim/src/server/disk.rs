@@ -1,4 +1,4 @@
-//! A server's in-memory disk, optionally wrapped to skip syncs for a mutation.
+//! A server's in-memory disk, optionally wrapped to skip syncs as a deliberate bug.
 
 use std::io;
 use std::path::Path;
@@ -11,7 +11,8 @@ use crate::mutation::Mutation;
 
 /// Byte range of the length field in a log frame. The payload is encrypted, so only its length identifies it.
 const LENGTH: std::ops::Range<usize> = 4..8;
-/// Payload length of a frame that holds only a hard state, including salt and tag. All other frames are longer.
+/// Payload length of a log frame that holds only Raft's hard state (term, vote and commit index), including the
+/// encryption salt and tag. All other frames are longer.
 const HARD_STATE: u32 = 16 + 25 + 16;
 
 /// A disk that skips some syncs.

@@ -1,5 +1,5 @@
-//! The leader's lease loop as a state machine: collects heartbeats, does a linearizable read, then runs the real
-//! grantor.
+//! The leader's loop that grants leases for fenced pods, as a state machine. Each round collects heartbeats, does a
+//! linearizable read, then runs the real `LeaseGrantor`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! The leader's loops in virtual time. The passes are those of the engine's driver; only the waiting is simulated.
+//! The leader's controllers and scheduler in virtual time. They run the engine's real code; only the waiting is
+//! simulated.
 
 use std::collections::BTreeMap;
 
@@ -38,7 +39,8 @@ pub(super) struct Loops {
     scheduling: Option<Scheduling>,
     pub(super) fencing: Fencing,
     health: Option<WriteTicket>,
-    /// The server's listening time when it became leader, plus the time that agents get to reconnect.
+    /// When node health checks start to count missed heartbeats: the time that this server had been listening for
+    /// heartbeats when it became leader, plus the time that agents get to reconnect.
     since: std::time::Duration,
     /// Earlier states, kept only for [`Mutation::BindUnguarded`].
     earlier: BTreeMap<Time, State>,

@@ -37,7 +37,8 @@ const HISTORY_BYTES: usize = 512 << 10;
 const CHECKPOINT_BYTES: u64 = 256 << 10;
 /// Changes per thousand that are hidden from watchers under [`Mutation::DropWatchEvent`].
 const DROPPED_PER_MILLE: u64 = 5;
-/// Crashes per thousand that happen in the middle of a write, within the next `TORN_AFTER` writes and syncs.
+/// Crashes per thousand that happen in the middle of a write. Such a crash occurs within the next `TORN_AFTER` writes
+/// and syncs.
 const TORN_PER_MILLE: u64 = 600;
 const TORN_AFTER: u64 = 6;
 /// Delay in milliseconds before a server that failed to start is started again.
@@ -71,7 +72,7 @@ impl Outbound for Outbox {
     }
 }
 
-/// Queue of what the member has applied and the invariant checker has not seen yet.
+/// Queue of the changes that the Raft member has applied and the invariant checker has not seen yet.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Feed(Arc<Mutex<Vec<Applied>>>);
 
@@ -224,7 +225,7 @@ impl Server {
 
     /// Crashes the process and its machine. Unsynced data may be lost.
     pub(crate) fn crash(&mut self, context: &mut Context) {
-        // Release the events held for a paused process; they will now find it dead.
+        // Release any events that were held back while the process was paused. They are delivered after the crash.
         self.resume(context);
         let torn = std::mem::take(&mut self.disk_failing);
         let Some(running) = self.running.take() else {

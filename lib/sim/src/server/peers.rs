@@ -65,7 +65,7 @@ impl ServerStep<'_> {
     /// Handles an incoming message.
     pub(super) fn receive(&mut self, context: &mut Context, from: Peer, message: Message) {
         match message {
-            // The message is for the member that this server has replaced.
+            // Ignore messages addressed to the old Raft member that this server has replaced.
             Message::Raft(message) if message.to != self.id => {}
             Message::Snapshot(parts) if parts.0.to != self.id => {
                 let refused = Message::SnapshotDone {

@@ -217,7 +217,7 @@ impl PendingRequests {
         }
     }
 
-    /// Responds to all requests that are ready. Returns whether any write or read was.
+    /// Responds to all requests that are ready. Returns whether any write or read completed.
     pub(super) fn poll(&mut self, context: &mut Context, env: &RequestEnv<'_>) -> bool {
         let written = self.poll_writes(context, env);
         let read = self.poll_reads(context, env);
@@ -323,7 +323,8 @@ impl PendingWrite {
     }
 }
 
-/// Strips the budget or the quota from a write, if the simulation has that mutation.
+/// Injects the `EvictUnguarded` or `AllocateUnguarded` bug, if enabled: drops the disruption budget or quota update
+/// from a write.
 fn mutated(context: &Context, write: Write) -> Write {
     let is_unguarded = context.has_mutation(if write.key().kind == Kind::Service {
         Mutation::AllocateUnguarded

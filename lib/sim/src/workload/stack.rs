@@ -83,8 +83,8 @@ fn database() -> Call {
     object(Kind::StatefulSet, DATABASE, json!({"spec": spec}))
 }
 
-/// Creates the ledger Deployment. Its pod has a short toleration, so that some outages end before the eviction and some
-/// after.
+/// Creates the one-replica `ledger` Deployment. Its pod tolerates an unreachable node only briefly, so that some
+/// outages end before the pod is evicted and some after.
 fn ledger() -> Call {
     let labels = json!({"app": LEDGER});
     let impatient = json!([{"key": skiff_api::UNREACHABLE, "operator": "Exists",
@@ -96,7 +96,8 @@ fn ledger() -> Call {
     object(Kind::Deployment, LEDGER, json!({"spec": spec}))
 }
 
-/// Keeps the Services close to their quota, so that concurrent creates compete for the last place and for a port.
+/// Creates or deletes a Service, keeping their number close to the quota. Concurrent creates then compete for the last
+/// unit of quota and for node ports.
 fn change_service(rng: &mut Rng, objects: &Objects) -> Call {
     let existing: Vec<_> = objects.of_kind(Kind::Service).collect();
     if let Some(one) = rng
@@ -144,7 +145,8 @@ fn job(completions: u32) -> Value {
 /// The calls that create the initial objects, in reverse order.
 pub(crate) fn setup_calls() -> Vec<Call> {
     let budget = json!({"minAvailable": BULK_MIN, "selector": {"matchLabels": {"app": BULK}}});
-    // Keep no Job history, so that an existing Job's name cannot mask a duplicate run.
+    // Keep no Job history. Otherwise a duplicate run would fail on the existing Job's name, and the bug would go
+    // unnoticed.
     let minutely = json!({"schedule": "* * * * *", "jobTemplate": job(1),
         "successfulJobsHistoryLimit": 0, "failedJobsHistoryLimit": 0});
     let network =
@@ -172,8 +174,8 @@ pub(crate) fn setup_calls() -> Vec<Call> {
     ]
 }
 
-/// The calls that let the cluster settle: suspend the CronJob and scale down so that every pod fits. The ledger is
-/// scaled down too, because it would wait forever for a dead node.
+/// The calls that let the cluster settle: suspend the CronJob and scale down so that every pod fits. The `ledger`
+/// Deployment is scaled down too, because its pod cannot be replaced while its node is dead.
 pub(crate) fn teardown_calls() -> Vec<Call> {
     let emptied = [BULK, URGENT, RIVAL, LEDGER]
         .map(|name| patch(Kind::Deployment, name, &json!({"replicas": 0})));

@@ -80,7 +80,8 @@ impl Inflater {
     }
 }
 
-/// Encodes a block with no headers. The trailing empty deflate block makes the client's inflater flush it.
+/// Encodes a SPDY header block with no headers. It ends with an empty deflate block, which makes the client's inflater
+/// flush its output.
 pub(super) fn none(is_first: bool) -> Vec<u8> {
     let head: &[u8] = if is_first { &ZLIB_HEAD } else { &[] };
     [head, &stored(&[0; 4]), &stored(&[])].concat()

@@ -34,8 +34,9 @@ pub enum Outcome {
     Bad,
 }
 
-/// Returns an endpoint's history after a request. `others_out` of the `count` endpoints are already ejected; at most
-/// half of all endpoints are ever ejected.
+/// Returns an endpoint's failure history, updated with the outcome of a request. `count` is the total number of
+/// endpoints, and `others_out` is how many of the others are already ejected. At most half of all endpoints are ever
+/// ejected.
 #[must_use]
 pub fn after(
     history: History,

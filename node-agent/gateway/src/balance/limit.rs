@@ -7,8 +7,8 @@ use crate::balance::Rate;
 /// Nanoseconds on the process's monotonic clock.
 pub type Nanos = u64;
 
-/// Takes a token for one request and returns the new `full_at`. Pass in the value returned for the client's previous
-/// request.
+/// Takes a token from a client's bucket for one request. Returns the new time at which the bucket will be full; pass it
+/// as `full_at` for the client's next request.
 ///
 /// # Errors
 /// If the bucket is empty, how long the client should wait.

@@ -92,7 +92,8 @@ fn draw(count: usize, random: u32) -> usize {
     usize::try_from(index).unwrap_or(0)
 }
 
-/// Whether an endpoint accepts this draw. During slow start the probability grows linearly with the endpoint's age.
+/// Whether a randomly drawn endpoint may be used despite slow start. During slow start, the probability grows linearly
+/// with the endpoint's age.
 fn passes_slow_start(since: Tick, now: Tick, slow_start: Tick, random: u32) -> bool {
     let age = now.saturating_sub(since);
     if age >= slow_start {

@@ -3,7 +3,8 @@
 
 use http::Method;
 
-/// Retries earned per request, in thousandths. More retries would overload a service that is already slow.
+/// Each request adds this many thousandths of a retry to its backend's retry budget. A higher retry rate would overload
+/// a service that is already slow.
 const SHARE_PERMILLE: u32 = 200;
 
 /// The initial retry budget, in thousandths of a retry.
@@ -30,7 +31,7 @@ pub enum Failure {
 pub struct RetryContext<'a> {
     /// The request's method.
     pub method: &'a Method,
-    /// Whether any of its body may have been sent.
+    /// Whether any of the request's body may have been sent.
     pub body_used: bool,
     /// Attempts so far.
     pub tries: u8,

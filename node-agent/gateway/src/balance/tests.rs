@@ -1,4 +1,4 @@
-//! Decisions about endpoints, as tables and laws.
+//! Table-driven and property tests of load balancing across endpoints.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use super::retry::{self, Budget, Failure, RetryContext};
 use super::{Tick, limit};
 use crate::balance::Rate;
 
-/// Numbers that look like chance and are the same at each run.
+/// A deterministic pseudo-random number generator (xorshift).
 fn chance(seed: u32) -> impl FnMut() -> u32 {
     let mut state = seed | 1;
     move || {

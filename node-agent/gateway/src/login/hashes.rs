@@ -156,7 +156,7 @@ mod tests {
             "rl.3StKT.4T8M",
             "$5$salt$hash",
             "{SHA}short",
-            // It would take hours.
+            // A bcrypt cost of 31 would take hours to verify.
             "$2b$31$abcdefghijklmnopqrstuuOQiyCxlgf/oeuTqixKmWdcYUh4Hjl0a",
         ];
         for text in others {

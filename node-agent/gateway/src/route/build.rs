@@ -232,8 +232,8 @@ impl Builder {
         (backend, canary)
     }
 
-    /// Adds the default backend for each host in the Ingress's rules. If there are no rules, or a rule has no host, it
-    /// applies to all hosts.
+    /// Adds the Ingress's default backend for each host in its rules. If there are no rules, or a rule has no host, the
+    /// default backend applies to all hosts.
     fn defaults(&mut self, ingress: &Ingress, owner: &IngressRef) {
         let (Some(spec), Some(read)) = (ingress.spec.as_ref(), self.read.get(owner).cloned())
         else {

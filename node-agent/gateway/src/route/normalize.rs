@@ -57,8 +57,8 @@ fn merge_slashes(path: Cow<'_, str>) -> Cow<'_, str> {
     Cow::Owned(text)
 }
 
-/// How lenient servers read a normalized path: `%2F` and backslash are slashes, and a semicolon ends a segment. Returns
-/// `None` if the path has none of these.
+/// Returns a normalized path as a lenient backend server would read it: `%2F` and backslash become slashes, and a
+/// semicolon ends a segment. Returns `None` if the path has none of these.
 pub(super) fn lenient(plain: &str) -> Option<String> {
     if !plain.contains("%2F") && !plain.contains(['\\', ';']) {
         return None;
@@ -125,7 +125,7 @@ mod tests {
     }
 
     proptest! {
-        /// Whichever characters somebody writes by their code, the path stays the same.
+        /// A path normalizes to the same result no matter which characters are percent-encoded.
         #[test]
         fn codes_change_nothing(
             path in "/?([a-zü€%;@ ]{1,4}/?){0,6}",

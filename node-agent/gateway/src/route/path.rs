@@ -3,8 +3,8 @@
 
 use std::borrow::Cow;
 
-/// A path that servers interpret differently. Some treat an encoded slash, a backslash or a semicolon as the end of a
-/// `..` segment, and others do not.
+/// Error for a request path that backend servers would interpret in different ways. Some treat an encoded slash, a
+/// backslash or a semicolon as the end of a `..` segment, and others do not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ambiguous;
 
@@ -101,7 +101,7 @@ mod tests {
         }
     }
 
-    /// What a server makes of a path that decodes first and resolves then.
+    /// The path segments as seen by a backend that percent-decodes the path before it resolves dot segments.
     fn as_a_lenient_server_reads_it(path: &str) -> Vec<String> {
         let plain = path.to_ascii_lowercase().replace("%2e", ".");
         let plain = plain
@@ -122,7 +122,8 @@ mod tests {
     }
 
     proptest! {
-        /// Whatever is let through begins, for every server, as the rules have seen it.
+        /// An accepted path has no dot segments under any decoding, so a backend sees the same prefix that the routing
+        /// rules matched.
         #[test]
         fn no_server_finds_dots_in_what_is_left(path in "(/|%2f|%5C|\\\\|\\.|%2e|%2E|;|a|b){0,12}") {
             let path = format!("/{path}");

@@ -192,7 +192,7 @@ mod tests {
         for text in ["v1", "http://x/$1", "/$host", "/$0", "/a$"] {
             assert!(Target::parse(text).is_err(), "{text}");
         }
-        // Takes other engines for ever.
+        // This pattern takes exponential time in a backtracking regex engine.
         let slow = Pattern::parse("/(a+)+$").unwrap();
         assert!(!slow.is_match(&format!("/{}b", "a".repeat(5000))));
     }

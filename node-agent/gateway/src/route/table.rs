@@ -138,7 +138,8 @@ impl Paths {
         }
         let mut begin = path.trim_end_matches('/');
         if begin.len() > self.longest {
-            // Cut the path to the longest prefix's length, and drop a segment that the cut splits: it cannot match.
+            // Cut the path to the length of the longest prefix rule. If the cut splits a segment, drop that segment,
+            // since a partial segment cannot match.
             let ends_there = path.as_bytes().get(self.longest) == Some(&b'/');
             // If the cut falls inside a UTF-8 character, back up to a character boundary.
             let mut ends = (0..=self.longest).rev();

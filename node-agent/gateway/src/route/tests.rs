@@ -1,4 +1,4 @@
-//! Which path of which Ingress a request belongs to.
+//! Tests of matching requests to Ingress paths.
 
 use k8s_openapi::api::networking::v1::{Ingress, IngressClass};
 use serde_json::{Value, json};
@@ -96,7 +96,7 @@ fn a_path_is_found_in_every_spelling_and_no_spelling_leads_around_it() {
         ("/admin/x", "admin"),
         ("/%61dmin/x", "admin"),
         ("/%40me", "me"),
-        // No other spelling: no service takes it for `/admin`.
+        // Double encoding is not decoded: no backend reads this path as `/admin`.
         ("/%2561dmin/x", "root"),
         ("/admin%2Fx", "ambiguous"),
         ("//admin//x", "admin"),

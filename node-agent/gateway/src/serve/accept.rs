@@ -162,7 +162,7 @@ impl Thread {
     }
 }
 
-/// Serves incoming connections until the queue is closed and all have finished, or until `hurry` is cancelled.
+/// Serves incoming connections until the queue is closed and all have finished, or until `force_close` is cancelled.
 async fn work(
     worker: Arc<Worker>,
     mut arrivals: mpsc::UnboundedReceiver<Accepted>,

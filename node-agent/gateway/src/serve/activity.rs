@@ -10,8 +10,8 @@ use crate::serve::proxy::Tunnel;
 /// How long a client may leave response data unread.
 const UNREAD_MAX: Duration = Duration::from_secs(60);
 
-/// Stalled responses are counted per period of this length, instead of having a timer each. A response may stall for
-/// three full periods.
+/// Length of the time buckets (periods) in which stalled responses are counted, which avoids one timer per response. A
+/// response may stall for three full periods.
 const PERIOD: Duration = Duration::from_secs(UNREAD_MAX.as_secs() / 3);
 
 /// Number of period counters: three full periods and the current one.
@@ -274,7 +274,7 @@ mod tests {
         let (activity, mut earlier) = (Activity::default(), CheckState::default());
         activity.begin();
         for _ in 0..300 {
-            // Each waits for a while, and another one begins to wait before it goes on.
+            // Two responses are blocked for overlapping periods, but neither long enough to count as stuck.
             let one = activity.wait();
             assert_eq!(looks(&activity, &mut earlier, 30), ConnectionState::Busy);
             let other = activity.wait();

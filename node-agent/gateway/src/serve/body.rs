@@ -210,7 +210,8 @@ impl Reply {
         idle_timeout: Duration,
         mut record: RequestRecord,
     ) -> Self {
-        // Start the unread timeout before the first byte: the client's flow-control window may be zero from the start.
+        // Start the timeout for a client that does not read, even before the first byte: its flow-control window may
+        // be zero from the start.
         record.start_waiting();
         Self::Proxied(Box::new(Proxied {
             source,

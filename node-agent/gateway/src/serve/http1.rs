@@ -20,8 +20,8 @@ use crate::serve::proxy;
 /// Maximum size of hyper's read and write buffers.
 const BUFFER_MAX: usize = 64 * 1024;
 
-/// Delay before the first idle check. It then doubles up to [`CHECK_INTERVAL`]. It is short so that a client with a single
-/// request releases its buffers quickly, and new connections reuse that memory.
+/// Delay before a connection's first idle check. The delay then doubles up to [`CHECK_INTERVAL`]. It starts short so
+/// that a connection with a single request releases its buffers quickly, for new connections to reuse.
 const FIRST_CHECK_DELAY: Duration = Duration::from_millis(50);
 
 /// Limits, in bytes and time, for discarding what a client still sends after the response.

@@ -25,7 +25,8 @@ const WINDOW: u32 = 256 * 1024;
 /// Keep-alive: an idle client is pinged after this time, and must reply within the same time.
 const PING: Duration = Duration::from_secs(20);
 
-/// How long the other streams of a connection may continue once one response is stuck unread.
+/// Once the client has stopped reading one response, the connection's other streams get this long to finish before the
+/// connection is closed.
 const UNREAD_MAX: Duration = Duration::from_secs(120);
 
 fn builder() -> http2::Builder<TokioExecutor> {

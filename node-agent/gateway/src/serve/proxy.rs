@@ -239,7 +239,8 @@ async fn forward(
 ) -> Result<attempt::ProxiedResponse, LocalResponse> {
     let settings = &routed.live.route.settings;
     let wants_tunnel = upgrade::is_wanted(&head);
-    // The body would be ambiguous: one side could read it as tunnel data and the other as the next request.
+    // Reject an upgrade request with a body: one side could read the body as tunnel data, and the other as the next
+    // request.
     if wants_tunnel && !body.is_end_stream() {
         return Err(LocalResponse::UpgradeBody);
     }

@@ -82,7 +82,7 @@ impl Upstream {
             .set_ready(all.any(|endpoint| endpoint.accepts_new_connections()));
     }
 
-    /// Takes a sample for a report, if the backend has an autoscaler.
+    /// Samples the backend's traffic for the gateway's report to the servers. `None` if the backend has no autoscaler.
     pub(crate) fn traffic(&self) -> Option<Traffic> {
         self.demand.traffic(|| {
             self.state()
@@ -159,8 +159,8 @@ impl Upstream {
         all.any(|one| endpoint.refers_to(one.address))
     }
 
-    /// Picks an endpoint for a request. Prefers the one that `again` selects, unless it is removed, ejected or equal to
-    /// `avoid`.
+    /// Picks an endpoint for a request. Prefers the endpoint that `affinity` selects, unless that one is removed,
+    /// ejected or equal to `avoid`.
     pub(crate) fn pick(
         &self,
         (now, slow_start): (Tick, Tick),

@@ -20,7 +20,7 @@ struct CachedSecret {
     pair: Pair,
     /// The parsed form of `pair`, or the parse error.
     found: Result<(Arc<CertifiedKey>, ValidityPeriod), String>,
-    /// The validity of `found` at the last check.
+    /// Whether the certificate in `found` was valid, expired or not yet valid at the last check.
     validity: Option<Validity>,
     /// The certificate in use: the last one that was valid when checked. It may have expired since.
     key: Option<Arc<CertifiedKey>>,
@@ -148,7 +148,7 @@ mod tests {
 
     use super::*;
 
-    /// A certificate of so many days of 1970, and its key.
+    /// A certificate and its key. `days` is the validity period, in days since 1 January 1970.
     fn pair(days: (u8, u8)) -> Pair {
         let mut asked = rcgen::CertificateParams::new(["h".to_owned()]).unwrap();
         asked.not_before = rcgen::date_time_ymd(1970, 1, days.0 + 1);

@@ -1,4 +1,4 @@
-//! What the access log says of requests, with real sockets and a real file.
+//! Tests of the access log, using real sockets and a real file.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -13,12 +13,12 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 
-/// The lines of a log as soon as there are so many.
+/// Waits until the access log has at least `count` lines, and returns them as JSON.
 async fn lines(log: &Path, count: usize) -> Vec<Value> {
     let reading = async {
         loop {
             let text = std::fs::read_to_string(log).unwrap();
-            // What has no end yet is no line.
+            // Ignore a partially written last line.
             let whole = text.rfind('\n').map_or("", |end| &text[..end]);
             if whole.lines().count() >= count {
                 let lines = whole
@@ -32,7 +32,8 @@ async fn lines(log: &Path, count: usize) -> Vec<Value> {
     tokio::time::timeout(SOON, reading).await.unwrap()
 }
 
-/// Hangs up on the first request, and says this to all others, and then nothing.
+/// Starts an upstream that closes the connection on the first request. For later requests it writes `said` and sends
+/// nothing more.
 async fn second_time(said: &'static str) -> (SocketAddr, JoinHandle<()>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -50,7 +51,7 @@ async fn second_time(said: &'static str) -> (SocketAddr, JoinHandle<()>) {
     (address, task)
 }
 
-/// Sends a request and reads what comes back, as far as it comes: so many bytes of a body.
+/// Sends a request and returns the number of body bytes received before the response ends or fails.
 async fn exchange(to: SocketAddr, method: &str, target: &str) -> usize {
     let mut request = get_request("shop.example", target);
     *request.method_mut() = method.parse().unwrap();
@@ -69,7 +70,7 @@ async fn exchange(to: SocketAddr, method: &str, target: &str) -> usize {
     bytes
 }
 
-/// What a line should say: method and target, status, route, endpoint, tries and reason.
+/// The expected fields of an access log line: method and target, status, route, endpoint, attempts and reason.
 type Expected = (&'static str, u16, Value, Value, u32, Value);
 
 fn line(of: &Expected, bytes: usize) -> Value {
@@ -81,7 +82,7 @@ fn line(of: &Expected, bytes: usize) -> Value {
         "requestId": "abc-1", "userAgent": "tests", "status": status, "bytes": bytes,
         "canary": false, "tries": tries,
     });
-    // What there is nothing of is left out.
+    // Fields without a value are omitted from the log line.
     for (name, value) in [("route", route), ("endpoint", endpoint), ("reason", reason)] {
         if !value.is_null() {
             line[name] = value.clone();

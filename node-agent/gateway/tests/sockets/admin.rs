@@ -1,4 +1,4 @@
-//! The port for people and scrapers: who gets in when all its places are taken.
+//! Tests of the admin and metrics port when all its connection slots are in use.
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -6,7 +6,7 @@ use tokio::time::timeout;
 
 use crate::rig::{Rig, SOON, get};
 
-/// As many places as the port has.
+/// The admin port's connection limit.
 const PLACES: usize = 32;
 
 #[tokio::test]

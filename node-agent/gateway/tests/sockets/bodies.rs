@@ -1,4 +1,4 @@
-//! Where a request ends and the next one begins, and who is waited for in between, with real sockets.
+//! Tests of request body framing and of timeouts while a body is sent, using real sockets.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 
-/// Sends these bytes and reads the head of the answer.
+/// Sends a raw request and returns the response head.
 async fn say(to: SocketAddr, text: &str) -> String {
     let mut stream = TcpStream::connect(to).await.unwrap();
     stream.write_all(text.as_bytes()).await.unwrap();
@@ -23,7 +23,7 @@ async fn say(to: SocketAddr, text: &str) -> String {
     String::from_utf8(answer).unwrap()
 }
 
-/// Answers with the method, the body, and how its length was told.
+/// An upstream that echoes each request's method, body and framing headers.
 async fn mirror() -> Upstream {
     let answer = |request: ::http::Request<hyper::body::Incoming>| async move {
         let (head, body) = request.into_parts();
@@ -44,7 +44,8 @@ async fn mirror() -> Upstream {
     Upstream::start(answer).await
 }
 
-/// What comes back for each of these requests: its method, what follows the host, and the answer.
+/// Sends each request and checks the response. A case is the method, the raw text after the `Host` header, and the
+/// expected response.
 async fn check(cases: &[(&str, &str, &str)]) {
     let mirror = mirror().await;
     let mut rig = Rig::start().await;
@@ -52,7 +53,7 @@ async fn check(cases: &[(&str, &str, &str)]) {
     rig.services(&[("web", None, &[mirror.address])]).await;
     for (method, rest, expected) in cases {
         let head = format!("{method} / HTTP/1.1\r\nhost: h\r\n");
-        // A chunk of five bytes and the end.
+        // `CHUNKED` expands to a chunked body with one five-byte chunk.
         let rest = rest.replace(
             "CHUNKED",
             "transfer-encoding: chunked\r\n\r\n5\r\nhello\r\n0\r\n\r\n",
@@ -196,7 +197,7 @@ async fn only_a_service_that_speaks_grpc_has_calls_of_any_size() {
                 ""
             };
             let head = format!("POST / HTTP/1.1\r\nhost: h\r\ncontent-type: {kind}\r\n");
-            // The mirror shows the body in a header.
+            // The `mirror` upstream echoes the request body in a response header.
             let answer = say(rig.http, &format!("{head}{length}{body}{end}")).await;
             let expected = format!("HTTP/1.1 {code}");
             assert!(

@@ -1,4 +1,4 @@
-//! What is counted and told of a canary that judges itself.
+//! Tests of the request statistics that the gateway collects and reports for an automatically evaluated canary.
 
 use serde_json::json;
 

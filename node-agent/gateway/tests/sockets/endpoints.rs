@@ -1,4 +1,4 @@
-//! Endpoints that come, fail and go while requests run, with real sockets.
+//! Tests of endpoints that are added, fail or are removed during requests, using real sockets.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use serde_json::json;
 use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpListener;
 
-/// An address at which nobody listens.
+/// A local address with no listener.
 async fn nobody() -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     listener.local_addr().unwrap()
@@ -36,7 +36,7 @@ async fn a_dead_endpoint_costs_no_request_not_even_a_post() {
     rig.end().await;
 }
 
-/// Takes each request and hangs up without an answer.
+/// Starts an upstream that counts each request and closes the connection without responding.
 async fn hangs_up(count: Arc<AtomicUsize>) -> (SocketAddr, tokio::task::JoinHandle<()>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -85,7 +85,7 @@ async fn a_websocket_is_tried_again_out_of_the_same_budget() {
     let often = json!({"gateway.skiff.io/retries": "10"});
     rig.objects(&[ingress("a", "web", often)], &[]);
     rig.services(&[("web", None, &[dead])]).await;
-    // Ten are there at first, and three requests do not earn another one.
+    // The retry budget starts at ten, and three requests are too few to add to it. So the retry total stays at ten.
     for retries in [10, 10, 10] {
         let answer = ask(rig.http, upgrade_request("/")).await;
         assert_eq!(answer.code, 502, "{}", answer.text);

@@ -1,4 +1,4 @@
-//! Requests through a gateway: routes, headers, bodies, limits, with real sockets.
+//! Tests of HTTP proxying over real sockets: routes, headers, bodies and limits.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -62,7 +62,7 @@ async fn requests_go_where_their_host_and_path_lead() {
     rig.end().await;
 }
 
-/// An upstream that answers with the head of the request.
+/// An upstream that echoes the request line and headers in its response body.
 async fn mirror() -> Upstream {
     Upstream::start(|request| async move {
         let mut text = format!("{} {}\n", request.method(), request.uri());
@@ -186,7 +186,7 @@ async fn large_bodies_and_heads_are_refused() {
         ),
         (413, "body-too-large")
     );
-    // Without a length it is found while it streams.
+    // Without a `Content-Length`, an oversized body is detected while it is streamed.
     let mut raw = TcpStream::connect(rig.http).await.unwrap();
     let head = "POST / HTTP/1.1\r\nhost: h\r\ntransfer-encoding: chunked\r\n\r\n800\r\n";
     raw.write_all(head.as_bytes()).await.unwrap();
@@ -278,7 +278,7 @@ async fn canaries_get_their_share_and_those_who_ask_for_them() {
 
 #[tokio::test]
 async fn a_client_that_drips_its_head_is_cut_off_and_others_are_not() {
-    // The limit itself is looked at in the table of `activity`; here: others go on.
+    // The timeout itself is tested in the `activity` module. This test checks that other clients are still served.
     let web = Upstream::saying("web").await;
     let mut rig = Rig::with(|config| config.workers = Some(1)).await;
     rig.objects(&[ingress("a", "web", json!({}))], &[]);
@@ -313,7 +313,7 @@ async fn a_thousand_idle_connections_hold_up_nobody_and_can_still_be_used() {
         assert!(read_head(&mut stream).await.starts_with("HTTP/1.1 200"));
         idle.push(stream);
     }
-    // Long enough for each to have been put to rest.
+    // Wait until the gateway has released the buffers of every idle connection.
     tokio::time::timeout(Duration::from_millis(2500), std::future::pending::<()>())
         .await
         .unwrap_err();

@@ -1,4 +1,4 @@
-//! The gateway over real sockets: clients on one side, tiny services on the other, in one process.
+//! Integration tests that run clients, the gateway and small upstream servers in one process, over real sockets.
 
 #[cfg(test)]
 mod access_log;

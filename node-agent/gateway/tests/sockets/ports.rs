@@ -1,10 +1,10 @@
-//! Which port of a service an Ingress means, by number or by name, with real sockets.
+//! Tests of Ingress backends that refer to a Service port by number or by name, using real sockets.
 
 use crate::rig::{Rig, Upstream, get, ingress_at};
 use serde_json::{Value, json};
 use skiff_api::Kind;
 
-/// An Ingress that leads `/NAME` to a port of the service `web`.
+/// An Ingress that routes `/NAME` to the given port of the Service `web`.
 fn leading(name: &str, port: &Value) -> Value {
     let mut ingress = ingress_at(name, None, &format!("/{name}"), "web", json!({}));
     ingress["spec"]["rules"][0]["http"]["paths"][0]["backend"]["service"]["port"] = port.clone();
@@ -39,8 +39,8 @@ async fn a_port_is_known_by_its_number_or_its_name_and_not_by_what_it_leads_to()
             {"name": "front", "port": 80, "protocol": "TCP", "targetPort": "main"},
             {"name": "back", "port": 81, "protocol": "TCP", "targetPort": "side"},
             {"name": "clock", "port": 123, "protocol": "UDP", "targetPort": "time"}]}});
-    // The ports of pods are found by the service's names for them; whoever made the slice knew what
-    // the pods call theirs.
+    // EndpointSlice ports carry the Service's port names. The EndpointSlice controller has already resolved the pods'
+    // own port names.
     let slice = json!({
         "metadata": {"name": "web-1", "namespace": "d", "resourceVersion": "1",
             "labels": {"kubernetes.io/service-name": "web"}},

@@ -1,4 +1,4 @@
-//! What a gateway answers to a certificate authority that asks whether a host is its own.
+//! Tests of the gateway's responses to ACME challenges.
 
 use serde_json::json;
 use skiff_api::gateway::Challenge;
@@ -33,7 +33,7 @@ async fn an_authority_gets_its_answer_at_both_ports_and_nobody_else_notices() {
         let connecting = connect(rig.https, host, &any, protocols);
         async move {
             let refused = connecting.await.map(drop).unwrap_err().to_string();
-            // Only an authority can make sense of that certificate.
+            // A normal TLS client rejects the ACME challenge certificate, so this error shows that it was served.
             refused.contains("invalid peer certificate")
         }
     };

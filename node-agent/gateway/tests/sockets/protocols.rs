@@ -15,7 +15,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::client::TlsStream;
 
-/// A certificate of its own, and its key.
+/// Generates a self-signed certificate for `host`. Returns it in DER and PEM form, and its key.
 pub(crate) fn certificate(
     host: &str,
 ) -> (rustls::pki_types::CertificateDer<'static>, String, String) {
@@ -29,7 +29,7 @@ fn with_tls(mut ingress: Value, host: &str, secret: &str) -> Value {
     ingress
 }
 
-/// Connects by TLS as somebody who trusts this certificate only.
+/// Opens a TLS connection that trusts only the certificate `trusted`.
 pub(crate) async fn connect(
     to: SocketAddr,
     host: &str,
@@ -84,7 +84,7 @@ async fn a_host_has_its_certificate_and_a_bad_secret_changes_nothing() {
     let unknown = connect(rig.https, "other.example", &first, &[]).await;
     assert!(unknown.is_err(), "no certificate, no handshake");
 
-    // The key of another certificate.
+    // Pair a new certificate with the old key, which does not match it.
     let (second, other_chain, other_key) = certificate("shop.example");
     rig.objects(
         std::slice::from_ref(&route),
@@ -161,8 +161,8 @@ async fn grpc_goes_all_the_way_by_http2_and_its_trailers_come_back() {
     rig.end().await;
 }
 
-/// Switches to a protocol of its own, says `hello`, and then back whatever it hears: to one client
-/// after the other.
+/// Starts an upstream that accepts a protocol upgrade, sends `hello` and then echoes its input. It serves one client at
+/// a time.
 pub(crate) async fn echo() -> (SocketAddr, tokio::task::JoinHandle<()>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -196,7 +196,7 @@ pub(crate) async fn head(stream: &mut TcpStream) -> String {
     String::from_utf8(text).unwrap()
 }
 
-/// Asks for a WebSocket, without the means to have one.
+/// A request with WebSocket upgrade headers, for tests that do not complete the upgrade.
 pub(crate) fn upgrade_request(path: &str) -> Request<Full<Bytes>> {
     let mut request = get_request("h", path);
     let headers = request.headers_mut();
@@ -205,7 +205,7 @@ pub(crate) fn upgrade_request(path: &str) -> Request<Full<Bytes>> {
     request
 }
 
-/// A client's wish for a WebSocket at `/chat`.
+/// A raw WebSocket upgrade request for `/chat`.
 pub(crate) const WEBSOCKET: &str = "GET /chat HTTP/1.1\r\nhost: h\r\n\
     connection: keep-alive, Upgrade\r\nupgrade: websocket\r\nsec-websocket-key: a\r\n\
     sec-websocket-version: 13\r\n\r\n";

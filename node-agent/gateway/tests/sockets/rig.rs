@@ -1,5 +1,5 @@
-//! A gateway in this process with everything around it: objects as the servers would tell them,
-//! and upstreams that do what a closure says.
+//! Test fixture: an in-process gateway that is fed API objects directly, and upstream servers whose responses come from
+//! closures.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -27,7 +27,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-/// Whatever should happen soon happens within this, also on a loaded machine.
+/// Timeout for all waits, long enough for a heavily loaded machine.
 pub(crate) const SOON: Duration = Duration::from_secs(20);
 
 pub(crate) type Body = UnsyncBoxBody<Bytes, Infallible>;
@@ -40,13 +40,13 @@ pub(crate) struct Rig {
     pub(crate) notes: mpsc::Receiver<IngressWarning>,
     pub(crate) applied: watch::Receiver<Revision>,
     pub(crate) reports: watch::Receiver<Arc<Report>>,
-    /// What certificate authorities may ask.
+    /// The ACME challenges that the gateway responds to.
     pub(crate) challenges: watch::Sender<Vec<Challenge>>,
     pub(crate) stop: CancellationToken,
     objects: watch::Sender<Arc<Objects>>,
     catalog: watch::Sender<Arc<Catalog>>,
     revision: u64,
-    /// Secrets with passwords, shown with the next objects.
+    /// Basic-auth Secrets, which the next call to `objects` passes to the gateway.
     pub(crate) passwords: Vec<(&'static str, String)>,
     pub(crate) task: JoinHandle<()>,
 }
@@ -100,7 +100,7 @@ impl Rig {
         }
     }
 
-    /// Shows Ingresses and TLS Secrets.
+    /// Passes Ingresses and TLS Secrets to the gateway.
     pub(crate) fn objects(&self, ingresses: &[Value], secrets: &[(&str, String, String)]) {
         let read = |value: &Value| serde_json::from_value(value.clone()).unwrap();
         let pair = |(name, chain, key): &(&str, String, String)| {
@@ -120,12 +120,13 @@ impl Rig {
         }));
     }
 
-    /// Shows services: each with its `appProtocol` and endpoints. Waits until they are in use.
+    /// Passes Services to the gateway, each as name, `appProtocol` and endpoints. Waits until the gateway has applied
+    /// them.
     pub(crate) async fn services(&mut self, services: &[(&str, Option<&str>, &[SocketAddr])]) {
         let mut objects = Vec::new();
         for (name, protocol, endpoints) in services {
             objects.push((Kind::Service, service(name, *protocol)));
-            // One slice per endpoint: each has a port of its own here.
+            // One EndpointSlice per endpoint, because each test endpoint has a different port.
             for (number, address) in endpoints.iter().enumerate() {
                 let slice = slice(name, number, *address, self.revision + 1);
                 objects.push((Kind::EndpointSlice, slice));
@@ -134,7 +135,7 @@ impl Rig {
         self.catalog(objects).await;
     }
 
-    /// Shows Services and EndpointSlices as they are. Waits until they are in use.
+    /// Passes raw Services and EndpointSlices to the gateway, and waits until it has applied them.
     pub(crate) async fn catalog(&mut self, objects: Vec<(Kind, Value)>) {
         self.revision += 1;
         let mut catalog = Catalog::default();
@@ -149,7 +150,7 @@ impl Rig {
         tokio::time::timeout(SOON, waited).await.unwrap().unwrap();
     }
 
-    /// Ends it, and waits for that.
+    /// Stops the gateway and waits for it to exit.
     pub(crate) async fn end(self) {
         self.stop.cancel();
         tokio::time::timeout(SOON, self.task)
@@ -179,12 +180,12 @@ fn slice(name: &str, number: usize, address: SocketAddr, revision: u64) -> Value
     })
 }
 
-/// An Ingress of one rule for every host: `/` leads to a service's port 80.
+/// An Ingress that routes `/` on every host to port 80 of `service`.
 pub(crate) fn ingress(name: &str, service: &str, annotations: Value) -> Value {
     ingress_at(name, None, "/", service, annotations)
 }
 
-/// An Ingress of one rule.
+/// An Ingress with one rule, which routes `host` and `path` to port 80 of `service`.
 pub(crate) fn ingress_at(
     name: &str,
     host: Option<&str>,
@@ -202,7 +203,7 @@ pub(crate) fn ingress_at(
         "annotations": annotations}, "spec": {"rules": [rule]}})
 }
 
-/// An upstream: HTTP/1.1 and HTTP/2 without TLS.
+/// A test upstream server that speaks HTTP/1.1 and HTTP/2 without TLS.
 pub(crate) struct Upstream {
     pub(crate) address: SocketAddr,
     task: JoinHandle<()>,
@@ -234,7 +235,7 @@ impl Upstream {
         Self { address, task }
     }
 
-    /// One that always says the same.
+    /// Starts an upstream that always responds with `text`.
     pub(crate) async fn saying(text: &'static str) -> Self {
         Self::start(move |_| async move { Response::new(full(text)) }).await
     }
@@ -250,14 +251,14 @@ pub(crate) fn full(text: impl Into<Bytes>) -> Body {
     BodyExt::boxed_unsync(Full::new(text.into()))
 }
 
-/// What came back.
+/// A fully read HTTP response.
 pub(crate) struct Answer {
     pub(crate) code: u16,
     pub(crate) headers: http::HeaderMap,
     pub(crate) text: String,
 }
 
-/// A request over a connection of its own.
+/// Sends a request on a new connection and reads the response.
 pub(crate) async fn ask(to: SocketAddr, request: Request<Full<Bytes>>) -> Answer {
     let stream = tokio::net::TcpStream::connect(to).await.unwrap();
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
@@ -267,7 +268,7 @@ pub(crate) async fn ask(to: SocketAddr, request: Request<Full<Bytes>>) -> Answer
     answer(sender.send_request(request).await.unwrap()).await
 }
 
-/// Reads an answer to its end.
+/// Reads a response, including its whole body.
 pub(crate) async fn answer(response: Response<Incoming>) -> Answer {
     let (head, body) = response.into_parts();
     let body = body.collect().await.unwrap().to_bytes();
@@ -278,7 +279,6 @@ pub(crate) async fn answer(response: Response<Incoming>) -> Answer {
     }
 }
 
-/// A GET request.
 pub(crate) fn get_request(host: &str, path: &str) -> Request<Full<Bytes>> {
     let request = Request::get(path).header("host", host);
     request.body(Full::default()).unwrap()
@@ -288,7 +288,7 @@ pub(crate) async fn get(to: SocketAddr, host: &str, path: &str) -> Answer {
     ask(to, get_request(host, path)).await
 }
 
-/// Asks again until an answer is as wanted.
+/// Repeats a GET request until the response satisfies `wanted`.
 pub(crate) async fn until(
     to: SocketAddr,
     (host, path): (&str, &str),

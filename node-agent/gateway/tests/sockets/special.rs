@@ -1,4 +1,4 @@
-//! What only some Ingresses ask for: other paths, passwords, sessions, origins, redirects.
+//! Tests of optional Ingress features: path rewrites, basic authentication, session affinity, CORS and redirects.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use crate::rig::{Answer, Rig, Upstream, ask, full, get, get_request, ingress, in
 
 const NGINX: &str = "nginx.ingress.kubernetes.io";
 
-/// Annotations with the prefix of ingress-nginx.
+/// Builds an annotation map, adding the ingress-nginx prefix to each name.
 fn nginx(pairs: &[(&str, &str)]) -> Value {
     let pairs = pairs
         .iter()
@@ -19,7 +19,7 @@ fn nginx(pairs: &[(&str, &str)]) -> Value {
     Value::Object(pairs.collect())
 }
 
-/// An upstream that says what it was asked for, and by whom.
+/// An upstream that echoes the request URI and the `Authorization` header.
 async fn echo() -> Upstream {
     Upstream::start(|request| async move {
         let user = request.headers().get("authorization");
@@ -184,7 +184,7 @@ async fn browsers_learn_what_pages_of_other_hosts_may_do() {
     let cases = [
         ("OPTIONS", "https://a.example", 204, "https://a.example"),
         ("OPTIONS", "https://b.example", 204, ""),
-        // Also what the gateway says itself can be read by the page.
+        // Responses that the gateway generates itself also carry CORS headers.
         ("GET", "https://a.example", 503, "https://a.example"),
     ];
     for (method, origin, code, allowed) in cases {

@@ -1,5 +1,4 @@
-//! How long the gateway waits for a pod: for a connection, for an answer, for more of it, and for
-//! somebody to speak through a tunnel. With real sockets.
+//! Tests of the gateway's upstream timeouts over real sockets: connect, response head, response body and idle tunnel.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -20,7 +19,7 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 
-/// An answer that comes soon, whoever is waited for in between.
+/// Sends a request and panics if the response does not arrive within `SOON`.
 async fn soon(to: SocketAddr, request: Request<Full<Bytes>>) -> Answer {
     timeout(SOON, ask(to, request)).await.unwrap()
 }
@@ -63,7 +62,7 @@ async fn a_pod_that_does_not_answer_in_time_is_given_up_and_no_other_is_asked() 
     rig.end().await;
 }
 
-/// Where connections are neither taken nor refused: the only place in the queue is taken.
+/// A listener whose accept queue is full, so that new connections hang instead of being accepted or refused.
 struct Stuck {
     address: SocketAddr,
     _listener: TcpListener,
@@ -82,7 +81,7 @@ async fn stuck() -> Stuck {
     }
 }
 
-/// What the gateway tells of the endpoints of a backend.
+/// The endpoints of a backend, as listed by the gateway's `/status` route.
 async fn endpoints(rig: &Rig, backend: &str) -> Vec<Value> {
     let status = get(rig.admin, "h", "/status").await.text;
     let status: Value = serde_json::from_str(&status).unwrap();
@@ -122,8 +121,8 @@ async fn a_pod_that_takes_no_connection_costs_no_request_and_is_left_out() {
 async fn it_can_be_said_how_long_a_connection_may_take() {
     let stuck = stuck().await;
     let mut rig = Rig::start().await;
-    // Each try at the patient one ends when the kernel gives up: all of them take far longer than
-    // all tries at the brief one.
+    // Each attempt to connect to `patient` lasts until the kernel gives up, so that request takes far longer than the
+    // one to `brief`.
     let after = |time: &str| json!({"gateway.skiff.io/connect-timeout": time, "gateway.skiff.io/retries": "10"});
     let all = [
         ingress_at("a", None, "/patient", "patient", after("1h")),
@@ -153,7 +152,7 @@ async fn it_can_be_said_how_long_a_connection_may_take() {
     rig.end().await;
 }
 
-/// Asks by HTTP/1.1 or HTTP/2.
+/// Sends a GET request over HTTP/1.1 or HTTP/2 and returns the response without reading its body.
 async fn begin(to: SocketAddr, is_http2: bool, path: &str) -> Response<Incoming> {
     let stream = TcpStream::connect(to).await.unwrap();
     if is_http2 {
@@ -220,7 +219,8 @@ async fn a_tunnel_is_open_for_as_long_as_somebody_speaks() {
     let brief = json!({"gateway.skiff.io/idle-timeout": idle});
     rig.objects(&[ingress("a", "chat", brief)], &[]);
     rig.services(&[("chat", None, &[address])]).await;
-    // The pod serves one after the other: the second is answered if the first is over for it too.
+    // The upstream serves one client at a time. So the second client gets a response only if the gateway also closed
+    // the first tunnel's upstream connection.
     for spoken in [PAUSE_MAX * 3, Duration::ZERO] {
         let mut client = TcpStream::connect(rig.http).await.unwrap();
         client.write_all(WEBSOCKET.as_bytes()).await.unwrap();

@@ -24,7 +24,8 @@ impl From<&Catalog> for Snapshot {
     }
 }
 
-/// The revision stays zero, so that endpoints loaded from a file are never reported to the servers as applied.
+/// Restores a catalog from a snapshot. The catalog's revision stays zero, so that endpoints loaded from a file are
+/// never reported to the servers as applied.
 impl From<Snapshot> for Catalog {
     fn from(snapshot: Snapshot) -> Self {
         let mut catalog = Self {

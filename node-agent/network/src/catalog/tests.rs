@@ -11,7 +11,7 @@ fn service(name: &str) -> Value {
             "ports": [{"name": "http", "port": 80, "targetPort": 8080, "protocol": "TCP"}]}})
 }
 
-/// A slice with endpoints of these numbers: ready, serving, terminating.
+/// An EndpointSlice of the Service `of`. Each endpoint is (last octet of its address, ready, serving, terminating).
 fn slice(name: &str, of: &str, revision: u64, endpoints: &[(u8, bool, bool, bool)]) -> Value {
     let endpoint = |(number, ready, serving, terminating): &(u8, bool, bool, bool)| {
         json!({"addresses": [format!("10.42.0.{number}")], "nodeName": "n1",
@@ -43,7 +43,7 @@ fn addresses(catalog: &Catalog) -> Vec<String> {
         .collect()
 }
 
-/// The last part of an address, and whether it is ready, serving and terminating.
+/// An endpoint as (last octet of its address, ready, serving, terminating).
 type Endpoint = (u8, bool, bool, bool);
 
 #[test]

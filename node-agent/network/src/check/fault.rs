@@ -64,8 +64,8 @@ pub const fn diagnose_peer(replies: PeerReplies, route: Route) -> Option<PeerFau
             (false, Route::Vxlan) => PeerFault::VxlanBlocked,
         });
     }
-    // A host may filter or rate-limit ICMP errors. Missing replies for pods count only if the host sent an error for
-    // the probe.
+    // A host may filter or rate-limit ICMP Time Exceeded errors. So missing errors for the pod pings are a fault only
+    // if the host did send one for the probe ping.
     if replies.host && !replies.pods {
         return Some(PeerFault::ContainersBlocked);
     }

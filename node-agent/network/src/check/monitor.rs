@@ -13,8 +13,8 @@ const ROTATING_MAX: usize = 8;
 /// Maximum number of failing peers that are tracked and checked in every round.
 const FAILING_MAX: usize = 8;
 
-/// Consecutive failed rounds before a fault is reported. This is longer than the servers need to notice a dead node,
-/// and than an agent needs to repair its routes and rules.
+/// Consecutive failed rounds before a fault is reported. These rounds give the servers time to notice a dead node, and
+/// an agent time to repair its routes and rules.
 const ROUNDS_TO_REPORT: u32 = 4;
 
 /// Consecutive successful rounds before a fault is cleared.
@@ -66,7 +66,8 @@ impl<F: Copy + PartialEq> History<F> {
 #[derive(Clone, Debug)]
 pub struct Monitor {
     node: Arc<str>,
-    /// The last peer checked in rotation. It starts at this node's name, so that different nodes check different peers.
+    /// The last peer checked in rotation. Initially this node's own name, so that different nodes check different
+    /// peers.
     cursor: Arc<str>,
     failing: BTreeMap<Arc<str>, History<PeerFault>>,
     dns: History<DnsFault>,
@@ -119,7 +120,8 @@ impl Monitor {
         self.has_passed |= peers.is_empty() && dns.is_none();
     }
 
-    /// The verdict so far. It holds no counts or times, so it changes only when a fault does.
+    /// The result of the network checks so far. The verdict holds no counts or times, so it changes only when a fault
+    /// does.
     #[must_use]
     pub fn verdict(&self, context: &Context) -> Verdict {
         let mut by_fault: BTreeMap<PeerFault, Vec<&str>> = BTreeMap::new();

@@ -22,10 +22,10 @@ const INTERFACE: &str = "eth0";
 /// Why the probe could not be created.
 #[derive(Debug, thiserror::Error)]
 pub enum ProbeError {
-    /// The range is too small, or not IPv4.
+    /// The node's pod CIDR is too small, or not IPv4.
     #[error("the pod range {0} has no address for a probe")]
     NoAddress(Cidr),
-    /// Usually the agent is not root.
+    /// The network namespace cannot be created, usually because the agent is not root.
     #[error("cannot create a network namespace (the agent must run as root)")]
     Namespace(#[source] io::Error),
     /// The bridge is missing, or the kernel refuses the veth pair.
@@ -39,10 +39,11 @@ pub enum ProbeError {
     },
 }
 
-/// A network namespace that sees the network as a pod does. The kernel replies to other nodes' pings to it.
+/// A network namespace attached to the pod bridge, so that it sees the network as a pod does. Other nodes ping it, and
+/// the kernel replies.
 #[derive(Debug)]
 pub struct Probe {
-    /// Its address on the pod bridge.
+    /// The probe's address on the pod bridge.
     pub address: Ipv4Addr,
     pub(super) context: Context,
     /// A raw ICMP socket, wrapped in `UdpSocket` for its send and receive methods.
@@ -59,7 +60,7 @@ struct Namespace {
 }
 
 impl Probe {
-    /// Creates the probe of the node with that pod range, replacing an earlier one.
+    /// Creates the probe of the node whose pod CIDR is `range`, replacing any earlier probe.
     ///
     /// # Errors
     /// [`ProbeError`] names the step that failed. Nothing is left behind.
@@ -127,7 +128,7 @@ impl Namespace {
     async fn add_veth(&self, address: Ipv4Addr, context: &Context) -> io::Result<()> {
         let (host, name) = (netlink()?, veth_name(address));
         let bridge = link(&host, &context.bridge).await?.header.index;
-        // The kernel removes the previous probe's namespace asynchronously.
+        // Delete the previous probe's veth if it still exists: the kernel removes the old namespace asynchronously.
         if let Ok(old) = link(&host, &name).await
             && let Err(error) = host.link().del(old.header.index).execute().await
         {

@@ -35,7 +35,8 @@ struct Ping {
     answered: bool,
 }
 
-/// The pings to one target. Hosts rate-limit ICMP errors, so the ping that tests whether the host sends them goes last.
+/// The pings to one peer. The last one tests whether the peer's host sends ICMP errors at all. It goes last because
+/// hosts rate-limit those errors.
 fn pings(target: &Target, mtu: usize) -> [Ping; 5] {
     let hops = if target.same_host { 1 } else { 2 };
     let [first, second] = target.pods;
@@ -158,7 +159,7 @@ fn drain(socket: &UdpSocket, mut take: impl FnMut(&[u8])) {
         match socket.recv(&mut start) {
             Ok(length) => take(start.get(..length).unwrap_or_default()),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,
-            // An ICMP error about an earlier packet; reading it has cleared it.
+            // The error reports an ICMP error for an earlier packet. This `recv` has cleared it, so keep reading.
             Err(_) => {}
         }
     }

@@ -1,4 +1,5 @@
-//! Replies to faults, faults to verdicts, and the choice of peers.
+//! Tests of the network check: diagnosing faults from probe replies, deciding when to report a fault, and choosing the
+//! peers to probe.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -39,7 +40,7 @@ fn replies_point_to_a_cause() {
     use Route::*;
     let cases = [
         ("small large host pods", Direct, None),
-        // Its host sends no ICMP errors, or has used up its rate limit.
+        // The peer's host sends no ICMP errors, or has reached its ICMP rate limit.
         ("small large", Direct, None),
         ("small large pods", Vxlan, None),
         ("large host pods", Direct, None),
@@ -71,8 +72,8 @@ fn replies_point_to_a_cause() {
     }
 }
 
-/// One letter for each round. Faults: `u`nreachable, `l`arge packets, `d`NS, none (`.`); verdicts: the same, and
-/// pending (`?`).
+/// Each case has one letter per check round. The input is `u` (unreachable), `l` (large packets lost), `d` (DNS
+/// failure) or `.` (no fault). The expected verdicts use the same letters, plus `?` for pending.
 #[test]
 fn faults_are_reported_and_cleared_only_when_they_last() {
     let cases = [

@@ -47,7 +47,7 @@ pub enum Decision {
     Forward,
 }
 
-/// Answers a query or decides to forward it. `turn` rotates the order of the records, for round-robin.
+/// Answers a query or decides to forward it. `rotation` rotates the order of the records, for round-robin.
 #[must_use]
 pub fn answer(records: &Records, settings: &Settings, query: &Query, rotation: usize) -> Decision {
     let parsed = labels::read(query.name(), settings);

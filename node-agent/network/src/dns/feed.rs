@@ -1,5 +1,5 @@
 //! The protocol between the agent and the DNS server process: one JSON value per line. The process sends [`Hello`]; the
-//! agent then sends a full snapshot followed by updates. It carries no secrets.
+//! agent then sends a full snapshot of the services, followed by updates. No message contains secrets.
 
 use std::net::SocketAddr;
 

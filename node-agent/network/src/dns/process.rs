@@ -33,10 +33,12 @@ pub const PID: &str = "pid";
 /// Interval for checking the exit conditions and rereading `resolv.conf`.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The process exits if its listen address is missing for this long. Recreating the bridge takes less time.
+/// The process exits if its listen address is missing for this long. The address also disappears while the pod bridge
+/// is recreated, but for less time.
 const ADDRESS_MISSING_MAX: Duration = Duration::from_secs(60);
 
-/// How long a successor waits for its first snapshot before it starts serving without one.
+/// How long a replacement DNS server process waits for its first snapshot of the records before it starts serving
+/// without one.
 const FIRST_SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// After handing over its sockets, the process waits this long for upstream queries in flight.
@@ -47,7 +49,7 @@ const DRAIN_TIME: Duration = Duration::from_secs(2);
 pub struct ProcessConfig {
     /// The listen address. Pods use it as their name server, and it must be an address of this machine.
     pub listen: SocketAddr,
-    /// The directory for its socket and PID file. Created if missing.
+    /// The directory for the process's Unix socket and PID file. Created if missing.
     pub dir: PathBuf,
     /// The cluster's domain.
     pub domain: String,
@@ -225,7 +227,8 @@ impl Process {
         }
     }
 
-    /// Waits for the first full snapshot, so that a successor does not fail queries that its predecessor could answer.
+    /// Waits for the first full snapshot of the records, so that a replacement process does not fail queries that the
+    /// old process could answer.
     async fn wait_for_snapshot(&self) {
         let received = async {
             while !self.resolver.is_complete() {

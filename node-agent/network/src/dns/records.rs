@@ -34,7 +34,7 @@ pub enum ResolvesTo {
         /// The service's named ports.
         ports: Vec<Port>,
     },
-    /// The addresses of its endpoints (headless).
+    /// The addresses of the service's endpoints (headless service).
     Endpoints,
     /// Another DNS name (`ExternalName`).
     Name(Arc<str>),
@@ -43,18 +43,18 @@ pub enum ResolvesTo {
 /// A named port, published as an SRV record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Port {
-    /// Its name.
+    /// The port's name.
     pub name: Arc<str>,
-    /// Its protocol, in lower case.
+    /// The port's protocol, in lower case.
     pub protocol: String,
-    /// Its number.
+    /// The port number.
     pub port: u16,
 }
 
 /// Endpoints that have the same ports.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Group {
-    /// Their ports.
+    /// The ports that these endpoints share.
     pub ports: Vec<Port>,
     /// The endpoints.
     pub endpoints: Vec<Endpoint>,
@@ -63,7 +63,7 @@ pub struct Group {
 /// An endpoint that is published in DNS.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Endpoint {
-    /// Its address.
+    /// The endpoint's IP address.
     pub ip: IpAddr,
     /// The endpoint's hostname, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]

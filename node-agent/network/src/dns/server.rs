@@ -77,8 +77,8 @@ impl Resolver {
             Err(InvalidPacket::Ignore) => return LocalResult::Nothing,
             Err(InvalidPacket::Refuse(bytes)) => return LocalResult::Ready(bytes),
         };
-        // Rotate randomly. With a counter, a client that always queries both A and AAAA would get only even offsets
-        // for one of them.
+        // Rotate the records by a random offset. With a counter, a client that always queries both A and AAAA would
+        // get only even offsets for one of the two types.
         let rotation = usize::from(rand::random::<u16>());
         let decision = {
             let records = self.records.read().unwrap_or_else(PoisonError::into_inner);

@@ -19,7 +19,7 @@ const SHARE_MAX: usize = IN_FLIGHT_MAX / 4;
 /// immediately.
 const OPEN_MAX: usize = 256;
 
-/// Idle clients are dropped when the table reaches this size. It exceeds the number of pods on a node.
+/// Idle clients are dropped when the client table reaches this size, which exceeds the number of pods on a node.
 const CLIENTS_MAX: usize = 512;
 
 /// The slots for upstream queries, overall and per client.

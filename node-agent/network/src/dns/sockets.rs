@@ -36,9 +36,9 @@ pub(super) struct Sockets {
 /// How the process obtained its sockets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum StartMode {
-    /// It bound new sockets.
+    /// The process bound new sockets.
     Fresh,
-    /// It took them over from a running process, which had records.
+    /// The process took over the sockets of a running DNS server that already had records.
     TookOver,
 }
 
@@ -62,8 +62,8 @@ pub(super) async fn acquire(config: &ProcessConfig) -> Result<(Sockets, StartMod
     Ok((sockets, StartMode::Fresh))
 }
 
-/// Requests the sockets of the running process, which then exits. Returns `None` if they are bound to a different
-/// address.
+/// Requests the sockets of the running DNS server process, which then exits. Returns `None` if the sockets are bound to
+/// a different listen address.
 async fn take_over(config: &ProcessConfig) -> io::Result<Option<Sockets>> {
     let stream = UnixStream::connect(config.dir.join(FEED)).await?;
     let mut stream = BufReader::new(stream);
@@ -114,8 +114,8 @@ async fn kill_previous(dir: &Path) {
     }
 }
 
-/// The PID in the directory's PID file, if that process is running. PIDs are reused, so its command line must contain
-/// the directory.
+/// The PID in the directory's PID file, if that process is still running. Because PIDs are reused, the process counts
+/// only if its command line contains `dir`.
 fn running_pid(dir: &Path) -> Option<Pid> {
     let pid: i32 = fs::read_to_string(dir.join(PID))
         .ok()?

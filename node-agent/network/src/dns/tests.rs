@@ -139,7 +139,7 @@ fn ask(records: &Records, line: &str) -> String {
     }
 }
 
-/// What is asked and what is answered, with `SVC` for `shop.svc.cluster.local.`
+/// Columns: case name, DNS query, expected response. `SVC` abbreviates `shop.svc.cluster.local.`
 const NAMES: &str = "\
 a service                       | cart.SVC A                          | A 10.43.0.9
 in capitals                     | CART.Shop.Svc.Cluster.Local. A      | A 10.43.0.9
@@ -288,7 +288,7 @@ fn packet(line: &str, payload: Option<u16>) -> Vec<u8> {
     message.to_vec().unwrap()
 }
 
-/// An answer of so many addresses.
+/// A DNS response with `count` A records.
 fn many(count: u32) -> Answer {
     let owner = query("db.SVC A").name().clone();
     let address = |at: u32| RData::A(std::net::Ipv4Addr::from(at).into());
@@ -304,7 +304,8 @@ fn many(count: u32) -> Answer {
 fn answers_fit_into_what_the_client_takes() {
     use Transport::{Tcp, Udp};
     let cases = [
-        // how it was asked, the client's room, addresses, whether they fit, the bound
+        // Columns: case name, transport, the client's EDNS buffer size, number of addresses, whether they fit, size
+        // limit of the response.
         ("few", Udp, None, 10, true, 512),
         ("many", Udp, None, 100, false, 512),
         ("many with room", Udp, Some(1232), 60, true, 1232),

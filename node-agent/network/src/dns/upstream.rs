@@ -138,7 +138,8 @@ impl Upstream {
             tracing::debug!(%from, "query refused: the client has too many pending queries");
             return None;
         };
-        // A query counts as in flight only once it has a slot, so joining it never waits for another client's slot.
+        // Share the response of an identical query that is in flight. Such a query already holds a concurrency slot,
+        // so this client never waits on another client's limit.
         let existing = self.state().in_flight.get(&question).cloned();
         if let Some(response) = existing {
             return wait_for_response(response).await;

@@ -141,7 +141,7 @@ pub fn desired(catalog: &Catalog, me: &LocalNode, links: &[Link]) -> DesiredRout
     desired
 }
 
-/// The pod CIDRs that overlap another node's. Their owner is ambiguous, so they get no route.
+/// The pod CIDRs that overlap another node's. They get no route, because it is unclear which node owns them.
 fn overlapping(catalog: &Catalog, me: &LocalNode) -> BTreeSet<Cidr> {
     let ranges = catalog.nodes().filter_map(|node| node.pod_cidr);
     let mut ranges: Vec<Cidr> = ranges.filter(|range| me.pods.covers(range)).collect();

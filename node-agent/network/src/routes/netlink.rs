@@ -201,7 +201,8 @@ impl Kernel {
             }
             Change::AddRoute(range, hop) => {
                 let mut route = self.route(*range, hop, device).await?;
-                // Set the mark only when adding. A delete request must also match the unmarked routes of older agents.
+                // Mark the route with the cluster's realm only when adding it. A delete request omits the realm, so
+                // that it also matches the unmarked routes of older agents.
                 route.attributes.push(RouteAttribute::Realm(mark(overlay)));
                 self.handle.route().add(route).execute().await
             }

@@ -77,8 +77,8 @@ impl RouteSyncer {
         // Subscribe before reading the routes, so that no change is missed.
         let mut changes = Kernel::changes()?;
         let kernel = Kernel::open()?;
-        // Remove all unmarked routes only in the first pass. An older agent of another cluster would recreate its own,
-        // and the two agents would loop.
+        // Only the first pass removes every stale route that lacks a cluster mark. Such a route may belong to an older
+        // agent of another cluster, which would recreate it, so repeating the removal would loop forever.
         let mut unmarked = Unmarked::All;
         loop {
             let current = Arc::clone(&catalog.borrow_and_update());

@@ -1,4 +1,4 @@
-//! Which way to whom, and that doing what differs makes it so.
+//! Tests of choosing the route to each node, and of the changes that bring the kernel to the desired routes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -20,7 +20,7 @@ fn range(text: &str) -> Cidr {
     text.parse().expect("a range")
 }
 
-/// A node as `NAME ADDRESS RANGE MODE`; `-` stands for nothing.
+/// Builds a Node from `NAME ADDRESS RANGE MODE`. A `-` leaves a field unset.
 fn node(line: &str) -> Value {
     let [name, address, range, mode] = line.split(' ').collect::<Vec<_>>()[..] else {
         panic!("{line:?} is no node");
@@ -61,7 +61,7 @@ fn me(mode: Mode) -> LocalNode {
     }
 }
 
-/// A machine with one link, and its loopback.
+/// The network interfaces of a test machine: loopback and one Ethernet link.
 fn links() -> Vec<Link> {
     let link = |index, mtu, address, net: &str| Link {
         index,
@@ -75,7 +75,8 @@ fn links() -> Vec<Link> {
     ]
 }
 
-/// The plan in short: `RANGE>ADDRESS` straight, `RANGE~ADDRESS` through VXLAN, `!NODE` unreachable.
+/// Summarizes the desired routes: `RANGE>ADDRESS` is a direct route, `RANGE~ADDRESS` a VXLAN route, and `!NODE` an
+/// unreachable node.
 fn short(desired: &DesiredRoutes) -> String {
     let hosts: BTreeMap<Mac, IpAddr> = desired.forwarding.iter().copied().collect();
     let behind = |gateway: &IpAddr| {
@@ -102,7 +103,7 @@ fn short(desired: &DesiredRoutes) -> String {
         .join(" ")
 }
 
-/// The nodes beside this one, `NAME ADDRESS RANGE MODE`, and the plan in short.
+/// Columns: case name, this node's routing mode, the other nodes as `NAME ADDRESS RANGE MODE`, expected route summary.
 const PLANS: [(&str, Mode, &str, &str); 14] = [
     ("alone", Mode::Auto, "", ""),
     (
@@ -194,7 +195,7 @@ fn every_other_node_is_reached_as_both_ends_want() {
     }
 }
 
-/// What a node says of itself cannot lead packets anywhere but to that node's own pods.
+/// A node cannot attract traffic for anything but its own pods by reporting a false address or pod CIDR.
 #[test]
 fn nobody_is_sent_packets_that_belong_to_others() {
     let good = "b 10.0.0.2 10.42.1.0/24 auto";
@@ -272,7 +273,7 @@ fn agents_that_share_a_machine_plan_the_same() {
     );
 }
 
-/// Does a change as the kernel would.
+/// Applies a change to the simulated kernel state.
 fn apply(kernel: &mut Observed, change: Change) {
     let exists = |there: bool| assert!(there, "{change}");
     match change.clone() {
@@ -319,7 +320,7 @@ fn as_planned(desired: &DesiredRoutes) -> Observed {
     }
 }
 
-/// From whatever state to whatever plan, what differs makes it so, and then nothing differs.
+/// From any kernel state, applying the diff produces the desired routes, and a second diff is empty.
 #[test]
 fn doing_what_differs_makes_it_so() {
     let own = "a 10.0.0.1 10.42.0.0/24 auto";
@@ -342,7 +343,7 @@ fn doing_what_differs_makes_it_so() {
         })
         .collect();
     let mut starts: Vec<Observed> = plans.iter().map(as_planned).collect();
-    // A device of that name that somebody else made.
+    // Also start from a device that has our VXLAN device's name but was created by another program.
     starts.push(Observed {
         has_device: true,
         neighbours: BTreeSet::from([(ip("10.42.2.0"), Mac([2; 6]))]),

@@ -100,7 +100,8 @@ fn translation(node: &NodeView) -> Vec<Chain> {
             "prerouting",
             Some("nat hook prerouting priority -100"),
             vec![
-                // Pods of other nodes get only node ports here. Their own nodes translate service addresses.
+                // For traffic from other nodes' pods, translate only node ports. The pod's own node translates service
+                // addresses.
                 format!(
                     "iifname != \"{bridge}\" ip saddr {cluster} {local_port} vmap @{NODE_PORTS}"
                 ),

@@ -1,8 +1,8 @@
 //! Deletes stale conntrack entries when an endpoint is removed.
 //!
-//! Conntrack keeps sending a flow to its old endpoint. An active UDP client would never move to another one. Neither
-//! would a TCP client that retransmits its SYN to a dead host, nor the next client with that source port. TCP entries
-//! that have seen a reply are kept, because those clients detect the failure themselves.
+//! Conntrack keeps sending a flow to its old endpoint, so an active UDP client would never move to another one. A TCP
+//! client that retransmits its SYN to a dead host is stuck in the same way, and so is the next client with that source
+//! port. TCP entries that have seen a reply are kept, because those clients detect the failure themselves.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -124,7 +124,7 @@ fn changed_port(now: &Catalog, service: &Service, port: &Port) -> Option<Changed
     })
 }
 
-/// Ports whose stale entries are not deleted yet. They stay here until the deletion succeeds.
+/// Service ports whose stale conntrack entries are not deleted yet. A port stays here until the deletion succeeds.
 #[derive(Debug, Default)]
 pub(super) struct Pending {
     ports: Vec<ChangedPort>,
@@ -132,8 +132,8 @@ pub(super) struct Pending {
 }
 
 impl Pending {
-    /// Adds ports, replacing older records of the same ports. An old backend list would make the flows of new backends
-    /// look stale.
+    /// Adds changed service ports, replacing older records of the same ports. An outdated backend list would make the
+    /// flows to new backends look stale.
     pub(super) fn add(&mut self, ports: Vec<ChangedPort>) {
         let identity = |one: &ChangedPort| {
             let ways = (one.addresses.clone(), one.port, one.node_port);
@@ -184,8 +184,8 @@ pub(super) struct Direction {
     pub(super) destination: (Ipv4Addr, u16),
 }
 
-/// Whether an entry points to an address that is not a backend of the port. This includes entries created without DNAT
-/// while the port had no backends.
+/// Whether a conntrack entry sends traffic for one of `ports` to an address that is not a backend of that port. This
+/// includes entries created without DNAT while the port had no backends.
 pub(super) fn is_stale(
     node: &NodeView,
     ports: &[ChangedPort],

@@ -171,7 +171,7 @@ mod tests {
     };
     use crate::rules::netlink::{NFGENMSG, message, put};
 
-    /// A message about something in a table.
+    /// Builds a netlink notification of type `of` for an object in the given nftables table.
     fn about(table: &str, of: u16, more: &[u8]) -> Vec<u8> {
         let mut body = NFGENMSG.to_vec();
         put(&mut body, TABLE, false, format!("{table}\0").as_bytes());

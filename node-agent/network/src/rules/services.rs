@@ -149,7 +149,8 @@ impl PortBuilder<'_> {
         let (mine, cluster) = (self.node.pod_cidr, self.node.cluster_cidr);
         let mark = mark();
         if !self.service.external_local {
-            // Masquerade so that replies return through this node. Replies to this node's own pods do so anyway.
+            // Masquerade so that replies return through this node. This node's own pods are exempt, because their
+            // replies pass through it anyway.
             return vec![format!("ip saddr != {mine} {mark}"), format!("goto {all}")];
         }
         // `externalTrafficPolicy: Local` applies only to external clients. Pods and the node itself may use any

@@ -243,7 +243,8 @@ impl SyncLoop {
     }
 }
 
-/// A number that almost certainly differs from that of every earlier run on this machine.
+/// An ID for this run of the agent, used to recognize its own nftables transactions. It almost certainly differs from
+/// the ID of every earlier run on this machine.
 fn epoch() -> u32 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     let nanos = now.map(|now| now.subsec_nanos()).unwrap_or_default();

@@ -55,8 +55,8 @@ impl Fragment {
 pub struct Table {
     pub(super) node: NodeView,
     owners: OrdMap<Owner, Arc<Fragment>>,
-    /// Each owner's value for an element. If two services claim the same external address, the first by name wins, so
-    /// that all nodes agree.
+    /// For each set or map element, the value that each owner wants. If two services claim the same external address,
+    /// the first by name wins, so that all nodes agree.
     elements: OrdMap<ElementKey, BTreeMap<Owner, String>>,
 }
 
@@ -160,7 +160,7 @@ pub fn diff(before: &Table, after: &Table) -> Vec<Change> {
         .into_iter()
         .filter(|name| !new.chains.contains_key(*name))
         .collect();
-    // Flush all of them before deleting any, because they may refer to each other.
+    // Flush all removed chains before deleting any, because they may refer to each other.
     changes.extend(
         removed
             .iter()
@@ -176,8 +176,8 @@ pub fn diff(before: &Table, after: &Table) -> Vec<Change> {
     changes
 }
 
-/// The chains and sets of the owners that changed, before and after. Their names include the owner, so merging them
-/// causes no collisions.
+/// The merged chains and sets of all changed owners (services or policies), before and after the change. Chain and set
+/// names include their owner, so merging causes no collisions.
 fn changed_owners(before: &Table, after: &Table) -> (Fragment, Fragment) {
     let (mut old, mut new) = (Fragment::default(), Fragment::default());
     let take = |into: &mut Fragment, from: &Fragment| {

@@ -25,17 +25,17 @@ pub(super) fn view() -> NodeView {
     }
 }
 
-/// A service as a test says it.
+/// A compact description of a test Service.
 #[derive(Clone, Debug, Default)]
 struct Said {
     number: u8,
     udp: bool,
     node_port: bool,
-    /// An address outside that others may claim as well.
+    /// Whether the Service has an external IP, which other Services may also claim.
     external: bool,
     affinity: Option<u32>,
     local: (bool, bool),
-    /// Endpoints by number; even ones are on this node.
+    /// The Service's endpoints, by number. Even-numbered endpoints are on this node.
     endpoints: Vec<u8>,
 }
 
@@ -170,7 +170,7 @@ fn one_endpoint_more_is_one_rule() {
     assert_eq!(text, expected);
 }
 
-/// What one service adds to the table.
+/// The nftables commands that add one Service to an empty table.
 fn text_of(said: Said) -> String {
     let (empty, one) = (Table::new(view()), wanted(&[said]));
     transaction("n1", &diff(&empty, &one)).replace(" ip skiff-n1", "")
@@ -301,7 +301,7 @@ fn what_is_remembered_of_udp_is_stale_when_nobody_serves_there() {
 fn tcp_clients_are_led_away_only_from_those_that_are_lost() {
     let service = json!({"metadata": {"name": "web", "namespace": "d"},
         "spec": {"clusterIP": "10.43.0.9", "ports": [{"name": "p", "port": 80}]}});
-    // Two endpoints: one that stays, and one in some condition or not there at all.
+    // A catalog with one unchanging endpoint and, if `other` is set, a second endpoint with those conditions.
     let catalog = |other: Option<Value>| {
         let mut catalog = Catalog::default();
         catalog.apply(Kind::Service, Event::Applied(service.clone()));
@@ -333,7 +333,7 @@ fn tcp_clients_are_led_away_only_from_those_that_are_lost() {
         let (before, now) = (catalog(then), catalog(other));
         let changed = now.changed_since(&before);
         let ports = changed_ports(Some(&before), &now, changed.iter());
-        // Those of the service as it was, and as it is.
+        // The changed ports come from both the old and the new version of the Service.
         assert!(ports.len().min(1) == expected, "{name}: {ports:?}");
         let direction = |source, destination| Direction {
             protocol: 6,

@@ -8,9 +8,9 @@ use super::table::{Change, Table, diff};
 pub(super) const SERVICES: &str = "services";
 /// Verdict map for node ports, keyed by protocol and port.
 pub(super) const NODE_PORTS: &str = "node-ports";
-/// Verdict map for service traffic that no table translated.
+/// Verdict map that rejects or drops service traffic for which no table found an endpoint.
 pub(super) const UNSERVED: &str = "unserved";
-/// Verdict map for node port traffic that no table translated.
+/// Verdict map that rejects or drops node port traffic for which no table found an endpoint.
 pub(super) const UNSERVED_NODE_PORTS: &str = "unserved-node-ports";
 /// Set of this node's pods that may reach themselves through a service.
 pub(super) const HAIRPIN: &str = "hairpin";
@@ -20,8 +20,8 @@ pub(super) const EGRESS: &str = "egress";
 pub(super) const INGRESS: &str = "ingress";
 /// The chain that rejects a packet with a TCP reset or an ICMP error.
 pub(super) const REFUSAL: &str = "refusal";
-/// The set that holds the stamp of the agent's last transaction. It distinguishes the agent's changes from external
-/// ones.
+/// The set that holds the ID ([`Stamp`]) of the agent's last nftables transaction. The ID distinguishes the agent's own
+/// changes from those of other programs.
 pub(super) const STAMP: &str = "stamp";
 
 /// Maximum elements per statement, which keeps netlink messages well below the size limit.

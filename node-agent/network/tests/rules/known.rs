@@ -1,4 +1,4 @@
-//! What a node knows of services, written down for a test.
+//! Builders for the Services, endpoints and NetworkPolicies that tests pass to the rule syncer.
 
 use serde_json::{Value, json};
 use skiff_api::Kind;
@@ -8,7 +8,7 @@ use skiff_network::rules::Policies;
 
 use crate::world::World;
 
-/// What the servers would tell.
+/// The Services and endpoints that a node would receive from the servers.
 #[derive(Clone, Default)]
 pub(crate) struct Known {
     pub(crate) catalog: Catalog,
@@ -16,7 +16,7 @@ pub(crate) struct Known {
     services: Vec<Value>,
 }
 
-/// An endpoint that is a fake pod.
+/// An EndpointSlice entry for the named fake pod.
 pub(crate) fn endpoint(world: &World, name: &str) -> Value {
     let node = if name == "far" { "n2" } else { "n1" };
     json!({"addresses": [world.address(name)], "nodeName": node,
@@ -24,14 +24,14 @@ pub(crate) fn endpoint(world: &World, name: &str) -> Value {
 }
 
 impl Known {
-    /// Nothing, but that is certain.
+    /// Marks the catalog as synced without adding a Service.
     pub(crate) fn synced(mut self) -> Self {
         self.catalog.synced = true;
         self.endpoints("nothing", std::iter::empty());
         self
     }
 
-    /// A service with a TCP and a UDP port at an address of its own.
+    /// Adds a Service with a cluster IP, one TCP port and one UDP port. `more` overrides spec fields.
     pub(crate) fn service(&mut self, name: &str, more: Value) {
         let mut spec = json!({"clusterIP": crate::CLUSTER_IP, "clusterIPs": [crate::CLUSTER_IP],
             "ports": [{"name": "http", "port": 80, "protocol": "TCP"},
@@ -47,7 +47,7 @@ impl Known {
         self.catalog.synced = true;
     }
 
-    /// Gives both ports of the service a port of the node.
+    /// Assigns the node port `port` to both ports of the Service.
     pub(crate) fn node_port(&mut self, name: &str, port: u16) {
         let of = |service: &&mut Value| service["metadata"]["name"] == name;
         let service = self.services.iter_mut().find(of).unwrap();
@@ -57,7 +57,7 @@ impl Known {
             .apply(Kind::Service, Event::Applied(service.clone()));
     }
 
-    /// Who serves it from now on.
+    /// Replaces the endpoints of a Service.
     pub(crate) fn endpoints(&mut self, service: &str, endpoints: impl Iterator<Item = Value>) {
         self.revision += 1;
         let slice = json!({"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice",
@@ -73,7 +73,7 @@ impl Known {
     }
 }
 
-/// One policy in the namespace of these pods, which are named and labelled alike.
+/// One NetworkPolicy and the given pods, all in the namespace `shop`. Each pod is labeled with its own name.
 pub(crate) fn policies(world: &World, spec: &Value, pods: &[&str]) -> Policies {
     let mut policies = Policies::default();
     let policy = json!({"metadata": {"name": "p", "namespace": "shop"}, "spec": spec});

@@ -1,4 +1,4 @@
-//! A node with pods, one pod of another node, and somebody outside: each a network namespace.
+//! A test topology of network namespaces: a node with pods, a pod of another node, and an external client.
 //!
 //! ```text
 //! a, b, client ── pods0 (10.42.0.1) host (192.0.2.1) ── outside (192.0.2.2), and behind it:
@@ -24,23 +24,23 @@ use crate::known::Known;
 
 /// The node's address.
 pub(crate) const NODE: &str = "192.0.2.1";
-/// Where every fake pod listens, TCP and UDP.
+/// The TCP and UDP port on which every fake pod listens.
 pub(crate) const PORT: u16 = 8080;
-/// Longest wait for an answer. What is dropped takes so long.
+/// Timeout for a response. Every dropped connection attempt takes this long.
 const ANSWER_MAX: Duration = Duration::from_millis(800);
-/// Longest wait for rules.
+/// Timeout for nftables rules to be applied.
 const RULES_MAX: Duration = Duration::from_secs(10);
-/// The pods of the node.
+/// The node's pods, each with the last octet of its address.
 const PODS: [(&str, u8); 3] = [("a", 2), ("b", 3), ("client", 4)];
 
-/// Who answered, and whom it saw.
+/// A fake pod's response: its own name and the client address that it saw.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Seen {
     pub(crate) server: &'static str,
     pub(crate) client: String,
 }
 
-/// What a client got.
+/// The outcome of one client request.
 pub(crate) type Answer = Result<Seen, ErrorKind>;
 
 pub(crate) struct World {
@@ -48,7 +48,7 @@ pub(crate) struct World {
 }
 
 impl World {
-    /// Makes it; two worlds of one test run have different names.
+    /// Creates the network namespaces, with names that are unique within the test run.
     pub(crate) fn new(name: &str) -> Self {
         static COUNT: AtomicU32 = AtomicU32::new(0);
         let count = COUNT.fetch_add(1, Ordering::Relaxed);
@@ -84,7 +84,7 @@ impl World {
             ip(&format!("-n {space} link set {link} up"));
         }
         ip(&format!("-n {host} route add default via 192.0.2.2"));
-        // Another node knows the way to this node's pods; whoever else is outside would not.
+        // Route to this node's pods only on behalf of the other node. A real external client would have no such route.
         ip(&format!(
             "-n {outside} route add 10.42.0.0/24 via 192.0.2.1 src 10.42.1.2"
         ));
@@ -124,7 +124,7 @@ impl World {
         }
     }
 
-    /// Does something in a namespace.
+    /// Runs `act` on a thread inside the named network namespace.
     pub(crate) fn within<T: Send>(&self, name: &str, act: impl FnOnce() -> T + Send) -> T {
         let path = format!("/run/netns/{}", self.namespace(name));
         std::thread::scope(|scope| {
@@ -138,12 +138,12 @@ impl World {
         })
     }
 
-    /// Runs a program in a namespace.
+    /// Runs a program in the named network namespace and returns its output.
     pub(crate) fn run(&self, name: &str, program: &str, arguments: &[&str]) -> String {
         self.within(name, || run(program, arguments))
     }
 
-    /// Fake pods that tell who they are and whom they see.
+    /// Starts TCP and UDP servers in the named fake pods. Each replies with its name and the client's address.
     pub(crate) fn serve(&self, names: &[&'static str]) {
         for name in names.iter().copied() {
             let address: SocketAddr = format!("{}:{PORT}", self.address(name)).parse().unwrap();
@@ -158,18 +158,18 @@ impl World {
         }
     }
 
-    /// Connects so many times, each from a new port.
+    /// Opens `times` TCP connections, each from a new source port, and returns their outcomes.
     pub(crate) fn ask(&self, from: &str, to: &str, port: u16, times: usize) -> Vec<Answer> {
         let to: SocketAddr = format!("{to}:{port}").parse().unwrap();
         self.within(from, || (0..times).map(|_| ask(to)).collect())
     }
 
-    /// Sends a packet from a new port.
+    /// Sends one UDP request from a new source port and returns the outcome.
     pub(crate) fn ask_udp(&self, from: &str, to: &str, port: u16) -> Answer {
         self.udp(from, to, port).ask()
     }
 
-    /// A client that keeps its port.
+    /// Creates a UDP client that uses the same source port for all requests.
     pub(crate) fn udp(&self, from: &str, to: &str, port: u16) -> Udp {
         let address = format!("{}:0", self.address(from));
         let socket = self.within(from, || {
@@ -183,7 +183,7 @@ impl World {
         Udp(socket)
     }
 
-    /// How this node's agent sees itself.
+    /// The network configuration that the agent of `node` passes to its rule syncer.
     pub(crate) fn view(&self, node: &str) -> NodeView {
         NodeView {
             table: node.into(),
@@ -197,7 +197,7 @@ impl World {
         }
     }
 
-    /// Shows policies that change something, and waits until the kernel has that.
+    /// Passes changed NetworkPolicies to the rule syncer and waits until the kernel has the new rules.
     pub(crate) fn restrict(&self, keeper: &Kept, policies: &Policies) {
         let stamp = || self.run("host", "nft", &["list", "set", "ip", "skiff-n1", "stamp"]);
         let before = stamp();
@@ -205,7 +205,7 @@ impl World {
         until("policies in place", || stamp() != before);
     }
 
-    /// Starts keeping the rules of this node.
+    /// Starts the nftables rule syncer for `node`.
     pub(crate) fn keep(&self, node: &str) -> Kept {
         self.keep_as(self.view(node))
     }
@@ -248,7 +248,7 @@ impl Drop for World {
     }
 }
 
-/// Rules that are kept; dropping it ends that and leaves them.
+/// A handle to a running rule syncer. Dropping it stops the syncer and leaves the rules in place.
 pub(crate) struct Kept {
     catalog: watch::Sender<Arc<Catalog>>,
     pub(crate) policies: watch::Sender<Arc<Policies>>,
@@ -257,12 +257,12 @@ pub(crate) struct Kept {
 }
 
 impl Kept {
-    /// Shows what is known now.
+    /// Passes the Service catalog to the rule syncer without waiting.
     pub(crate) fn tell(&self, known: &Known) {
         self.catalog.send_replace(Arc::new(known.catalog.clone()));
     }
 
-    /// Shows what is known now, and waits until the rules are as it says.
+    /// Passes the Service catalog to the rule syncer and waits until the rules are applied.
     pub(crate) fn show(&self, known: &Known) {
         let revision = known.catalog.revision;
         self.tell(known);
@@ -271,7 +271,7 @@ impl Kept {
     }
 }
 
-/// Waits for a fact that others bring about.
+/// Blocks until the future succeeds. Panics on an error or after `RULES_MAX`.
 pub(crate) fn wait<E: std::fmt::Debug>(fact: impl Future<Output = Result<(), E>>) {
     let limited = async { tokio::time::timeout(RULES_MAX, fact).await };
     runtime()
@@ -280,7 +280,7 @@ pub(crate) fn wait<E: std::fmt::Debug>(fact: impl Future<Output = Result<(), E>>
         .expect("still there");
 }
 
-/// Looks until it is so.
+/// Polls until `look` returns true. Panics after `RULES_MAX`.
 pub(crate) fn until(fact: &str, mut look: impl FnMut() -> bool) {
     let looking = async {
         let mut ticks = tokio::time::interval(Duration::from_millis(20));
@@ -293,7 +293,7 @@ pub(crate) fn until(fact: &str, mut look: impl FnMut() -> bool) {
     runtime().block_on(limited).expect(fact).unwrap();
 }
 
-/// Waits for what a future brings.
+/// Runs a future to completion and returns its output.
 pub(crate) fn run_to_end<T>(work: impl Future<Output = T>) -> T {
     runtime().block_on(work)
 }
@@ -303,7 +303,7 @@ fn runtime() -> tokio::runtime::Runtime {
     builder.enable_all().build().unwrap()
 }
 
-/// A UDP client.
+/// A UDP client with a fixed source port.
 pub(crate) struct Udp(UdpSocket);
 
 impl Udp {

@@ -1,5 +1,6 @@
-//! Removes the resources that agents have created on this machine. The order matters: the DNS server stops first, so
-//! that it never resolves to removed pods. Rules and routes go after the containers that need them.
+//! Removes the resources that agents have created on this machine. The order matters. The DNS server stops first, so
+//! that it never returns the addresses of removed pods. Rules and routes are removed after the containers that need
+//! them.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -55,7 +56,7 @@ pub async fn remove(gone: &[AgentResources], others: &[AgentResources]) -> Resul
     if !left.is_empty() {
         return Err(left);
     }
-    // Delete the records last: after a failure, the next scan needs them to find what is left.
+    // Delete the agents' records last: after a failure, the next scan needs them to find the remaining resources.
     let notes = gone.iter().filter_map(|traces| traces.note.as_ref());
     let kept = notes.filter_map(|note| note.remove().err());
     let kept: Vec<String> = kept

@@ -12,7 +12,8 @@ use tokio::task::spawn_blocking;
 
 use crate::identity::token::sha256_hex;
 
-/// Raise this when the meaning of a saved field changes. Files of any other format are ignored.
+/// Version of the state file format. Raise it when the meaning of a saved field changes. Files of any other version are
+/// ignored.
 const FORMAT: u32 = 1;
 
 #[derive(Clone)]

@@ -88,7 +88,7 @@ async fn constant_change_costs_one_write_a_second_and_no_change_costs_none() {
         Some(*value)
     };
     let churn = async {
-        // Ten seconds of changes, then ten of the same value.
+        // The value changes for ten seconds, then stays the same for ten seconds.
         for step in 1..=2000 {
             shown.send_replace(Arc::new(step.min(1000)));
             sleep(Duration::from_millis(10)).await;

@@ -125,7 +125,8 @@ fn label(options: Option<SELinuxOptions>) -> Vec<String> {
     given.collect()
 }
 
-/// Ensures that the user has an explicit group. Docker adds the image's supplemental groups only if no group is given.
+/// Ensures that the container's user has an explicit primary group. Without one, Docker adds the image's supplemental
+/// groups, which `supplementalGroupsPolicy: Strict` forbids.
 fn with_group(
     user: (Option<i64>, Option<i64>),
     image: &str,
@@ -209,7 +210,8 @@ mod tests {
     fn the_containers_wish_comes_before_the_pods() {
         let kind = |kind: &str| json!({"type": kind, "localhostProfile": "a"});
         let cases = [
-            // name, the pod's context, the container's, seccomp and AppArmor
+            // Columns: case name, pod security context, container security context, expected (seccomp, AppArmor)
+            // profiles.
             (
                 "nothing said",
                 json!({}),
@@ -253,7 +255,7 @@ mod tests {
     #[test]
     fn groups_of_the_image_are_left_out_if_the_pod_says_so() {
         let cases = [
-            // name, user and group of the pod, user of the image, what is passed to Docker
+            // Columns: case name, the pod's (user, group), the image's user, the (user, group) passed to Docker.
             ("both given", (Some(1), Some(2)), "", Ok((Some(1), Some(2)))),
             ("both in the image", (None, None), "1:2", Ok((None, None))),
             ("root", (Some(0), None), "app", Ok((Some(0), Some(0)))),

@@ -1,4 +1,4 @@
-//! Environments as a table.
+//! Table-driven tests of container environment variables.
 
 use serde_json::{Value, json};
 

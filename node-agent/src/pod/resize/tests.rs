@@ -1,4 +1,4 @@
-//! Resizes on a node with 2 cores and 1 Gi, as a table.
+//! Table-driven tests of in-place pod resize on a node with 2 cores and 1 GiB of memory.
 
 use serde_json::{Value, json};
 
@@ -15,7 +15,7 @@ fn amounts(cpu: &str, memory: &str) -> Value {
     json!({"requests": {"cpu": cpu, "memory": memory}, "limits": {"cpu": cpu, "memory": memory}})
 }
 
-/// A pod that has `had` and asks for `wanted`.
+/// A pod whose container currently has the resources `had` and whose spec requests `wanted`.
 fn pod(name: &str, had: &Value, wanted: &Value) -> Arc<DesiredPod> {
     let status = json!({"name": "a", "resources": had, "allocatedResources": had["requests"]});
     let wire = json!({

@@ -12,7 +12,8 @@ use super::image::{self, INSPECT_TIMEOUT};
 use super::open;
 use crate::runtime::{Archive, ImageInfo, LOADED, RuntimeError, Step};
 
-/// The prefixes in Docker's load output: before an image's name, and before the ID of an unnamed image.
+/// The line prefixes in the output of `docker load`. The first precedes an image's name, the second the ID of an
+/// unnamed image.
 const LOADED_PREFIXES: [&str; 2] = ["Loaded image: ", "Loaded image ID: "];
 
 /// Length of a short image ID.

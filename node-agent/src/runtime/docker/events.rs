@@ -11,12 +11,12 @@ use super::error::{Subject, classify};
 use super::names::{Owner, UID};
 use crate::runtime::{ContainerId, RuntimeError, RuntimeStream, Step, Wake};
 
-/// The events that can change the result of a list.
+/// The Docker events that can change the list of containers or their states.
 const EVENTS: [&str; 5] = ["create", "start", "oom", EXIT_EVENT, "destroy"];
 /// The event for a container's exit.
 const EXIT_EVENT: &str = "die";
 
-/// Wake-ups for this node's containers, from now until the connection to Docker ends.
+/// Yields a [`Wake`] for each event on this node's containers, from now until the connection to Docker ends.
 pub(super) fn events(docker: &Docker, owner: &Owner) -> RuntimeStream<Wake> {
     let mut filters: HashMap<&str, Vec<String>> = owner.filter();
     filters.insert("type", vec!["container".to_owned()]);

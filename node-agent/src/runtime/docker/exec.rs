@@ -26,8 +26,8 @@ pub(super) const EXIT_CODE_POLL: Duration = Duration::from_millis(10);
 const KILL_CHECKS_MAX: usize = 30;
 const KILL_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Runs a command in a container. If it is still running when this returns or is cancelled, it is killed in the
-/// background.
+/// Runs a command in a container. A command that is still running when this function returns or is cancelled is killed
+/// in the background.
 pub(super) async fn exec(
     docker: &Docker,
     id: &ContainerId,
@@ -41,8 +41,8 @@ pub(super) async fn exec(
         cmd: Some(spec.command.clone()),
         ..CreateExecOptions::default()
     };
-    // Docker responds to both calls before the command runs. A slow response is therefore a Docker timeout, not a
-    // command timeout.
+    // Docker responds to the create and start calls before the command runs. A slow response therefore counts as a
+    // Docker timeout, not a command timeout.
     let limit = spec.timeout.min(CALL_TIMEOUT);
     let create = docker.create_exec(&id.0, request);
     let exec = within(Step::Exec, subject, limit, create).await?.id;

@@ -1,6 +1,6 @@
-//! Detects container exits through pidfds. Docker's event arrives about 20 ms later, during which a service would still
-//! send to a closed port, and it never arrives while Docker is down. If a process is not visible to the agent, only
-//! Docker's event reports its exit.
+//! Detects container exits through pidfds, without relying on Docker's exit event. That event arrives about 20 ms
+//! later, and meanwhile a Service would still send traffic to a closed port. It never arrives while Docker is down.
+//! Exits of processes that the agent cannot see are reported only by Docker's event.
 
 use std::os::fd::OwnedFd;
 
@@ -91,7 +91,7 @@ mod tests {
         (child, pid)
     }
 
-    /// Every process is in a group whose name has this in it.
+    /// A container ID that matches the cgroup path of every process.
     fn anybody() -> ContainerId {
         ContainerId("/".into())
     }

@@ -13,7 +13,7 @@ use super::error::{Subject, classify, within};
 use super::names::Owner;
 use crate::runtime::{Archive, Container, ContainerId, RuntimeError, SandboxId, Step};
 
-/// Creates the container and starts streaming its files.
+/// Creates a container from `image`, without starting it, and returns its ID and a tar stream of its files.
 pub(super) async fn of_image(
     docker: &Docker,
     owner: &Owner,

@@ -20,7 +20,8 @@ use crate::runtime::{Credentials, ImageInfo, ImageSummary, Progress, RuntimeErro
 
 /// Timeout for inspecting an image, which only reads Docker's memory.
 pub(super) const INSPECT_TIMEOUT: Duration = Duration::from_secs(30);
-/// A pull has no total timeout, only this one between progress messages. It must cover the unpacking of a large layer.
+/// Maximum wait between two progress messages of a pull. It must cover the unpacking of a large layer. A pull has no
+/// total timeout.
 const PULL_IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 /// Maximum length of an image name in bytes: the limit of the reference grammar plus a digest.
 const NAME_MAX: usize = 512;
@@ -133,8 +134,8 @@ impl Layers {
     }
 }
 
-/// A client that sets the `X-Registry-Auth` header itself. bollard does not use the URL-safe base64 that Docker
-/// expects, and Docker then pulls without credentials.
+/// Returns a Docker client that sends the credentials in the `X-Registry-Auth` header. The header is encoded here
+/// because `bollard` does not use the URL-safe base64 that Docker expects, so Docker would pull without credentials.
 fn with_credentials(
     docker: &Docker,
     credentials: &Credentials,

@@ -28,8 +28,8 @@ const CONTAINERD: &str = "/var/lib/containerd";
 /// Docker's image store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ImageStore {
-    /// Whether it is the containerd image store, the default of new Docker versions. It gives every image a digest,
-    /// even a locally built one.
+    /// Whether Docker uses the containerd image store, the default of new versions. That store gives every image a
+    /// digest, even a locally built one.
     pub(super) is_containerd: bool,
     /// The directories that hold the images.
     dirs: Vec<PathBuf>,
@@ -143,7 +143,8 @@ mod tests {
         let (classic, newer) = (ImageStore::of(&classic), ImageStore::of(&newer));
         assert_eq!(classic.dirs, [PathBuf::from("/var/lib/docker")]);
         assert!(newer.dirs.contains(&PathBuf::from(CONTAINERD)));
-        // name, tags, whether its digest counts: in a classic store, in a newer one
+        // Columns: case name, image tags, whether the repo digest counts as an image name in [the classic store, the
+        // containerd store].
         let cases = [
             ("built or fetched", vec!["web:1"], [true, false]),
             (

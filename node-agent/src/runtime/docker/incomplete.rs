@@ -1,9 +1,9 @@
-//! Inspects an image that Docker can run but for which it returns incomplete data.
+//! Inspects an image that Docker can run, but whose inspection result is incomplete.
 //!
-//! The containerd image store does not download a layer that it has already unpacked from another compression. Before
-//! Docker 29.1.2, inspecting such an image returns an empty `RootFS` and an empty configuration. Trusting that would
-//! run the image as root if a pod sets only `runAsGroup`. The image's user is therefore read from a container that is
-//! created but never started.
+//! The containerd image store skips downloading a layer if it has already unpacked a differently compressed copy.
+//! Before Docker 29.1.2, inspecting such an image returns an empty `RootFS` and an empty configuration. With the
+//! image's user missing, a pod that sets only `runAsGroup` would run as root. The user is therefore read from a
+//! container that is created but never started.
 
 use bollard::Docker;
 use bollard::errors::Error;
@@ -13,8 +13,8 @@ use bollard::query_parameters::{
 };
 use tokio::sync::Mutex;
 
-/// The name of the temporary container. It is fixed, so that the next inspection removes one left by an interrupted
-/// inspection.
+/// The name of the temporary container. The name is fixed, so that the next inspection can remove a container left by
+/// an interrupted one.
 const NAME: &str = "skiff-image-inspection";
 
 /// Serializes inspections, because they share the container name.

@@ -1,5 +1,5 @@
-//! Finds and removes the containers and networks that agents of any cluster have created, by their labels. Agents
-//! themselves use [`DockerRuntime`](super::DockerRuntime), which sees only its own node's.
+//! Finds and removes the containers and networks that agents of any cluster have created, by their labels. A running
+//! agent uses [`DockerRuntime`](super::DockerRuntime) instead, which sees only its own node's containers.
 
 use std::collections::HashMap;
 use std::future::ready;

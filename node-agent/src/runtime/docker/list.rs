@@ -1,8 +1,9 @@
 //! Lists this node's sandboxes and containers from Docker.
 //!
-//! The list call omits start times and exit details, which need one inspection per container. A container only moves
-//! from created to running to exited, so inspections are cached per container and phase, and a stable node needs one
-//! call per pass. Created containers are inspected on every pass, because their start may have failed.
+//! Docker's list call omits start times and exit details, which need one inspection per container. A container's phase
+//! only moves from created to running to exited, so inspections are cached per container and phase. While nothing
+//! changes, a listing thus takes one Docker call. Containers in the created phase are inspected every time, because
+//! their start may have failed.
 
 mod failures;
 mod read;
@@ -37,8 +38,8 @@ use starting::Starting;
 
 /// Timeout for the list call. Unless it is overloaded, Docker lists 1,000 containers in well under a second.
 const LIST_TIMEOUT: Duration = Duration::from_secs(30);
-/// Timeout for an inspection. It normally takes milliseconds, but hangs forever on a container that Docker has
-/// deadlocked, which delays the whole list.
+/// Timeout for inspecting a container. The call normally takes milliseconds, but hangs forever if Docker has deadlocked
+/// on the container, which delays the whole listing.
 const INSPECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum concurrent inspections. Each is a short read of Docker's memory.
 const INSPECTIONS: usize = 8;
@@ -157,8 +158,8 @@ fn sort(summary: ContainerSummary, sandboxes: &mut Vec<ObservedSandbox>, listed:
 }
 
 impl InspectionCache {
-    /// Drops a container's cached inspection after a resize. A concurrent list may restore the old limits to the cache,
-    /// in which case the resize is simply repeated.
+    /// Drops a container's cached inspection after a resize. A concurrent listing may put the old limits back into the
+    /// cache; the agent then simply repeats the resize.
     pub(super) fn invalidate(&self, id: &str) {
         self.lock().remove(id);
     }
@@ -179,7 +180,8 @@ impl InspectionCache {
         listed: Vec<Listed>,
     ) -> Result<Vec<ObservedContainer>, RuntimeError> {
         let ids: HashSet<_> = listed.iter().map(|listed| Arc::clone(&listed.id)).collect();
-        // Work on a copy and replace the cache at the end: this list may fail, or run concurrently with another.
+        // Work on a copy of the cache and replace the original at the end, because this listing may fail or run
+        // concurrently with another.
         let known = self.lock().clone();
         let found: Vec<_> = stream::iter(listed)
             .map(|listed| async {

@@ -30,7 +30,7 @@ pub(super) async fn dial(
     );
     let dialling = async {
         let (sender, sockets) = oneshot::channel();
-        // Use a dedicated thread: it stays in the pod's namespace, so it must not return to a pool.
+        // Use a dedicated thread, not a pooled one, because the thread never leaves the pod's network namespace.
         std::thread::Builder::new().spawn(move || drop(sender.send(sockets_in(pid, &id))))?;
         let (v4, v6) = sockets.await.map_err(io::Error::other)??;
         match (v4.connect((Ipv4Addr::LOCALHOST, port).into()).await, v6) {

@@ -43,7 +43,7 @@ const DEVICES: &str = "io.skiff.devices";
 /// case.
 const SANDBOX_NAME: &str = "POD";
 
-/// Characters of the pod's UID in a name: enough to distinguish pods that reuse a name.
+/// Number of characters of the pod's UID in a container name: enough to distinguish pods that reuse a name.
 const UID_DIGITS: usize = 8;
 
 /// Hex digits of the hash in a bridge's name.
@@ -121,7 +121,8 @@ impl Owner {
         self.name(&container.pod, &container.name, container.attempt)
     }
 
-    /// A name such as `skiff_n1_shop_front-7x2kq_web_0f3a9c1d_0`. Kubernetes names never contain the `_` separator.
+    /// Builds a Docker container name such as `skiff_n1_shop_front-7x2kq_web_0f3a9c1d_0`. Kubernetes names never
+    /// contain the `_` separator.
     fn name(&self, pod: &PodRef, container: &str, attempt: u32) -> String {
         let Self { instance, node, .. } = self;
         let PodRef {

@@ -28,7 +28,7 @@ const GATEWAY_MODE: &str = "com.docker.network.bridge.gateway_mode_ipv4";
 
 /// The gateway mode in which Docker 28 and later lets other hosts reach containers by their own addresses.
 const UNPROTECTED: &str = "nat-unprotected";
-/// The API version of Docker 28.0, which introduced that mode.
+/// The API version of Docker 28.0, which introduced the `nat-unprotected` gateway mode.
 const UNPROTECTED_SINCE: (u32, u32) = (1, 48);
 
 /// The bridge driver's options.
@@ -82,8 +82,8 @@ pub(super) async fn ensure(
         })
 }
 
-/// Keeps the oldest matching network, so that all passes choose the same one, and removes the others. A `Usable`
-/// network is kept only if it cannot be removed.
+/// Keeps the oldest of the node's Docker networks that matches `wanted`, so that every call chooses the same one, and
+/// removes the others. A network with outdated options (`Fit::Usable`) is kept only if it cannot be removed.
 async fn keep_best(
     docker: &Docker,
     owner: &Owner,
@@ -172,7 +172,8 @@ fn options(owner: &Owner, wanted: &NetworkSpec, api_version: &str) -> Options {
         (BRIDGE.to_owned(), owner.bridge()),
         (MASQUERADE.to_owned(), "false".to_owned()),
     ]);
-    // Docker 27 rejects the mode. Older versions list it without applying it, even after an upgrade.
+    // Set the gateway mode only on Docker 28 and later. Docker 27 rejects it. Older versions store it but never apply
+    // it to that network, even after an upgrade.
     let version = api_version.split_once('.');
     let version = version.and_then(|(major, minor)| major.parse().ok().zip(minor.parse().ok()));
     if version >= Some(UNPROTECTED_SINCE) {

@@ -27,7 +27,8 @@ pub(super) async fn is_logged(container: Arc<str>) -> bool {
     tokio::task::spawn_blocking(search).await.unwrap_or(false)
 }
 
-/// Searches a log that returns one record per read.
+/// Whether the kernel log records an OOM kill in the container. `log` must return one record per read, as `/dev/kmsg`
+/// does.
 fn has_kill(mut log: impl Read, container: &str) -> bool {
     let mut buffer = vec![0; 8192];
     for _ in 0..RECORDS_MAX {

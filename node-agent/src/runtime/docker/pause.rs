@@ -97,8 +97,8 @@ mod tests {
         }
     }
 
-    /// Holds still until a signal comes, then ends well: SIGTERM is proof that it waited, since a
-    /// program that had crashed or ended by itself would not report this.
+    /// The pause program must block until SIGTERM and then exit with code 0. That result shows that it neither crashed
+    /// nor exited early.
     #[test]
     fn the_program_waits_for_sigterm_and_ends_with_zero() {
         let Some(arch) = (match std::env::consts::ARCH {
@@ -122,17 +122,17 @@ mod tests {
         assert_eq!((status.code(), status.signal()), (Some(0), None));
     }
 
-    /// A process that does not outlive a failed test.
+    /// A child process that is killed on drop, so that it does not outlive a failed test.
     struct Running(Child);
 
     impl Drop for Running {
         fn drop(&mut self) {
-            // It has mostly ended already, and then there is nothing to kill.
+            // Errors are ignored: the process has usually exited already.
             drop(self.0.kill().and_then(|()| self.0.wait()));
         }
     }
 
-    /// Waits until the kernel shows the process in one of those system calls, with SIGCHLD ignored.
+    /// Waits until the process is blocked in one of the system calls `calls`, and checks that it ignores SIGCHLD.
     fn wait_for_system_call(pid: i32, calls: &[&str]) {
         let begun = std::time::Instant::now();
         loop {

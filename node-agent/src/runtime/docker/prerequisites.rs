@@ -32,7 +32,7 @@ struct CachedState {
 }
 
 impl Prerequisites {
-    /// Sets the desired network, creates it, and loads the pause image concurrently.
+    /// Remembers `wanted` as the pod network's spec, then creates the network and loads the pause image concurrently.
     pub(super) async fn prepare(
         &self,
         docker: &Docker,
@@ -48,7 +48,8 @@ impl Prerequisites {
         self.network(docker, owner).await
     }
 
-    /// Returns the pod network. Unless both are cached, first ensures that the network and the pause image exist.
+    /// Returns the pod network. First ensures that the network and the pause image exist, unless the cache already
+    /// records both.
     pub(super) async fn network(
         &self,
         docker: &Docker,

@@ -26,8 +26,8 @@ use crate::runtime::{ContainerId, Process, Resize, RuntimeError, Step};
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// Interval for polling whether a command has exited. Docker keeps unread output for only two seconds after the exit.
 const EXIT_POLL: Duration = Duration::from_millis(250);
-/// An unlikely detach sequence. Docker always has one, and holds its first key back until the next key press. The
-/// default starts with Ctrl-P, which shells need.
+/// A key sequence for detaching from a container, chosen so that nobody types it. Docker always uses one, and delays
+/// its first key until the next key press. Docker's default starts with Ctrl-P, which shells need.
 const DETACH_KEYS: &str = "ctrl-^,ctrl-@,ctrl-_,ctrl-],ctrl-@,ctrl-_,ctrl-],ctrl-@";
 /// Docker reports a command that fails to start as output with this prefix.
 const NOT_STARTED: &[u8] = b"OCI runtime exec failed";
@@ -147,7 +147,8 @@ impl Handle {
             .await
     }
 
-    /// Polls the exec until it has exited or `enough` returns true. Returns `None` for the main process.
+    /// Polls Docker until the exec'd command has exited or `enough` returns true. Returns `None` if this handle is
+    /// attached to the container's main process instead.
     async fn wait(
         &self,
         enough: fn(&ExecInspectResponse) -> bool,

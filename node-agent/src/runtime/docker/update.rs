@@ -11,7 +11,8 @@ use super::create;
 use super::error::{Subject, within};
 use crate::runtime::{ContainerId, Resources, RuntimeError, Step};
 
-/// Timeout for the update. It only writes cgroup files, but reclaiming memory can be slow.
+/// Timeout for changing a container's limits. Docker only writes cgroup files, but the kernel may be slow to reclaim
+/// memory.
 const TIME_MAX: Duration = Duration::from_secs(30);
 
 /// Changes the limits that are set in `resources`. The others stay unchanged.

@@ -37,7 +37,7 @@ pub(super) fn archive(image: &str) -> io::Result<Bytes> {
 }
 
 impl Images {
-    /// These images exist locally, and the registry is empty.
+    /// Creates a set in which the named images exist locally and the registry is empty.
     #[must_use]
     pub fn here<const N: usize>(names: [&str; N]) -> Self {
         let here = names.map(|name| (name.to_owned(), String::new())).into();
@@ -47,7 +47,7 @@ impl Images {
         }
     }
 
-    /// No image exists locally, and these can be pulled.
+    /// Creates a set in which no image exists locally and the named images can be pulled.
     #[must_use]
     pub fn remote<const N: usize>(names: [&str; N]) -> Self {
         Self::Only {

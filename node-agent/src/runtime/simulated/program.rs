@@ -11,11 +11,11 @@ pub enum Program {
     IgnoreSigterm,
     /// Write to the log, and exit after a fixed time.
     Exit {
-        /// How long they run. With zero, they have exited when the start call returns.
+        /// How long each container runs. With zero, it has already exited when the start call returns.
         after: Duration,
-        /// Their exit code.
+        /// The container's exit code.
         code: i64,
-        /// What they write to stderr.
+        /// What the container writes to stderr.
         log: String,
     },
     /// Fail to start permanently, with this error message.

@@ -5,7 +5,7 @@ use futures_util::{FutureExt, StreamExt, TryStreamExt};
 use super::*;
 use crate::runtime::{Container, ContainerState, PodRef, Progress};
 
-/// A node whose clock stands at what the second part says.
+/// Returns a simulated runtime and its clock, in milliseconds, which the test can set.
 fn node(images: Images) -> (SimRuntime, Arc<AtomicI64>) {
     let now = Arc::new(AtomicI64::new(1000));
     let clock = Arc::clone(&now);
@@ -62,7 +62,8 @@ async fn a_container_ends_as_its_program_says() {
         started_at: Millis(1000),
     };
     let cases = [
-        // name, program, state after the start, state after a minute, state after a stop of 10 s
+        // Columns: case name, simulated program, and its state after the start, after a minute, and after a stop with
+        // a 10 s grace period.
         (
             "serves",
             Program::Serve,

@@ -60,7 +60,7 @@ pub(super) struct World {
     pub(super) images: Images,
     /// How many images fit on the disk.
     pub(super) images_max: u32,
-    /// Created for the first subscriber, and dropped when the daemon stops.
+    /// Broadcasts container events. Created for the first subscriber, and dropped when the simulated daemon stops.
     wakes: Option<broadcast::Sender<Wake>>,
 }
 
@@ -395,7 +395,7 @@ impl World {
         self.wake(&uid);
     }
 
-    /// Makes containers exit whose run time has elapsed.
+    /// Terminates the containers whose scripted run time has elapsed.
     pub(super) fn tick(&mut self, now: Millis) {
         let due: Vec<_> = self
             .containers

@@ -1,4 +1,4 @@
-//! What becomes of lists of servers, and a server that answers over a real socket.
+//! Tests of how the agent discovers and merges server addresses, including against a fake server on a real socket.
 
 use std::sync::Mutex;
 
@@ -22,7 +22,8 @@ fn words<'a>(servers: impl IntoIterator<Item = &'a Server>) -> String {
 #[test]
 fn connections_are_wanted_to_every_server() {
     let cases = [
-        // name, given, learned, connected, wanted
+        // Columns: case name, configured servers, discovered servers, connected servers, servers that the agent should
+        // connect to.
         ("nothing was learned", "a b", "", "", "a b"),
         ("the list is longer", "a", "a b c", "a b c", "a b c"),
         ("a given one has left", "a b", "b c", "b c", "b c"),
@@ -110,7 +111,7 @@ async fn a_list_is_learned_and_kept() {
         (200, list.to_string())
     };
     let steps = [
-        // name, answer, whether the pass succeeds, what is known afterwards
+        // Columns: case name, server response, whether discovery succeeds, servers known afterwards.
         ("an old server", (404, not_found()), true, ""),
         ("a first list", list("a:1 b:1"), true, "a b"),
         ("no list", (200, "{}".to_owned()), false, "a b"),

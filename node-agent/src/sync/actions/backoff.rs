@@ -59,8 +59,9 @@ pub fn restart_due(observed: &ObservedPod, name: &str, now: Millis) -> Option<(D
     (!pause.is_zero()).then(|| (pause, due(finished_at, pause, now)))
 }
 
-/// The back-off after attempt number `attempt`, which ran for `ran` after a delay of `waited`. Capped by the attempt
-/// number, because `waited` may have been long for unrelated reasons.
+/// The back-off before restarting a container. `attempt` is the number of the run that just ended, `ran` its duration,
+/// and `waited` the delay that preceded it. The result is capped at the regular back-off for that attempt, because the
+/// delay may have been long for unrelated reasons.
 fn pause(attempt: u32, ran: Duration, waited: Duration) -> Duration {
     if attempt == 0 || ran >= RECOVERED {
         return Duration::ZERO;

@@ -1,5 +1,6 @@
-//! Prevents a pod from starting while a deleted pod may still write to the same exclusive volumes. Controllers wait for
-//! most such pods, but only the node knows about those that are gone from the API or belonged to another workload.
+//! Prevents a pod from starting while a deleted pod may still write to the same exclusive volumes. Controllers usually
+//! wait for the deleted pod themselves. They cannot if it is already gone from the API or belonged to another workload,
+//! so the node checks too.
 
 use serde_json::json;
 use skiff_api::exclusive::{Data, EXCLUSIVE_VOLUMES, is_listed, written};

@@ -49,8 +49,8 @@ pub(super) fn containers(
         starter.remove_sandboxes(|id| Some(id) != sandbox);
         return starter.result;
     }
-    // Each failed start leaves a dead sandbox. Keep the newest until a new one runs, because it determines the next
-    // attempt number.
+    // Each failed start leaves a dead sandbox. Keep the newest dead one until a new sandbox runs, because the next
+    // attempt number is derived from it.
     let newest = observed.sandboxes.last().map(|sandbox| &sandbox.id);
     starter.remove_sandboxes(|id| Some(id) != newest);
     if starter.start_sandbox() {
@@ -186,7 +186,7 @@ impl<'a> Starter<'a> {
                 Some(container) if is_running(container) && self.is_current(container) => {
                     self.keep_running(part, container);
                 }
-                // It is running in a dead sandbox, and `clear_lost` has already scheduled its stop.
+                // The container is running in a dead sandbox, and `clear_lost` has already scheduled its stop.
                 Some(container) if is_running(container) => {
                     self.start(part);
                 }
@@ -240,8 +240,8 @@ impl<'a> Starter<'a> {
         }
     }
 
-    /// Starts a new attempt of a container, unless it is backing off after a failed start. Returns whether it is
-    /// started.
+    /// Starts a new attempt of a container, unless it is backing off after a failed start. Returns whether a start
+    /// action was added.
     fn start(&mut self, part: &ContainerSummary) -> bool {
         if !self.may_try(&part.name) {
             return false;

@@ -1,4 +1,4 @@
-//! The plan as a table, and its law: doing what was planned comes to rest where it should.
+//! Table-driven tests of the actions computed for a pod, and a property test that applying them converges.
 
 mod laws;
 
@@ -12,7 +12,7 @@ use super::*;
 use crate::pod::transient::{Failure, FailureKind, ProbeResults};
 use crate::runtime::{Container, ObservedSandbox, PodRef, SandboxId};
 
-/// The time at which the tables are read.
+/// The current time in all test cases.
 const NOW: Millis = Millis(1_000_000_000);
 
 fn at(seconds_ago: i64) -> Millis {
@@ -27,7 +27,7 @@ fn pod_ref() -> PodRef {
     }
 }
 
-/// A pod of containers such as `i:init s:sidecar web`, under a restart policy.
+/// A pod with the given restart policy. `parts` lists its containers, as in `i:init s:sidecar web`.
 fn pod(policy: &str, parts: &str) -> DesiredPod {
     let (mut inits, mut mains) = (Vec::new(), Vec::new());
     for part in parts.split_whitespace() {
@@ -44,9 +44,11 @@ fn pod(policy: &str, parts: &str) -> DesiredPod {
     DesiredPod::read(serde_json::from_value(wire).expect("a pod")).expect("complete")
 }
 
-/// What exists, in words: `sb0` a sandbox that runs, `sb0!` a dead one; `web0+` runs in the sandbox
-/// before it, `web0.` was created, `web0=1` ended with 1 a second ago, after one second. `web0=1@30`
-/// ended thirty seconds ago.
+/// Builds a pod's observed state from a description.
+///
+/// `sb0` is a running sandbox and `sb0!` a stopped one. Containers belong to the preceding sandbox: `web0+` is running,
+/// `web0.` is created, and `web0=1` ran for one second and exited with code 1 a second ago. `web0=1@30` exited 30
+/// seconds ago.
 fn sight(words: &str) -> ObservedPod {
     let mut sight = ObservedPod::empty(pod_ref());
     let mut sandbox = SandboxId("none".into());
@@ -130,7 +132,7 @@ fn show(actions: &[Action]) -> String {
     actions.iter().map(show).collect::<Vec<_>>().join(" ")
 }
 
-/// Plans for one pod, with nothing remembered.
+/// Computes the actions for one pod, with no recorded failures or probe results.
 fn planned(pod: &DesiredPod, sight: &ObservedPod) -> PodActions {
     let (desired, sights) = (Pods::new(), ObservedPods::new());
     let (failures, health) = (Failures::default(), Health::default());
@@ -149,7 +151,7 @@ fn planned(pod: &DesiredPod, sight: &ObservedPod) -> PodActions {
 #[expect(clippy::too_many_lines, reason = "one table")]
 fn pods_are_brought_to_running() {
     let cases = [
-        // name, policy, containers, what exists, what is to be done
+        // Columns: case name, restart policy, containers, observed state, expected actions.
         (
             "a new pod gets its sandbox and its containers",
             "Always",
@@ -699,7 +701,7 @@ fn attempts_that_the_servers_know_are_not_counted_twice() {
 #[test]
 fn an_end_that_only_the_servers_know_of_counts() {
     let cases = [
-        // name, policy, how the container ended, what is to be done
+        // Columns: case name, restart policy, exit code in the pod's stored status, expected actions.
         ("a success is not repeated", "OnFailure", 0, ""),
         ("a failure is", "OnFailure", 1, "+a0"),
         ("unless nothing is", "Never", 1, ""),

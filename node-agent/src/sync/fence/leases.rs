@@ -13,9 +13,10 @@ const REMAINING_MIN: Duration = Duration::from_secs(3);
 pub struct Leases(BTreeMap<String, Duration>);
 
 impl Leases {
-    /// Applies the leader's response to a heartbeat. A delayed response never shortens a lease.
+    /// Renews the leases that the leader granted in response to a heartbeat. A delayed response never shortens a lease.
     pub fn renew(&mut self, grant: &Grant, now: Duration) {
-        // A timestamp in the future dates from before the last reboot, so it is ignored.
+        // Ignore a grant whose timestamp is in the future: the clock restarts at boot, so it dates from before the
+        // last reboot.
         for uid in grant.pods.iter().filter(|_| grant.sent <= now) {
             let end = self.0.entry(uid.as_str().to_owned()).or_default();
             *end = (grant.sent + LEASE).max(*end);

@@ -15,11 +15,12 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-/// Interval between expiry checks; far shorter than the leader's safety margin.
+/// Interval between lease expiry checks. Far shorter than the extra time that the leader waits after a lease expires.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Timeout of one command, including the watchdog's startup.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long to keep scanning for a container after its lease expires, since a slow Docker may start it late.
+/// How long to keep scanning for a container's processes after its lease expires, since a slow Docker may start the
+/// container late.
 const LINGER: Duration = Duration::from_secs(30);
 
 /// Time since boot, including time spent suspended.
@@ -84,8 +85,8 @@ impl Watchdog {
     }
 }
 
-/// Entry point of the watchdog process. Its stdin is the listening socket. When `stop` completes, it kills all fenced
-/// containers before exiting, because nothing else would enforce their leases.
+/// Entry point of the watchdog process. Its stdin is the listening socket. When `stop` completes, the watchdog kills
+/// all fenced containers before exiting, because nothing else would enforce their leases.
 ///
 /// # Errors
 /// Stdin is not a listening Unix socket.

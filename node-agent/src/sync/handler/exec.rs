@@ -7,7 +7,8 @@ use skiff_util::Chain;
 use super::{HandlerError, HandlerSuccess, RESPONSE_BYTES_MAX, Target};
 use crate::runtime::{ExecOutcome, ExecSpec, RuntimeError};
 
-/// The runtime enforces the command's timeout itself. If it overruns by this much, the runtime is at fault.
+/// Extra time that the runtime gets beyond the command's timeout, which it enforces itself. If it has not responded by
+/// then, the failure is the runtime's, not the container's.
 const SLACK: Duration = Duration::from_secs(5);
 
 /// Runs a command; it succeeds with exit code 0.
@@ -45,8 +46,8 @@ pub(super) async fn run(
     }
 }
 
-/// Attributes a runtime error. A Docker outage must not get a container restarted, so it yields `Unknown`. A rejection
-/// by Docker, such as "no such command", counts as a failure of the container.
+/// Decides whether a runtime error counts against the container. A Docker outage yields `Unknown`, because it must not
+/// get the container restarted. A rejection by Docker, such as "no such command", counts as a failure of the container.
 fn classify_error(error: &RuntimeError) -> HandlerError {
     let message = Chain(error).to_string();
     match error {

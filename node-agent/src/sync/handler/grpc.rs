@@ -118,7 +118,7 @@ async fn connect(
     let (sender, connection) = http2::handshake(TokioExecutor::new(), TokioIo::new(stream))
         .await
         .map_err(|error| Chain(&error).to_string())?;
-    // A connection error also fails the call, which reports it.
+    // Ignore a connection error here: the gRPC call fails too and reports it.
     let driven = tokio::spawn(async move { drop(connection.await) });
     Ok((sender, AbortOnDropHandle::new(driven)))
 }
@@ -225,8 +225,8 @@ fn encode_request(service: &str) -> Bytes {
     framed.freeze()
 }
 
-/// Decodes the status from a length-prefixed `HealthCheckResponse`. It is field 1, which is omitted when 0. Unknown
-/// fields are skipped.
+/// Decodes the serving status from a length-prefixed `HealthCheckResponse`. The status is field 1, which protobuf omits
+/// when it is 0. Unknown fields are skipped.
 fn decode_response(framed: &[u8]) -> Option<u64> {
     let mut message = framed;
     let is_plain = message.try_get_u8().ok()? == 0;

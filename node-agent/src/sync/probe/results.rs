@@ -20,8 +20,8 @@ use crate::runtime::{ContainerId, ContainerState, ObservedContainer, Runtime};
 use crate::servers::events::Events;
 use crate::sync::handler::Target;
 
-/// The longest that Docker's list shows an exited container as running. A container still listed as running after this
-/// was restarted outside the agent.
+/// The longest that Docker may still list an exited container as running. A container listed as running for longer
+/// after its exit was restarted outside the agent.
 const LIST_LAG_MAX: Duration = Duration::from_secs(30);
 
 /// Probe results, written by the probe tasks and read by the reconciler.
@@ -120,7 +120,7 @@ impl Drop for HookGuard {
 struct Task {
     _handle: AbortOnDropHandle<()>,
     recheck: Arc<Notify>,
-    /// The pod's `resourceVersion` at the last recheck.
+    /// The pod's `resourceVersion` when the container was last made to pass its readiness probe again.
     rechecked: Option<String>,
 }
 
@@ -286,7 +286,8 @@ impl Probes {
             rechecked: None,
             _handle: AbortOnDropHandle::new(tokio::spawn(prober.run(known))),
         };
-        // A previous agent's result may keep a Ready pod in its Services, but must not make an unready pod Ready.
+        // Unless the pod is Ready now, probe again. Readiness inherited from a previous agent may keep a Ready pod in
+        // its Services, but must not make an unready pod Ready.
         if part.has_readiness && ready_condition(pod).is_none_or(|ready| ready.status != "True") {
             self.recheck(&mut task, pod, &observed.id);
         }
@@ -304,7 +305,7 @@ fn is_marked_node_not_ready(pod: &DesiredPod) -> bool {
     ready_condition(pod).is_some_and(|ready| ready.reason.as_deref() == Some("NodeNotReady"))
 }
 
-/// A container's initial results, taken from the pod's status, so that an agent restart does not make ready pods
+/// A container's initial probe results, taken from the pod's status, so that an agent restart does not make ready pods
 /// unready.
 fn known(pod: &DesiredPod, part: &ContainerSummary, id: &ContainerId) -> ProbeResults {
     let status = pod.known_status(&part.name).filter(|status| {

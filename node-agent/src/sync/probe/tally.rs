@@ -50,7 +50,8 @@ mod tests {
 
     #[test]
     fn results_in_a_row_come_to_a_verdict() {
-        // Results and verdicts in time: + success, - failure, . none yet.
+        // Columns: case name, success threshold, failure threshold, probe results, verdict after each result. `+` is
+        // success, `-` failure, and `.` no verdict yet.
         let cases = [
             ("one success is enough", 1, 3, "+", "+"),
             ("two failures are not", 1, 3, "--", ".."),

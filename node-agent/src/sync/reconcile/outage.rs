@@ -29,7 +29,8 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 pub(super) struct Outage {
     /// Whether Docker counts as down.
     is_active: bool,
-    /// Pods already reported as having lost a container. A second report could overwrite the servers' `NodeLost` mark.
+    /// Pods whose exited container has already been reported during this outage. A second status update could overwrite
+    /// the `NodeLost` reason that the servers may have set since.
     reported: BTreeSet<Arc<str>>,
 }
 
@@ -116,7 +117,8 @@ impl Reconciler {
         let now = (self.tools.clock)();
         for (pod, mut status) in self.statuses_of(state, hit.into_iter(), &view.observed_pods, now)
         {
-            // Under other restart policies the pod may have completed, which only Docker can tell.
+            // Request a replacement only under `restartPolicy: Always`. Under other policies the pod may have
+            // completed, which only Docker can tell.
             if pod.restart == RestartPolicy::Always {
                 mark_stranded(&mut status);
             }
@@ -156,7 +158,8 @@ fn is_lost(pod: &DesiredPod) -> bool {
     status.is_some_and(|status| status.reason.as_deref() == Some(NODE_LOST))
 }
 
-/// Sets the reason on a false Ready condition that makes the servers replace the pod on another node.
+/// If the pod's Ready condition is false, sets its reason to `STRANDED`. That reason makes the servers replace the pod
+/// on another node.
 fn mark_stranded(status: &mut PodStatus) {
     let mut conditions = status.conditions.iter_mut().flatten();
     if let Some(ready) = conditions.find(|one| one.type_ == "Ready" && one.status == "False") {

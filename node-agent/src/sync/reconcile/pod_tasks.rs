@@ -1,5 +1,5 @@
-//! Tracks the running task of each pod: at most one per pod, so that pods never wait for each other. Independent of
-//! what the tasks do.
+//! Tracks the task that executes each pod's actions. A pod has at most one such task and does not share it, so pods
+//! never wait for each other.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -33,9 +33,9 @@ pub(super) struct FinishedTask {
 }
 
 impl PodTasks {
-    /// Whether a new task may start for the pod, which requires that none is running. If the pod must stop within
-    /// `end`, aborts a running task that starts containers or has a longer grace period: an image pull, for example,
-    /// can take minutes.
+    /// Whether a new task may start for the pod, which requires that none is running. `end` is the grace period if the
+    /// pod must stop. In that case, a running task that starts containers or uses a longer grace period is aborted,
+    /// because it could take minutes (an image pull, for example).
     pub(super) fn may_begin(&self, uid: &str, end: Option<Duration>) -> bool {
         let Some(running) = self.pods.get(uid) else {
             return true;
@@ -73,8 +73,8 @@ impl PodTasks {
         self.pods.contains_key(uid)
     }
 
-    /// Spawns a background task for a pod, unless the previous one is still running. A hung disk blocks a thread
-    /// forever, so such tasks must not pile up.
+    /// Spawns a background task for a pod, unless its previous one is still running. Otherwise the tasks would pile up
+    /// on a hung disk, each blocking a thread forever.
     pub(super) fn background(
         &mut self,
         uid: &Arc<str>,

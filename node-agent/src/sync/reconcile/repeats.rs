@@ -1,5 +1,5 @@
-//! Exponential back-off for actions that are computed again right after being executed, because they had no effect or
-//! failed without a recorded failure.
+//! Exponential back-off for pod actions that the reconciler computes again right after executing them. This happens
+//! when the actions had no effect, or failed without recording a failure.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

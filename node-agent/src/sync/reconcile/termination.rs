@@ -26,10 +26,10 @@ const MESSAGE_MAX: usize = 4096;
 const LINES: u64 = 80;
 const LOG_MAX: usize = 2048;
 
-/// Timeout for reading a file or log. Short, because the pass waits for the read.
+/// Timeout for reading a termination message file or a log. Short, because the reconcile pass waits for the read.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Maximum number of exits handled in one pass. The rest wait for the next pass.
+/// Maximum number of exited containers whose messages are read in one reconcile pass. The rest wait for the next pass.
 const EXITS_MAX: usize = 32;
 
 /// Caches the termination messages of exited containers.
@@ -166,7 +166,7 @@ mod tests {
     async fn a_message_is_cut_however_large_its_file() {
         let dir = tempfile::tempdir().expect("a directory");
         let cases = [
-            // name, text, length of the file, what is kept
+            // Columns: case name, file content, file length, expected termination message.
             ("a short one", "done\n".to_owned(), 5, "done".to_owned()),
             ("none", String::new(), 0, String::new()),
             (

@@ -1,4 +1,5 @@
-//! The loop against simulated containers and servers, on a clock that only moves when all wait.
+//! Tests of the agent's reconcile loop with a simulated runtime and fake servers. The clock is paused and advances only
+//! when all tasks are idle.
 
 mod files;
 mod images;
@@ -72,10 +73,10 @@ async fn a_crash_loop_is_slow_and_speaks() {
     })
     .await;
     rig.until_event("BackOff", "no database").await;
-    // The third start comes ten seconds after the second end, the fourth twenty after that.
+    // The third start comes 10 seconds after the second exit, and the fourth 20 seconds later.
     rig.after(Duration::from_secs(25)).await;
     assert_eq!(rig.sim.calls(Step::StartContainer), 3);
-    // What the first one left went with it.
+    // The first attempt's termination message file was removed along with its container.
     assert_eq!(rig.message_files("web"), ["a-1", "a-2"]);
 }
 

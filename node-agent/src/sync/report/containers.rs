@@ -334,8 +334,8 @@ fn terminated(
     })
 }
 
-/// A container's termination message. With `FallbackToLogsOnError`, a failed container without one gets the end of its
-/// log.
+/// A container's termination message. With `FallbackToLogsOnError`, the end of the log is used if the container failed
+/// without writing a message.
 fn termination_message(inputs: &StatusInputs<'_>, ended: &ObservedContainer) -> Option<Arc<str>> {
     let output = inputs.termination_messages.get(&ended.id)?;
     let wire = inputs.pod.container(&ended.container.name)?;

@@ -1,4 +1,4 @@
-//! Statuses as a table: what exists of a pod, and what the servers are told.
+//! Table-driven tests of the pod status that the agent reports for an observed state.
 
 use serde_json::{Value, json};
 use tokio::time::Instant;
@@ -29,7 +29,8 @@ fn pod(spec: Value, status: Value) -> DesiredPod {
     DesiredPod::read(serde_json::from_value(wire).expect("a pod")).expect("complete")
 }
 
-/// Containers as `web0+` (running for 50 s) and `web0=1` (ended a second ago, after one second).
+/// Builds a pod's observed state from a description. `web0+` has been running for 50 s. `web0=1` ran for one second and
+/// exited with code 1 a second ago.
 fn sight(words: &str) -> ObservedPod {
     let mut sight = ObservedPod::empty(pod_ref());
     if words.is_empty() {
@@ -115,7 +116,7 @@ fn judged(
     })
 }
 
-/// A status in one line: phase, what is true, and each container.
+/// Formats a pod status on one line: the phase, the true conditions, and each container's state.
 fn show(status: &PodStatus) -> String {
     let conditions = status.conditions.iter().flatten();
     let holds: Vec<&str> = conditions
@@ -447,7 +448,7 @@ fn a_pod_is_ready_once_all_its_gates_are_true() {
     let untrue = |gate, status| {
         format!("the status of pod readiness gate {gate:?} is not \"True\", but {status}")
     };
-    // What others wrote, what exists, and what Ready says.
+    // Columns: readiness gate conditions set by other controllers, observed containers, expected `Ready` condition.
     let cases = [
         (
             "",
@@ -551,7 +552,7 @@ fn the_quality_of_service_follows_requests_and_limits() {
 #[test]
 fn a_termination_message_is_what_the_policy_says() {
     let cases = [
-        // name, policy, what exists, message
+        // Columns: case name, `terminationMessagePolicy`, observed state, expected termination message.
         ("a success may leave one", "File", "sb0 a0=0", json!("done")),
         (
             "under either policy",

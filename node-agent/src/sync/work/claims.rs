@@ -1,4 +1,4 @@
-//! Resolves a pod's claims to their volumes and attaches them before its sandbox starts.
+//! Resolves a pod's PersistentVolumeClaims to volumes, and attaches the volumes before the pod's sandbox starts.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use crate::volumes::{ResolvedVolume, claim_name};
 
 /// How long to wait for a claim before reporting an error. A new claim is bound shortly after its pod is scheduled.
 const BINDING_WAIT: Duration = Duration::from_secs(3);
-/// Interval between checks during that wait.
+/// Interval between checks whether a claim has been bound.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 fn has_fs_group(pod: &DesiredPod) -> bool {

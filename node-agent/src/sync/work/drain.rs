@@ -18,14 +18,15 @@ use crate::runtime::PodRef;
 use crate::servers::Servers;
 use crate::sync::actions::{Stop, StopReason};
 
-/// Timeout for the pod's removal from its Services to reach this node. That takes one controller pass and one watch
-/// event.
+/// How long to wait until this node sees that a deleted pod was removed from its Services' endpoints. That takes one
+/// controller pass and one watch event.
 const SEEN_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Timeout for all nodes and gateways to apply the removal. A slower node is unhealthy and must not delay a rollout.
+/// How long to wait until all nodes and gateways have applied the pod's removal from its Services. A node that takes
+/// longer is unhealthy and must not delay a rollout.
 const APPLIED_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How long each request waits on the server for the revision to be applied.
+/// How long the server holds each long-poll request while waiting for all nodes to apply the new endpoints.
 const LONG_POLL: Duration = Duration::from_secs(1);
 
 /// Retry delay after a failed request.
@@ -71,7 +72,8 @@ async fn until_drained(
     }
 }
 
-/// Waits for the revision from which no Service routes new connections to the pod. `None` if it is not an endpoint.
+/// Waits until no Service routes new connections to the pod, and returns the endpoints revision that made this change.
+/// `None` if the pod is not an endpoint of any Service.
 async fn out_of_services(
     mut catalog: watch::Receiver<Arc<Catalog>>,
     pod: &PodRef,
@@ -113,7 +115,7 @@ mod tests {
     use super::*;
     use crate::servers::{ApiFuture, Presence};
 
-    /// Servers that say one thing, each time after so long.
+    /// A fake server that gives a fixed response to every `applied` request after a fixed delay.
     struct Fixed(Option<bool>, Duration);
 
     impl Servers for Fixed {
@@ -159,7 +161,7 @@ mod tests {
         }
     }
 
-    /// A catalog in which the pod `u` is an endpoint, ready or not.
+    /// A Service catalog in which the pod `u` is a ready or unready endpoint, or no endpoint if `endpoint` is `None`.
     fn catalog(endpoint: Option<bool>) -> Arc<Catalog> {
         let mut catalog = Catalog::default();
         catalog.synced = true;
@@ -185,7 +187,8 @@ mod tests {
         let at_once = Duration::ZERO;
         let unsynced = || Arc::new(Catalog::default());
         let cases = [
-            // name, catalog, then after 500 ms, the servers, grace in s, waited in ms
+            // Columns: case name, initial catalog, catalog after 500 ms, fake server, grace period in seconds,
+            // expected wait in milliseconds.
             (
                 "nobody's endpoint",
                 catalog(None),

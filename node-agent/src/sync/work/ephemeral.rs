@@ -1,5 +1,5 @@
-//! Start steps specific to ephemeral containers. They are added after the pod was validated, and rejecting one must not
-//! stop the pod.
+//! Start steps specific to ephemeral containers. These containers are added after the pod was validated, so they are
+//! validated separately. Rejecting one must not stop the pod.
 
 use skiff_api::k8s_openapi::api::core::v1::{Container, PodSpec};
 

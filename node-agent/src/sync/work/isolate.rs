@@ -8,8 +8,8 @@ use crate::runtime::ContainerState;
 use crate::servers::events::EventType;
 
 impl PodWorker {
-    /// Looks up a new sandbox's IP address and registers it, so that its rules are installed while images are pulled.
-    /// If this fails, it is repeated before a container starts.
+    /// Looks up a new sandbox's IP address and passes it to the nftables syncer, so that the pod's network policy rules
+    /// are installed while images are pulled. If this step fails, it is repeated before a container starts.
     pub(super) async fn register_address(&mut self, pod: &DesiredPod) -> Result<(), ActionError> {
         if pod.host_network() {
             return Ok(());
@@ -52,7 +52,7 @@ impl PodWorker {
         Ok(())
     }
 
-    /// Waits for the pod's rules. Returns the reason if the wait timed out.
+    /// Waits until the pod's network policy rules are installed. Returns the reason if the wait timed out.
     async fn enforced(&self, pod: &DesiredPod) -> Result<Option<String>, ActionError> {
         let Some(IpAddr::V4(address)) = self.pod_ip(pod).await? else {
             return Err(ActionError::Retry("the pod has no IP address yet".into()));

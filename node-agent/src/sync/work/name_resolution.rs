@@ -25,7 +25,7 @@ const RESOLV_CONF: &str = "resolv.conf";
 /// The name of the hosts file in `/etc`.
 const HOSTS: &str = "hosts";
 
-/// How long a start waits for the initial list of Services. After that it fails and is retried.
+/// How long a container's start waits for the initial list of Services. After that the start fails and is retried.
 const SERVICES_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The inputs for pods' `resolv.conf` and `hosts` files.
@@ -39,7 +39,7 @@ pub struct NameResolution {
     pub hosts: PathBuf,
 }
 
-/// What to do if the file already exists.
+/// What to do if the pod's `resolv.conf` already exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum IfExists {
     /// Rewrite it. Used for a new sandbox.

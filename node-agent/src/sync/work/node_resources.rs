@@ -12,7 +12,8 @@ use crate::pod::container_config::seccomp_file;
 use crate::pod::transient::FailureKind;
 use crate::runtime::ContainerState;
 
-/// The devices allocated to a container. Holds the allocation lock, so drop it only after the container is created.
+/// The devices allocated to a container. This value holds the allocation lock, so drop it only after the container is
+/// created.
 #[derive(Default)]
 pub(super) struct DeviceAllocation {
     pub(super) devices: Vec<Device>,

@@ -50,7 +50,8 @@ impl PodWorker {
             self.network().await?;
             spec.hostname = self.tools.hostname(&pod)?;
         }
-        // Must follow the wait for the network, because the file needs the DNS server's address on that network.
+        // Write `resolv.conf` only after the wait for the pod network, because it contains the DNS server's address on
+        // that network.
         self.tools
             .write_resolv_conf(&pod, IfExists::Overwrite)
             .await?;
@@ -191,7 +192,8 @@ impl PodWorker {
             let admitted = self.tools.fence.admit(&pod.pod.uid, &id).await;
             admitted.map_err(|why| ActionError::Failed(FailureKind::Run, why))?;
         }
-        // Mark the hook before the start, so that the container is never seen as running and ready without it.
+        // Mark the `postStart` hook as running before the container starts, so that the container never appears ready
+        // before the hook has finished.
         let hooked = post_start_hook(wire).map(|_| self.tools.hooks.begin(&id));
         let started = self.tools.runtime.start_container(&id).await;
         drop(permit);

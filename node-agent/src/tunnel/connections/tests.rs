@@ -1,4 +1,4 @@
-//! Connections to several servers over real sockets: this test is the servers' end.
+//! Tests of the agent's connections to several servers, over real sockets. The test acts as the servers.
 
 use std::time::Duration;
 
@@ -18,10 +18,10 @@ use crate::runtime::simulated::{Images, SimRuntime};
 use crate::sync::reconcile::View;
 use crate::tunnel::ALPN;
 
-/// What is waited for takes no longer; a redial's longest wait is a third of this.
+/// Timeout for all waits: three times the maximum reconnect delay.
 const SOON: Duration = Duration::from_secs(6);
 
-/// The end of one server, with the certificate that all of them share.
+/// The listener of one fake server. All fake servers share a certificate.
 struct End {
     listener: TcpListener,
     acceptor: TlsAcceptor,
@@ -37,7 +37,7 @@ impl End {
         let accepted = async {
             loop {
                 let (stream, _) = self.listener.accept().await.unwrap();
-                // A dial that was given up is no connection.
+                // Skip connections that the agent abandoned before the TLS handshake finished.
                 if let Ok(stream) = self.acceptor.accept(stream).await {
                     return stream;
                 }
@@ -48,7 +48,7 @@ impl End {
             .expect("a connection")
     }
 
-    /// Accepts a connection and hears a heartbeat on it.
+    /// Accepts a connection from the agent and waits for a heartbeat on it.
     async fn hear(&self) -> Heard {
         let stream = TokioIo::new(self.accept().await);
         let shake = hyper::client::conn::http2::handshake(TokioExecutor::new(), stream);
@@ -68,7 +68,7 @@ impl End {
     }
 }
 
-/// A connection, for as long as this is kept.
+/// An accepted agent connection, which closes on drop.
 struct Heard {
     connection: JoinSet<Result<(), hyper::Error>>,
     _sender: hyper::client::conn::http2::SendRequest<Empty<Bytes>>,
@@ -87,7 +87,7 @@ impl Drop for Rig {
     }
 }
 
-/// An agent that was given the first servers, and as many ends as were asked for.
+/// Starts `ends` fake servers, and an agent that is configured with the first `given` of them.
 async fn rig(ends: usize, given: usize) -> (Rig, Vec<End>) {
     let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
     let acceptor = acceptor(made.cert.der(), &made.signing_key.serialize_der());
@@ -166,7 +166,7 @@ impl Rig {
 
 #[tokio::test]
 async fn a_server_that_answers_nothing_holds_up_no_other() {
-    // The first end accepts by its kernel only, as a stopped process does.
+    // The first server's kernel accepts connections but the server never responds, like a suspended process.
     let (rig, ends) = rig(3, 3).await;
     let [mute, second, third] = &ends[..] else {
         panic!("three ends")

@@ -1,4 +1,4 @@
-//! Which log is meant, as a table.
+//! Table-driven tests of which container's log a request selects.
 
 use serde_json::json;
 
@@ -32,7 +32,7 @@ fn queries_are_read() {
     }
 }
 
-/// Containers as `web0+` and `web0=1`.
+/// Builds a pod's observed state from a description: `web0+` is running, `web0.` is created, and `web0=1` has exited.
 fn sight(words: &str) -> ObservedPod {
     let pod = PodRef {
         namespace: "shop".into(),

@@ -7,7 +7,7 @@ use tar::EntryType::{Directory, Link, Regular, Symlink};
 
 use super::*;
 
-/// A volume `a`, and a file `secret` outside of it.
+/// Creates a managed volume `a`, and a file `secret` outside that volume.
 fn node() -> (tempfile::TempDir, ManagedVolumes) {
     let dir = tempfile::tempdir().unwrap();
     let managed = ManagedVolumes::new(dir.path());
@@ -65,7 +65,7 @@ fn a_changed_content_or_a_lost_checksum_gives_no_volume() {
     for cut in (512..archive.len()).step_by(512) {
         assert!(managed.import("b", &archive[cut..]).is_err(), "{cut}");
     }
-    // Three blocks end an archive: the checksum, and two of zeros.
+    // Zero the archive's trailer: the checksum block, which is followed by two zero blocks.
     let end = archive.len() - 3 * 512;
     archive[end..].fill(0);
     assert!(managed.import("b", &*archive).is_err());
@@ -94,7 +94,8 @@ fn tar_reads_a_backup_and_what_it_packs_is_restored() {
     assert_eq!(fs::read(managed.dir("b").join("d/file")).unwrap(), b"data");
 }
 
-/// Collects an archive, and cuts a file to one byte as soon as its header is written.
+/// A writer that collects an archive. It truncates each `log*` file to one byte as soon as that file's header is
+/// written.
 struct Truncating(PathBuf, Vec<u8>);
 
 impl Write for Truncating {

@@ -1,5 +1,5 @@
-//! What this machine's kernel may lack: NFS, and cgroup v2 under systemd. The nodes are emulated machines with Debian's
-//! kernel: see `tests/clients/guest/`.
+//! Tests of features that this machine's kernel may lack: NFS, and cgroup v2 under systemd. The nodes are virtual
+//! machines with Debian's kernel. The cases are in `tests/clients/guest/`.
 
 use std::path::Path;
 use std::time::Duration;
@@ -27,7 +27,8 @@ fn limits_oom_kills_and_fencing_work_with_cgroup_v2_under_systemd() {
     passes(&guests(1, &script), "guest/systemd.txt");
 }
 
-/// A server, and so many guests as its nodes. Each runs `script`, with its agent's command line in `$AGENT`.
+/// Starts a server with `count` virtual machines as nodes. Each machine runs `script`, with its agent's command line in
+/// `$AGENT`.
 fn guests(count: usize, script: &str) -> Cluster {
     let mut cluster = Cluster::server_on(Hosts::new(1 + count));
     for number in 1..=count {
@@ -50,7 +51,8 @@ fn guests(count: usize, script: &str) -> Cluster {
     cluster
 }
 
-/// Runs a table, which finds the first guest's address in the file `address`.
+/// Runs a table of kubectl cases and asserts that all pass. The cases can read the first virtual machine's address from
+/// the file `address`.
 fn passes(cluster: &Cluster, table: &str) {
     let note = format!("echo {} >address", cluster.hosts().address(1));
     shell(cluster, KUBECTL, &note).ok();

@@ -1,4 +1,4 @@
-//! fabric8, the Java client, from the jars of Spark. A suite of its own because Spark is large.
+//! Tests with the fabric8 Java client, taken from Spark's jars. This is a separate suite because Spark is large.
 
 use skiff_tests::clients::{assert_section, installed, shell};
 use skiff_tests::cluster::Cluster;

@@ -1,5 +1,5 @@
-//! A live cluster of three servers and three nodes is upgraded from the last release, one process at a time and under
-//! writes. Nothing that was acknowledged is lost, no container restarts, and the old command line goes on working.
+//! Upgrades a live cluster of three servers and three nodes from the last release, one process at a time, during
+//! continuous writes. No acknowledged write may be lost, no container may restart, and the old CLI must keep working.
 
 use std::collections::BTreeSet;
 
@@ -52,10 +52,11 @@ fn a_live_cluster_is_upgraded_from_the_last_release() {
     assert_eq!(pod.shell("cat /data/word").unwrap().trim(), "kept");
 }
 
-/// A pod on each node behind the Service `echo`, the first with data on a claim, and a Deployment.
+/// Starts a cluster on the last release, with a Deployment and one pod per node behind the Service `echo`. The first
+/// pod has data on a PersistentVolumeClaim.
 fn old_cluster() -> World {
     let cluster = Cluster::servers_on(Hosts::new(HOSTS));
-    // The last release has no pod network on Docker 28.
+    // Use Docker 26, because the last release's pod network does not work on Docker 28.
     let mut world = World::with_daemons(cluster, &[Version::V26; HOSTS]);
     (0..HOSTS).for_each(|node| world.start_agent(node, &[]));
     world.cluster.wait_for_nodes(HOSTS);
@@ -88,7 +89,8 @@ fn running(world: &World) -> BTreeSet<String> {
     (0..HOSTS).flat_map(on_node).collect()
 }
 
-/// Writes are acknowledged, the server reaches each agent, and pods reach each other, also by a Service's name.
+/// Asserts that writes are acknowledged, the server reaches each agent, and pods reach each other directly and by
+/// Service name.
 fn assert_works(world: &World, writers: &Writers) {
     let before = writers.count();
     wait::until("more writes are acknowledged", UP_MAX, || {

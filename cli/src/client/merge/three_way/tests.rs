@@ -1,4 +1,5 @@
-//! Rows of what was said, what is said and what is, with the outcome on the server; and two laws.
+//! Tests of the three-way merge: tables of last-applied, new and live values with the result on the server, and two
+//! property tests.
 
 use proptest::prelude::*;
 use skiff_api::Kind;
@@ -6,7 +7,7 @@ use skiff_engine::object::patch::{Dialect, apply};
 
 use super::*;
 
-/// What the server makes of a pod's spec when a manifest is applied.
+/// Returns the pod spec that the server stores after the three-way patch is applied to `current`.
 fn applied(original: &Value, modified: &Value, current: &Value) -> Value {
     let pod = |spec: &Value| json!({"spec": spec});
     let (original, modified, current) = (pod(original), pod(modified), pod(current));
@@ -151,7 +152,7 @@ fn an_object_made_by_other_means_is_taken_over() {
     assert_eq!(patch, json!({"data": {"a": "1"}}));
 }
 
-/// Specs of pods with few distinct names, so that versions meet.
+/// Generates pod specs from a small set of names, so that two specs often share entries.
 fn specs() -> impl Strategy<Value = Value> {
     let text = || prop::sample::select(vec!["x", "y"]);
     let map = || prop::collection::btree_map("[ab]", text(), 0..3);

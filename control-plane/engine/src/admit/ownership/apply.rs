@@ -10,7 +10,8 @@ use crate::kinds::metadata::ANNOTATIONS_BYTES_MAX;
 
 use super::{MANAGED, Scope, managed, merge, release, take_managed, walk};
 
-/// The manager that gets all existing fields when an object without `managedFields` is first applied to.
+/// The field manager that becomes the owner of all existing fields at the first server-side apply to an object without
+/// `managedFields`.
 const BEFORE_FIRST_APPLY: &str = "before-first-apply";
 /// The manager name of `kubectl apply`, which may take over the fields of an earlier client-side apply.
 const KUBECTL: &str = "kubectl";
@@ -120,8 +121,8 @@ fn owners(live: &Value, scope: &Scope<'_>) -> Vec<Entry> {
     owners
 }
 
-/// The fields from kubectl's last client-side apply that are still unchanged. kubectl takes them over without a
-/// conflict.
+/// The fields that kubectl's last client-side apply set and that are still unchanged. A server-side apply by kubectl
+/// takes them over without a conflict.
 fn taken_over(live: Option<&Value>, request: &Apply<'_>) -> Fields {
     let (scope, of) = (&request.scope, request.scope.schema());
     let last = live.and_then(last_applied);
@@ -144,7 +145,7 @@ fn last_applied(object: &Value) -> Option<&str> {
 }
 
 /// Updates kubectl's last-applied annotation if it exists, so that users can return to client-side apply. Like kubectl,
-/// drops it if the annotations become too large.
+/// drops that annotation if the object's annotations exceed their size limit.
 fn note_last_applied(object: &mut Value, config: &Value, manager: &str) {
     if manager != KUBECTL || last_applied(object).is_none() {
         return;
@@ -167,7 +168,8 @@ fn annotations(object: &mut Value) -> Option<&mut Map<String, Value>> {
     metadata.get_mut("annotations")?.as_object_mut()
 }
 
-/// Returns a conflict error if `changed` includes fields that other managers own, except those in `taken`.
+/// Returns a conflict error if any of the `changed` fields belongs to another manager. The fields in `taken` may be
+/// taken over without a conflict.
 fn refuse_conflicts(
     owners: &[Entry],
     changed: &Fields,

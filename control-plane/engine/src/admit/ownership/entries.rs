@@ -7,7 +7,7 @@ use super::fields::{Fields, Malformed, quote};
 
 /// Maximum number of `Update` entries, as in Kubernetes. Beyond this, the oldest ones are merged.
 const UPDATES_MAX: usize = 10;
-/// The manager name of the merged entry.
+/// The manager name of the entry into which the oldest `Update` entries are merged.
 const ANCIENT: &str = "ancient-changes";
 
 /// The kind of request through which a manager acquired its fields.

@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde_json::{Map, Value};
 
-/// The `fieldsV1` key that marks a field as a member itself, in addition to its children.
+/// The `fieldsV1` key which says that the set contains a field itself, not only the field's children.
 const SELF: &str = ".";
 
 /// One path element in `fieldsV1` syntax: `f:spec`, `k:{"name":"web"}`, `v:"a"`.
@@ -18,8 +18,8 @@ pub(super) struct Step(String);
 pub(super) struct Fields {
     /// Whether this node's own path is in the set.
     pub(super) is_member: bool,
-    /// The children, sorted and unique. A `Vec`, because most nodes have few children and a set is built for every
-    /// write.
+    /// The child nodes, sorted by path element and unique. A `Vec` rather than a map, because most nodes have few
+    /// children and a field set is built for every write.
     steps: Vec<(Step, Fields)>,
 }
 
@@ -261,7 +261,7 @@ mod tests {
         value
     }
 
-    /// A Pod's fields as a real cluster wrote them.
+    /// The managed fields (`fieldsV1`) of a Pod, captured from a real Kubernetes cluster.
     fn pod() -> Value {
         json!({"f:metadata": {"f:labels": {".": {}, "f:app": {}}, "f:finalizers": {"v:\"a/b\"": {}}},
             "f:spec": {"f:containers": {"k:{\"name\":\"web\"}": {".": {}, "f:image": {}, "f:ports": {

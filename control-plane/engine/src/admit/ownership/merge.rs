@@ -1,5 +1,5 @@
-//! The value side of server-side apply: merges the applied fields in, and prunes fields that the applier dropped and no
-//! other manager owns. Independent of who the managers are.
+//! Computes an object's new content in a server-side apply: merges in the applied fields, and prunes the fields that
+//! the client no longer applies and no other manager owns. Works on field sets, without knowing the managers.
 
 use std::collections::BTreeMap;
 
@@ -12,11 +12,11 @@ use super::walk::{Part, item_step, parts};
 /// Top-level fields that are never pruned, even if everything applied inside them is dropped.
 const NEVER_PRUNED: [&str; 3] = ["metadata", "spec", "status"];
 
-/// An item of the old list.
+/// An item of the stored list, classified by whether the applied configuration contains it too.
 enum Old {
-    /// The item is in the configuration, at this index.
+    /// The applied configuration contains the item, at this index.
     Claimed(usize),
-    /// The item is not in the configuration.
+    /// The applied configuration does not contain the item.
     Other(Value),
 }
 
@@ -81,9 +81,9 @@ fn merged_items(old: Vec<Value>, claims: &[Part<'_, '_>], of: Type<'_>) -> Vec<V
     items
 }
 
-/// Removes the fields that were applied `before` and are not `kept` (applied again, or owned by another manager). A
-/// struct or list item with no kept field is removed entirely, including its defaults. A free-form map or list keeps
-/// the entries that others added.
+/// Removes the fields that are in `before` (the manager's previous apply) but not in `kept` (applied again, or owned by
+/// another manager). A struct or list item with no field in `kept` is removed entirely, including its defaults. A
+/// free-form map or list retains the entries that other managers added.
 pub(super) fn prune(object: &mut Value, of: Type<'_>, before: &Fields, kept: &Fields) {
     let mut kept = kept.clone();
     let lasting = NEVER_PRUNED.map(|name| (Step::field(name), Fields::whole()));

@@ -1,4 +1,4 @@
-//! Applying as managers see it: conflicts, shared fields, what goes, and the laws that hold for all of it.
+//! Tests of server-side apply: conflicts between field managers, shared fields, field removal, and property tests.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +8,7 @@ use skiff_api::{Kind, Status};
 
 use super::*;
 
-/// An object and those who write it.
+/// An object that several field managers write to.
 struct Shared {
     of: Resource,
     seconds: i64,
@@ -61,7 +61,7 @@ impl Shared {
         self.value = Some(new);
     }
 
-    /// Who owns what, as `manager: fields`, without the time.
+    /// Returns a map from each field manager to the fields that it owns, without timestamps.
     fn owners(&self) -> Value {
         let entries = self.value.as_ref().and_then(managed);
         let entries = entries.and_then(Value::as_array).into_iter().flatten();
@@ -101,11 +101,11 @@ fn a_manager_owns_what_it_applies() {
             "time": "1970-01-01T00:00:01Z",
             "fieldsV1": {"f:metadata": {"f:labels": {"f:test-label": {}}}, "f:data": {"f:key": {}}}}])
     );
-    // The same with another time: nothing is written.
+    // Applying the same configuration at a later time changes nothing.
     let before = map.value.clone();
     map.apply("kubectl", &config, false).unwrap();
     assert_eq!(map.value, before);
-    // Somebody edits the object and is its manager from then on.
+    // A client that edits a field becomes the manager of that field.
     let mut edited = map.value.clone().unwrap();
     edited["data"]["key"] = "new value".into();
     map.write(Writer::Client("edit"), edited);
@@ -184,7 +184,7 @@ fn what_is_given_up_goes_unless_somebody_else_owns_it() {
         if !other.is_null() {
             object.apply("other", &other, false).unwrap();
         }
-        // Defaults are nobody's, and go with the object that they are in.
+        // Defaulted fields have no manager. They are removed together with their parent object.
         let mut value = object.value.clone().unwrap();
         let probe = "/spec/template/spec/containers/0/livenessProbe";
         value.pointer_mut(probe).unwrap()["periodSeconds"] = 10.into();
@@ -308,19 +308,19 @@ fn owners_are_kept_told_and_forgotten() {
         map.owners(),
         json!({"create": {"f:data": {".": {}, "f:a": {}}}})
     );
-    // A client that knows nothing of owners sends none.
+    // A client that does not support server-side apply sends no `managedFields`.
     map.write(
         Writer::Client("put"),
         config_map(json!({"a": "1", "b": "1"})),
     );
     let both = json!({"create": {"f:data": {".": {}, "f:a": {}}}, "put": {"f:data": {"f:b": {}}}});
     assert_eq!(map.owners(), both);
-    // What can't be read is not taken for owners.
+    // Malformed `managedFields` in a request are ignored.
     let mut junk = map.value.clone().unwrap();
     junk["metadata"]["managedFields"] = json!([{"manager": "x"}, 7]);
     map.write(Writer::Client("put"), junk);
     assert_eq!(map.owners(), both);
-    // kubectl hands over from `create` to an applier like this.
+    // This is how kubectl transfers fields from the manager `create` to a server-side apply manager.
     let mut told = map.value.clone().unwrap();
     told["metadata"]["managedFields"][0]["manager"] = "kubectl".into();
     told["metadata"]["managedFields"][0]["operation"] = "Apply".into();
@@ -400,7 +400,7 @@ fn the_oldest_updates_become_one() {
     assert_eq!(owners["ancient-changes"], ancient);
 }
 
-/// Environment variables of one container, by name: a set that is owned item by item.
+/// Environment variables of one container, by name. Ownership is tracked per variable.
 type Variables = BTreeMap<String, String>;
 
 fn environment(variables: &Variables) -> Value {

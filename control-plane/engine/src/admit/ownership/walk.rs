@@ -99,7 +99,7 @@ pub(super) fn item_step(item: &Value, of: Type<'_>, kind: &ListKind) -> Option<S
     }
 }
 
-/// Whether all parts have different steps.
+/// Whether no two of a value's children have the same path element.
 fn are_distinct(parts: &[Part<'_, '_>]) -> bool {
     let steps: BTreeSet<&Step> = parts.iter().map(|part| &part.step).collect();
     steps.len() == parts.len()
@@ -157,7 +157,7 @@ fn between(before: Vec<Part<'_, '_>>, after: Vec<Part<'_, '_>>) -> Changes {
         let other = after.next_if(|new| new.step == part.step);
         let is_removed = other.is_none();
         let mut inner = changes(Some(part.value), other.map(|other| other.value), part.of);
-        // A removed part is itself in the removed set, so that its owners lose it.
+        // When a child is removed, its own path also counts as removed, so that its managers stop owning it.
         inner.removed.is_member |= is_removed;
         if !inner.removed.is_empty() {
             removed.push((part.step.clone(), inner.removed));
@@ -177,15 +177,17 @@ fn in_order<'v, 's>(mut parts: Vec<Part<'v, 's>>) -> std::vec::IntoIter<Part<'v,
     parts.into_iter()
 }
 
-/// The fields of a newly added part.
+/// The path element and the field set of a child that only the new value has.
 fn added(part: Part<'_, '_>) -> (Step, Fields) {
     let mut inner = changes(None, Some(part.value), part.of);
-    // A struct is represented only by its fields; list items, maps and scalars are members themselves.
+    // In a field set, a struct appears only through its fields. A list item, map or scalar also appears under its own
+    // path.
     inner.set.is_member |= part.is_item || !matches!(part.of.node(), Node::Object(_));
     (part.step, inner.set)
 }
 
-/// Says why the parts of a value cannot be told apart, if they cannot.
+/// Finds a list in the value whose items cannot be told apart (duplicate or missing keys), and returns an error message
+/// with its path.
 pub(super) fn ambiguity(value: &Value, of: Type<'_>) -> Option<String> {
     if let Some(parts) = parts(value, of) {
         let mut inner = parts.iter();

@@ -1,4 +1,4 @@
-//! What is filled in.
+//! Tests of the default values that admission sets.
 
 use super::*;
 

@@ -1,8 +1,8 @@
-//! Deletion: at once, in steps, or not at all.
+//! Tests of immediate, graceful and rejected deletion.
 
 use super::*;
 
-/// A pod, bound to a node unless the name is empty.
+/// A pod bound to `node`, or an unscheduled pod if `node` is empty.
 fn bound_pod(node: &str, phase: &str) -> Object {
     let mut value = stored(Kind::Pod, pod()).to_value();
     if !node.is_empty() {
@@ -25,7 +25,8 @@ fn options(value: Value) -> DeleteOptions {
     DeleteOptions::parse(&value).unwrap()
 }
 
-/// `now`, `unchanged`, or `mark` with the due time's seconds, the grace and the finalizers.
+/// Summarizes the result of a delete request: `now`, `unchanged`, or `mark` followed by the seconds until the deadline,
+/// the grace period and the finalizers.
 fn outcome(old: &Object, asked: Value) -> String {
     match delete(old, &options(asked), &request(&state())) {
         Ok(Deletion::Now) => "now".into(),

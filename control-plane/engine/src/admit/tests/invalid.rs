@@ -1,4 +1,4 @@
-//! What is refused, in Kubernetes' words.
+//! Tests that invalid objects are rejected with the same messages as in Kubernetes.
 
 use serde_json::Map;
 
@@ -332,7 +332,7 @@ fn pods_have_rules() {
 
 #[test]
 fn what_a_pod_adds_to_its_resolver_is_no_line_of_its_own() {
-    // dnsConfig, the cause
+    // Columns: the pod's `dnsConfig`, the expected error (empty if valid).
     let cases = [
         (
             json!({"searches": ["shop.local", ".", "_tcp.shop.local."], "nameservers": ["1.2.3.4", "fd00::1"]}),

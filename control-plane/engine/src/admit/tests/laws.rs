@@ -1,15 +1,15 @@
-//! Laws: defaults settle at once, an unchanged object stays unchanged, nothing panics.
+//! Property tests of admission: defaulting is idempotent, a no-op update changes nothing, and no input causes a panic.
 
 use proptest::prelude::*;
 
 use super::*;
 
-/// One of these, or nothing there.
+/// Generates one of `values`, or `None`.
 fn maybe(values: Vec<Value>) -> impl Strategy<Value = Option<Value>> {
     prop::option::of(prop::sample::select(values))
 }
 
-/// Valid pod specs with a choice of what is given.
+/// Generates valid pod specs with different optional fields set.
 fn specs() -> impl Strategy<Value = Value> {
     let resources = maybe(vec![
         json!({}),
@@ -65,7 +65,7 @@ proptest! {
 
     #[test]
     fn nothing_that_a_user_set_is_lost(spec in specs()) {
-        // Without what says nothing.
+        // Normalize the input first, which drops its empty fields.
         let object = received(Kind::Pod, json!({"metadata": {"name": "p"}, "spec": spec}));
         let kept = stored(Kind::Pod, object.clone()).to_value();
         prop_assert!(contains(&kept["spec"], &object["spec"]), "{} lacks some of {}", kept, object);
@@ -112,11 +112,11 @@ proptest! {
     }
 }
 
-/// Whether a value has everything that another one says.
+/// Whether `value` contains every field of `wanted`, recursively.
 fn contains(value: &Value, wanted: &Value) -> bool {
     match (value, wanted) {
         (Value::Object(value), Value::Object(wanted)) => wanted.iter().all(|(key, wanted)| {
-            // Zero means "not given" in a probe's numbers.
+            // In the numeric fields of a probe, zero means unset.
             wanted == &json!(0) || value.get(key).is_some_and(|value| contains(value, wanted))
         }),
         (Value::Array(value), Value::Array(wanted)) => {
@@ -126,7 +126,7 @@ fn contains(value: &Value, wanted: &Value) -> bool {
     }
 }
 
-/// Values of any type and shape.
+/// Generates arbitrary JSON values.
 fn junk() -> impl Strategy<Value = Value> {
     let leaf = prop_oneof![
         Just(Value::Null),

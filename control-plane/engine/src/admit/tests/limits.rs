@@ -1,4 +1,4 @@
-//! What LimitRanges give pods, and demand of them.
+//! Tests of the defaults and constraints that LimitRanges apply to pods.
 
 use super::*;
 

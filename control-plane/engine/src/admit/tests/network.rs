@@ -1,4 +1,4 @@
-//! The kinds of the network: what is filled in, what is refused, what stays.
+//! Admission tests for the networking kinds: defaults, validation and immutable fields.
 
 mod ingress;
 mod policies;
@@ -7,12 +7,12 @@ mod slices;
 
 use super::*;
 
-/// The least that a service must say.
+/// A minimal valid Service.
 fn service() -> Value {
     json!({"metadata": {"name": "cart"}, "spec": {"selector": {"app": "cart"}, "ports": [{"port": 80}]}})
 }
 
-/// The least that a slice must say.
+/// A minimal valid EndpointSlice.
 fn slice() -> Value {
     json!({"metadata": {"name": "cart-x7k2q"}, "addressType": "IPv4",
         "endpoints": [{"addresses": ["10.42.0.7"]}], "ports": [{"port": 8080}]})
@@ -33,7 +33,7 @@ fn policy() -> Value {
         "from": [{"podSelector": {"matchLabels": {"app": "front"}}}], "ports": [{"port": 80}]}]}})
 }
 
-/// Each row sets one thing in a good object and names what is said to that.
+/// For each row, sets one field of the valid object `good` and asserts the expected validation error.
 fn refused(kind: Kind, good: &Value, rows: &[(&str, Value, &str)]) {
     for (path, value, expected) in rows {
         let found = causes(created(kind, set(good.clone(), path, value.clone())));

@@ -1,8 +1,8 @@
-//! Nodes: ranges for pods and addresses, by which all other nodes route.
+//! Admission tests for the pod CIDR and addresses of a Node, from which all other nodes derive their routes.
 
 use super::*;
 
-/// A cluster with the node `n2`, which has a range and an address.
+/// A cluster with one node, `n2`, which has a pod CIDR and an internal IP.
 fn cluster() -> State {
     let other = json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n2"},
         "spec": {"podCIDR": "10.42.2.0/24"},
@@ -37,7 +37,7 @@ fn a_range_for_pods_lies_in_the_clusters_and_in_no_other_nodes() {
         let words = made.map_or_else(|refused| refused.message, |_| String::new());
         assert_eq!(words.is_empty(), expected.is_empty(), "{range}: {words}");
         assert!(words.contains(expected), "{range}: {words}");
-        // The same for a node that gets its range later.
+        // The same validation applies when the pod CIDR is set by a later update.
         let bare = create(Kind::Node, "", node(json!({}), json!([])), &request(&state));
         let value = node(json!({"podCIDR": range}), json!([]));
         let changed = update(&bare.unwrap(), value, &request(&state));

@@ -1,8 +1,8 @@
-//! Pod Security at the door.
+//! Tests of Pod Security admission.
 
 use super::*;
 
-/// A namespace `shop` with a label of Pod Security, and a pod in it that has the host's network.
+/// A state with the namespace `shop`, which has the given Pod Security label and contains a host-network pod.
 fn labelled(name: &str, value: &str) -> State {
     let labels = json!({format!("pod-security.kubernetes.io/{name}"): value});
     let namespace = json!({"apiVersion": "v1", "kind": "Namespace",

@@ -1,10 +1,10 @@
-//! What new pods get of their ServiceAccount.
+//! Tests of the settings that new pods inherit from their ServiceAccount.
 
 use skiff_api::Revision;
 
 use super::*;
 
-/// A namespace `shop` with accounts: `default` with the pull secret `team`, and `robot` with none.
+/// A namespace `shop` with two ServiceAccounts: `default` with the pull secret `team`, and `robot` with none.
 fn shop() -> State {
     let account = |name: &str, secrets: Value| {
         json!({"apiVersion": "v1", "kind": "ServiceAccount",
@@ -25,7 +25,7 @@ fn shop() -> State {
 fn a_pod_without_pull_secrets_gets_those_of_its_account() {
     let own = json!([{"name": "mine"}]);
     let cases = [
-        // name, what the pod's spec says, its pull secrets in the end
+        // Columns: case name, pod spec, expected pull secrets after admission.
         ("it names no account", json!({}), json!([{"name": "team"}])),
         (
             "it has its own",

@@ -1,4 +1,4 @@
-//! Status, scale and binding.
+//! Admission tests for the status, scale and binding subresources.
 
 use super::*;
 
@@ -33,7 +33,8 @@ fn a_status_leaves_the_spec_alone() {
 fn metadata_that_comes_with_a_status_is_kept() {
     let brought = json!({"name": "front", "namespace": "shop", "generation": 77, "labels": {"x": "y"},
         "annotations": {"a": "b"}, "ownerReferences": []});
-    // Beside what only the server writes.
+    // The last column is the metadata field that a status update must not change, in addition to the server-managed
+    // fields.
     let cases = [
         (Kind::Pod, pod(), "ownerReferences"),
         (Kind::Deployment, deployment(), "labels"),
@@ -171,7 +172,7 @@ fn amounts(cpu: &str, memory: &str) -> Value {
     json!({"cpu": cpu, "memory": memory})
 }
 
-/// A pod with limits, and an init container with the same.
+/// A pod whose container and init container have the same resource requests and limits.
 fn limited() -> Object {
     let resources = json!({"requests": amounts("100m", "64Mi"), "limits": amounts("1", "1Gi")});
     let init = json!({"name": "init", "image": "init:1", "resources": resources});

@@ -1,8 +1,8 @@
-//! What may change, and what a change leaves alone.
+//! Tests of which fields an update may change and which fields it preserves.
 
 use super::*;
 
-/// The messages of a refusal, or what was admitted.
+/// Returns the error message, or a dump of the object if it was admitted.
 fn message(result: Result<Object, Status>) -> String {
     match result {
         Ok(object) => format!("admitted {object:?}"),

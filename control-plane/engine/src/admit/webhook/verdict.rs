@@ -11,8 +11,8 @@ use skiff_api::{Details, Reason, Status};
 use super::{Attempt, Match};
 use crate::object::patch::{self, Dialect};
 
-/// Limits on the number and length of one webhook's warnings. They become headers, and clients limit the total header
-/// size.
+/// Limits on the number and length of one webhook's warnings. Warnings are returned as HTTP headers, and clients limit
+/// the total header size.
 const WARNINGS_MAX: usize = 16;
 const WARNING_LETTERS_MAX: usize = 512;
 

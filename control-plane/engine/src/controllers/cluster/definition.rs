@@ -59,8 +59,8 @@ fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation 
         result.requeue_if_written(stamper.at());
         return result;
     }
-    // Collect dependents now: once the definition is gone, the garbage collector cannot tell that an owner of this
-    // kind was deleted.
+    // Garbage-collect the dependents of the custom resources now. Once the definition is gone, the garbage collector
+    // cannot tell that an owner of this kind was deleted.
     if let Some(kind) = kind {
         result = garbage::dependents_of(state, kind, stamper);
     }
@@ -106,7 +106,7 @@ mod tests {
         let mut state =
             State::restore(Revision(1), [definition.clone(), bolt("a"), bolt("b"), nut]);
         assert_eq!(state.kinds().last(), Some(kind));
-        // Nobody can be quicker than the plan.
+        // Removing the CRD has no effect until the controller has deleted its custom resources.
         let early = Command {
             term: 1,
             at: skiff_api::Millis(0),
@@ -128,7 +128,7 @@ mod tests {
             passes += 1;
         }
         assert!(state.is_empty());
-        // What was asked for before the definition went comes too late.
+        // Creating a custom resource has no effect once its CRD is deleted.
         let late = Command {
             writes: vec![Write::create(bolt("c"))],
             ..early

@@ -21,7 +21,7 @@ const BYTES_MAX: usize = 64 << 20;
 
 pub(crate) const CONTROLLER: Controller = Controller {
     name: "events",
-    // Only the passing of time creates work here: a new Event is never the next one to expire.
+    // No change wakes this controller, only timers: a new Event is never the next one to expire.
     wakes: |_, _| Vec::new(),
     resync: |state| all(state, Kind::Namespace),
     reconcile,
@@ -53,7 +53,8 @@ fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation 
     result
 }
 
-/// If the Events exceed `bytes_max`, the creation time up to which they must be deleted so that the rest fit.
+/// The creation time up to which Events must be deleted so that the rest fit in `bytes_max` bytes. `None` if they all
+/// fit.
 fn overflow_cutoff<'a>(
     events: impl Iterator<Item = &'a Object>,
     bytes_max: usize,
@@ -98,7 +99,7 @@ mod tests {
 
     use super::*;
 
-    /// An Event of a second, last seen in another one.
+    /// An Event with the given creation time and `lastTimestamp`, both in seconds.
     fn event(created: i64, last: i64) -> Object {
         let at = |seconds| Millis(seconds * 1000).to_string();
         let value = json!({"apiVersion": "v1", "kind": "Event",
@@ -110,7 +111,7 @@ mod tests {
     #[test]
     fn an_event_is_kept_for_an_hour_after_it_was_last_seen() {
         let hour = 3600;
-        // seen last in this second, and when it goes, looked at after two hours
+        // Columns: the Event's `lastTimestamp` and its expected expiry, in seconds. The current time is two hours.
         for (last, expected) in [(0, hour), (hour, 2 * hour), (99 * hour, hour)] {
             let ends = expiry(&event(0, last), Millis(2 * hour * 1000));
             assert_eq!(ends, Millis(expected * 1000), "{last}");

@@ -203,7 +203,8 @@ fn orphan(state: &State, owner: &Object, stamper: &Stamper, result: &mut Reconci
 /// Deletes the owner's dependents, and removes its finalizer once no blocking dependent remains.
 fn foreground(state: &State, owner: &Object, stamper: &mut Stamper, result: &mut Reconciliation) {
     let uid = &owner.meta().uid;
-    // Ignore objects in other namespaces: they cannot have this owner, even if they name its uid.
+    // Ignore objects outside the owner's namespace: they cannot be its dependents, even if an owner reference names
+    // its UID.
     let namespace = &owner.key().namespace;
     let in_scope = |one: &&Object| namespace.is_empty() || one.key().namespace == *namespace;
     let dependents: Vec<&Object> = state.owned_by(uid).filter(in_scope).collect();

@@ -23,8 +23,8 @@ const CONTENT: &str = "kubernetes";
 const BURST: usize = 500;
 
 /// The delay between a namespace's deletion timestamp (in whole seconds) and the deletion of its contents. `kubectl
-/// delete -f` deletes the namespace first, and would fail for each object that is already gone. Kubernetes waits five
-/// seconds.
+/// delete -f` deletes the namespace first and then the objects in it, so without a delay it would fail on objects that
+/// are already gone. Kubernetes waits five seconds.
 const DELAY: Duration = Duration::from_secs(3);
 
 pub(crate) const CONTROLLER: Controller = Controller {

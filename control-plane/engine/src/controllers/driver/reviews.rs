@@ -1,4 +1,4 @@
-//! Finds the pods of workloads that admission webhooks must see, as they see the pods of clients.
+//! Finds the controller-created pods that admission webhooks must review, just as they review pods that clients create.
 
 use serde_json::Value;
 use skiff_api::{Kind, Object};
@@ -25,7 +25,8 @@ pub(super) fn is_reviewed(state: &State, write: &Write) -> bool {
     attempt.matches(state).iter().any(|one| selects(one.hook))
 }
 
-/// The user name that webhooks see for this pod. Policies identify Kubernetes' controllers by these names.
+/// The user name that webhooks see as the creator of this pod: the name of the corresponding Kubernetes controller,
+/// because admission policies identify controllers by these names.
 #[must_use]
 pub fn user(pod: &Object) -> &'static str {
     match pod

@@ -1,8 +1,9 @@
-//! The canary controller: starts automatic canaries and applies the verdicts of `crate::controllers::network::canary_verdict`.
+//! The canary controller: starts automatic canaries and applies the verdicts of
+//! `crate::controllers::network::canary_verdict`.
 //!
-//! The gateways' request counts are passed in as an argument and never written to the log. The controller owns two
+//! The gateways' request counts are passed in as an argument and never written to the Raft log. The controller owns two
 //! Ingress annotations: `canary-status`, and `canary-weight` while the analysis runs. A concurrent manual change wins,
-//! because the write is guarded by the Ingress's revision.
+//! because the controller's write is guarded by the Ingress's revision.
 
 mod messages;
 
@@ -24,7 +25,7 @@ use crate::state::command::Write;
 use crate::state::draft::Draft;
 use crate::state::stamp::Stamper;
 
-/// The leader's in-memory statistics for a canary's current step.
+/// The leader's in-memory statistics for a canary's current step (the period that it spends at one traffic weight).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CanaryStepStats {
     /// The step that these statistics belong to.
@@ -42,7 +43,7 @@ pub struct CanaryStepStats {
 /// The writes that the controller has decided on for a canary.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CanaryUpdate {
-    /// The update to the Ingress, if any. The Event is accurate only after this write succeeds.
+    /// The update to the Ingress, if any. The accompanying Event is accurate only after this write succeeds.
     pub write: Option<Write>,
     /// The write that records the Event.
     pub said: Write,
@@ -139,9 +140,10 @@ impl CanaryDecision {
     }
 }
 
-/// Starts the canary at the weight that the user has set, or else at one step above zero.
+/// Starts the canary at the traffic weight that the user has set. If that is zero, starts at one weight increment.
 fn begin(state: &State, ingress: &Object, auto: &Auto) -> Option<CanaryDecision> {
-    // Wait for ready pods. Otherwise the first requests would fail, and the canary would be rolled back permanently.
+    // Wait until the Services have ready pods. Otherwise the first requests would fail, and the canary would be rolled
+    // back permanently.
     let missing = auto
         .services()
         .find(|service| !is_ready(state, &ingress.key().namespace, service));
@@ -192,7 +194,7 @@ fn decide_step(auto: &Auto, memory: &CanaryStepStats) -> Option<CanaryDecision> 
     let (reason, severity, message, change) = match evaluate_step(&auto.settings, &seen) {
         Verdict::Wait(Pending::Young | Pending::Paused) => return None,
         Verdict::Wait(pending @ (Pending::FewRequests | Pending::Unclear(_))) => {
-            // Report the wait only once the step has lasted twice its interval.
+            // Report that the canary is waiting only after it has kept its weight for twice the step interval.
             if memory.age < auto.settings.interval * 2 {
                 return None;
             }

@@ -17,16 +17,18 @@ use skiff_api::canary::{Counts, Settings, bounds_micros};
 pub use self::evidence::Share;
 use self::evidence::{Evidence, weigh};
 
-/// Allowed excess share of slow requests: 1%, because p99 is compared.
+/// How far the canary's share of slow requests may exceed the stable version's: 1%, because the p99 latency is what is
+/// compared.
 const SLOW: f64 = 0.01;
 
-/// Minimum latency margin, in microseconds. If responses take only a millisecond, network jitter alone can double that.
+/// The smallest latency increase that a canary is always allowed, in microseconds. If responses take only a
+/// millisecond, network jitter alone can double the latency.
 const SLOWER_MIN_MICROS: u64 = 10_000;
 
 /// How messages refer to the stable version's requests.
 const STABLE: &str = "the stable version's";
 
-/// The observations for the current step.
+/// What was measured since the canary got its current traffic weight.
 #[derive(Clone, Copy, Debug)]
 pub struct StepObservation<'a> {
     /// The percentage of requests routed to the canary.
@@ -158,7 +160,8 @@ fn p99_micros(counts: &Counts) -> u64 {
     0
 }
 
-/// Counts the responses that certainly took at least `limit`. A bucket that straddles the limit is not counted.
+/// Counts the responses that certainly took at least `limit` microseconds. A histogram bucket that straddles the limit
+/// is not counted.
 fn slower(counts: &Counts, limit: u64) -> u64 {
     let slow = counts.latency.iter();
     slow.filter(|(bucket, _)| bounds_micros(**bucket).0 >= limit)
@@ -169,7 +172,7 @@ fn failed(counts: &Counts) -> Share {
     Share::new(counts.errors, counts.requests())
 }
 
-/// Summarizes both versions' results: `0.4 % of its 250 requests failed (p99 34 ms), …`.
+/// Summarizes the results of the canary and the stable version: `0.4 % of its 250 requests failed (p99 34 ms), …`.
 #[must_use]
 pub fn compared(canary: &Counts, stable: &Counts) -> String {
     let p99 = |counts| millis(p99_micros(counts));
@@ -192,7 +195,7 @@ fn millis(micros: u64) -> String {
     }
 }
 
-/// Written to follow the canary's name: `web-2: 4.2 % of its 250 requests failed, …`.
+/// The text is meant to be printed after the canary's name: `web-2: 4.2 % of its 250 requests failed, …`.
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -63,7 +63,7 @@ impl StoredCertificate {
         })
     }
 
-    /// Whether the certificate is known to come from an ACME server other than `directory`.
+    /// Whether the certificate is known to come from a different ACME server than the one at the URL `directory`.
     fn is_not_from(&self, directory: &str) -> bool {
         self.directory.as_ref().is_some_and(|own| own != directory)
     }
@@ -103,8 +103,8 @@ pub struct NeededCertificate {
 }
 
 impl NeededCertificate {
-    /// The existing certificate that an order from `directory` replaces. It must share a host with the order and must
-    /// not come from another ACME server.
+    /// The existing certificate that a new order at the ACME server `directory` would replace. `None` if the existing
+    /// one shares no host with the order or comes from another ACME server.
     #[must_use]
     pub fn replaced(&self, directory: &str) -> Option<&StoredCertificate> {
         let stored = self.stored.as_ref()?;
@@ -127,8 +127,8 @@ pub struct IssuedCertificate {
     pub renew_at: Millis,
 }
 
-/// Divides the requested certificates into those to order and those that are up to date. A certificate from an ACME
-/// server other than `directory` is ordered again.
+/// Divides the requested certificates into those to order and those that are up to date. `directory` is the URL of the
+/// current ACME server; a certificate from a different server is ordered again.
 #[must_use]
 pub fn certificates(state: &State, directory: Option<&str>, now: Millis) -> Certificates {
     let asking: Vec<&Object> = state
@@ -301,7 +301,7 @@ mod tests {
             "spec": {"tls": tls}})
     }
 
-    /// `SECRET=HOST,HOST`, and what is wrong.
+    /// Lists each missing certificate as `SECRET=HOST,HOST`, followed by the reason if it cannot be issued.
     fn said(world: &World) -> Vec<String> {
         let spell = |one: NeededCertificate| {
             let refused = one.refused.map_or(String::new(), |why| format!(": {why}"));
@@ -316,7 +316,7 @@ mod tests {
         let mut world = World::new(1);
         let tls = json!([{"hosts": ["b.example", "A.example"], "secretName": "web"}]);
         world.put(ingress("a", tls.clone()));
-        // Another Ingress may use it too.
+        // A second Ingress may share the same TLS Secret.
         world.put(ingress("b", tls));
         let day = Duration::from_secs(24 * 3600);
         for _ in 0..2 {

@@ -151,8 +151,8 @@ fn endpoint(address: &Value, ready: bool) -> Value {
     endpoint
 }
 
-/// Removes and returns the existing slice that best fits `content`. It must have the same address family. Equal ports
-/// are preferred, then the most addresses in common.
+/// Removes and returns the existing slice that is closest to the desired `content`. The slice must have the same
+/// address family. Equal ports are preferred, then the most addresses in common.
 fn take_best_match<'a>(
     slices: &mut Vec<&'a Object>,
     content: &MirroredSlice,
@@ -220,7 +220,7 @@ mod tests {
         }
     }
 
-    /// Each slice as `family port: address address`, with `-` after those that are not ready.
+    /// Formats each EndpointSlice as `family port: address address`. A `-` follows each address that is not ready.
     fn slices(world: &World) -> Vec<String> {
         let spell = |slice: &Object| {
             let value = slice.to_value();

@@ -36,7 +36,8 @@ fn wakes(state: &State, change: &Change) -> Vec<Key> {
     let key = change.key();
     if key.kind == Kind::Endpoints {
         let service = Key::new(Kind::Service, &key.namespace, &key.name);
-        // Endpoints may be created before their Service. Do not reconcile them then, which would delete them.
+        // Endpoints may be created before their Service. Reconciling them while the Service is missing would delete
+        // them, so skip that case.
         return state.get(&service).map(|_| service).into_iter().collect();
     }
     affected_services(state, change)

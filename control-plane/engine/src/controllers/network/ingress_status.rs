@@ -1,8 +1,8 @@
 //! Publishes the gateways' addresses in the status of the Ingresses that Skiff serves, and removes them from Ingresses
 //! that it no longer serves.
 //!
-//! Skiff's entries list their ports and those of other controllers do not. This distinguishes a stale Skiff entry from
-//! a status that another controller wrote.
+//! Skiff's status entries list ports, whereas other ingress controllers' entries do not. This distinguishes a stale
+//! Skiff entry from one that another controller wrote.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -21,12 +21,13 @@ use crate::state::stamp::Stamper;
 /// The addresses or host names at which clients reach gateways, each with its ports.
 pub type GatewayAddresses = BTreeMap<String, BTreeSet<u16>>;
 
-/// The Event message for an Ingress without an address. It mentions approval because unapproved gateways do not report.
+/// The Event message for an Ingress without an address. It mentions approval because a gateway does not report its
+/// address until an administrator approves it.
 const NO_GATEWAY: &str = "No gateway is available for this Ingress. Start an agent with --gateway, and approve it: `skiff label \
      node NAME node-restriction.kubernetes.io/gateway=true`. `skiff gateway status` lists the gateways.";
 
-/// The writes that publish these addresses on every Ingress that Skiff serves, and remove them from all others. Records
-/// an Event on an Ingress that moved to another class, has no existing class, or has no gateway.
+/// The writes that publish the gateways' addresses on every Ingress that Skiff serves, and remove them from all others.
+/// Records an Event on an Ingress that moved to another class, has no existing class, or has no gateway.
 #[must_use]
 pub fn ingress_statuses(
     state: &State,
@@ -136,7 +137,7 @@ mod tests {
         all.join(" ")
     }
 
-    /// Lets the plan do what it likes, and nothing more the second time.
+    /// Runs the Ingress status controller, applies its writes, and asserts that a second pass writes nothing.
     fn settle(world: &mut World, reached: &[(&str, u16)]) {
         let mut wanted = GatewayAddresses::new();
         for (address, port) in reached {

@@ -1,7 +1,7 @@
 //! The node CIDR allocator: assigns each node a range of pod addresses.
 //!
-//! All nodes share one key, because two nodes reconciled separately on the same snapshot would get the same range. A
-//! range is released only when its node is deleted.
+//! All nodes share one work queue key, because two nodes reconciled separately on the same snapshot would get the same
+//! range. A range is released only when its node is deleted.
 
 use std::collections::BTreeSet;
 
@@ -29,7 +29,7 @@ pub(crate) const CONTROLLER: Controller = Controller {
     reconcile,
 };
 
-/// The single key that covers all nodes. No real node has an empty name.
+/// The single work queue key that stands for all nodes. Its name is empty, which no real node's is.
 fn all_nodes() -> Key {
     Key::cluster(Kind::Node, "")
 }
@@ -63,7 +63,8 @@ fn reconcile(state: &State, _key: &Key, stamper: &mut Stamper) -> Reconciliation
     let (taken, odd): (BTreeSet<Range>, BTreeSet<Range>) =
         taken.partition(|range: &Range| range.prefix() == settings.node_prefix);
     let ranges = settings.pods.split(settings.node_prefix);
-    // Ranges of other sizes were set manually. There are few, so a linear overlap check is enough.
+    // Ranges with a non-standard prefix length were set manually. There are few of them, so a linear overlap check is
+    // enough.
     let mut free = ranges
         .filter(|range| !taken.contains(range) && !odd.iter().any(|other| other.overlaps(*range)));
     for node in lacking {
@@ -85,7 +86,7 @@ fn reconcile(state: &State, _key: &Key, stamper: &mut Stamper) -> Reconciliation
     result
 }
 
-/// Records an Event that no range is free, unless that Event still exists.
+/// Records an Event on the node saying that no pod address range is free, unless such an Event already exists.
 fn report_exhausted(
     state: &State,
     node: &Object,
@@ -116,7 +117,7 @@ mod tests {
     use super::*;
     use crate::controllers::world::World;
 
-    /// `node=range` of each node.
+    /// Formats each node as `name=podCIDR`.
     fn ranges(world: &World) -> Vec<String> {
         let nodes = world.state.list(Kind::Node, None);
         nodes

@@ -1,7 +1,8 @@
-//! The leader's side of fencing: renews the leases of fenced pods, and deletes pods whose lease has expired.
+//! The leader's side of fencing, which lets a pod run only while its node holds a lease for it. Renews these leases,
+//! and deletes pods whose lease has expired.
 //!
-//! A node measures a lease from when it sent a heartbeat, and the leader from after it received that heartbeat. So the
-//! node always kills a pod before the leader deletes it, and their clocks are never compared.
+//! A node starts a lease's timer when it sends a heartbeat; the leader starts its own timer after receiving that
+//! heartbeat. So the node always kills a pod before the leader deletes it, and their clocks are never compared.
 
 #[cfg(test)]
 mod tests;
@@ -23,8 +24,8 @@ pub(crate) fn is_fenced(pod: &Object) -> bool {
     pod.pod().is_some_and(|view| view.fenced)
 }
 
-/// The leases granted in one leader term. A pod seen for the first time counts as just renewed, which covers any lease
-/// granted by an earlier leader.
+/// The fencing leases that the leader has granted in its current term. The lease of a pod seen for the first time
+/// counts as just renewed, so it outlasts any lease granted by an earlier leader.
 #[derive(Debug, Default)]
 pub struct LeaseGrantor(BTreeMap<Uid, Lease>);
 
@@ -33,7 +34,7 @@ struct Lease {
     /// The send time of the last heartbeat that renewed the lease.
     answered: Option<Duration>,
     renewed: Duration,
-    /// The restart grace period by which a cleanly stopped agent has extended the lease.
+    /// Extra lease time: the restart grace period that the node's agent announced when it was stopped cleanly.
     extension: Duration,
 }
 
@@ -42,7 +43,8 @@ struct Lease {
 pub struct FencingPass {
     /// The lease grants to send, by node name.
     pub grants: BTreeMap<Arc<str>, Grant>,
-    /// The writes, which must be proposed in this term and before the next pass.
+    /// The writes that delete pods with expired leases. They must be proposed in this leader term and before the next
+    /// pass.
     pub writes: Vec<Write>,
 }
 
@@ -62,8 +64,8 @@ impl LeaseGrantor {
                 continue;
             };
             let (uid, extension) = (&pod.meta().uid, node.back_within.unwrap_or_default());
-            // If the extension was reduced, restart the lease. The agent then has one more lease period to shorten its
-            // own deadline.
+            // If the node has reduced the lease's extension (its restart grace period), restart the lease. The agent
+            // then has one more lease period to shorten its own deadline.
             let known = before
                 .remove(uid)
                 .filter(|lease| lease.extension <= extension);

@@ -1,7 +1,7 @@
 //! The node health controller: decides which nodes are alive, and what happens to the pods of the others.
 //!
-//! Heartbeats are never written to the log. The time since each node's last heartbeat is an argument, measured on the
-//! leader's monotonic clock. When a node becomes unreachable, its pods are removed from their Services and replaced
+//! Heartbeats are never written to the Raft log. The time since each node's last heartbeat is an argument, measured on
+//! the leader's monotonic clock. When a node becomes unreachable, its pods are removed from their Services and replaced
 //! elsewhere, but not stopped. They are evicted only when their tolerations expire.
 //!
 //! The controller owns the `Ready` condition of unreachable nodes, the taints that reflect a node's conditions or
@@ -39,16 +39,17 @@ const SOURCE: &str = "node-controller";
 /// seconds, and the goal is that other pods serve the traffic after five.
 pub const UNREACHABLE_AFTER: Duration = Duration::from_secs(3);
 
-/// A node's heartbeat is late after this long, and the node may be about to become unreachable. Nodes that are cut off
-/// at the same time send their last heartbeats within one interval; half an interval is added for transit.
+/// A node's heartbeat is late after this long, and the node may be about to become unreachable. The value is one
+/// heartbeat interval, the most by which the last heartbeats of nodes cut off together can differ, plus half an
+/// interval for transit.
 const LATE_AFTER: Duration = Duration::from_millis(1500);
 
 /// A node whose agent reports not ready is treated as unreachable after this long. The delay keeps a restart of Docker
 /// from replacing all of the node's pods.
 pub(crate) const UNREADY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The shorter delay for a pod that has lost a container on a not-ready node. Such a pod serves no traffic, so it waits
-/// only for a very quick restart of Docker.
+/// Replaces `UNREADY_TIMEOUT` for a pod that has lost a container on a not-ready node. Such a pod serves no traffic, so
+/// the delay only allows for a very quick restart of Docker.
 const STRANDED_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The reasons for `Ready=Unknown`.
@@ -59,7 +60,7 @@ const SHUTDOWN: &str = "NodeShutdown";
 /// The leader's record of node heartbeats.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Heartbeats {
-    /// The time since each node's last heartbeat. A missing node has never sent one to this leader.
+    /// The time since each node's last heartbeat. A node without an entry has never sent a heartbeat to this leader.
     pub without_heartbeat: BTreeMap<String, Duration>,
     /// How long this leader has been receiving heartbeats.
     pub listening: Duration,
@@ -161,7 +162,8 @@ struct UpdatedNode {
     /// Since when the node has been not ready, by the leader's clock; `None` if it is ready or in its restart grace
     /// period.
     since: Option<Millis>,
-    /// The end of the restart grace period that the agent requested, even if probes have cut it short.
+    /// The end of the restart grace period that the agent requested. Set even if the period ended early because the
+    /// node's pods stopped answering pings.
     grace: Option<Millis>,
 }
 

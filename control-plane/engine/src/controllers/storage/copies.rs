@@ -19,10 +19,10 @@ use crate::policy::volume::{
 };
 use crate::{Draft, Stamper, State, Write};
 
-/// An incomplete copy expires this long after its last recorded activity.
+/// An incomplete copy of a volume expires this long after its last recorded activity.
 pub const COPY_MAX: Duration = Duration::from_secs(24 * 3600);
-/// Claim annotation with the name of the copy that it is being moved to. The claim controller removes it when a pod
-/// uses the claim.
+/// Claim annotation, set during a move: the name of the PersistentVolume that the data is being copied to. The claim
+/// controller removes the annotation when a pod uses the claim, which cancels the move.
 pub(crate) const MOVING: &str = "skiff.io/moving-to";
 /// Annotation with a copy's purpose: `Backup`, `Restore` or `Move`.
 const PURPOSE: &str = "skiff.io/copied-for";
@@ -34,7 +34,8 @@ struct CopiedClaim<'a> {
     volume: Option<&'a Object>,
 }
 
-/// Builds the atomic group of writes for one step. The group's key is that of the copy, if the step has one.
+/// Builds the atomic group of writes for one step of a backup, restore or move. If the step writes a copy's
+/// PersistentVolume, the group has that volume's key.
 ///
 /// # Errors
 /// A message that says why the step is not possible and how to fix that.
@@ -71,7 +72,7 @@ pub fn decide(
         .unwrap_or_else(|| Write::unchanged(claim)))
 }
 
-/// Deletes a copy, which also deletes its directory.
+/// Deletes the PersistentVolume of a copy, which also deletes its directory on the node.
 pub fn delete(state: &State, copy: &Object, stamper: &mut Stamper) -> Option<Write> {
     deletion::delete(state, copy, DeletionMode::Graceful, None, stamper)
 }
@@ -164,7 +165,8 @@ impl CopiedClaim<'_> {
             .ok_or_else(|| format!("the claim has no copy {name}"))
     }
 
-    /// Fails if a pod uses the claim. Pods on lost nodes do not block a restore, because their directory is kept.
+    /// Fails if a pod uses the claim. Pods on lost nodes do not block a restore, because a restore keeps the old
+    /// directory that those pods use.
     fn check_unused(&self, purpose: Purpose) -> Result<(), String> {
         let mut users = active_users(self.state, self.claim.key());
         match users.find(|(_, node)| purpose == Purpose::Move || !is_lost(self.state, node)) {
@@ -288,7 +290,7 @@ impl CopiedClaim<'_> {
         Ok(writes)
     }
 
-    /// Turns a copy into the volume of an unbound claim.
+    /// Makes a copy's PersistentVolume the volume of a claim that has none yet, and binds the two.
     fn adopt(&self, claim: &mut Value, copy: &mut Draft) {
         copy.annotate(COPY_OF, None);
         copy.annotate(PURPOSE, None);

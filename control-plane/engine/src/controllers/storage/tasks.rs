@@ -12,7 +12,8 @@ use crate::policy::volume::{
 };
 use crate::{Draft, State, Write};
 
-/// A new size is only recorded if it differs from the old one by more than 1/`PRECISION`.
+/// A volume's measured size is recorded only if it differs from the recorded size by more than 1/`PRECISION` of that
+/// size.
 const PRECISION: u64 = 20;
 
 /// The location of a volume's data on a node.
@@ -43,7 +44,7 @@ pub enum VolumeTask {
     Remove(DataLocation),
     /// Measure the data's size.
     Measure(DataLocation),
-    /// Back up this claim to `node/NAME` or `s3://BUCKET/KEY`.
+    /// Back up the data of the given claim to the given destination: `node/NAME` or `s3://BUCKET/KEY`.
     Backup(DataLocation, Key, String),
 }
 
@@ -108,7 +109,8 @@ pub(crate) fn removal(state: &State, volume: &Value) -> Option<DataLocation> {
     }
     let node = match volume::node(volume) {
         Some(node) => &*find_node(state, node)?.key().name,
-        // If no node is ready, the name is empty and the deletion waits.
+        // Any ready node can delete a volume without node affinity. If no node is ready, the node name is empty and
+        // the deletion waits.
         None if volume["spec"]["nodeAffinity"].is_null() => any_node(state).unwrap_or_default(),
         None => return None,
     };

@@ -58,7 +58,7 @@ fn start_pod(world: &mut World) -> Object {
     pod
 }
 
-/// A claim on n1, and its pod.
+/// A cluster with a PersistentVolumeClaim in use on node `n1`, and the pod that uses it.
 fn in_use() -> (World, Object) {
     let mut world = world();
     world.put(claim("c", &json!({})));
@@ -81,7 +81,7 @@ fn delete(world: &mut World, key: &Key) {
     world.apply(write.into_iter().collect());
 }
 
-/// The nodes that are asked to remove data.
+/// The nodes that have a pending task to remove volume data.
 fn removals(world: &mut World) -> Vec<String> {
     world.settle();
     let volumes = world.state.list(Kind::PersistentVolume, None);
@@ -121,7 +121,8 @@ fn a_claim_gets_a_volume_that_fits_or_hears_why_not() {
         json!({"claimRef": {"namespace": "e", "name": "c"}}),
     );
     let cases = [
-        // name, the claim, the volume `v`, the start of the volume's name or of the reason
+        // Columns: case name, claim spec, spec of the volume `v`, expected prefix of the bound volume's name or of the
+        // failure reason.
         ("one that fits", &plain, &plain, "v"),
         (
             "too small",
@@ -211,7 +212,8 @@ fn volumes_that_no_node_can_mount_are_refused() {
 #[test]
 fn data_goes_only_after_a_deletion_and_after_its_pods() {
     let cases = [
-        // name, policy, whether the claim is deleted or merely vanishes, removals
+        // Columns: case name, reclaim policy, whether the claim is deleted properly (or just missing from the state),
+        // expected data removals.
         ("deleted", "Delete", true, 1),
         ("retained", "Retain", true, 0),
         ("absent", "Delete", false, 0),
@@ -338,7 +340,8 @@ fn a_deleted_backup_is_not_offered() {
 }
 
 proptest! {
-    /// Plans are made of old states and applied in any order, as after changes of the leader.
+    /// The controller's writes are computed from stale states and applied in any order, as can happen after leader
+    /// changes.
     #[test]
     fn nothing_is_bound_twice(moves in prop::collection::vec((0..8, 0..3_usize, 0..6_usize), 0..60)) {
         let mut world = world();

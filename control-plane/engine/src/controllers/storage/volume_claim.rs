@@ -19,7 +19,8 @@ use crate::policy::volume::{
 };
 use crate::{Change, Draft, Stamper, State, Write};
 
-/// The condition of a claim that is waiting or has a problem. Its reason gives the cause.
+/// The type of the status condition that is set on a claim that is waiting or has a problem. The condition's `reason`
+/// gives the cause.
 const ATTENTION: &str = "NeedsAttention";
 /// The only reason that is reported as a normal Event rather than a warning.
 const FIRST_CONSUMER: &str = "WaitForFirstConsumer";
@@ -127,8 +128,8 @@ fn sync_binding(
     };
     follow_backups(state, &claim.value, &mut found);
     let (claim, volume) = (&mut claim.value, &mut found.value);
-    // Expand a managed directory by raising its recorded capacity. Admission has checked that the class allows
-    // expansion.
+    // To expand a volume that is a Skiff-managed directory, just raise its recorded capacity. Admission has checked
+    // that the storage class allows expansion.
     if volume::directory(volume).is_some() && volume::request(claim) > volume::capacity(volume) {
         volume["spec"]["capacity"]["storage"] =
             claim["spec"]["resources"]["requests"]["storage"].clone();

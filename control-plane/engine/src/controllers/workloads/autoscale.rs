@@ -41,7 +41,8 @@ pub struct AutoscaleMetrics {
     pub clock: Duration,
 }
 
-/// The history of each autoscaler, kept in the leader's memory. A new leader starts without any.
+/// Each autoscaler's recent recommendations and replica counts, kept in the leader's memory. A new leader starts
+/// without any.
 #[derive(Debug, Default)]
 pub struct AutoscalerHistories(BTreeMap<Uid, History>);
 
@@ -110,8 +111,8 @@ pub fn pass(
     writes
 }
 
-/// Scales up targets at zero replicas for which a gateway is holding requests. Needs no usage metrics, so it can run
-/// between passes.
+/// Scales up workloads at zero replicas if a gateway is holding requests for their Service. This needs no usage
+/// metrics, so it can run between the regular autoscaling passes.
 pub fn wake(state: &State, traffic: &Traffics, stamper: &mut Stamper) -> Vec<Write> {
     let held = traffic.0.iter().filter(|(_, traffic)| traffic.is_held);
     let namespaces: BTreeSet<_> = held

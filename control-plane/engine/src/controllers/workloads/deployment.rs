@@ -1,7 +1,8 @@
 //! The Deployment controller: decides which ReplicaSets a Deployment has and how many replicas each gets.
 //!
 //! Owns the ReplicaSets' size and revision, and the Deployment's status. Never creates pods. Rules, limits and messages
-//! follow Kubernetes, but one pass does the work of several passes there, so a second pass writes nothing.
+//! follow Kubernetes. Unlike in Kubernetes, one pass does all the work that is currently possible, so a second pass
+//! writes nothing.
 
 mod blocked;
 mod failure;

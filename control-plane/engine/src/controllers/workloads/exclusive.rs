@@ -17,10 +17,12 @@ use crate::object::condition::Condition;
 use crate::object::event::Severity;
 use crate::{Draft, State};
 
-/// The condition of a workload that creates no replacement because the old pod may still be writing.
+/// The condition type set on a workload that is not replacing a pod yet, because the old pod may still be writing to a
+/// single-writer volume.
 pub(crate) const REPLACEMENT_WAITING: &str = "ReplacementWaiting";
 
-/// Host paths that hold no application data. Pods often mount them without `readOnly`.
+/// Host paths that hold no application data. They do not count as single-writer volumes, although pods often mount them
+/// without `readOnly`.
 const SYSTEM_PATHS: [&str; 15] = [
     "/dev",
     "/etc/hosts",
@@ -39,7 +41,7 @@ const SYSTEM_PATHS: [&str; 15] = [
     "/var/run",
 ];
 
-/// The exclusive data of a pod template, by volume name.
+/// The single-writer volumes (claims and host paths) of a pod template, by volume name.
 #[derive(Clone, Debug)]
 pub(crate) struct ExclusiveData(Vec<(String, Data)>);
 
@@ -62,7 +64,7 @@ impl ReplacementWait {
 }
 
 impl ExclusiveData {
-    /// Finds the exclusive data of a pod or pod template.
+    /// Finds the volumes of a pod or pod template that must have only one writer at a time.
     pub(crate) fn of(state: &State, namespace: &str, template: &Value) -> Self {
         let listed = template["metadata"]["annotations"][EXCLUSIVE_VOLUMES].as_str();
         let exclusive = written(&template["spec"]).filter(|(volume, data)| match listed {
@@ -77,8 +79,8 @@ impl ExclusiveData {
         self.0.is_empty()
     }
 
-    /// Lists the exclusive volumes in an annotation of a new pod. Its agent needs this, because only the agent sees the
-    /// containers of a force-deleted pod.
+    /// Lists a new pod's single-writer volumes in an annotation. The node's agent needs the list, because only the
+    /// agent can see whether the containers of a force-deleted pod are still running.
     pub(crate) fn annotate(state: &State, namespace: &str, pod: &mut Draft) {
         let Self(volumes) = Self::of(state, namespace, &pod.value);
         if !volumes.is_empty() {
@@ -87,7 +89,7 @@ impl ExclusiveData {
         }
     }
 
-    /// The part of this exclusive data that a pod or template also writes.
+    /// Those of these single-writer volumes that another pod or template also writes.
     pub(crate) fn shared_with(&self, template: &Value) -> impl Iterator<Item = Data> {
         let all = written(&template["spec"]).map(|(_, data)| data);
         all.filter(|data| self.0.iter().any(|(_, own)| own == data))
@@ -110,7 +112,8 @@ impl ExclusiveData {
         shared.find(|data| !(is_evicted && matches!(data, Data::HostPath(_))))
     }
 
-    /// Describes the first lost or terminating pod that may still be writing the data.
+    /// The reason to delay a replacement: it names the first lost or terminating pod that may still be writing to these
+    /// volumes. `None` if there is no such pod.
     pub(crate) fn wait<'a>(
         &self,
         pods: impl Iterator<Item = &'a Object>,

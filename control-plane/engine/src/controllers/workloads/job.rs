@@ -1,7 +1,8 @@
 //! The Job controller: decides which pods a Job runs, and when the Job has finished.
 //!
-//! A pod keeps a tracking finalizer until it is counted. The new count and the finalizer's removal are written
-//! atomically, so each pod is counted exactly once. The keys are Jobs, and pods whose finalizer no Job will remove.
+//! A pod keeps a tracking finalizer until the Job's status counts it as succeeded or failed. The new count and the
+//! finalizer's removal are written atomically, so each pod is counted exactly once. The work queue holds Jobs, and pods
+//! whose finalizer no Job will remove.
 
 mod queue;
 mod run;
@@ -25,7 +26,7 @@ use crate::object::condition::{self, Condition};
 use crate::object::event::Severity;
 use crate::{Change, Stamper, State, Write};
 
-/// The finalizer on a pod that has not been counted yet.
+/// The finalizer on a pod that its Job has not yet counted as succeeded or failed.
 const TRACKING: &str = "batch.kubernetes.io/job-tracking";
 /// The label and annotation that hold a pod's completion index.
 const INDEX: &str = "batch.kubernetes.io/job-completion-index";

@@ -45,7 +45,8 @@ pub(crate) fn decide(set: &mut Workload<'_>, pods: &[&Object]) {
         if active.len() > desired {
             shrink(set, &mut active, &lost, desired);
         } else {
-            // Fenced pods and writers of exclusive data count as replicas until they are gone.
+            // Terminating pods still count as replicas if they must not overlap with a replacement: fenced pods, and
+            // pods that write to a single-writer volume.
             let leaving = pods.iter().filter(|pod| {
                 let is_fenced =
                     crate::controllers::nodes::fencing::is_fenced(pod) && workload::may_run(pod);
@@ -94,7 +95,8 @@ fn grow(set: &mut Workload<'_>, active: &mut Vec<Object>, lost: &[Object], desir
 fn shrink(set: &mut Workload<'_>, active: &mut Vec<Object>, lost: &[Object], desired: usize) {
     surplus::sort(set.state, set.owner, active, lost);
     let mut pairs = replacements::undecided(set.state, active, set.now());
-    // Older versions of Skiff also created replacements for writers of exclusive data. Delete those without waiting.
+    // Older versions of Skiff also created replacements for pods that write to a single-writer volume. Delete such
+    // replacements without waiting.
     let holds = |index: usize| {
         active
             .get(index)

@@ -110,8 +110,8 @@ impl StatefulSetPods<'_> {
         true
     }
 
-    /// Whether a pod must be replaced because it has terminated, or is an unready leftover of an abandoned rollout.
-    /// Kubernetes requires the latter to be deleted manually.
+    /// Whether a pod must be replaced because it has terminated, or is an unready leftover of an abandoned rollout. In
+    /// Kubernetes, such a leftover must be deleted manually.
     fn needs_replacing(&self, set: &mut Workload<'_>, ordinal: i64, pod: &Object) -> bool {
         if has_ended(pod) {
             return set.may_replace(pod);
@@ -197,8 +197,8 @@ impl StatefulSetPods<'_> {
         {
             let is_outdated = !self.latest.has(pod) && !self.needs_replacing(set, *ordinal, pod);
             let is_available = set.is_available(pod);
-            // Deleting an unavailable pod does not reduce availability, so allow it once all higher ordinals are
-            // updated.
+            // Deleting an unavailable pod does not reduce availability, so it may exceed `maxUnavailable` once all
+            // pods with higher ordinals are updated.
             if is_outdated && (left > 0 || (!is_available && is_first)) {
                 left -= i64::from(is_available);
                 set.delete(pod);

@@ -28,7 +28,8 @@ use crate::{Change, Draft, Stamper, State, Write, kinds};
 /// The maximum number of pods created or deleted by one command, so that it fits into a log entry and does not delay
 /// other writers. The next pass continues.
 pub(crate) const BURST: usize = 500;
-/// The size limit of one pass's writes, in bytes. If a quota applies, they all form one atomic group.
+/// The size limit of one pass's writes, in bytes. Needed because the writes all form one atomic group if the namespace
+/// has a quota.
 pub(crate) const BURST_BYTES: usize = 1 << 20;
 /// The minimum age of a terminated pod before it is replaced. Without it, a pod that fails immediately would be
 /// recreated in a tight loop.
@@ -40,13 +41,13 @@ pub(crate) const POD_EVENTS_MAX: usize = 10;
 pub(crate) struct Workload<'a> {
     pub(crate) state: &'a State,
     pub(crate) owner: &'a Object,
-    /// The owner's `spec`.
+    /// The workload's `spec`.
     pub(crate) spec: &'a Value,
-    /// The owner, with the changes of this pass.
+    /// The workload object, with the changes of this pass.
     pub(crate) draft: Draft,
     pub(crate) stamper: &'a mut Stamper,
     pub(crate) result: Reconciliation,
-    /// The data that a pod must not share with its replacement.
+    /// The template's single-writer volumes, which a pod and its replacement must not write at the same time.
     pub(crate) exclusive: ExclusiveData,
     /// Why a replacement pod is not created in this pass.
     pub(crate) wait: Option<ReplacementWait>,
@@ -63,7 +64,8 @@ pub(crate) struct Workload<'a> {
     deleted: Vec<Object>,
 }
 
-/// Reconciles a workload of any kind. If a webhook's `denial` is given, creates no pods and reports it in the status.
+/// Reconciles a workload of any kind. If `denial` holds an admission webhook's rejection message, creates no pods and
+/// reports that message in the status.
 pub fn workload(
     state: &State,
     key: &Key,
@@ -125,7 +127,7 @@ pub fn workload(
     result
 }
 
-/// [`workload`] without a denial, in the signature that a `Controller` needs.
+/// Calls [`workload`] without a webhook denial. Has the signature that a `Controller` needs.
 pub(crate) fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation {
     workload(state, key, None, stamper)
 }
@@ -244,7 +246,8 @@ impl Workload<'_> {
         self.is_due(pod.meta().created.after(BACK_OFF))
     }
 
-    /// Whether this pass can take another write after `count` of the same type. If not, requeues the workload.
+    /// Whether this pass may create or delete another pod, given that it has already created or deleted `count`. If
+    /// not, requeues the workload.
     fn has_capacity(&mut self, count: usize) -> bool {
         let bytes: usize = self.result.writes.iter().map(Write::size).sum();
         let has_room = count < BURST && bytes < BURST_BYTES;
@@ -312,7 +315,7 @@ impl Workload<'_> {
     }
 
     /// Records the Events and conditions for created, deleted and rejected pods. The caller must write the returned
-    /// draft of the owner.
+    /// draft, which is the updated workload object.
     pub(crate) fn finish(mut self) -> (Reconciliation, Draft) {
         let (created, deleted) = (
             std::mem::take(&mut self.created),

@@ -10,7 +10,7 @@ use crate::object::edit::{fill, map};
 
 type Fields = Map<String, Value>;
 
-/// Applies the template defaults, and those that only apply to actual pods.
+/// Applies all defaults to a pod's spec: those shared with pod templates, and those that only actual pods get.
 pub(super) fn pod(spec: &mut Fields) {
     template(spec);
     fill(spec, "enableServiceLinks", true);
@@ -94,7 +94,7 @@ fn probe(probe: &mut Fields) {
     fill(probe, "periodSeconds", 10);
     fill(probe, "successThreshold", 1);
     fill(probe, "failureThreshold", 3);
-    // On the wire, zero means unset.
+    // In Kubernetes' API, zero means unset for these probe fields, so it gets the default too.
     for (name, standard) in [
         ("timeoutSeconds", 1),
         ("periodSeconds", 10),

@@ -7,7 +7,7 @@ use crate::object::names;
 
 const POLICIES: [&str; 4] = ["ClusterFirstWithHostNet", "ClusterFirst", "Default", "None"];
 
-/// The same limits as in Kubernetes.
+/// The maximum numbers of name servers and search domains in `dnsConfig`, as in Kubernetes.
 const SERVERS_MAX: usize = 3;
 const SEARCHES_MAX: usize = 32;
 

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::object::field::{At, Errors};
 
-/// Forbidden fields: they would make the container part of the pod's service or resource allocation.
+/// Fields that an ephemeral container may not set, because it must not serve the pod's traffic or affect its lifecycle
+/// or resources.
 const FORBIDDEN: [&str; 8] = [
     "lifecycle",
     "livenessProbe",

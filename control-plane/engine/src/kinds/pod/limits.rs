@@ -14,7 +14,7 @@ use crate::object::edit::{entry, fill, map};
 use crate::object::field::{At, Errors};
 use crate::policy::defects;
 
-/// The limits of type `of` from all LimitRanges in a namespace.
+/// The items of all LimitRanges in a namespace whose `type` equals `of`, such as `Container`.
 fn bounds(state: &State, namespace: &str, of: &str) -> Vec<Value> {
     let ranges = state.list(Kind::LimitRange, Some(namespace));
     let all = ranges.flat_map(|range| items(&range.to_value(), "/spec/limits").to_vec());
@@ -23,7 +23,7 @@ fn bounds(state: &State, namespace: &str, of: &str) -> Vec<Value> {
         .collect()
 }
 
-/// Corrects the misspelled units that an older version may have stored.
+/// Corrects quantities with misspelled units in a LimitRange item. Older versions of Skiff may have stored them.
 fn as_enforced(mut item: Value) -> Value {
     let lists = map(&mut item).values_mut().filter_map(Value::as_object_mut);
     for amount in lists.flat_map(|list| list.values_mut()) {
@@ -119,7 +119,7 @@ pub(crate) fn admit_template(
     admit(state, namespace, name, &pod)
 }
 
-/// A resource's request or limit (per `list`) in a container or pod spec, in thousandths.
+/// A resource's amount in a container or pod spec, in thousandths. `list` is `requests` or `limits`.
 fn amount(of: &Value, list: &str, name: &str) -> Option<i64> {
     thousandths(&At::root(of).field("resources").field(list).key(name))
 }

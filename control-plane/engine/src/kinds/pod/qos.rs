@@ -12,7 +12,8 @@ pub(super) fn class(spec: &At<'_, '_>) -> &'static str {
         for name in ["cpu", "memory"] {
             let (limit, request) = (amount(name, &limits), amount(name, &requests));
             any |= limit.is_some() || request.is_some();
-            // A missing request counts as equal to the limit. Admission fills it in for pods, but not for templates.
+            // A missing request counts as equal to the limit. Admission fills in such requests for pods, but not for
+            // pod templates.
             all &= limit.is_some() && (request.is_none() || request == limit);
         }
     };

@@ -4,8 +4,8 @@
 use serde_json::{Map, Value, json};
 use skiff_api::{NOT_READY, PATIENCE, Toleration, UNREACHABLE};
 
-/// Adds a default toleration for each of the not-ready and unreachable taints that the pod does not mention.
-/// Idempotent.
+/// Adds a default toleration for the not-ready taint and one for the unreachable taint, unless the pod already has a
+/// toleration for that taint. Idempotent.
 pub(super) fn complete(spec: &mut Map<String, Value>) {
     let list = spec.get("tolerations").and_then(Value::as_array);
     let declared: Vec<Toleration> = list.into_iter().flatten().map(Toleration::read).collect();
@@ -35,7 +35,7 @@ mod tests {
     fn a_pod_tolerates_a_silent_node_for_a_while_unless_it_says_otherwise() {
         let both = "not-ready=300 unreachable=300";
         let cases = [
-            // name, what the pod says, what it tolerates in the end
+            // Columns: case name, the pod's own tolerations, its tolerations after defaulting.
             ("nothing", json!([]), both),
             (
                 "another taint",

@@ -1,5 +1,5 @@
-//! Validates pod updates. They may change images, shorten the deadline, add tolerations and remove scheduling gates.
-//! The rest is immutable, because the containers were already created from it.
+//! Validates pod updates. An update may change images, shorten `activeDeadlineSeconds`, add tolerations and remove
+//! scheduling gates. The rest of the spec is immutable, because the containers were already created from it.
 
 use std::collections::BTreeSet;
 

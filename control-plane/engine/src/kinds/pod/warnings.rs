@@ -1,4 +1,4 @@
-//! Warnings about pod fields that this version ignores, and about deprecated node labels.
+//! Warnings about pod fields that this version of Skiff ignores, and about deprecated node labels.
 
 use serde_json::json;
 use skiff_api::{OLD_LABELS, unmet};
@@ -10,7 +10,7 @@ use crate::object::field::At;
 /// Prefix of the legacy annotations that select a container's AppArmor profile.
 pub(super) const APP_ARMOR: &str = "container.apparmor.security.beta.kubernetes.io/";
 
-/// A row of [`OLD_LABELS`].
+/// A row of [`OLD_LABELS`]: the deprecated node label, its replacement, and the Kubernetes version that deprecated it.
 type OldLabel = (&'static str, &'static str, &'static str);
 
 /// Collects the warnings for a pod or a pod template.

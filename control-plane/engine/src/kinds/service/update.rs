@@ -12,8 +12,8 @@ use crate::object::field::{At, Errors};
 
 type Fields = Map<String, Value>;
 
-/// Carries over the allocated IPs and node ports that an update omits, and drops fields that only applied to the
-/// previous type.
+/// Copies the allocated IPs and node ports from the stored Service if an update omits them. If the Service's type
+/// changes, drops the fields that only applied to the previous type.
 pub(super) fn keep(before: &Value, value: &mut Value) {
     let (Some(was), Some(is)) = (Type::of(before), Type::of(value)) else {
         return;
@@ -79,7 +79,8 @@ fn keep_addresses(old: &Fields, new: &mut Fields) {
             }
         }
     } else if was != is && same_list {
-        // The client changed only `clusterIP`. Remove the stale list; defaulting rebuilds it.
+        // The client changed only `clusterIP`. Remove the stale `clusterIPs` list, which is rebuilt when defaults are
+        // applied.
         new.remove("clusterIPs");
     } else if was == is && !new.contains_key("clusterIPs") {
         new.extend(
@@ -112,7 +113,8 @@ fn keep_node_ports(old: &Fields, new: &mut Fields) {
     }
 }
 
-/// Drops the node ports if they are merely left over from the previous type, that is, unchanged.
+/// Drops a Service's node ports if the update left them unchanged, since they are then leftovers from its previous
+/// type.
 fn drop_node_ports(old: &Fields, new: &mut Fields) {
     let numbers = |spec: &mut Fields| -> Vec<Option<Value>> {
         let ports = each(spec, "ports");
@@ -125,7 +127,8 @@ fn drop_node_ports(old: &Fields, new: &mut Fields) {
     }
 }
 
-/// Drops those of the named fields that the update left unchanged, since they are leftovers from the previous type.
+/// Drops each of the named spec fields that the update left unchanged, since it is a leftover from the Service's
+/// previous type.
 fn drop_same(old: &Fields, new: &mut Fields, names: &[&str]) {
     for name in names {
         if old.get(*name) == new.get(*name) {

@@ -2,7 +2,7 @@
 //! there are directives: `$patch`, `$retainKeys`, `$setElementOrder/…`, `$deleteFromPrimitiveList/…`.
 //!
 //! List order and all errors must match kube-apiserver, because kubectl computes its patches against exactly those
-//! rules. This module handles maps and directives; `list` merges and orders lists.
+//! rules. This module handles maps and directives; the `list` submodule merges and orders lists.
 
 mod list;
 
@@ -18,7 +18,7 @@ const DELETE_FROM: &str = "$deleteFromPrimitiveList/";
 
 type Fields = Map<String, Value>;
 
-/// Applies a strategic merge patch to an object with the schema `of`.
+/// Applies a strategic merge patch to an object. `of` is the object's schema.
 ///
 /// # Errors
 /// The patch is not a map, a directive is malformed, or a list item lacks its merge key.
@@ -43,7 +43,7 @@ struct Rule<'s> {
 }
 
 impl<'s> Rule<'s> {
-    /// The merge rule for the list in the field `key` of the type `of`.
+    /// The merge rule for a list field. `of` is the schema of the enclosing type, and `key` is the field's name.
     fn of(of: Type<'s>, key: &str) -> Self {
         let (field, list) = of.below(key);
         Self {
@@ -129,7 +129,7 @@ fn merge_field(
     Ok(())
 }
 
-/// `$retainKeys: [a, b]` drops every other field of the original.
+/// Applies the `$retainKeys` directive: `$retainKeys: [a, b]` drops every field of the original except `a` and `b`.
 fn retain_keys(original: &mut Fields, patch: &mut Fields) -> Result<(), PatchError> {
     let Some(keys) = patch.remove(RETAIN_KEYS) else {
         return Ok(());

@@ -1,4 +1,4 @@
-//! Tables from the RFCs and from the documented behaviour of Kubernetes, and the laws of patches.
+//! Patch tests: examples from the RFCs and the Kubernetes documentation, and property tests.
 
 mod laws;
 mod strategic;
@@ -23,7 +23,7 @@ fn merge_patch(object: Value, patch: Value) -> Result<Value, PatchError> {
 
 #[test]
 fn merge_patch_does_what_the_rfc_shows() {
-    // The table of RFC 7386, appendix A, as far as the patch is an object.
+    // The examples of RFC 7386, appendix A, in which the patch is an object.
     let cases = [
         (json!({"a": "b"}), json!({"a": "c"}), json!({"a": "c"})),
         (

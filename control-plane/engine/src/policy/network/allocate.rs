@@ -1,8 +1,8 @@
 //! Allocates a Service's cluster IP and node ports.
 //!
-//! The search for a free value starts at a hash of the Service's name. So a recreated Service usually gets its old
-//! values, a new one rarely gets an address that was just released (and may still receive packets), and the result is
-//! deterministic.
+//! The search for a free value starts at a hash of the Service's name, so the result is deterministic. A recreated
+//! Service usually gets its old values. A new Service rarely gets an address that was just released and may still
+//! receive packets.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
@@ -14,11 +14,11 @@ use super::{API_SERVICE, Settings, ports};
 use crate::state::State;
 use crate::state::stamp::digest;
 
-/// Size limits of the static band: the first addresses of the range, left for Services that request a specific IP and
-/// only allocated automatically when all others are taken. Same limits as in Kubernetes.
+/// Minimum and maximum size of the static band, as in Kubernetes. The static band is the start of the Service range,
+/// kept for Services that request a specific IP. It is allocated automatically only when all other addresses are taken.
 const STATIC_BAND_MIN: u64 = 16;
 const STATIC_BAND_MAX: u64 = 256;
-/// The static band is the range's size divided by this.
+/// The static band (addresses kept for explicit requests) is 1/16 of the Service range, within the size limits above.
 const STATIC_BAND_DIVISOR: u64 = 16;
 
 /// Allocates `spec.clusterIP`, `spec.clusterIPs` and each port's `nodePort` for an admitted Service, as its type
@@ -46,7 +46,7 @@ pub fn allocate(state: &State, service: Object) -> Result<Object, Status> {
     Object::from_value(value).map_err(|err: Malformed| internal_error(&err.to_string()))
 }
 
-/// All Services except the one being allocated.
+/// All Services except the one whose IP and node ports are being allocated.
 pub(super) struct OtherServices<'a> {
     views: Vec<&'a ServiceView>,
 }
@@ -146,7 +146,8 @@ fn is_api(key: &Key) -> bool {
     (key.namespace.as_ref(), key.name.as_ref()) == API_SERVICE
 }
 
-/// Finds a free address, using the static band only if the rest of the range is full.
+/// Finds a free cluster IP. The first addresses of the range are kept for explicit requests, and are used only if the
+/// rest is full.
 fn free(key: &Key, settings: &Settings, taken: &BTreeSet<Ipv4Addr>) -> Option<Ipv4Addr> {
     let range = settings.services;
     let api = settings.api_address();

@@ -5,8 +5,8 @@ use std::net::Ipv4Addr;
 
 use super::{Range, Settings, SettingsError};
 
-/// First and last second octet to try. The first candidates are `10.42.0.0/16` for pods and `10.43.0.0/16` for
-/// Services, then the next pair.
+/// The lowest and highest `x` for candidate ranges `10.x.0.0/16`. Candidates are tried in pairs, starting with
+/// `10.42.0.0/16` for pods and `10.43.0.0/16` for Services.
 const FIRST: u8 = 42;
 const LAST: u8 = 254;
 
@@ -14,11 +14,11 @@ const LAST: u8 = 254;
 const PREFIX: u8 = 16;
 
 impl Settings {
-    /// Settings for a new cluster. Uses the given ranges, and for missing ones the first candidates that do not overlap
-    /// `taken`.
+    /// Network settings for a new cluster. Uses the given ranges. For a range that is not given, picks the first
+    /// candidate that overlaps none of the `taken` ranges, which the machine already uses.
     ///
-    /// If every candidate overlaps, taken ranges wider than /16 are ignored: a route such as a VPN's 10.0.0.0/8 loses
-    /// to a more specific one. The defaults are the last resort.
+    /// If every candidate overlaps, taken ranges wider than /16 are ignored, because the cluster's more specific route
+    /// takes precedence over one such as a VPN's 10.0.0.0/8. If that fails too, the default ranges are used.
     ///
     /// # Errors
     /// [`SettingsError`] if a given range has an invalid size or the two overlap.
@@ -40,7 +40,8 @@ impl Settings {
     }
 }
 
-/// The first candidate pair in which each range that is still needed is free.
+/// The first candidate pair of (pod, Service) ranges that overlaps no range in use. A candidate is not checked if the
+/// user has specified that range.
 fn choose(pods: Option<Range>, services: Option<Range>, taken: &[Range]) -> Option<(Range, Range)> {
     let range = |second| Range::new(Ipv4Addr::new(10, second, 0, 0), PREFIX);
     let named: Vec<Range> = pods.into_iter().chain(services).collect();
@@ -66,7 +67,7 @@ mod tests {
     #[expect(clippy::too_many_lines, reason = "one table")]
     fn a_new_cluster_takes_what_nobody_uses() {
         let cases = [
-            // (case, pods, services, taken, expected)
+            // Columns: case name, requested pod CIDR, requested Service CIDR, ranges already in use, expected ranges.
             ("an empty machine", "", "", "", "10.42.0.0/16 10.43.0.0/16"),
             (
                 "a cluster is here",

@@ -9,11 +9,11 @@ use super::Settings;
 use super::allocate::{OtherServices, around, exhausted};
 use crate::state::stamp::digest;
 
-/// Size limits of the static band: the first ports of the range, left for Services that request a specific port and
-/// only allocated automatically when all others are taken. Same limits as in Kubernetes.
+/// Minimum and maximum size of the static band, as in Kubernetes. The static band is the start of the node port range,
+/// kept for Services that request a specific port. It is allocated automatically only when all other ports are taken.
 const STATIC_BAND_MIN: u64 = 16;
 const STATIC_BAND_MAX: u64 = 128;
-/// The static band is the range's size divided by this.
+/// The static band (ports kept for explicit requests) is 1/32 of the node port range, within the size limits above.
 const STATIC_BAND_DIVISOR: u64 = 32;
 
 pub(super) fn allocate(

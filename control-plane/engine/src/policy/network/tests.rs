@@ -26,7 +26,7 @@ fn put(state: &mut State, object: Object) {
     state.apply(&command);
 }
 
-/// A state with small ranges, and services with these `spec`s.
+/// A state with a small Service CIDR, the given node port range, and Services with the given specs.
 fn state(ports: &str, services: &[(&str, Value)]) -> State {
     let mut state = State::default();
     let config = json!({"apiVersion": "v1", "kind": "ConfigMap",
@@ -39,7 +39,7 @@ fn state(ports: &str, services: &[(&str, Value)]) -> State {
     state
 }
 
-/// What a service gets: `address port port`.
+/// Allocates a cluster IP and node ports for a Service, and formats them as `address port port`.
 fn gets(state: &State, spec: &Value) -> String {
     match allocate(state, service("web", spec)) {
         Ok(object) => {
@@ -243,7 +243,7 @@ fn ranges_that_cannot_work_are_refused() {
 fn a_range_is_used_up_to_its_last_address_and_no_address_twice() {
     let mut state = state("30000-30099", &[]);
     let mut given = BTreeSet::new();
-    // 16 addresses, but for the first, the last, and that of the API servers.
+    // The range has 16 addresses. Three are reserved: the first, the last and the API server's.
     for n in 0..13 {
         let made = allocate(
             &state,
@@ -267,7 +267,7 @@ fn a_range_is_used_up_to_its_last_address_and_no_address_twice() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
-    /// Whatever is made, changed and removed, no two services ever share anything.
+    /// After any sequence of creates, updates and deletes, no two Services share a cluster IP or node port.
     #[test]
     fn nothing_is_given_twice(steps in prop::collection::vec((0..9_u8, 0..4_u8, 0..3_u8), 1..60)) {
         let mut state = state("30000-30063", &[]);

@@ -26,7 +26,8 @@ impl Violation {
         }
     }
 
-    /// Builds a violation unless `found` is empty. `detail` receives the formatted offenders and their values.
+    /// Builds a violation, unless the check found nothing. The `detail` callback receives the offending containers and
+    /// their forbidden values, both already formatted.
     fn by(found: &Found<'_>, reason: &str, detail: impl Fn(&str, &str) -> String) -> Option<Self> {
         let detail = || detail(&found.by(), &found.quoted());
         (!found.is_empty()).then(|| Self::new(reason, detail()))
@@ -50,7 +51,7 @@ pub(super) fn run(level: Level, pod: &Pod<'_>) -> Vec<Violation> {
     rows.filter_map(|row| (row.check)(pod)).collect()
 }
 
-/// A control, with the Kubernetes minor versions in which it applies at each level.
+/// One Pod Security check, with the Kubernetes minor versions in which it applies at each level.
 struct Row {
     baseline: Versions,
     restricted: Versions,

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-/// A pod or pod template, with the version to check it against.
+/// A pod or pod template, with the version of the Pod Security Standards to check it against.
 pub(super) struct Pod<'a> {
     pub(super) annotations: &'a Value,
     pub(super) spec: &'a Value,
@@ -112,7 +112,8 @@ pub(super) fn strings(list: &Value) -> impl Iterator<Item = &str> {
     items(list).filter_map(Value::as_str)
 }
 
-/// Returns the value as a finding if it is a string outside `allowed`.
+/// If the value is a string that is not in `allowed`, returns it as the only element of a list of forbidden values.
+/// Otherwise the list is empty.
 pub(super) fn other_than(value: &Value, allowed: &[&str]) -> Vec<String> {
     let found = value.as_str().filter(|word| !allowed.contains(word));
     found.map(str::to_owned).into_iter().collect()

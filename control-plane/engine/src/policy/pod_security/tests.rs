@@ -1,4 +1,4 @@
-//! Pod Security by tables: what each control says, which level asks what, what labels mean.
+//! Table-driven Pod Security tests: the message of each control, the controls of each level, and the namespace labels.
 
 use serde_json::json;
 use skiff_api::Millis;
@@ -6,7 +6,7 @@ use skiff_api::Millis;
 use super::*;
 use crate::Command;
 
-/// What a level says about a pod with this spec, whose container `web` has these fields.
+/// Returns the violations of `level` for a pod with the given spec fields and the given fields in its container `web`.
 fn said(level: Level, spec: Value, container: Value) -> String {
     let mut pod = json!({"metadata": {}, "spec": {"containers": [{"name": "web"}]}});
     let extend = |into: &mut Value, from: &Value| {
@@ -22,7 +22,7 @@ fn said(level: Level, spec: Value, container: Value) -> String {
     standard.violations(&pod, Detail::Full).unwrap_or_default()
 }
 
-/// What the level restricted wants to hear.
+/// Container fields that satisfy the `restricted` level.
 fn hardened() -> Value {
     json!({"securityContext": {
         "allowPrivilegeEscalation": false,
@@ -147,7 +147,7 @@ fn old_annotations_for_app_armor_count() {
 
 #[test]
 fn restricted_pods_must_say_that_they_are() {
-    // What Kubernetes says of `kubectl run web --image=web:1`.
+    // The message that Kubernetes gives for `kubectl run web --image=web:1`.
     assert_eq!(
         said(Level::Restricted, json!({}), json!({})),
         "allowPrivilegeEscalation != false (container \"web\" must set \
@@ -226,7 +226,7 @@ fn older_versions_ask_less() {
 
 #[test]
 fn labels_make_a_policy() {
-    // labels, what enforces, what warns, how many labels are wrong
+    // Columns: namespace labels, enforced level, warning level, number of invalid labels.
     let cases = [
         ("", "privileged:latest", "privileged:latest", 0),
         ("enforce=baseline", "baseline:latest", "baseline:latest", 0),

@@ -92,8 +92,8 @@ impl Measure {
         }
     }
 
-    /// How much of this measure an object uses. A lost pod on an unreachable node uses no pod or compute quota, so that
-    /// its replacement fits.
+    /// How much an object counts against this kind of quota limit. A lost pod (one on an unreachable node) uses no pod
+    /// or compute quota, so that its replacement fits.
     pub(super) fn of(&self, object: &Object, value: &Value) -> i64 {
         let spec = &value["spec"];
         let is_idle = object
@@ -110,7 +110,8 @@ impl Measure {
             Self::Count(_) | Self::Pods | Self::Claims(_) => 1,
             Self::Compute(list, resource) => {
                 let of = |holder: &Value| amount(resource, &holder["resources"][list][resource]);
-                // A pod-level limit applies to each container, not to their sum.
+                // Count a pod-level limit once for each container that has no limit of its own, not once for the whole
+                // pod.
                 let whole = of(spec);
                 let own = whole.filter(|_| *list != "limits").unwrap_or_else(|| {
                     Requests::peak(spec, |container| of(container).or(whole).unwrap_or(0))
@@ -132,8 +133,8 @@ impl Measure {
         }
     }
 
-    /// The comma-separated names of the containers that do not specify the CPU or memory value that this measure
-    /// requires.
+    /// The comma-separated names of the containers that lack the CPU or memory request or limit that this quota entry
+    /// restricts.
     pub(super) fn unspecified(&self, pod: &Value) -> Option<String> {
         let Self::Compute(list, resource) = self else {
             return None;

@@ -14,7 +14,8 @@ use crate::schedule::writes;
 const GROUP_BYTES_MAX: usize = 4 << 20;
 const TOO_LARGE: &str = "the objects that must be written together for this pod exceed 4 MiB";
 
-/// Gang members bound in one write group, unless the gang needs more. The next pass binds the rest.
+/// The maximum number of a PodGroup's pods that are bound in one atomic write, unless its `minCount` requires more. The
+/// next pass binds the rest.
 const GANG_BINDINGS_MAX: usize = 128;
 
 impl Pass<'_> {
@@ -58,8 +59,8 @@ impl Pass<'_> {
             .unconfirmed
             .extend(pods.map(|pod| pod.key().clone()));
         self.cluster.queue.wake_dependents();
-        // A second write to the same claim would conflict. Such pods keep their reservation, and the next pass binds
-        // them.
+        // If this pass has already selected a node for one of these claims, a second write to the claim would
+        // conflict. In that case the pods keep their reserved resources, and the next pass binds them.
         if self.selected.is_disjoint(&claims) {
             self.selected.extend(claims);
             self.decisions.others.extend(group);
@@ -85,7 +86,8 @@ impl Pass<'_> {
             writes.extend(status_writes);
         }
         for (victim, slot) in &victims {
-            // Identify the preemptor by UID, which reveals nothing about another namespace.
+            // Identify the preempting pod by UID, not by name, so that the Event reveals nothing about another
+            // namespace.
             let by = nominations.iter().find(|one| one.slot == *slot);
             let by = by.map_or("", |one| one.pod.object.meta().uid.as_str());
             let message = format!(
@@ -125,7 +127,8 @@ impl Pass<'_> {
         }
     }
 
-    /// Rolls back a preemption and reports its pods as unschedulable, with `why` or else their own reasons.
+    /// Undoes a tentative preemption, and reports the pods that it was meant for as unschedulable. The message is `why`
+    /// if given, otherwise each pod's own reason.
     pub(super) fn withdraw(
         &mut self,
         nominations: &[Nomination],
@@ -140,7 +143,7 @@ impl Pass<'_> {
         }
     }
 
-    /// Reports pods as unschedulable, releases their reservations and parks them.
+    /// Reports pods as unschedulable and releases their reserved resources. They are retried when the cluster changes.
     pub(super) fn refuse<'p>(&mut self, pods: impl IntoIterator<Item = &'p Pod>, why: &str) {
         for pod in pods {
             let status_writes =

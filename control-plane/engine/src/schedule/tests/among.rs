@@ -1,4 +1,4 @@
-//! Pods among other pods: affinity, anti-affinity and spread.
+//! Scheduler tests for pod affinity, anti-affinity and topology spread.
 
 use super::*;
 

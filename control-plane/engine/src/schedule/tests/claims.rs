@@ -1,11 +1,11 @@
-//! Pods and their claims.
+//! Scheduler tests for pods with PersistentVolumeClaims.
 
 use skiff_api::json::annotation;
 
 use super::*;
 use crate::policy::volume::SELECTED_NODE;
 
-/// Name, class, access mode, volume, selected node.
+/// The test claims. Columns: name, storage class, access mode, bound volume, selected node.
 const CLAIMS: &str = "
 bound    |        | ReadWriteOnce    | on-2   |
 orphan   |        | ReadWriteOnce    | on-9   |
@@ -22,7 +22,7 @@ hand1    | manual | ReadWriteOnce    |        |
 hand2    | manual | ReadWriteOnce    |        |
 ";
 
-/// Pods, their places, and what `b` says.
+/// Columns: pods, expected placement, part of the scheduling message of pod `b`.
 const PLACES: &str = "
 b claim=missing                     | b→?       | not found
 b claim=plain                       | b→?       | is not bound yet

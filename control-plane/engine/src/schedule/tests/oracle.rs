@@ -1,4 +1,4 @@
-//! Random pods on random nodes, held against a judge that shares no code with the scheduler.
+//! Schedules random pods on random nodes and checks the result against an independent reference implementation.
 
 mod judge;
 

@@ -1,10 +1,11 @@
-//! Priorities, preemption and gangs.
+//! Scheduler tests for priorities, preemption and gang scheduling.
 
 use skiff_api::json::int;
 
 use super::*;
 
-/// On two nodes of four cores. One pod of `app=w` must stay, and the gang `g` needs two pods.
+/// Columns: case name, pods, expected placement. The cluster has two nodes with four cores each. A disruption budget
+/// requires one `app=w` pod, and the gang `g` needs two pods.
 const PLACES: &str = "
 the higher goes first   | a cpu=4, b cpu=4 prio=1 polite, x cpu=4 on=n1                   | a→? b→n2 x→n1
 the lowest is taken     | a cpu=4 prio=9, x cpu=4 prio=2 on=n1, y cpu=4 prio=1 on=n2      | a→?n2 x→n1 y→n2†
@@ -117,7 +118,7 @@ fn is_live(pod: &&Object) -> bool {
     pod.meta().deletion.is_none()
 }
 
-/// Each victim makes way for a higher pod, which would not fit beside it.
+/// Asserts that each preempted pod was evicted for a higher-priority pod that would not otherwise fit on the node.
 fn check_victims(state: &State, changes: &[crate::Change]) {
     for victim in changes
         .iter()

@@ -1,10 +1,11 @@
-//! Moves to a node that has just joined.
+//! Tests of rebalancing pods onto a node that has just joined.
 
 use std::time::Duration;
 
 use super::*;
 
-/// The annotation, the new node, its age in seconds, the pods that must stay, a fourth pod, the moves.
+/// Columns: case name, `skiff.io/rebalance` annotation, new node, its age in seconds, minimum available pods,
+/// properties of the fourth pod, expected number of moves.
 const MOVES: &str = "
 until it is even       | true  | n2        | 1   | 3 | ready | 2
 off by default         |       | n2        | 1   | 3 | ready | 0

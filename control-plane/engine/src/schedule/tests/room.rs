@@ -1,4 +1,4 @@
-//! What pods take of a node beside the CPU and memory of their containers.
+//! Scheduler tests for the node resources that pods use in addition to their containers' CPU and memory.
 
 use super::*;
 

@@ -1,4 +1,5 @@
-//! A state with a scheduler that observes it, and more words for pods.
+//! Scheduler test fixture: a cluster state with a scheduler that observes it, and additional keywords for pod
+//! descriptions.
 
 use skiff_api::Key;
 
@@ -7,7 +8,8 @@ use super::*;
 pub(super) const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
 pub(super) const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
 
-/// `app=w near=w:zone far=… likes=… shuns=… spread=… even=… prio=5 polite group=g claim=c scratch ready`
+/// Applies one keyword of a pod description, such as `app=w near=w:zone far=… likes=… shuns=… spread=… even=… prio=5
+/// polite group=g claim=c scratch ready`.
 pub(super) fn set(pod: &mut Value, key: &str, value: &str) {
     let (app, domain) = value.split_once(':').unwrap_or_default();
     let mut term = json!({"labelSelector": {"matchLabels": {"app": app}}, "topologyKey": domain});
@@ -129,7 +131,7 @@ impl World {
         Some(decisions.writes(&self.state, &mut stamper()))
     }
 
-    /// Schedules until nothing is worth a try, and tells where each pod is.
+    /// Runs the scheduler until it has no pod left to try, and returns each pod's placement.
     pub(super) fn settle(&mut self) -> String {
         for _ in 0..500 {
             let Some(writes) = self.decide() else {
@@ -147,7 +149,7 @@ impl World {
     }
 }
 
-/// The cells of a table with `|` between them.
+/// Splits a text table into rows of `|`-separated cells.
 pub(super) fn rows<const N: usize>(table: &str) -> impl Iterator<Item = [&str; N]> {
     table.trim().lines().map(|line| {
         line.split('|')

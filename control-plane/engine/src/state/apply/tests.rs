@@ -120,7 +120,7 @@ fn lists_are_ranges_of_keys() {
 }
 
 proptest! {
-    /// Snapshots never change, and a restored state is the state.
+    /// A snapshot of the state is unaffected by later writes, and a restored state equals the original.
     #[test]
     fn a_restored_state_equals_the_original(
         steps in proptest::collection::vec((0u8..3, 0u8..6, 0u8..3), 1..60),

@@ -4,10 +4,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use skiff_api::json::items;
 
-/// An action to authorize. A `*` here is literal: only a `*` in a rule matches it.
+/// An action to authorize. A `*` in an action is not a wildcard: it is matched only by a `*` in a rule.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Action<'a> {
-    /// Such as `get`, `create` or `impersonate`. For a non-resource URL, the HTTP method in lower case.
+    /// The verb, such as `get`, `create` or `impersonate`. For a non-resource URL, the HTTP method in lower case.
     pub verb: &'a str,
     /// The API group; empty for the core group.
     pub group: &'a str,

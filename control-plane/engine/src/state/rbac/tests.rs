@@ -1,5 +1,5 @@
-//! Decisions against an oracle that reads the objects as Kubernetes' documentation describes them; escalation;
-//! aggregation.
+//! RBAC tests: authorization decisions compared with a reference implementation of the Kubernetes documentation,
+//! privilege escalation, and role aggregation.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -34,7 +34,7 @@ fn rule() -> impl Strategy<Value = Value> {
     prop_oneof![3 => objects, 1 => paths]
 }
 
-/// A role or a binding, of so few names that they replace each other.
+/// Generates a role or a binding. Names come from a small set, so generated objects often replace each other.
 fn object() -> impl Strategy<Value = Object> {
     let subject = (
         select(&["User", "Group", "ServiceAccount"][..]),
@@ -74,7 +74,7 @@ fn object() -> impl Strategy<Value = Object> {
     })
 }
 
-/// Every request of this small world, with its namespace.
+/// Every request that the tests authorize, paired with its namespace.
 fn requests() -> Vec<(&'static str, Action<'static>)> {
     let mut all = Vec::new();
     for verb in ["get", "list", "delete"] {
@@ -108,7 +108,8 @@ fn requests() -> Vec<(&'static str, Action<'static>)> {
     all
 }
 
-/// Permissions only add up. A RoleBinding grants within its namespace, a ClusterRoleBinding everywhere.
+/// Reference RBAC authorizer. Permissions are additive: a RoleBinding grants them in its namespace, a
+/// ClusterRoleBinding cluster-wide.
 fn oracle(
     objects: &[(Kind, Value)],
     who: Subject<'_>,
@@ -149,7 +150,7 @@ fn oracle(
     })
 }
 
-/// Whether a rule has one of the ways to write each part of a request.
+/// Whether an RBAC rule matches every attribute of a request, literally or by wildcard.
 fn spells(rule: &Value, action: &Action<'_>) -> bool {
     let has = |list: &str, ways: &[&str]| texts(rule, list).any(|word| ways.contains(&word));
     let (resource, part) = (action.resource, action.subresource);
@@ -234,7 +235,7 @@ fn put(world: &mut World, kind: &str, mut value: Value) -> Object {
     world.put(value)
 }
 
-/// A cluster in which `ann` is `admin`.
+/// A cluster in which the user `ann` is bound to the ClusterRole `admin`.
 fn world() -> World {
     let mut world = World::new(1);
     let mut stamper = world.stamper();

@@ -1,4 +1,4 @@
-//! A watch over WebSocket, from the handshake to the end of the server.
+//! Tests a watch over WebSocket, from the handshake to server shutdown.
 
 use rustls::pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer};
 use serde_json::{Value, json};
@@ -8,7 +8,7 @@ use skiff_engine::Write;
 use super::*;
 use crate::server::{Server, ServerConfig};
 
-/// The TLS of node `n1`, which may watch namespaces.
+/// The TLS client config of node `n1`, which is authorized to watch namespaces.
 fn node(pki: &Pki) -> Arc<rustls::ClientConfig> {
     let key = rcgen::KeyPair::generate().unwrap();
     let request = rcgen::CertificateParams::default().serialize_request(&key);
@@ -28,7 +28,7 @@ fn node(pki: &Pki) -> Arc<rustls::ClientConfig> {
     Arc::new(config.unwrap())
 }
 
-/// The next event, from a frame of fewer than 64 KiB.
+/// Reads the next watch event. Its WebSocket frame must be smaller than 64 KiB.
 async fn event(stream: &mut TlsStream<TcpStream>) -> Value {
     assert_eq!(stream.read_u8().await.unwrap(), 0x81, "a whole text");
     let length = match stream.read_u8().await.unwrap() {

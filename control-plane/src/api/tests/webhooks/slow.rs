@@ -1,14 +1,14 @@
-//! What goes on while a webhook takes its time.
+//! Tests of the API server's behavior while a webhook is slow to respond.
 
 use tokio::sync::Semaphore;
 
 use super::*;
 use crate::api::HEAVY_CONCURRENCY;
 
-/// The answers that the webhook `held` may give.
+/// The webhook `held` sends one response per permit.
 pub(super) static ANSWERS: Semaphore = Semaphore::const_new(0);
 
-/// Waits until webhooks have been asked so often; fails long before their time is over.
+/// Waits until the webhook server has received `times` calls. Panics well before the webhook timeout.
 async fn until_asked(hooked: &Hooked, times: usize) {
     let mut pace = tokio::time::interval(std::time::Duration::from_millis(10));
     let began = pace.tick().await;

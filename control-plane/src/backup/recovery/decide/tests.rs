@@ -2,7 +2,7 @@ use proptest::prelude::*;
 
 use super::*;
 
-/// A survivor of the group 1, 2, 3.
+/// A surviving member of a Raft group with the members 1, 2 and 3.
 pub(in super::super) fn survivor(id: u64, last_term: u64, last_index: u64) -> Survivor {
     let names = [(1, "a"), (2, "b"), (3, "c")];
     Survivor {
@@ -62,7 +62,8 @@ fn what_may_be_lost_follows_from_who_is_missing() {
         &'static [u64],
         [bool; 2],
     );
-    // Voters, those before a change under way, survivors; a quorum survives, may have lost.
+    // Columns: case name, voters, outgoing voters of an unfinished membership change, survivors, [a quorum survives,
+    // writes may be lost].
     let cases: [Case; 7] = [
         ("one of three", &[1, 2, 3], &[], &[1], [false, true]),
         ("two of three", &[1, 2, 3], &[], &[1, 2], [true, false]),

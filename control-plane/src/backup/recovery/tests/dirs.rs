@@ -1,4 +1,4 @@
-//! Data directories on a real disk.
+//! Tests of restore and recovery with data directories on a real disk.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -7,7 +7,7 @@ use super::*;
 use crate::backup::{Backup, Keys, Reader, file};
 use crate::identity::pki::{Pki, ServerNames};
 
-/// A server's directory with some objects, and a backup of it.
+/// A server's data directory with some objects, and a backup of that server.
 struct Old {
     dir: tempfile::TempDir,
     backup: Vec<u8>,
@@ -124,7 +124,7 @@ fn only_an_empty_directory_or_an_unfinished_restore_is_restored_into() {
     assert!(err.to_string().contains("is not empty"), "{err}");
     fs::remove_file(dir.path().join("note")).unwrap();
 
-    // What a restore leaves that broke off.
+    // Simulate the files that an interrupted restore leaves behind.
     fs::write(dir.path().join("restore-unfinished"), "").unwrap();
     fs::create_dir_all(dir.path().join("db/log")).unwrap();
     fs::write(dir.path().join("db/log/half"), "x").unwrap();
@@ -146,7 +146,7 @@ fn a_running_server_is_left_alone() {
     assert!(err.to_string().ends_with("stop it first"), "{err}");
     drop(lock);
 
-    // A store that is open without a server around it holds a lock of its own.
+    // An open store holds its own lock, even when no server is running.
     let data = DataDir::open(dir).unwrap();
     run(async {
         let store = Store::open(data.store().unwrap(), Box::new(|_, _| ())).unwrap();

@@ -1,4 +1,4 @@
-//! Three real members, of which one is left; backups that become clusters.
+//! Tests that recover a real three-member group from its last survivor, and restore clusters from backups.
 
 use std::collections::BTreeMap;
 
@@ -38,7 +38,7 @@ async fn leader(stores: &[Store]) -> Store {
     futures_util::future::select_all(waits).await.0
 }
 
-/// Three members that have written; what was acknowledged.
+/// Runs a three-member group until `writes` writes are acknowledged. Returns the members' disks.
 fn three_members(writes: u64) -> Vec<World> {
     let worlds: Vec<World> = (1..=3).map(|member| World::new(member, member)).collect();
     let wire = Wire::default();
@@ -126,7 +126,7 @@ fn sample() -> StateAt {
     StateAt { mark, state }
 }
 
-/// As a member of a store that is restored into.
+/// An empty disk for the given member, as the target of a restore.
 fn fresh(member: u64) -> World {
     World::new(member, 9)
 }
@@ -237,7 +237,7 @@ fn a_restore_that_broke_off_opens_in_no_way_but_by_another_one() {
         world.disk.fail_after(operations);
         assert!(restore(&mut world.config(), sample(), MARGIN).is_err());
         world.disk.crash();
-        // Either all of it is there, or the store says that it is not.
+        // After an interrupted restore, the store either has all objects or refuses to open.
         if let Ok(store) = Store::open(world.config(), Box::new(|_, _| ())) {
             assert_eq!(store.state().len(), 31, "after {operations}");
         }

@@ -74,8 +74,8 @@ pub(super) fn read_response(frame: Bytes) -> Option<(Id, Response<Bytes>)> {
     Some((id, response))
 }
 
-/// Appends the end marker. It tells the client that the requests from `untaken` on were not processed and never will
-/// be.
+/// Appends the end marker. It tells the client that requests with an id of `untaken` or higher were not processed and
+/// never will be.
 ///
 /// # Errors
 /// Never fails, because the marker is short.

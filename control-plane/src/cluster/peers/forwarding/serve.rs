@@ -80,11 +80,12 @@ async fn run(
     let untaken = taken.load(Ordering::Relaxed);
     responses.push(|out| record::append_end(untaken, out));
     running.close();
-    // Requests that take longer get no response.
+    // Requests that are still running after `DRAIN_TIMEOUT` get no response.
     drop(tokio::time::timeout(DRAIN_TIMEOUT, running.wait()).await);
 }
 
-/// Reads and starts requests while they arrive and `wanted` holds. An incomplete request is never started.
+/// Reads forwarded requests and starts a task for each, until the stream ends or `wanted()` returns false. A partly
+/// received request is never started.
 async fn read_requests(
     mut requests: Incoming,
     handler: &Handler,

@@ -211,7 +211,8 @@ impl Stream {
         }
     }
 
-    /// Closes the stream and fails the requests from `untaken` on as unsent. Earlier ones may still get a response.
+    /// Closes the stream and reports requests with an id of `untaken` or higher as never sent. Earlier requests may
+    /// still get a response.
     fn fail_unprocessed(&self, untaken: Id) {
         let given_back: Vec<_> = {
             let mut state = lock(&self.state);
@@ -226,7 +227,8 @@ impl Stream {
         }
     }
 
-    /// Closes the stream and fails all waiting requests, as unsent or as lost.
+    /// Closes the stream and fails all waiting requests: with `Lost` if they may have taken effect, otherwise with
+    /// `Unreachable`.
     fn close(&self, end: &End) {
         let (waiting, sent) = {
             let mut state = lock(&self.state);

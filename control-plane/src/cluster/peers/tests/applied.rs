@@ -1,5 +1,5 @@
-//! Who is waited for until they follow newer endpoints: nodes, this server's own gateway, and those of
-//! the other servers, which are asked.
+//! Tests of waiting until an endpoint change has been applied by the nodes, this server's gateway and the other
+//! servers' gateways.
 
 use std::path::Path;
 
@@ -21,14 +21,14 @@ use crate::nodes::network;
 use crate::nodes::network::applied::Applied;
 use crate::nodes::tests::agent;
 
-/// What is asked of all gateways, and of one server's alone.
+/// The route that waits for all nodes and gateways. `OWN` waits only for one server's own gateway.
 const ALL: &str = "/skiff/v1/network/applied";
 const OWN: &str = "/skiff/v1/network/gateway";
 
-/// Longer than any answer takes that waits for nobody.
+/// A timeout that only a blocked request reaches.
 const LONG: Duration = Duration::from_secs(10);
 
-/// A store of this server alone, whose list has both.
+/// A single-member store whose member list contains both test servers.
 async fn store(id: u64) -> Store {
     let config = StoreConfig {
         disk: Arc::new(MemoryDisk::new(id)),
@@ -51,7 +51,7 @@ fn router(store: &Store, applied: &Applied) -> Router {
     )
 }
 
-/// Server 1, which is asked, server 2, and how far their gateways are.
+/// Test fixture: two servers and the revision that each one's gateway has applied. Requests go to server 1.
 struct Town {
     one: Half,
     two: Half,
@@ -65,7 +65,7 @@ impl Town {
     async fn start() -> Self {
         let stores = [store(1).await, store(2).await];
         let tls = Arc::new(tls_config(&pki()).unwrap());
-        // Whom server 2 could ask does not matter: nobody asks it for others.
+        // Server 2 needs no peers, because it is only queried about its own gateway.
         let nobody = Peers::new(2, tls, watch::channel(Arc::default()).1);
         let asked = Applied::new(stores[1].clone(), Nodes::default(), nobody);
         let (one, two) = two(router(&stores[1], &asked)).await;
@@ -88,12 +88,12 @@ impl Town {
         }
     }
 
-    /// How many questions wait for each gateway.
+    /// The number of requests that are waiting for each gateway.
     fn waiting(&self) -> [usize; 2] {
         self.gateways.each_ref().map(watch::Sender::receiver_count)
     }
 
-    /// Asks server 1 who has yet to follow revision 5.
+    /// Asks server 1 which nodes and gateways have not yet applied revision 5.
     fn ask(&self, path: &str, longest: Duration) -> impl Future<Output = Vec<String>> + use<> {
         let millis = longest.as_millis();
         let uri = format!("{path}?revision=5&timeoutMillis={millis}");
@@ -207,7 +207,8 @@ async fn a_node_that_is_behind_is_waited_for_as_well() {
         !town.nodes.lagging(Revision(5)).is_empty()
     })
     .await;
-    // A node that falls silent is not waited for, however slow this machine is.
+    // Keep sending heartbeats. Otherwise, on a slow machine, the node would count as unreachable and the server would
+    // stop waiting for it.
     let beating = tokio::spawn({
         let beats = beats.clone();
         async move {

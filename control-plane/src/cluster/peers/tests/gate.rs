@@ -1,4 +1,4 @@
-//! A door in front of a server that tests can shut: connections break as they do in the world.
+//! A TCP proxy in front of a server, which tests use to break, block or stall connections.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,19 +12,19 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::cluster::peers::link::STEADY;
 
-/// Passes bytes to a server.
+/// A fault-injecting TCP proxy in front of one server.
 pub(super) struct Gate {
-    /// Where to knock.
+    /// The address that clients connect to.
     pub(super) address: SocketAddr,
     inner: Arc<Inner>,
     _accepting: AbortOnDropHandle<()>,
 }
 
 struct Inner {
-    /// `None` while it is shut.
+    /// The server's address, or `None` while the proxy rejects connections.
     target: Mutex<Option<SocketAddr>>,
     open: Mutex<Vec<AbortOnDropHandle<()>>>,
-    /// When somebody last dialled.
+    /// When the proxy last accepted a connection.
     dialled: Mutex<Instant>,
     passed: AtomicU64,
     cut_at: AtomicU64,
@@ -69,51 +69,50 @@ impl Gate {
         }
     }
 
-    /// Whether its connections have lasted so long that they are dialled again at once.
+    /// Whether the proxied connections are old enough that peers reconnect without backoff when they break.
     pub(super) fn is_steady(&self) -> bool {
         self.inner.dialled.lock().unwrap().elapsed() >= STEADY
     }
 
-    /// Where it leads.
+    /// The address of the server behind the proxy.
     pub(super) fn target(&self) -> SocketAddr {
         self.inner.target.lock().unwrap().unwrap()
     }
 
-    /// Breaks every connection; new ones are let through.
+    /// Breaks all open connections. New connections are still accepted.
     pub(super) fn cut(&self) {
         self.inner.open.lock().unwrap().clear();
     }
 
-    /// Breaks every connection and lets none through.
+    /// Breaks all open connections and rejects new ones.
     pub(super) fn shut(&self) {
         *self.inner.target.lock().unwrap() = None;
         self.cut();
     }
 
-    /// Holds back all bytes, as a network that swallows them or a server that was stopped would:
-    /// nobody hears that a connection is broken.
+    /// Stalls or resumes all traffic without closing connections, to simulate packet loss or a suspended server.
     pub(super) fn freeze(&self, frozen: bool) {
         self.inner.frozen.send_replace(frozen);
     }
 
-    /// Lets connections through, to this server.
+    /// Forwards new connections to `target`.
     pub(super) fn open(&self, target: SocketAddr) {
         *self.inner.target.lock().unwrap() = Some(target);
     }
 
-    /// Bytes that went to the server.
+    /// The number of bytes forwarded to the server.
     pub(super) fn passed(&self) -> u64 {
         self.inner.passed.load(Ordering::SeqCst)
     }
 
-    /// Breaks, once, the connection on which this many more bytes are reached.
+    /// After `bytes` more bytes have been forwarded, breaks the connection that is sending. Triggers only once.
     pub(super) fn cut_after(&self, bytes: u64) {
         self.inner
             .cut_at
             .store(self.passed() + bytes, Ordering::SeqCst);
     }
 
-    /// How often that happened.
+    /// The number of connections that `cut_after` has broken.
     pub(super) fn cuts(&self) -> u64 {
         self.inner.cuts.load(Ordering::SeqCst)
     }

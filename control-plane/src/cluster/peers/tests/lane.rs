@@ -1,5 +1,5 @@
-//! Small writes on their way to the leader: all of them are answered, or surely had no effect, or
-//! are said to be lost.
+//! Tests of forwarding small writes to the leader. Each write gets a response, or is known to have had no effect, or is
+//! reported as having an unknown outcome.
 
 use std::convert::Infallible;
 
@@ -21,7 +21,8 @@ fn write(path: &str, body: impl Into<Bytes>) -> Request<Bytes> {
     request
 }
 
-/// Answers with who asked for what, and notes that somebody waits for the answer that never comes.
+/// A router that echoes each request's method, user and body. One route never responds and notifies `arrived` when a
+/// request reaches it.
 fn router(arrived: &Arc<tokio::sync::Notify>) -> Router {
     let stuck = arrived.clone();
     let echo = |Extension(who): Extension<Identity>,
@@ -106,7 +107,7 @@ async fn what_was_sent_on_a_lane_that_breaks_is_lost_and_the_next_one_works() {
     two.end().await;
 }
 
-/// Waits until the second server answers writes.
+/// Waits until a write forwarded to server 2 succeeds.
 async fn until_answered(one: &Half) {
     let mut looks = tokio::time::interval(Duration::from_millis(20));
     let ask = async {
@@ -225,7 +226,8 @@ async fn a_write_whose_handler_broke_down_is_never_said_to_have_had_no_effect() 
     two.end().await;
 }
 
-/// A server of an older version: it answers forwarded requests one by one and nothing else.
+/// Starts a server that acts like an older version: it handles individually forwarded requests but not the forwarding
+/// stream.
 async fn old_server(pki: &Pki) -> SocketAddr {
     let tls = listener::tls_config(pki).unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -247,7 +249,7 @@ async fn old_server(pki: &Pki) -> SocketAddr {
             tokio::spawn(async move {
                 let stream = TokioIo::new(acceptor.accept(stream).await.unwrap());
                 let server = http2::Builder::new(TokioExecutor::new());
-                // It ends when the other side hangs up.
+                // Serves until the client disconnects. The result is ignored.
                 drop(server.serve_connection(stream, service_fn(answer)).await);
             });
         }

@@ -1,4 +1,4 @@
-//! Three real stores in one process, connected as servers are.
+//! Tests with three real stores in one process, connected by the real peer transport.
 
 use std::path::Path;
 
@@ -16,7 +16,7 @@ use super::*;
 use crate::api::{self as api, Api};
 use crate::cluster::forward::Forwarder;
 
-/// What outlives a server's process.
+/// The parts of a server that survive a restart of its process.
 struct Machine {
     member: u64,
     disk: MemoryDisk,
@@ -28,7 +28,7 @@ struct Server {
     store: Store,
     peers: Peers,
     handler: Handler,
-    /// How often a snapshot took the place of its state.
+    /// How many times this server's state was replaced by a snapshot.
     restored: Arc<AtomicUsize>,
     stop: CancellationToken,
     serving: JoinHandle<()>,
@@ -47,7 +47,7 @@ impl Cluster {
         Self::start_with(None).await
     }
 
-    /// With another step of Raft's clock, if one is given.
+    /// Starts the cluster. `tick` overrides the Raft tick interval.
     async fn start_with(tick: Option<Duration>) -> Self {
         let mut machines = Vec::new();
         for id in 1..=3 {
@@ -139,7 +139,7 @@ impl Cluster {
         self.servers.insert(id, server);
     }
 
-    /// Ends a server as a lost machine would: nobody hears of it.
+    /// Stops a server without notifying its peers, to simulate a machine failure.
     async fn lose(&mut self, id: u64) {
         self.machine(id).gate.shut();
         let server = self.servers.remove(&id).unwrap();
@@ -176,7 +176,7 @@ impl Server {
         self.peers.stop().await;
     }
 
-    /// Asks as a client of this server would.
+    /// Sends an API request to this server as the user `who`.
     async fn ask(
         &self,
         who: Option<&str>,
@@ -228,7 +228,7 @@ fn write(value: Value) -> Write {
     Write::create(Object::from_value(value).unwrap())
 }
 
-/// The namespace that the rest lives in.
+/// A write that creates the namespace `default`, which the other test objects use.
 fn namespace() -> Write {
     write(
         json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "default"},
@@ -277,15 +277,16 @@ async fn any_server_takes_writes_and_reads_what_another_took() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn broken_connections_heal_without_an_election() {
-    // Each cut costs six TLS handshakes, here all on one runtime. On a busy machine they can take longer than the
-    // real election timeout, which Raft's own thread goes on counting; then the leader rightly steps down.
+    // Use a slower Raft tick. Each cut causes six TLS handshakes on this one runtime. On a busy machine they can
+    // exceed the default election timeout, which runs on Raft's own thread, and the leader would step down.
     let cluster = Cluster::start_with(Some(Duration::from_millis(300))).await;
     let leader = cluster.leader().await;
     let first = &cluster.servers[&leader].store;
     first.propose(vec![namespace()]).await.unwrap();
     let term = first.status().term;
     for turn in 0..3 {
-        // Connections that break again and again are dialled ever later, and then later than an election begins.
+        // Wait for stable connections first. Repeated breaks increase the reconnect backoff until it exceeds the
+        // election timeout.
         let steady = || cluster.machines.iter().all(|one| one.gate.is_steady());
         until("steady connections", steady).await;
         for machine in &cluster.machines {
@@ -333,7 +334,7 @@ async fn a_write_waits_for_the_next_leader_and_says_so_if_none_comes() {
     cluster.end().await;
 }
 
-/// What a server that hears no other still answers.
+/// Checks which requests a server still serves when it is cut off from all other servers.
 async fn without_a_leader(server: &Server) {
     let get = |path: &'static str| server.ask(Some(ADMIN), Method::GET, path, Value::Null);
     let (any, unseen, watch, latest, ready) = tokio::join!(

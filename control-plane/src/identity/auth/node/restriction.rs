@@ -11,8 +11,8 @@ use skiff_engine::policy::network::Range;
 use super::is_on;
 use crate::identity::auth::{Origin, gateway};
 
-/// Annotations that an agent may set on its Node. None of them grants permissions or trust. Other annotations may be
-/// statements by administrators or controllers, so a node must not change them.
+/// Annotations that an agent may set on its Node. None of them grants permissions or trust. A node must not change
+/// other annotations, because administrators or controllers may have set them.
 const ANNOTATIONS: [&str; 6] = [
     crate::identity::join::AGENT_ID,
     skiff_api::BACK_WITHIN,
@@ -22,8 +22,8 @@ const ANNOTATIONS: [&str; 6] = [
     "network.skiff.io/vtep",
 ];
 
-/// Metadata fields that the server sets regardless of the request, so changes to them are ignored. `managedFields` is
-/// not listed: only server-side apply changes it, and it could grow without limit.
+/// Metadata fields that the server sets regardless of the request, so a node's changes to them are ignored.
+/// `managedFields` is deliberately not listed: a node could use server-side apply to make it grow without limit.
 const SERVER_MANAGED_FIELDS: [&str; 7] = [
     "name",
     "generateName",
@@ -34,7 +34,8 @@ const SERVER_MANAGED_FIELDS: [&str; 7] = [
     "generation",
 ];
 
-/// Size limit in bytes for a Node or pod status written by a node. Every client that lists them receives all of it.
+/// Size limit in bytes for a Node or pod status written by a node. Every client that lists Nodes or pods receives these
+/// statuses in full.
 const STATUS_MAX: usize = 128 << 10;
 /// Size limit for the whole Node, leaving space for annotations from administrators and servers.
 const NODE_MAX: usize = 512 << 10;
@@ -107,7 +108,8 @@ pub(super) fn address(
         return Ok(());
     };
     let from = origin.map(|Origin(from)| from.to_canonical());
-    // Cloud metadata services serve credentials on link-local addresses, and gateways would proxy requests to them.
+    // Reject link-local addresses: cloud metadata services serve credentials there, and gateways would proxy requests
+    // to the address that a node claims.
     if matches!(address, IpAddr::V4(v4) if v4.is_link_local()) && from != Some(address) {
         return Err(format!(
             "node {node:?} is not allowed to use the link-local address {address}"
@@ -165,7 +167,7 @@ pub(super) fn pod_reason(node: &str, old: &Object, new: &Object) -> Allowed {
 }
 
 /// A pod's IP must be in the node's pod CIDR, or be the node's address for a host-network pod. Services and network
-/// policies rely on it.
+/// policies trust the IP that the node reports.
 pub(super) fn pod_address(node: &str, old: &Object, new: &Object, state: &State) -> Allowed {
     let of = |pod: &Object| pod.pod()?.ip.map(|address| address.to_canonical());
     let value = new.to_value();

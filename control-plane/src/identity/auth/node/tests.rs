@@ -1,4 +1,4 @@
-//! What a node may write, field by field.
+//! Tests of which fields a node is allowed to write.
 
 use serde_json::{Value, json};
 
@@ -9,7 +9,7 @@ fn object(value: Value) -> Object {
     Object::from_value(value).unwrap()
 }
 
-/// A Node with some fields more than it has at the least.
+/// A minimal Node with the fields of `more` merged in.
 fn node(name: &str, more: Value) -> Object {
     let mut value = json!({"apiVersion": "v1", "kind": "Node",
         "metadata": {"name": name, "uid": "u", "labels": {"kubernetes.io/os": "linux"}},
@@ -83,7 +83,7 @@ fn a_node_writes_its_own_node_but_for_what_others_say_of_it() {
     let old = node("n1", json!({}));
     for (name, more, expected) in cases {
         let new = node("n1", more);
-        // To set a field and to take it away are the same.
+        // Setting a field and removing it get the same decision.
         for change in [Change::Update(&old, &new), Change::Update(&new, &old)] {
             let why = denial_reason("n1", None, change, &state()).unwrap_or_default();
             assert_eq!(why.is_empty(), expected.is_empty(), "{name}: {why}");

@@ -1,7 +1,8 @@
-//! Asks a server for everything that it has, as a stolen node, with the agents' token, as nobody, as a
-//! ServiceAccount without roles and with `view`, and as a revoked user,
-//! and compares what is allowed with the table in `docs/security.md`. Which kinds, subresources and
-//! paths there are comes from the code: a new one is allowed to nobody, or stands in that table.
+//! Tries every request against a server and compares the allowed ones with the table in `docs/security.md`.
+//!
+//! The callers are a compromised node, the agent join token, an anonymous client, a ServiceAccount without roles, one
+//! with the `view` role, and a revoked user. Kinds, subresources and paths are taken from the code, so a new one must
+//! be denied to all of these callers or be added to the table.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -28,7 +29,7 @@ use crate::server::{Server, ServerConfig};
 const TABLE: &str = include_str!("../../../../../docs/security.md");
 const HEADING: &str = "## What a node may do";
 
-/// A row of the table: who may do what, with which objects.
+/// A row of the table in `docs/security.md`: which caller may use which verbs on which objects.
 #[derive(Debug)]
 struct Row {
     who: String,
@@ -37,21 +38,21 @@ struct Row {
     which: String,
 }
 
-/// Whose an object is.
+/// How a test object relates to the compromised node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Whose {
-    /// The node's that was stolen.
+    /// Belongs to the compromised node.
     Own,
-    /// An Ingress' or what it names.
+    /// An Ingress, or an object related to an Ingress.
     Served,
-    /// Somebody else's, or everybody's at once.
+    /// Belongs to another node, or the request covers all objects.
     Others,
 }
 
-/// One thing to try.
+/// One request to try.
 #[derive(Clone)]
 struct Try {
-    /// The verb and the resource or path as the table names them.
+    /// The verb as the table writes it. `what` is the resource or path.
     how: &'static str,
     what: String,
     whose: Whose,
@@ -95,7 +96,7 @@ impl Row {
     }
 }
 
-/// Whose objects there are of a kind.
+/// The ownership variants to test for a kind.
 fn owners(kind: Kind) -> Vec<Whose> {
     let is_served = matches!(kind, Kind::Secret | Kind::Event | Kind::Ingress);
     let served = is_served.then_some(Whose::Served);
@@ -105,7 +106,7 @@ fn owners(kind: Kind) -> Vec<Whose> {
         .collect()
 }
 
-/// An object of a kind, as small as it can be.
+/// A minimal object of the given kind and owner.
 fn object(kind: Kind, whose: Whose) -> Value {
     let info = kind.info();
     let (name, node) = match whose {
@@ -120,10 +121,10 @@ fn object(kind: Kind, whose: Whose) -> Value {
     }
     if kind == Kind::Node {
         object["metadata"]["name"] = node.into();
-        // An agent has told of it.
+        // `nodeInfo` shows that an agent has registered this Node.
         object["status"] = json!({"nodeInfo": {}});
     } else if kind == Kind::Pod {
-        // Somebody has deleted it, and its node takes its time.
+        // The pod is terminating, with a long grace period.
         object["metadata"]["deletionTimestamp"] = "2100-01-01T00:00:00Z".into();
         object["metadata"]["deletionGracePeriodSeconds"] = 1_000_000.into();
         object["spec"] = json!({"nodeName": node, "serviceAccountName": name,
@@ -135,7 +136,7 @@ fn object(kind: Kind, whose: Whose) -> Value {
             Whose::Own | Whose::Others => ("v1", "Pod"),
             Whose::Served => ("networking.k8s.io/v1", "Ingress"),
         };
-        // Old events are forgotten.
+        // Use a future timestamp, because old Events are deleted.
         object["metadata"]["creationTimestamp"] = "2100-01-01T00:00:00Z".into();
         object["source"] = json!({"host": node});
         object["involvedObject"] =
@@ -157,7 +158,7 @@ fn object(kind: Kind, whose: Whose) -> Value {
     object
 }
 
-/// The path of all objects of a kind, and of those in the namespace `d`.
+/// The collection paths of a kind: cluster-wide, and in the namespace `d`.
 fn collections(kind: Kind) -> [String; 2] {
     let info = kind.info();
     let root = match info.group {
@@ -171,7 +172,7 @@ fn collections(kind: Kind) -> [String; 2] {
     }
 }
 
-/// All that can be asked of the collections of a kind.
+/// All possible requests for the collections of a kind.
 fn tries_of_all(kind: Kind) -> Vec<Try> {
     let mut tries = Vec::new();
     for path in collections(kind) {
@@ -204,7 +205,7 @@ fn tries_of_all(kind: Kind) -> Vec<Try> {
     tries
 }
 
-/// All that can be asked of single objects of a kind and their parts.
+/// All possible requests for single objects of a kind and their subresources.
 fn tries_of_each(kind: Kind) -> Vec<Try> {
     let info = kind.info();
     let [_, here] = collections(kind);
@@ -246,7 +247,7 @@ fn tries_of_each(kind: Kind) -> Vec<Try> {
     tries
 }
 
-/// All paths that lead to no object, with all methods.
+/// Requests with every HTTP method for each path that does not refer to a stored object.
 fn other_tries() -> Vec<Try> {
     let reviews = Review::ALL.map(|of| {
         let place = if of.scope() == Scope::Cluster {
@@ -287,7 +288,7 @@ fn other_tries() -> Vec<Try> {
     tries.collect()
 }
 
-/// A connection of somebody.
+/// A client connection that uses one of the tested identities.
 struct Guest {
     sender: SendRequest<Full<Bytes>>,
     token: Option<String>,
@@ -336,7 +337,7 @@ impl Guest {
         }
     }
 
-    /// The status of the answer, whose rest is not read: some never end.
+    /// Sends the request and returns the status code. The body is not read, because some responses never end.
     async fn ask(&mut self, one: &Try) -> u16 {
         let patch = one.method == Method::PATCH;
         let media = if patch {
@@ -353,7 +354,7 @@ impl Guest {
         }
         let state = self.store.state();
         let sent = Object::from_value(one.body.clone()).ok();
-        // What is there is sent back as it is: the servers may have added to it.
+        // A PUT sends the stored object unchanged, because the server may have added fields to it.
         let stored = sent.and_then(|sent| state.get(sent.key()));
         let body = match stored.filter(|_| one.method == Method::PUT) {
             Some(stored) => stored.to_value().to_string(),
@@ -370,7 +371,7 @@ impl Guest {
             .as_u16()
     }
 
-    /// Compares what is allowed to the guest with the rows that are about it. Each row must be true.
+    /// Compares the requests that this client is allowed with the table rows for `names`. Every row must be confirmed.
     async fn compare(&mut self, names: &[&str], rows: &[Row]) {
         let rows: Vec<&Row> = rows
             .iter()
@@ -497,7 +498,7 @@ async fn accounts(server: &Server, pki: &Pki, rows: &[Row]) {
         .await;
 }
 
-/// An administrator who is revoked gets nothing at all, on the connection of before as well.
+/// Checks that a revoked administrator is denied everything, even on a connection opened before the revocation.
 async fn revoked(server: &Server, pki: &Pki) {
     let (authorities, life) = (pki.authorities(), std::time::Duration::from_secs(3600));
     let mut stamper = Stamper::new(jiff::Timestamp::now().into(), 1);

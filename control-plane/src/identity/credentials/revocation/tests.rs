@@ -1,4 +1,4 @@
-//! A server in this process, and nodes that join it over TLS.
+//! Tests of node credential revocation, with an in-process server and nodes that join over TLS.
 
 use rcgen::{CertificateParams, KeyPair};
 use rustls::pki_types::pem::PemObject as _;
@@ -17,7 +17,7 @@ struct Running {
     dir: tempfile::TempDir,
 }
 
-/// A machine with a key, and a certificate once it has joined.
+/// A test node: its private key and, after it has joined, its TLS client config.
 struct Machine {
     key: KeyPair,
     tls: Option<Arc<rustls::ClientConfig>>,
@@ -97,7 +97,7 @@ impl Running {
             let state = store.state();
             let node = state.get(&Key::cluster(Kind::Node, "n1")).unwrap();
             let outcomes = store.propose(vec![change(node)]).await.unwrap();
-            // The cluster's own loops may have written to the node meanwhile.
+            // Retry on a conflict, because a controller may have updated the Node in the meantime.
             if matches!(outcomes.as_slice(), [Outcome::Done(_)]) {
                 return;
             }

@@ -11,7 +11,7 @@ use skiff_engine::controllers::CanaryStepStats;
 /// A gateway's data is dropped after this long without a report. A canary that no gateway reports on is not evaluated.
 const REPORT_EXPIRY: Duration = Duration::from_secs(30);
 
-/// The window of each canary, keyed by the uid of its Ingress.
+/// The request counts of each canary's current step, keyed by the uid of the canary's Ingress.
 #[derive(Debug, Default)]
 pub(super) struct Windows(BTreeMap<String, Window>);
 
@@ -116,8 +116,8 @@ impl Window {
 
     fn take(&mut self, gateway: &str, next: Last) {
         let known = self.last.get(gateway);
-        // Count the increase only between reports of the same instance in the current step. After a restart or a step
-        // change it cannot be attributed to a step.
+        // Count the increase between two reports only if both are from the same gateway process and the current step.
+        // Across a gateway restart or a step change, the requests cannot be attributed to a step.
         let same = |last: &&Last| {
             last.instance == next.instance && last.step == self.step && next.step == self.step
         };

@@ -1,4 +1,4 @@
-//! Logs from before they were encrypted, and logs under another key.
+//! Tests of opening unencrypted logs from older versions, and logs encrypted with a different key.
 
 use super::*;
 use crate::log::frame::Codec;
@@ -35,7 +35,7 @@ pub(crate) fn unseal(disk: &dyn Disk, dir: &Path, key: &StorageKey) {
     }
 }
 
-/// The files whose segments begin without encryption.
+/// Counts the segment files that begin with an unencrypted frame.
 fn plain_files(disk: &MemoryDisk) -> usize {
     let names = disk.list(Path::new(DIR)).unwrap();
     let plain = names.iter().filter(|name| {
@@ -90,7 +90,7 @@ fn the_power_may_fail_while_a_log_from_before_is_opened() {
         unseal(&disk, Path::new(DIR), &StorageKey::simulated(1));
         disk.fail_after(operations);
         if let Ok(mut log) = open(&disk) {
-            // Whether it arrives is open; that the rest is there is not.
+            // This append may fail, but the earlier entries must survive either way.
             append(&mut log, entries(6..=6, 1, 1000)).ok();
         }
         disk.crash();

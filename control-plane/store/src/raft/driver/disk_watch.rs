@@ -1,10 +1,10 @@
-//! Decides whether this server's disk is healthy enough for it to lead. Heartbeats do not wait for the disk, so no
-//! other server would replace a leader that cannot write. Reads no clock; times are arguments.
+//! Decides whether this server's disk is healthy enough for the server to stay leader. Heartbeats do not wait for the
+//! disk, so followers would never replace a leader that cannot write. Reads no clock; times are arguments.
 
 use std::time::{Duration, Instant};
 
-/// A write that takes this long counts as stuck. A leader cannot apply what it cannot write, and no other server can
-/// respond in its place.
+/// A log write that takes this long counts as stuck. A leader cannot apply entries that it has not written, so its
+/// stuck disk blocks client writes on every server.
 const STUCK: Duration = Duration::from_secs(5);
 /// A disk that is full for this long is assumed to stay full until an operator frees space.
 const FULL: Duration = Duration::from_secs(2);
@@ -78,19 +78,19 @@ mod tests {
         use DiskProblem::{Full, Stuck};
         let begun = Instant::now();
         let mut watch = DiskWatch::default();
-        // second, oldest write, whether the disk is full, what is wrong
+        // Columns: time in seconds, oldest pending write, whether the disk is full, expected problem.
         let looks = [
             (0, Some(1), false, None),
             (4, Some(1), false, None),
             (5, Some(1), false, Some(Stuck)),
-            // Another server was asked just now.
+            // A leadership transfer was just requested, which restarts the timer.
             (6, Some(1), false, None),
             (10, Some(1), false, Some(Stuck)),
             (11, Some(2), false, None),
             (12, None, true, None),
             (13, None, true, None),
             (14, None, true, Some(Full)),
-            // It leads again: nobody has more space.
+            // This server is leader again because no other has more space. The next transfer waits for the cooldown.
             (20, None, true, None),
             (73, None, true, None),
             (74, None, true, Some(Full)),

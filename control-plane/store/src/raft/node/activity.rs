@@ -7,7 +7,8 @@ use raft::Progress;
 
 use super::{ELECTION_TICKS, Node};
 
-/// How long after a quorum check earlier responses still count: two heartbeats and their round trip.
+/// For this many ticks after a quorum check, a follower that responded before the check still counts as active. Covers
+/// two heartbeats and their round trip.
 const GRACE_TICKS: usize = ELECTION_TICKS / 2;
 
 impl Node {

@@ -7,14 +7,14 @@ use super::Node;
 /// one queued behind it.
 const WRITES_UNDER_WAY: usize = 2;
 
-/// Maximum number of appended groups that are not yet committed. Replication is slower than the local disk. Without
-/// this limit, groups would be as small as the local disk allows, and each one costs every server messages, wake-ups
-/// and a sync.
+/// Maximum number of command batches (groups) that are appended but not yet committed. Replication is slower than the
+/// local disk, so pacing by the disk alone would produce many small groups. Each group costs every server messages,
+/// wake-ups and a sync.
 const GROUPS_UNDER_WAY: usize = 2;
 
 impl Node {
-    /// Whether proposals should be taken now instead of accumulating. A non-leader always takes them, in order to
-    /// refuse them.
+    /// Whether the driver should take queued proposals now instead of letting them accumulate into a larger batch. A
+    /// non-leader always takes them, in order to refuse them.
     pub(in super::super) fn takes_proposals(&self) -> bool {
         if self.leads().is_none() {
             return true;

@@ -120,8 +120,8 @@ impl Node {
         Some(turn)
     }
 
-    /// Stores a new hard state for the next write. Returns whether the term or vote changed, which must be durable
-    /// before any peer learns of it.
+    /// Stores a new hard state for the next write. Returns whether the term or vote changed. Such a change must be
+    /// durable before any peer learns of it.
     fn note_hard_state(&mut self, hard_state: Option<&HardState>) -> bool {
         let Some(new) = hard_state else { return false };
         let votes = (new.term, new.vote) != self.voted;

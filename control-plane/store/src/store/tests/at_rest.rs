@@ -1,4 +1,4 @@
-//! What a thief finds on a server's disk: nothing that a user stored.
+//! Tests of encryption at rest: no user data appears in plain text on a server's disk.
 
 use std::fs;
 use std::path::PathBuf;
@@ -20,11 +20,11 @@ fn secret(name: &str) -> Vec<Write> {
     vec![Write::create(Object::from_value(value).unwrap())]
 }
 
-/// The password as it is, and as base64 has it, wherever in a text it begins.
+/// Byte patterns that reveal the password: the plain text, and its base64 encoding at each of the three alignments.
 fn traces() -> Vec<Vec<u8>> {
     let encoded = (0..3).map(|before| {
         let text = STANDARD.encode([&"x".repeat(before), PASSWORD].concat());
-        // The first and the last letters depend on what stands beside.
+        // Drop the first and last base64 group, which depend on the neighboring bytes.
         text.as_bytes()[4..text.len() - 4].to_vec()
     });
     encoded.chain([PASSWORD.as_bytes().to_vec()]).collect()
@@ -45,13 +45,13 @@ fn files(dir: &Path) -> Vec<PathBuf> {
         .collect()
 }
 
-/// The files that tell the password.
+/// The files under `dir` that contain the password.
 fn telling(dir: &Path) -> Vec<PathBuf> {
     let traces = traces();
     let tells = |path: &PathBuf| {
         // A checkpoint may have been replaced since it was listed.
         let mut bytes = fs::read(path).unwrap_or_default();
-        // Segments are mostly zeros.
+        // Skip the trailing zeros, which make up most of a log segment.
         let end = bytes.iter().rposition(|byte| *byte != 0);
         bytes.truncate(end.map_or(0, |last| last + 1));
         let found = |trace: &Vec<u8>| bytes.windows(trace.len()).any(|part| part == trace);
@@ -67,7 +67,7 @@ fn config(dir: &Path) -> StoreConfig {
     }
 }
 
-/// Waits for a fact about a directory.
+/// Polls until `fact` returns true.
 async fn until(fact: impl Fn() -> bool) {
     while !fact() {
         tokio::task::yield_now().await;
@@ -122,7 +122,7 @@ fn a_store_from_before_is_encrypted_by_its_next_start() {
             "{before:?}"
         );
 
-        // Nobody writes anything.
+        // The plain-text files must disappear even without any new writes.
         let large = || StoreConfig {
             checkpoint_bytes: u64::MAX,
             ..config(dir.path())

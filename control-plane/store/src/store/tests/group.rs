@@ -1,5 +1,4 @@
-//! Several members: they agree, survive the loss of their leader, catch up by snapshots, and change
-//! who they are.
+//! Tests of a multi-member Raft group: agreement, leader loss, catching up from snapshots, and membership changes.
 
 use raft::eraftpb::{Message, MessageType};
 
@@ -11,7 +10,7 @@ use crate::raft::StateUpdate;
 struct Wire {
     stores: Arc<Mutex<BTreeMap<u64, Store>>>,
     snapshots: Arc<AtomicUsize>,
-    /// By member: while one is locked, that member stops after the next changes that it applies.
+    /// One mutex per member. While a test holds it, that member pauses after applying its next changes.
     brakes: Arc<[tokio::sync::Mutex<()>; 8]>,
 }
 
@@ -154,7 +153,8 @@ fn a_leader_whose_disk_does_not_write_hands_over() {
         let second = leader(&stores).await;
         stores[second].propose(create("after", 1)).await.unwrap();
         for write in writes {
-            // None of them waits for the disk: another server can say what became of it.
+            // The pending writes fail without waiting for the stalled disk. A client can ask another server for their
+            // outcome.
             assert!(write.await.unwrap().is_err());
         }
         assert!(stuck.read().await.is_err(), "it cannot know");
@@ -183,7 +183,7 @@ fn a_member_that_hears_of_no_leader_says_so_and_takes_it_back() {
     });
 }
 
-/// Waits until what a store says of itself is so.
+/// Polls until the predicate `so` holds for the store. Panics after 20 seconds.
 async fn until(store: &Store, so: impl Fn(&Store) -> bool) {
     let mut looks = tokio::time::interval(Duration::from_millis(5));
     let seen = async {
@@ -244,8 +244,8 @@ fn a_founder_that_comes_back_knows_from_its_log_that_it_is_no_longer_alone() {
         }
         wire.stores.lock().unwrap().remove(&1);
         first.shutdown().await;
-        // Only a checkpoint says who the members are, and there is none: a member that believed to
-        // be alone would wait here for its own election, without a word to the other.
+        // There is no checkpoint, so the member must learn the membership from its log. If it assumed that it was
+        // alone, it would block here waiting for its own election, without contacting the other member.
         let again = wire.open_in(&world, 1, &[1]);
         let stores = [again, second];
         let at = leader(&stores).await;

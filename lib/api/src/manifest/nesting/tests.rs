@@ -40,7 +40,7 @@ fn only_what_would_take_long_is_refused() {
     assert_eq!(named, Err(Costly::Nested { line: 2 }));
 }
 
-/// What decides where tokens begin and end.
+/// YAML fragments that affect token boundaries, for generating random documents.
 const WORDS: [&str; 48] = [
     "a",
     "b: ",
@@ -92,7 +92,8 @@ const WORDS: [&str; 48] = [
     "\u{feff}",
 ];
 
-/// Whether the parser itself takes a text; `None` if it finds another fault before.
+/// Whether the YAML parser accepts the nesting depth of `text`. Returns `None` if the parser fails with another error
+/// first.
 fn is_parsed(text: &str) -> Option<bool> {
     for document in serde_yaml::Deserializer::from_str(text) {
         if let Err(error) = serde_yaml::Value::deserialize(document) {
@@ -111,7 +112,7 @@ fn words(most: usize) -> impl Strategy<Value = String> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(2000))]
 
-    /// Whatever stands before and behind: brackets count if they do for the parser.
+    /// In any surrounding text, the depth check counts a bracket if the YAML parser does.
     #[test]
     fn brackets_are_seen_as_the_parser_sees_them(
         before in words(14),

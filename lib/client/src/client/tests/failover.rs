@@ -1,4 +1,4 @@
-//! The client against several servers, some of which are dead, stopped, or without a leader.
+//! Tests of client failover between servers that are dead, suspended or without a leader.
 
 use std::time::Duration;
 
@@ -13,7 +13,8 @@ use crate::fake::{Fake, FakeResponse, H2, OPEN, ok};
 use crate::options::{ListOptions, WriteOptions};
 use crate::watch::{Event, Watcher};
 
-/// A stopped server is left within this: its pings, and a margin for a busy machine.
+/// The client must fail over from a suspended server within this time: the ping timeout plus a margin for a busy
+/// machine.
 const LEFT_WITHIN: Duration = Duration::from_secs(7);
 
 fn unready() -> FakeResponse {
@@ -36,15 +37,15 @@ async fn create(client: &Client) -> Result<Value, ClientError> {
         .await
 }
 
-/// A server that the kernel answers for and nobody else, like one that is stopped.
+/// A socket that accepts connections but never responds, like a suspended server.
 async fn mute() -> (TcpListener, Server) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     (listener, format!("https://{address}").parse().unwrap())
 }
 
-/// Carries bytes to a server and back until it is shut: then it keeps all connections and carries
-/// nothing more, as a server that is stopped in the midst of them.
+/// A TCP proxy in front of a server. Once shut, it keeps its connections open but forwards nothing, like a server that
+/// was suspended.
 struct Valve {
     server: Server,
     open: tokio::sync::watch::Sender<bool>,
@@ -105,7 +106,7 @@ async fn one_bad_server_costs_a_moment_and_only_once() {
         let third = Fake::start(H2, |_| ok("{}")).await;
         let client = client(&[bad, &live.server, &third.server], Writes::Once);
         let began = Instant::now();
-        // Requests that come together do not wait one after another.
+        // Concurrent requests must not each wait for the bad server in turn.
         let (one, two, three) = tokio::join!(create(&client), create(&client), create(&client));
         for made in [one, two, three] {
             made.unwrap();
@@ -138,7 +139,7 @@ async fn an_election_is_waited_out() {
     create(&client).await.unwrap();
     let asked = second.lines().len() + third.lines().len();
     assert!((4..=7).contains(&asked), "{asked}");
-    // To dial the stopped one again and again would take longer.
+    // This would take longer if the client kept reconnecting to the suspended server.
     let took = began.elapsed();
     assert!(took < Duration::from_secs(5), "{took:?}");
 }

@@ -16,7 +16,8 @@ pub(super) fn parse<T: DeserializeOwned + Default>(text: &str) -> Result<T, serd
         return Ok(T::default());
     }
     normalize(&mut value);
-    // Deserialize from text: only then do errors name the field, and numbers are accepted as names.
+    // Deserialize from text instead of from the `Value`, so that errors name the field and numbers are accepted as
+    // names.
     serde_yaml::from_str(&value.to_string()).map_err(|why| {
         let why = why.to_string();
         let without_position = why.rsplit_once(" at line ").map_or(&*why, |(why, _)| why);

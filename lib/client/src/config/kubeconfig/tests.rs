@@ -1,4 +1,4 @@
-//! kubeconfig files as people have them, and as they get them wrong.
+//! Tests of parsing typical and invalid kubeconfig files.
 
 use super::*;
 
@@ -102,7 +102,7 @@ fn a_token_is_never_shown() {
     assert!(!format!("{config:?}").contains("secret"));
 }
 
-/// A cluster with these extensions.
+/// Loads a kubeconfig whose cluster entry has the given `extensions`.
 fn extended(extensions: &str) -> Result<ClientConfig, ConfigError> {
     let text = format!(
         "

@@ -81,9 +81,9 @@ impl Parts {
                 one_of(value, &["cookie"])?;
                 self.has_session = true;
             }
-            // Sessions are never rebalanced when pods are added.
+            // Only `persistent` is accepted, because the gateway never rebalances sessions when pods are added.
             "affinity-mode" => one_of(value, &["persistent"])?,
-            // A session that started on the canary always stays on it.
+            // Only `sticky` is accepted, because a session that started on the canary always stays on the canary.
             "affinity-canary-behavior" => one_of(value, &["sticky"])?,
             "auth-type" => {
                 one_of(value, &["basic"])?;

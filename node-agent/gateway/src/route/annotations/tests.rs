@@ -1,4 +1,4 @@
-//! The annotations of ingress-nginx: what they are here, and that none is passed over in silence.
+//! Tests of how ingress-nginx annotations are translated, and that none is silently ignored.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use crate::route::{Settings, Table, build};
 
 const DOCS: &str = include_str!("../../../../../docs/gateway.md");
 
-/// All that ingress-nginx has, of its own documentation.
+/// All annotations listed in the ingress-nginx documentation.
 const ALL: &str = "affinity affinity-canary-behavior affinity-mode allowlist-source-range app-root \
     auth-cache-duration auth-cache-key auth-proxy-set-headers auth-realm auth-secret auth-secret-type \
     auth-snippet auth-tls-error-page auth-tls-pass-certificate-to-upstream auth-tls-secret \
@@ -32,7 +32,7 @@ const ALL: &str = "affinity affinity-canary-behavior affinity-mode allowlist-sou
     stream-snippet temporal-redirect temporal-redirect-code upstream-hash-by upstream-vhost use-regex \
     whitelist-source-range x-forwarded-prefix";
 
-/// The table of an Ingress with these annotations of ingress-nginx, and what is said of it.
+/// Builds the routing table for an Ingress with the given ingress-nginx annotations. Also returns the warnings.
 fn read(annotations: &Value) -> (Table, Vec<String>) {
     let mut all = json!({});
     for (name, value) in annotations.as_object().unwrap() {
@@ -62,7 +62,7 @@ fn the_documentation_lists_what_is_understood_and_the_rest_is_told() {
         .collect();
     let understood = ALL.split_whitespace().filter(|name| {
         let (_, said) = read(&json!({ *name: "?" }));
-        // No value is like that, but a few take any text.
+        // The value `?` is invalid for most annotations, so look only for the warning about an unknown annotation.
         !said
             .iter()
             .any(|said| said.contains("has no such annotation"))

@@ -4,7 +4,7 @@ use http::header::{self, HeaderMap, HeaderName, HeaderValue};
 
 use crate::route::annotations::{UNKNOWN, parse_bool};
 
-/// The defaults are those of ingress-nginx.
+/// Default value of `cors-allow-methods`. This and the other CORS defaults match ingress-nginx.
 const METHODS: &str = "GET, PUT, POST, DELETE, PATCH, OPTIONS";
 const HEADERS: &str = "DNT,Keep-Alive,User-Agent,X-Requested-With,If-Modified-Since,Cache-Control,\
     Content-Type,Range,Authorization";

@@ -90,7 +90,8 @@ mod tests {
         ];
         for (text, expected) in cases {
             let first = of(text, "10.0.0.1", "/a?b", "ann");
-            // Another client; another query or user; another path.
+            // Three variations of the first request: a different client, a different query or user, and a different
+            // path.
             let others = match text {
                 "$remote_addr" | "$request_uri" => [
                     of(text, "10.0.0.2", "/a?b", "ann"),

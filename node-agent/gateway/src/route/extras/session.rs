@@ -63,7 +63,7 @@ impl Session {
             // `expires` exists for old browsers. Both annotations set `Max-Age` here.
             "max-age" | "expires" => self.age_max_seconds = Some(number(value, AGE_MAX_SECONDS)?),
             "secure" => self.secure = Some(parse_bool(value)?),
-            // The gateway always behaves this way.
+            // Only `true` is accepted, because the gateway always moves a session to another pod when its pod fails.
             "change-on-failure" if parse_bool(value)? => {}
             _ => return Err(UNKNOWN.to_owned()),
         }

@@ -28,7 +28,7 @@ impl IdleTimer {
         self.moved = true;
     }
 
-    /// Ready once no data has moved for `pause_max`. Detection can take up to twice that long.
+    /// Ready once no body data has moved for `idle_timeout`. Detection can take up to twice that long.
     pub(super) fn poll_expired(&mut self, context: &mut Context<'_>) -> Poll<()> {
         let idle_timeout = self.idle_timeout;
         let timer = self.timer.get_or_insert_with(|| {

@@ -17,7 +17,8 @@ const FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto")
 const FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 const KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
 const PROXY_CONNECTION: HeaderName = HeaderName::from_static("proxy-connection");
-/// Not a standard header. CGI programs would use its value as their outbound proxy ("httpoxy").
+/// The non-standard `Proxy` header, which is removed because CGI programs would use its value as their outbound proxy
+/// ("httpoxy").
 const PROXY: HeaderName = HeaderName::from_static("proxy");
 /// The header that identifies a request across services.
 pub(super) const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");

@@ -21,11 +21,11 @@ pub(crate) struct RequestRecord {
     began: Instant,
     live: Option<Arc<LiveRoute>>,
     version: metrics::Version,
-    /// Whether `version` was chosen for this request, rather than left at its default.
+    /// Whether the request was assigned to the stable or the canary version. If not, `version` only holds its default.
     is_chosen: bool,
     sent_bytes: u64,
     request_id: HeaderValue,
-    /// With HTTP/2, the client can stall this one response through flow control.
+    /// Whether the request uses HTTP/2, where the client can stall this one response through flow control.
     is_http2: bool,
     /// Set while the response waits for the client to read.
     waiting: Option<StallPeriod>,

@@ -15,8 +15,8 @@ use crate::live::LiveRoute;
 use crate::login::Denied;
 use crate::route::{Extras, PathKind};
 
-/// Applies the route's optional features and forwards the request. `added` receives the headers that the response must
-/// have, even if the gateway generates it.
+/// Applies the route's optional features and forwards the request. Headers for the response are collected in `added`;
+/// they also apply to a response that the gateway generates itself.
 pub(super) async fn serve(
     connection: &Connection,
     routed: &Routed,

@@ -77,8 +77,8 @@ impl Demand {
         self.ready.send_replace(is_ready);
     }
 
-    /// Counts a request and, if holding is enabled, waits for a ready pod. Notifies `urgent` when the first request is
-    /// held.
+    /// Counts a request and, if scale from zero is enabled, holds it until a pod is ready. The first held request
+    /// notifies `urgent`, which triggers an immediate report to the servers.
     pub(crate) async fn admit(
         &self,
         urgent: &Notify,
@@ -111,7 +111,8 @@ impl Demand {
         self.hold_slots.available_permits() < HELD_MAX
     }
 
-    /// Takes a sample for a report. `is_busy` returns whether any pod has a request in flight.
+    /// Samples the backend's traffic for the gateway's report to the servers. `is_busy` returns whether any pod has a
+    /// request in flight.
     pub(super) fn traffic(&self, is_busy: impl Fn() -> bool) -> Option<Traffic> {
         let mut recent = self.counts.load(Relaxed).then(|| self.recent())?;
         let (now, is_held) = (Instant::now(), self.is_held());

@@ -74,7 +74,8 @@ impl Http2Connection {
         tokio::spawn(async move {
             let driven = std::future::poll_fn(|context| {
                 let polled = Pin::new(&mut connection).poll(context);
-                // Allow at least one stream: if the server currently allows none, the request waits for it.
+                // Allow at least one stream, so that a request waits instead of failing if the server currently allows
+                // none.
                 let allowed = connection.current_max_send_streams();
                 let most = allowed.clamp(1, STREAMS_MAX);
                 limits.most.store(most, Ordering::Relaxed);
@@ -168,7 +169,8 @@ mod tests {
     const HEADERS: u8 = 1;
     const PING: u8 = 6;
 
-    /// A connection, and the endpoint's side of it, which allows so many streams.
+    /// Opens an HTTP/2 connection to a fake endpoint that allows `streams` concurrent streams. Also returns the
+    /// endpoint's socket.
     async fn connected(streams: u8) -> (Http2Connection, TcpStream) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
@@ -184,7 +186,7 @@ mod tests {
         (shared, server)
     }
 
-    /// The kind of the next frame, and whether it only acknowledges.
+    /// Reads the next HTTP/2 frame. Returns its type and whether it is an acknowledgement.
     async fn frame(server: &mut TcpStream) -> (u8, bool) {
         let mut head = [0; 9];
         server.read_exact(&mut head).await.unwrap();
@@ -217,8 +219,8 @@ mod tests {
     async fn a_connection_takes_as_many_requests_as_the_endpoint_allows_at_once() {
         for (allowed, expected) in [(1, 1), (3, 3), (255, STREAMS_MAX)] {
             let (shared, mut server) = connected(allowed).await;
-            // The acknowledgement says that it knows what is allowed; it is used from the next
-            // request on.
+            // Wait until the client acknowledges the SETTINGS frame. The stream limit applies from the next request
+            // on.
             while frame(&mut server).await != (SETTINGS, true) {}
             let request = Request::get("http://h/").body(Payload::none()).unwrap();
             let asking = tokio::spawn(shared.enter().unwrap().exchange(request));

@@ -19,14 +19,14 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 pub(crate) struct UserTimeout(Arc<AtomicU32>);
 
 impl UserTimeout {
-    /// Timeout in milliseconds for short requests, which a live host acknowledges immediately. It allows a few
-    /// retransmissions, and still lets a request fail over before its client gives up.
+    /// `TCP_USER_TIMEOUT` in milliseconds for small requests, which a live host acknowledges immediately. Long enough
+    /// for a few retransmissions, and short enough to retry at another endpoint before the client gives up.
     const SHORT_MS: u32 = 1_500;
     /// Timeout in milliseconds for long bodies, which a busy application may read slowly.
     const LONG_MS: u32 = 60_000;
 
-    /// Selects the timeout for a request body. A body of unknown length, or one larger than the kernel's buffers,
-    /// depends on the application reading it.
+    /// Selects the short or long TCP timeout for a request body. A body of unknown length, or one larger than the
+    /// kernel's buffers, gets the long timeout, because it is acknowledged only as fast as the application reads it.
     pub(super) fn set_for_body(&self, body_bytes: Option<u64>) {
         const BUFFERED: u64 = 32 << 10;
         let is_short = body_bytes.is_some_and(|bytes| bytes <= BUFFERED);
@@ -179,7 +179,7 @@ mod tests {
             let sent = socket.write_all(&sent).await;
             sent.map(|()| socket.applied_ms)
         });
-        // Longer than a host may be silent.
+        // Delay reading for longer than the TCP timeout for an unresponsive host.
         tokio::time::sleep(Duration::from_millis(2_500)).await;
         let mut read = vec![0; 32 << 20];
         program.read_exact(&mut read).await.unwrap();

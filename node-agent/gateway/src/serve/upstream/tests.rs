@@ -1,4 +1,4 @@
-//! Which endpoint of a backend a request gets, as tables.
+//! Table-driven tests of choosing a backend's endpoint for a request.
 
 use super::*;
 use crate::route::PortRef;

@@ -54,7 +54,7 @@ fn answers_are_kept_for_as_long_as_they_say() {
     }
 }
 
-/// An answer is kept for so many seconds, and grows older while it is.
+/// Asserts that a response stays cached for `seconds`, and that its TTL decreases meanwhile.
 fn keeps(case: &str, answer: &Answer, seconds: u64) {
     let (mut cache, now) = (Cache::default(), Instant::now());
     cache.put(question(0), answer, now);

@@ -5,7 +5,7 @@ use crate::dns::resolv_conf::ResolvConf;
 #[test]
 fn files_are_read_as_resolvers_read_them() {
     let cases = [
-        // name, file, what it says
+        // Columns: case name, `resolv.conf` content, the parsed result written back as text.
         ("nothing", "", ""),
         (
             "a usual one",

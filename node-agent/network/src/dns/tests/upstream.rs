@@ -1,4 +1,4 @@
-//! The way to other name servers, with one in this process.
+//! Tests of forwarding DNS queries to an in-process upstream server.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::str::FromStr as _;
@@ -17,7 +17,8 @@ use crate::dns::answer::Answer;
 use crate::dns::upstream::Upstream;
 use crate::dns::wire::{DnsRequest, Transport, read};
 
-/// A name server: names that begin with `dead` are not answered, those with `long` are cut.
+/// A fake upstream DNS server. It ignores queries for names that start with `dead`, and truncates responses for names
+/// that start with `long`.
 struct Town {
     upstream: Arc<Upstream>,
     heard: Arc<AtomicUsize>,

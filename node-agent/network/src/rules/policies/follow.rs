@@ -27,7 +27,8 @@ enum Update {
     Pod(Line),
 }
 
-/// Publishes the view in `published` until the future is dropped. The agent supplies this node's pods in `own`.
+/// Sends the current [`Policies`] to the `published` channel until the future is dropped. The agent supplies this
+/// node's pods through the `own` channel.
 pub async fn follow_policies(
     client: Client,
     mut own: watch::Receiver<OwnPods>,

@@ -17,13 +17,13 @@ pub type OwnPods = OrdMap<Arc<str>, Arc<OwnPod>>;
 /// A pod on this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OwnPod {
-    /// Its namespace and name.
+    /// The pod's namespace and name.
     pub key: ServiceKey,
-    /// Its labels.
+    /// The pod's labels.
     pub labels: Labels,
-    /// The current address of its sandbox.
+    /// The current IP address of the pod's sandbox.
     pub address: Ipv4Addr,
-    /// Its named container ports.
+    /// The pod's named container ports.
     pub ports: Vec<(Arc<str>, Protocol, u16)>,
 }
 
@@ -41,14 +41,14 @@ pub(super) struct PodView<'a> {
 impl Policies {
     /// Replaces this node's pods.
     pub fn set_own(&mut self, own: OwnPods) {
-        // Like all pods, they are needed only while a policy exists.
+        // Pods are needed only while a network policy exists.
         self.own = match self.is_empty() {
             true => OwnPods::new(),
             false => own,
         };
     }
 
-    /// Whether all inputs have been loaded.
+    /// Whether the network policies, and the pods and namespaces that they need, have been loaded.
     #[must_use]
     pub const fn is_known(&self) -> bool {
         self.known
@@ -60,7 +60,7 @@ impl Policies {
         self.selecting(namespace, labels).next().is_some()
     }
 
-    /// Whether the view includes this node's pod `uid` with this address.
+    /// Whether this node's pods include the pod with this UID and address.
     #[must_use]
     pub fn has_own(&self, uid: &str, address: Ipv4Addr) -> bool {
         self.own.get(uid).is_some_and(|pod| pod.address == address)

@@ -204,8 +204,8 @@ impl RuleBuilder<'_> {
         }
     }
 
-    /// The egress rule for a named port. The number can differ per destination pod, so it matches a set of address and
-    /// port pairs.
+    /// The egress rule for a named port. The port number can differ per destination pod, so the rule matches a set of
+    /// address and port pairs.
     fn named_port_egress(
         &self,
         set: &str,
@@ -226,8 +226,8 @@ impl RuleBuilder<'_> {
     }
 }
 
-/// Adds a set, and returns whether it is new and must be filled. Pods restricted by the same rule share its sets, which
-/// avoids scanning all pods for each of them.
+/// Adds an nftables set, and returns whether it is new and must be filled. All pods restricted by the same policy rule
+/// share that rule's sets, so the peer pods are scanned once per rule and not once per restricted pod.
 fn add_set(pieces: &mut Fragment, name: &str, of: &str) -> bool {
     if pieces.sets.contains_key(name) {
         return false;

@@ -50,7 +50,7 @@ struct PodRecordPort {
 }
 
 impl Policies {
-    /// The view before anything has been loaded.
+    /// The initial value, before any network policies have been loaded from the servers.
     #[must_use]
     pub fn unknown() -> Self {
         Self {
@@ -177,7 +177,7 @@ fn parse_policy(value: Value) -> Result<Policy, String> {
     let spec = wire.spec.ok_or("spec is missing")?;
     let types = spec.policy_types.unwrap_or_default();
     let egress = spec.egress.unwrap_or_default();
-    // Default `policyTypes` as admission does, for policies stored before admission did so.
+    // Apply the admission default for `policyTypes` here too, because policies stored by older versions lack it.
     let about = |of: &str, otherwise: bool| match types.is_empty() {
         true => otherwise,
         false => types.iter().any(|one| one == of),

@@ -7,7 +7,7 @@ use super::{OwnPod, OwnPods, Policies};
 use crate::catalog::{Protocol, ServiceKey};
 use crate::rules::tests::view;
 
-/// Two pods here, one elsewhere, one in another namespace.
+/// Test pods: two on this node, one on another node, and one in another namespace.
 fn pods() -> Vec<Line> {
     let pod = |namespace: &str, name: &str, ip: &str, node: &str| {
         serde_json::from_value(json!({"type": "PUT", "namespace": namespace, "name": name,
@@ -37,7 +37,7 @@ fn policies(spec: Value) -> Policies {
     policies
 }
 
-/// What is in the table, a line for each chain's rule and each set's elements.
+/// Lists the nftables contents for these policies: one line per chain rule and per set element.
 fn lines(policies: &Policies) -> Vec<String> {
     let pieces = pieces(&view(), policies);
     let rules = pieces.chains.iter();
@@ -169,7 +169,7 @@ fn a_nodes_own_pods_are_restricted_before_the_servers_tell_of_them() {
         json!({"podSelector": {"matchLabels": {"app": name}}, "policyTypes": ["Ingress"],
             "ingress": [{"from": [{"podSelector": {"matchLabels": {"app": "user"}}}]}]})
     };
-    // Known are: cart at 10.42.0.2 and user at 10.42.0.3, on this node.
+    // The server has reported two pods on this node: `cart` at 10.42.0.2 and `user` at 10.42.0.3.
     let cases: [(&str, &str, OwnPod, &[&str]); 3] = [
         (
             "one that the servers know without an address",

@@ -1,4 +1,4 @@
-//! A table as the kernel would hold it: it refuses what the kernel refuses.
+//! A model of an nftables table that rejects the same operations as the kernel.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,12 +9,12 @@ pub(super) struct Kernel {
     sets: BTreeMap<String, String>,
     chains: BTreeMap<String, Vec<String>>,
     elements: BTreeMap<(String, String), String>,
-    /// What is always there.
+    /// The names of the maps, sets and chains that the empty table already has.
     base: BTreeSet<String>,
 }
 
 impl Kernel {
-    /// As it is after the text of an empty table.
+    /// Creates the model from the nftables script that sets up the empty table.
     pub(super) fn new(text: &str) -> Self {
         let named = |line: &str| {
             let mut words = line.split(' ');
@@ -70,7 +70,7 @@ impl Kernel {
         }
     }
 
-    /// Everything that a rule or verdict names must be there.
+    /// Asserts that every chain and set that a rule or verdict refers to exists.
     fn all_there(&self, text: &str) {
         let mut before = "";
         for word in text.split([' ', ',']) {

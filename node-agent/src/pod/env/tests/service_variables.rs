@@ -1,4 +1,4 @@
-//! The variables of services as a table.
+//! Table-driven tests of the environment variables that describe Services.
 
 use serde_json::json;
 use skiff_api::Kind;

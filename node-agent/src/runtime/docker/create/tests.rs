@@ -28,7 +28,7 @@ fn web() -> ContainerSpec {
     ContainerSpec::new(container, SandboxId("s1".into()), "shop:1")
 }
 
-/// The body as it goes over the wire; labels have their own tests.
+/// The JSON body that is sent to Docker, without the labels, which are tested separately.
 fn wire(body: ContainerCreateBody) -> Value {
     let mut body = serde_json::to_value(body).unwrap();
     body.as_object_mut()

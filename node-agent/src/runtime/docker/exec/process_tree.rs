@@ -8,8 +8,8 @@ use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 
 use crate::host::process::{Stat, all};
 
-/// Maximum scans of `/proc`. Each process found is stopped so that it cannot fork, so the second scan usually finds
-/// nothing new.
+/// Maximum number of `/proc` scans for a command's descendants. Each process found gets SIGSTOP so that it cannot fork,
+/// and the second scan usually finds nothing new.
 const ROUNDS: usize = 16;
 
 /// Kills the process `root` and its descendants, and returns how many were killed. Processes outside `container` are
@@ -37,7 +37,7 @@ pub(super) fn kill_tree(root: u32, container: &str) -> usize {
     family.len()
 }
 
-/// Sends SIGHUP to the session that a command leads, as closing its terminal would.
+/// Sends SIGHUP to every process in the session of the command with PID `root`, as closing its terminal would.
 pub(in crate::runtime::docker) fn hang_up(root: u32, container: &str) {
     for pid in all() {
         if belongs(pid, root, &BTreeMap::new())
@@ -48,8 +48,8 @@ pub(in crate::runtime::docker) fn hang_up(root: u32, container: &str) {
     }
 }
 
-/// Whether `pid` belongs to the command. Docker starts a new session for each command, so its members belong to it, as
-/// do the children of any process in `family`.
+/// Whether `pid` belongs to the command with PID `root`: it is in the command's session, or its parent is in `family`.
+/// Docker starts a new session for each command.
 fn belongs(pid: u32, root: u32, family: &BTreeMap<u32, OwnedFd>) -> bool {
     let Some(stat) = Stat::of(pid) else {
         return false;
@@ -80,7 +80,7 @@ mod tests {
 
     #[test]
     fn a_command_ends_with_all_that_it_has_started() {
-        // A child, one in a session of its own, and one whose parent has ended.
+        // Start three descendants: a plain child, one in its own session, and one whose parent has exited.
         let script = "sleep 60 & setsid sleep 60 & (sleep 60 &) ; echo ready; wait";
         let mut command = Command::new("setsid")
             .args(["sh", "-c", script])
@@ -95,7 +95,7 @@ mod tests {
             0,
             "it is not that container's"
         );
-        // Every process is in a group whose name has this in it.
+        // Use `/` as the container ID, because it matches the cgroup path of every process.
         assert_eq!(kill_tree(pid, "/"), 4);
         assert!(!command.wait().unwrap().success());
         while kill_tree(pid, "/") > 0 {

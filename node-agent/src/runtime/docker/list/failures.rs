@@ -11,11 +11,11 @@ use tokio::time::Instant;
 use super::{Listed, Phase};
 use crate::runtime::{ContainerState, RuntimeError};
 
-/// Delay before inspecting such a container again. Each attempt may take a full timeout.
+/// Delay before a container whose inspection failed is inspected again. Each attempt may take a full timeout.
 pub(super) const RETRY_DELAY: Duration = Duration::from_secs(15);
 
-/// Failed inspections before an exited container is reported as exited. That report can end a pod permanently, and the
-/// first failure may only mean that Docker was busy.
+/// Number of failed inspections after which a container that Docker lists as exited is reported as exited. That report
+/// can end a pod permanently, and the first failure may only mean that Docker was busy.
 const TRIES: u32 = 2;
 
 /// The exit code reported if the real one is unknown.

@@ -1,4 +1,4 @@
-//! The list against an Engine that is a table of answers.
+//! Tests of listing containers against a fake Docker daemon with canned responses.
 
 use std::path::Path;
 
@@ -10,10 +10,10 @@ use super::*;
 use crate::runtime::PodRef;
 use crate::servers::fake;
 
-/// The words of an Engine that has lost a container's files.
+/// The error message of a Docker daemon that has lost a container's files.
 const LOST: &str = "RWLayer of container is unexpectedly nil";
 
-/// The containers of one Engine by id: how they are listed, and the answer to an inspection.
+/// The fake daemon's containers by ID: the state shown in the list, and the response to an inspect request.
 type Answers = Arc<Mutex<HashMap<&'static str, (&'static str, (u16, Value))>>>;
 
 fn owner() -> Owner {
@@ -24,7 +24,7 @@ fn owner() -> Owner {
     }
 }
 
-/// What the Engine answers to the first line of a request.
+/// The fake daemon's response to the HTTP request line `line`.
 fn answer(answers: &Answers, line: &str) -> (u16, String) {
     let all = answers.lock().unwrap();
     let path = line.split(['?', ' ']).nth(1).unwrap();
@@ -59,7 +59,7 @@ fn refused() -> (u16, Value) {
     (500, json!({"message": LOST}))
 }
 
-/// The states that a list shows, as `a running 1000, b exited 255 lost`.
+/// Lists the containers and formats their states, as in `a running 1000, b exited 255 lost`.
 async fn shown(docker: &Docker, details: &InspectionCache) -> String {
     let found = list(docker, &owner(), details).await.unwrap();
     let show = |one: &ObservedContainer| {
@@ -74,7 +74,7 @@ async fn shown(docker: &Docker, details: &InspectionCache) -> String {
     all.join(", ").trim_end().to_owned()
 }
 
-/// Lets the time pass after which the Engine is asked again.
+/// Advances the clock by the retry delay, so that failed inspections are retried.
 async fn pause() {
     tokio::time::pause();
     tokio::time::advance(failures::RETRY_DELAY).await;
@@ -99,7 +99,8 @@ async fn a_container_that_cannot_be_inspected_hides_no_other() {
     let started = "1970-01-01T00:00:02Z";
     let runs = inspected(json!({"Running": true, "StartedAt": started}));
     let ended = inspected(json!({"StartedAt": started, "ExitCode": 3}));
-    // name, listed as, inspected; and what is shown, at once and when it is asked again
+    // Columns: case name, (listed state, inspect response) of each container, states reported at first, states
+    // reported after the retry delay.
     let cases = [
         (
             "all is well",
@@ -126,7 +127,7 @@ async fn a_container_that_cannot_be_inspected_hides_no_other() {
         pause().await;
         assert_eq!(shown(&docker, &details).await, later, "{name}");
     }
-    // Of an agent that knows nothing yet.
+    // List with an empty inspection cache, as a newly started agent does.
     let lost = ("running", refused());
     *answers.lock().unwrap() = HashMap::from([("a", ("running", runs)), ("b", lost)]);
     let expected = "a running 2000, b running 1000";
@@ -137,7 +138,7 @@ async fn a_container_that_cannot_be_inspected_hides_no_other() {
 fn an_end_is_read_with_all_its_oddities() {
     let never = "0001-01-01T00:00:00Z";
     let cases = [
-        // name, exit code, started, finished, read as
+        // Columns: case name, exit code, Docker's start and finish times, expected (start, finish) in milliseconds.
         (
             "plain",
             137,

@@ -13,8 +13,8 @@ use tokio::time::Instant;
 use super::POLL_INTERVAL;
 use super::lines::LineStarts;
 
-/// Maximum files kept open for a slow client, so that it can read them after Docker deletes them. They pin up to 160
-/// MB.
+/// Maximum number of log files kept open, so that a slow client can still read them after Docker deletes them. They
+/// hold up to 160 MB of disk space.
 const HELD_MAX: usize = 16;
 
 /// Bytes per read.
@@ -58,7 +58,8 @@ impl Files {
         Ok(files)
     }
 
-    /// When following, opens the files created since the last check, before Docker deletes them.
+    /// If the log is being followed, opens the log files created since the last check, before Docker's rotation deletes
+    /// them.
     pub(super) async fn open_rotated(&mut self) -> io::Result<()> {
         self.checked_at = Instant::now();
         if self.follow {

@@ -93,7 +93,8 @@ struct PartialLine {
 }
 
 impl Lines {
-    /// `timestamps` prefixes each line with its time. `since` skips older records.
+    /// Creates the line assembler. If `timestamps` is set, each line is prefixed with its time. Records older than
+    /// `since` are skipped.
     pub(super) fn new(timestamps: bool, since: Option<Millis>) -> Self {
         Self {
             timestamps,

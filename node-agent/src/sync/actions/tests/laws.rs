@@ -1,13 +1,13 @@
-//! Doing what was planned, again and again, comes to rest; and at rest all is as it should be.
+//! Property test: repeatedly applying the computed actions converges to the pod's desired state.
 
 use proptest::prelude::*;
 
 use super::*;
 
-/// More passes than any plan here needs.
+/// Upper limit on the passes that any pod needs to converge.
 const PASSES_MAX: usize = 40;
 
-/// A runtime in which init containers succeed at once and the others run.
+/// A model of the container runtime. Init containers succeed immediately, and other containers keep running.
 struct Model {
     sight: ObservedPod,
     now: Millis,
@@ -119,7 +119,7 @@ impl Model {
         }
     }
 
-    /// Init containers that were running all along succeed now. Says whether there were any.
+    /// Makes all running init containers exit successfully. Returns whether there were any.
     fn end_inits(&mut self, pod: &DesiredPod) -> bool {
         let is_init = |name: &str| pod.part(name).is_some_and(|part| part.role == Role::Init);
         let now = self.now;
@@ -153,7 +153,8 @@ impl Model {
         next_pod_actions(&world, pod, &self.sight)
     }
 
-    /// Plans and does until nothing is left to do, letting time pass where the plan waits.
+    /// Computes and applies actions until none remain. Advances the clock whenever the reconciler requests a later
+    /// wake-up.
     fn rest(&mut self, pod: &DesiredPod) {
         for _ in 0..PASSES_MAX {
             let plan = self.plan(pod);
@@ -196,7 +197,7 @@ fn any_pod() -> impl Strategy<Value = DesiredPod> {
     })
 }
 
-/// Anything that may have been left by agents, engines and people.
+/// Generates any observed pod state that an earlier agent, Docker or a user could have left behind.
 fn any_sight() -> impl Strategy<Value = ObservedPod> {
     let sandboxes =
         prop::sample::select(vec!["", "sb0", "sb0!", "sb0! sb1", "sb0! sb1!", "sb0 sb1"]);
@@ -206,7 +207,8 @@ fn any_sight() -> impl Strategy<Value = ObservedPod> {
     (sandboxes, states).prop_map(move |(sandboxes, states)| {
         let mut words = sandboxes.to_owned();
         for (name, (first, second)) in names.iter().zip(states) {
-            // Only the newest attempt may wait; others may run, since people can start them again.
+            // Only the newest attempt can be in the created state. Older attempts may be running, because a user can
+            // restart them by hand.
             let ended = match first {
                 "" | "." => "=1@9",
                 other => other,
@@ -224,7 +226,7 @@ fn any_sight() -> impl Strategy<Value = ObservedPod> {
 proptest! {
     #[test]
     fn plans_come_to_rest_where_they_should(pod in any_pod(), sight in any_sight()) {
-        // Containers of other pods' names are not in the runtime's list of this pod.
+        // Drop the containers that are not in this pod's spec. The runtime would not list them for this pod.
         let mut sight = sight;
         sight.containers.retain(|name, _| pod.part(name).is_some());
         let mut model = Model { sight, now: NOW, confirmed: false };

@@ -1,4 +1,4 @@
-//! The call against servers in this process: what each service answers is said by its name.
+//! Tests of the gRPC health check against an in-process server. The service name in the request selects the response.
 
 use std::convert::Infallible;
 
@@ -13,16 +13,16 @@ use super::*;
 
 type Body = BoxBody<Bytes, Infallible>;
 
-/// What the service of that name answers; nothing at all for `slow`.
+/// Responds according to the requested service name. Never responds for `slow`.
 async fn reply(request: Request<Incoming>) -> Result<Response<Body>, Infallible> {
     assert_eq!(request.uri().path(), "/grpc.health.v1.Health/Check");
     assert_eq!(request.headers()["te"], "trailers");
     let asked = request.into_body().collect().await.unwrap().to_bytes();
-    // Behind the length of the message: the field's key, the length of the name, the name.
+    // The service name starts at byte 7, after the 5-byte gRPC prefix, the field tag and the name's length.
     let service = std::str::from_utf8(asked.get(7..).unwrap_or_default()).unwrap();
     let (state, status) = match service {
         "" | "cart" => (&[0, 0, 0, 0, 2, 8, 1][..], "0"),
-        // With a field that later versions of the protocol may have.
+        // This response has an unknown field, as a later protocol version might add.
         "new" => (&[0, 0, 0, 0, 7, 18, 3, 1, 2, 3, 8, 1][..], "0"),
         "tired" => (&[0, 0, 0, 0, 2, 8, 2][..], "0"),
         "shy" => (&[0, 0, 0, 0, 0][..], "0"),

@@ -1,4 +1,4 @@
-//! Where a GET leads, against a server in this process.
+//! Tests of HTTP GET probes and their redirects, against an in-process server.
 
 use std::convert::Infallible;
 use std::net::IpAddr;
@@ -14,7 +14,7 @@ use super::*;
 use crate::runtime::ContainerId;
 use crate::runtime::simulated::{Images, SimRuntime};
 
-/// The answer to a path: a status, and where to go from there.
+/// The test server's response to a request: the status code and the redirect location.
 fn reply(request: &Request<Incoming>, port: u16) -> (u16, String) {
     let host = request.headers()["host"].to_str().unwrap();
     match request.uri().path() {

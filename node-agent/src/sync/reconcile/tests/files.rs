@@ -1,4 +1,4 @@
-//! What pods find in their files, and what follows when they write too many.
+//! Tests of the files that the agent generates for pods, and of eviction when a pod exceeds its storage limit.
 
 use std::time::Duration;
 
@@ -53,7 +53,7 @@ async fn a_pod_knows_its_names_and_its_newest_address() {
     };
     let first = rig.status("rabbit-0")["podIP"].clone();
     assert!(rig.file("rabbit-0", "hosts").contains(&line(&first)));
-    // Its address is free for the next sandbox.
+    // Deleting the first pod frees its IP address for the next sandbox.
     rig.delete("first");
     rig.until("the first pod is gone", || !rig.servers.has("first"))
         .await;
@@ -107,7 +107,7 @@ async fn a_pod_that_fills_the_disk_has_to_go() {
     let why = "Pod ephemeral local storage usage exceeds the total limit of containers 1Ki. ";
     assert_eq!(rig.status("web")["message"], why);
     rig.until_event("Evicted", why).await;
-    // It gives back what it took, and how it ended stays known.
+    // The evicted pod's containers and files are removed, but its status still shows how it terminated.
     rig.until_nothing_exists().await;
     rig.until("its files are gone", || rig.file("web", "hosts").is_empty())
         .await;

@@ -1,4 +1,4 @@
-//! How images come to pods: logins, registries that hang, and what is told meanwhile.
+//! Tests of image pulls: credentials, unresponsive registries, and the status reported during a pull.
 
 use std::time::Duration;
 
@@ -108,7 +108,7 @@ async fn the_disk_does_not_fill_while_images_come_and_go() {
 async fn a_pod_that_waits_for_an_image_starts_when_it_is_loaded() {
     let rig = Rig::new(Images::remote([]));
     rig.apply(pod("web", json!([{"name": "a", "image": "web:1"}])));
-    // Long enough for the next try to be minutes away.
+    // Wait until the pull backoff has grown to several minutes.
     rig.after(Duration::from_secs(1000)).await;
     let tries = rig.sim.calls(Step::PullImage);
     let archive = stream::iter([Ok(Bytes::from_static(b"web:1"))]);

@@ -1,4 +1,4 @@
-//! New pods and their network policies.
+//! Tests that a new pod starts only after its NetworkPolicies are enforced.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use super::rig::{Rig, pod};
 use crate::runtime::simulated::Images;
 use crate::runtime::{Runtime as _, Step};
 
-/// A policy for the pods of the tests that are called `web`.
+/// A NetworkPolicy that denies all ingress to pods labeled `app=web`.
 fn policies() -> Policies {
     let policy = json!({"metadata": {"namespace": "shop", "name": "p"},
         "spec": {"podSelector": {"matchLabels": {"app": "web"}}, "policyTypes": ["Ingress"]}});
@@ -28,7 +28,7 @@ fn labelled(name: &str) -> serde_json::Value {
 }
 
 impl Rig {
-    /// The keeper puts the rules in place for the pods that it was told of.
+    /// Simulates the rule syncer applying the nftables rules for the pods that the agent has registered.
     fn enforce(&self) {
         let mut policies = policies();
         policies.set_own(self.enforcement.own.borrow().clone());
@@ -54,7 +54,7 @@ async fn a_pod_starts_once_it_is_kept_to_its_policies() {
     rig.enforce();
     rig.until_status("web", "Running", |_| true).await;
 
-    // So does one whose sandbox is made anew.
+    // A pod whose sandbox is recreated also waits until its policies are enforced.
     rig.enforcement.enforced.send_replace(None);
     rig.kill_sandbox().await;
     rig.until("a sandbox is made anew", || {

@@ -1,4 +1,4 @@
-//! Deadlines, hooks and probes, as statuses and Events show them.
+//! Tests of pod deadlines, lifecycle hooks and probes, observed through pod statuses and Events.
 
 use super::*;
 
@@ -71,7 +71,8 @@ async fn only_readiness_is_probed_sooner_and_only_until_its_first_success() {
         code,
         output: "".into(),
     };
-    // The first answer, and the probes within a period; all later ones fail.
+    // Columns: probe type, exit code of the first probe, expected number of probes in the first period. All later
+    // probes fail.
     let cases = [
         ("readinessProbe", 1, 4),
         ("readinessProbe", 0, 1),

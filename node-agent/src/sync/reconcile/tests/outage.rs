@@ -1,4 +1,4 @@
-//! Containers that end while the engine does not answer.
+//! Tests of containers that exit while Docker is unresponsive.
 
 use serde_json::Value;
 use skiff_api::{NODE_LOST, STRANDED};

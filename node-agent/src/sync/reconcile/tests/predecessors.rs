@@ -1,4 +1,4 @@
-//! A pod starts on its exclusive volumes only after the pod that is on its way out has stopped.
+//! Tests that a pod with an exclusive volume starts only after the terminating pod that used the volume has stopped.
 
 use serde_json::Value;
 use skiff_api::exclusive::EXCLUSIVE_VOLUMES;
@@ -30,7 +30,7 @@ async fn a_pod_waits_for_a_deleted_writer_of_its_data_and_for_nobody_else() {
         rig.sim.hold(Step::StopContainer);
         match end {
             "deleted" => rig.delete("old"),
-            // The agent sees this together with the new pod.
+            // The agent sees the removal in the same update as the new pod.
             "force-deleted" => rig.servers.forget("old"),
             _ => {}
         }

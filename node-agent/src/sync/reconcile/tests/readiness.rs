@@ -1,4 +1,5 @@
-//! Readiness after an agent restart or a silence: only a new probe puts a pod back into its services.
+//! Tests of readiness after an agent restart or missed heartbeats. A pod becomes a Service endpoint again only after a
+//! new probe succeeds.
 
 use super::*;
 
@@ -13,7 +14,7 @@ fn is_ready(rig: &Rig) -> bool {
     skiff_api::json::condition(&pod, "Ready").is_some_and(|ready| ready["status"] == "True")
 }
 
-/// A ready pod whose probe is slow to change its verdict either way.
+/// Starts a ready pod whose readiness probe needs 5 failures or 2 successes to change its result.
 async fn serving() -> Rig {
     let rig = Rig::new(Images::All);
     answer(&rig, 0);
@@ -25,7 +26,7 @@ async fn serving() -> Rig {
     rig
 }
 
-/// Does what the leader does to the pods of a silent node.
+/// Marks the pod as not ready, as the leader does for the pods of an unreachable node.
 fn mark(rig: &Rig) {
     rig.servers.change("web", |pod| {
         pod["metadata"]["resourceVersion"] = "2".into();

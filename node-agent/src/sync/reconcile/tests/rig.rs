@@ -1,4 +1,4 @@
-//! An agent's loop between a simulated engine and servers that are a map.
+//! Test fixture that runs the agent's reconcile loop with a simulated container runtime and in-memory fake servers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -32,7 +32,7 @@ use crate::sync::storage::{self, Evicted};
 use crate::sync::work::{ConfigCache, PodServices, Tokens};
 use crate::volumes::Volumes;
 
-/// Longer than anything here takes, on the clock of the test.
+/// Timeout for all waits, in simulated time.
 const PATIENCE: Duration = Duration::from_secs(600);
 
 /// A pod in namespace `shop`.
@@ -44,7 +44,7 @@ pub(super) fn pod(name: &str, containers: Value) -> Value {
     })
 }
 
-/// The servers: pods by name, other objects by key, events as they came.
+/// A fake API server. It holds pods by name, other objects by key, and Events in order of arrival.
 #[derive(Default)]
 pub(super) struct FakeServers {
     pods: Mutex<BTreeMap<String, Value>>,
@@ -52,7 +52,7 @@ pub(super) struct FakeServers {
     events: Mutex<Vec<(String, String)>>,
     desired: watch::Sender<Desired>,
     away: AtomicBool,
-    /// Those that workloads may go back to.
+    /// The images that workloads still need for a rollback.
     pub(super) needed_images: Mutex<BTreeSet<String>>,
 }
 
@@ -85,7 +85,7 @@ impl FakeServers {
         Ok(())
     }
 
-    /// Tells the agent, as the watch does.
+    /// Sends the current pods to the agent, as the pod watch would.
     fn publish(&self) {
         let pods = self.pods.lock().unwrap();
         let pods = pods.values().cloned().filter_map(desired::read).collect();
@@ -108,7 +108,7 @@ impl FakeServers {
     }
 }
 
-/// Merges a field of a status as the servers do: conditions by their type, all else as a whole.
+/// Merges one status field as the API server does: conditions are merged by type, and any other value is replaced.
 fn merge(old: &mut Value, patch: &Value) {
     let Value::Array(items) = patch else {
         *old = patch.clone();
@@ -196,7 +196,7 @@ impl Servers for FakeServers {
     }
 }
 
-/// A pod network that is ready: the one that the simulated engine begins with.
+/// A ready pod network that matches the simulated runtime's initial network.
 pub(super) fn network() -> NetworkState {
     let subnet = "10.244.0.0/16".parse().unwrap();
     NetworkState {
@@ -211,7 +211,7 @@ pub(super) fn network() -> NetworkState {
     }
 }
 
-/// The node's resolver on that network.
+/// The node's DNS server on the test pod network.
 pub(super) fn resolver() -> ClusterDns {
     ClusterDns {
         address: [10, 42, 0, 1].into(),
@@ -219,7 +219,7 @@ pub(super) fn resolver() -> ClusterDns {
     }
 }
 
-/// All of it.
+/// An agent under test, with its simulated runtime and fake servers.
 pub(super) struct Rig {
     pub(super) sim: Arc<SimRuntime>,
     pub(super) servers: Arc<FakeServers>,
@@ -228,13 +228,13 @@ pub(super) struct Rig {
     pub(super) network: watch::Sender<NetworkState>,
     pub(super) resolver: watch::Sender<Option<ClusterDns>>,
     isolation: Isolation,
-    /// What the keeper of the packet rules would do.
+    /// The channels through which a test acts as the nftables rule syncer.
     pub(super) enforcement: Enforcement,
     engine: watch::Receiver<DockerState>,
     agent: JoinSet<()>,
-    /// Where images can be sent.
+    /// Loads image archives into the agent.
     pub(super) loader: Option<Loader>,
-    /// What the engine and the kernel would tell.
+    /// Lets a test inject the container exit notifications that come from Docker and the kernel.
     endings: Option<(ExitRecorder, Arc<Notify>)>,
 }
 
@@ -388,7 +388,7 @@ impl Rig {
         self.engine.borrow().as_ref().map(Result::is_ok)
     }
 
-    /// Ends the running container of that name.
+    /// Makes the named running container exit with `code`.
     pub(super) async fn kill(&self, name: &str, code: i64) {
         let all = self.sim.list().await.unwrap().containers;
         let found = all
@@ -397,7 +397,8 @@ impl Rig {
         self.sim.exit(&found.unwrap().id, code, false);
     }
 
-    /// Tells of the end of a container of the pod `web` as the kernel does: the engine's list knows nothing of it.
+    /// Reports the exit of a container of the pod `web` as the kernel would. The runtime's container list stays
+    /// unchanged.
     pub(super) fn tell_end(&self, list: &str) {
         let id = self.status("web")[list][0]["containerID"].take();
         let id = id.as_str().unwrap().split_once("://").unwrap().1;
@@ -415,7 +416,7 @@ impl Rig {
         self.sim.kill_sandbox(&all.first().unwrap().id);
     }
 
-    /// Waits for a fact, on the clock of the test.
+    /// Polls until `holds` returns true. Panics after `PATIENCE` of simulated time.
     pub(super) async fn until(&self, fact: &str, mut holds: impl FnMut() -> bool) {
         let deadline = Instant::now() + PATIENCE;
         while !holds() {
@@ -429,7 +430,7 @@ impl Rig {
         }
     }
 
-    /// Lets time pass.
+    /// Sleeps for `time` on the simulated clock.
     pub(super) async fn after(&self, time: Duration) {
         tokio::time::sleep(time).await;
     }
@@ -457,7 +458,7 @@ impl Rig {
         .await;
     }
 
-    /// The files with the last messages of a pod's containers.
+    /// The names of the termination message files of a pod's containers.
     pub(super) fn message_files(&self, name: &str) -> Vec<String> {
         let dir = Volumes::new(self.dir.path()).message_file(&format!("uid-{name}"), "a", 0);
         let files = std::fs::read_dir(dir.parent().unwrap()).unwrap();
@@ -467,7 +468,7 @@ impl Rig {
         names
     }
 
-    /// What is in a file that the agent keeps for a pod; empty if there is none.
+    /// Reads a file from the agent's directory for a pod. Returns an empty string if the file is missing.
     pub(super) fn file(&self, name: &str, path: &str) -> String {
         let pod = self.dir.path().join("pods").join(format!("uid-{name}"));
         std::fs::read_to_string(pod.join(path)).unwrap_or_default()
@@ -477,13 +478,13 @@ impl Rig {
         self.events(reason) > 0
     }
 
-    /// How many events of a reason there are.
+    /// The number of Events with the given reason.
     pub(super) fn events(&self, reason: &str) -> usize {
         let events = self.servers.events.lock().unwrap();
         events.iter().filter(|(found, _)| found == reason).count()
     }
 
-    /// Whether any event says that.
+    /// Whether any Event message contains `words`.
     pub(super) fn has_words(&self, words: &str) -> bool {
         let events = self.servers.events.lock().unwrap();
         events.iter().any(|(_, message)| message.contains(words))

@@ -186,7 +186,7 @@ mod tests {
             acknowledged_at: at(acknowledged_at),
         };
         let acks = [
-            ack(0, 90, 130), // before the kill: the old leader may have answered it
+            ack(0, 90, 130), // The first write was sent before the kill, so the old leader may have acknowledged it.
             ack(0, 140, 150),
             ack(0, 160, 170),
             ack(1, 100, 900),

@@ -1,4 +1,4 @@
-//! Ingresses and their classes.
+//! Admission tests for Ingresses and IngressClasses.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! NetworkPolicies.
+//! Admission tests for NetworkPolicies.
 
 use super::*;
 

@@ -1,8 +1,8 @@
-//! Services.
+//! Admission tests for Services.
 
 use super::*;
 
-/// A service as it is once an address was given to it.
+/// A stored Service of the given type that already has a cluster IP.
 fn addressed(of: &str) -> Object {
     let value = set(service(), "/spec/type", of.into());
     let value = set(value, "/spec/clusterIP", json!("10.43.0.9"));

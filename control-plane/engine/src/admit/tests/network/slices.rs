@@ -1,4 +1,4 @@
-//! EndpointSlices and Endpoints.
+//! Admission tests for EndpointSlices and Endpoints.
 
 use super::*;
 

@@ -6,7 +6,8 @@ use crate::controllers::world::{World, deployment};
 use crate::state::command::Write;
 use crate::state::stamp::Stamp;
 
-/// `b<a,x!` is an object `b` owned by `a` and, blocking its foreground deletion, by `x`.
+/// Stores an object described by `text`. `b<a,x!` means that `b` is owned by `a` and `x`; the `!` sets
+/// `blockOwnerDeletion`.
 fn put(world: &mut World, text: &str) {
     let (name, owners) = text.split_once('<').unwrap_or((text, ""));
     let owners: Vec<Value> = owners
@@ -26,7 +27,7 @@ fn key(name: &str) -> Key {
     Key::new(Kind::ConfigMap, "d", name)
 }
 
-/// A user's deletion.
+/// Deletes an object with the given propagation policy, as a user request would.
 fn ask(world: &mut World, key: &Key, propagation: Propagation) {
     let old = world.state.get(key).unwrap().clone();
     let stamp = Stamp::draw(&mut world.stamper());
@@ -71,7 +72,7 @@ fn left(world: &World) -> String {
 fn dependents_follow_their_owners() {
     use Propagation::{Background, Foreground, Orphan};
     let cases = [
-        // name, objects, how `a` is deleted, what is left
+        // Columns: case name, initial objects, propagation policy for deleting `a`, remaining objects.
         ("a dependent follows", "a b<a", Background, ""),
         ("a chain follows", "a b<a c<b", Background, ""),
         ("another owner keeps it", "a x b<a,x", Background, "b<x x"),
@@ -117,7 +118,7 @@ fn what_is_made_for_an_owner_that_is_gone_goes() {
 fn nobody_here_judges_the_owners_of_other_groups() {
     let owner = |version: &str, kind: &str| json!({"apiVersion": version, "kind": kind, "name": "web", "uid": "u-web"});
     let cases = [
-        // owner, whether its dependent goes because there is no such owner
+        // Columns: a reference to a missing owner, whether the dependent is garbage-collected.
         (owner("v1", "Service"), true),
         (owner("apps/v1", "Deployment"), true),
         (owner("serving.knative.dev/v1", "Service"), false),

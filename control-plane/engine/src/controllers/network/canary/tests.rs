@@ -7,7 +7,7 @@ use crate::controllers::world::World;
 
 const PREFIX: &str = "gateway.skiff.io/";
 
-/// An Ingress `web` whose canary `web-2` judges itself, and the endpoint of that.
+/// A cluster with an Ingress `web` that has an automatically evaluated canary `web-2`, and an endpoint for that canary.
 fn world(annotations: &Value) -> (World, Key) {
     let mut world = World::new(1);
     world.put(
@@ -36,7 +36,8 @@ fn counts(errors: u64, requests: u64) -> Counts {
     }
 }
 
-/// So old, with as many errors of 100 requests to the canary; the stable version is well.
+/// Statistics of a canary step that is `seconds` old. `errors` of the canary's 100 requests failed; the stable version
+/// is healthy.
 fn memory(weight_percent: u8, seconds: u64, errors: u64) -> CanaryStepStats {
     CanaryStepStats {
         step: Step {
@@ -56,7 +57,8 @@ fn annotation(world: &World, key: &Key, name: &str) -> String {
     found.as_str().unwrap_or("-").to_owned()
 }
 
-/// Decides, does it, and returns weight, status and what was said.
+/// Runs the canary controller once and applies its writes. Returns the canary weight, the canary status and the Event
+/// text.
 fn steer(world: &mut World, key: &Key, memory: &CanaryStepStats) -> Option<[String; 3]> {
     let ingress = world.state.get(key).unwrap().clone();
     let mut stamper = world.stamper();

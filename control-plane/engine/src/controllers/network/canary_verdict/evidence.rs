@@ -18,7 +18,7 @@ pub struct Share {
     of: u64,
 }
 
-/// The result of comparing the canary's rate with the stable version's.
+/// The result of comparing the canary's rate of failed or slow requests with the stable version's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Evidence {
     /// The observed difference is within the margin.
@@ -49,7 +49,8 @@ impl Share {
         self.hits as f64 / self.of as f64
     }
 
-    /// Formats the proportion as `7.0 % of its 57`, where `whose` is `its`.
+    /// Formats the proportion for a message, such as `7.0 % of its 57`. `whose` is the possessive to insert, here
+    /// "its".
     pub(super) fn describe(self, whose: &str) -> String {
         format!("{:.1} % of {whose} {}", self.estimate() * 100.0, self.of)
     }
@@ -65,7 +66,8 @@ impl Share {
     }
 }
 
-/// Compares the canary's rate with the stable version's. If the stable version had no requests, its rate counts as 0.
+/// Tests whether the canary's rate of failed or slow requests exceeds the stable version's by more than `margin`. If
+/// the stable version had no requests, its rate counts as 0.
 pub(super) fn weigh(canary: Share, stable: Share, margin: f64) -> Evidence {
     if canary.is_empty() {
         return Evidence::None;
@@ -133,7 +135,7 @@ mod tests {
 
     #[test]
     fn bounds_are_wilsons() {
-        // The example of Newcombe's paper on single shares, at three deviations.
+        // The example from Newcombe's paper on confidence intervals for a single proportion, with z = 3.
         let (low, high) = Share::new(81, 263).bounds();
         assert!((low - 0.2301).abs() < 0.001, "{low}");
         assert!((high - 0.3986).abs() < 0.001, "{high}");

@@ -4,7 +4,8 @@ use skiff_api::canary::bucket;
 
 use super::*;
 
-/// `FAILED/REQUESTS`, and then how long answers took: `99x20ms`; without, all of them a millisecond.
+/// Parses `FAILED/REQUESTS`, optionally followed by latencies such as `99x20ms` (99 requests took 20 ms). The default
+/// latency is 1 ms.
 fn counts(text: &str) -> Counts {
     let mut words = text.split(' ');
     let (errors, requests) = words.next().unwrap().split_once('/').unwrap();
@@ -26,7 +27,7 @@ fn counts(text: &str) -> Counts {
     counts
 }
 
-/// The verdict in words.
+/// Formats a verdict as text.
 fn said(verdict: Verdict) -> String {
     match verdict {
         Verdict::Wait(pending) => format!("wait: {pending}"),
@@ -36,7 +37,7 @@ fn said(verdict: Verdict) -> String {
     }
 }
 
-/// Judges a step so many seconds after it began.
+/// Evaluates a canary step `age` seconds after it began.
 fn judged(settings: &Settings, weight_percent: u8, age: u64, stable: &str, canary: &str) -> String {
     let (stable, canary) = (counts(stable), counts(canary));
     let seen = StepObservation {
@@ -53,7 +54,8 @@ fn a_step_goes_on_until_it_can_be_judged() {
     let few = "wait: it has received too few requests to be evaluated";
     let young = "wait: the step's interval has not elapsed";
     let cases = [
-        // name, weight, age, failed/all of stable, of the canary
+        // Columns: case name, canary weight, step age, failed/total requests of the stable version and of the canary,
+        // expected verdict.
         ("good", 10, 60, "0/900", "0/100", "20 %"),
         ("a short last step", 95, 60, "0/5", "0/100", "100 %"),
         ("good with all", 100, 60, "0/0", "0/100", "promote"),
@@ -110,7 +112,7 @@ fn a_step_is_judged_by_errors() {
         let found = judged(&Settings::default(), 10, 60, stable, canary);
         assert_eq!(found, expected, "{name}");
     }
-    // What is bad does not wait for the end of its step.
+    // A failing canary is rolled back before its step ends.
     let early = judged(&Settings::default(), 10, 1, "1/900", "9/100");
     assert!(early.starts_with("roll back"), "{early}");
 }
@@ -213,7 +215,7 @@ fn settings_decide_what_is_allowed() {
     }
 }
 
-/// SplitMix64, for draws that are the same on every machine.
+/// SplitMix64 random number generator, which gives the same sequence on every machine.
 struct Draws(u64);
 
 impl Draws {
@@ -226,8 +228,8 @@ impl Draws {
     }
 }
 
-/// A version of a service: how many of a thousand requests fail, and how long the slow ones may take,
-/// in milliseconds; three of a hundred take anything up to that, the others a millisecond.
+/// A simulated service version: failures per 1000 requests, and the maximum latency in milliseconds. 3% of requests
+/// take a random time up to that maximum; the rest take 1 ms.
 type Behaviour = (u64, u64);
 
 fn request(counts: &mut Counts, (fail_per_mille, slow_millis): Behaviour, draws: &mut Draws) {
@@ -237,8 +239,8 @@ fn request(counts: &mut Counts, (fail_per_mille, slow_millis): Behaviour, draws:
     *counts.latency.entry(bucket(millis * 1000)).or_default() += 1;
 }
 
-/// How many of three hundred canaries are rolled back within one step that is looked at a hundred times,
-/// after every ten of its requests.
+/// Simulates one step of 300 canaries and returns how many are rolled back. Each canary is evaluated 100 times, once
+/// every 10 requests.
 fn rolled_back(stable: Behaviour, canary: Behaviour) -> usize {
     let mut draws = Draws(7);
     let is_rolled_back = |draws: &mut Draws| {
@@ -268,7 +270,7 @@ fn rolled_back(stable: Behaviour, canary: Behaviour) -> usize {
 #[test]
 fn a_hundred_looks_condemn_hardly_a_good_canary_and_spare_no_bad_one() {
     let cases = [
-        // stable, canary, how many of three hundred canaries at least and at most
+        // Columns: case name, stable behavior, canary behavior, minimum and maximum rollbacks out of 300 canaries.
         ("as good", (1, 100), (1, 100), (0, 2)),
         ("both fail often", (50, 100), (50, 100), (0, 2)),
         ("just within what is allowed", (10, 100), (20, 100), (0, 9)),

@@ -17,7 +17,7 @@ fn service(name: &str, spec: Value) -> Value {
     value
 }
 
-/// A pod that runs: `ip`, or none while it is empty; ready or not.
+/// A running pod with the given readiness. An empty `ip` means that it has no IP address.
 fn pod(name: &str, ip: &str, ready: bool) -> Value {
     let status = if ready { "True" } else { "False" };
     json!({"apiVersion": "v1", "kind": "Pod",
@@ -46,7 +46,8 @@ fn plan_all(world: &mut World) {
     }
 }
 
-/// Each slice as `port,port: pod@ip+rst …`: ready, serving, terminating.
+/// Formats each EndpointSlice as `port,port: pod@ip+rst …`. The letters `r`, `s` and `t` mean ready, serving and
+/// terminating.
 fn slices_of(world: &World) -> Vec<String> {
     let mut all: Vec<String> = world.list(Kind::EndpointSlice).iter().map(spell).collect();
     all.sort();
@@ -82,7 +83,7 @@ fn spell_endpoint(endpoint: &Value) -> String {
     )
 }
 
-/// Endpoints as `addresses | those not ready`.
+/// Formats the Endpoints object as `ready addresses | not-ready addresses`.
 fn endpoints_of(world: &World) -> String {
     let object = world.list(Kind::Endpoints).remove(0).to_value();
     Kind::Endpoints
@@ -371,7 +372,7 @@ fn only_what_matters_wakes_a_service() {
     assert_eq!(wakes(&world.state, &change), [web]);
 }
 
-/// Where each endpoint is: the slice's name, by the pod's.
+/// Maps each pod name to the name of the EndpointSlice that contains the pod.
 fn places(world: &World) -> BTreeMap<String, String> {
     let mut found = BTreeMap::new();
     for slice in world.list(Kind::EndpointSlice) {
@@ -390,7 +391,7 @@ fn places(world: &World) -> BTreeMap<String, String> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(4))]
 
-    /// Pods come and go: every pod is in exactly one slice, and stays in it.
+    /// While pods are created and deleted, each pod is in exactly one EndpointSlice and never moves to another.
     #[test]
     fn endpoints_stay_where_they_are(steps in prop::collection::vec((0..260_u16, 0..3_u8), 1..6)) {
         let mut world = World::new(1);

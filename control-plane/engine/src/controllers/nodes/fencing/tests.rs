@@ -3,8 +3,10 @@ use serde_json::json;
 use super::*;
 use crate::controllers::world::with;
 
-/// Plays a story of one letter a second: `b` a heartbeat, `a` a farewell for five seconds, `r` its retraction,
-/// `l` a new leader, `s` the pod is stranded. Returns `g` for each grant and `X` for the pod's removal.
+/// Runs a scenario with one letter per second: `b` heartbeat, `a` the node announces a five-second shutdown, `r` it
+/// withdraws that notice, `l` new leader, `s` the pod is marked as stranded.
+///
+/// Returns one character per second: `g` if a lease was granted, `X` if the pod was removed, otherwise `.`.
 fn play(story: &str) -> String {
     let fenced = json!({"template": {"metadata": {"annotations": {"skiff.io/fenced": "true"}}}});
     let (mut world, _) = with(Kind::StatefulSet, fenced);

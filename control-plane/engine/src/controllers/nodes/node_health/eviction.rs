@@ -23,7 +23,8 @@ use crate::state::stamp::Stamper;
 const RATE: usize = 200;
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Evicts the pods that are due from the given nodes, whose taints are already updated. Returns the evicted pods.
+/// Evicts the pods whose tolerations have expired from the given nodes. The nodes' taints must already be up to date.
+/// Returns the evicted pods.
 pub(super) fn reconcile(
     state: &State,
     nodes: &[UpdatedNode],
@@ -42,15 +43,16 @@ pub(super) fn reconcile(
         let suspicion = failures
             .failure_group(name)
             .filter(FailureGroup::is_suspicious);
-        // Report paused evictions only if there is something to evict. Nodes that are joining have no pods, and agents
-        // that have just restarted have no `NoExecute` taint.
+        // Report that evictions are paused only if this node has pods that would be evicted. This excludes joining
+        // nodes, which have no pods, and nodes whose agent has just restarted, which have no `NoExecute` taint.
         if let Some(group) = suspicion.filter(FailureGroup::is_certain)
             && !no_execute_taints(&updated.node, false).is_empty()
             && state.pods_on(name).any(is_running)
         {
             report_paused(state, &updated.node, group, stamper, result);
         }
-        // Probes by other nodes can end a grace period early, but must never cause an eviction.
+        // Failed pings from other nodes can end this node's restart grace period early, but must never cause an
+        // eviction.
         let doubt =
             suspicion.is_some() || updated.health == Health::Reconnected || updated.grace.is_some();
         let taints = no_execute_taints(&updated.node, doubt);
@@ -87,7 +89,7 @@ pub(super) fn first_deadline(state: &State, node: &str, now: Millis) -> Option<M
     ends.min()
 }
 
-/// The remaining evictions in the current second, computed on first use.
+/// How many more evictions the rate limit allows in the current second. Computed on first use.
 struct EvictionBudget<'a> {
     state: &'a State,
     nodes: &'a [UpdatedNode],
@@ -95,7 +97,7 @@ struct EvictionBudget<'a> {
 }
 
 impl EvictionBudget<'_> {
-    /// Consumes one eviction. Returns `false` if none is left.
+    /// Counts one eviction against the rate limit. Returns `false` if the limit is already reached.
     fn take(&mut self, now: Millis) -> bool {
         let left = self
             .left

@@ -19,7 +19,7 @@ use crate::state::draft::whole;
 /// keeps a mistake from flooding a large cluster with replacements.
 pub(super) const LOST_MAX: usize = 50;
 
-/// Marks the pods of the given nodes, except those evicted in this pass.
+/// Marks the pods of the given nodes as not ready and lost, except the pods evicted in this pass.
 pub(super) fn reconcile(
     state: &State,
     nodes: &[UpdatedNode],
@@ -50,7 +50,7 @@ pub(super) fn reconcile(
                 result.requeue(due);
                 continue;
             }
-            // A fenced pod is replaced only when its lease has expired.
+            // Do not mark a fenced pod as lost: it must not be replaced until its fencing lease has expired.
             let is_new = replaced && pod.pod().is_some_and(|view| !view.lost && !view.fenced);
             let mark_lost = is_new && left > 0;
             if mark_lost {
@@ -65,7 +65,7 @@ pub(super) fn reconcile(
     }
 }
 
-/// How long a pod may stay on a not-ready node before it is marked.
+/// How long a pod may stay on a not-ready node before it is marked as lost.
 fn unready_timeout(pod: &Object) -> Duration {
     if pod.pod().is_some_and(|view| view.stranded) {
         STRANDED_TIMEOUT

@@ -26,7 +26,7 @@ pub(super) struct NodeFailures {
     pub(super) now: Millis,
 }
 
-/// The nodes that failed together with a given node, compared with the number that were healthy before.
+/// How many nodes failed together with a given node, and how many were healthy before that.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct FailureGroup {
     pub(super) failed: usize,

@@ -1,9 +1,10 @@
-//! Verifies that a node's pods still respond during its restart grace period. A few other nodes, the witnesses, ping
-//! them.
+//! Verifies that a node's pods still respond while its agent is stopped (the restart grace period). A few other nodes,
+//! the witnesses, ping the pods.
 //!
-//! An address counts as failed for a witness only if it responded to that witness before, so network policies,
-//! firewalls and NAT never end a grace period. That baseline is stored in the Node, for the next leader. Witnesses are
-//! not trusted: a majority must agree, and their verdict starts replacement pods but never stops a pod.
+//! A failed ping counts only if the same witness reached that address before, so network policies, firewalls and NAT
+//! never end a grace period. The addresses that each witness reached (the baseline) are stored in the Node, for the
+//! next leader. Witnesses are not trusted: a majority must agree, and their verdict starts replacement pods but never
+//! stops a pod.
 
 #[cfg(test)]
 mod tests;
@@ -23,20 +24,23 @@ use crate::policy::network::Range;
 use crate::state::stamp::digest;
 use crate::{Draft, State, Write};
 
-/// The number of witnesses per round.
+/// How many other nodes (witnesses) ping a stopped node's pods in each round.
 const WITNESSES: usize = 4;
-/// The maximum number of witnesses in a baseline, including those that are no longer available.
+/// The maximum number of witnesses (pinging nodes) whose reachable addresses are stored in the probed Node, including
+/// witnesses that are no longer available.
 const BASELINES_MAX: usize = 8;
-/// How many pods a new witness pings at first, and how many of those that respond it keeps pinging.
+/// A witness (pinging node) first tries up to `PODS_TRIED` pods. In later rounds it pings up to `PODS_KEPT` of those
+/// that responded.
 const PODS_TRIED: usize = 64;
 const PODS_KEPT: usize = 4;
-/// The number of consecutive failed rounds that ends the grace period. Each round waits half a second for replies.
+/// The number of consecutive failed ping rounds that ends a node's restart grace period. Each round waits half a second
+/// for replies.
 const FAILURE_THRESHOLD: u32 = 4;
 
-/// A set of addresses for each witness.
+/// Addresses to ping, or addresses that responded, by the name of the pinging node (witness).
 pub type Pings = BTreeMap<String, BTreeSet<Ipv4Addr>>;
 
-/// One round of probes of one node.
+/// One round of pings that other nodes (witnesses) send to one node's pods.
 #[derive(Debug)]
 pub struct ProbeRound {
     /// The addresses that each witness must ping.
@@ -44,7 +48,7 @@ pub struct ProbeRound {
     node: Object,
     probes: Probes,
     target: Target,
-    /// The bridge address of each witness.
+    /// Each witness's own address on its pod network, by node name.
     bridges: BTreeMap<String, Ipv4Addr>,
 }
 
@@ -81,7 +85,7 @@ fn ipv4(address: IpAddr) -> Option<Ipv4Addr> {
     }
 }
 
-/// Counts the consecutive failed rounds of each node. A new leader starts from zero.
+/// Counts the consecutive failed ping rounds of each node in its restart grace period. A new leader starts from zero.
 #[derive(Debug, Default)]
 pub struct GraceMonitor(BTreeMap<Arc<str>, u32>);
 
@@ -124,8 +128,8 @@ impl GraceMonitor {
         (rounds, writes)
     }
 
-    /// Evaluates a round and returns the write that updates the node's probes. `replies` holds the addresses that
-    /// responded to each witness, and omits witnesses that could not be contacted.
+    /// Evaluates a ping round and returns the write that updates the node's probe annotation. `replies` holds the
+    /// addresses that responded to each witness (pinging node), and omits witnesses that could not be contacted.
     pub fn conclude(&mut self, round: ProbeRound, replies: &Pings) -> Option<Write> {
         let failures = self.0.entry(round.node.key().name.clone()).or_default();
         *failures = match round.has_failed(replies) {
@@ -150,7 +154,7 @@ impl GraceMonitor {
     }
 }
 
-/// The nodes that can be witnesses, with their bridge addresses.
+/// The live nodes that can ping another node's pods, each with its own address on its pod network.
 fn live_nodes<'a>(state: &'a State, heartbeats: &Heartbeats) -> Vec<(&'a str, Ipv4Addr)> {
     let live = |node: &'a Object| {
         let name = &*node.key().name;
@@ -172,7 +176,8 @@ impl ProbeRound {
         let is_known = |witness: &str| probes.baseline.contains_key(witness);
         let others = live.iter().filter(|(witness, _)| *witness != name);
         let (known, mut new): (Vec<_>, Vec<_>) = others.partition(|(witness, _)| is_known(witness));
-        // Sort by hash, so that nodes that stop together get different witnesses.
+        // Order the candidate witnesses by a hash that includes the probed node's name, so that nodes that stop
+        // together get different witnesses.
         new.sort_by_cached_key(|(witness, _)| digest([witness.as_bytes(), name.as_bytes()]));
         new.truncate(BASELINES_MAX.saturating_sub(probes.baseline.len()));
         let witnesses = known.into_iter().chain(new).take(WITNESSES);
@@ -197,7 +202,8 @@ impl ProbeRound {
         })
     }
 
-    /// Whether no pod responded to any witness, and most witnesses that once reached the node confirm the failure.
+    /// Whether the round failed: no pod answered any ping, and most of the witnesses (pinging nodes) that reached the
+    /// probed node earlier confirm the failure.
     fn has_failed(&self, replies: &Pings) -> bool {
         let mut answered = replies.values().flatten();
         if answered.any(|address| self.target.is_pod(*address)) {
@@ -215,7 +221,8 @@ impl ProbeRound {
         2 * votes > voters
     }
 
-    /// Whether a witness that reaches no pod has evidence that the fault is not on its own side.
+    /// Whether a witness (pinging node) that reaches none of the pods has evidence that the fault lies with the probed
+    /// node, not with itself.
     fn has_lost(
         &self,
         witness: &str,
@@ -234,8 +241,8 @@ impl ProbeRound {
         if controls.peek().is_some() {
             return controls.any(|(_, bridge)| now.contains(bridge));
         }
-        // There is no third node to compare with. Require that the whole host is unreachable while the witness can
-        // still ping itself.
+        // The witness has no third node to ping as a check of its own network. Instead, require that it can still ping
+        // itself but no longer the probed node's host address.
         let own = self.bridges.get(witness);
         let is_gone = |host| before.contains(&host) && !now.contains(&host);
         own.is_some_and(|own| now.contains(own)) && self.target.host.is_some_and(is_gone)

@@ -15,8 +15,9 @@ use crate::state::draft::Draft;
 /// The reason for `Ready=Unknown` during the grace period.
 const STOPPED: &str = "AgentStopped";
 
-/// When the node's grace period ends; `None` if none was announced or it has expired. The time since the last heartbeat
-/// limits it too, because the taint's timestamp may come from a leader with a wrong clock.
+/// When the node's restart grace period ends; `None` if none was announced or it has expired. The period is measured
+/// both from the unreachable taint's timestamp and from the last heartbeat. The earlier end counts, because a leader
+/// with a wrong clock may have written the timestamp.
 pub(super) fn until(node: &Draft, heartbeat_age: Duration, now: Millis) -> Option<Millis> {
     let within = duration::parse(annotation(&node.value, BACK_WITHIN)).ok()?;
     let since = taints::added(node, UNREACHABLE).unwrap_or(now);

@@ -76,7 +76,8 @@ pub(super) fn set(node: &mut Draft, health: Health, now: Millis) -> Option<Milli
             (UNREACHABLE, there.collect())
         }
     };
-    // An outage may also end in the not-ready state, because an agent that has just started is briefly not ready.
+    // An outage also ends when the node goes from unreachable to not ready, because an agent that has just started is
+    // briefly not ready.
     let outage_ends = has(UNREACHABLE, Effect::NoExecute)
         && !matches!(health, Health::Unreachable | Health::Reconnected);
     let stranding_ends = health == Health::Ready

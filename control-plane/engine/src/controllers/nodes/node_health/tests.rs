@@ -6,10 +6,10 @@ use skiff_api::{Key, Kind};
 use super::*;
 use crate::controllers::world::World;
 
-/// More passes than a plan needs to come to rest.
+/// Upper limit on the passes that the controller needs to converge.
 const PASSES_MAX: usize = 20;
 
-/// A world of ready nodes `n1`… with one running pod each, `p1`….
+/// A cluster of ready nodes `n1`, `n2`, …, each running one pod (`p1`, `p2`, …).
 fn world(nodes: usize) -> World {
     let mut world = World::new(1);
     for n in 1..=nodes {
@@ -25,7 +25,7 @@ fn world(nodes: usize) -> World {
     world
 }
 
-/// Runs the plan with these nodes silent; a second pass must be empty.
+/// Runs the node health controller until it converges. The nodes in `silent` have missed their heartbeats.
 fn pass(world: &mut World, silent: &[&str]) -> Option<Millis> {
     let nodes: Vec<String> = world
         .state
@@ -37,7 +37,8 @@ fn pass(world: &mut World, silent: &[&str]) -> Option<Millis> {
     hear(world, &silences)
 }
 
-/// Runs the plan with nodes that have been silent for so many milliseconds.
+/// Runs the node health controller until it converges. `silences` gives each node's time since its last heartbeat, in
+/// milliseconds.
 fn hear(world: &mut World, silences: &[(&str, u64)]) -> Option<Millis> {
     let silent = silences
         .iter()
@@ -48,7 +49,7 @@ fn hear(world: &mut World, silences: &[(&str, u64)]) -> Option<Millis> {
     };
     let mut stamper = world.stamper();
     let mut again = None;
-    // A plan may do one part after the other, and leave to the next pass what an eviction begins.
+    // The controller may need several passes, for example to finish an eviction.
     for _ in 0..PASSES_MAX {
         let plan = node_health(&world.state, &heartbeats, &mut stamper);
         if plan.writes.is_empty() {
@@ -97,14 +98,14 @@ fn leaving(world: &World) -> Vec<String> {
     pods.map(|pod| pod.key().name.to_string()).collect()
 }
 
-/// The pods that count as lost, and so are replaced.
+/// The names of the pods that are marked as lost and are therefore replaced.
 fn lost(world: &World) -> Vec<String> {
     let pods = world.list(Kind::Pod).into_iter();
     let pods = pods.filter(|pod| pod.pod().unwrap().lost);
     pods.map(|pod| pod.key().name.to_string()).collect()
 }
 
-/// Lets time pass in which nothing is heard of some nodes.
+/// Advances the clock by `seconds`, during which the given nodes send no heartbeats.
 fn stay_silent(world: &mut World, nodes: &[&str], seconds: u64) {
     let silence = Duration::from_secs(seconds);
     world.now = world.now.after(silence);
@@ -115,7 +116,7 @@ fn stay_silent(world: &mut World, nodes: &[&str], seconds: u64) {
     hear(world, &all);
 }
 
-/// The node's agent says that it is well.
+/// Simulates the node's agent reporting `Ready` again.
 fn come_back(world: &mut World, name: &str) {
     world.change(&Key::cluster(Kind::Node, name), |node| {
         node["status"]["conditions"][0]["status"] = "True".into();
@@ -174,7 +175,7 @@ fn a_silent_nodes_pods_are_lost_and_deleted_only_when_their_time_is_over() {
 fn a_silence_is_cut_short_by_no_clock_and_no_new_leader() {
     let mut world = world(3);
     pass(&mut world, &["n2"]);
-    // The next leader's clock is an hour ahead, and it was started a minute ago.
+    // The new leader started a minute ago, and its clock is an hour ahead.
     world.now = world.now.after(Duration::from_secs(3600));
     hear(&mut world, &[("n1", 0), ("n2", 60_000), ("n3", 0)]);
     assert_eq!(leaving(&world), [""; 0]);
@@ -186,7 +187,7 @@ fn a_silence_is_cut_short_by_no_clock_and_no_new_leader() {
 fn a_node_that_is_heard_again_keeps_its_pods_whatever_its_object_still_says() {
     let mut world = world(3);
     pass(&mut world, &["n2"]);
-    // There was no leader when the node came back, and so nobody took its agent's word.
+    // The node came back while there was no leader, so its agent's status update was not stored.
     world.now = world.now.after(Duration::from_secs(3600));
     pass(&mut world, &[]);
     assert_eq!(leaving(&world), [""; 0]);
@@ -347,7 +348,7 @@ fn nodes_that_are_cut_off_at_once_keep_their_pods_though_they_fall_one_by_one() 
         let mut world = world(3);
         for [n1, n2, n3] in passes {
             for (node, silent) in [("n2", *n2), ("n3", *n3)] {
-                // An agent that is back says so.
+                // An agent that has reconnected reports its node as `Ready`.
                 let key = Key::cluster(Kind::Node, node);
                 if silent == 0 {
                     world.change(&key, |node| {

@@ -22,7 +22,8 @@ pub(super) fn volume(
     stamper: &mut Stamper,
 ) -> Result<Draft, ClaimProblem> {
     let spec = &draft.value["spec"];
-    // Check here too, because claims created from templates bypass admission.
+    // Admission rejects block volumes and data sources, but claims created from templates bypass it, so check again
+    // here.
     if spec["volumeMode"] != "Filesystem"
         || !spec["dataSource"].is_null()
         || !spec["dataSourceRef"].is_null()
@@ -92,7 +93,7 @@ fn select_node<'a>(state: &'a State, claim: &mut Draft) -> Option<&'a Object> {
     node
 }
 
-/// The best existing volume, and whether it is reserved for the claim.
+/// The existing volume that best fits the claim, and whether that volume is reserved for the claim.
 fn existing<'a>(
     state: &'a State,
     claim: &Value,

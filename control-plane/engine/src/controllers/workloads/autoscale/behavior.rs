@@ -11,7 +11,8 @@ use super::metric::milli;
 use super::ratio::Baseline;
 use crate::kinds::autoscaler::complete_behavior;
 
-/// No scale-down happens until a history is this old, so that every gateway has had time to report.
+/// An autoscaler does not scale down until this leader has tracked it for this long, so that every gateway has had time
+/// to report its traffic.
 pub(super) const WARM_UP: Duration = Duration::from_secs(8);
 
 /// The recent history of one autoscaler. Times are on the leader's monotonic clock.
@@ -19,7 +20,7 @@ pub(super) const WARM_UP: Duration = Duration::from_secs(8);
 pub(super) struct History {
     pub(super) target: Uid,
     pub(super) began: Duration,
-    /// How long before `began` the target was last scaled.
+    /// The time between the target's last scaling and the start of this history (`began`).
     pub(super) scaled_before: Option<Duration>,
     /// The last time the target was busy. The idle time for scale-to-zero is measured from here.
     pub(super) needed: Duration,
@@ -38,7 +39,7 @@ pub(super) struct Pass {
 }
 
 impl History {
-    /// The passes within `time` before `now`, oldest first. Always includes the current pass.
+    /// The recorded autoscaler passes of the last `time`, oldest first. Always includes the current pass.
     fn within(&self, time: Duration, now: Duration) -> impl Iterator<Item = &Pass> {
         self.passes
             .iter()
@@ -75,8 +76,9 @@ impl Behavior {
         self.down["selectPolicy"] != "Disabled"
     }
 
-    /// Records a recommendation and returns the stabilized count: the smallest change that all recommendations in the
-    /// window support. Any part of the window before the history began counts as "no change".
+    /// Records a recommended replica count and returns the stabilized count: the smallest change that all
+    /// recommendations in the stabilization window support. If the window reaches back before the history began, that
+    /// part counts as "no change".
     pub(super) fn stabilize(
         &self,
         history: &mut History,
@@ -107,7 +109,7 @@ impl Behavior {
         }
     }
 
-    /// The count nearest to `wanted` that the policies allow.
+    /// The replica count closest to `wanted` that the scaling rate policies allow.
     pub(super) fn limit(
         &self,
         history: &History,
@@ -122,7 +124,8 @@ impl Behavior {
         };
         let steps = items(rules, "/policies").iter().map(|policy| {
             let age = now.saturating_sub(history.began);
-            // A previous leader scaled within this period and may have used up its allowance.
+            // A previous leader scaled the target within this policy's period, and may have used up the change that
+            // the policy allows.
             if history
                 .scaled_before
                 .is_some_and(|before| before.saturating_add(age) < period(policy))

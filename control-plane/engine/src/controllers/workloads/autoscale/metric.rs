@@ -11,12 +11,12 @@ use super::ratio::{Baseline, Load, Reading, Sample, whole};
 use super::{AutoscaleMetrics, ReasonMessage};
 use crate::kinds::autoscaler::source_field;
 
-/// For this long after a pod starts, its CPU usage counts only if it was ready for the whole measurement window.
+/// For this long after a pod starts, its CPU usage counts only if the pod was ready for the whole measurement window.
 const INITIALIZATION: Duration = Duration::from_secs(300);
 /// A pod that became unready within this time of its start is treated as never having been ready.
 const READINESS_DELAY: Duration = Duration::from_secs(30);
 
-/// The Service of an `object` source, as `NAMESPACE/NAME`.
+/// The Service that a metric of type `Object` describes, as `NAMESPACE/NAME`.
 pub(super) fn service(autoscaler: &Value, source: &Value) -> String {
     format!(
         "{}/{}",

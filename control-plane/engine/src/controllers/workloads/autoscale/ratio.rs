@@ -61,8 +61,8 @@ impl Baseline {
         }
     }
 
-    /// The recommended count, and the load of the measured pods. Unmeasured pods are assumed to have a usage that
-    /// dampens the change.
+    /// The recommended replica count, and the load of the pods that have metrics. For the other pods, a usage is
+    /// assumed that makes the change in replicas smaller.
     pub(super) fn for_pods(&self, samples: &[Sample]) -> Option<(i64, Load)> {
         let load = |guess: fn(&Sample) -> Option<f64>| -> Load {
             let used = |sample: &Sample| match sample.reading {

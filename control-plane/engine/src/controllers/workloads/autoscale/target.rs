@@ -71,7 +71,8 @@ impl<'a> Target<'a> {
         Ok(pods.collect())
     }
 
-    /// Builds the write that sets the replica count. A custom resource's schema may reject it.
+    /// Builds the write that sets the target's replica count. Fails if the target is a custom resource whose schema
+    /// rejects that count.
     pub(super) fn scale(
         &self,
         state: &State,

@@ -1,4 +1,4 @@
-//! Autoscalers in a small cluster whose figures the tests choose.
+//! Tests of HorizontalPodAutoscalers in a small cluster with fake metrics.
 
 mod admission;
 mod numbers;
@@ -14,7 +14,7 @@ use crate::admit::{self, Request};
 use crate::controllers::world::{World, deployment};
 use crate::state::stamp::Stamp;
 
-/// Admits an autoscaler of the Deployment `web`, with these fields of `spec` beside the usual ones.
+/// Runs admission on an autoscaler for the Deployment `web`. Required fields that `spec` lacks are filled in.
 fn admitted(mut spec: Value, annotations: &Value) -> Result<Object, Status> {
     let target = json!({"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"});
     crate::object::edit::fill(
@@ -49,7 +49,7 @@ fn cpu(percent: i64) -> Value {
     skiff_api::autoscaler::utilization("cpu", &percent.into())
 }
 
-/// Pods request 100 millicores. Each uses 40 of them, and 300 bytes.
+/// Autoscaler test fixture. Each pod requests 100 millicores, and uses 40 millicores and 300 bytes of memory.
 struct Rig {
     world: World,
     memory: AutoscalerHistories,
@@ -77,7 +77,7 @@ impl Rig {
         change(self.figures.traffic.0.entry("d/web".into()).or_default());
     }
 
-    /// Starts missing pods, lets time pass, decides, and returns the count.
+    /// Starts missing pods, advances the clock, runs the autoscaler and returns the replica count.
     fn after(&mut self, seconds: u64) -> i64 {
         self.world.settle();
         self.world.run_all();

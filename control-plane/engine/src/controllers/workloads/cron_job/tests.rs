@@ -33,7 +33,7 @@ fn schedules_name_their_times() {
             "2026-03-01T00:00:00Z",
             "2026-03-01T01:30:00Z",
         ),
-        // Summer time skips this time in spring, and has it twice in autumn.
+        // With daylight saving time, 02:30 is skipped in spring and occurs twice in autumn.
         (
             "30 2 * * *",
             "Europe/Berlin",
@@ -63,7 +63,8 @@ fn schedules_name_their_times() {
 
 #[test]
 fn days_match_as_in_kubernetes() {
-    // The first three days after Sunday, 1 March 2026.
+    // Columns: the day, month and weekday fields of a schedule, and the first three matching days after Sunday, 1
+    // March 2026.
     let rows = [
         ("*/1 * 2", [3, 10, 17]),
         ("?/1 * tue", [3, 10, 17]),

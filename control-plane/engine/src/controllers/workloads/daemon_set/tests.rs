@@ -4,7 +4,7 @@ use skiff_api::{Key, Kind};
 use super::node_of;
 use crate::controllers::world::{World, summarize, with};
 
-/// The pods as they are, before the agents do their part.
+/// Returns a summary of the current pods, then lets the simulated agents start and remove pods.
 fn step(world: &mut World) -> String {
     let pods = world.list(Kind::Pod);
     let mut seen: Vec<_> = pods

@@ -6,9 +6,11 @@ use skiff_api::Key;
 
 use super::rollout::{OwnedReplicaSet, Rollout, annotations};
 
-/// The annotation with the revision number. On a ReplicaSet it is the latest revision that used it.
+/// The annotation with a Deployment's revision number. On a ReplicaSet, it holds the latest revision that used that
+/// ReplicaSet.
 pub(super) const REVISION: &str = "deployment.kubernetes.io/revision";
-/// The annotation with the earlier revision numbers of a ReplicaSet that was rolled back to.
+/// The annotation that lists a ReplicaSet's earlier revision numbers. A rollback to the ReplicaSet gives it a new
+/// number.
 const REVISION_HISTORY: &str = "deployment.kubernetes.io/revision-history";
 /// The annotation with the Deployment's `replicas` at the time the ReplicaSet was last scaled.
 pub(super) const DESIRED: &str = "deployment.kubernetes.io/desired-replicas";

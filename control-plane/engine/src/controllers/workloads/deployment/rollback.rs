@@ -17,8 +17,8 @@ use crate::object::event::{Note, Severity};
 pub(super) const GOOD: &str = "skiff.io/rolled-out";
 /// The condition that a Deployment has from a rollback until its spec changes again.
 const ROLLED_BACK: &str = "RolledBack";
-/// The annotation that identifies the result of a rollback: the new revision on a ReplicaSet, and the new generation on
-/// a Deployment.
+/// The annotation that records what an automatic rollback produced. On the restored ReplicaSet it holds the new
+/// revision number; on the Deployment, the new generation.
 pub(super) const RESTORED: &str = "skiff.io/restored-as";
 
 pub(super) fn decide(

@@ -55,7 +55,8 @@ impl OwnedReplicaSet {
             .collect()
     }
 
-    /// How many of the ReplicaSet's pods may be writing the `exclusive` data, or are about to.
+    /// How many of the ReplicaSet's pods may be writing, or are about to write, volumes that allow only one writer
+    /// (`exclusive`).
     fn writers(&self, state: &State, exclusive: &ExclusiveData) -> i64 {
         let value = &self.draft.value;
         let mut shared = exclusive.shared_with(&value["spec"]["template"]);
@@ -81,7 +82,8 @@ pub(super) struct Rollout<'a> {
     pub(super) deployment: &'a Object,
     pub(super) draft: Draft,
     pub(super) bounds: RolloutLimits,
-    /// The data that pods of the current template must not share with the pods they replace.
+    /// The current template's single-writer volumes, which its pods must not write at the same time as the pods they
+    /// replace.
     pub(super) exclusive: ExclusiveData,
     /// The ReplicaSet of the current template, if it exists.
     pub(super) new: Option<OwnedReplicaSet>,

@@ -20,7 +20,8 @@ pub(super) struct SetSize {
     pub(super) replicas: i64,
     /// `status.availableReplicas`, which may be stale and date from before a scale-down.
     pub(super) available: i64,
-    /// How many of its pods may be writing exclusive data of the new template, terminating ones included.
+    /// How many of the ReplicaSet's pods, including terminating ones, may be writing a single-writer volume that the
+    /// new template also uses.
     pub(super) writers: i64,
     /// The Deployment's `replicas` when the ReplicaSet was last scaled, if recorded.
     pub(super) desired: Option<i64>,
@@ -31,7 +32,8 @@ pub(super) struct SetSize {
 }
 
 impl SetSize {
-    /// Sets the replica count, and records the Deployment's limits at this time.
+    /// Sets the ReplicaSet's replica count, and records the Deployment's current `replicas` and maximum pod count with
+    /// it.
     pub(super) fn scale(&mut self, replicas: i64, bounds: &RolloutLimits) {
         let replicas = replicas.max(0);
         if replicas != self.replicas {

@@ -24,7 +24,7 @@ fn set_image(world: &mut World, image: &str) {
     });
 }
 
-/// Lets the agent run and reap everything until nothing moves any more.
+/// Runs the controllers and the simulated agent until the state stops changing.
 fn finish(world: &mut World) {
     for _ in 0..100 {
         let before = world.state.revision();
@@ -287,20 +287,20 @@ fn an_orphaned_set_is_adopted_with_its_pods() {
     assert_eq!(now, pods);
 }
 
-/// What an impatient user, a slow agent and chance may do in the middle of a rollout.
+/// A random action by a user, an agent or a controller during a rollout.
 #[derive(Clone, Debug)]
 enum Act {
     /// The agent makes one pod ready.
     Ready(prop::sample::Index),
-    /// A pod loses its readiness.
+    /// A pod becomes unready.
     Fail(prop::sample::Index),
-    /// The agent removes what is on its way out.
+    /// The agent removes terminating pods.
     Reap,
-    /// One controller plans once, on what is there.
+    /// One controller reconciles once.
     Plan(prop::sample::Index),
     /// The user changes the image.
     Image(u8),
-    /// The user scales.
+    /// The user changes the replica count.
     Scale(u8),
 }
 
@@ -378,7 +378,7 @@ proptest! {
         set_image(&mut world, "two");
         let mut order = order.into_iter();
         loop {
-            // Pods become ready and controllers plan in any order; nothing fails by itself.
+            // Pods become ready and controllers reconcile in random order. No pod fails.
             let controllers = crate::controllers::controllers();
             let keys: Vec<_> = controllers[..2]
                 .iter()

@@ -21,7 +21,7 @@ fn template(mut volume: Value) -> Value {
     json!({"spec": {"volumes": [volume], "containers": [container]}})
 }
 
-/// A workload with one running pod, and claims that are named after their access mode.
+/// A cluster with a workload that has one running pod, and with claims that are named after their access modes.
 fn running(kind: Kind, spec: Value) -> (World, Key, Key) {
     let mut world = World::new(1);
     for (name, mode) in [

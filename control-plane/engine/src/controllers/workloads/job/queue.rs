@@ -109,8 +109,8 @@ fn wait_reason(job: &mut Workload<'_>) -> Option<String> {
             .take_while(|_| quotas.reserve(None, &pod).is_ok())
             .count()
     };
-    // A Job that could never fit needs only the quota that is free when no other Job runs. Otherwise it would block
-    // the queue forever.
+    // If the Job's parallel pods could never all fit in the quota, require only as many as fit when no other Job runs.
+    // Otherwise this Job would block the queue forever.
     let is_no_job = |other: &Object| crate::controllers::controller_key(other, Kind::Job).is_none();
     let needed = fitting(Quotas::counting(state, namespace, is_no_job));
     (fitting(Quotas::read(state, namespace)) < needed)

@@ -104,7 +104,7 @@ pub(super) fn adjust(job: &mut Workload<'_>, tally: &Tally<'_>, pods: &[&Object]
     }
 }
 
-/// When the failure back-off ends, for each index. An index of `None` applies to the whole Job.
+/// When the back-off after pod failures ends, for each completion index. An index of `None` applies to the whole Job.
 fn back_off(spec: &Value, tally: &Tally<'_>, pods: &[&Object]) -> Vec<(Option<usize>, Millis)> {
     let in_phase = |phase| {
         pods.iter().filter(move |pod| {

@@ -14,7 +14,7 @@ fn running(world: &World) -> Vec<Object> {
         .collect()
 }
 
-/// Ends the first running pod with each code in turn, ten minutes apart.
+/// Runs a Job whose pods exit with the given codes, one every ten minutes. Returns a summary of the Job's final status.
 fn end_of(spec: Value, codes: &[i64]) -> String {
     let (mut world, key) = with(Kind::Job, spec);
     for code in codes {

@@ -10,7 +10,8 @@ use skiff_api::{Millis, Object};
 use crate::controllers::nodes::node_health::unsettled_until;
 use crate::{Draft, State, Write};
 
-/// The annotation of a replacement pod: the name of the lost pod in the same set that it replaces.
+/// The annotation on a replacement pod. Its value is the name of the lost pod (one on an unreachable node) that it
+/// replaces.
 pub(super) const REPLACES_ANNOTATION: &str = "skiff.io/stands-in-for";
 
 /// The name of the pod that `pod` replaces.
@@ -22,8 +23,8 @@ pub(super) fn original(pod: &Object) -> Option<Arc<str>> {
     name.map(Into::into)
 }
 
-/// Maps each pod of a set to the pod that it replaces. Creation times cannot be used for this, because leaders' clocks
-/// differ.
+/// Maps each pod of a ReplicaSet to the pod that it replaces. Creation times cannot tell which pod came first, because
+/// different leaders' clocks may have set them.
 pub(super) struct ReplacementChain(BTreeMap<Arc<str>, Option<Arc<str>>>);
 
 impl ReplacementChain {
@@ -59,7 +60,8 @@ pub(super) fn unreplaced(lost: &[Object], active: &[Object]) -> Vec<Arc<str>> {
         .filter(|pod| !taken.contains(&pod.key().name))
         .collect();
     let chain = ReplacementChain::of(lost.iter().chain(active));
-    // A lost pod and its lost replacement count as one replica, so it is the replacement that needs replacing.
+    // If a lost pod's replacement is lost too, the two count as one replica. The next new pod should then replace the
+    // replacement, so sort that first.
     let covered: BTreeSet<Arc<str>> = lost.iter().filter_map(original).collect();
     vacant.sort_by_cached_key(|pod| {
         (
@@ -71,7 +73,8 @@ pub(super) fn unreplaced(lost: &[Object], active: &[Object]) -> Vec<Arc<str>> {
     vacant.iter().map(|pod| pod.key().name.clone()).collect()
 }
 
-/// Turns replacements whose originals are back into ordinary replicas. Used when the set was scaled up and needs both.
+/// Turns replacement pods into ordinary replicas if the pods they replaced have recovered. Used when the ReplicaSet was
+/// scaled up and needs both pods.
 pub(super) fn promote(active: &[Object]) -> impl Iterator<Item = Write> {
     let is_active = |name: Arc<str>| active.iter().any(|pod| pod.key().name == name);
     let doubles = active
@@ -92,7 +95,7 @@ pub(super) struct ReplacementPair {
     pub(super) until: Millis,
 }
 
-/// The pairs whose original recovered too recently for the replacement to be deleted.
+/// The (original, replacement) pod pairs whose original recovered too recently for the replacement to be deleted.
 pub(super) fn undecided(state: &State, active: &[Object], now: Millis) -> Vec<ReplacementPair> {
     let indexes: BTreeMap<&str, usize> = active
         .iter()
@@ -112,8 +115,8 @@ pub(super) fn undecided(state: &State, active: &[Object], now: Millis) -> Vec<Re
     active.iter().enumerate().filter_map(pair).collect()
 }
 
-/// The indexes of the surplus pods among `active` pods, which are sorted in deletion order. An undecided pair counts as
-/// one replica.
+/// The indexes of the surplus pods. `active` is the number of active pods, which are indexed in deletion order. Each
+/// pair of a recovered pod and its replacement counts as one replica.
 pub(super) fn surplus(pairs: &[ReplacementPair], active: usize, desired: usize) -> BTreeSet<usize> {
     let replicas = active.saturating_sub(pairs.len());
     let mut excess = replicas.saturating_sub(desired);

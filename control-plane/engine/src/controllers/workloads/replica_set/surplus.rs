@@ -17,10 +17,12 @@ struct DeletionRank {
     assigned: bool,
     phase: u8,
     ready: bool,
-    /// The length of the pod's replacement chain. The pod at the end of a chain is deleted first.
+    /// How many pods this pod replaces, directly or through other replacements. The pod with the highest number is
+    /// deleted first.
     replacement_depth: std::cmp::Reverse<usize>,
     cost: i64,
-    /// The number of related pods on the same node. Pods on more crowded nodes are deleted first.
+    /// The number of pods of the same ReplicaSet or Deployment on this pod's node. Pods on more crowded nodes are
+    /// deleted first.
     siblings: std::cmp::Reverse<usize>,
     /// Pods that became ready more recently are deleted first.
     ready_since: std::cmp::Reverse<Option<Millis>>,

@@ -138,7 +138,7 @@ fn a_pod_that_fails_at_once_is_replaced_after_a_while() {
     assert_eq!(world.list(Kind::Pod).len(), 2);
 }
 
-/// Makes four pods as the words say, scales to one less, and returns which went.
+/// Creates four pods with the properties in `words`, scales down by one, and returns the index of the deleted pod.
 fn gone(words: [&str; 4]) -> usize {
     let mut world = world(4);
     world.settle();
@@ -183,7 +183,7 @@ fn gone(words: [&str; 4]) -> usize {
 #[test]
 fn surplus_goes_in_kubernetes_order() {
     let cases = [
-        // name, the pods, which goes
+        // Columns: case name, properties of the four pods, index of the pod that is deleted.
         (
             "an unassigned one before a pending one",
             ["", "pending", "unassigned pending", ""],

@@ -12,8 +12,8 @@ use crate::{Draft, State, kinds};
 
 const CLAIM: Kind = Kind::PersistentVolumeClaim;
 
-/// Adds the claims' volumes to a new pod, and creates and returns the missing claims. Returns `None` if the pod must
-/// wait.
+/// Adds a volume to a new pod for each of the `volumeClaimTemplates`. Creates the claims that do not exist yet and
+/// returns them. Returns `None` if the pod cannot be created yet.
 pub(super) fn provide(set: &mut Workload<'_>, pod: &mut Value) -> Option<Vec<Object>> {
     let mut new_claims = Vec::new();
     for template in items(set.spec, "/volumeClaimTemplates") {
@@ -82,8 +82,8 @@ pub(super) fn sync_owners(set: &mut Workload<'_>, members: &StatefulSetPods<'_>)
     set.result.writes.len() == before
 }
 
-/// Whether a replacement for this new pod could run on another node. Only such pods are fenced: stopping any other pod
-/// would gain nothing.
+/// Whether a replacement for this new pod could run on another node. Only such pods are fenced (stopped when their node
+/// is cut off): stopping any other pod would gain nothing.
 pub(super) fn can_move(state: &State, pod: &Value, new_claims: &[Object]) -> bool {
     let is_pinned = |volume: &Value| {
         let key = Key::new(
@@ -94,7 +94,8 @@ pub(super) fn can_move(state: &State, pod: &Value, new_claims: &[Object]) -> boo
         let claim = state
             .get(&key)
             .or_else(|| new_claims.iter().find(|claim| *claim.key() == key));
-        // A host path pins the pod, because on another node it holds different data or none.
+        // A hostPath volume ties the pod to its node, because the same path on another node holds different data or
+        // none.
         volume["hostPath"].is_object()
             || (!key.name.is_empty()
                 && claim.is_none_or(|claim| is_local(state, &claim.to_value())))
@@ -120,7 +121,8 @@ fn is_local(state: &State, claim: &Value) -> bool {
     if class["provisioner"] == volume::LOCAL || class["provisioner"] == skiff_api::volume::DOCKER {
         return class["parameters"]["scope"] != "global";
     }
-    // The volume will be provisioned externally. Infer its type from the existing volumes of the same class.
+    // The volume will be provisioned externally. Infer whether it will be node-local from the existing volumes of the
+    // same storage class.
     let name = |of: &Value| text(of, "/spec/storageClassName").to_owned();
     let volumes = state
         .list(Kind::PersistentVolume, None)

@@ -11,7 +11,7 @@ fn pods(world: &World) -> String {
         .join(" ")
 }
 
-/// The pods after each step of the agent, until nothing changes.
+/// Runs the simulated agent until the pods stop changing. Returns a summary of the pods at each step.
 fn steps(world: &mut World) -> Vec<String> {
     let mut steps = Vec::new();
     while steps.last() != Some(&pods(world)) {

@@ -77,8 +77,8 @@ impl Workload<'_> {
 
     fn admit(&mut self, mut draft: Draft) -> Result<Object, String> {
         let (state, namespace) = (self.state, &self.owner.key().namespace);
-        // Use `generateName` in messages, so that they are the same for every pod and the condition is written only
-        // once.
+        // Use `generateName` instead of the pod's name in error messages. They are then the same for every pod, so the
+        // `ReplicaFailure` condition is written only once.
         let generated = draft.value["metadata"]["generateName"].as_str();
         let name = generated.unwrap_or(json::name(&draft.value)).to_owned();
         let forbidden = |kind, why: String| Status::forbidden(kind, &name, &why).message;
@@ -117,7 +117,8 @@ impl Workload<'_> {
     }
 }
 
-/// Rejects a pod whose `nodeName` does not exist. It would be garbage-collected and recreated endlessly.
+/// Rejects a pod whose `nodeName` names a node that does not exist. Such a pod would be garbage-collected and recreated
+/// endlessly.
 fn missing_node(state: &State, pod: &Value) -> Option<String> {
     let node = Key::cluster(Kind::Node, json::text(pod, "/spec/nodeName"));
     (!node.name.is_empty() && state.get(&node).is_none())

@@ -1,7 +1,7 @@
 //! Rolls out a workload with the [`RELOAD`] annotation when a ConfigMap or Secret that its pods use changes.
 //!
-//! The pods read immutable copies, which are named in an annotation of the template. New content therefore creates a
-//! new revision, and old revisions keep their old content.
+//! The pods read immutable copies of those ConfigMaps and Secrets. An annotation of the pod template names the copies.
+//! New content therefore creates a new revision, and old revisions keep their old content.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,9 +19,11 @@ use crate::state::accepts_new_objects;
 use crate::state::stamp::{digest, letters};
 use crate::{Change, Draft, Expect, Stamper, State, Write};
 
-/// The annotation of a template: a JSON map from `ConfigMap/NAME` or `Secret/NAME` to the name of the copy.
+/// Pod template annotation: a JSON map from `ConfigMap/NAME` or `Secret/NAME` to the name of the immutable copy that
+/// pods read instead.
 const COPIES: &str = "skiff.io/config-copies";
-/// The annotations of a copy: the name of the original, and the revision at which this content last became current.
+/// Annotations on a copy of a ConfigMap or Secret: the original's name, and the cluster revision at which the copy's
+/// content last became the current content.
 const ORIGINAL: &str = "skiff.io/copy-of";
 const TAKEN: &str = "skiff.io/copied-at";
 const CONTENT: [&str; 2] = ["data", "binaryData"];
@@ -55,7 +57,7 @@ pub(crate) fn wakes(state: &State, change: &Change, kind: Kind) -> Vec<Key> {
         .collect()
 }
 
-/// The atomic write that updates a workload's copies; `None` if they are up to date.
+/// The atomic write that updates a workload's copies of its ConfigMaps and Secrets; `None` if they are up to date.
 pub(crate) fn reconcile(state: &State, owner: &Object, stamper: &mut Stamper) -> Option<Write> {
     let namespace = &owner.key().namespace;
     let is_concerned = mentions(owner, RELOAD) || mentions(owner, COPIES);
@@ -79,9 +81,10 @@ pub(crate) fn reconcile(state: &State, owner: &Object, stamper: &mut Stamper) ->
         if let Some(original) = state.get(&key).filter(|one| !is_ca_secret(one)) {
             let (name, write) = copy(state, owner, original, stamper);
             match write {
-                // The original is unchanged, so keep the template's copy: the workload may have been rolled back.
+                // The original ConfigMap or Secret is unchanged, so keep the copy that the template names. That may be
+                // an older copy, if the workload was rolled back.
                 None => drop(chosen.get_or_insert_with(|| name.clone())),
-                // Size limit reached. The next pass creates the remaining copies.
+                // This pass's writes have reached their size limit. The next pass creates the remaining copies.
                 Some(_) if writes.iter().map(Write::size).sum::<usize>() > BURST_BYTES => {}
                 Some(write) => match charge_quota(&mut quotas, &write) {
                     Ok(()) => {
@@ -119,7 +122,7 @@ fn is_ca_secret(original: &Object) -> bool {
     original.kind() == Kind::Secret && original.to_value()["type"] == "skiff.io/ca"
 }
 
-/// Charges the quotas for a write that creates a copy.
+/// If the write creates a copy of a ConfigMap or Secret, charges it to the namespace's quotas.
 fn charge_quota(quotas: &mut Quotas, write: &Write) -> Result<(), String> {
     match write {
         Write::Put {
@@ -130,7 +133,8 @@ fn charge_quota(quotas: &mut Quotas, write: &Write) -> Result<(), String> {
     }
 }
 
-/// Records an Event, once, that a copy exceeds a quota. The workload keeps its current configuration.
+/// Records an Event, once, saying that copying a ConfigMap or Secret would exceed a quota. The workload keeps its
+/// current configuration.
 fn report_failure(
     state: &State,
     owner: &Object,
@@ -150,7 +154,8 @@ fn report_failure(
         .then(|| event::record(state, &note, stamper))
 }
 
-/// The name of the copy that holds the original's current content, and the write that creates it or marks it as newest.
+/// The name of the copy that holds a ConfigMap's or Secret's current content. Also returns the write, if one is needed,
+/// that creates this copy or marks it as the newest.
 fn copy(
     state: &State,
     owner: &Object,
@@ -180,7 +185,8 @@ fn copy(
         }
         Some(index) => Draft::of(known[index].0),
         None => {
-            // Do not hash the content: the name would leak information about a Secret to anyone who can read the pod.
+            // Do not derive the copy's name from its content: such a hash would leak information about a Secret to
+            // anyone who can read the pod.
             let hash = digest([
                 owner.meta().uid.as_str().as_bytes(),
                 key.name.as_bytes(),
@@ -200,7 +206,7 @@ fn copy(
     (json::name(&draft.value).to_owned(), draft.write())
 }
 
-/// The copies that neither the workload nor any of its revisions refers to.
+/// The copies of ConfigMaps and Secrets that neither the workload nor any of its revisions refers to.
 fn unused<'a>(state: &'a State, owner: &'a Object) -> impl Iterator<Item = &'a Object> {
     let of = move |kinds: [Kind; 2]| {
         kinds

@@ -16,7 +16,8 @@ const CHANGE_CAUSE: &str = "kubernetes.io/change-cause";
 /// One revision of a workload's pod template.
 #[derive(Clone)]
 pub(crate) struct TemplateRevision {
-    /// The value of [`LABEL`] on the revision's pods: its name for a StatefulSet, and its hash for a DaemonSet.
+    /// The value of the `controller-revision-hash` label on this revision's pods: the revision's name for a
+    /// StatefulSet, and its hash for a DaemonSet.
     pub(crate) label: String,
     pub(crate) template: Value,
     number: i64,
@@ -73,7 +74,8 @@ pub(crate) fn sync(
     let current = old
         .iter()
         .position(|one| set.draft.value["status"]["currentRevision"] == one.label);
-    // Validate the template, because the `data` of a client-written revision is not checked at admission.
+    // Validate the revision's pod template before using it: a client may have written the ControllerRevision, and
+    // admission does not check its `data`.
     let current = current.map(|index| old.remove(index)).filter(|one| {
         let mut template = one.template.clone();
         kinds::mount_claims(set.spec, &mut template, "0");

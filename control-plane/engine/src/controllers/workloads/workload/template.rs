@@ -24,8 +24,9 @@ pub(crate) fn same(one: &Value, other: &Value) -> bool {
     canonical(one) == canonical(other)
 }
 
-/// Normalizes a template for comparison: conforms it to the schema, and drops the hash label, nulls, and empty maps and
-/// lists. So a template stored by an older version equals its round trip through a Go client.
+/// Normalizes a pod template for comparison: conforms it to the schema, and drops the hash label, nulls, and empty maps
+/// and lists. A template stored by an older Skiff version then still compares equal after a Go client has read it and
+/// written it back.
 fn canonical(template: &Value) -> Value {
     let mut template = template.clone();
     let (_, spec) = Kind::Deployment.schema().below("spec");

@@ -8,7 +8,7 @@ fn roll(world: &mut World) {
     (0..4).for_each(|_| world.run_agent());
 }
 
-/// What the one pod finds in its volume, once all rests.
+/// Completes the rollout and returns the value of key `k` in the ConfigMap that the only pod mounts.
 fn content(world: &mut World) -> Value {
     roll(world);
     let pod = world.active().remove(0).to_value();

@@ -1,7 +1,7 @@
 //! Lists in a strategic merge patch: matches items and orders the result.
 //!
-//! Items in the patch follow the patch's order, and the others keep their original order. A server-only item is placed
-//! before the first patch item that it originally preceded.
+//! Items in the patch follow the patch's order, and the others keep their original order. An item that is not in the
+//! patch goes before the first patch item that it preceded in the original list.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -88,7 +88,7 @@ impl<'a> ItemIndex<'a> {
     }
 }
 
-/// Removes every item of `doomed` from a list of scalars.
+/// Removes from a list of scalars every value that occurs in the `doomed` list.
 pub(super) fn subtract(list: &mut Vec<Value>, doomed: &[Value]) {
     let doomed = ItemIndex::of(doomed, Identity::Itself);
     list.retain(|item| doomed.find(item).is_none());
@@ -156,8 +156,8 @@ fn union(mut merged: Vec<Value>, patch: &[Value]) -> Result<Vec<Value>, PatchErr
 
 type Merged = (Vec<Value>, Vec<Value>, Vec<Value>);
 
-/// Merges lists of maps by `key`. Returns the merged list, and the original and the patch after their directives were
-/// processed.
+/// Merges two lists of maps, matching items by the field named `key`. Returns the merged list, then the original list
+/// and the patch list as they are after `$patch` directives were applied.
 fn merge_by(
     key: &str,
     original: Vec<Value>,
@@ -235,7 +235,8 @@ fn no_merge_key(item: &Value, key: &str) -> PatchError {
     ))
 }
 
-/// Orders a merged list as described in the module documentation.
+/// Orders a merged list. The items that appear in `order` follow that order. The other items keep their relative
+/// positions from `original_order`.
 fn arrange(
     merged: Vec<Value>,
     order: &[Value],

@@ -1,10 +1,10 @@
-//! Laws that hold for every patch.
+//! Property tests that hold for every patch.
 
 use proptest::prelude::*;
 
 use super::*;
 
-/// Small JSON values with few distinct keys, so that patches and objects meet.
+/// Generates small JSON values with few distinct keys, so that patches and objects often share keys.
 fn values() -> impl Strategy<Value = Value> {
     let leaf = prop_oneof![
         Just(Value::Null),
@@ -26,7 +26,7 @@ fn maps() -> impl Strategy<Value = Value> {
         .prop_map(|map| Value::Object(map.into_iter().collect()))
 }
 
-/// The JSON patch that makes one value of another.
+/// Appends to `out` the JSON Patch operations that turn `from` into `to`.
 fn diff(path: &str, from: &Value, to: &Value, out: &mut Vec<Value>) {
     if from == to {
         return;
@@ -83,7 +83,8 @@ proptest! {
     }
 }
 
-/// Nulls inside of lists are kept by both dialects, in maps only where nothing was merged.
+/// Removes null map entries recursively, so that results are comparable: merge patch and strategic merge patch keep
+/// such nulls only in maps that they did not merge. Nulls in lists are kept.
 fn strip_nulls(value: &mut Value) {
     match value {
         Value::Object(map) => {

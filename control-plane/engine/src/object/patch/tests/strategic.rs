@@ -1,4 +1,4 @@
-//! The strategic merge patch, as Kubernetes documents it and kubectl relies on it.
+//! Tests of strategic merge patch, as Kubernetes documents it and kubectl uses it.
 
 use super::*;
 
@@ -6,7 +6,7 @@ fn pod(spec: Value) -> Value {
     json!({"metadata": {"name": "p"}, "spec": spec})
 }
 
-/// The names of the containers in order, or whatever a list is identified by.
+/// Joins the `key` field of each item in the list at `path`, for example the container names.
 fn order(value: &Value, path: &str, key: &str) -> String {
     let items = value.pointer(path).and_then(Value::as_array).unwrap();
     items
@@ -205,7 +205,7 @@ fn the_order_of_elements_is_the_patchs_and_others_keep_their_place() {
             .collect()
     };
     let cases = [
-        // stood, patched, order, expected
+        // Columns: case name, items on the server, items in the patch, `$setElementOrder`, expected order.
         ("as ordered", "a b c", "", "c b a", "c b a"),
         (
             "a server's item keeps its place before the next",

@@ -207,7 +207,8 @@ pub(super) fn host_process(pod: &Pod<'_>) -> Option<Violation> {
     })
 }
 
-/// Returns the value as a finding if it equals `bad`.
+/// If the value equals the forbidden value `bad`, returns it as the only element of a list of violations. Otherwise the
+/// list is empty.
 pub(super) fn is(value: &Value, bad: impl Into<Value>) -> Vec<String> {
     let is_bad = *value == bad.into();
     is_bad.then(|| value.to_string()).into_iter().collect()

@@ -104,7 +104,8 @@ fn without<'a>(pod: &Pod<'a>, setting: &str) -> Found<'a> {
     pod.containers(|one| missing(of_pod || !one["securityContext"][setting].is_null()))
 }
 
-/// Returns an empty-string finding, which flags the container, unless `has` is true.
+/// The check result for a required setting: an empty list if the container has the setting, otherwise one empty string,
+/// which marks the container as violating.
 fn missing(has: bool) -> Vec<String> {
     if has { Vec::new() } else { vec![String::new()] }
 }

@@ -1,4 +1,5 @@
-//! Whether a pod may run on a node, by Kubernetes' documentation and by brute force over JSON.
+//! A brute-force reference implementation that decides whether a pod may run on a node. It follows the Kubernetes
+//! documentation and works directly on JSON.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +8,7 @@ use serde_json::Value;
 pub(super) struct Judge {
     nodes: Vec<Value>,
     namespaces: Vec<Value>,
-    /// By node.
+    /// The pods on each node, in the same order as `nodes`.
     pods: Vec<Vec<Value>>,
 }
 
@@ -33,7 +34,7 @@ impl Judge {
         }
     }
 
-    /// A node on which the pod may run: any, or only the one named.
+    /// Returns a node on which the pod may run. If `only` is set, considers only the node with that name.
     pub(super) fn fitting(&self, pod: &Value, only: Option<&str>) -> Option<&Value> {
         let mut nodes: Vec<&Value> = self
             .nodes
@@ -90,7 +91,7 @@ impl Judge {
             .flat_map(|(node, pods)| pods.iter().map(move |pod| (node, pod)))
     }
 
-    /// The domains of the pods that a term selects.
+    /// The topology domains of the pods that an affinity term selects.
     fn domains(&self, term: &Value, owner: &Value) -> Vec<&str> {
         self.placed()
             .filter(|(_, other)| self.selects(term, owner, other))
@@ -98,7 +99,7 @@ impl Judge {
             .collect()
     }
 
-    /// The selected pods in each eligible domain.
+    /// Counts the pods that a topology spread constraint selects in each eligible domain.
     fn counts(&self, rule: &Value, pod: &Value) -> BTreeMap<&str, u64> {
         let mut counts = BTreeMap::new();
         for (node, others) in self.nodes.iter().zip(&self.pods) {
@@ -186,7 +187,7 @@ fn tolerates(pod: &Value, node: &Value) -> bool {
     })
 }
 
-/// In thousandths, or in MiB.
+/// Parses a resource quantity: memory to MiB, other resources to milli-units.
 fn amount(value: &Value) -> usize {
     let text = value.as_str().unwrap_or("0");
     let mut units = [("m", 1), ("Mi", 1), ("Gi", 1024), ("", 1000)].into_iter();

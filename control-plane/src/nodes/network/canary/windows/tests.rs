@@ -9,11 +9,11 @@ fn step(weight_percent: u8) -> Step {
     }
 }
 
-/// So many requests to the canary.
+/// A gateway's observation of `requests` requests to the canary.
 fn observed(weight_percent: u8, requests: u64) -> Observed {
     let counts = |requests| Counts {
         errors: 0,
-        // The last bucket is none that there is.
+        // Latency bucket 200 is deliberately out of range.
         latency: [(40, requests), (200, 7)].into(),
     };
     Observed {
@@ -26,9 +26,8 @@ fn observed(weight_percent: u8, requests: u64) -> Observed {
     }
 }
 
-/// Plays a script of `SECOND GATEWAY/INSTANCE WEIGHT REQUESTS`, what a gateway says, and of
-/// `SECOND WEIGHT`, what the Ingress says. Returns the requests that were counted of the step, and its
-/// age.
+/// Runs a comma-separated script. `SECOND GATEWAY/INSTANCE WEIGHT REQUESTS` is a gateway report, and `SECOND WEIGHT`
+/// sets the Ingress's canary weight. Returns the requests counted for the current step, and the step's age.
 fn played(script: &str) -> (u64, u64) {
     let (began, key) = (Instant::now(), Key::new(Kind::Ingress, "d", "web"));
     let (mut windows, mut now) = (Windows::default(), began);

@@ -51,8 +51,8 @@ pub(super) fn failed(unsent: Unsent, is_pooled: bool, progress: Option<&Progress
         (None, false) => Failure::Broken,
     };
     let by_client = progress.and_then(client_error).is_some();
-    // An endpoint may close a pooled connection at any time. Only a TCP timeout on such a connection counts against
-    // it.
+    // An endpoint may close a pooled connection at any time, so a failure on a pooled connection counts against the
+    // endpoint only if it is a TCP timeout.
     let is_at_fault = !is_pooled || is_tcp_timeout(&unsent.error);
     Failed {
         failure,

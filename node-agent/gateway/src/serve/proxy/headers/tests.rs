@@ -1,4 +1,4 @@
-//! Heads of requests on their way to an endpoint, as tables.
+//! Table-driven tests of how request headers are rewritten for the upstream endpoint.
 
 use super::*;
 

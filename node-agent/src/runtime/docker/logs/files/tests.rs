@@ -1,4 +1,4 @@
-//! Files that are renamed while they are read, as the Engine does it.
+//! Tests of reading log files while Docker rotates them.
 
 use std::fs;
 
@@ -10,7 +10,7 @@ fn record(number: usize) -> String {
         + "\n"
 }
 
-/// A log of at most three files, as the Engine keeps it.
+/// A simulated Docker container log that rotates through at most three files.
 struct Log {
     dir: tempfile::TempDir,
     written: usize,
@@ -72,7 +72,7 @@ async fn every_record_comes_once_and_in_order_over_many_files() {
         if turn % 3 == 0 {
             found.extend(numbers(&mut files).await);
         }
-        // The reader is slower than the Engine removes files.
+        // The reader falls behind, so rotation deletes files that it has not read yet.
         log.rotate();
         files.open_rotated().await.unwrap();
     }

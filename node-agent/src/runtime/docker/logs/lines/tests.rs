@@ -1,16 +1,16 @@
-//! Lines out of records, as tables.
+//! Table-driven tests of assembling log lines from Docker's log records.
 
 use super::*;
 
-/// A record with a time for each number of a line.
+/// A Docker JSON log record whose timestamp is derived from the line number.
 fn record(stream: &str, line: usize, text: &str) -> Vec<u8> {
     let time = format!("2026-11-23T01:46:{line:02}.5Z");
     let record = serde_json::json!({"log": text, "stream": stream, "time": time});
     record.to_string().into_bytes()
 }
 
-/// Records from words such as `1:one` (the end of a line) and `2:tw+` (more follows); those on stderr begin
-/// with `!`.
+/// Builds log records from `LINE:TEXT` words. `1:one` ends its line, `2:tw+` is a partial line, and a leading `!` means
+/// stderr.
 fn records(words: &str) -> impl Iterator<Item = Vec<u8>> {
     words.split(' ').map(|word| {
         let (stream, word) = match word.strip_prefix('!') {

@@ -7,7 +7,8 @@ use super::*;
 use crate::controllers::node_health;
 use crate::controllers::world::World;
 
-/// Who reaches what: the number of a witness, and an address. `None` is a witness that does not reply.
+/// A simulated network: given the number of a probing node and an address, returns whether that node reaches the
+/// address. `None` means that the probing node does not reply.
 type Network = fn(u8, [u8; 4]) -> Option<bool>;
 
 const POD: [u8; 4] = [10, 42, 1, 7];
@@ -35,7 +36,8 @@ fn annotate(world: &mut World, annotations: Value) {
     world.patch(&n1(), json!({"metadata": {"annotations": annotations}}));
 }
 
-/// Nodes `n1`…; the agent of `n1`, which has a pod that tolerates no silence, is about to stop.
+/// A cluster with nodes `n1`, `n2`, …, where the agent of `n1` is about to stop. `n1` runs a pod that does not tolerate
+/// an unreachable node.
 fn stopping(nodes: u8) -> World {
     let mut world = World::new(1);
     for n in 1..=nodes {
@@ -62,7 +64,7 @@ fn heartbeats(silence: u64) -> Heartbeats {
     }
 }
 
-/// Runs rounds under a new leader.
+/// Runs probe rounds with a fresh monitor, as a newly elected leader would.
 fn probe(world: &mut World, rounds: u32, network: Network) {
     let mut monitor = GraceMonitor::default();
     for _ in 0..rounds {

@@ -1,4 +1,4 @@
-//! Which autoscalers are admitted, and what `autoscaling/v1` shows of them.
+//! Tests of autoscaler validation and of the conversion to `autoscaling/v1`.
 
 use serde_json::json;
 use skiff_api::Resource;

@@ -1,4 +1,4 @@
-//! The arithmetic of autoscalers: tables, and laws for any input.
+//! Table-driven and property tests of the autoscaler's replica calculation.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::controllers::workloads::autoscale::behavior::{Behavior, History};
 use crate::controllers::workloads::autoscale::ratio::Reading::{self, Missing, Unready, Used};
 use crate::controllers::workloads::autoscale::ratio::Sample;
 
-/// The count for pods that request 100 and should use 50.
+/// The recommended replica count for pods that have a request of 100 and a target usage of 50.
 fn count(readings: &[Reading]) -> Option<i64> {
     let sample = |reading: &Reading| Sample {
         reading: *reading,
@@ -25,7 +25,7 @@ fn count(readings: &[Reading]) -> Option<i64> {
     )
 }
 
-/// The counts after passes that are ten seconds apart, beginning with ten replicas.
+/// Returns the replica count after each autoscaler pass. Passes are ten seconds apart and start from ten replicas.
 fn course(behavior: &Value, recommendations: &[i64]) -> Vec<i64> {
     let behavior = Behavior::of(&json!({"spec": {"behavior": behavior}}));
     let (mut history, mut replicas) = (History::default(), 10);
@@ -107,7 +107,7 @@ proptest! {
         let rules = rules(10 * passes, "Min", pods);
         let counts = [vec![10, 10], course(&json!({"scaleUp": rules, "scaleDown": rules}), &wishes)].concat();
         for (pass, of) in counts.windows(3).enumerate() {
-            // A step ends within the policy, counted from the start of its period.
+            // The change since the start of the policy's period never exceeds the policy's limit.
             prop_assert!((of[2] - of[1]).signum() * (of[2] - of[0]) <= pods);
             for wish in wishes[..=pass].iter().rev().take(passes) {
                 prop_assert!((of[1].min(*wish)..=of[1].max(*wish)).contains(&of[2]));

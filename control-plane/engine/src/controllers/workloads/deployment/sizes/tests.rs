@@ -1,7 +1,8 @@
 use super::*;
 use proptest::prelude::*;
 
-/// `3/2` is a set of 3 replicas of which 2 are available; `3/2@4` was sized for 4 at most.
+/// Parses a ReplicaSet size. `3/2` means 3 replicas, 2 of them available. The suffix `@4` means that it was last scaled
+/// for a Deployment maximum of 4 pods.
 fn size(name: String, age: i64, text: &str) -> SetSize {
     let (text, most) = text.split_once('@').unwrap_or((text, ""));
     let (replicas, available) = text.split_once('/').unwrap();
@@ -17,7 +18,7 @@ fn size(name: String, age: i64, text: &str) -> SetSize {
     }
 }
 
-/// The new set first, then the old ones, the oldest last.
+/// Parses space-separated ReplicaSet sizes, ordered from newest to oldest.
 fn sizes(text: &str) -> Vec<SetSize> {
     let texts = text.split(' ').enumerate();
     texts
@@ -35,7 +36,7 @@ fn shown(all: &[SetSize]) -> String {
     shown.collect::<Vec<_>>().join(" ")
 }
 
-/// Name, (replicas, surge, unavailable), the new set and the old ones, the sizes then.
+/// Columns: case name, (replicas, max surge, max unavailable), ReplicaSet sizes from newest to oldest, expected sizes.
 type Roll = (&'static str, (i64, i64, i64), &'static str, &'static str);
 const ROLLS: [Roll; 14] = [
     ("the first rollout", (3, 1, 1), "0/0", "3"),
@@ -117,7 +118,7 @@ fn a_rolling_update_moves_as_far_as_its_bounds_allow() {
 #[test]
 fn a_new_count_is_shared_out() {
     let cases = [
-        // name, (replicas, surge), new and old, the sizes then
+        // Columns: case name, (replicas, max surge), ReplicaSet sizes from newest to oldest, expected sizes.
         ("the only set takes it all", (5, 1), "3/3@4", "5"),
         (
             "the only active set takes it all",
@@ -194,11 +195,12 @@ proptest! {
         let available = |all: &[SetSize]| all.iter().map(SetSize::available).sum::<i64>();
         let (before, had) = (sum(&all), available(&all));
         let (new, mut old) = split(&mut all);
-        // More of the new set than is wanted is the user's doing: it shrinks whatever it holds.
+        // The new ReplicaSet exceeds the desired count only if the user scaled down. The excess is removed even if
+        // those pods are available.
         let excess = (new.replicas - bounds.replicas).max(0);
         roll(&bounds, new, &mut old);
         prop_assert!(sum(&all) <= before.max(bounds.max_total()), "no more than the surge");
-        // Whoever goes may be available: at worst all that went were.
+        // In the worst case, every removed pod was available.
         prop_assert!(available(&all) >= (had - excess).min(bounds.min_available()), "enough stay available");
         prop_assert!(all[0].replicas <= bounds.replicas);
         let again = all.clone();

@@ -6,7 +6,7 @@ use skiff_api::{Key, Kind, NODE_LOST, UNREACHABLE};
 use super::*;
 use crate::controllers::world::{World, template};
 
-/// A set of so many pods, all ready, each on a node of its own: `n0`, `n1`, ….
+/// Test fixture: a ReplicaSet whose pods are all ready, each on its own node (`n0`, `n1`, …).
 struct Town {
     world: World,
     first: Vec<Key>,
@@ -32,7 +32,7 @@ impl Town {
         Self { world, first }
     }
 
-    /// Nothing is heard of a pod, nor of its node.
+    /// Marks a pod as lost and its node as unreachable.
     fn lose(&mut self, pod: &Key) {
         let node = self.node_of(pod);
         self.world.change(&node, |node| {
@@ -46,7 +46,7 @@ impl Town {
         self.start();
     }
 
-    /// Both are heard again; the pod is ready or not.
+    /// Makes a lost pod and its node reachable again, and sets the pod's readiness.
     fn find(&mut self, pod: &Key, ready: bool) {
         let (node, now) = (self.node_of(pod), self.world.now.rfc3339());
         self.world.change(pod, |pod| {
@@ -76,7 +76,7 @@ impl Town {
         Key::cluster(Kind::Node, &node.unwrap())
     }
 
-    /// What was made runs on the last node.
+    /// Starts all unscheduled pods on node `n0`.
     fn start(&mut self) {
         for pod in self.world.active() {
             if pod.pod().unwrap().node.is_none() {
@@ -91,14 +91,14 @@ impl Town {
         self.world.settle();
     }
 
-    /// The pods that were made later and that nobody deleted.
+    /// The active pods that are not among the original pods.
     fn others(&self) -> Vec<Object> {
         let mut all = self.world.active();
         all.retain(|pod| !self.first.contains(pod.key()));
         all
     }
 
-    /// Whether exactly the first ones are there.
+    /// Whether the active pods are exactly the original pods.
     fn is_as_before(&self) -> bool {
         self.others().is_empty() && self.world.active().len() == self.first.len()
     }
@@ -173,7 +173,7 @@ fn pods_that_get_ready_one_after_the_other_all_stay() {
 fn a_pod_and_its_stand_in_are_one_replica() {
     type Row<'a> = (&'a str, &'a [(usize, usize)], usize, usize, &'a [usize]);
     let cases: [Row<'_>; 6] = [
-        // name, pairs, active, desired, who goes
+        // Columns: case name, pairs of a pod and its replacement, active pods, desired replicas, pods to delete.
         ("nobody stands in", &[], 4, 2, &[0, 1]),
         ("one is both", &[(0, 1)], 4, 3, &[]),
         ("two are two", &[(0, 1), (3, 2)], 6, 4, &[]),
@@ -221,7 +221,7 @@ fn a_node_that_comes_and_goes_costs_one_replacement() {
 #[test]
 fn whoever_stood_in_for_a_stand_in_goes_first() {
     the_third_goes_first(Duration::ZERO);
-    // The leader that made the second one had a clock that was ahead.
+    // The leader that created the first replacement pod had a clock that was an hour ahead.
     the_third_goes_first(Duration::from_secs(3600));
 }
 
