@@ -332,6 +332,11 @@ impl AgentStep<'_> {
             let status = report::status(&report::StatusInputs {
                 pod,
                 observed,
+                is_starting: self
+                    .process
+                    .flights
+                    .get(uid)
+                    .is_some_and(PodWork::is_starting),
                 failures: &self.process.failures,
                 health: &health,
                 termination_messages: &words,

@@ -295,6 +295,7 @@ impl Reconciler {
             let status = report::status(&StatusInputs {
                 pod,
                 observed,
+                is_starting: state.tasks.is_starting(&pod.pod.uid),
                 failures: &failures,
                 health: &health,
                 termination_messages: state.terminations.all(),

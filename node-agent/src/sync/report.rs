@@ -31,6 +31,8 @@ pub struct StatusInputs<'a> {
     pub pod: &'a DesiredPod,
     /// The pod's existing sandboxes and containers.
     pub observed: &'a ObservedPod,
+    /// Whether work that starts one of the pod's containers is in progress.
+    pub is_starting: bool,
     /// Recent failed starts.
     pub failures: &'a Failures,
     /// The probe results.

@@ -46,6 +46,13 @@ impl PodWork {
             actions: actions.into(),
         }
     }
+
+    /// Whether one of the remaining actions starts a container.
+    pub(super) fn is_starting(&self) -> bool {
+        self.actions
+            .iter()
+            .any(|action| matches!(action, Action::StartContainer { .. }))
+    }
 }
 
 /// Why an action failed.

@@ -73,6 +73,13 @@ impl PodTasks {
         self.pods.contains_key(uid)
     }
 
+    /// Whether the pod has a running task that starts containers.
+    pub(super) fn is_starting(&self, uid: &str) -> bool {
+        self.pods
+            .get(uid)
+            .is_some_and(|task| task.longest_grace.is_none())
+    }
+
     /// Spawns a background task for a pod, unless its previous one is still running. Otherwise the tasks would pile up
     /// on a hung disk, each blocking a thread forever.
     pub(super) fn background(

@@ -3,6 +3,7 @@
 use super::containers::ContainerReport;
 use super::{DEADLINE_EXCEEDED, OVERDUE, StatusInputs};
 use crate::pod::Role;
+use crate::runtime::ContainerState;
 use crate::sync::actions::{EVICTED, has_failed_init};
 
 /// The pod-level reason and message, set when the pod is terminated by eviction or a deadline.
@@ -21,6 +22,20 @@ pub(super) fn of(inputs: &StatusInputs<'_>, reported: &[ContainerReport]) -> (&'
     // replacement may start at once.
     let is_ending =
         inputs.pod.evicted.is_some() || inputs.pod.deadline.is_some_and(|at| at <= inputs.now);
+    if (is_ending || inputs.pod.deletion.is_some()) && may_still_start(inputs) {
+        let stored = inputs
+            .pod
+            .wire
+            .status
+            .as_ref()
+            .and_then(|status| status.phase.as_deref());
+        let phase = if stored == Some("Running") {
+            "Running"
+        } else {
+            "Pending"
+        };
+        return (phase, Cause::default());
+    }
     if is_ending && reported.iter().any(ContainerReport::is_running) {
         return ("Running", Cause::default());
     }
@@ -88,4 +103,12 @@ fn stored_terminal_phase(inputs: &StatusInputs<'_>) -> Option<(&'static str, Cau
             message: status.message.clone(),
         },
     ))
+}
+
+/// Whether a start that began before the pod had to end can still succeed. A deletion aborts the agent's task, but
+/// Docker completes the start of a container that it has already created.
+fn may_still_start(inputs: &StatusInputs<'_>) -> bool {
+    let mut states = inputs.observed.all().map(|container| &container.state);
+    inputs.is_starting
+        || inputs.pod.deletion.is_some() && states.any(|state| *state == ContainerState::Created)
 }

@@ -107,6 +107,7 @@ fn judged(
     status(&StatusInputs {
         pod,
         observed: sight,
+        is_starting: false,
         failures,
         health,
         termination_messages: &words,
