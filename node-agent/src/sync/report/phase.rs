@@ -23,18 +23,7 @@ pub(super) fn of(inputs: &StatusInputs<'_>, reported: &[ContainerReport]) -> (&'
     let is_ending =
         inputs.pod.evicted.is_some() || inputs.pod.deadline.is_some_and(|at| at <= inputs.now);
     if (is_ending || inputs.pod.deletion.is_some()) && may_still_start(inputs) {
-        let stored = inputs
-            .pod
-            .wire
-            .status
-            .as_ref()
-            .and_then(|status| status.phase.as_deref());
-        let phase = if stored == Some("Running") {
-            "Running"
-        } else {
-            "Pending"
-        };
-        return (phase, Cause::default());
+        return (stored_active_phase(inputs), Cause::default());
     }
     if is_ending && reported.iter().any(ContainerReport::is_running) {
         return ("Running", Cause::default());
@@ -111,4 +100,13 @@ fn may_still_start(inputs: &StatusInputs<'_>) -> bool {
     let mut states = inputs.observed.all().map(|container| &container.state);
     inputs.is_starting
         || inputs.pod.deletion.is_some() && states.any(|state| *state == ContainerState::Created)
+}
+
+/// The phase that the servers have for a pod that has not terminated.
+fn stored_active_phase(inputs: &StatusInputs<'_>) -> &'static str {
+    let status = inputs.pod.wire.status.as_ref();
+    match status.and_then(|status| status.phase.as_deref()) {
+        Some("Running") => "Running",
+        Some(_) | None => "Pending",
+    }
 }
