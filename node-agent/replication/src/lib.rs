@@ -1,0 +1,1 @@
+//! Synchronous replication of a volume image between nodes.
