@@ -1,1 +1,4 @@
-//! Synchronous replication of a volume image between nodes.
+//! Keeps a volume's image identical on several nodes. [`protocol`] decides, a volume process ([`run`]) performs the I/O
+//! for one copy, and the agent's [`Supervisor`] manages those processes. Knows nothing of file systems or pods.
+
+pub mod protocol;

@@ -1,0 +1,151 @@
+//! The messages between two copies, and their encoding: a 32-bit length, a tag and big-endian fields. Volume processes
+//! of different releases talk to each other, so the encoding must never change.
+
+use bytes::{Buf as _, BufMut as _, Bytes};
+use skiff_api::volume::replication::ImageId;
+
+/// The longest reason of a refusal that is kept.
+const MAX_REASON_BYTES: usize = 256;
+
+/// A message between the primary and another copy.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "each variant describes its fields")]
+pub enum Message {
+    /// The primary's first message, with the epoch and version of its placement.
+    Hello { epoch: u64, version: u64 },
+    /// Accepts the primary, and names the copy's image.
+    Welcome(ImageId),
+    /// Refuses the primary, with the reason.
+    Refuse(String),
+    /// Data to write.
+    Write { offset: u64, data: Bytes },
+    /// Asks to sync everything before this position in the stream.
+    Flush(u64),
+    /// Everything before this position is durable.
+    Flushed(u64),
+    /// The hashes of a range's blocks at this point in the stream. Those of trailing zero blocks are omitted.
+    Compare {
+        offset: u64,
+        length: u32,
+        hashes: Bytes,
+    },
+    /// Answers the oldest open comparison, with a bit for each block that differs.
+    Differences(u128),
+    /// Shows that the sender is reachable.
+    Ping,
+}
+
+impl Message {
+    /// The longest encoded message, without its length.
+    pub const MAX_BYTES: u32 = super::MAX_WRITE_BYTES + 16;
+
+    /// Appends the message with its length.
+    pub fn encode(&self, to: &mut Vec<u8>) {
+        let mut put = |tag: u8, fields: &[&[u8]]| {
+            let length = 1 + fields.iter().map(|field| field.len()).sum::<usize>();
+            to.put_u32(u32::try_from(length).unwrap_or(u32::MAX));
+            to.put_u8(tag);
+            fields.iter().for_each(|field| to.put_slice(field));
+        };
+        match self {
+            Self::Hello { epoch, version } => {
+                put(1, &[&epoch.to_be_bytes(), &version.to_be_bytes()])
+            }
+            Self::Welcome(image) => put(2, &[&image.0.to_be_bytes()]),
+            Self::Refuse(reason) => put(3, &[reason.as_bytes()]),
+            Self::Write { offset, data } => put(4, &[&offset.to_be_bytes(), data]),
+            Self::Flush(position) => put(5, &[&position.to_be_bytes()]),
+            Self::Flushed(position) => put(6, &[&position.to_be_bytes()]),
+            Self::Compare {
+                offset,
+                length,
+                hashes,
+            } => put(7, &[&offset.to_be_bytes(), &length.to_be_bytes(), hashes]),
+            Self::Differences(blocks) => put(8, &[&blocks.to_be_bytes()]),
+            Self::Ping => put(9, &[]),
+        }
+    }
+
+    /// Decodes the bytes that follow a length; `None` if they are malformed.
+    #[must_use]
+    pub fn decode(mut from: Bytes) -> Option<Self> {
+        Some(match from.try_get_u8().ok()? {
+            1 => Self::Hello {
+                epoch: from.try_get_u64().ok()?,
+                version: from.try_get_u64().ok()?,
+            },
+            2 => Self::Welcome(ImageId(from.try_get_u64().ok()?)),
+            3 => {
+                from.truncate(MAX_REASON_BYTES);
+                Self::Refuse(String::from_utf8_lossy(&from).replace(char::is_control, " "))
+            }
+            4 => Self::Write {
+                offset: from.try_get_u64().ok()?,
+                data: from,
+            },
+            5 => Self::Flush(from.try_get_u64().ok()?),
+            6 => Self::Flushed(from.try_get_u64().ok()?),
+            7 => Self::Compare {
+                offset: from.try_get_u64().ok()?,
+                length: from.try_get_u32().ok()?,
+                hashes: from,
+            },
+            8 => Self::Differences(from.try_get_u128().ok()?),
+            9 => Self::Ping,
+            _ => return None,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_encoding_is_stable_and_truncated_messages_do_not_decode_to_the_original() {
+        let data = Bytes::from_static(b"ab");
+        let rows = [
+            (
+                Message::Hello {
+                    epoch: 1,
+                    version: 2,
+                },
+                "000000110100000000000000010000000000000002",
+            ),
+            (Message::Welcome(ImageId(3)), "00000009020000000000000003"),
+            (Message::Refuse("ab".into()), "00000003036162"),
+            (
+                Message::Write {
+                    offset: 4,
+                    data: data.clone(),
+                },
+                "0000000b0400000000000000046162",
+            ),
+            (Message::Flush(5), "00000009050000000000000005"),
+            (Message::Flushed(6), "00000009060000000000000006"),
+            (
+                Message::Compare {
+                    offset: 7,
+                    length: 8,
+                    hashes: data,
+                },
+                "0000000f070000000000000007000000086162",
+            ),
+            (
+                Message::Differences(9),
+                "000000110800000000000000000000000000000009",
+            ),
+            (Message::Ping, "0000000109"),
+        ];
+        for (message, expected) in rows {
+            let mut encoded = Vec::new();
+            message.encode(&mut encoded);
+            assert_eq!(hex::encode(&encoded), expected);
+            let body = Bytes::from(encoded).slice(4..);
+            for end in 0..=body.len() {
+                let is_same = Message::decode(body.slice(..end)).as_ref() == Some(&message);
+                assert_eq!(is_same, end == body.len(), "{message:?} cut at {end}");
+            }
+        }
+    }
+}

@@ -1,0 +1,347 @@
+//! The primary's stream to one other copy. It keeps each write until the copy has synced it, so that an in-sync copy
+//! can reconnect without a resync. A copy that is or may become in sync must never miss a write.
+
+use std::collections::VecDeque;
+use std::io;
+
+use bytes::Bytes;
+use skiff_api::volume::replication::{ImageId, LinkReport, Placement, Proposal};
+
+use super::resync::{Range, Resync};
+use super::{Action, Disk, LinkId, Message, STALLED_TICKS, Shared, UNREACHABLE_TICKS};
+
+/// Ticks between attempts to connect to an unreachable copy. Before that, every tick makes one.
+const RETRY_TICKS: u32 = 4;
+
+#[derive(Debug, Default)]
+enum Phase {
+    /// Receives no writes.
+    #[default]
+    Stale,
+    /// Receives writes, but flushes do not wait for it.
+    Resyncing(ImageId, Resync),
+    /// Was identical at this position. From here on, flushes wait for it.
+    Verified(ImageId, u64),
+    /// The proposal may commit at any time, until a newer placement shows its outcome.
+    Proposed(ImageId),
+    InSync(ImageId),
+}
+
+/// Positions in the primary's sequence of writes.
+#[derive(Debug)]
+pub(super) struct Positions {
+    /// The latest position that was given out.
+    pub(super) latest: u64,
+    /// What the primary and the required copies must make durable.
+    pub(super) wanted: u64,
+    /// What is durable on the primary.
+    pub(super) synced: u64,
+}
+
+impl Positions {
+    pub(super) const fn next(&mut self) -> u64 {
+        self.latest += 1;
+        self.latest
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Peer {
+    phase: Phase,
+    pub(super) link: Option<LinkId>,
+    is_welcomed: bool,
+    /// The unsynced writes: position, offset and data.
+    log: VecDeque<(u64, u64, Bytes)>,
+    pub(super) log_bytes: usize,
+    /// The part of the log for which no flush was sent.
+    unrequested_bytes: usize,
+    requested: u64,
+    flushed: u64,
+    /// Ticks since the last message on a welcomed link.
+    silent_ticks: u32,
+    /// Ticks since the link was opened, closed or heard from.
+    link_ticks: u32,
+    /// Ticks for which an answer has been due.
+    stalled_ticks: u32,
+    has_lost_image: bool,
+    resync_sent_bytes: u64,
+    problem: Option<String>,
+}
+
+impl Peer {
+    const fn is_required(&self) -> bool {
+        !matches!(self.phase, Phase::Stale | Phase::Resyncing(..))
+    }
+
+    /// Whether a flush up to `position` must still wait for this copy.
+    pub(super) const fn holds_up(&self, position: u64) -> bool {
+        self.is_required() && self.flushed < position
+    }
+
+    /// Follows a newer placement, which records `in_sync` for this copy.
+    pub(super) fn assign<D>(
+        &mut self,
+        in_sync: Option<ImageId>,
+        has_grown: bool,
+        positions: &Positions,
+        shared: &mut Shared<D>,
+    ) {
+        match (&self.phase, in_sync) {
+            (Phase::Proposed(ours) | Phase::InSync(ours), Some(image)) if *ours == image => {
+                self.phase = Phase::InSync(image);
+            }
+            // Another run established this, which is possible only while this run has written nothing.
+            (_, Some(image)) => {
+                self.reset(shared);
+                self.phase = Phase::InSync(image);
+                self.flushed = positions.latest;
+            }
+            (Phase::InSync(_), None) => self.reset(shared),
+            // The copy may lack the new space, which it checks when it is connected to.
+            (_, None) if has_grown => self.reset(shared),
+            (Phase::Proposed(image), None) if self.is_welcomed => {
+                self.phase = Phase::Verified(*image, self.flushed.min(positions.synced));
+            }
+            (Phase::Proposed(_), None) => self.reset(shared),
+            (Phase::Stale | Phase::Resyncing(..) | Phase::Verified(..), None) => {}
+        }
+    }
+
+    /// Closes the link, and forgets what the copy has received.
+    pub(super) fn reset<D>(&mut self, shared: &mut Shared<D>) {
+        shared.actions.extend(self.link.map(Action::Disconnect));
+        *self = Self {
+            silent_ticks: self.silent_ticks,
+            resync_sent_bytes: self.resync_sent_bytes,
+            problem: self.problem.take(),
+            ..Self::default()
+        };
+    }
+
+    pub(super) fn disconnect<D>(&mut self, reason: &str, shared: &mut Shared<D>) {
+        shared
+            .actions
+            .extend(self.link.take().map(Action::Disconnect));
+        self.is_welcomed = false;
+        self.link_ticks = 0;
+        self.problem = Some(reason.into());
+        if !matches!(self.phase, Phase::Proposed(_) | Phase::InSync(_)) {
+            self.reset(shared);
+        }
+    }
+
+    fn send<D>(&self, message: Message, shared: &mut Shared<D>) {
+        if let Some(link) = self.link.filter(|_| self.is_welcomed) {
+            shared.send(link, message);
+        }
+    }
+
+    pub(super) fn write<D>(
+        &mut self,
+        position: u64,
+        offset: u64,
+        data: Bytes,
+        shared: &mut Shared<D>,
+    ) {
+        if !matches!(self.phase, Phase::Stale) {
+            self.log_bytes += data.len();
+            self.unrequested_bytes += data.len();
+            self.log.push_back((position, offset, data.clone()));
+            self.send(Message::Write { offset, data }, shared);
+        }
+    }
+
+    pub(super) fn tick<D>(&mut self, node: &str, placement: &Placement, shared: &mut Shared<D>) {
+        self.silent_ticks = self.silent_ticks.saturating_add(1);
+        self.link_ticks += 1;
+        if self.requested > self.flushed || matches!(self.phase, Phase::Resyncing(..)) {
+            self.stalled_ticks = self.stalled_ticks.saturating_add(1);
+        }
+        if self.link.is_none() {
+            if self.silent_ticks < UNREACHABLE_TICKS || self.link_ticks >= RETRY_TICKS {
+                let link = *self.link.insert(shared.new_link());
+                self.link_ticks = 0;
+                let Placement { epoch, version, .. } = *placement;
+                shared.push(Action::Connect(link, node.into()));
+                shared.send(link, Message::Hello { epoch, version });
+            }
+        } else if self.link_ticks >= UNREACHABLE_TICKS {
+            self.disconnect("the node does not answer on its replication port", shared);
+        } else if self.stalled_ticks > 0 && self.stalled_ticks.is_multiple_of(STALLED_TICKS) {
+            self.disconnect("the node's disk or its link is too slow", shared);
+        } else {
+            self.send(Message::Ping, shared);
+        }
+    }
+
+    pub(super) fn receive(
+        &mut self,
+        message: Message,
+        size_bytes: u64,
+        positions: &mut Positions,
+        shared: &mut Shared<impl Disk>,
+    ) -> io::Result<()> {
+        match (self.is_welcomed, message) {
+            (false, Message::Welcome(image)) => self.welcome(image, size_bytes, shared),
+            (_, Message::Refuse(reason)) => self.disconnect(&reason, shared),
+            (true, Message::Flushed(position)) if position <= self.requested => {
+                if position > self.flushed {
+                    (self.flushed, self.stalled_ticks) = (position, 0);
+                }
+                let synced = self.log.partition_point(|(at, ..)| *at <= position);
+                let freed = self.log.drain(..synced).map(|(.., data)| data.len());
+                self.log_bytes -= freed.sum::<usize>();
+            }
+            (true, Message::Differences(blocks)) => self.repair(blocks, positions, shared)?,
+            (true, Message::Ping) => {}
+            _ => self.disconnect("the node sent an unexpected message", shared),
+        }
+        if self.is_welcomed {
+            (self.silent_ticks, self.link_ticks) = (0, 0);
+        }
+        Ok(())
+    }
+
+    fn welcome<D>(&mut self, image: ImageId, size_bytes: u64, shared: &mut Shared<D>) {
+        self.is_welcomed = true;
+        self.problem = None;
+        match self.phase {
+            Phase::Proposed(expected) | Phase::InSync(expected) if expected != image => {
+                self.has_lost_image = true;
+                self.disconnect("the node has lost its image", shared);
+            }
+            Phase::Proposed(_) | Phase::InSync(_) => {
+                for (_, offset, data) in self.log.iter().cloned() {
+                    self.send(Message::Write { offset, data }, shared);
+                }
+                if self.requested > self.flushed {
+                    self.send(Message::Flush(self.requested), shared);
+                }
+            }
+            Phase::Stale | Phase::Resyncing(..) | Phase::Verified(..) => {
+                self.resync_sent_bytes = 0;
+                self.phase = Phase::Resyncing(image, Resync::new(size_bytes));
+            }
+        }
+    }
+
+    /// Sends the blocks that differed, as they are now, and compares their range again.
+    fn repair(
+        &mut self,
+        blocks: u128,
+        positions: &mut Positions,
+        shared: &mut Shared<impl Disk>,
+    ) -> io::Result<()> {
+        let range = self.resync().and_then(|resync| resync.answered(blocks));
+        let Some(range) = range.filter(|range| blocks == 0 || !range.is_repaired) else {
+            self.disconnect(
+                "the copy still differs after its repair; check the node's disk",
+                shared,
+            );
+            return Ok(());
+        };
+        self.stalled_ticks = 0;
+        if blocks == 0 {
+            return Ok(());
+        }
+        for (offset, length) in range.blocks(blocks, shared.sizes) {
+            let mut data = vec![0; length];
+            shared.disk.read(offset, &mut data)?;
+            self.resync_sent_bytes += length as u64;
+            self.write(positions.next(), offset, data.into(), shared);
+        }
+        self.compare(
+            Range {
+                is_repaired: true,
+                ..range
+            },
+            shared,
+        )
+    }
+
+    const fn resync(&mut self) -> Option<&mut Resync> {
+        if let Phase::Resyncing(_, resync) = &mut self.phase {
+            Some(resync)
+        } else {
+            None
+        }
+    }
+
+    fn compare(&mut self, range: Range, shared: &mut Shared<impl Disk>) -> io::Result<()> {
+        if let Some(resync) = self.resync() {
+            let (message, size) = resync.compare(range, shared)?;
+            self.resync_sent_bytes += size as u64;
+            self.send(message, shared);
+        }
+        Ok(())
+    }
+
+    /// Continues a resync. It pauses while the log is half full, to leave room for the pod's writes.
+    pub(super) fn advance(
+        &mut self,
+        positions: &mut Positions,
+        shared: &mut Shared<impl Disk>,
+    ) -> io::Result<()> {
+        while self.log_bytes < shared.sizes.log_bytes / 2
+            && let Some(range) = self
+                .resync()
+                .and_then(|resync| resync.next_range(shared.sizes))
+        {
+            self.compare(range, shared)?;
+        }
+        if let Phase::Resyncing(image, resync) = &self.phase
+            && resync.is_complete()
+        {
+            // Both sides compared cached data, so both must sync it.
+            positions.wanted = positions.next();
+            self.phase = Phase::Verified(*image, positions.wanted);
+        }
+        if let Phase::Verified(image, position) = self.phase
+            && self.flushed.min(positions.synced) >= position
+        {
+            self.phase = Phase::Proposed(image);
+        }
+        Ok(())
+    }
+
+    /// Asks the copy to sync, if a flush waits for it or the log is filling up.
+    pub(super) fn request_flush<D>(&mut self, positions: &Positions, shared: &mut Shared<D>) {
+        let is_wanted = self.holds_up(positions.wanted) && self.requested < positions.wanted;
+        if is_wanted || self.unrequested_bytes > shared.sizes.log_bytes / 4 {
+            (self.requested, self.unrequested_bytes) = (positions.latest, 0);
+            self.send(Message::Flush(self.requested), shared);
+        }
+    }
+
+    /// A closed volume waits longer for an unreachable copy, since nothing is delayed and a resync may be avoided.
+    pub(super) fn proposal(&self, node: &str, is_writer: bool) -> Option<Proposal> {
+        let patience = if is_writer {
+            UNREACHABLE_TICKS
+        } else {
+            STALLED_TICKS
+        };
+        let is_lost = self.silent_ticks >= patience
+            || self.stalled_ticks >= STALLED_TICKS
+            || self.has_lost_image;
+        match self.phase {
+            Phase::Proposed(_) | Phase::InSync(_) if is_lost => {
+                Some(Proposal::MarkStale(node.into()))
+            }
+            Phase::Proposed(image) => Some(Proposal::MarkInSync(node.into(), image)),
+            Phase::Stale | Phase::Resyncing(..) | Phase::Verified(..) | Phase::InSync(_) => None,
+        }
+    }
+
+    pub(super) fn report(&self, size_bytes: u64) -> LinkReport {
+        let mut report = LinkReport::default();
+        report.is_connected = self.is_welcomed;
+        report.verified_bytes = match &self.phase {
+            Phase::Resyncing(_, resync) => Some(resync.verified_bytes),
+            Phase::Verified(..) | Phase::Proposed(_) => Some(size_bytes),
+            Phase::Stale | Phase::InSync(_) => None,
+        };
+        report.resync_sent_bytes = self.resync_sent_bytes;
+        report.problem.clone_from(&self.problem);
+        report
+    }
+}

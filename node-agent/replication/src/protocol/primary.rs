@@ -1,0 +1,155 @@
+//! The primary during one epoch: orders writes, and completes a flush when every required copy has synced. It never
+//! stops waiting for a copy on its own; only a newer placement allows that.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::io;
+
+use bytes::Bytes;
+use skiff_api::volume::replication::{Placement, Proposal};
+
+use super::peer::{Peer, Positions};
+use super::{Action, Disk, LinkId, Message, RequestId, Shared};
+
+#[derive(Debug)]
+pub(super) struct Primary {
+    pub(super) peers: BTreeMap<String, Peer>,
+    positions: Positions,
+    size_bytes: u64,
+    /// The position of the pod's latest write.
+    written: u64,
+    /// The position that the running sync covers.
+    syncing: Option<u64>,
+    /// Writes that wait for room in a log.
+    writes: VecDeque<(RequestId, u64, Bytes)>,
+    flushes: VecDeque<(RequestId, u64)>,
+    /// [`Proposal::Close`] may commit at any time, so nothing may be written until a newer placement arrives.
+    pub(super) is_closing: bool,
+}
+
+impl Primary {
+    /// Position 1 stands for what this copy received as a secondary, and may not have synced.
+    pub(super) const fn new() -> Self {
+        Self {
+            peers: BTreeMap::new(),
+            positions: Positions {
+                latest: 1,
+                wanted: 1,
+                synced: 0,
+            },
+            size_bytes: 0,
+            written: 1,
+            syncing: None,
+            writes: VecDeque::new(),
+            flushes: VecDeque::new(),
+            is_closing: false,
+        }
+    }
+
+    /// Follows a newer placement of the same epoch.
+    pub(super) fn assign<D>(&mut self, placement: &Placement, shared: &mut Shared<D>) {
+        self.is_closing = false;
+        let has_grown = self.size_bytes != placement.size_bytes;
+        self.size_bytes = placement.size_bytes;
+        self.peers.retain(|node, peer| {
+            let is_kept = placement.copies.contains_key(node);
+            if !is_kept {
+                peer.reset(shared);
+            }
+            is_kept
+        });
+        for (node, in_sync) in &placement.copies {
+            if *node != placement.primary {
+                let peer = self.peers.entry(node.clone()).or_default();
+                peer.assign(*in_sync, has_grown, &self.positions, shared);
+            }
+        }
+    }
+
+    /// Closes all links, and fails all requests.
+    pub(super) fn resign<D>(mut self, shared: &mut Shared<D>) {
+        self.peers.values_mut().for_each(|peer| peer.reset(shared));
+        let writes = self.writes.iter().map(|(request, ..)| *request);
+        let requests = writes.chain(self.flushes.iter().map(|(request, _)| *request));
+        shared.actions.extend(requests.map(Action::Fail));
+    }
+
+    pub(super) fn write(&mut self, request: RequestId, offset: u64, data: Bytes) {
+        self.writes.push_back((request, offset, data));
+    }
+
+    pub(super) fn flush(&mut self, request: RequestId) {
+        self.positions.wanted = self.positions.wanted.max(self.written);
+        self.flushes.push_back((request, self.written));
+    }
+
+    pub(super) const fn synced(&mut self) {
+        if let Some(position) = self.syncing.take() {
+            self.positions.synced = position;
+        }
+    }
+
+    pub(super) fn receive(
+        &mut self,
+        link: LinkId,
+        message: Message,
+        shared: &mut Shared<impl Disk>,
+    ) -> io::Result<()> {
+        let peer = self.peers.values_mut().find(|peer| peer.link == Some(link));
+        peer.map_or(Ok(()), |peer| {
+            peer.receive(message, self.size_bytes, &mut self.positions, shared)
+        })
+    }
+
+    fn is_durable(&self, position: u64) -> bool {
+        self.positions.synced >= position
+            && !self.peers.values().any(|peer| peer.holds_up(position))
+    }
+
+    /// Does everything that has become possible.
+    pub(super) fn advance(
+        &mut self,
+        wants_close: bool,
+        shared: &mut Shared<impl Disk>,
+    ) -> io::Result<()> {
+        while self
+            .peers
+            .values()
+            .all(|peer| peer.log_bytes < shared.sizes.log_bytes)
+            && let Some((request, offset, data)) = self.writes.front().cloned()
+        {
+            shared.disk.write(offset, &data)?;
+            self.writes.pop_front();
+            self.written = self.positions.next();
+            for peer in self.peers.values_mut() {
+                peer.write(self.written, offset, data.clone(), shared);
+            }
+            shared.push(Action::Complete(request));
+        }
+        for peer in self.peers.values_mut() {
+            peer.advance(&mut self.positions, shared)?;
+        }
+        if wants_close && self.writes.is_empty() {
+            self.positions.wanted = self.positions.wanted.max(self.written);
+            self.is_closing |= self.is_durable(self.written);
+        }
+        for peer in self.peers.values_mut() {
+            peer.request_flush(&self.positions, shared);
+        }
+        if self.positions.synced < self.positions.wanted && shared.try_sync() {
+            self.syncing = Some(self.positions.latest);
+        }
+        while let Some(&(request, position)) = self.flushes.front()
+            && self.is_durable(position)
+        {
+            self.flushes.pop_front();
+            shared.push(Action::Complete(request));
+        }
+        Ok(())
+    }
+
+    pub(super) fn proposal(&self, is_writer: bool) -> Option<Proposal> {
+        let mut peers = self.peers.iter();
+        let close = self.is_closing.then_some(Proposal::Close);
+        close.or_else(|| peers.find_map(|(node, peer)| peer.proposal(node, is_writer)))
+    }
+}
