@@ -41,6 +41,12 @@ pub const ALERTS: &str = "/skiff/v1/alerts";
 pub const ALERT_REMOVE: &str = "/skiff/v1/alerts/remove";
 /// `POST` [`TargetName`](crate::alert::TargetName): sends a test message. The response's `error` says why that failed.
 pub const ALERT_TEST: &str = "/skiff/v1/alerts/test";
+/// `GET`: the backup schedules, with the progress of the running backup.
+pub const BACKUP_SCHEDULES: &str = "/skiff/v1/backups/schedules";
+/// `POST`: requests a run of a backup schedule.
+pub const BACKUP_NOW: &str = "/skiff/v1/backups/now";
+/// `POST`: performs an operation on a backup repository, and streams its progress.
+pub const BACKUP_REPOSITORY: &str = "/skiff/v1/backups/repository";
 /// `GET`: the servers and their Raft state.
 pub const CLUSTER_STATUS: &str = "/skiff/v1/cluster/status";
 /// `GET`: a backup of the control plane.
