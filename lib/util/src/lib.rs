@@ -3,6 +3,7 @@
 mod chain;
 pub mod dial;
 pub mod layout;
+pub mod pass_sockets;
 pub mod systemd;
 
 pub use chain::Chain;

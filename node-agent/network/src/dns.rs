@@ -15,7 +15,6 @@
 pub mod answer;
 mod cache;
 pub mod feed;
-mod handover;
 mod labels;
 pub mod process;
 pub mod records;

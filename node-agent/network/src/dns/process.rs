@@ -17,11 +17,11 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
+use super::Settings;
 use super::feed::{FeedReader, Hello, LINE_MAX, Line};
 use super::resolv_conf::ResolvConf;
 use super::server::Resolver;
 use super::sockets::{self, Sockets};
-use super::{Settings, handover};
 use crate::catalog::Cidr;
 
 /// File name of the Unix socket on which the process receives records.
@@ -215,7 +215,7 @@ impl Process {
             let line: Line = serde_json::from_slice(&text)?;
             if line == Line::HandOver {
                 let sockets = [self.sockets.udp.as_fd(), self.sockets.tcp.as_fd()];
-                handover::send(stream.get_ref(), sockets).await?;
+                skiff_util::pass_sockets::send(stream.get_ref(), sockets).await?;
                 self.handed_over.notify_one();
                 return Ok(());
             }

@@ -12,7 +12,6 @@ use tokio::net::{TcpListener, UdpSocket, UnixStream};
 use tokio::time::{sleep, timeout};
 
 use super::feed::{Hello, Line};
-use super::handover;
 use super::process::{FEED, PID, ProcessConfig, ProcessError};
 
 /// Timeout for the socket handover. A previous process that exceeds it is killed.
@@ -73,7 +72,7 @@ async fn take_over(config: &ProcessConfig) -> io::Result<Option<Sockets>> {
     let mut line = serde_json::to_vec(&Line::HandOver)?;
     line.push(b'\n');
     stream.write_all(&line).await?;
-    let [udp, tcp] = handover::receive(stream.get_ref()).await?;
+    let [udp, tcp] = skiff_util::pass_sockets::receive(stream.get_ref()).await?;
     if hello.listen != config.listen {
         return Ok(None);
     }

@@ -1,5 +1,4 @@
-//! Passes the DNS sockets to another process over a Unix socket (`SCM_RIGHTS`). An upgrade therefore loses no queries:
-//! unread ones stay queued in the sockets.
+//! Passes sockets to another process over a Unix socket (`SCM_RIGHTS`). Unread data stays queued in them.
 
 use std::io::{self, IoSlice, IoSliceMut};
 use std::mem::MaybeUninit;
@@ -12,16 +11,19 @@ use rustix::net::{
 use tokio::io::Interest;
 use tokio::net::UnixStream;
 
-/// Number of sockets passed: one UDP and one TCP.
-pub(super) const SOCKETS: usize = 2;
+/// The most sockets passed at once: the DNS server's UDP and TCP sockets.
+const SOCKETS: usize = 2;
 
 /// A dummy payload. A stream socket cannot carry ancillary data without at least one byte.
 const BYTE: [u8; 1] = [b'!'];
 
 /// Sends the sockets to the peer.
-pub(super) async fn send(
+///
+/// # Errors
+/// The peer has gone.
+pub async fn send<const N: usize>(
     stream: &UnixStream,
-    sockets: [BorrowedFd<'_>; SOCKETS],
+    sockets: [BorrowedFd<'_>; N],
 ) -> io::Result<()> {
     let send = || {
         let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(SOCKETS))];
@@ -37,7 +39,10 @@ pub(super) async fn send(
 }
 
 /// Receives the sockets from the peer.
-pub(super) async fn receive(stream: &UnixStream) -> io::Result<[OwnedFd; SOCKETS]> {
+///
+/// # Errors
+/// The peer has gone, or has sent another number of sockets.
+pub async fn receive<const N: usize>(stream: &UnixStream) -> io::Result<[OwnedFd; N]> {
     let receive = || {
         let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(SOCKETS))];
         let mut control = RecvAncillaryBuffer::new(&mut space);

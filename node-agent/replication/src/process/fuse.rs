@@ -1,0 +1,228 @@
+//! Presents the open volume and its snapshot as FUSE files, whose inode numbers are their ids. The mount is attached
+//! nowhere and is reached through `/proc`, so it never outlives the process or blocks a walk of the data directory.
+
+use std::ffi::OsStr;
+use std::fs::{self, File};
+use std::io;
+use std::os::fd::{AsRawFd as _, OwnedFd};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, UNIX_EPOCH};
+
+use bytes::Bytes;
+use fuser::{Errno, FileAttr, FileHandle, FileType, INodeNo, LockOwner, OpenFlags, Request};
+use rustix::mount::{self, FsMountFlags, FsOpenFlags, MountAttrFlags};
+
+use super::volume::{Core, Reply, Volume};
+use crate::control::Opened;
+use crate::protocol::{Disk as _, MAX_WRITE_BYTES, fits};
+
+/// A file's name is this prefix and its id in hex. `losetup --list` shows it.
+const PREFIX: &str = "skiff-volume-";
+
+pub(super) struct Mount {
+    root: PathBuf,
+    _mount: OwnedFd,
+}
+
+impl Mount {
+    pub(super) fn new(volume: Volume) -> io::Result<Self> {
+        let device = File::options().read(true).write(true).open("/dev/fuse")?;
+        let context = mount::fsopen("fuse", FsOpenFlags::FSOPEN_CLOEXEC)?;
+        let descriptor = device.as_raw_fd().to_string();
+        for (key, value) in [
+            ("source", "skiff"),
+            ("fd", &descriptor),
+            ("rootmode", "40700"),
+            ("user_id", "0"),
+            ("group_id", "0"),
+        ] {
+            mount::fsconfig_set_string(&context, key, value)?;
+        }
+        // The loop device may act for any user's process. The files' mode keeps those users from opening them.
+        mount::fsconfig_set_flag(&context, "allow_other")?;
+        mount::fsconfig_set_flag(&context, "default_permissions")?;
+        mount::fsconfig_create(&context)?;
+        let mount = mount::fsmount(
+            &context,
+            FsMountFlags::FSMOUNT_CLOEXEC,
+            MountAttrFlags::MOUNT_ATTR_NOATIME,
+        )?;
+        let files = Files(volume.clone());
+        let session = fuser::Session::from_fd(
+            files,
+            device.into(),
+            fuser::SessionACL::All,
+            fuser::Config::default(),
+        )?;
+        std::thread::Builder::new()
+            .name("fuse".into())
+            .spawn(move || {
+                let error = session
+                    .run()
+                    .err()
+                    .unwrap_or_else(|| io::Error::other("the FUSE connection was aborted"));
+                volume.with(|core| core.replica.fail(&error));
+            })?;
+        let process = Path::new("/proc").join(fs::read_link("/proc/self")?);
+        Ok(Self {
+            root: process.join(format!("fd/{}", mount.as_raw_fd())),
+            _mount: mount,
+        })
+    }
+
+    pub(super) fn path(&self, id: u64) -> PathBuf {
+        self.root.join(format!("{PREFIX}{id:016x}"))
+    }
+
+    pub(super) fn opened(&self, id: u64, size_bytes: u64) -> Opened {
+        Opened {
+            file: self.path(id),
+            id,
+            size_bytes,
+        }
+    }
+}
+
+struct Files(Volume);
+
+/// The size of a file that is still valid.
+fn size_of(core: &mut Core, id: u64) -> Option<u64> {
+    let open = (core.opened == Some(id)).then(|| core.replica.placement().size_bytes);
+    open.or_else(|| core.snapshot(id).map(|snapshot| snapshot.size_bytes))
+}
+
+fn attributes(ino: INodeNo, size: u64) -> FileAttr {
+    let (kind, perm) = if ino == INodeNo::ROOT {
+        (FileType::Directory, 0o700)
+    } else {
+        (FileType::RegularFile, 0o600)
+    };
+    FileAttr {
+        ino,
+        size,
+        blocks: size / 512,
+        atime: UNIX_EPOCH,
+        mtime: UNIX_EPOCH,
+        ctime: UNIX_EPOCH,
+        crtime: UNIX_EPOCH,
+        kind,
+        perm,
+        nlink: 1,
+        uid: 0,
+        gid: 0,
+        rdev: 0,
+        flags: 0,
+        blksize: 4096,
+    }
+}
+
+fn read(core: &mut Core, id: u64, offset: u64, length: u32) -> Option<Vec<u8>> {
+    let left = size_of(core, id)?.saturating_sub(offset);
+    let mut data = vec![0; usize::try_from(left.min(length.into())).ok()?];
+    let outcome = match core.snapshot(id) {
+        Some(snapshot) => snapshot.read(offset, &mut data),
+        None => core
+            .replica
+            .disk()
+            .read(offset, &mut data)
+            .inspect_err(|error| core.replica.fail(error)),
+    };
+    outcome.ok().map(|()| data)
+}
+
+impl fuser::Filesystem for Files {
+    fn init(&mut self, _: &Request, config: &mut fuser::KernelConfig) -> io::Result<()> {
+        let limited = config.set_max_write(MAX_WRITE_BYTES);
+        limited
+            .map(drop)
+            .map_err(|_| io::ErrorKind::InvalidInput.into())
+    }
+
+    fn lookup(&self, _: &Request, _: INodeNo, name: &OsStr, reply: fuser::ReplyEntry) {
+        let find = || {
+            let id = u64::from_str_radix(name.to_str()?.strip_prefix(PREFIX)?, 16).ok()?;
+            Some(attributes(
+                INodeNo(id),
+                self.0.with(|core| size_of(core, id))?,
+            ))
+        };
+        match find() {
+            Some(attributes) => reply.entry(&Duration::ZERO, &attributes, fuser::Generation(0)),
+            None => reply.error(Errno::ENOENT),
+        }
+    }
+
+    fn getattr(&self, _: &Request, ino: INodeNo, _: Option<FileHandle>, reply: fuser::ReplyAttr) {
+        // A file that is no longer valid keeps a size. An empty one would read as zeros through the page cache.
+        let size = self.0.with(|core| {
+            size_of(core, ino.0).unwrap_or_else(|| core.replica.placement().size_bytes)
+        });
+        reply.attr(&Duration::ZERO, &attributes(ino, size));
+    }
+
+    fn open(&self, _: &Request, _: INodeNo, _: OpenFlags, _: bool, reply: fuser::ReplyOpen) {
+        reply.opened(
+            FileHandle(0),
+            fuser::FopenFlags::FOPEN_DIRECT_IO | fuser::FopenFlags::FOPEN_NOFLUSH,
+        );
+    }
+
+    fn read(
+        &self,
+        _: &Request,
+        ino: INodeNo,
+        _: FileHandle,
+        offset: u64,
+        length: u32,
+        _: OpenFlags,
+        _: Option<LockOwner>,
+        reply: fuser::ReplyData,
+    ) {
+        match self.0.with(|core| read(core, ino.0, offset, length)) {
+            Some(data) => reply.data(&data),
+            None => reply.error(Errno::EIO),
+        }
+    }
+
+    fn write(
+        &self,
+        _: &Request,
+        ino: INodeNo,
+        _: FileHandle,
+        offset: u64,
+        data: &[u8],
+        _: fuser::WriteFlags,
+        _: OpenFlags,
+        _: Option<LockOwner>,
+        reply: fuser::ReplyWrite,
+    ) {
+        let length = u32::try_from(data.len()).unwrap_or(u32::MAX);
+        self.0.with(|core| {
+            if core.opened == Some(ino.0) {
+                let request = core.request(Reply::Write(reply, length));
+                core.replica
+                    .write(request, offset, Bytes::copy_from_slice(data));
+            } else if let Some(snapshot) = core.snapshot(ino.0)
+                && fits(offset, data.len(), snapshot.size_bytes)
+                && snapshot.write(offset, data).is_ok()
+            {
+                reply.written(length);
+            } else {
+                reply.error(Errno::EIO);
+            }
+        });
+    }
+
+    fn fsync(&self, _: &Request, ino: INodeNo, _: FileHandle, _: bool, reply: fuser::ReplyEmpty) {
+        self.0.with(|core| {
+            if core.opened == Some(ino.0) {
+                let request = core.request(Reply::Flush(reply));
+                core.replica.flush(request);
+            } else if core.snapshot(ino.0).is_some() {
+                reply.ok();
+            } else {
+                reply.error(Errno::EIO);
+            }
+        });
+    }
+}

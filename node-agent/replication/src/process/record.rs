@@ -1,0 +1,93 @@
+//! The file `record`: the image's id and its newest assignment. It has two slots, each a CRC-32 and JSON padded with
+//! spaces, which are overwritten in turn. So saving survives a power cut, and never needs free space.
+
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt as _;
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+use skiff_api::volume::replication::{Assignment, ImageId};
+
+/// Enough for three nodes with the longest names.
+const SLOT_BYTES: usize = 4096;
+const SLOTS: [u64; 2] = [0, SLOT_BYTES as u64];
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Record {
+    pub(super) image: ImageId,
+    pub(super) assignment: Assignment,
+}
+
+pub(super) struct RecordFile(File);
+
+impl RecordFile {
+    /// Opens or creates the file, and returns its first intact slot.
+    pub(super) fn open(path: &Path) -> io::Result<(Self, Option<Record>)> {
+        let file = Self(super::open_private(path)?);
+        let record = SLOTS.into_iter().find_map(|offset| file.read(offset));
+        Ok((file, record))
+    }
+
+    fn read(&self, offset: u64) -> Option<Record> {
+        let mut slot = vec![0; SLOT_BYTES];
+        self.0.read_exact_at(&mut slot, offset).ok()?;
+        let (checksum, json) = slot.split_first_chunk()?;
+        let is_intact = crc32fast::hash(json) == u32::from_be_bytes(*checksum);
+        is_intact.then(|| serde_json::from_slice(json).ok())?
+    }
+
+    /// Writes both slots, so that later damage to one cannot bring back an older record.
+    pub(super) fn save(&self, record: &Record) -> io::Result<()> {
+        let room = SLOT_BYTES - size_of::<u32>();
+        let mut json = serde_json::to_vec(record)?;
+        if json.len() > room {
+            return Err(io::Error::other("the volume's assignment is too large"));
+        }
+        json.resize(room, b' ');
+        let slot = [&crc32fast::hash(&json).to_be_bytes(), json.as_slice()].concat();
+        let mut offsets = SLOTS;
+        // A torn slot comes first, while the other is still intact.
+        offsets.sort_by_key(|offset| self.read(*offset).is_some());
+        offsets.into_iter().try_for_each(|offset| {
+            self.0.write_all_at(&slot, offset)?;
+            self.0.sync_data()
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use skiff_api::volume::replication::Placement;
+
+    use super::*;
+
+    #[test]
+    fn either_slot_alone_gives_the_newest_record() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("record");
+        let record = |id| Record {
+            image: ImageId(id),
+            assignment: Assignment {
+                name: "v".into(),
+                placement: Placement::new("a", 1),
+                reserve_bytes: 1,
+                peers: [].into(),
+            },
+        };
+        for (damaged, expected) in [
+            (&SLOTS[..1], Some(2)),
+            (&SLOTS[1..], Some(2)),
+            (&SLOTS[..], None),
+        ] {
+            let (file, _) = RecordFile::open(&path).unwrap();
+            file.save(&record(1)).unwrap();
+            file.save(&record(2)).unwrap();
+            for slot in damaged {
+                // The image's id: the JSON stays valid.
+                file.0.write_all_at(b"7", slot + 13).unwrap();
+            }
+            assert_eq!(RecordFile::open(&path).unwrap().1, expected.map(record));
+        }
+    }
+}

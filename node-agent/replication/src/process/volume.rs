@@ -1,0 +1,155 @@
+//! Shares the state machine between the threads for FUSE, the network and fsync, and performs its actions. Never waits
+//! for a peer or a sync while it holds the lock.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+use std::sync::{Arc, Mutex, mpsc};
+
+use fuser::{Errno, ReplyEmpty, ReplyWrite};
+use tokio::runtime::Handle;
+
+use super::image::Image;
+use super::link::{self, Link};
+use super::snapshot::Snapshot;
+use super::tls::Credentials;
+use crate::protocol::{Action, LinkId, Replica, RequestId, TICK};
+
+/// A FUSE request that waits for the state machine.
+pub(super) enum Reply {
+    Write(ReplyWrite, u32),
+    Flush(ReplyEmpty),
+}
+
+pub(super) struct Core {
+    pub(super) replica: Replica<Image>,
+    pub(super) credentials: Credentials,
+    pub(super) links: BTreeMap<LinkId, Link>,
+    /// The id under which the volume is open.
+    pub(super) opened: Option<u64>,
+    replies: BTreeMap<RequestId, Reply>,
+    requests: u64,
+    syncs: mpsc::Sender<()>,
+    runtime: Handle,
+}
+
+#[derive(Clone)]
+pub(super) struct Volume(Arc<Mutex<Core>>);
+
+impl Volume {
+    /// Starts the thread that syncs and the task that ticks.
+    pub(super) fn start(mut replica: Replica<Image>) -> io::Result<Self> {
+        let file = Arc::clone(&replica.disk().file);
+        let (syncs, requested) = mpsc::channel();
+        let volume = Self(Arc::new(Mutex::new(Core {
+            replica,
+            credentials: Credentials::default(),
+            links: BTreeMap::new(),
+            opened: None,
+            replies: BTreeMap::new(),
+            requests: 0,
+            syncs,
+            runtime: Handle::current(),
+        })));
+        let (syncing, ticking) = (volume.clone(), volume.clone());
+        std::thread::Builder::new()
+            .name("fsync".into())
+            .spawn(move || {
+                for () in requested {
+                    let outcome = file.sync_data();
+                    syncing.with(|core| match outcome {
+                        Ok(()) => core.replica.synced(),
+                        Err(error) => core.replica.fail(&error),
+                    });
+                }
+            })?;
+        tokio::spawn(async move {
+            loop {
+                tokio::time::sleep(TICK).await;
+                ticking.with(|core| core.replica.tick());
+            }
+        });
+        Ok(volume)
+    }
+
+    /// Runs `work`, and then the actions that result from it.
+    pub(super) fn with<T>(&self, work: impl FnOnce(&mut Core) -> T) -> T {
+        // After a panic the state is unknown, and a restart is always safe.
+        let mut core = self.0.lock().unwrap_or_else(|_| std::process::abort());
+        let outcome = work(&mut core);
+        while let Some(action) = core.replica.next_action() {
+            self.perform(action, &mut core);
+        }
+        core.opened = core
+            .replica
+            .is_open()
+            .then(|| core.opened.unwrap_or_else(rand::random));
+        outcome
+    }
+
+    fn perform(&self, action: Action, core: &mut Core) {
+        match action {
+            Action::Connect(id, node) => {
+                let (link, queue) = Link::new();
+                core.links.insert(id, link);
+                core.runtime
+                    .spawn(link::connect(id, node, queue, self.clone()));
+            }
+            Action::Send(id, message) => {
+                if core.links.get(&id).is_some_and(|link| !link.send(message)) {
+                    // Nothing may follow a message that was dropped.
+                    core.links.remove(&id);
+                    core.replica
+                        .disconnected(id, "the node does not read its connection");
+                }
+            }
+            Action::Disconnect(id) => drop(core.links.remove(&id)),
+            Action::Sync => drop(core.syncs.send(())),
+            Action::Complete(request) => match core.replies.remove(&request) {
+                Some(Reply::Write(reply, length)) => reply.written(length),
+                Some(Reply::Flush(reply)) => reply.ok(),
+                None => {}
+            },
+            Action::Fail(request) => match core.replies.remove(&request) {
+                Some(Reply::Write(reply, _)) => reply.error(Errno::EIO),
+                Some(Reply::Flush(reply)) => reply.error(Errno::EIO),
+                None => {}
+            },
+        }
+    }
+}
+
+impl Core {
+    pub(super) fn request(&mut self, reply: Reply) -> RequestId {
+        self.requests += 1;
+        self.replies.insert(RequestId(self.requests), reply);
+        RequestId(self.requests)
+    }
+
+    pub(super) fn snapshot(&mut self, id: u64) -> Option<&mut Snapshot> {
+        self.replica
+            .disk()
+            .snapshot
+            .as_mut()
+            .filter(|snapshot| snapshot.id == id)
+    }
+
+    /// Takes, keeps or releases the snapshot. Any point in an in-sync copy's stream is one that a power cut could leave.
+    pub(super) fn hold_snapshot(&mut self, wanted: Option<u64>, dir: &Path) -> io::Result<()> {
+        let (is_in_sync, size_bytes) = (
+            self.replica.is_in_sync(),
+            self.replica.placement().size_bytes,
+        );
+        let image = self.replica.disk();
+        image
+            .snapshot
+            .take_if(|snapshot| Some(snapshot.id) != wanted);
+        if let (Some(id), None) = (wanted, &image.snapshot) {
+            if !is_in_sync {
+                return Err(io::Error::other("the copy on this node is not in sync"));
+            }
+            image.snapshot = Some(Snapshot::new(id, Arc::clone(&image.file), size_bytes, dir)?);
+        }
+        Ok(())
+    }
+}
