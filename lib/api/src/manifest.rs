@@ -5,6 +5,7 @@
 //! are accepted too.
 
 mod aliases;
+mod anchors;
 mod body;
 mod emit;
 mod encoding;
@@ -19,6 +20,7 @@ use std::sync::Arc;
 use serde_json::Value;
 
 pub use aliases::check_aliases;
+pub use anchors::with_unique_anchors;
 pub use body::RequestBody;
 pub use emit::{to_yaml, to_yaml_with};
 pub use encoding::to_text;

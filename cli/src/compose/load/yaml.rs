@@ -2,7 +2,6 @@
 //! Go's reading of unquoted numbers and dates.
 
 use std::cell::Cell;
-use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::de::{
@@ -20,9 +19,6 @@ const VALUE_BYTES: usize = 32;
 /// While parsing, a tagged value is a mapping with the tag as its only key.
 const RESET: &str = "!reset";
 const OVERRIDE: &str = "!override";
-
-/// Encloses the number that [`number_anchors`] appends to a name.
-const ANCHOR_MARK: &str = "__skiff_anchor__";
 
 /// One YAML document.
 #[derive(Debug)]
@@ -42,7 +38,8 @@ pub(super) fn parse(text: &str) -> Result<Vec<Document>, String> {
         }]);
     }
     skiff_api::manifest::check_cost(text.as_bytes()).map_err(|why| why.to_string())?;
-    let (text, bytes_left) = (&number_anchors(text), &Cell::new(EXPANDED_MAX));
+    let unique = skiff_api::manifest::with_unique_anchors(text);
+    let (text, bytes_left) = (unique.as_deref().unwrap_or(text), &Cell::new(EXPANDED_MAX));
     let mut documents = Vec::new();
     for document in serde_yaml::Deserializer::from_str(text) {
         let value = Reader { text, bytes_left }.deserialize(document);
@@ -52,47 +49,6 @@ pub(super) fn parse(text: &str) -> Result<Vec<Document>, String> {
         }
     }
     Ok(documents)
-}
-
-/// Gives each redefinition of an anchor its own name. After a redefinition, `serde_yaml` resolves aliases to the wrong
-/// anchor. [`Reader`] undoes the change where it was inside a string.
-fn number_anchors(text: &str) -> String {
-    let mut redefinitions: BTreeMap<&str, usize> = BTreeMap::new();
-    let mut numbered = String::with_capacity(text.len());
-    for line in text.split_inclusive('\n') {
-        let mut comments = line.match_indices('#').map(|(at, _)| line.split_at(at));
-        let comment =
-            comments.find(|(before, _)| before.is_empty() || before.ends_with([' ', '\t']));
-        let comment_length = comment.map_or(0, |(_, comment)| comment.len());
-        let mut rest = line;
-        while let Some(at) = rest.find(['&', '*']) {
-            let (before, after) = rest.split_at(at + 1);
-            let end = after.find(|c: char| !c.is_ascii_alphanumeric() && c != '-' && c != '_');
-            let (name, after) = after.split_at(end.unwrap_or(after.len()));
-            let starts_value =
-                |before: &str| before.is_empty() || before.ends_with([':', '-', '[', ',']);
-            if before
-                .strip_suffix('&')
-                .map(str::trim_end)
-                .is_some_and(starts_value)
-                && !name.is_empty()
-                && after.starts_with(char::is_whitespace)
-                && after.len() > comment_length
-            {
-                redefinitions
-                    .entry(name)
-                    .and_modify(|count| *count += 1)
-                    .or_default();
-            }
-            numbered.extend([before, name]);
-            if let Some(count @ 1..) = redefinitions.get(name) {
-                numbered.extend([ANCHOR_MARK, &count.to_string(), ANCHOR_MARK]);
-            }
-            rest = after;
-        }
-        numbered.push_str(rest);
-    }
-    numbered
 }
 
 /// Removes the tags from a value and records their paths. Returns whether the value is kept.
@@ -193,7 +149,7 @@ impl<'de> Visitor<'de> for Reader<'_> {
 
     fn visit_str<E: Error>(self, value: &str) -> Result<Value, E> {
         self.spend(value.len())?;
-        Ok(String::from_iter(value.split(ANCHOR_MARK).step_by(2)).into())
+        Ok(value.into())
     }
 
     fn visit_borrowed_str<E: Error>(self, value: &'de str) -> Result<Value, E> {

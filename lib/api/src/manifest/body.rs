@@ -49,7 +49,10 @@ impl RequestBody {
         // Most clients that declare YAML send JSON, which is faster to parse.
         let mut body = Self::from_json(bytes).or_else(|_| {
             check_cost(bytes).map_err(|costly| costly.to_string())?;
-            let text = scalars::to_yaml_1_2(bytes);
+            let unique = str::from_utf8(bytes)
+                .ok()
+                .and_then(super::with_unique_anchors);
+            let text = scalars::to_yaml_1_2(unique.as_ref().map_or(bytes, String::as_bytes));
             check_aliases(&text).map_err(|error| error.to_string())?;
             Self::read(serde_yaml::Deserializer::from_slice(&text), true)
         })?;

@@ -98,8 +98,10 @@ fn yaml_value(file: &Arc<str>, part: &Part) -> Result<Value, ManifestError> {
         let message = costly.to_string().replace(&format!("line {line}: "), "");
         ManifestError::Syntax { place, message }
     })?;
-    super::check_aliases(part.text.as_bytes())
-        .and_then(|()| serde_yaml::from_str::<Strict>(&part.text))
+    let unique = super::with_unique_anchors(&part.text);
+    let text = unique.as_deref().unwrap_or(&part.text);
+    super::check_aliases(text.as_bytes())
+        .and_then(|()| serde_yaml::from_str::<Strict>(text))
         .map(|Strict(value)| value)
         .map_err(|error| {
             let mut message = error.to_string();
