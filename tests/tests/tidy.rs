@@ -108,11 +108,12 @@ fn dependencies_between_crates_only_go_down() {
         ("engine", "api"),
         ("upgrade", "util"),
         ("store", "api engine util"),
+        ("replication", "api conn-limit util"),
         ("network", "api client conn-limit util"),
         ("gateway", "api client conn-limit network util"),
         (
             "node-agent",
-            "api client conn-limit gateway network streams upgrade util",
+            "api client conn-limit gateway network replication streams upgrade util",
         ),
         (
             "control-plane",
@@ -146,7 +147,7 @@ fn dependencies_between_crates_only_go_down() {
 }
 
 /// The directories directly in each crate's `src/`, lowest layer first.
-const LAYERS: [(&str, &str); 10] = [
+const LAYERS: [(&str, &str); 11] = [
     ("cli", "args output client verbs compose admin daemon"),
     (
         "control-plane",
@@ -164,6 +165,7 @@ const LAYERS: [(&str, &str); 10] = [
         "node-agent",
         "host identity runtime pod servers network volumes images sync node tunnel agent",
     ),
+    ("node-agent/replication", "protocol process supervisor"),
     ("node-agent/gateway", "balance route login serve sync"),
     (
         "node-agent/network",

@@ -82,9 +82,10 @@ pub(crate) const SUITES: &[Suite] = &[
 ];
 
 /// Test binaries that are not part of the end-to-end suites but also have prerequisites, each with its package.
-pub(crate) const BINARIES: [(Suite, &str); 2] = [
+pub(crate) const BINARIES: [(Suite, &str); 3] = [
     (("docker_runtime", &[Docker, Busybox]), "skiff-node-agent"),
     (("rules", &[Hosts]), "skiff-network"),
+    (("volume_process", &[Mounts]), "skiff-replication"),
 ];
 
 /// Whether a suite runs only with `--full`.
