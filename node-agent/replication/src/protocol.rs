@@ -102,7 +102,8 @@ struct Shared<D> {
     sizes: Sizes,
     actions: VecDeque<Action>,
     links: u64,
-    is_syncing: bool,
+    /// For how many ticks the current sync has been running.
+    sync_ticks: Option<u32>,
 }
 
 impl<D> Shared<D> {
@@ -121,8 +122,9 @@ impl<D> Shared<D> {
 
     /// Starts a sync, unless one is running: that one may not cover the latest writes.
     fn try_sync(&mut self) -> bool {
-        let is_idle = !std::mem::replace(&mut self.is_syncing, true);
+        let is_idle = self.sync_ticks.is_none();
         if is_idle {
+            self.sync_ticks = Some(0);
             self.push(Action::Sync);
         }
         is_idle

@@ -10,8 +10,8 @@ use skiff_api::volume::replication::{ImageId, Placement, Proposal, Report, RunId
 use super::primary::Primary;
 use super::secondary::Secondary;
 use super::{
-    Action, Disk, LinkId, MAX_WRITE_BYTES, Message, RequestId, Shared, Sizes, UNREACHABLE_TICKS,
-    fits,
+    Action, Disk, LinkId, MAX_WRITE_BYTES, Message, RequestId, STALLED_TICKS, Shared, Sizes,
+    UNREACHABLE_TICKS, fits,
 };
 
 #[derive(Debug)]
@@ -51,7 +51,7 @@ impl<D: Disk> Replica<D> {
             sizes,
             actions: VecDeque::new(),
             links: 0,
-            is_syncing: false,
+            sync_ticks: None,
         };
         let mut replica = Self {
             node: node.into(),
@@ -183,7 +183,7 @@ impl<D: Disk> Replica<D> {
 
     /// Reports that an [`Action::Sync`] has succeeded.
     pub fn synced(&mut self) {
-        self.shared.is_syncing = false;
+        self.shared.sync_ticks = None;
         match &mut self.role {
             Role::Primary(primary) => primary.synced(),
             Role::Secondary(secondary) => secondary.synced(&mut self.shared),
@@ -264,6 +264,7 @@ impl<D: Disk> Replica<D> {
 
     /// Lets one [`super::TICK`] pass.
     pub fn tick(&mut self) {
+        self.shared.sync_ticks = self.shared.sync_ticks.map(|ticks| ticks.saturating_add(1));
         match &mut self.role {
             Role::Primary(primary) => {
                 for (node, peer) in &mut primary.peers {
@@ -291,6 +292,11 @@ impl<D: Disk> Replica<D> {
         let open = (self.wants_open && !self.is_writer()).then_some(Proposal::Open);
         match &self.role {
             Role::Primary(primary) => {
+                // The leader fails over if it can. Otherwise writes go on waiting.
+                if self.shared.sync_ticks >= Some(2 * STALLED_TICKS) {
+                    report.is_failed = true;
+                    report.problem = Some("the disk has not completed a sync for a minute".into());
+                }
                 report.proposal = open.or_else(|| primary.proposal(self.is_writer()));
                 for (node, peer) in &primary.peers {
                     report
