@@ -135,6 +135,12 @@ pub(crate) enum Command {
     /// Kill fenced pods whose lease has expired (started by the agent)
     #[command(hide = true)]
     Watchdog,
+    /// Serve one copy of a replicated volume (started by the agent)
+    #[command(hide = true)]
+    VolumeProcess {
+        /// Directory of the copy
+        dir: std::path::PathBuf,
+    },
     /// Run or convert a Compose file
     #[command(subcommand)]
     Compose(ComposeCommand),

@@ -40,7 +40,10 @@ fn main() -> ExitCode {
         Err(error) => return output::print::usage(&error),
     };
     // The DNS server and the watchdog are mostly idle, so one thread is enough and saves memory.
-    let mut builder = if matches!(cli.command, Command::Dns(_) | Command::Watchdog) {
+    let mut builder = if matches!(
+        cli.command,
+        Command::Dns(_) | Command::Watchdog | Command::VolumeProcess { .. }
+    ) {
         tokio::runtime::Builder::new_current_thread()
     } else {
         tokio::runtime::Builder::new_multi_thread()
@@ -70,6 +73,7 @@ async fn run(cli: Cli) -> Result<(), CliError> {
         Command::Agent(args) => Box::pin(daemon::agent::run(args)).await,
         Command::Dns(args) => daemon::dns::run(args).await,
         Command::Watchdog => process::watchdog().await,
+        Command::VolumeProcess { dir } => process::volume(&dir),
         Command::Compose(command) => compose::run(connection, &command).await,
         Command::Cluster(command) => admin::cluster::run(connection, command).await,
         Command::Status(args) => admin::status::run(connection, &args).await,

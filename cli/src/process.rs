@@ -17,6 +17,8 @@ pub(crate) fn start_log(args: &LogArgs, default: &str) {
     let log = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_ansi(print::stderr_is_terminal())
+        // Reporting a failed write would panic, and helper processes may outlive the reader of their log.
+        .log_internal_errors(false)
         .with_writer(std::io::stderr);
     // If logging is already set up in this process, the first setup stays.
     let started = if args.log_json {
@@ -44,6 +46,20 @@ pub(crate) async fn watchdog() -> Result<(), CliError> {
     fs::write("/proc/self/oom_score_adj", "-1000").ok();
     let watched = skiff_node_agent::sync::fence::watchdog::run(until_stopped()).await;
     watched.map_err(|source| CliError::process("cannot watch fenced pods", source))
+}
+
+/// Runs `skiff volume-process`. It has its own async runtime, which needs a thread outside this one.
+pub(crate) fn volume(dir: &std::path::Path) -> Result<(), CliError> {
+    detach("skiff-volume");
+    start_log(&LogArgs::from_env(), "info");
+    let ended = std::thread::scope(|scope| scope.spawn(|| skiff_replication::run(dir)).join());
+    let ended = ended.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+    ended.map_err(|source| {
+        CliError::process(
+            format!("cannot serve the volume in {}", dir.display()),
+            source,
+        )
+    })
 }
 
 /// Waits for Ctrl-C, SIGTERM, or SIGHUP (unless it is ignored).

@@ -27,6 +27,7 @@ mod images;
 mod logs;
 mod removed;
 mod renew;
+mod replication;
 mod shutdown_notice;
 mod tasks;
 
@@ -165,6 +166,7 @@ pub async fn run(
         process: format!("{:032x}", rand::random::<u128>()),
         addresses: addresses::new(&config, overlay),
         fence: Arc::new(crate::sync::fence::Fence::take_over(&config).await),
+        volumes: replication::volumes(&config, &home, facts.ip),
         config,
         runtime,
         client,

@@ -99,6 +99,8 @@ pub struct AgentConfig {
     pub node_ip: Option<IpAddr>,
     /// The command that routes a floating address to this machine. Default: none, and the agent uses ARP.
     pub address_hook: Option<PathBuf>,
+    /// The TCP port for replicated volumes. It is open only while the node holds a copy.
+    pub replication_port: u16,
     /// Node labels, in addition to the standard Kubernetes ones.
     pub labels: BTreeMap<String, String>,
     /// Interval between heartbeats. Default: [`HEARTBEAT`]; at least 100 ms.
@@ -197,6 +199,7 @@ impl AgentConfig {
             name,
             node_ip: None,
             address_hook: None,
+            replication_port: skiff_api::volume::replication::PORT,
             labels: BTreeMap::new(),
             heartbeat: HEARTBEAT,
             restart_grace: RESTART_GRACE,

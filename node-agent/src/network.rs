@@ -13,7 +13,7 @@ mod firewall;
 pub(crate) mod forward;
 mod isolation;
 pub(crate) mod last_state;
-mod program;
+pub(crate) mod program;
 mod rules;
 pub(crate) mod settings;
 mod state;

@@ -6,6 +6,7 @@ pub mod handler;
 pub mod logs;
 pub mod probe;
 pub mod reconcile;
+pub(crate) mod replicated;
 pub mod report;
 pub mod storage;
 pub mod work;

@@ -9,6 +9,7 @@ mod connections;
 mod disks;
 mod heartbeats;
 mod logs;
+mod replication;
 mod router;
 mod session;
 mod stats;

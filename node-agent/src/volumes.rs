@@ -2,6 +2,7 @@
 //! preparing volumes again writes only what has changed. All calls do blocking I/O, so callers must keep them off the
 //! async threads.
 
+mod access;
 mod archive;
 mod atomic;
 mod claim;
@@ -15,6 +16,7 @@ mod mounted;
 mod mounts;
 mod nfs;
 mod populate;
+pub mod replicated;
 mod stage;
 mod subpath;
 #[cfg(test)]
@@ -157,6 +159,7 @@ pub struct VolumeInputs<'a> {
 pub struct Volumes {
     root: PathBuf,
     managed: ManagedVolumes,
+    replicated: Option<std::sync::Arc<replicated::Replicated>>,
 }
 
 impl Volumes {
@@ -166,6 +169,7 @@ impl Volumes {
         Self {
             root: data_dir.join("pods"),
             managed: ManagedVolumes::new(data_dir),
+            replicated: None,
         }
     }
 

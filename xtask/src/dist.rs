@@ -138,7 +138,7 @@ Maintainer: The Skiff project
 Section: admin
 Priority: optional
 Depends: libc6 (>= {glibc}), libgcc-s1
-Recommends: docker.io | docker-ce, nftables, iptables, kmod, openssh-client
+Recommends: docker.io | docker-ce, nftables, iptables, kmod, e2fsprogs, mount, openssh-client
 Suggests: wireguard-go
 Description: small Kubernetes for a few machines with Docker
  One binary is the control plane, the node agent and the command line.

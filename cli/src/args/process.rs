@@ -188,6 +188,10 @@ pub(crate) struct AgentArgs {
     /// node's name as arguments
     #[arg(long, value_name = "FILE", env = "SKIFF_ADDRESS_HOOK")]
     pub address_hook: Option<PathBuf>,
+    /// TCP port on which other nodes reach this node's copies of replicated volumes
+    #[arg(long, default_value_t = skiff_api::volume::replication::PORT, value_name = "PORT")]
+    #[arg(env = "SKIFF_REPLICATION_PORT", value_parser = clap::value_parser!(u16).range(1..))]
+    pub replication_port: u16,
     /// Docker daemon that runs the containers
     #[arg(long, default_value_t = docker_host(), value_name = "URL", env = "SKIFF_DOCKER_HOST")]
     pub docker_host: String,

@@ -42,6 +42,7 @@ pub(crate) async fn run(args: AgentArgs) -> Result<(), CliError> {
     config.token_file = args.token.token_file;
     config.node_ip = args.node_ip;
     config.address_hook = args.address_hook;
+    config.replication_port = args.replication_port;
     config.resolv_conf = args.resolv_conf;
     config.log_link_dir = Some(args.log_link_dir).filter(|dir| dir.as_os_str() != "none");
     config.log_retention = args.pod_log_retention;

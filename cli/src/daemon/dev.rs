@@ -146,6 +146,8 @@ fn start_nodes(
         config.token_file = Some(server.agent_token.clone());
         config.starts_max = Some(starts_max);
         config.network = args.network;
+        // The nodes share one address.
+        config.replication_port += u16::from(number) - 1;
         config.labels.insert(MACHINE_LABEL.into(), "dev".into());
         // No restart grace period is needed: the server stops together with the agents, so it cannot evict their pods.
         config.restart_grace = Duration::ZERO;

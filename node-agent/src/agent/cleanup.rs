@@ -11,4 +11,5 @@ mod scan;
 pub use crate::host::record::AgentRecord;
 pub use crate::host::resources::{AgentResources, AgentStatus};
 pub use remove::remove;
+pub(super) use remove::stop_process;
 pub use scan::{ScanError, check_all_agents_recorded, scan};

@@ -33,6 +33,7 @@ use crate::sync::{
     fence::Fence,
     probe::Probes,
     reconcile::{DockerState, Reconciler, View, listen},
+    replicated,
     work::{ConfigCache, NameResolution, PodServices, Tokens},
 };
 use crate::tunnel::Tunnel;
@@ -47,6 +48,7 @@ pub(super) struct Agent {
     pub(super) client: Client,
     pub(super) home: IdentityStore,
     pub(super) facts: NodeFacts,
+    pub(super) volumes: Volumes,
     pub(super) overlay: Overlay,
     pub(super) fence: Arc<Fence>,
     pub(super) addresses: Arc<skiff_network::floating::Floating>,
@@ -119,7 +121,7 @@ impl Agent {
             runtime: Arc::clone(&self.runtime),
             images: loader,
             kept_logs: self.kept_logs(),
-            volumes: Volumes::new(&self.config.data_dir),
+            volumes: self.volumes.clone(),
             view: shown,
             applied,
             connected,
@@ -231,7 +233,7 @@ impl Agent {
             config_cache: ConfigCache::default(),
             tokens: Tokens::default(),
             kept_logs: self.kept_logs(),
-            volumes: Volumes::new(&self.config.data_dir),
+            volumes: self.volumes.clone(),
             events,
             starts: Semaphore::new(starts),
             pulls: Pulls::default(),
@@ -255,6 +257,8 @@ impl Agent {
             wake: Arc::clone(&inputs.wake),
         };
         self.tasks.spawn(storage.run());
+        self.tasks
+            .spawn(replicated::monitor(Arc::clone(&tools), view.subscribe()));
         let fence = Fence::run(Arc::clone(&tools), view.subscribe());
         self.tasks.spawn(fence);
         let reconciler = Reconciler {
@@ -289,11 +293,15 @@ impl Agent {
 
     /// Sends the shutdown notice to the servers.
     pub(super) async fn send_shutdown_notice(&mut self) {
+        let is_shutdown = shutdown_notice::is_host_shutting_down().await;
+        if is_shutdown {
+            self.hand_over_volumes().await;
+        }
         if !*self.accepted.borrow() {
             return;
         }
         let (client, node, within) = (&self.client, &self.facts.name, self.config.restart_grace);
-        if shutdown_notice::is_host_shutting_down().await {
+        if is_shutdown {
             // Stop the tasks first: a late write of a node or pod status would undo the notice.
             self.tasks.shutdown().await;
             shutdown_notice::announce_shutdown(client, node).await;

@@ -8,6 +8,7 @@ use std::net::IpAddr;
 use crate::config::{AgentConfig, PODS_MAX};
 use crate::host::devices;
 use crate::runtime::{Disk, RuntimeInfo};
+use crate::volumes::replicated::missing_prerequisite;
 
 /// Available memory, in bytes, below which the node reports pressure. Kubernetes' eviction threshold.
 const MEMORY_LOW: u64 = 100 << 20;
@@ -73,6 +74,10 @@ impl NodeFacts {
         let gateway = config.gateway.as_ref();
         let listen = gateway.map(|gateway| gateway.listen.to_string());
         network.insert(GATEWAY.into(), listen);
+        let can_replicate =
+            rustix::process::geteuid().is_root() && missing_prerequisite().is_none();
+        let port = can_replicate.then(|| config.replication_port.to_string());
+        network.insert("skiff.io/replication-port".into(), port);
         let devices = devices::count(&config.grants.devices).into_iter();
         Self {
             devices: devices

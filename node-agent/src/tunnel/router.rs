@@ -64,6 +64,7 @@ impl Tunnel {
             }
             ("GET", ["disks"]) => Ok(self.disks().await),
             ("POST", ["addresses"]) => self.assign_addresses(request.into_body()).await,
+            ("POST", ["replication"]) => self.exchange_replication(request.into_body()).await,
             ("GET", ["healthz"]) => ok(),
             ("GET", ["ping", addresses @ ..]) => ping(addresses).await,
             ("GET", ["stats"]) => Ok(self.stats().await),

@@ -54,20 +54,22 @@ impl Tunnel {
         operation: &str,
         body: Incoming,
     ) -> io::Result<TunnelResponse> {
+        if let Some(result) = self.act_on_replicated(&name, operation).await? {
+            return Ok(json_response(result.to_string()));
+        }
         let volumes = self.volumes.clone();
         let result = match operation {
             "measure" => {
                 json!({"bytes": crate::sync::storage::directory_size(volumes.managed().existing(&name)?).await?})
             }
             "estimate" => {
-                json!({"bytes": spawn_blocking(move || volumes.managed().estimate(&name)).await??})
+                json!({"bytes": spawn_blocking(move || volumes.estimate(&name)).await??})
             }
             "import" => {
                 let archive = BlockingArchiveReader::new(
                     body.into_data_stream().map_err(io::Error::other).boxed(),
                 );
-                let taken =
-                    spawn_blocking(move || volumes.managed().import(&name, archive)).await??;
+                let taken = spawn_blocking(move || volumes.import(&name, archive)).await??;
                 json!({"taken": taken.map(Millis::rfc3339)})
             }
             "remove" => {

@@ -11,7 +11,7 @@ use skiff_api::json::{at, entries, flag, text, texts};
 use skiff_api::k8s_openapi::api::core::v1::{HostPathVolumeSource, Volume};
 
 use super::nfs::Export;
-use super::{VolumeError, Volumes, disk_error, host_path, memory_dir, tree};
+use super::{VolumeError, Volumes, disk_error, host_path, memory_dir, replicated, tree};
 use crate::pod::DesiredPod;
 use crate::runtime::{Driver, MountNamespace};
 
@@ -33,6 +33,8 @@ pub(crate) struct ResolvedVolume {
 enum Source {
     /// A managed volume, by directory name.
     Managed(String),
+    /// A replicated volume, by name.
+    Replicated(String),
     Local(PathBuf),
     /// A `hostPath` with its path and type.
     Host(String, String),
@@ -58,14 +60,25 @@ impl ResolvedVolume {
 
     /// Whether this is a directory that the agent manages.
     pub(super) const fn is_managed(&self) -> bool {
-        matches!(self.source, Source::Managed(_))
+        matches!(self.source, Source::Managed(_) | Source::Replicated(_))
+    }
+
+    /// The volume's name, if it is replicated.
+    pub(crate) fn replicated(&self) -> Option<&str> {
+        let Source::Replicated(name) = &self.source else {
+            return None;
+        };
+        Some(name)
     }
 
     /// Reads the PersistentVolume bound to a pod's volume; `None` if its source type is unsupported.
     pub(crate) fn read(volume: &Volume, persistent: &Value) -> Option<Self> {
         let spec = at(persistent, "/spec");
         let field = |pointer| text(spec, pointer).to_owned();
-        let source = if let Some(name) = skiff_api::volume::directory(persistent) {
+        let source = if text(spec, "/csi/driver") == "replicated.skiff.io" {
+            let name = Some(field("/csi/volumeHandle"));
+            Source::Replicated(name.filter(|name| skiff_api::volume::is_directory_name(name))?)
+        } else if let Some(name) = skiff_api::volume::directory(persistent) {
             Source::Managed(name.into())
         } else if spec.get("local").is_some() {
             Source::Local(field("/local/path").into())
@@ -143,6 +156,10 @@ impl Volumes {
     ) -> (PathBuf, Option<Driver>) {
         match claimed.source {
             Source::Managed(name) => (self.managed.dir(&name), None),
+            Source::Replicated(name) => (
+                replicated::pod_dir(self.data_dir().unwrap_or(&self.root), &name),
+                None,
+            ),
             Source::Local(path) => (path, None),
             Source::Host(path, _) => (path.into(), None),
             // Mount outside the data directory, so that deleting that directory cannot delete files on the NFS server.
@@ -170,16 +187,23 @@ impl Volumes {
                 Ok(())
             }
             Source::Nfs(export) => export.mount(&dir, claimed.read_only, space),
-            Source::Docker(..) => Ok(()),
+            Source::Docker(..) | Source::Replicated(_) => Ok(()),
         };
         ready.map_err(disk_error(&volume.name, "attach", &dir))?;
         let record = self.record(pod, volume);
         if read(&record).is_ok() {
             return Ok(());
         }
-        if matches!(claimed.source, Source::Managed(_) | Source::Local(_)) && !claimed.read_only {
-            let is_used = matches!(&claimed.source, Source::Managed(name) if self.is_attached(name, |_| true));
-            let applied = apply_fs_group(pod, &dir, is_used);
+        if matches!(
+            claimed.source,
+            Source::Managed(_) | Source::Replicated(_) | Source::Local(_)
+        ) && !claimed.read_only
+        {
+            let is_used = matches!(&claimed.source, Source::Managed(name) | Source::Replicated(name) if self.is_attached(name, |_| true));
+            let applied = match claimed.replicated() {
+                Some(_) => space.enter(|| apply_fs_group(pod, &dir, is_used)),
+                None => apply_fs_group(pod, &dir, is_used),
+            };
             applied.map_err(disk_error(&volume.name, "apply fsGroup to", &dir))?;
         }
         write(&record, claimed).map_err(disk_error(&volume.name, "write", &record))
@@ -205,11 +229,19 @@ impl Volumes {
     /// Whether the managed volume `directory` is attached to any pod. Only pods whose uid passes the `counts` filter
     /// are considered.
     pub(crate) fn is_attached(&self, directory: &str, counts: impl Fn(&str) -> bool) -> bool {
-        let pods = self.stored().into_iter().filter(|uid| counts(uid));
-        let directories = pods.map(|uid| self.root.join(uid).join(RECORDS));
-        let records = directories.flat_map(fs::read_dir).flatten().flatten();
+        self.stored()
+            .iter()
+            .any(|uid| counts(uid) && self.has_claim(uid, directory))
+    }
+
+    /// Whether a managed or replicated volume has been attached to a pod.
+    pub(crate) fn has_claim(&self, uid: &str, directory: &str) -> bool {
+        let records = fs::read_dir(self.root.join(uid).join(RECORDS))
+            .into_iter()
+            .flatten()
+            .flatten();
         let mut claims = records.flat_map(|record| read(&record.path()));
-        claims.any(|claimed| matches!(claimed.source, Source::Managed(name) if name == directory))
+        claims.any(|claimed| matches!(claimed.source, Source::Managed(name) | Source::Replicated(name) if name == directory))
     }
 }
 

@@ -151,13 +151,15 @@ pub(super) async fn services(
         if service.role == Role::Agent {
             let args: AgentArgs = service.args().map_err(CliError::Usage)?;
             checks.extend(docker(&args.docker_host).await);
-            checks.extend([programs().await, cgroups()]);
+            checks.extend([programs().await, cgroups(), replication()]);
             if service.settings.get("network") == Some("wireguard") {
                 checks.push(wireguard().await);
                 ports.push(format!("{}/udp", routes::wireguard::PORT));
             } else {
                 ports.push(format!("{}/udp from other nodes only", routes::VXLAN_PORT));
             }
+            let port = args.replication_port;
+            ports.push(format!("{port}/tcp for replicated volumes"));
         }
     }
     checks.extend(virtual_ip(services, floating::subnets().ok().as_deref()));
@@ -355,6 +357,19 @@ async fn programs() -> Check {
             format!("{}; use a kernel with nf_tables", Chain(&error)),
         ),
         Ok(_) | Err(_) => Passed.of("nftables", "nft, iptables and modprobe are installed"),
+    }
+}
+
+fn replication() -> Check {
+    match skiff_node_agent::volumes::replicated::missing_prerequisite() {
+        None => Passed.of(
+            "replication",
+            "FUSE, loop devices and e2fsprogs are present",
+        ),
+        Some(why) => Warning.of(
+            "replication",
+            format!("this node cannot hold replicated volumes: {why}"),
+        ),
     }
 }
 

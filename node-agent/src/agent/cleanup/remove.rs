@@ -21,11 +21,13 @@ use crate::host::AgentId;
 use crate::network::forward;
 use crate::runtime::docker::DockerLeftovers;
 use crate::sync::logs::links::{LAST_USED, Links};
-use crate::volumes;
+use crate::volumes::{self, replicated};
 
-/// How long the DNS server gets to exit after SIGTERM, before SIGKILL.
-const DNS_STOP_TIMEOUT: Duration = Duration::from_secs(2);
-/// Interval between checks whether the DNS server has exited.
+/// How long the unmount of replicated volumes may wait for their other copies.
+const UNMOUNT_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long a process gets to exit after SIGTERM, before SIGKILL.
+const STOP_TIMEOUT: Duration = Duration::from_secs(2);
+/// Interval between checks whether a process has exited.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Removes all resources of the agents in `gone`, none of which may be running. `others` are the agents that remain.
@@ -40,9 +42,15 @@ pub async fn remove(gone: &[AgentResources], others: &[AgentResources]) -> Resul
         .iter()
         .filter_map(|resources| resources.data_dir.as_deref())
     {
-        stop_dns_server(dir).await;
+        stop_process(&dir.join(crate::network::dns_server::DIRECTORY)).await;
     }
-    failures.extend(containers(gone).await);
+    let mut left = containers(gone).await;
+    failures.extend(replicated_volumes(gone).await);
+    if !left.is_empty() {
+        // A container that waits for a replicated volume cannot exit before the volume process.
+        left = containers(gone).await;
+    }
+    failures.extend(left);
     failures.extend(gone.iter().flat_map(log_links));
     for resources in gone.iter().filter(|resources| resources.has_rules) {
         let name = resources.agent.to_string();
@@ -144,16 +152,36 @@ async fn shared(gone: &[AgentResources], others: &[AgentResources]) -> Vec<Strin
     failures
 }
 
-/// Stops an agent's DNS server. If its directory was deleted, the server exits by itself.
-async fn stop_dns_server(data_dir: &Path) {
-    let dir = data_dir.join(crate::network::dns_server::DIRECTORY);
-    let Some(pid) = dns_server_pid(&dir) else {
+/// Unmounts replicated volumes, and then stops their processes. An unmount that waits for another copy ends with the process.
+async fn replicated_volumes(gone: &[AgentResources]) -> Vec<String> {
+    let dirs = Vec::from_iter(gone.iter().filter_map(|one| one.data_dir.as_deref()));
+    for dir in &dirs {
+        replicated::unmount_all(dir, UNMOUNT_TIMEOUT).await.ok();
+    }
+    let mut failures = Vec::new();
+    for dir in dirs {
+        for copy in replicated::copies(dir) {
+            stop_process(&copy).await;
+        }
+        // The first attempt may be finishing at the same time.
+        if replicated::unmount_all(dir, UNMOUNT_TIMEOUT).await.is_err()
+            && let Err(error) = replicated::unmount_all(dir, UNMOUNT_TIMEOUT).await
+        {
+            failures.push(format!("the mounts of replicated volumes: {error}"));
+        }
+    }
+    failures
+}
+
+/// Stops the DNS server or the volume process that uses `dir`. If that was deleted, the process exits by itself.
+pub(crate) async fn stop_process(dir: &Path) {
+    let Some(pid) = pid_in(dir) else {
         return;
     };
-    let until = Instant::now() + DNS_STOP_TIMEOUT;
+    let until = Instant::now() + STOP_TIMEOUT;
     let mut signal = Signal::TERM;
     // `kill_process` fails once the process has exited.
-    while kill_process(pid, signal).is_ok() && dns_server_pid(&dir).is_some() {
+    while kill_process(pid, signal).is_ok() && pid_in(dir).is_some() {
         if Instant::now() > until {
             signal = Signal::KILL;
         }
@@ -161,8 +189,8 @@ async fn stop_dns_server(data_dir: &Path) {
     }
 }
 
-/// The PID of the DNS server that uses `dir`. Verifies the PID file against the command line, since PIDs are reused.
-fn dns_server_pid(dir: &Path) -> Option<Pid> {
+/// The PID of the process that uses `dir`. Verifies the PID file against the command line, since PIDs are reused.
+fn pid_in(dir: &Path) -> Option<Pid> {
     let pid = fs::read_to_string(dir.join(PID)).ok()?;
     let line = fs::read(format!("/proc/{}/cmdline", pid.trim())).ok()?;
     let wanted = dir.as_os_str().as_encoded_bytes();

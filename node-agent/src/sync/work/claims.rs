@@ -37,11 +37,59 @@ impl PodServices {
                 let message = format!("volume {name:?}: fsGroup is not applied to a Docker volume");
                 self.events.warn(&pod.pod, "FSGroupNotApplied", message);
             }
+            self.mount_replicated(pod, volume, &claimed).await?;
             let space = self.runtime.mount_space().await?;
             let (volumes, of, one) = owned();
             on_disk(move || volumes.attach(&of, &one, &claimed, &space)).await?;
         }
         Ok(())
+    }
+
+    /// Checks before a container starts that the pod's replicated volumes are still mounted.
+    pub(super) async fn confirm_replicated(
+        &self,
+        pod: &Arc<DesiredPod>,
+    ) -> Result<(), ActionError> {
+        for volume in pod.volumes() {
+            if claim_name(pod, volume).is_none() {
+                continue;
+            }
+            let (volumes, of, one) = (self.volumes.clone(), Arc::clone(pod), volume.clone());
+            if let Ok(Some(claimed)) = on_disk(move || volumes.claimed(&of, &one)).await
+                && !self.mount_replicated(pod, volume, &claimed).await?
+            {
+                // The sandbox was removed with the failed mount.
+                return Err(ActionError::Retry(format!(
+                    "volume {:?} was mounted again",
+                    volume.name
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// Mounts a volume if it is replicated. Returns false if the pod did not have that mount before.
+    async fn mount_replicated(
+        &self,
+        pod: &DesiredPod,
+        volume: &Volume,
+        claimed: &ResolvedVolume,
+    ) -> Result<bool, ActionError> {
+        let Some(name) = claimed.replicated() else {
+            return Ok(true);
+        };
+        let failed = |error| {
+            ActionError::Failed(
+                FailureKind::Volume,
+                format!("volume {:?}: {error}", volume.name),
+            )
+        };
+        let space = self.runtime.mount_space().await?;
+        let replicated = self.volumes.replicated().map_err(failed)?;
+        replicated
+            .attach(name, &pod.pod.uid, &space)
+            .await
+            .map_err(failed)
     }
 
     async fn await_claim(
@@ -82,6 +130,11 @@ impl PodServices {
         if !volume::are_bound(&claim, &found) {
             return Err(unbound());
         }
+        let resolved = ResolvedVolume::read(wire, &found);
+        // The placement decides where a replicated volume can be opened.
+        if let Some(resolved) = resolved.clone().filter(|one| one.replicated().is_some()) {
+            return Ok(resolved);
+        }
         let key = Key::cluster(Kind::Node, &self.node.node);
         let node = self.object(key).await?;
         let labels = Labels::from_json(node.pointer("/metadata/labels"));
@@ -89,8 +142,7 @@ impl PodServices {
             let holder = volume::node(&found).unwrap_or("other nodes");
             return Err(format!("the data of claim {name:?} is on {holder}"));
         }
-        ResolvedVolume::read(wire, &found)
-            .ok_or_else(|| format!("this node cannot mount volume {}", json::name(&found)))
+        resolved.ok_or_else(|| format!("this node cannot mount volume {}", json::name(&found)))
     }
 
     async fn object(&self, key: Key) -> Result<Value, String> {

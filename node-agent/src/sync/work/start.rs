@@ -105,6 +105,7 @@ impl PodWorker {
             .map_err(|error| ActionError::Failed(FailureKind::Config, Chain(&error).to_string()))?;
         self.tools.write_resolv_conf(&pod, IfExists::Keep).await?;
         self.tools.write_hosts(&pod, node.pod_ip).await?;
+        self.tools.confirm_replicated(&pod).await?;
         if attempt == 0 {
             self.populate_volumes(&pod, wire).await?;
         }
