@@ -16,6 +16,7 @@ use crate::skiff::{self, CommandOutput};
 use crate::slowdisk::SlowDisk;
 use crate::wait;
 
+pub mod copies;
 mod network;
 mod resolvers;
 mod servers;
@@ -404,6 +405,7 @@ impl Drop for Cluster {
         self.joined.clear();
         self.agents.clear();
         resolvers::kill_all(self.temp_dir.path());
+        copies::kill_all(self.temp_dir.path());
         clean_up(&self.docker, &instance, &data, &self.pods);
     }
 }
@@ -412,6 +414,7 @@ impl Drop for Cluster {
 /// rules.
 pub fn clean_up(docker: &DockerCli, instance: &str, data: &Path, pods: &str) {
     resolvers::kill_all(data);
+    copies::kill_all(data);
     docker.remove(instance);
     let name = instance.rsplit('=').next().unwrap_or_default();
     network::clean_up_network(name, pods);

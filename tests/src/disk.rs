@@ -56,18 +56,47 @@ impl Disk {
 
     fn mounted(image: PathBuf, temp_dir: tempfile::TempDir) -> Self {
         let mount = temp_dir.path().join("mount");
-        fs::create_dir(&mount).expect("create the mount point");
-        let options = format!("loop,commit={COMMIT_SECONDS}");
-        let done = run(Command::new("mount")
-            .args(["-o", &options])
-            .arg(&image)
-            .arg(&mount));
-        assert_eq!(done.code, 0, "mount: {}", done.err);
-        Self {
+        let disk = Self {
             image,
             mount,
             temp_dir,
-        }
+        };
+        disk.mount();
+        disk
+    }
+
+    /// Simulates a power cut in place: from now on, nothing that is only in memory reaches the disk.
+    pub fn power_off(&self) {
+        run(Command::new("xfs_io")
+            .args(["-x", "-c", "shutdown"])
+            .arg(&self.mount))
+        .ok();
+        assert!(
+            fs::write(self.mount.join("probe"), "").is_err(),
+            "the file system has shut down"
+        );
+    }
+
+    /// Mounts the disk again after [`Self::power_off`]. The processes that used it must have been killed.
+    pub fn power_on(&self) {
+        run(Command::new("umount").arg("--lazy").arg(&self.mount)).ok();
+        // This also unmounts it in other mount namespaces.
+        fs::remove_dir(&self.mount).expect("remove the mount point");
+        crate::wait::until("the disk is released", crate::cluster::PODS_MAX, || {
+            let devices = run(Command::new("losetup").arg("--associated").arg(&self.image)).ok();
+            devices.is_empty().then_some(()).ok_or(devices)
+        });
+        self.mount();
+    }
+
+    fn mount(&self) {
+        fs::create_dir(&self.mount).expect("create the mount point");
+        let options = format!("loop,commit={COMMIT_SECONDS}");
+        let done = run(Command::new("mount")
+            .args(["-o", &options])
+            .arg(&self.image)
+            .arg(&self.mount));
+        assert_eq!(done.code, 0, "mount: {}", done.err);
     }
 
     /// The mount point.

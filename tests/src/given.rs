@@ -35,6 +35,30 @@ pub fn deployment(name: &str, replicas: u32, script: &str) -> Value {
     })
 }
 
+/// A StatefulSet whose pod `NAME-0` runs a shell script, with the claim `data-NAME-0` at `/data`.
+#[must_use]
+pub fn stateful_set(name: &str, script: &str, class: &str, size: &str) -> Value {
+    let mut set = deployment(name, 1, script);
+    set["kind"] = json!("StatefulSet");
+    let spec = &mut set["spec"];
+    spec["serviceName"] = json!(name);
+    spec["template"]["spec"]["containers"][0]["volumeMounts"] =
+        json!([{"name": "data", "mountPath": "/data"}]);
+    spec["volumeClaimTemplates"] = json!([claim("data", class, size)]);
+    set
+}
+
+/// A PersistentVolumeClaim.
+#[must_use]
+pub fn claim(name: &str, class: &str, size: &str) -> Value {
+    json!({
+        "apiVersion": "v1",
+        "kind": "PersistentVolumeClaim",
+        "metadata": {"name": name},
+        "spec": {"accessModes": ["ReadWriteOnce"], "storageClassName": class, "resources": {"requests": {"storage": size}}},
+    })
+}
+
 /// A `ConfigMap` with one value.
 #[must_use]
 pub fn config_map(name: &str, key: &str, value: &str) -> Value {

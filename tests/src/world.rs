@@ -236,6 +236,8 @@ impl Drop for World {
         for number in 0..self.nodes() {
             self.cluster.agent(&format!("n{number}")).kill();
         }
+        // A container that waits for a replicated volume cannot exit before the volume process.
+        crate::cluster::copies::kill_all(self.cluster.temp_dir());
         thread::scope(|scope| {
             for docker in self.daemons.iter().map(Dockerd::docker) {
                 scope.spawn(move || {

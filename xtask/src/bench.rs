@@ -77,6 +77,9 @@ fn needs(args: &[String]) -> Vec<Need> {
     if all || names.contains(&"streams") {
         needs.push(Need::Clients);
     }
+    if all || names.contains(&"volume") {
+        needs.extend([Need::Nodes, Need::Mounts, Need::Postgres]);
+    }
     if args.iter().any(|word| word == "--bundle") {
         needs.push(Need::KubeApiserver);
     }
@@ -92,7 +95,12 @@ mod tests {
         let engine = [Need::Docker, Need::Busybox, Need::Shop];
         let rivals = [Need::Nginx, Need::Haproxy];
         let both = [&engine[..], &rivals].concat();
-        let all = [&both[..], &[Need::Nodes, Need::WireguardGo, Need::Clients]].concat();
+        let all = [
+            &both[..],
+            &[Need::Nodes, Need::WireguardGo, Need::Clients],
+            &[Need::Nodes, Need::Mounts, Need::Postgres],
+        ]
+        .concat();
         let cases: [(&str, &[Need]); 9] = [
             ("", &all),
             ("--json out", &all),

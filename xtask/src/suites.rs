@@ -40,6 +40,8 @@ pub(crate) const SUITES: &[Suite] = &[
     ("hosts_address::full", &[Machines]),
     ("hosts_docker", &[Nodes, Shop, Ufw, Registry]),
     ("hosts_docker::full", &[Docker26]),
+    ("hosts_failover", &[Nodes, PowerCuts]),
+    ("hosts_failover::full", &[Postgres]),
     ("hosts_install", &[Machines, Shop, Busybox]),
     ("hosts_install::full", &[WireguardGo]),
     ("hosts_findings", &[Nodes, Mounts]),

@@ -70,6 +70,10 @@ pub(crate) enum Need {
     Prometheus,
     /// kube-apiserver and etcd, as a reference.
     KubeApiserver,
+    /// PostgreSQL with its client programs.
+    Postgres,
+    /// [`Need::Mounts`], and `xfs_io`, which shuts a file system down as a power cut does.
+    PowerCuts,
     /// The ufw firewall.
     Ufw,
     /// `wireguard-go`, and `wg` to inspect devices.
@@ -115,6 +119,8 @@ pub(crate) fn provide(need: Need) -> Done {
         Need::Rsyslog => counterparts::rsyslog(),
         Need::Prometheus => counterparts::prometheus(),
         Need::KubeApiserver => counterparts::kube_apiserver(),
+        Need::Postgres => postgres(),
+        Need::PowerCuts => mounts().and_then(|()| installed("xfs_io", "xfsprogs")),
         Need::Ufw => counterparts::ufw(),
         Need::WireguardGo => counterparts::wireguard_go(),
         Need::Previous => counterparts::previous_skiff(),
@@ -216,6 +222,17 @@ fn nodes() -> Done {
         .into_iter()
         .try_for_each(provide)?;
     counterparts::docker("newest", "sid")
+}
+
+fn postgres() -> Done {
+    let mut versions = std::fs::read_dir("/usr/lib/postgresql")
+        .into_iter()
+        .flatten()
+        .flatten();
+    if versions.any(|version| version.path().join("bin/postgres").exists()) {
+        return Ok(());
+    }
+    install("postgres", "postgresql")
 }
 
 fn network() -> Done {

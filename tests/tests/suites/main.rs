@@ -25,6 +25,7 @@ mod gateway_agent;
 mod harness;
 mod hosts_address;
 mod hosts_docker;
+mod hosts_failover;
 mod hosts_findings;
 mod hosts_install;
 mod hosts_last_state;

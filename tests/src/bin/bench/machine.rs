@@ -59,6 +59,12 @@ pub(crate) fn resident_mb(pid: Pid) -> f64 {
     megabytes(&field(&path, "VmRSS").expect("the process is running"))
 }
 
+/// The highest resident memory that a process has had, in MB.
+pub(crate) fn peak_mb(pid: Pid) -> f64 {
+    let path = format!("/proc/{}/status", pid.as_raw_nonzero());
+    megabytes(&field(&path, "VmHWM").expect("the process is running"))
+}
+
 /// Converts a `/proc` size such as `1234 kB`, in units of 1024 bytes, to MB.
 fn megabytes(text: &str) -> f64 {
     let kilobytes: u32 = text

@@ -26,6 +26,7 @@ mod services;
 mod slowdisk;
 mod streams;
 mod testbed;
+mod volume;
 
 use std::process::ExitCode;
 
@@ -43,7 +44,7 @@ struct Bench {
     measure: Measure,
 }
 
-const BENCHES: [Bench; 16] = [
+const BENCHES: [Bench; 17] = [
     bench("boot", |_| boot::rows()),
     bench("memory", |_| memory::rows()),
     bench("roles", |_| roles::rows()),
@@ -63,6 +64,7 @@ const BENCHES: [Bench; 16] = [
     bench("services", |_| services::rows()),
     bench("network", |options| network::rows(options.rounds)),
     bench("streams", |options| streams::rows(options.megabytes)),
+    bench("volume", |options| volume::rows(options.rounds)),
     bench("gateway", |options| gateway::rows(options.rounds)),
     bench("failover", |options| failover::rows(options.kills)),
     bench("slowdisk", |options| slowdisk::rows(options.minutes)),

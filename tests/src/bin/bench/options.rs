@@ -31,7 +31,7 @@ pub(crate) struct Options {
     pub(crate) kills: u32,
     /// How often `outage` cuts the power of a node.
     pub(crate) outages: u32,
-    /// How many rounds `gateway` runs for each proxy, and `network` for each path.
+    /// How many rounds `gateway` runs for each proxy, `network` for each path, and `volume` for each class.
     pub(crate) rounds: u32,
     /// How many pods `schedule` schedules.
     pub(crate) pods: u32,
