@@ -108,9 +108,12 @@ impl NodeSyncer {
                 .patch::<Value>(&key, None, &patch, &options)
                 .await?;
         }
-        // A separate request, because an older server refuses these annotations.
-        if let Some(patch) = crate::host::compose::changes(&self.sysctls, &found).map(Patch::Merge)
-        {
+        // Separate requests, because an older server refuses these annotations.
+        let newer = [
+            crate::host::compose::changes(&self.sysctls, &found),
+            object::replication(&self.facts, &found),
+        ];
+        for patch in newer.into_iter().flatten().map(Patch::Merge) {
             match self
                 .client
                 .patch::<Value>(&key, None, &patch, &options)

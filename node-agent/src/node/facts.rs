@@ -30,6 +30,8 @@ pub struct NodeFacts {
     /// The annotations that other nodes need to reach this node's pods. `None` means that the annotation must be
     /// removed.
     pub network: BTreeMap<String, Option<String>>,
+    /// The port for replicated volumes; `None` if the machine cannot hold any.
+    pub replication_port: Option<u16>,
     /// System information from Docker.
     pub docker: RuntimeInfo,
     /// CPU capacity, in millicores.
@@ -76,8 +78,6 @@ impl NodeFacts {
         network.insert(GATEWAY.into(), listen);
         let can_replicate =
             rustix::process::geteuid().is_root() && missing_prerequisite().is_none();
-        let port = can_replicate.then(|| config.replication_port.to_string());
-        network.insert("skiff.io/replication-port".into(), port);
         let devices = devices::count(&config.grants.devices).into_iter();
         Self {
             devices: devices
@@ -86,6 +86,7 @@ impl NodeFacts {
             name: config.name.clone(),
             ip,
             network,
+            replication_port: can_replicate.then_some(config.replication_port),
             hostname: uname.nodename().to_string_lossy().into_owned(),
             labels: labels(config),
             cpu_millicores: config.capacity.cpu_millicores.unwrap_or(cpus),

@@ -71,6 +71,14 @@ pub fn changes(facts: &NodeFacts, found: &Value) -> Option<Value> {
     Some(json!({"metadata": {"labels": labels, "annotations": annotations}}))
 }
 
+/// The merge patch that says whether the node can hold replicated volumes; `None` if that is up to date.
+pub(super) fn replication(facts: &NodeFacts, found: &Value) -> Option<Value> {
+    let port = facts.replication_port.map(|port| port.to_string());
+    let differs =
+        annotation(found, "skiff.io/replication-port") != port.as_deref().unwrap_or_default();
+    differs.then(|| json!({"metadata": {"annotations": {"skiff.io/replication-port": port}}}))
+}
+
 /// The merge patch for the Node's status; `None` if it is up to date.
 #[must_use]
 pub fn status(facts: &NodeFacts, health: &NodeHealth, found: &Value, now: Millis) -> Option<Value> {

@@ -23,6 +23,7 @@ fn facts() -> NodeFacts {
         devices: BTreeMap::from([("example.com/camera".into(), 2)]),
         disk_bytes: 10 << 30,
         machine_id: "m".into(),
+        replication_port: None,
         boot_id: "b".into(),
         build: "0123456789ab",
     }

@@ -2,7 +2,7 @@
 //! requests it, and never unpacks into an existing one.
 
 use std::fs::{self, DirBuilder, File, Permissions};
-use std::io::{self, Read, Write};
+use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
@@ -74,11 +74,6 @@ impl ManagedVolumes {
             .try_for_each(|dir| File::open(dir)?.sync_all())
     }
 
-    /// Estimates the size of a volume's archive, in bytes.
-    pub(crate) fn estimate(&self, name: &str) -> io::Result<u64> {
-        archive::estimate(&self.existing(name)?)
-    }
-
     /// Writes a volume's archive.
     pub(crate) fn export(&self, name: &str, now: Millis, to: impl Write) -> io::Result<()> {
         archive::pack(&self.existing(name)?, now, to)?;
@@ -86,21 +81,24 @@ impl ManagedVolumes {
         self.existing(name).map(drop)
     }
 
-    /// Creates a volume from an archive. The directory gets its final name only after everything is synced to disk.
-    /// Returns the time of the backup.
-    pub(crate) fn import(&self, name: &str, from: impl Read) -> io::Result<Option<Millis>> {
+    /// Creates a volume with the files that `write` adds. The directory gets its final name only after everything is
+    /// synced to disk.
+    pub(super) fn fill<T>(
+        &self,
+        name: &str,
+        write: impl FnOnce(&Path) -> io::Result<T>,
+    ) -> io::Result<T> {
         let (dir, draft) = (self.dir(name), self.draft(name));
         if dir.try_exists()? {
             return Err(io::ErrorKind::AlreadyExists.into());
         }
         self.create_dir(&draft)?;
         let root = File::open(&self.root)?;
-        let taken = archive::unpack(from, &draft)
-            .or_else(|error| fs::remove_dir_all(&draft).and(Err(error)))?;
+        let written = write(&draft).or_else(|error| fs::remove_dir_all(&draft).and(Err(error)))?;
         rustix::fs::syncfs(&root)?;
         fs::rename(&draft, dir)?;
         root.sync_all()?;
-        Ok(taken)
+        Ok(written)
     }
 
     /// Removes a volume, without deleting the data of anything mounted inside it.

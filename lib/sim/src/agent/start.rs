@@ -78,6 +78,7 @@ impl Agent {
                 devices: BTreeMap::new(),
                 disk_bytes: DISK_BYTES,
                 machine_id: String::new(),
+                replication_port: None,
                 boot_id: String::new(),
             },
             watchdog: Watchdog::default(),

@@ -7,6 +7,12 @@ use tar::EntryType::{Directory, Link, Regular, Symlink};
 
 use super::*;
 
+impl ManagedVolumes {
+    fn import(&self, name: &str, from: impl io::Read) -> io::Result<Option<Millis>> {
+        self.fill(name, |dir| archive::unpack(from, dir))
+    }
+}
+
 /// Creates a managed volume `a`, and a file `secret` outside that volume.
 fn node() -> (tempfile::TempDir, ManagedVolumes) {
     let dir = tempfile::tempdir().unwrap();
@@ -159,7 +165,7 @@ fn the_estimate_counts_holes_as_the_archive_does() {
     let sparse = File::create(managed.dir("a").join("sparse")).unwrap();
     sparse.set_len(1 << 20).unwrap();
     managed.export("a", Millis(7000), &mut archive).unwrap();
-    let estimate = managed.estimate("a").unwrap();
+    let estimate = archive::estimate(&managed.dir("a")).unwrap();
     assert!(estimate.abs_diff(archive.len() as u64) < 4096, "{estimate}");
 }
 

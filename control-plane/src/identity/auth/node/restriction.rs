@@ -14,13 +14,14 @@ use crate::identity::auth::{Origin, gateway};
 
 /// Annotations that an agent may set on its Node. None of them grants permissions or trust. A node must not change
 /// other annotations, because administrators or controllers may have set them.
-const ANNOTATIONS: [&str; 10] = [
+const ANNOTATIONS: [&str; 11] = [
     crate::identity::join::AGENT_ID,
     skiff_api::BACK_WITHIN,
     skiff_api::grace::STOPPING,
     "compose.skiff.io/directories",
     "compose.skiff.io/sysctls",
     "skiff.io/devices",
+    "skiff.io/replication-port",
     "network.skiff.io/gateway",
     "network.skiff.io/mode",
     "network.skiff.io/vtep",
