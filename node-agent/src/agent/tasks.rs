@@ -226,7 +226,7 @@ impl Agent {
         let exits = probes.exit_recorder();
         let listen = listen(Arc::clone(runtime), exits, Arc::clone(wake));
         self.tasks.spawn(listen);
-        let tools = PodServices {
+        let tools = Arc::new(PodServices {
             fence: Arc::clone(&self.fence),
             runtime: Arc::clone(&self.runtime),
             servers: Arc::clone(&servers),
@@ -249,8 +249,7 @@ impl Agent {
             clock: Arc::new(wall_clock),
             network: inputs.network,
             isolation: inputs.isolation,
-        };
-        let tools = Arc::new(tools);
+        });
         let storage = crate::sync::storage::StorageMonitor {
             tools: Arc::clone(&tools),
             view: view.subscribe(),
