@@ -141,6 +141,16 @@ pub(crate) enum Command {
         /// Directory of the copy
         dir: std::path::PathBuf,
     },
+    /// Resume containers that were paused for a backup, if the agent does not (started by the agent)
+    #[command(hide = true)]
+    ResumeContainers {
+        /// Docker's socket
+        docker: String,
+        /// The limit of the pause
+        millis: u64,
+        /// The containers' ids
+        ids: Vec<String>,
+    },
     /// Run or convert a Compose file
     #[command(subcommand)]
     Compose(ComposeCommand),

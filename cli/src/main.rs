@@ -74,6 +74,11 @@ async fn run(cli: Cli) -> Result<(), CliError> {
         Command::Dns(args) => daemon::dns::run(args).await,
         Command::Watchdog => process::watchdog().await,
         Command::VolumeProcess { dir } => process::volume(&dir),
+        Command::ResumeContainers {
+            docker,
+            millis,
+            ids,
+        } => process::resume(&docker, millis, ids).await,
         Command::Compose(command) => compose::run(connection, &command).await,
         Command::Cluster(command) => admin::cluster::run(connection, command).await,
         Command::Status(args) => admin::status::run(connection, &args).await,

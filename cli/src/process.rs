@@ -62,6 +62,17 @@ pub(crate) fn volume(dir: &std::path::Path) -> Result<(), CliError> {
     })
 }
 
+/// Runs `skiff resume-containers`.
+pub(crate) async fn resume(docker: &str, millis: u64, ids: Vec<String>) -> Result<(), CliError> {
+    detach("skiff-resume");
+    let limit = std::time::Duration::from_millis(millis);
+    let resumed =
+        skiff_node_agent::runtime::docker::resume_containers(docker, limit, ids, until_stopped());
+    resumed
+        .await
+        .map_err(|source| CliError::process("cannot resume containers", source))
+}
+
 /// Waits for Ctrl-C, SIGTERM, or SIGHUP (unless it is ignored).
 pub(crate) async fn until_stopped() -> Result<(), CliError> {
     let failed = |source| CliError::process("cannot listen for signals", source);

@@ -213,6 +213,9 @@ async fn initialize(
     home: &IdentityStore,
     runtime: &dyn Runtime,
 ) -> Result<(Identity, RuntimeInfo), AgentError> {
+    if let Some(freezer) = runtime.freezer() {
+        tokio::spawn(freezer.clone().recover(config.data_dir.clone()));
+    }
     Ok((identity(config, home).await?, docker(runtime).await))
 }
 

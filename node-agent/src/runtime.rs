@@ -118,6 +118,11 @@ pub trait Runtime: Send + Sync + 'static {
     /// the container's, or else the image's, or else SIGTERM.
     fn stop_container<'a>(&'a self, id: &'a ContainerId, grace: Duration) -> RuntimeFuture<'a, ()>;
 
+    /// The means to pause containers, if the runtime has any.
+    fn freezer(&self) -> Option<&docker::Freezer> {
+        None
+    }
+
     /// Sends a signal by name, such as `SIGTERM`. Does not wait for its effect.
     fn signal_container<'a>(
         &'a self,

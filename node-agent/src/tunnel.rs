@@ -9,6 +9,7 @@ mod connections;
 mod disks;
 mod heartbeats;
 mod logs;
+mod pause;
 mod replication;
 mod router;
 mod session;

@@ -12,6 +12,7 @@ mod events;
 mod exec;
 mod exits;
 mod files;
+mod freezer;
 mod image;
 mod image_store;
 mod incomplete;
@@ -50,6 +51,8 @@ use super::{
 };
 pub use archive::save;
 use error::{Subject, classify, within};
+pub(crate) use freezer::Pause;
+pub use freezer::{Freezer, resume_containers};
 use image_store::ImageStore;
 pub(crate) use leftovers::DockerLeftovers;
 pub(crate) use logs::read_file as read_log_file;
@@ -103,6 +106,7 @@ pub struct DockerRuntime {
     /// The path of the Docker socket.
     socket: PathBuf,
     owner: Owner,
+    freezer: Freezer,
     prerequisites: prerequisites::Prerequisites,
     details: list::InspectionCache,
 }
@@ -117,6 +121,7 @@ impl DockerRuntime {
         let host = &config.host;
         Ok(Self {
             docker: open(host)?,
+            freezer: Freezer::new(host)?,
             socket: host.strip_prefix("unix://").unwrap_or(host).into(),
             owner: Owner {
                 instance: config.instance,
@@ -237,6 +242,10 @@ impl Runtime for DockerRuntime {
 
     fn remove_volume<'a>(&'a self, name: &'a str) -> RuntimeFuture<'a, ()> {
         Box::pin(volume::remove(&self.docker, name))
+    }
+
+    fn freezer(&self) -> Option<&Freezer> {
+        Some(&self.freezer)
     }
 
     fn mount_space(&self) -> RuntimeFuture<'_, MountNamespace> {

@@ -31,6 +31,8 @@ pub enum Step {
     StartContainer,
     /// Changing the resource limits of a running container.
     ResizeContainer,
+    /// Pausing a container.
+    PauseContainer,
     /// Stopping or signalling a container.
     StopContainer,
     /// Removing a container.
@@ -72,6 +74,7 @@ impl fmt::Display for Step {
             Self::CreateContainer => "create container",
             Self::StartContainer => "start container",
             Self::ResizeContainer => "resize container",
+            Self::PauseContainer => "pause container",
             Self::StopContainer => "stop container",
             Self::RemoveContainer => "remove container",
             Self::InspectImage => "inspect image",

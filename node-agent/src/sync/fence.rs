@@ -67,6 +67,11 @@ impl Fence {
         }
     }
 
+    /// The `skiff` binary that runs helper processes.
+    pub(crate) fn program(&self) -> &std::path::Path {
+        &self.watchdog.program
+    }
+
     /// Applies the leases that the leader granted in response to a heartbeat.
     pub(crate) fn renew(&self, grant: &Grant) {
         self.leases.send_modify(|leases| leases.renew(grant, now()));

@@ -182,6 +182,9 @@ impl Handler {
         target: &Target,
         limit: Duration,
     ) -> Result<HandlerSuccess, HandlerError> {
+        if let Some(freezer) = target.runtime.freezer() {
+            freezer.until(&target.id, false).await;
+        }
         let done = match self {
             // Exec and gRPC apply the timeout themselves, so that they can report which step timed out.
             Self::Exec(command) => return exec::run(target, command, limit).await,

@@ -155,7 +155,7 @@ impl Prober {
         ticker.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             ticker.tick().await;
-            let result = settings.handler.run(&self.target, settings.timeout).await;
+            let result = self.probe(&settings).await;
             let event = match &result {
                 // Do not count this result: the runtime failed, not the container.
                 Err(HandlerError::Unknown(why)) => {
@@ -188,6 +188,20 @@ impl Prober {
             if kind == ProbeKind::Startup && healthy {
                 return;
             }
+        }
+    }
+
+    /// Runs a probe once. It has no result if the container is paused for a backup meanwhile.
+    async fn probe(&self, settings: &ProbeSettings) -> Result<HandlerSuccess, HandlerError> {
+        let probing = settings.handler.run(&self.target, settings.timeout);
+        let Some(freezer) = self.target.runtime.freezer() else {
+            return probing.await;
+        };
+        freezer.until(&self.target.id, false).await;
+        tokio::select! {
+            biased;
+            () = freezer.until(&self.target.id, true) => Err(HandlerError::Unknown("the container is paused".into())),
+            result = probing => result,
         }
     }
 

@@ -1,6 +1,7 @@
 //! Attaches PersistentVolumeClaims and NFS volumes to a pod. Each resolved claim is recorded in
 //! `pods/UID/claims/VOLUME`, so that containers can restart while the servers are unreachable.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
@@ -214,6 +215,26 @@ impl Volumes {
         let claimed = self.claimed(pod, volume).ok()??;
         let is_local = !matches!(claimed.source, Source::Nfs(_) | Source::Docker(..));
         is_local.then(|| self.locate(pod, volume, claimed).0)
+    }
+
+    /// The managed directories that a pod may write to, each with its names among the pod's volumes.
+    pub(crate) fn writable(&self, uid: &str) -> BTreeMap<String, Vec<String>> {
+        let mut found = BTreeMap::<_, Vec<_>>::new();
+        for record in fs::read_dir(self.root.join(uid).join(RECORDS))
+            .into_iter()
+            .flatten()
+            .flatten()
+        {
+            if let Ok(claimed) = read(&record.path())
+                && let (Source::Managed(directory), false) = (claimed.source, claimed.read_only)
+            {
+                found
+                    .entry(directory)
+                    .or_default()
+                    .extend(record.file_name().into_string());
+            }
+        }
+        found
     }
 
     /// The agent's data directory.

@@ -107,6 +107,7 @@ impl PodWorker {
         self.tools.write_hosts(&pod, node.pod_ip).await?;
         self.tools.confirm_replicated(&pod).await?;
         if attempt == 0 {
+            let _unpaused = self.exclude_pauses().await?;
             self.populate_volumes(&pod, wire).await?;
         }
         let Mounts { list, stage } = self.mounts(&pod, wire, attempt, &env).await?;
@@ -136,6 +137,19 @@ impl PodWorker {
         self.post_start(&pod, wire, id).await?;
         drop(hooked);
         Ok(())
+    }
+
+    /// Waits while a backup has paused the writers of one of the pod's volumes. No such pause begins until the result
+    /// is dropped.
+    async fn exclude_pauses(&self) -> Result<Vec<impl Send + use<>>, ActionError> {
+        let mut guards = Vec::new();
+        if let Some(freezer) = self.tools.runtime.freezer() {
+            let (volumes, uid) = (self.tools.volumes.clone(), Arc::clone(&self.pod.uid));
+            for volume in on_disk(move || Ok(volumes.writable(&uid))).await?.keys() {
+                guards.push(freezer.start_lock(volume).starting().await);
+            }
+        }
+        Ok(guards)
     }
 
     /// Prepares a container's mounts. A failure counts as a configuration error of that container.
@@ -176,6 +190,7 @@ impl PodWorker {
         self.complete_ephemeral(pod, wire, &mut spec)?;
         let name = wire.name.as_str();
         let events = &self.tools.events;
+        let _unpaused = self.exclude_pauses().await?;
         let permit = self.tools.starts.acquire().await;
         let created = self.tools.runtime.create_container(&spec).await;
         let id = created.map_err(|error| classify_error(error, FailureKind::Create))?;
