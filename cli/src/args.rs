@@ -129,6 +129,9 @@ pub(crate) enum Command {
     Server(ServerArgs),
     /// Run a node agent
     Agent(AgentArgs),
+    /// Perform one operation on a backup repository (started by the server)
+    #[command(hide = true)]
+    BackupWorker,
     /// Run a node's cluster DNS server (started by the agent)
     #[command(hide = true)]
     Dns(DnsArgs),

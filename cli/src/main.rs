@@ -66,6 +66,7 @@ async fn run(cli: Cli) -> Result<(), CliError> {
     let connection = &cli.connection;
     match cli.command {
         Command::Dev(args) => Box::pin(daemon::dev::run(args)).await,
+        Command::BackupWorker => process::backup_worker(),
         Command::Doctor(args) => Box::pin(admin::install::doctor(&args)).await,
         Command::Install(command) => Box::pin(admin::install::run(command)).await,
         Command::Uninstall(args) => Box::pin(admin::install::uninstall::run(&args)).await,

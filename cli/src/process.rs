@@ -39,6 +39,13 @@ pub(crate) fn detach(name: &str) {
     std::fs::write("/proc/self/comm", name).ok();
 }
 
+/// Runs `skiff backup-worker`.
+pub(crate) fn backup_worker() -> Result<(), CliError> {
+    detach("skiff-backup");
+    skiff_repository::worker::run()
+        .map_err(|source| CliError::process("the backup worker cannot reach its server", source))
+}
+
 /// Runs `skiff watchdog`.
 pub(crate) async fn watchdog() -> Result<(), CliError> {
     detach("skiff-watchdog");

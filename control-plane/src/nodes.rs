@@ -26,6 +26,7 @@ mod link;
 pub(crate) mod logs;
 pub mod network;
 mod pause_detector;
+pub(crate) mod repository;
 mod requests;
 pub(crate) mod s3;
 pub(crate) mod slots;
@@ -67,6 +68,8 @@ struct Inner {
     connections: AtomicU64,
     /// Notified whenever a node reports a new endpoint revision for its nftables rules.
     applied: watch::Sender<()>,
+    /// The directory of the backup workers' files.
+    backup_cache: std::sync::OnceLock<std::path::PathBuf>,
 }
 
 #[derive(Debug)]
@@ -122,6 +125,7 @@ impl Default for Nodes {
             pauses: Mutex::default(),
             connections: AtomicU64::new(0),
             applied: watch::Sender::new(()),
+            backup_cache: std::sync::OnceLock::new(),
         }))
     }
 }

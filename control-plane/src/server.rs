@@ -97,6 +97,7 @@ impl Server {
 
         let (reports, stop) = (LiveReports::default(), CancellationToken::new());
         let cluster = Cluster::new(&store, &pki, dialling, &record.founders);
+        reports.nodes.use_data_dir(dir);
         let applied = Applied::new(store.clone(), reports.nodes.clone(), peers.clone());
         let access = (Arc::clone(&audit), oidc);
         let locator = Locator::new(&cluster, &roster, &me, &config.join);

@@ -4,6 +4,7 @@
 
 mod addresses;
 mod admission;
+mod backup;
 mod connect;
 mod connections;
 mod disks;

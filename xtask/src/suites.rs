@@ -84,7 +84,8 @@ pub(crate) const SUITES: &[Suite] = &[
 ];
 
 /// Test binaries that are not part of the end-to-end suites but also have prerequisites, each with its package.
-pub(crate) const BINARIES: [(Suite, &str); 3] = [
+pub(crate) const BINARIES: [(Suite, &str); 4] = [
+    (("skiff_repository", &[Restic]), "skiff-repository"),
     (("docker_runtime", &[Docker, Busybox]), "skiff-node-agent"),
     (("rules", &[Hosts]), "skiff-network"),
     (("volume_process", &[Mounts]), "skiff-replication"),

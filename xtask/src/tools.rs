@@ -62,6 +62,8 @@ pub(crate) enum Need {
     S3,
     /// `OpenTofu` with its Kubernetes provider.
     OpenTofu,
+    /// restic, which judges backup repositories, and Python for a process that maps a file.
+    Restic,
     /// The reference image registry.
     Registry,
     /// rsyslog, as a log collector.
@@ -104,6 +106,9 @@ pub(crate) fn provide(need: Need) -> Done {
         Need::Mounts => mounts(),
         Need::SecondDocker => root("starting a second Docker daemon"),
         Need::Faketime => installed("faketime", "faketime"),
+        Need::Restic => {
+            installed("restic", "restic").and_then(|()| installed("python3", "python3"))
+        }
         Need::Dig => installed("dig", "dnsutils"),
         Need::Curl => installed("curl", "curl"),
         Need::Hosts => hosts(),

@@ -51,6 +51,10 @@ impl Progress {
         lock(&self.0).0.total = total;
     }
 
+    pub(crate) fn retrying(&self) -> Option<String> {
+        self.report().retrying
+    }
+
     pub(crate) fn set_retrying(&self, cause: Option<String>) {
         lock(&self.0).0.retrying = cause;
     }

@@ -3,6 +3,7 @@
 mod config;
 mod download;
 mod failure;
+mod folder;
 mod retry;
 mod sigv4;
 mod upload;
@@ -25,9 +26,10 @@ use crate::http::progress::{Progress, stalled};
 use crate::util::now;
 pub(crate) use config::{SECRET, Settings};
 use failure::Failure;
+pub(crate) use folder::Folder;
 use retry::Retries;
 use sigv4::Call;
-pub(crate) use upload::uploads_ended;
+pub(crate) use upload::{spawn_tracked, uploads_ended};
 
 /// Idle timeout of a connection. After it, the request is retried.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(120);

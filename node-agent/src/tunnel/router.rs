@@ -74,6 +74,7 @@ impl Tunnel {
             }
             ("GET", ["kept-logs", namespace, uid]) => Ok(self.list_kept_logs(namespace, uid).await),
             ("POST", ["pods", uid, "session"]) => self.session(uid, request.into_body()).await,
+            ("POST", ["backup", rest @ ..]) => self.backup(rest, request.into_body()),
             ("POST", ["images"]) => Ok(self.load_images(request.into_body()).await),
             (_, ["upgrade", rest @ ..]) => Box::pin(super::upgrade::respond(rest, request)).await,
             (_, ["volumes" | "docker-volumes", ..]) => self.volume(&path, request).await,

@@ -21,9 +21,9 @@ use crate::runtime::{RuntimeError, Step};
 use crate::sync::work::BlockingArchiveReader;
 
 /// Size of an archive chunk, in bytes.
-const CHUNK_BYTES: usize = 64 << 10;
+pub(super) const CHUNK_BYTES: usize = 64 << 10;
 /// Number of chunks buffered for sending.
-const CHUNKS_MAX: usize = 4;
+pub(super) const CHUNKS_MAX: usize = 4;
 
 impl Tunnel {
     pub(super) async fn volume(
@@ -119,7 +119,7 @@ impl Tunnel {
 }
 
 /// Passes chunks from the archiving thread to the connection.
-struct ChunkWriter(mpsc::Sender<Bytes>);
+pub(super) struct ChunkWriter(pub(super) mpsc::Sender<Bytes>);
 
 impl Write for ChunkWriter {
     fn write(&mut self, piece: &[u8]) -> io::Result<usize> {

@@ -51,6 +51,11 @@ pub(crate) async fn uploads_ended() {
     OPEN.wait().await;
 }
 
+/// Spawns a task that cleans up after a cancelled transfer, so that [`uploads_ended`] waits for it too.
+pub(crate) fn spawn_tracked(task: impl Future<Output = ()> + Send + 'static) {
+    OPEN.spawn(task);
+}
+
 /// Chooses the part size of an upload. All parts but the last have the same size, as Cloudflare R2 requires. Where
 /// possible, the size allows for content twice as large as expected. `None` if the content is too large.
 fn part_size(expected: Option<u64>) -> Option<u64> {

@@ -123,12 +123,7 @@ impl Transfer {
         archive: Archive,
         progress: &Progress,
     ) -> io::Result<Option<Millis>> {
-        let (volume, data) = self.volume(name).await?;
-        if volume.pointer("/spec/claimRef").is_some() || !annotation(&volume, TAKEN).is_empty() {
-            return Err(io::Error::other(format!(
-                "cannot write to pv/{name}: it is not a new copy, and would be overwritten"
-            )));
-        }
+        let data = self.new_copy(name).await?;
         let counter = progress.clone();
         let archive = archive.inspect_ok(move |piece| counter.add(piece.len()));
         let importing = self.call_agent(&data, "import", archive.boxed());
@@ -136,6 +131,17 @@ impl Transfer {
             .unless_idle(IMPORT_IDLE_TIMEOUT, importing)
             .await??;
         Ok(Millis::parse(text(&reply, "/taken")))
+    }
+
+    /// The location of a PersistentVolume that may be filled: an unused, newly reserved copy.
+    pub(crate) async fn new_copy(&self, name: &str) -> io::Result<DataLocation> {
+        let (volume, data) = self.volume(name).await?;
+        if volume.pointer("/spec/claimRef").is_some() || !annotation(&volume, TAKEN).is_empty() {
+            return Err(io::Error::other(format!(
+                "cannot write to pv/{name}: it is not a new copy, and would be overwritten"
+            )));
+        }
+        Ok(data)
     }
 
     fn object(&self, location: &str, progress: &Progress) -> io::Result<Arc<S3Object>> {
@@ -162,7 +168,7 @@ impl Transfer {
         Ok(serde_json::from_slice(&body.map_err(io::Error::other)?).unwrap_or_default())
     }
 
-    async fn volume(&self, name: &str) -> io::Result<(Value, DataLocation)> {
+    pub(crate) async fn volume(&self, name: &str) -> io::Result<(Value, DataLocation)> {
         // Read the latest state, because the leader may have only just created the volume.
         let state = self.store.read().await.map_err(io::Error::other)?;
         let volume = state.get(&Key::cluster(Kind::PersistentVolume, name));
@@ -176,7 +182,7 @@ impl Transfer {
     }
 }
 
-fn bucket_settings(store: &Store) -> Settings {
+pub(crate) fn bucket_settings(store: &Store) -> Settings {
     let key = Key::new(Kind::Secret, "kube-system", SECRET);
     let secret = store.state().get(&key).map(skiff_api::Object::to_value);
     let secret = secret.unwrap_or_default();

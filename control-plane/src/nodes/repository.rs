@@ -1,0 +1,243 @@
+//! Backup repositories, as a server uses them. A worker process performs each operation, so that its memory is returned
+//! afterwards. Neither the password nor a key is ever sent to a node.
+
+mod backend;
+mod worker;
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::Method;
+use skiff_engine::controllers::storage::tasks::DataLocation;
+use skiff_repository::worker::{Job, Operation};
+use skiff_repository::{BLOB_MAX, MasterKey};
+pub(crate) use skiff_repository::{Labels, NewSnapshot, Pruned, Snapshot, Verified};
+use tokio::sync::Mutex;
+
+use super::requests::Pipe;
+use super::volumes::transfer::Transfer;
+use super::{Caller, Nodes};
+use crate::http::progress::Progress;
+pub(crate) use backend::Location;
+use worker::Workers;
+
+/// The directory for the workers' cache and temporary files, in a server's data directory.
+pub(crate) const CACHE: &str = "backup-cache";
+/// Timeout for the backup of one volume, because a node could keep it open forever. The next attempt does not upload the
+/// same data again.
+const BACKUP_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
+
+/// Held while a repository may be created. S3 would let two attempts overwrite each other.
+static CREATING: Mutex<()> = Mutex::const_new(());
+
+/// An unlocked repository. Its operations run one at a time, and dropping one's future cancels it. They fail with
+/// `ResourceBusy` if a lock in the repository conflicts.
+pub(crate) struct Repository {
+    transfer: Transfer,
+    workers: Arc<Workers>,
+    key: MasterKey,
+}
+
+impl Repository {
+    /// Fails with `NotFound` if there is no repository, and with `PermissionDenied` if the password is wrong.
+    pub(crate) async fn open(
+        transfer: &Transfer,
+        location: &Location,
+        password: &str,
+    ) -> io::Result<Self> {
+        Self::unlock(transfer, location, password, false).await
+    }
+
+    /// Like [`Self::open`], but creates a repository if there is none.
+    pub(crate) async fn open_or_init(
+        transfer: &Transfer,
+        location: &Location,
+        password: &str,
+    ) -> io::Result<Self> {
+        match Self::open(transfer, location, password).await {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                let _creating = CREATING.lock().await;
+                Self::unlock(transfer, location, password, true).await
+            }
+            opened => opened,
+        }
+    }
+
+    async fn unlock(
+        transfer: &Transfer,
+        location: &Location,
+        password: &str,
+        may_create: bool,
+    ) -> io::Result<Self> {
+        let workers = Workers::new(transfer, location)?;
+        let job = Job::Unlock {
+            password: password.into(),
+            may_create,
+        };
+        let key = workers.run(job, Bytes::new(), None, &Progress::new()).await;
+        let key = key.map_err(|error| {
+            io::Error::new(error.kind(), format!("cannot open {location}: {error}"))
+        })?;
+        Ok(Self {
+            transfer: transfer.clone(),
+            workers,
+            key: serde_json::from_slice(&key)?,
+        })
+    }
+
+    async fn perform(
+        &self,
+        operation: Operation,
+        body: Bytes,
+        agent: Option<Pipe>,
+        progress: &Progress,
+    ) -> io::Result<Vec<u8>> {
+        let cache = self.transfer.nodes.0.backup_cache.get();
+        let cache = cache.ok_or_else(|| io::Error::other("the server has no data directory"))?;
+        let job = Job::Perform(self.key.clone(), cache.clone(), operation);
+        self.workers.run(job, body, agent, progress).await
+    }
+
+    /// Performs an operation that has no input.
+    async fn ask(&self, operation: Operation, progress: &Progress) -> io::Result<Vec<u8>> {
+        self.perform(operation, Bytes::new(), None, progress).await
+    }
+
+    /// Performs an operation that is connected to a volume's agent.
+    async fn with_agent(
+        &self,
+        operation: Operation,
+        data: &DataLocation,
+        verb: &str,
+        progress: &Progress,
+    ) -> io::Result<Vec<u8>> {
+        let agent = connect(
+            &self.transfer.nodes,
+            &data.node,
+            &format!("/backup{}/{verb}", data.path),
+        )
+        .await?;
+        self.perform(operation, Bytes::new(), Some(agent), progress)
+            .await
+    }
+
+    /// Backs up a PersistentVolume. The containers that write to a directory are paused for at most `pause_max`, or not
+    /// at all without it.
+    pub(crate) async fn back_up_volume(
+        &self,
+        volume: &str,
+        new: NewSnapshot,
+        pause_max: Option<Duration>,
+        progress: &Progress,
+    ) -> io::Result<Snapshot> {
+        let data = self.transfer.volume(volume).await?.1;
+        let verb = pause_max.map_or("read".into(), |pause| format!("read/{}", pause.as_millis()));
+        let running = Box::pin(self.with_agent(Operation::BackUp(new), &data, &verb, progress));
+        let late = |_| io::Error::other("the backup did not finish within a day");
+        Ok(serde_json::from_slice(
+            &tokio::time::timeout(BACKUP_TIMEOUT, running)
+                .await
+                .map_err(late)??,
+        )?)
+    }
+
+    /// Fills a PersistentVolume, which must be a newly reserved copy. After a failure it has no data.
+    pub(crate) async fn restore_volume(
+        &self,
+        snapshot_id: &str,
+        volume: &str,
+        progress: &Progress,
+    ) -> io::Result<()> {
+        let (operation, data) = (
+            Operation::Restore(snapshot_id.parse()?),
+            self.transfer.new_copy(volume).await?,
+        );
+        Box::pin(self.with_agent(operation, &data, "write", progress))
+            .await
+            .map(drop)
+    }
+
+    /// Makes a snapshot that has one file.
+    pub(crate) async fn store_blob(
+        &self,
+        new: NewSnapshot,
+        file_name: &str,
+        bytes: Bytes,
+    ) -> io::Result<Snapshot> {
+        if bytes.len() > BLOB_MAX {
+            return Err(io::Error::other(format!(
+                "{file_name} exceeds {} MiB",
+                BLOB_MAX >> 20
+            )));
+        }
+        let operation = Operation::StoreFile(new, file_name.into());
+        Ok(serde_json::from_slice(
+            &self
+                .perform(operation, bytes, None, &Progress::new())
+                .await?,
+        )?)
+    }
+
+    pub(crate) async fn read_blob(&self, snapshot_id: &str, file_name: &str) -> io::Result<Bytes> {
+        let operation = Operation::ReadFile(snapshot_id.parse()?, file_name.into());
+        Ok(self.ask(operation, &Progress::new()).await?.into())
+    }
+
+    /// The readable snapshots that Skiff made, oldest first.
+    pub(crate) async fn snapshots(&self) -> io::Result<Vec<Snapshot>> {
+        Ok(serde_json::from_slice(
+            &self.ask(Operation::List, &Progress::new()).await?,
+        )?)
+    }
+
+    /// Removes snapshots in the given order. Their data stays until it is pruned.
+    pub(crate) async fn forget(&self, snapshot_ids: &[String]) -> io::Result<()> {
+        let ids = snapshot_ids
+            .iter()
+            .map(|id| id.parse())
+            .collect::<io::Result<_>>()?;
+        self.ask(Operation::Forget(ids), &Progress::new())
+            .await
+            .map(drop)
+    }
+
+    pub(crate) async fn prune(&self, progress: &Progress) -> io::Result<Pruned> {
+        Ok(serde_json::from_slice(
+            &self.ask(Operation::Prune, progress).await?,
+        )?)
+    }
+
+    pub(crate) async fn verify(
+        &self,
+        reads_data: bool,
+        progress: &Progress,
+    ) -> io::Result<Verified> {
+        Ok(serde_json::from_slice(
+            &self.ask(Operation::Verify { reads_data }, progress).await?,
+        )?)
+    }
+}
+
+impl Nodes {
+    /// Sets the directory in which workers keep their files.
+    pub(crate) fn use_data_dir(&self, data_dir: &std::path::Path) {
+        self.0.backup_cache.get_or_init(|| data_dir.join(CACHE));
+    }
+}
+
+/// Opens a stream to one of an agent's backup routes.
+async fn connect(nodes: &Nodes, node: &str, path: &str) -> io::Result<Pipe> {
+    let pipe = nodes
+        .pipe(node, Caller::Server, Method::POST, path, &[])
+        .await;
+    pipe.map_err(
+        |status| match status.message.contains("does not support the method") {
+            true => io::Error::other(format!(
+                "the agent of node {node} is too old for `skiff backup`; run `skiff upgrade`"
+            )),
+            false => io::Error::other(format!("node {node}: {}", status.message)),
+        },
+    )
+}

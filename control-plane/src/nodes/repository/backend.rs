@@ -1,0 +1,206 @@
+//! Reads and writes a repository's files, in a bucket or on a node. They are encrypted, and the worker checks them.
+
+use std::str::FromStr;
+use std::time::Duration;
+use std::{fmt, io};
+
+use bytes::Bytes;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use skiff_api::volume::is_directory_name;
+use skiff_repository::storage::{Access, FILE_MAX, Id, Name};
+use skiff_repository::wire::{self, Failure};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+
+use crate::http::progress::Progress;
+use crate::nodes::Nodes;
+use crate::nodes::s3::Folder;
+use crate::nodes::volumes::transfer::{Transfer, bucket_settings};
+
+/// The name of a node's repository if the location has none.
+const DEFAULT_NAME: &str = "default";
+/// Timeout for one file on a node.
+const NODE_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// Where a repository is.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Location {
+    /// `s3://BUCKET[/PREFIX]`, as a whole.
+    S3(String),
+    /// `node/NODE[/NAME]`: `repositories/NAME` in the agent's data directory.
+    Node { node: String, name: String },
+}
+
+impl FromStr for Location {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let trimmed = text.trim_end_matches('/');
+        let is_part =
+            |part: &&str| !matches!(*part, "" | "." | "..") && !part.contains(char::is_control);
+        let on_node = |node: &str, name: &str| {
+            Ok(Self::Node {
+                node: node.into(),
+                name: name.into(),
+            })
+        };
+        match &*trimmed.split('/').collect::<Vec<_>>() {
+            ["s3:", "", parts @ ..] if parts.iter().all(is_part) => Ok(Self::S3(trimmed.into())),
+            ["node", node] if is_part(node) => on_node(node, DEFAULT_NAME),
+            ["node", node, name] if is_part(node) && is_directory_name(name) => on_node(node, name),
+            _ => Err(format!(
+                "{text:?} is not a repository; use s3://BUCKET[/PREFIX] or node/NODE[/NAME]"
+            )),
+        }
+    }
+}
+
+impl fmt::Display for Location {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::S3(url) => f.write_str(url),
+            Self::Node { node, name } if name == DEFAULT_NAME => write!(f, "node/{node}"),
+            Self::Node { node, name } => write!(f, "node/{node}/{name}"),
+        }
+    }
+}
+
+pub(super) enum Backend {
+    S3(Folder),
+    Node {
+        nodes: Nodes,
+        node: String,
+        path: String,
+    },
+}
+
+impl Backend {
+    pub(super) fn new(transfer: &Transfer, location: &Location) -> io::Result<Self> {
+        let Transfer { store, nodes } = transfer.clone();
+        Ok(match location {
+            Location::S3(url) => Self::S3(Folder::at(url, move || bucket_settings(&store))?),
+            Location::Node { node, name } => Self::Node {
+                nodes,
+                node: node.clone(),
+                path: format!("/backup/repositories/{name}"),
+            },
+        })
+    }
+
+    /// Performs an access, and shows in `progress` why it is being retried.
+    pub(super) async fn access_observed(
+        &mut self,
+        access: Access,
+        body: Bytes,
+        progress: &Progress,
+    ) -> io::Result<Vec<u8>> {
+        let request = match self {
+            Self::S3(folder) => folder.progress(),
+            Self::Node { .. } => Progress::new(),
+        };
+        let mut running = Box::pin(self.access(access, body));
+        loop {
+            let result = tokio::time::timeout(Duration::from_secs(1), &mut running).await;
+            progress.set_retrying(request.retrying());
+            if let Ok(result) = result {
+                return result;
+            }
+        }
+    }
+
+    pub(super) async fn access(&mut self, access: Access, body: Bytes) -> io::Result<Vec<u8>> {
+        let (nodes, node, path) = match self {
+            Self::S3(folder) => return in_bucket(folder, access, body).await,
+            Self::Node { nodes, node, path } => (nodes, node, path),
+        };
+        let mut pipe = super::connect(nodes, node, path).await?;
+        let exchange = async {
+            write_frame(&mut pipe, &access, &body).await?;
+            // A stream that is dropped before both of its ends is reset, and an agent tolerates only so many resets.
+            drop(pipe.shutdown().await);
+            let response = read_frame::<Option<Failure>>(&mut pipe, FILE_MAX).await;
+            drop(pipe.read_u8().await);
+            response
+        };
+        let error = match tokio::time::timeout(NODE_TIMEOUT, exchange).await {
+            Ok(Ok((None, body))) => return Ok(body),
+            Ok(Ok((Some(failure), _))) => failure.into(),
+            Ok(Err(error)) => io::Error::other(error),
+            Err(_) => io::ErrorKind::TimedOut.into(),
+        };
+        // For callers, `PermissionDenied` means a wrong password.
+        let kind = Some(error.kind()).filter(|kind| *kind != io::ErrorKind::PermissionDenied);
+        Err(io::Error::new(
+            kind.unwrap_or(io::ErrorKind::Other),
+            format!("node {node}: {error}"),
+        ))
+    }
+}
+
+async fn in_bucket(folder: &mut Folder, access: Access, body: Bytes) -> io::Result<Vec<u8>> {
+    match access {
+        Access::Get(name, part) => folder.get(&name.to_string(), part, FILE_MAX).await,
+        Access::Put(name) => folder
+            .put(&name.to_string(), body)
+            .await
+            .map(|()| Vec::new()),
+        Access::Remove(name) => folder.remove(&name.to_string()).await.map(|()| Vec::new()),
+        Access::List(kind) => {
+            let mut files = Vec::new();
+            let found = |key: &str, size| {
+                let id = key.rsplit('/').next().and_then(|id| id.parse::<Id>().ok());
+                // Another repository may have a prefix such as `data/` inside this one.
+                files.extend(
+                    id.filter(|id| Name::File(kind, *id).to_string() == key)
+                        .map(|id| (id, size)),
+                );
+            };
+            folder.list(kind.directory(), found).await?;
+            Ok(serde_json::to_vec(&files)?)
+        }
+    }
+}
+
+pub(super) async fn write_frame(
+    to: &mut (impl AsyncWrite + Unpin),
+    message: &impl Serialize,
+    body: &[u8],
+) -> io::Result<()> {
+    to.write_all(&wire::head(message, body)?).await?;
+    to.write_all(body).await
+}
+
+pub(super) async fn read_frame<T: DeserializeOwned>(
+    from: &mut (impl AsyncRead + Unpin),
+    bytes_max: usize,
+) -> io::Result<(T, Vec<u8>)> {
+    let (mut json, mut body) = wire::buffers(from.read_u64().await?, bytes_max)?;
+    from.read_exact(&mut json).await?;
+    from.read_exact(&mut body).await?;
+    Ok((serde_json::from_slice(&json)?, body))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_location_has_one_spelling_and_no_relative_parts() {
+        let cases = [
+            ("s3://bucket", Some("s3://bucket")),
+            ("s3://bucket/a b/c/", Some("s3://bucket/a b/c")),
+            ("node/n1.example/default", Some("node/n1.example")),
+            ("node/n1/weekly", Some("node/n1/weekly")),
+            ("s3://", None),
+            ("s3://bucket//a", None),
+            ("s3://bucket/../other", None),
+            ("node/n1/..", None),
+            ("node/n1/a/b", None),
+            ("/srv/backup", None),
+        ];
+        for (text, expected) in cases {
+            let parsed = text.parse::<Location>().ok().map(|one| one.to_string());
+            assert_eq!(parsed.as_deref(), expected, "{text}");
+        }
+    }
+}

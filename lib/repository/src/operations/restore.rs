@@ -1,0 +1,229 @@
+//! Reads a snapshot. After many backups, neighbouring chunks are in different packs, so a window of them is downloaded
+//! pack by pack into a temporary file, and then sent in order. Never sends a chunk that it has not checked.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, Read, Write};
+use std::os::unix::fs::FileExt as _;
+
+use crate::format::Id;
+use crate::format::node::{FileName, Node, Type};
+use crate::format::pack::{BlobType, truncated};
+use crate::format::snapshot::{self, SnapshotFile};
+use crate::index::{Index, Located};
+use crate::lock::Mode;
+use crate::packer::Unpacker;
+use crate::repository::Repository;
+use crate::storage::Kind;
+use crate::trees::{DEPTH_MAX, Tree, Trees};
+use crate::volume::{self, HOLE, Message};
+use crate::{BLOB_MAX, invalid, scratch, wire};
+
+/// The stored size of a window's chunks.
+const WINDOW_BYTES: u64 = 128 << 20;
+/// The memory of a window's items.
+const WINDOW_MEMORY: usize = 2 << 20;
+/// Unneeded bytes between two chunks are downloaded if there are at most this many, to save a request.
+const GAP_MAX: u64 = 1 << 20;
+
+enum Item {
+    Frame(Vec<u8>),
+    Chunk(Located),
+}
+
+/// Takes the head and the body of each frame.
+type Sink<'a> = dyn FnMut(&[u8], &[u8]) -> io::Result<()> + 'a;
+
+struct Restorer<'a> {
+    repository: &'a Repository<'a>,
+    index: Index,
+    trees: Trees<'a>,
+    sink: &'a mut Sink<'a>,
+    window: Vec<Item>,
+    window_bytes: u64,
+    window_memory: usize,
+    downloaded: File,
+}
+
+/// Sends a volume to an agent, and waits until it is on its disk.
+pub(crate) fn volume(
+    repository: &Repository<'_>,
+    snapshot: Id,
+    from: &mut dyn Read,
+    to: &mut dyn Write,
+) -> io::Result<()> {
+    let sent = send(repository, snapshot, None, &mut |head, body| {
+        to.write_all(head).and_then(|()| to.write_all(body))
+    });
+    sent.and_then(|()| to.flush())
+        .map_err(|error| volume::explain(error, from))?;
+    match volume::receive(from)? {
+        (Message::Restored, _) => Ok(()),
+        _ => Err(volume::unexpected()),
+    }
+}
+
+/// Reads one file.
+pub(crate) fn file(repository: &Repository<'_>, snapshot: Id, name: &str) -> io::Result<Vec<u8>> {
+    let mut content = Vec::new();
+    send(
+        repository,
+        snapshot,
+        Some(FileName::new(name)?),
+        &mut |_, body| content.write_all(body),
+    )?;
+    Ok(content)
+}
+
+fn send<'a>(
+    repository: &'a Repository<'a>,
+    id: Id,
+    file: Option<FileName>,
+    sink: &'a mut Sink<'a>,
+) -> io::Result<()> {
+    // A restore must work with read-only keys, and beside the lock of a server that is gone. Without a lock, pruning can
+    // make it fail, but cannot make it return wrong data.
+    drop(repository.lock(Mode::Shared));
+    let snapshot: SnapshotFile = repository.load(Kind::Snapshot, id)?;
+    let path = snapshot
+        .path()
+        .ok_or_else(|| invalid(format!("snapshot {id:.8} was not made by Skiff")))?;
+    repository
+        .progress
+        .set((0, Some(snapshot.summary.bytes).filter(|bytes| *bytes > 0)));
+    let (mut index, mut trees) = (Index::load(repository)?, Trees::new(repository)?);
+    index.add_unlisted(repository)?;
+    let (mut found, mut next) = (None, Some(snapshot.tree));
+    for name in snapshot::components(path)?.iter().chain(&file) {
+        let absent = || {
+            io::Error::new(
+                io::ErrorKind::NotFound,
+                format!("snapshot {id:.8} does not contain {name}"),
+            )
+        };
+        let mut tree = trees.load(&index, next.ok_or_else(absent)?)?;
+        let mut node = tree.next_node()?.ok_or_else(absent)?;
+        while node.name != *name {
+            node = tree.next_node()?.ok_or_else(absent)?;
+        }
+        next = node.subtree;
+        found = Some((node, tree));
+    }
+    let found = found.filter(|(node, _)| match file {
+        Some(_) => node.kind == Type::File && !node.is_sparse && node.size <= BLOB_MAX as u64,
+        None => node.kind == Type::Dir,
+    });
+    let (node, mut tree) =
+        found.ok_or_else(|| invalid(format!("snapshot {id:.8} has another kind of content")))?;
+    let downloaded = scratch::file(repository.scratch)?;
+    let mut restorer = Restorer {
+        repository,
+        index,
+        trees,
+        sink,
+        window: Vec::new(),
+        window_bytes: 0,
+        window_memory: 0,
+        downloaded,
+    };
+    restorer.entry(node, &mut tree, 0)?;
+    restorer.flush()
+}
+
+impl Restorer<'_> {
+    fn entry(&mut self, node: Node, parent: &mut Tree, depth: usize) -> io::Result<()> {
+        if depth > DEPTH_MAX {
+            return Err(volume::too_deep());
+        }
+        let (subtree, is_sparse) = (node.subtree, node.is_sparse);
+        self.message(&Message::Begin(node.into()))?;
+        while let Some(id) = parent.next_chunk()? {
+            let chunk = self.index.require(BlobType::Data, id)?;
+            match is_sparse && id == *HOLE {
+                true => self.message(&Message::Hole(chunk.blob.plain_length()))?,
+                false => self.push(Item::Chunk(chunk))?,
+            }
+        }
+        if let Some(subtree) = subtree {
+            let mut tree = self.trees.load(&self.index, subtree)?;
+            while let Some(node) = tree.next_node()? {
+                self.entry(node, &mut tree, depth + 1)?;
+            }
+        }
+        self.message(&Message::End)
+    }
+
+    fn message(&mut self, message: &Message) -> io::Result<()> {
+        self.push(Item::Frame(wire::head(message, &[])?))
+    }
+
+    fn push(&mut self, item: Item) -> io::Result<()> {
+        self.window_memory += size_of::<Item>();
+        match &item {
+            Item::Frame(frame) => self.window_memory += frame.len(),
+            Item::Chunk(chunk) => self.window_bytes += u64::from(chunk.blob.length),
+        }
+        self.window.push(item);
+        match self.window_bytes >= WINDOW_BYTES || self.window_memory >= WINDOW_MEMORY {
+            true => self.flush(),
+            false => Ok(()),
+        }
+    }
+
+    /// Downloads the window's chunks, and returns their offsets in `downloaded`.
+    fn download(&self) -> io::Result<BTreeMap<Id, u64>> {
+        scratch::check_space(self.repository.scratch, self.window_bytes)?;
+        let chunks = self.window.iter().filter_map(|item| match item {
+            Item::Chunk(chunk) => Some(chunk),
+            Item::Frame(_) => None,
+        });
+        let mut chunks: Vec<_> = chunks.collect();
+        chunks.sort_unstable_by_key(|chunk| (chunk.pack, chunk.blob.offset));
+        chunks.dedup_by_key(|chunk| chunk.blob.id);
+        let (mut offsets, mut offset) = (BTreeMap::new(), 0);
+        for run in chunks
+            .chunk_by(|a, b| a.pack == b.pack && u64::from(b.blob.offset) <= a.blob.end() + GAP_MAX)
+        {
+            let Some((first, last)) = run.first().zip(run.last()) else {
+                continue;
+            };
+            let start = u64::from(first.blob.offset);
+            let mut part = self.repository.read_pack(
+                self.index.pack_id(first.pack)?,
+                Some((start, last.blob.end() - start)),
+            )?;
+            for chunk in run {
+                let mut blob = chunk.blob;
+                blob.offset -= first.blob.offset;
+                self.downloaded
+                    .write_all_at(blob.within(&mut part)?, offset)?;
+                offsets.insert(blob.id, offset);
+                offset += u64::from(blob.length);
+            }
+        }
+        Ok(offsets)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        let (offsets, mut unpacker) = (self.download()?, Unpacker::new(self.repository));
+        (self.window_bytes, self.window_memory) = (0, 0);
+        for item in self.window.drain(..) {
+            let mut plain = Vec::new();
+            let head = match item {
+                Item::Frame(frame) => frame,
+                Item::Chunk(Located { blob, pack, .. }) => {
+                    let mut sealed = vec![0; blob.length as usize];
+                    self.downloaded.read_exact_at(
+                        &mut sealed,
+                        *offsets.get(&blob.id).ok_or_else(truncated)?,
+                    )?;
+                    unpacker.open(self.index.pack_id(pack)?, blob, &mut sealed, &mut plain)?;
+                    wire::head(&Message::Chunk, &plain)?
+                }
+            };
+            (self.sink)(&head, &plain)?;
+            self.repository.advance(plain.len() as u64)?;
+        }
+        Ok(())
+    }
+}

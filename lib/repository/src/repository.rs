@@ -1,0 +1,308 @@
+//! An open repository: creating and unlocking it, and reading and writing its files. Never returns data that has not been
+//! authenticated and compared with its id.
+
+use std::cell::Cell;
+use std::fs;
+use std::io::{self, ErrorKind};
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::format::key::{Cipher, KeyFile, MasterKey};
+use crate::format::pack::truncated;
+use crate::format::snapshot::SnapshotFile;
+use crate::format::{self, Id};
+use crate::lock::Held;
+use crate::storage::{Access, Directory, Kind, Name, Storage, if_exists};
+use crate::{context, damage, invalid, scratch};
+
+/// The version of the format that has compression.
+const VERSION: u32 = 2;
+/// The first byte of a compressed JSON file.
+const COMPRESSED: u8 = 2;
+/// zstd's level.
+pub(crate) const COMPRESSION: i32 = 3;
+/// An irreducible polynomial of degree 53. restic requires one for its own backups; Skiff's chunker does not use it.
+const POLYNOMIAL: &str = "3da3358b4dc173";
+/// The number of key files that a password is tried on, as in restic.
+const KEYS_MAX: usize = 20;
+/// Interval between progress reports.
+const TICK: Duration = Duration::from_millis(250);
+
+#[derive(Serialize, Deserialize)]
+struct Config {
+    version: u32,
+    id: Id,
+    chunker_polynomial: String,
+}
+
+pub(crate) struct Repository<'a> {
+    pub(crate) storage: &'a dyn Storage,
+    pub(crate) cipher: Cipher,
+    pub(crate) scratch: &'a Path,
+    /// Encrypted copies of index and snapshot files. An error in using it is treated as a cache miss.
+    pub(crate) cache: Option<Directory>,
+    pub(crate) held: Cell<Option<Held>>,
+    /// The bytes that the operation has processed, and their expected total.
+    pub(crate) progress: Cell<(u64, Option<u64>)>,
+    /// The bytes that it has uploaded.
+    pub(crate) added: Cell<u64>,
+    ticked: Cell<Instant>,
+}
+
+/// Returns the master key. With `may_create`, creates the repository if there is none.
+pub(crate) fn unlock(
+    storage: &dyn Storage,
+    password: &str,
+    may_create: bool,
+) -> io::Result<MasterKey> {
+    if password.is_empty() {
+        return Err(io::Error::new(
+            ErrorKind::PermissionDenied,
+            "the password is empty",
+        ));
+    }
+    let read_config = || if_exists(storage.access(Access::Get(Name::Config, None), &[]));
+    if let Some(config) = read_config()? {
+        return find_key(storage, password, Some(&config));
+    }
+    if !(storage.list(Kind::Snapshot)?.is_empty() && storage.list(Kind::Pack)?.is_empty()) {
+        return Err(invalid(
+            "the repository has data, but its file `config` is missing; put it back, or use another location",
+        ));
+    }
+    if !may_create {
+        return Err(io::Error::new(
+            ErrorKind::NotFound,
+            "there is no backup repository",
+        ));
+    }
+    // An interrupted attempt may have left a key. restic would fail on a second one with the same password.
+    let key = match find_key(storage, password, None) {
+        Err(error)
+            if matches!(
+                error.kind(),
+                ErrorKind::PermissionDenied | ErrorKind::InvalidData
+            ) =>
+        {
+            let key = MasterKey::generate()?;
+            let file = serde_json::to_vec(&KeyFile::new(&key, password)?)?;
+            storage.access(Access::Put(Name::File(Kind::Key, Id::of(&file))), &file)?;
+            key
+        }
+        found => found?,
+    };
+    if let Some(config) = read_config()? {
+        return find_key(storage, password, Some(&config));
+    }
+    let config = Config {
+        version: VERSION,
+        id: Id(format::random()?),
+        chunker_polynomial: POLYNOMIAL.into(),
+    };
+    storage.access(
+        Access::Put(Name::Config),
+        &key.cipher()?.seal(&serde_json::to_vec(&config)?)?,
+    )?;
+    Ok(key)
+}
+
+fn find_key(storage: &dyn Storage, password: &str, config: Option<&[u8]>) -> io::Result<MasterKey> {
+    let files = storage.list(Kind::Key)?;
+    let mut failure = match files.is_empty() {
+        true => invalid("the repository's key files are missing"),
+        false => io::Error::new(ErrorKind::PermissionDenied, "wrong password"),
+    };
+    for (id, _) in files.into_iter().take(KEYS_MAX) {
+        let file = download(storage, Kind::Key, id);
+        let opened = file.and_then(|file| {
+            serde_json::from_slice::<KeyFile>(&file)
+                .map_err(invalid)?
+                .open(password)
+        });
+        match damage(opened)? {
+            Ok(None) => {}
+            Ok(Some(key)) => match config
+                .map(|config| parse_config(config.to_vec(), &key))
+                .transpose()
+            {
+                Ok(_) => return Ok(key),
+                Err(error) => failure = error,
+            },
+            Err(error) => failure = invalid(error),
+        }
+    }
+    Err(failure)
+}
+
+fn parse_config(mut sealed: Vec<u8>, key: &MasterKey) -> io::Result<Config> {
+    let json = key
+        .cipher()?
+        .open(&mut sealed)
+        .map_err(|error| damaged(Name::Config, &error))?;
+    let config: Config = serde_json::from_slice(json)?;
+    match config.version {
+        VERSION => Ok(config),
+        1 => Err(invalid(
+            "the repository has version 1; run `restic migrate upgrade_repo_v2`",
+        )),
+        other => Err(invalid(format!(
+            "the repository's version {other} is not supported"
+        ))),
+    }
+}
+
+pub(crate) fn damaged(name: Name, why: &dyn std::fmt::Display) -> io::Error {
+    invalid(format!("{name} is damaged: {why}"))
+}
+
+fn get(storage: &dyn Storage, name: Name, part: Option<(u64, u64)>) -> io::Result<Vec<u8>> {
+    let bytes = if_exists(storage.access(Access::Get(name, part), &[]))?;
+    bytes.ok_or_else(|| io::Error::new(ErrorKind::NotFound, format!("{name} is missing")))
+}
+
+fn download(storage: &dyn Storage, kind: Kind, id: Id) -> io::Result<Vec<u8>> {
+    let bytes = get(storage, Name::File(kind, id), None)?;
+    check_name(kind, id, &bytes).map(|()| bytes)
+}
+
+pub(crate) fn check_name(kind: Kind, id: Id, bytes: &[u8]) -> io::Result<()> {
+    match Id::of(bytes) == id {
+        true => Ok(()),
+        false => Err(damaged(
+            Name::File(kind, id),
+            &"its checksum does not match",
+        )),
+    }
+}
+
+impl<'a> Repository<'a> {
+    pub(crate) fn open(
+        storage: &'a dyn Storage,
+        key: &MasterKey,
+        scratch: &'a Path,
+    ) -> io::Result<Self> {
+        let config = parse_config(get(storage, Name::Config, None)?, key)?;
+        fs::create_dir_all(scratch).map_err(|error| context(scratch.display(), &error))?;
+        Ok(Self {
+            storage,
+            cipher: key.cipher()?,
+            scratch,
+            cache: Some(Directory(scratch.join(config.id.to_string()))),
+            held: Cell::default(),
+            progress: Cell::default(),
+            added: Cell::default(),
+            ticked: Instant::now().into(),
+        })
+    }
+
+    /// Counts progress, and keeps the lock fresh. Every long loop must call it.
+    pub(crate) fn advance(&self, more: u64) -> io::Result<()> {
+        let (bytes, total) = self.progress.get();
+        let bytes = bytes.saturating_add(more);
+        self.progress.set((bytes, total));
+        if self.ticked.get().elapsed() >= TICK {
+            self.ticked.set(Instant::now());
+            self.refresh_lock()?;
+            self.storage.report(bytes, total)?;
+        }
+        Ok(())
+    }
+
+    /// Reads a pack or a part of it, without checking it.
+    pub(crate) fn read_pack(&self, id: Id, part: Option<(u64, u64)>) -> io::Result<Vec<u8>> {
+        self.advance(0)?;
+        let name = Name::File(Kind::Pack, id);
+        let bytes = get(self.storage, name, part)?;
+        match part.is_none_or(|(_, length)| length == bytes.len() as u64) {
+            true => Ok(bytes),
+            false => Err(damaged(name, &truncated())),
+        }
+    }
+
+    pub(crate) fn put(&self, kind: Kind, bytes: &[u8]) -> io::Result<Id> {
+        let id = Id::of(bytes);
+        self.storage
+            .access(Access::Put(Name::File(kind, id)), bytes)?;
+        self.added.set(self.added.get() + bytes.len() as u64);
+        Ok(id)
+    }
+
+    pub(crate) fn remove(&self, kind: Kind, id: Id) -> io::Result<()> {
+        self.storage
+            .access(Access::Remove(Name::File(kind, id)), &[])
+            .map(drop)
+    }
+
+    /// Lists index or snapshot files, and drops the others from the cache.
+    pub(crate) fn list(&self, kind: Kind) -> io::Result<Vec<Id>> {
+        let mut ids: Vec<_> = self
+            .storage
+            .list(kind)?
+            .into_iter()
+            .map(|(id, _)| id)
+            .collect();
+        ids.sort_unstable();
+        ids.dedup();
+        if let Some(cache) = &self.cache {
+            for (id, _) in cache.list(kind).unwrap_or_default() {
+                if ids.binary_search(&id).is_err() {
+                    drop(fs::remove_file(cache.path(Name::File(kind, id))));
+                }
+            }
+        }
+        Ok(ids)
+    }
+
+    fn read_cached(&self, kind: Kind, id: Id) -> io::Result<Vec<u8>> {
+        let Some(cache) = self.cache.as_ref().filter(|_| kind != Kind::Lock) else {
+            return download(self.storage, kind, id);
+        };
+        let path = cache.path(Name::File(kind, id));
+        if let Some(bytes) = fs::read(&path).ok().filter(|bytes| Id::of(bytes) == id) {
+            return Ok(bytes);
+        }
+        let bytes = download(self.storage, kind, id)?;
+        if scratch::check_space(self.scratch, bytes.len() as u64).is_ok() {
+            drop(
+                fs::create_dir_all(cache.0.join(kind.directory()))
+                    .and_then(|()| fs::write(path, &bytes)),
+            );
+        }
+        Ok(bytes)
+    }
+
+    pub(crate) fn load<T: DeserializeOwned>(&self, kind: Kind, id: Id) -> io::Result<T> {
+        self.advance(0)?;
+        let mut sealed = self.read_cached(kind, id)?;
+        let parsed = self.cipher.open(&mut sealed).and_then(|plain| match plain {
+            [COMPRESSED, rest @ ..] => Ok(serde_json::from_slice(&zstd::decode_all(rest)?)?),
+            json => Ok(serde_json::from_slice(json)?),
+        });
+        parsed.map_err(|error| damaged(Name::File(kind, id), &error))
+    }
+
+    pub(crate) fn save(&self, kind: Kind, value: &impl Serialize) -> io::Result<Id> {
+        let mut plain = zstd::bulk::compress(&serde_json::to_vec(value)?, COMPRESSION)?;
+        plain.insert(0, COMPRESSED);
+        self.put(kind, &self.cipher.seal(&plain)?)
+    }
+
+    /// The readable snapshots that Skiff made, oldest first. With `path`, only those of that path.
+    pub(crate) fn snapshots(&self, path: Option<&str>) -> io::Result<Vec<(Id, SnapshotFile)>> {
+        let mut snapshots = Vec::new();
+        for id in self.list(Kind::Snapshot)? {
+            if let Ok(file) = damage(self.load::<SnapshotFile>(Kind::Snapshot, id))?
+                && file
+                    .path()
+                    .is_some_and(|own| path.is_none_or(|path| path == own))
+            {
+                snapshots.push((id, file));
+            }
+        }
+        snapshots.sort_by_key(|(_, file)| file.time);
+        Ok(snapshots)
+    }
+}

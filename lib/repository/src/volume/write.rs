@@ -1,0 +1,183 @@
+//! Fills an empty directory from a snapshot's stream. Another node wrote the snapshot, so it is untrusted: each entry is
+//! created exclusively in an open directory, and nothing is ever written through a symlink.
+
+use std::ffi::OsStr;
+use std::fs::{self, File};
+use std::io::{self, Read, Write};
+use std::os::fd::AsRawFd as _;
+use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::{FileExt as _, lchown};
+use std::path::{Path, PathBuf};
+
+use rustix::fs::{AtFlags, CWD, FileType, Mode, Timespec, Timestamps, XattrFlags};
+
+use super::{DEPTH_MAX, Message, receive, unexpected};
+use crate::format::node::{Attribute, Node, Type};
+use crate::storage::if_exists;
+use crate::{context, scratch, wire};
+
+/// In a sparse file, a block of zeros becomes a hole.
+const ZEROS: [u8; 4096] = [0; 4096];
+
+/// How much of its file system a restore may use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Space {
+    /// The file system is the node's, and must not become full.
+    Shared,
+    /// The file system is the volume's own.
+    Dedicated,
+}
+
+struct Unpacker<'a> {
+    from: &'a mut dyn Read,
+    root: &'a Path,
+    space: Space,
+    /// A directory with a link to each file that has several, named after its inode in the snapshot.
+    links: &'a Path,
+}
+
+/// Unpacks a volume into an empty directory that no container has mounted.
+pub fn unpack(from: &mut dyn Read, root: &Path, space: Space) -> io::Result<()> {
+    let (Message::Begin(node), _) = receive(from)? else {
+        return Err(unexpected());
+    };
+    let links = tempfile::Builder::new().rand_bytes(24).tempdir_in(root)?;
+    Unpacker {
+        from,
+        root,
+        space,
+        links: links.path(),
+    }
+    .directory(root, 0)?;
+    links.close()?;
+    set_metadata(&root.join("."), &node)
+}
+
+/// Tells the worker that the volume is complete and durable.
+pub fn confirm(to: &mut dyn Write) -> io::Result<()> {
+    wire::write(to, &Message::Restored, &[])?;
+    to.flush()
+}
+
+impl Unpacker<'_> {
+    fn next(&mut self) -> io::Result<(Message, Vec<u8>)> {
+        let (message, body) = receive(self.from)?;
+        if self.space == Space::Shared {
+            scratch::check_space(self.root, body.len() as u64)?;
+        }
+        Ok((message, body))
+    }
+
+    fn directory(&mut self, path: &Path, depth: usize) -> io::Result<()> {
+        if depth > DEPTH_MAX {
+            return Err(super::too_deep());
+        }
+        // Full paths could be longer than the kernel allows.
+        let dir = File::open(path)?;
+        let handle = PathBuf::from(format!("/proc/self/fd/{}", dir.as_raw_fd()));
+        loop {
+            let node = match self.next()? {
+                (Message::Begin(node), _) => node,
+                (Message::End, _) => return Ok(()),
+                _ => return Err(unexpected()),
+            };
+            let path = handle.join(OsStr::from_bytes(node.name.bytes()));
+            let failed = |error| context(format_args!("cannot restore {}", node.name), &error);
+            let file = self.create(&path, &node).map_err(failed)?;
+            match node.kind == Type::Dir {
+                true => self.directory(&path, depth + 1)?,
+                false => self
+                    .content(file.as_ref(), node.is_sparse)
+                    .map_err(failed)?,
+            }
+            // After the content: a new entry changes its directory's time, and inherits its default ACL.
+            set_metadata(&path, &node).map_err(failed)?;
+        }
+    }
+
+    /// Creates an entry. Returns the file if its content has yet to be written.
+    fn create(&self, path: &Path, node: &Node) -> io::Result<Option<File>> {
+        match node.kind {
+            Type::Dir => fs::create_dir(path)?,
+            Type::Symlink => rustix::fs::symlink(node.target(), path)?,
+            Type::Fifo => rustix::fs::mknodat(CWD, path, FileType::Fifo, Mode::empty(), 0)?,
+            Type::Other => return Err(io::Error::other("devices and sockets are not supported")),
+            Type::File if node.links < 2 => return File::create_new(path).map(Some),
+            Type::File => {
+                let first = self.links.join(node.inode.to_string());
+                if if_exists(fs::hard_link(&first, path))?.is_none() {
+                    let file = File::create_new(path)?;
+                    fs::hard_link(path, first)?;
+                    return Ok(Some(file));
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    fn content(&mut self, file: Option<&File>, is_sparse: bool) -> io::Result<()> {
+        let mut position = 0_u64;
+        loop {
+            let (message, chunk) = self.next()?;
+            match (message, file) {
+                (Message::End, Some(file)) if is_sparse => return file.set_len(position),
+                (Message::End, _) => return Ok(()),
+                (Message::Hole(bytes), _) if is_sparse => position += u64::from(bytes),
+                (Message::Chunk, None) => {}
+                (Message::Chunk, Some(file)) if is_sparse => {
+                    for (block, offset) in chunk
+                        .chunks(ZEROS.len())
+                        .zip((position..).step_by(ZEROS.len()))
+                    {
+                        if !ZEROS.starts_with(block) {
+                            file.write_all_at(block, offset)?;
+                        }
+                    }
+                }
+                (Message::Chunk, Some(file)) => file.write_all_at(&chunk, position)?,
+                _ => return Err(unexpected()),
+            }
+            position += chunk.len() as u64;
+        }
+    }
+}
+
+fn set_metadata(path: &Path, node: &Node) -> io::Result<()> {
+    // The owner comes first, because changing it clears setuid and file capabilities.
+    lchown(path, Some(node.uid), Some(node.gid))?;
+    if node.kind != Type::Symlink {
+        for attribute in node
+            .extended_attributes
+            .iter()
+            .filter(|one| Attribute::is_kept(one.name()))
+        {
+            let set = rustix::fs::lsetxattr(
+                path,
+                attribute.name(),
+                attribute.value(),
+                XattrFlags::empty(),
+            );
+            let name = attribute.name().escape_ascii();
+            set.map_err(|error| {
+                io::Error::other(format!("cannot set the extended attribute {name}: {error}"))
+            })?;
+        }
+        rustix::fs::chmod(path, Mode::from_raw_mode(node.permissions()))?;
+    }
+    // Before 1970 the fraction is negative, which the kernel refuses.
+    let nanos = i64::from(node.mtime.0.subsec_nanosecond());
+    let time = Timespec {
+        tv_sec: node.mtime.0.as_second() + nanos.div_euclid(1_000_000_000),
+        tv_nsec: nanos.rem_euclid(1_000_000_000),
+    };
+    let times = Timestamps {
+        last_access: time,
+        last_modification: time,
+    };
+    Ok(rustix::fs::utimensat(
+        CWD,
+        path,
+        &times,
+        AtFlags::SYMLINK_NOFOLLOW,
+    )?)
+}
