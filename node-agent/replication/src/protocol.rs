@@ -10,6 +10,9 @@ mod primary;
 mod replica;
 mod resync;
 mod secondary;
+pub mod simulated;
+#[cfg(test)]
+mod tests;
 
 use std::collections::VecDeque;
 use std::io;
