@@ -237,9 +237,11 @@ impl Placement {
     /// Raises the size, once every in-sync copy has reported that it reserved the space.
     #[must_use]
     pub fn grow(&self, size_bytes: u64, reserved_bytes: impl Fn(&str) -> u64) -> Option<Self> {
-        let has_room = self
-            .in_sync()
-            .all(|node| reserved_bytes(node) >= size_bytes);
+        // A new volume has no in-sync copy yet, and an older report could make a smaller image the first.
+        let has_room = !self.is_new()
+            && self
+                .in_sync()
+                .all(|node| reserved_bytes(node) >= size_bytes);
         let next = self.next()?;
         (has_room && size_bytes > self.size_bytes).then_some(Self { size_bytes, ..next })
     }

@@ -53,6 +53,8 @@ pub(super) struct Peer {
     /// The unsynced writes: position, offset and data.
     log: VecDeque<(u64, u64, Bytes)>,
     pub(super) log_bytes: usize,
+    /// The positions of the blocks in the log that a resync has sent.
+    repairs: VecDeque<u64>,
     /// The part of the log for which no flush was sent.
     unrequested_bytes: usize,
     requested: u64,
@@ -191,6 +193,7 @@ impl Peer {
                 let synced = self.log.partition_point(|(at, ..)| *at <= position);
                 let freed = self.log.drain(..synced).map(|(.., data)| data.len());
                 self.log_bytes -= freed.sum::<usize>();
+                self.repairs.retain(|at| *at > position);
             }
             (true, Message::Differences(blocks)) => self.repair(blocks, positions, shared)?,
             (true, Message::Ping) => {}
@@ -249,6 +252,7 @@ impl Peer {
             shared.disk.read(offset, &mut data)?;
             self.resync_sent_bytes += length as u64;
             self.write(positions.next(), offset, data.into(), shared);
+            self.repairs.push_back(positions.latest);
         }
         self.compare(
             Range {
@@ -276,13 +280,14 @@ impl Peer {
         Ok(())
     }
 
-    /// Continues a resync. It pauses while the log is half full, to leave room for the pod's writes.
+    /// Continues a resync. It pauses while its blocks take half of the log, to leave room for the pod's writes.
+    /// Those do not count, because a busy pod keeps the log full.
     pub(super) fn advance(
         &mut self,
         positions: &mut Positions,
         shared: &mut Shared<impl Disk>,
     ) -> io::Result<()> {
-        while self.log_bytes < shared.sizes.log_bytes / 2
+        while self.repairs.len() * shared.sizes.block_bytes < shared.sizes.log_bytes / 2
             && let Some(range) = self
                 .resync()
                 .and_then(|resync| resync.next_range(shared.sizes))

@@ -104,6 +104,8 @@ pub struct Volume {
     sockets: Vec<Socket>,
     /// The usual limit for the delay of a message in this run.
     latency_millis: usize,
+    /// Whether pods write as fast as they can, without flushing.
+    pub(super) is_bulk_load: bool,
     /// The images that a fault has destroyed.
     wiped: BTreeSet<u64>,
     checks: Checks,
@@ -116,6 +118,7 @@ impl Volume {
         Self {
             now: Duration::ZERO,
             latency_millis: rng.pick(&[1, 10, 30]),
+            is_bulk_load: false,
             rng,
             bug,
             events: BTreeMap::new(),

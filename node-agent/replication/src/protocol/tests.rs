@@ -214,6 +214,22 @@ fn each_invariant_catches_its_planted_bug() {
     }
 }
 
+#[test]
+fn a_resync_ends_while_a_pod_saturates_the_link() {
+    for seed in 0..4 {
+        let mut schedule = Schedule::new(seed, None);
+        schedule.volume.is_bulk_load = true;
+        while schedule.placement.in_sync().count() < 2 {
+            schedule.step(&[5]);
+            if schedule.now > Duration::from_secs(3) {
+                schedule.commit(schedule.placement.add_copy("b"));
+            }
+            assert!(schedule.now < HEALS_WITHIN, "seed {seed}");
+        }
+        assert_eq!(schedule.volume.violation(), None);
+    }
+}
+
 mod full {
     #[test]
     fn many_more_schedules_keep_the_invariants_and_heal() {

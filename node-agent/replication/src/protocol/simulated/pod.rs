@@ -100,9 +100,11 @@ impl Volume {
             return self.rng.millis(&[500]);
         };
         if !wants_open || mount.requests.len() >= QUEUE_DEPTH {
-            return self.rng.millis(&[500]);
+            return self
+                .rng
+                .millis(if self.is_bulk_load { &[2] } else { &[500] });
         }
-        if self.rng.below(4) == 0 {
+        if !self.is_bulk_load && self.rng.below(4) == 0 {
             mount
                 .requests
                 .insert(id, (self.now, Request::Flush(mount.contents.clone())));
@@ -125,6 +127,10 @@ impl Volume {
                 replica.write(id, (first * SECTOR_BYTES) as u64, data)
             });
         }
-        self.rng.millis(&[1, 1, 30, 500])
+        self.rng.millis(if self.is_bulk_load {
+            &[1]
+        } else {
+            &[1, 1, 30, 500]
+        })
     }
 }
