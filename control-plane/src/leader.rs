@@ -40,6 +40,7 @@ mod health;
 mod ingresses;
 pub(crate) mod issuer;
 mod queue;
+mod replication;
 mod reviews;
 mod scheduling;
 pub(crate) mod signing;
@@ -145,6 +146,11 @@ fn start(
             hub.clone(),
             reports.nodes.clone(),
             reports.address_problems.clone(),
+        )),
+        Box::pin(replication::run(
+            store.clone(),
+            hub.clone(),
+            reports.nodes.clone(),
         )),
         Box::pin(canary::run(store.clone(), reports.canaries.clone())),
         Box::pin(ingresses::run(store.clone(), reports.gateways.clone())),

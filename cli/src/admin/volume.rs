@@ -4,10 +4,12 @@
 
 mod data;
 mod list;
+mod replicated;
 
 use http::Method;
 use serde_json::{Value, json};
 use skiff_api::json::{self, annotation, text};
+use skiff_api::volume::replicated::Record;
 use skiff_api::volume::{
     self, BACKUP_EVERY, BACKUP_TO, BACKUP_WARNING, LAST_BACKUP, Purpose, Step, TAKEN,
 };
@@ -41,8 +43,24 @@ pub(crate) async fn run(connection: &Connection, command: VolumeCommand) -> Resu
             let claim = Claim::read(cluster, &claim).await?;
             claim.restore(from, node).await
         }
-        VolumeCommand::Move { claim, node } => {
-            Claim::read(cluster, &claim).await?.move_to(&node).await
+        VolumeCommand::Move { claim, node, from } => {
+            let claim = Claim::read(cluster, &claim).await?;
+            match Record::of(&claim.volume).is_some() || from.is_some() {
+                true => claim.move_copy(&node, from.as_deref()).await,
+                false => claim.move_to(&node).await,
+            }
+        }
+        VolumeCommand::Convert { claim, node } => {
+            Claim::read(cluster, &claim)
+                .await?
+                .convert(node.as_deref())
+                .await
+        }
+        VolumeCommand::Promote { claim, node, yes } => {
+            Claim::read(cluster, &claim)
+                .await?
+                .promote(&node, yes)
+                .await
         }
     }
 }
@@ -202,7 +220,7 @@ impl<'a> Claim<'a> {
             "" => "has no timestamp".into(),
             taken => format!("is {} old ({taken})", age::since(taken, age::now())),
         };
-        let node = volume::node(&filled).unwrap_or_default();
+        let node = replicated::nodes(&filled).unwrap_or_default();
         print::line(&format!(
             "{name} is restored on node {node} from {from}; the backup {age}"
         ))?;
@@ -211,12 +229,12 @@ impl<'a> Claim<'a> {
             "" => {}
             warning => print::warning(&format!("the backup is incomplete: {warning}")),
         }
-        if annotation(&self.volume, BACKUP_TO).strip_prefix("node/") == Some(node) {
+        if annotation(&self.volume, BACKUP_TO).strip_prefix("node/") == Some(&node) {
             print::warning(
                 "scheduled backups will fail because their destination is now the volume's own node; choose another with `skiff volume backup --to`",
             );
         }
-        volume::node(&self.volume).map_or(Ok(()), |old| {
+        replicated::nodes(&self.volume).map_or(Ok(()), |old| {
             print::line(&format!(
                 "The previous data on node {old} is kept until you run `skiff delete pv {copy}`"
             ))
@@ -253,6 +271,11 @@ impl<'a> Claim<'a> {
         purpose: Purpose,
     ) -> Result<(String, Copied), CliError> {
         let copy = self.step(Step::Reserve { node, purpose }).await?;
+        self.fill(from, copy).await
+    }
+
+    /// Copies data into a reserved PersistentVolume, which is deleted if that fails.
+    async fn fill(&self, from: &str, copy: String) -> Result<(String, Copied), CliError> {
         let to = format!("pv/{copy}");
         let copied = tokio::select! {
             copied = Box::pin(data::copy(self.client, from, &to)) => copied,
@@ -278,10 +301,15 @@ impl<'a> Claim<'a> {
     }
 
     async fn step(&self, step: Step) -> Result<String, CliError> {
-        let request = Request::new(Method::POST, protocol::VOLUME_STEP)
+        self.post(protocol::VOLUME_STEP, json!(step)).await
+    }
+
+    /// Sends a request about the claim. Returns the name of the PersistentVolume that it wrote.
+    async fn post(&self, path: &'static str, body: Value) -> Result<String, CliError> {
+        let request = Request::new(Method::POST, path)
             .query("namespace", &*self.key.namespace)
             .query("claim", &*self.key.name);
-        let request = request.json("application/json", &step)?;
+        let request = request.json("application/json", &body)?;
         let answer: Value = self.client.json(request).await?;
         Ok(text(&answer, "/copy").into())
     }

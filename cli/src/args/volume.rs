@@ -36,11 +36,32 @@ pub(crate) enum VolumeCommand {
         #[arg(long)]
         node: Option<String>,
     },
-    /// Move a claim's data to another node; the claim must not be in use by a pod
+    /// Move a claim's data to another node; a local claim must not be in use by a pod
     Move {
         /// Name of the PersistentVolumeClaim
         claim: String,
         /// Destination node
         node: String,
+        /// For a replicated claim: the node that gives up its copy [default: the secondary]
+        #[arg(long, value_name = "NODE")]
+        from: Option<String>,
+    },
+    /// Make a local claim replicated; the claim must not be in use by a pod
+    Convert {
+        /// Name of the PersistentVolumeClaim
+        claim: String,
+        /// Node for the first copy [default: the claim's node]
+        #[arg(long)]
+        node: Option<String>,
+    },
+    /// Serve a replicated claim from a stale copy, and lose the writes that it lacks
+    Promote {
+        /// Name of the PersistentVolumeClaim
+        claim: String,
+        /// Node of the stale copy
+        node: String,
+        /// Accept the loss; without this flag, the command only describes it
+        #[arg(long)]
+        yes: bool,
     },
 }

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use skiff_api::volume::replicated::Record;
 use skiff_api::{Key, Kind, Reason, Subresource};
 use skiff_client::{ListOptions, Patch, WriteOptions};
 use tokio::time::{Instant, sleep};
@@ -216,11 +217,14 @@ async fn evict(
     }
 }
 
-/// A warning about the volumes stored on `node`. `None` if there are none or the user cannot list them.
+/// A warning about the volumes stored only on `node`. `None` if there are none or the user cannot list them.
 async fn node_volumes_warning(cluster: &Cluster, node: &str) -> Option<String> {
     let (kind, all) = (Kind::PersistentVolume, ListOptions::default());
     let volumes = cluster.list(kind, None, &all).await.ok()?;
-    let is_on_node = |volume: &&Value| skiff_api::volume::node(volume) == Some(node);
+    let is_on_node = |volume: &&Value| match Record::of(volume) {
+        Some(record) => record.healthy().eq([node]),
+        None => skiff_api::volume::node(volume) == Some(node),
+    };
     let count = volumes.iter().filter(is_on_node).count();
     (count > 0).then(|| format!("the data of {count} volume(s) stays on {node}, so the pods that use them cannot run on another node; move the data with `skiff volume move`"))
 }

@@ -11,6 +11,7 @@ mod extensions;
 mod machines;
 pub mod message;
 mod pods;
+mod replication;
 mod services;
 mod storage;
 mod workloads;
@@ -71,6 +72,7 @@ pub fn derive(state: &State, observed: &Observations, now: Millis) -> Vec<Findin
         now,
     ));
     all.extend(unserved);
+    all.extend(replication::find(state));
     all.extend(extensions::find(state));
     all.extend(storage::find(state, now));
     all.extend(certificates::find(state, observed, now));

@@ -14,6 +14,7 @@ pub mod pod_security;
 pub mod priority;
 pub mod proxy;
 pub mod quota;
+pub mod replicated;
 pub(crate) mod runtime_class;
 pub mod service_account;
 pub mod volume;

@@ -11,7 +11,7 @@ use serde_json::json;
 use skiff_api::{Key, Kind, Millis};
 use skiff_engine::policy::network::Settings;
 use skiff_engine::policy::pod_security::{self, Level};
-use skiff_engine::policy::service_account;
+use skiff_engine::policy::{replicated, service_account};
 use skiff_engine::{Draft, Outcome, Stamper, State, Write};
 use skiff_store::private::write_secret;
 use skiff_store::{ProposeError, Store};
@@ -123,7 +123,7 @@ pub async fn ensure(
     propose(store, writes).await
 }
 
-/// Writes for the built-in roles and PriorityClasses, the initial StorageClass, and the CAs that pods and extension
+/// Writes for the built-in roles and PriorityClasses, the StorageClasses, and the CAs that pods and extension
 /// API servers trust.
 fn access(state: &State, pki: &Pki, stamper: &mut Stamper) -> Vec<Write> {
     let mut writes = skiff_engine::policy::built_in_roles::built_in(state, stamper);
@@ -132,6 +132,9 @@ fn access(state: &State, pki: &Pki, stamper: &mut Stamper) -> Vec<Write> {
     // During an upgrade, skip objects whose kind some servers do not support yet.
     let written = write_format(&crate::cluster::members::of(state));
     writes.retain(|write| write.format() <= written);
+    if written >= replicated::SINCE {
+        writes.extend(replicated::built_in_class(state, stamper));
+    }
     let bundle = pki.authorities().bundle();
     writes.extend(service_account::publish_trust(state, &bundle, stamper));
     writes.extend(pki.authorities().for_extensions().publish(state, stamper));

@@ -10,6 +10,7 @@
 //! `total` and `retrying` where they apply. The last line is the result or `{"error": STATUS}`.
 
 pub(crate) mod list;
+mod replicated;
 pub(crate) mod transfer;
 
 use std::io;
@@ -56,6 +57,7 @@ pub(crate) fn steps(store: Store) -> Router {
     };
     Router::new()
         .route(protocol::VOLUME_STEP, post(handle))
+        .route(protocol::VOLUME_REPLICATION, post(replicated::operate))
         .with_state(store)
 }
 
@@ -153,9 +155,19 @@ fn bad(error: impl ToString) -> Refused {
 
 /// Performs a `Step` for the claim, retrying on conflict. Returns the key of the object that the step wrote.
 pub(crate) async fn perform_step(store: &Store, claim: &Key, step: &Step) -> io::Result<Key> {
+    perform(store, |state| {
+        copies::decide(state, claim, step, &mut stamper())
+    })
+    .await
+}
+
+/// Proposes the write that `decide` builds from the latest state, retrying on conflict. Returns the write's key.
+async fn perform(
+    store: &Store,
+    decide: impl Fn(&State) -> Result<Write, String>,
+) -> io::Result<Key> {
     for _ in 0..ATTEMPTS {
-        let write = copies::decide(&store.state(), claim, step, &mut stamper())
-            .map_err(io::Error::other)?;
+        let write = decide(&store.state()).map_err(io::Error::other)?;
         let key = write.key().clone();
         if propose(store, write).await? {
             return Ok(key);

@@ -53,6 +53,12 @@ pub enum Cause {
     AddressUnavailable,
     /// A file system of a node or a server is nearly full.
     DiskFilling,
+    /// No copy of a replicated volume can serve it.
+    VolumeUnavailable,
+    /// A replicated volume has only one usable copy.
+    VolumeDegraded,
+    /// A second copy of a replicated volume is being built.
+    VolumeRebuilding,
     /// A volume holds nearly as much as its capacity, or more.
     VolumeFilling,
     /// A container was recently killed for lack of memory.
@@ -102,6 +108,9 @@ impl Cause {
             Self::NetworkCheckFailed => "Network check failed",
             Self::AddressUnavailable => "Address unavailable",
             Self::DiskFilling => "Disk filling up",
+            Self::VolumeUnavailable => "Volume unavailable",
+            Self::VolumeDegraded => "Volume degraded",
+            Self::VolumeRebuilding => "Volume rebuilding",
             Self::VolumeFilling => "Volume filling up",
             Self::OutOfMemory => "Out of memory",
             Self::CrashLoop => "Crash loop",

@@ -87,6 +87,8 @@ pub const IMAGES_NEEDED: &str = "/skiff/v1/images/needed";
 pub const VOLUMES: &str = "/skiff/v1/volumes";
 /// `POST`: one [`Step`](crate::volume::Step) of a volume backup, restore or move.
 pub const VOLUME_STEP: &str = "/skiff/v1/volumes/step";
+/// Converts, moves or promotes a replicated volume.
+pub const VOLUME_REPLICATION: &str = "/skiff/v1/volumes/replication";
 /// `POST`: copies a volume's data.
 pub const VOLUME_DATA: &str = "/skiff/v1/volumes/data";
 

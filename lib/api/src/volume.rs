@@ -1,5 +1,6 @@
 //! Constants and accessors for claims and persistent volumes, shared by servers, agents and the CLI.
 
+pub mod replicated;
 pub mod replication;
 pub mod trailer;
 

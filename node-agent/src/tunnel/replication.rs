@@ -40,6 +40,18 @@ impl Tunnel {
         let Some(replicated) = self.volumes.replicating(name) else {
             return Ok(None);
         };
+        let operation = match operation.strip_prefix("remove-up-to-") {
+            Some(version) => {
+                // A delayed request must not delete a copy that a later leader has assigned again.
+                let status = replicated.supervisor.status(name);
+                let known = status.and_then(|status| status.report.placement);
+                if known.map(|known| known.version) > version.parse().ok() {
+                    return Err(io::Error::other("the copy has a newer placement"));
+                }
+                "remove"
+            }
+            None => operation,
+        };
         let space = async { self.runtime.mount_space().await.unwrap_or_default() };
         match operation {
             "measure" => {

@@ -2,6 +2,7 @@
 //! server on the same host. Either may already be gone, so an interrupted command can be repeated.
 
 use serde_json::{Value, json};
+use skiff_api::volume::replicated::Record;
 use skiff_api::{Key, Kind, fence, protocol, volume};
 use skiff_client::{DeleteOptions, ListOptions, Request};
 
@@ -114,7 +115,41 @@ async fn describe(cluster: &Cluster, node: &str) -> Result<String, CliError> {
     let pods = cluster.list(Kind::Pod, None, &options).await?;
     let (kind, all) = (Kind::PersistentVolume, ListOptions::default());
     let volumes = cluster.list(kind, None, &all).await.unwrap_or_default();
-    Ok(consequences(&pods) + &data_left(&volumes, node))
+    Ok(consequences(&pods) + &data_left(&volumes, node) + &copies_lost(&volumes, node))
+}
+
+/// Describes the replicated claims that have a copy on a removed node.
+fn copies_lost(volumes: &[Value], node: &str) -> String {
+    let (mut rebuilt, mut last) = (Vec::new(), Vec::new());
+    for one in volumes
+        .iter()
+        .filter(|one| json::text(one, "/status/phase") == "Bound")
+    {
+        if let Some(record) = Record::of(one).filter(|record| record.nodes().any(|own| own == node))
+        {
+            let has_other = record.placement.in_sync().any(|other| other != node);
+            let list = if has_other { &mut rebuilt } else { &mut last };
+            list.push(json::at(one, "/spec/claimRef"));
+        }
+    }
+    let outcomes = [
+        (
+            rebuilt,
+            "a copy, which is rebuilt if another node can take it",
+        ),
+        (last, "their ONLY in-sync copy, and their pods wait"),
+    ];
+    let lines = outcomes
+        .into_iter()
+        .filter(|(claims, _)| !claims.is_empty())
+        .map(|(claims, what)| {
+            format!(
+                "  {} replicated claim(s) lose {what} ({})\n",
+                claims.len(),
+                names(claims.iter().copied(), "")
+            )
+        });
+    lines.collect()
 }
 
 /// Describes the volumes whose data is on a removed node.

@@ -3,6 +3,7 @@
 
 pub mod copies;
 pub(crate) mod ephemeral_volume;
+pub mod replication;
 pub mod tasks;
 #[cfg(test)]
 pub(crate) mod tests;

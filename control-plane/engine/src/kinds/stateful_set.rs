@@ -33,6 +33,16 @@ pub(super) static RULES: Rules = Rules {
             errors,
         );
     },
+    validate_among: |state, old, set, errors| {
+        let spec = set.field("spec");
+        for claim in spec
+            .field("volumeClaimTemplates")
+            .each()
+            .filter(|_| old.is_none())
+        {
+            super::volume_claim::validate_modes(state, &claim, errors);
+        }
+    },
     warn: |set, found| {
         workload::warn(set, found);
         for claim in set.field("spec").field("volumeClaimTemplates").each() {

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 use skiff_api::json::{self, flag};
 use skiff_api::volume::DOCKER;
+use skiff_api::volume::replicated::DRIVER;
 
 use super::column::{AGE, Column};
 use super::volume::POLICIES;
@@ -91,12 +92,12 @@ fn warn(class: &At<'_, '_>, found: &mut Warnings) {
     }
     let provisioner = class.field("provisioner");
     match provisioner.text() {
-        LOCAL => found.ignored(class, &["mountOptions", "parameters"]),
+        LOCAL | DRIVER => found.ignored(class, &["mountOptions", "parameters"]),
         DOCKER => found.ignored(class, &["mountOptions", "allowVolumeExpansion"]),
         "kubernetes.io/no-provisioner" => {}
         _ => found.add(
             &provisioner,
-            &format!("Skiff itself only provisions volumes for {LOCAL} and {DOCKER}"),
+            &format!("Skiff itself only provisions volumes for {LOCAL}, {DRIVER} and {DOCKER}"),
         ),
     }
 }

@@ -1,16 +1,19 @@
 //! PersistentVolumes: defaults, validation and table columns. Sources that Skiff cannot mount cause a warning.
 
 use serde_json::{Value, json};
-use skiff_api::json::{text, texts};
+use skiff_api::json::{annotation, text, texts};
+use skiff_api::volume::replicated::{DRIVER, RECORD, Record, image};
 use skiff_api::volume::{self, BACKUP_EVERY, BACKUP_TO, DOCKER};
-use skiff_api::{LabelSelector, duration, quantity};
+use skiff_api::{LabelSelector, Object, duration, quantity};
 
 use super::column::{AGE, Column, NAME};
 use super::warnings::Warnings;
 use super::{PLAIN, Rules, pod};
+use crate::State;
 use crate::object::edit::{entry, fill};
 use crate::object::field::{At, Errors};
 use crate::object::names;
+use crate::policy::replicated;
 use crate::policy::volume::{UNSUPPORTED_SOURCES, VOLUME_PROTECTION, protect, unsupported};
 
 pub(super) const POLICIES: [&str; 2] = ["Delete", "Retain"];
@@ -43,8 +46,16 @@ pub(super) static RULES: Rules = Rules {
     derive: |old, volume| {
         if old.is_none() {
             protect(volume, VOLUME_PROTECTION);
+            replicated::mark_unconfirmed(volume);
         }
     },
+    // An older record in a manifest could make a stale copy the primary.
+    keep: |old, volume| {
+        if let Some(record) = Record::of(old) {
+            replicated::store(volume, &record);
+        }
+    },
+    validate_among: validate_record,
     first_status: |_| Some(json!({"phase": "Pending"})),
     validate,
     validate_update,
@@ -157,9 +168,35 @@ fn validate(object: &At<'_, '_>, errors: &mut Errors) {
     validate_affinity(&spec, errors);
     validate_schedule(
         &object.field("metadata").field("annotations"),
-        is_managed,
+        is_managed || object.value().and_then(image).is_some(),
         errors,
     );
+}
+
+/// Checks that exactly the replicated volumes have a record, that no client changes it, and that no two share an image.
+fn validate_record(state: &State, old: Option<&Object>, at: &At<'_, '_>, errors: &mut Errors) {
+    let Some(volume) = at.value() else { return };
+    let is_ours = text(volume, "/spec/csi/driver") == DRIVER;
+    let record = image(volume).and(Record::of(volume));
+    let why = match old {
+        Some(old) if Record::of(&old.to_value()) != Record::of(volume) => {
+            "only Skiff changes this annotation"
+        }
+        Some(_) => return,
+        None if !is_ours && annotation(volume, RECORD).is_empty() => return,
+        None if record.is_none() => {
+            "only Skiff provisions replicated volumes; create a claim of the class replicated"
+        }
+        None if replicated::volumes(state).any(|(_, other, _)| {
+            image(&other) == image(volume)
+                && text(&other, "/metadata/name") != text(volume, "/metadata/name")
+        }) =>
+        {
+            "another PersistentVolume has the same volumeHandle"
+        }
+        None => return,
+    };
+    errors.forbidden(&at.field("metadata").field("annotations").key(RECORD), why);
 }
 
 pub(super) fn validate_nfs(nfs: &At<'_, '_>, errors: &mut Errors) {

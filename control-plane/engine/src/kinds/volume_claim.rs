@@ -1,9 +1,9 @@
 //! PersistentVolumeClaims: defaults, validation and table columns. Once a claim is bound, only its size can change.
 
 use serde_json::{Value, json};
-use skiff_api::Object;
 use skiff_api::json::flag;
-use skiff_api::volume::{capacity, directory, request};
+use skiff_api::volume::{capacity, directory, replicated::image, request};
+use skiff_api::{Object, duration};
 
 use super::column::{AGE, Column, NAME};
 use super::volume::{ATTRIBUTES_CLASS, CLASS, MODE, STATUS, modes, validate_terms};
@@ -11,6 +11,7 @@ use super::{PLAIN, Rules, pod};
 use crate::State;
 use crate::object::edit::{entry, fill};
 use crate::object::field::{At, Errors};
+use crate::policy::replicated::{self, REBUILD_AFTER};
 use crate::policy::volume::{bound_volume, class_of};
 
 pub(super) static RULES: Rules = Rules {
@@ -57,6 +58,12 @@ pub(super) fn validate(claim: &At<'_, '_>, errors: &mut Errors) {
         &spec.field("resources").field("requests").key("storage"),
         errors,
     );
+    let metadata = claim.field("metadata");
+    let annotations = metadata.field("annotations");
+    let delay = annotations.key(REBUILD_AFTER);
+    if let (true, Err(why)) = (delay.exists(), duration::parse(delay.text())) {
+        errors.invalid(&delay, &why);
+    }
     pod::selector_problems(&spec.field("selector"), errors);
     for source in [spec.field("dataSource"), spec.field("dataSourceRef")] {
         errors.forbidden_if_set(
@@ -78,8 +85,21 @@ fn validate_update(old: &At<'_, '_>, new: &At<'_, '_>, errors: &mut Errors) {
     }
 }
 
+/// Refuses a new claim or claim template whose access modes its class cannot provide.
+pub(super) fn validate_modes(state: &State, at: &At<'_, '_>, errors: &mut Errors) {
+    let claim = at
+        .value()
+        .filter(|claim| replicated::is_wanted(state, claim));
+    if let Some(why) = claim.and_then(replicated::mode_refusal) {
+        errors.forbidden(&at.field("spec").field("accessModes"), &why);
+    }
+}
+
 fn validate_among(state: &State, old: Option<&Object>, at: &At<'_, '_>, errors: &mut Errors) {
     let Some(claim) = at.value() else { return };
+    if old.is_none() {
+        validate_modes(state, at, errors);
+    }
     let before = old.map(|old| request(&old.to_value()));
     if before == Some(request(claim)) {
         return;
@@ -93,14 +113,22 @@ fn validate_among(state: &State, old: Option<&Object>, at: &At<'_, '_>, errors: 
 
 fn resize_refusal(state: &State, claim: &Value, before: i64) -> Option<&'static str> {
     let volume = bound_volume(state, claim)?.to_value();
-    if request(claim) < before {
+    let is_replicated = image(&volume).is_some();
+    // An expansion that the disks have no room for can be withdrawn.
+    let least = if is_replicated {
+        before.min(capacity(&volume))
+    } else {
+        before
+    };
+    if request(claim) < least {
         return Some("field can not be less than previous value");
     }
     let is_allowed =
         class_of(state, claim).is_some_and(|class| flag(&class, "/allowVolumeExpansion"));
-    let fits = request(claim) <= capacity(&volume) || (is_allowed && directory(&volume).is_some());
+    let fits = request(claim) <= capacity(&volume)
+        || (is_allowed && (is_replicated || directory(&volume).is_some()));
     (!fits).then_some(
-        "only local volumes provisioned by Skiff can be expanded, and their StorageClass must set \
+        "only local and replicated volumes provisioned by Skiff can be expanded, and their StorageClass must set \
          allowVolumeExpansion",
     )
 }

@@ -7,7 +7,7 @@
 
 use serde_json::{Value, json};
 use skiff_api::json::{annotation, items, text};
-use skiff_api::volume::{self, FOLDER};
+use skiff_api::volume::{self, FOLDER, replicated};
 use skiff_api::{Effect, Key, Kind, NOT_READY, NodeView, Object, UNREACHABLE};
 
 use crate::object::edit::{entry, fill};
@@ -38,7 +38,9 @@ pub(crate) const UNSUPPORTED_SOURCES: [&str; 18] = [
 pub(crate) fn unsupported(volume: &Value) -> Option<String> {
     let spec = &volume["spec"];
     let what = match spec["csi"]["driver"].as_str() {
-        Some(driver) if driver != volume::DOCKER => format!("the CSI driver {driver}"),
+        Some(driver) if ![volume::DOCKER, replicated::DRIVER].contains(&driver) => {
+            format!("the CSI driver {driver}")
+        }
         Some(_) | None => {
             let source = UNSUPPORTED_SOURCES
                 .iter()
@@ -51,9 +53,10 @@ pub(crate) fn unsupported(volume: &Value) -> Option<String> {
     ))
 }
 
-/// The write that creates the default StorageClass `local`, if the cluster has no StorageClass.
+/// The write that creates the default StorageClass `local`, if the cluster has none but the replicated one.
 pub fn first_class(state: &State, stamper: &mut Stamper) -> Option<Write> {
-    if state.list(Kind::StorageClass, None).next().is_some() {
+    let mut classes = state.list(Kind::StorageClass, None).map(Object::to_value);
+    if classes.any(|class| class["provisioner"] != replicated::DRIVER || is_default(&class)) {
         return None;
     }
     let class = Draft::new(Kind::StorageClass, "", "local", stamper)
@@ -197,8 +200,14 @@ pub(crate) fn is_lost(state: &State, node: &str) -> bool {
 /// Picks a node for a volume when no pod's placement determines one. The node is ready and schedulable, with the fewest
 /// taints and then the fewest pods.
 pub(crate) fn any_node(state: &State) -> Option<&str> {
+    any_node_that(state, |_| true)
+}
+
+/// Like [`any_node`], among the nodes that are `suitable`.
+pub(crate) fn any_node_that(state: &State, suitable: fn(&Object) -> bool) -> Option<&str> {
     let nodes = state
         .list(Kind::Node, None)
+        .filter(|node| suitable(node))
         .filter_map(|node| Some((&*node.key().name, node.node()?)));
     let open = nodes.filter(|(_, node)| node.ready && !node.unschedulable);
     open.min_by_key(|(name, node)| (node.taints.len(), state.pods_on(name).count()))

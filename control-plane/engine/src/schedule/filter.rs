@@ -82,10 +82,13 @@ impl<'a> Filter<'a> {
     }
 
     /// Why the pods already placed keep another pod of this group off a node: shared volumes, pod affinity or topology
-    /// spread.
+    /// spread. A missing copy comes last, because the replication controller moves one only where nothing else is wrong.
     fn conflict(&self, cluster: &Cluster, slot: Slot) -> Option<Unfit> {
         let terms = || self.tallies.iter().find_map(|tally| tally.unfit(slot));
-        self.volumes.conflict(cluster, slot).or_else(terms)
+        self.volumes
+            .conflict(cluster, slot)
+            .or_else(terms)
+            .or_else(|| self.volumes.missing_copy(slot))
     }
 
     /// For every node, whether another pod of this group fits there and if not, why.

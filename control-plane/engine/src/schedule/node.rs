@@ -7,6 +7,7 @@ use skiff_api::{Effect, HostPort, Key, Labels, NOT_READY, Object, Taint, UNREACH
 
 use super::allocatable::read_allocatable;
 use super::demand::{Amounts, Pod};
+use crate::policy::replicated;
 
 /// A node's index in the cluster's node table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -29,6 +30,7 @@ pub(super) struct Node {
     /// Whether the Node object exists. A pod can be bound to a node name that has no Node object.
     pub(super) exists: bool,
     pub(super) unschedulable: bool,
+    pub(super) can_replicate: bool,
     pub(super) taints: Vec<Taint>,
     pub(super) labels: Labels,
     pub(super) allocatable: Amounts,
@@ -45,6 +47,7 @@ impl Node {
         let Some(object) = now else { return };
         let view = object.node().cloned().unwrap_or_default();
         self.unschedulable = view.unschedulable;
+        self.can_replicate = replicated::port(object).is_some();
         self.taints = view.taints;
         if !view.ready {
             self.taints.extend(not_ready(&self.taints));

@@ -49,6 +49,10 @@ pub enum Unfit {
     ClaimOnOtherNode,
     /// A `ReadWriteOncePod` claim is in use by another pod.
     ClaimInUse,
+    /// The pod would fit, but the node has no in-sync copy of one of its replicated volumes.
+    NoCopy,
+    /// The node's agent cannot hold the new replicated volume that the pod needs.
+    NoReplication,
 }
 
 /// Kubernetes' wording. The text is meant to be printed after a node count, as in `2 node(s) were unschedulable`.
@@ -74,7 +78,8 @@ Self::VolumeAffinity => f.write_str("node(s) didn't match PersistentVolume's nod
 Self::NoVolume => f.write_str("node(s) didn't find available persistent volumes to bind"),
 Self::ClaimOnOtherNode => f.write_str("node(s) couldn't use a PersistentVolumeClaim that is in use on another node"),
 Self::ClaimInUse => f.write_str("node(s) couldn't use a ReadWriteOncePod PersistentVolumeClaim that another pod uses"),
-
+Self::NoCopy => f.write_str("node(s) had no in-sync copy of a replicated volume"),
+Self::NoReplication => f.write_str("node(s) couldn't hold a replicated volume (see `skiff doctor`)"),
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 use skiff_api::json::{annotation, items, text, texts};
+use skiff_api::volume::replicated::{Health, Record};
 use skiff_api::{Key, Kind, Object, Uid};
 
 use super::cluster::Cluster;
@@ -10,6 +11,7 @@ use super::node::{Node, Slot};
 use super::verdict::Unfit;
 use crate::State;
 use crate::policy::node_affinity::Affinity;
+use crate::policy::replicated;
 use crate::policy::volume::SELECTED_NODE;
 
 /// The provisioner of StorageClasses whose volumes are created manually.
@@ -68,6 +70,10 @@ pub(super) struct Volumes {
     unserved: Vec<Slot>,
     for_one_node: Vec<Key>,
     for_one_pod: Vec<Key>,
+    /// For each replicated volume, the nodes that can serve it.
+    copies: Vec<Vec<Slot>>,
+    /// Whether a replicated volume will be provisioned on the pod's node.
+    needs_replication: bool,
 }
 
 impl Volumes {
@@ -108,7 +114,11 @@ impl Volumes {
         let volume = state.get(&Key::cluster(Kind::PersistentVolume, name));
         let volume =
             volume.ok_or_else(|| format!("is bound to volume {name:?}, which does not exist"))?;
-        let affinity = Affinity::of_volume(&volume.to_value());
+        let volume = volume.to_value();
+        if let Some(record) = Record::of(&volume) {
+            return self.add_replicated(cluster, &record);
+        }
+        let affinity = Affinity::of_volume(&volume);
         let admits = |(_, node): (Slot, &Node)| affinity.admits(&node.name, &node.labels);
         if affinity != Affinity::default() && !cluster.nodes().any(admits) {
             return Err(format!(
@@ -118,6 +128,18 @@ impl Volumes {
             ));
         }
         self.affinities.push((affinity, Unfit::VolumeAffinity));
+        Ok(())
+    }
+
+    fn add_replicated(&mut self, cluster: &Cluster, record: &Record) -> Result<(), String> {
+        if record.health == Health::Unavailable || record.is_unconfirmed {
+            let problem = record.problem.as_deref().unwrap_or_default();
+            return Err(format!("is unavailable. {problem}"));
+        }
+        // The primary of a new volume is not in sync yet.
+        let nodes = record.healthy().chain([record.placement.primary.as_str()]);
+        self.copies
+            .push(nodes.filter_map(|node| cluster.find(node)).collect());
         Ok(())
     }
 
@@ -145,6 +167,7 @@ impl Volumes {
             self.selected.push(cluster.find(node).ok_or_else(gone)?);
             return Ok(());
         }
+        self.needs_replication |= replicated::is_wanted(state, value);
         self.unselected.push(claim.clone());
         // If several pods share the unbound claim, the first one placed determines the node for all of them.
         self.for_one_node.push(claim.key().clone());
@@ -161,12 +184,23 @@ impl Volumes {
         if self.selected.iter().any(|selected| *selected != slot) {
             return Some(Unfit::VolumeAffinity);
         }
+        if self.needs_replication && !node.can_replicate {
+            return Some(Unfit::NoReplication);
+        }
         if self.unserved.binary_search(&slot).is_ok() {
             return Some(Unfit::NoVolume);
         }
         let mut all = self.affinities.iter();
         let (_, unfit) = all.find(|(affinity, _)| !affinity.admits(&node.name, &node.labels))?;
         Some(unfit.clone())
+    }
+
+    /// Whether a node lacks an in-sync copy of one of the pod's replicated volumes.
+    pub(super) fn missing_copy(&self, slot: Slot) -> Option<Unfit> {
+        let mut copies = self.copies.iter();
+        copies
+            .any(|nodes| !nodes.contains(&slot))
+            .then_some(Unfit::NoCopy)
     }
 
     /// Why other pods that use the same claims exclude a node.

@@ -7,9 +7,9 @@ use skiff_api::{Key, Kind, Malformed, Millis, Object, Revision};
 /// contain. Servers of different versions share a Raft log, so a leader only writes what all servers support; see
 /// [`Write::format`].
 ///
-/// Formats 3 and 4 add no kinds. Since format 3, servers record which public key owns a node name; since format 4, they
-/// support CA rotation.
-pub const FORMAT: u16 = 9;
+/// Formats 3, 4 and 10 add no kinds. Since format 3, servers record which public key owns a node name; since format 4,
+/// they support CA rotation; since format 10, replicated volumes.
+pub const FORMAT: u16 = 10;
 
 /// The first format that supports write groups.
 const GROUPS_SINCE: u16 = 6;
@@ -381,7 +381,7 @@ mod tests {
 
     /// The kinds that each released format added, starting with format 1. Append a row when a format is released, and
     /// never change one: servers of that release cannot read any other kind.
-    const RELEASED: [&str; 8] = [
+    const RELEASED: [&str; 9] = [
         "ConfigMap Deployment Event Lease Namespace Node Pod ReplicaSet Secret ServiceAccount",
         "EndpointSlice Endpoints Ingress IngressClass NetworkPolicy Service",
         "",
@@ -392,6 +392,8 @@ mod tests {
         "ControllerRevision CronJob DaemonSet HorizontalPodAutoscaler Job PersistentVolume \
          PersistentVolumeClaim PodDisruptionBudget PodGroup ReplicationController ResourceQuota \
          StatefulSet StorageClass",
+        "APIService CSIDriver CSINode CSIStorageCapacity PodTemplate RuntimeClass \
+         ValidatingAdmissionPolicy ValidatingAdmissionPolicyBinding VolumeAttachment VolumeAttributesClass",
     ];
 
     fn command() -> Command {

@@ -3,9 +3,11 @@
 use std::fs::read_to_string;
 
 use skiff_api::json::annotation;
+use skiff_api::volume::replicated::Health;
 use skiff_api::{Kind, Millis, duration, volume};
 use skiff_engine::State;
 use skiff_engine::controllers::Heartbeats;
+use skiff_engine::policy::replicated;
 use skiff_store::raft::RaftStatus;
 
 use super::page::{Labels, Page};
@@ -18,6 +20,7 @@ pub(super) fn page(state: &State, status: &RaftStatus, heartbeats: &Heartbeats) 
     let mut page = Page::default();
     requests(&mut page);
     raft(&mut page, status);
+    replication(&mut page, state);
     controllers(&mut page);
     backups(&mut page, state);
     process(&mut page);
@@ -88,6 +91,56 @@ fn raft(page: &mut Page, status: &RaftStatus) {
         page.add("skiff_raft_peer_active", help, &labels, peer.active);
         let help = "Entries of this leader's log that the member has not confirmed.";
         page.add("skiff_raft_peer_lag_entries", help, &labels, lag);
+    }
+}
+
+fn replication(page: &mut Page, state: &State) {
+    for (stored, value, record) in replicated::volumes(state) {
+        let is_bound = skiff_api::json::text(&value, "/status/phase") == "Bound";
+        let Some(claim) = volume::claim_ref(&value).filter(|_| is_bound) else {
+            continue;
+        };
+        let labels = Labels::of([
+            ("namespace", &*claim.namespace),
+            ("persistentvolume", &*stored.key().name),
+            ("persistentvolumeclaim", &*claim.name),
+        ]);
+        for (word, health) in [
+            ("in_sync", Health::InSync),
+            ("rebuilding", Health::Rebuilding),
+            ("degraded", Health::Degraded),
+            ("unavailable", Health::Unavailable),
+        ] {
+            let (help, labels) = (
+                "Whether a replicated volume is in this state.",
+                labels.with([("state", word)]),
+            );
+            page.add(
+                "skiff_volume_replication_state",
+                help,
+                &labels,
+                record.health == health,
+            );
+        }
+        let help = "The working copies that hold every acknowledged write.";
+        page.add(
+            "skiff_volume_copies_in_sync",
+            help,
+            &labels,
+            record.healthy().count(),
+        );
+        if let Some(percent) = record
+            .percent()
+            .and_then(|percent| u8::try_from(percent).ok())
+        {
+            let help = "The verified share of the copy that is being rebuilt.";
+            page.add(
+                "skiff_volume_rebuild_progress_ratio",
+                help,
+                &labels,
+                f64::from(percent) / 100.0,
+            );
+        }
     }
 }
 

@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 use skiff_api::{Object, Revision};
 use skiff_engine::State;
+use skiff_engine::policy::replicated;
 use skiff_store::checkpoint::Mark;
 use skiff_store::snapshot::StateAt;
 
@@ -41,8 +42,10 @@ pub(super) fn advance_revision(
     // Advance by at least one, because the changed list needs its own revision.
     let revision = revision.max(before.checked_add(1).ok_or_else(beyond)?);
     let list = only(&at.state, kept, next)?;
-    let list = list.map(|list| list.with_revision(Revision(revision)));
-    let objects = at.state.objects().cloned().chain(list);
+    // The nodes may know placements of replicated volumes that this state lacks.
+    let changed = list.into_iter().chain(replicated::restored(&at.state));
+    let changed = changed.map(|object| object.with_revision(Revision(revision)));
+    let objects = at.state.objects().cloned().chain(changed);
     let state = State::restore(Revision(revision), objects);
     let mark = Mark {
         revision,

@@ -69,7 +69,7 @@ impl Transfer {
         let Some(name) = location.strip_prefix("pv/") else {
             return Ok(self.object(location, progress)?.get().await?.0);
         };
-        let (_, DataLocation { node, path }) = self.volume(name).await?;
+        let DataLocation { node, path } = self.source(name).await?;
         accepted(&node, self.nodes.get(&node, Caller::Server, &path).await)
             .await
             .map(archive)
@@ -169,10 +169,7 @@ impl Transfer {
     }
 
     pub(crate) async fn volume(&self, name: &str) -> io::Result<(Value, DataLocation)> {
-        // Read the latest state, because the leader may have only just created the volume.
-        let state = self.store.read().await.map_err(io::Error::other)?;
-        let volume = state.get(&Key::cluster(Kind::PersistentVolume, name));
-        let volume = volume.map(skiff_api::Object::to_value).unwrap_or_default();
+        let volume = self.available(name).await?;
         let data = DataLocation::of(&volume).ok_or_else(|| {
             io::Error::other(format!(
                 "pv/{name} is not a directory volume created by Skiff"

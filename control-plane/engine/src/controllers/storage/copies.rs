@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 use skiff_api::json::{self, annotation, text};
+use skiff_api::volume::replicated::{RECORD, Record};
 use skiff_api::volume::{
     self, COPY_OF, COPYING_AT, LAST_BACKUP, LAST_BACKUP_AT, Purpose, Step, TAKEN, USED,
 };
@@ -13,9 +14,13 @@ use skiff_api::{Key, Kind, Millis, Object};
 
 use crate::admit::deletion::{self, DeletionMode};
 use crate::controllers::controller_key;
+use crate::controllers::storage::replication::operations::check_node;
+use crate::controllers::storage::tasks::DataLocation;
+use crate::object::edit::{entry, set_or_remove};
+use crate::policy::replicated::{self, CONVERTED};
 use crate::policy::volume::{
     SELECTED_NODE, active_users, any_node, bind, bound_volume, class_of, draft_for, is_lost,
-    is_ready, local_source, managed_location,
+    is_ready, local_source,
 };
 use crate::{Draft, Stamper, State, Write};
 
@@ -45,26 +50,32 @@ pub fn decide(
     step: &Step,
     stamper: &mut Stamper,
 ) -> Result<Write, String> {
-    let claim = state
-        .get(claim)
-        .ok_or_else(|| format!("claim {} does not exist", claim.name))?;
-    let volume = bound_volume(state, &claim.to_value());
-    if volume.is_some_and(|volume| managed_location(&volume.to_value()).is_none()) {
-        return Err("the claim's volume is not a local volume provisioned by Skiff".into());
-    }
-    let subject = CopiedClaim {
-        state,
-        claim,
-        volume,
-    };
+    let subject = CopiedClaim::read(state, claim)?;
     let writes = match step {
         Step::Reserve { node, purpose } => subject.reserve(node.as_deref(), *purpose, stamper)?,
         Step::Record { place, taken } => subject.record(place, taken, stamper)?,
         Step::Switch(copy) => subject.switch(copy, stamper)?,
         Step::Discard(copy) => subject.discard(copy, stamper)?,
     };
-    let group = writes.into_iter().reduce(Write::and);
-    Ok(group.unwrap_or_else(|| Write::unchanged(claim)))
+    Ok(subject.group(writes))
+}
+
+/// Reserves a replicated volume for the data of a `local` claim. The other steps are those of a move.
+pub(crate) fn reserve_conversion(
+    state: &State,
+    claim: &Key,
+    node: Option<&str>,
+    stamper: &mut Stamper,
+) -> Result<Write, String> {
+    let subject = CopiedClaim::read(state, claim)?;
+    subject.check_unused(Purpose::Move)?;
+    let used = subject
+        .volume
+        .and_then(|volume| volume::used(&volume.to_value()));
+    if used.map(i64::unsigned_abs) > Some(replicated::image_bytes(&subject.claim.to_value())) {
+        return Err("the claim holds more than it requests, and the size of a replicated volume is enforced; raise its storage request first".into());
+    }
+    Ok(subject.group(subject.reserve_replicated(node, Purpose::Move, stamper)?))
 }
 
 /// Deletes the PersistentVolume of a copy, which also deletes its directory on the node.
@@ -129,7 +140,27 @@ fn how_to_stop(state: &State, pod: &Object) -> &'static str {
     }
 }
 
-impl CopiedClaim<'_> {
+impl<'a> CopiedClaim<'a> {
+    fn read(state: &'a State, claim: &Key) -> Result<Self, String> {
+        let claim = state
+            .get(claim)
+            .ok_or_else(|| format!("claim {} does not exist", claim.name))?;
+        let volume = bound_volume(state, &claim.to_value());
+        if volume.is_some_and(|volume| DataLocation::of(&volume.to_value()).is_none()) {
+            return Err("the claim's volume is not a local volume provisioned by Skiff".into());
+        }
+        Ok(Self {
+            state,
+            claim,
+            volume,
+        })
+    }
+
+    fn group(&self, writes: Vec<Write>) -> Write {
+        let group = writes.into_iter().reduce(Write::and);
+        group.unwrap_or_else(|| Write::unchanged(self.claim))
+    }
+
     /// Whether a restore may be reading one of the claim's backups.
     fn is_restoring(&self, now: Millis) -> bool {
         self.state.list(Kind::PersistentVolume, None).any(|copy| {
@@ -177,6 +208,19 @@ impl CopiedClaim<'_> {
             self.check_unused(purpose)?;
         }
         let volume = self.volume.map(Object::to_value).unwrap_or_default();
+        let is_replicated = match self.volume {
+            Some(_) => Record::of(&volume).is_some(),
+            None => replicated::is_wanted(self.state, &self.claim.to_value()),
+        };
+        match purpose {
+            Purpose::Restore if is_replicated => {
+                return self.reserve_replicated(node, purpose, stamper);
+            }
+            Purpose::Move if is_replicated => {
+                return Err("moving a replicated volume needs a newer `skiff` client".into());
+            }
+            Purpose::Backup | Purpose::Restore | Purpose::Move => {}
+        }
         let own = volume::node(&volume).filter(|node| is_ready(self.state, node));
         let node = node
             .or(own)
@@ -190,6 +234,32 @@ impl CopiedClaim<'_> {
                 "the claim's data is on node {node}; choose a different node"
             ));
         }
+        Ok(writes(self.new_copy(node, purpose, stamper)))
+    }
+
+    fn reserve_replicated(
+        &self,
+        node: Option<&str>,
+        purpose: Purpose,
+        stamper: &mut Stamper,
+    ) -> Result<Vec<Write>, String> {
+        replicated::mode_refusal(&self.claim.to_value()).map_or(Ok(()), Err)?;
+        let data = self
+            .volume
+            .and_then(|volume| DataLocation::of(&volume.to_value()));
+        let own = data.as_ref().map(|data| data.node.as_str());
+        let node = match node.or(own.filter(|own| check_node(self.state, own).is_ok())) {
+            Some(node) => node,
+            None => replicated::any_node(self.state)?,
+        };
+        check_node(self.state, node)?;
+        let [mut copy, claim] = self.new_copy(node, purpose, stamper);
+        replicated::initialize(&mut copy.value, &claim.value, node);
+        Ok(writes([copy, claim]))
+    }
+
+    /// Drafts the PersistentVolume of a copy on `node`, and the change to the claim.
+    fn new_copy(&self, node: &str, purpose: Purpose, stamper: &mut Stamper) -> [Draft; 2] {
         let name = format!("pvc-{}", stamper.uid());
         let mut claim = Draft::of(self.claim);
         let mut copy = draft_for(&claim.value, &name, Some(node), stamper);
@@ -201,7 +271,7 @@ impl CopiedClaim<'_> {
         if purpose == Purpose::Move {
             claim.annotate(MOVING, Some(&name));
         }
-        Ok(writes([copy, claim]))
+        [copy, claim]
     }
 
     /// Records a finished backup. A backup on a node replaces the claim's previous backup on that node.
@@ -259,10 +329,10 @@ impl CopiedClaim<'_> {
         claim.annotate(SELECTED_NODE, volume::node(&copy.value));
         let mut volume = self.volume.map(Draft::of);
         if let Some(volume) = &mut volume {
-            for field in ["local", "nodeAffinity"] {
-                let (ours, theirs) = (&mut volume.value["spec"], &mut copy.value["spec"]);
-                std::mem::swap(&mut ours[field], &mut theirs[field]);
+            if is_move && Record::of(&copy.value).is_some() {
+                claim.annotate(CONVERTED, Some("true"));
             }
+            swap_data(volume, &mut copy);
             mark_existing(volume);
             copy.annotate(TAKEN, Some(&stamper.at().rfc3339()));
         } else {
@@ -302,6 +372,21 @@ impl CopiedClaim<'_> {
             )),
             None => Ok(delete(self.state, copy, stamper).into_iter().collect()),
         }
+    }
+}
+
+/// Exchanges the directories or images of two PersistentVolumes.
+fn swap_data(one: &mut Draft, other: &mut Draft) {
+    let sources = [other.value.clone(), one.value.clone()];
+    for (draft, source) in [one, other].into_iter().zip(&sources) {
+        for field in ["csi", "local", "nodeAffinity"] {
+            set_or_remove(
+                entry(&mut draft.value, "spec"),
+                field,
+                source["spec"].get(field),
+            );
+        }
+        draft.annotate(RECORD, source["metadata"]["annotations"][RECORD].as_str());
     }
 }
 

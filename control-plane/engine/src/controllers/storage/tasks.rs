@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 use skiff_api::json::{self, annotation, text};
+use skiff_api::volume::replicated::{self, Record};
 use skiff_api::volume::{self, BACKUP_EVERY, BACKUP_TO, DOCKER, LAST_BACKUP_AT, USED};
 use skiff_api::{Key, Kind, Millis, Object, duration};
 
@@ -25,14 +26,34 @@ pub struct DataLocation {
 }
 
 impl DataLocation {
-    /// The location of a managed volume's directory; `None` for other volumes.
+    /// The location of the directory or image `name` on a node.
+    #[must_use]
+    pub fn new(node: &str, name: &str) -> Self {
+        Self {
+            node: node.into(),
+            path: format!("/volumes/{name}"),
+        }
+    }
+
+    /// The location of a managed volume's directory, or of a replicated volume's primary; `None` for other volumes.
     #[must_use]
     pub fn of(volume: &Value) -> Option<Self> {
+        if let Some(image) = replicated::image(volume) {
+            return Some(Self::new(&Record::of(volume)?.placement.primary, image));
+        }
         let (node, directory) = managed_location(volume)?;
-        Some(Self {
-            node: node.into(),
-            path: format!("/volumes/{directory}"),
-        })
+        Some(Self::new(node, directory))
+    }
+
+    /// The location of a replicated volume's in-sync secondary, which can be read without loading the pod's node.
+    #[must_use]
+    pub fn secondary(state: &State, volume: &Value) -> Option<Self> {
+        let record = Record::of(volume)?;
+        let is_usable = |node: &&str| *node != record.placement.primary && is_ready(state, node);
+        Some(Self::new(
+            record.healthy().find(is_usable)?,
+            replicated::image(volume)?,
+        ))
     }
 }
 
@@ -71,15 +92,21 @@ pub fn due(state: &State, volume: &Object, now: Millis) -> Vec<VolumeTask> {
 /// Whether a volume's data is deleted with the volume. Skiff never deletes data under a user-specified path.
 pub(crate) fn is_disposable(volume: &Value) -> bool {
     volume["spec"]["persistentVolumeReclaimPolicy"] == "Delete"
-        && (managed_location(volume).is_some() || volume["spec"]["csi"]["driver"] == DOCKER)
+        && (DataLocation::of(volume).is_some() || volume["spec"]["csi"]["driver"] == DOCKER)
+}
+
+/// Whether a volume is terminating, and waits for its data to be deleted.
+pub(crate) fn is_discarded(state: &State, volume: &Value) -> bool {
+    volume["metadata"]["deletionTimestamp"].is_string()
+        && json::texts(volume, "/metadata/finalizers").any(|one| one == VOLUME_PROTECTION)
+        && is_disposable(volume)
+        && bound_claim(state, volume).is_none()
 }
 
 /// The data that must be deleted before a terminating volume can be removed. Data on a node that has left the cluster
-/// is left there.
+/// is left there. The replication controller deletes the images of replicated volumes.
 pub(crate) fn removal(state: &State, volume: &Value) -> Option<DataLocation> {
-    let is_deleted = volume["metadata"]["deletionTimestamp"].is_string()
-        && json::texts(volume, "/metadata/finalizers").any(|one| one == VOLUME_PROTECTION);
-    if !is_deleted || !is_disposable(volume) || bound_claim(state, volume).is_some() {
+    if !is_discarded(state, volume) || replicated::image(volume).is_some() {
         return None;
     }
     let handle = text(volume, "/spec/csi/volumeHandle");

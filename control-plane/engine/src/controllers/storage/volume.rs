@@ -3,7 +3,7 @@
 
 use serde_json::{Value, json};
 use skiff_api::json::{annotation, text};
-use skiff_api::volume::{self, COPY_OF, TAKEN};
+use skiff_api::volume::{self, COPY_OF, TAKEN, replicated};
 use skiff_api::{Key, Kind, Object};
 
 use crate::admit::deletion::remove_finalizer;
@@ -43,7 +43,8 @@ fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation 
         return result;
     }
     let is_protected = meta.finalizers.contains(&VOLUME_PROTECTION.into());
-    if meta.deletion.is_some() && is_protected && removal(state, volume).is_none() {
+    let has_images = replicated::image(volume).is_some() && is_disposable(volume);
+    if meta.deletion.is_some() && is_protected && !has_images && removal(state, volume).is_none() {
         result
             .writes
             .push(remove_finalizer(object, VOLUME_PROTECTION));

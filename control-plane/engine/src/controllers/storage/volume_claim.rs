@@ -5,6 +5,7 @@ mod choose;
 
 use serde_json::Value;
 use skiff_api::json::{self, annotation, text};
+use skiff_api::volume::replicated::{Health, Record};
 use skiff_api::volume::{self, COPY_OF, LAST_BACKUP_AT};
 use skiff_api::{Key, Kind, Object};
 
@@ -123,14 +124,30 @@ fn sync_binding(
     follow_backups(state, &claim.value, &mut found);
     let (claim, volume) = (&mut claim.value, &mut found.value);
     // To expand a volume that is a Skiff-managed directory, just raise its recorded capacity. Admission has checked
-    // that the storage class allows expansion.
-    if volume::directory(volume).is_some() && volume::request(claim) > volume::capacity(volume) {
+    // that the storage class allows expansion. A replicated volume's images must have grown first.
+    let record = Record::of(volume);
+    let image_bytes = record.as_ref().map(|record| record.placement.size_bytes);
+    let has_room = volume::directory(volume).is_some()
+        || image_bytes >= Some(volume::request(claim).unsigned_abs());
+    if has_room && volume::request(claim) > volume::capacity(volume) {
         volume["spec"]["capacity"]["storage"] =
             claim["spec"]["resources"]["requests"]["storage"].clone();
     }
     bind(claim, volume);
-    let problem = lost_node(state, claim, volume).or_else(|| overfull(volume));
+    let problem = match record {
+        Some(record) => replication_problem(record),
+        None => lost_node(state, claim, volume).or_else(|| overfull(volume)),
+    };
     (found.write(), problem)
+}
+
+fn replication_problem(record: Record) -> Option<ClaimProblem> {
+    let reason = match record.health {
+        Health::Unavailable => "VolumeUnavailable",
+        Health::InSync => "ReplicationWaiting",
+        Health::Rebuilding | Health::Degraded | _ => "VolumeDegraded",
+    };
+    Some((reason, record.problem?))
 }
 
 /// Keeps a claim waiting if its volume cannot be mounted. A new, empty volume in its place would look like lost data.

@@ -3,11 +3,13 @@
 
 use serde_json::{Value, json};
 use skiff_api::json::{self, annotation, items, text};
+use skiff_api::volume::replicated::DRIVER;
 use skiff_api::volume::{self, COPY_OF, DOCKER};
 use skiff_api::{Key, Kind, LabelSelector, Object};
 
 use super::{ClaimProblem, FIRST_CONSUMER};
 use crate::object::references::mentions;
+use crate::policy::replicated;
 use crate::policy::volume::{
     LOCAL, SELECTED_NODE, active_users, any_node, class_of, draft_for, find_node, local_source,
     unsupported,
@@ -164,7 +166,7 @@ fn provision(
         .is_some_and(|scope| scope == "global");
     let provisioner = text(class, "/provisioner");
     let (field, source) = match provisioner {
-        LOCAL => ("local", local_source(&name)),
+        LOCAL | DRIVER => ("local", local_source(&name)),
         DOCKER => (
             "csi",
             json!({"driver": DOCKER, "volumeHandle": name, "volumeAttributes": options}),
@@ -190,8 +192,14 @@ fn provision(
             "volume {name} already exists but does not match the claim"
         )));
     }
+    let is_replicated = replicated::is_wanted(state, claim);
+    if let Some(why) = replicated::mode_refusal(claim).filter(|_| is_replicated) {
+        return Err(failed(&why));
+    }
     let node = if is_global && provisioner == DOCKER {
         None
+    } else if is_replicated && node.is_none() {
+        Some(replicated::any_node(state).map_err(failed)?)
     } else {
         let node = node.or_else(|| any_node(state));
         Some(node.ok_or_else(|| failed("no node is ready to hold a new volume"))?)
@@ -200,5 +208,8 @@ fn provision(
     draft.annotate("pv.kubernetes.io/provisioned-by", Some(provisioner));
     draft.value["spec"][field] = source;
     draft.value["spec"]["persistentVolumeReclaimPolicy"] = class["reclaimPolicy"].clone();
+    if let Some(node) = node.filter(|_| is_replicated) {
+        replicated::initialize(&mut draft.value, claim, node);
+    }
     Ok(draft)
 }

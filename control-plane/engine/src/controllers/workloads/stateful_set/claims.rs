@@ -3,11 +3,12 @@
 
 use serde_json::{Value, json};
 use skiff_api::json::{entries, items, name, namespace, text};
+use skiff_api::volume::replicated::image;
 use skiff_api::{Key, Kind, Object};
 
 use super::{StatefulSetPods, ordinal};
 use crate::controllers::workloads::workload::{Workload, is_deleted};
-use crate::policy::volume;
+use crate::policy::{replicated, volume};
 use crate::{Draft, State, kinds};
 
 const CLAIM: Kind = Kind::PersistentVolumeClaim;
@@ -98,14 +99,20 @@ pub(super) fn can_move(state: &State, pod: &Value, new_claims: &[Object]) -> boo
         && !items(pod, "/spec/volumes").iter().any(is_pinned)
 }
 
-/// Whether a claim's data is, or may end up, local to one node.
+/// Whether a claim's data is, or may end up, local to one node. A replicated volume counts as local: it fences
+/// itself, and a lease would stop its pod whenever there is no leader.
 fn is_local(state: &State, claim: &Value) -> bool {
     let is_on_node = |volume: &Value| {
-        volume["spec"]["nodeAffinity"].is_object() || volume["spec"]["hostPath"].is_object()
+        volume["spec"]["nodeAffinity"].is_object()
+            || volume["spec"]["hostPath"].is_object()
+            || image(volume).is_some()
     };
     let bound = Key::cluster(Kind::PersistentVolume, text(claim, "/spec/volumeName"));
     if let Some(volume) = state.get(&bound) {
         return is_on_node(&volume.to_value());
+    }
+    if replicated::is_wanted(state, claim) {
+        return true;
     }
     let class = volume::class_of(state, claim).unwrap_or_default();
     if class["provisioner"] == volume::LOCAL || class["provisioner"] == skiff_api::volume::DOCKER {

@@ -1,0 +1,136 @@
+//! `skiff volume convert`, `promote`, and `move` for replicated claims. The leader builds the copies, so that continues
+//! if a command is interrupted.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use skiff_api::volume::replicated::{CopyState, Health, Operation, Record};
+use skiff_api::{protocol, volume};
+use tokio::time::{Instant, sleep};
+
+use super::{Claim, volume_key};
+use crate::output::error::CliError;
+use crate::output::print;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// A command stops waiting after this long without a running rebuild.
+const STALL_MAX: Duration = Duration::from_secs(90);
+
+/// The nodes that hold a volume of either class, the primary first.
+pub(super) fn nodes(volume: &Value) -> Option<String> {
+    let replicated = Record::of(volume).map(|record| record.nodes().collect::<Vec<_>>().join(","));
+    replicated.or_else(|| volume::node(volume).map(Into::into))
+}
+
+fn node_name(argument: &str) -> String {
+    argument.strip_prefix("node/").unwrap_or(argument).into()
+}
+
+impl Claim<'_> {
+    pub(super) async fn convert(&self, node: Option<&str>) -> Result<(), CliError> {
+        let from = format!("pv/{}", self.volume_name()?);
+        let node = node.map(node_name);
+        let copy = self.operate(Operation::Convert { node }).await?;
+        let (copy, _) = self.fill(&from, copy).await?;
+        self.switch(&copy).await?;
+        print::line(&format!(
+            "{} is converted, and its pods can start. Leave its storageClassName as it is.\n\
+             The previous data is kept until you run `skiff delete pv {copy}`",
+            self.key.name
+        ))?;
+        self.print_copies(
+            &self
+                .wait(|record| record.health != Health::Rebuilding)
+                .await?,
+        )
+    }
+
+    pub(super) async fn move_copy(&self, node: &str, from: Option<&str>) -> Result<(), CliError> {
+        let (node, from) = (node_name(node), from.map(node_name));
+        let to = node.clone();
+        self.operate(Operation::Move { to, from }).await?;
+        let record = self
+            .wait(|record| record.moving_to.as_ref() != Some(&node))
+            .await?;
+        match record.state(&node) == CopyState::InSync {
+            true => self.print_copies(&record),
+            false => Err(self.failure(&format!("no copy was moved to {node}"))),
+        }
+    }
+
+    pub(super) async fn promote(&self, node: &str, is_confirmed: bool) -> Result<(), CliError> {
+        let (node, record) = (node_name(node), self.record(&self.volume)?);
+        let loss = record.promotion_loss(&node).map_err(CliError::Failed)?;
+        let others: Vec<_> = record.nodes().filter(|other| *other != node).collect();
+        print::line(&format!(
+            "{loss}\nThe data on {} will be overwritten or deleted when it is reachable again.",
+            others.join(" and ")
+        ))?;
+        if !is_confirmed {
+            return Err(CliError::usage(
+                "nothing was changed; use --yes to accept this loss",
+            ));
+        }
+        self.operate(Operation::Promote {
+            node: node.clone(),
+            version: record.placement.version,
+        })
+        .await?;
+        let record = self.wait(|record| record.promoting.is_none()).await?;
+        if record.placement.primary != node || record.health == Health::Unavailable {
+            return Err(self.failure(&format!("the copy on {node} was not promoted")));
+        }
+        print::line(&format!("{} is served from node {node}", self.key.name))
+    }
+
+    async fn operate(&self, operation: Operation) -> Result<String, CliError> {
+        self.post(protocol::VOLUME_REPLICATION, json!(operation))
+            .await
+    }
+
+    fn record(&self, volume: &Value) -> Result<Record, CliError> {
+        Record::of(volume)
+            .ok_or_else(|| CliError::Failed(format!("claim {} is not replicated", self.key.name)))
+    }
+
+    /// Shows the volume's progress until `is_done`.
+    async fn wait(&self, is_done: impl Fn(&Record) -> bool) -> Result<Record, CliError> {
+        let (key, mut shown, mut active) = (volume_key(self.volume_name()?), None, Instant::now());
+        loop {
+            let record = self.record(&self.client.get(&key).await?)?;
+            if is_done(&record) {
+                return Ok(record);
+            }
+            if let Some(percent) = record.percent() {
+                active = Instant::now();
+                if shown.replace(percent) != Some(percent) {
+                    print::note(&format!("Building the copy: {percent}%"));
+                }
+            } else if active.elapsed() > STALL_MAX {
+                return Err(self.failure("there is no progress, but the cluster keeps trying"));
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    fn print_copies(&self, record: &Record) -> Result<(), CliError> {
+        record
+            .problem
+            .iter()
+            .for_each(|problem| print::warning(problem));
+        let nodes: Vec<_> = record.healthy().collect();
+        print::line(&format!(
+            "{} is {} on {}",
+            self.key.name,
+            record.summary(),
+            nodes.join(" and ")
+        ))
+    }
+
+    fn failure(&self, what: &str) -> CliError {
+        let (name, namespace) = (&self.key.name, &self.key.namespace);
+        CliError::Failed(format!(
+            "{what}; `skiff describe pvc {name} -n {namespace}` shows why"
+        ))
+    }
+}

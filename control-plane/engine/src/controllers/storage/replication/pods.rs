@@ -1,0 +1,166 @@
+//! The pods of a replicated volume: which to replace after a failover, and where they need a copy. A pod is
+//! force-deleted only if it can no longer commit a write to any of its exclusive volumes.
+
+use std::cmp::Reverse;
+use std::time::Duration;
+
+use serde_json::Value;
+use skiff_api::exclusive::Data;
+use skiff_api::json::{self, text};
+use skiff_api::volume::replicated::{CopyState, Record};
+use skiff_api::{Key, Kind, Object};
+
+use super::nodes::Nodes;
+use super::status::is_unreachable;
+use super::{SOURCE, Volume};
+use crate::admit::deletion::{self, DeletionMode};
+use crate::controllers::nodes::fencing::is_fenced;
+use crate::controllers::workloads::exclusive::ExclusiveData;
+use crate::controllers::{controller_key, warning};
+use crate::object::references::mentions;
+use crate::object::{condition, event};
+use crate::policy::node_affinity::Affinity;
+use crate::policy::volume::{bound_volume, claims_of};
+use crate::schedule::{self, Unfit};
+use crate::{Stamper, State, Write};
+
+/// How long a pod is unschedulable before a copy is moved for it. An agent's restart takes less.
+const UNSCHEDULABLE_MAX: Duration = Duration::from_secs(15);
+
+impl<'a> Volume<'a> {
+    /// Says why a pod on `node` would not be replaced after a failover.
+    pub(super) fn pinned_pod(&self, node: &str) -> Option<String> {
+        let mut here = self.users.iter().filter(|(_, own)| *own == node);
+        here.find_map(|(pod, _)| {
+            let (name, why) = (&pod.key().name, pin(self.state, pod, node)?);
+            Some(format!(
+                "Pod {name} cannot fail over, because {why}. It resumes when {node} is back."
+            ))
+        })
+    }
+
+    /// Deletes the pods that a failover has left behind, so that their controllers replace them.
+    pub(super) fn replace_pods(&self, stamper: &mut Stamper) -> Vec<Write> {
+        let primary = &self.placement().primary;
+        let left = self.users.iter().filter(|(_, node)| node != primary);
+        let writes = left.filter_map(|(pod, node)| {
+            let mode = self.deletion_mode(pod, node)?;
+            let claim = &self.claim?.key().name;
+            let message = format!("Claim {claim} cannot be used on {node}; it is now on {primary}");
+            let note = warning(pod, SOURCE, "VolumeFailover", &message);
+            let write = deletion::delete(self.state, pod, mode, None, stamper)?;
+            let write = deletion::disrupted(write, note.reason, &message, self.now);
+            let event = event::record(self.state, &note, stamper);
+            Some(write.and(event))
+        });
+        writes.collect()
+    }
+
+    fn deletion_mode(&self, pod: &Object, node: &str) -> Option<DeletionMode> {
+        if !self.is_served() || pin(self.state, pod, node).is_some() {
+            return None;
+        }
+        if is_unreachable(self.state, node) && self.answer(node).is_none() {
+            let mut records = claims_of(pod)
+                .into_iter()
+                .filter_map(|claim| record(self.state, &claim));
+            let is_cut_off =
+                records.all(|one| one.placement.primary != node && !one.is_unconfirmed);
+            // The fencing controller deletes a pod that has a lease.
+            return (is_cut_off && !is_fenced(pod)).then_some(DeletionMode::Immediate);
+        }
+        let is_usable = self.record.state(node) == CopyState::InSync || self.placement().is_new();
+        // An unknown controller might put the replacement on the same node, again and again.
+        (!is_usable && workload(self.state, pod).is_some()).then_some(DeletionMode::Graceful)
+    }
+
+    /// A node without a copy on which a pod needs one: it is bound there for good, or fits only on such nodes.
+    pub(super) fn node_for_pod(&self, nodes: &Nodes<'_>) -> Option<String> {
+        let has_copy = |node: &str| self.placement().copies.contains_key(node);
+        if let Some((pod, node)) = self.users.first() {
+            let stays = pod.meta().deletion.is_none() && self.deletion_mode(pod, node).is_none();
+            let is_held = self.users.iter().any(|(_, node)| has_copy(node));
+            return (stays && !is_held).then(|| (*node).to_owned());
+        }
+        let pod = self.unschedulable_pod()?;
+        let is_possible = |node: &str| self.refusal(nodes, node).is_none();
+        // Consulting the scheduler reads all pods, so first check that a copy could go anywhere.
+        nodes
+            .capable()
+            .find(|node| !has_copy(node) && is_possible(node))?;
+        let (verdicts, claims) = (schedule::explain(self.state, pod).ok()?, claims_of(pod));
+        let fitting = verdicts
+            .iter()
+            .filter(|verdict| verdict.unfit.iter().all(|why| *why == Unfit::NoCopy))
+            .map(|verdict| &*verdict.node)
+            .filter(|node| match has_copy(node) {
+                true => self.is_viable(node),
+                false => is_possible(node),
+            });
+        // All volumes of the pod choose alike, and so meet on one node.
+        let best = fitting.min_by_key(|node| Reverse(nodes.copies_of(node, &claims)))?;
+        (!has_copy(best)).then(|| best.to_owned())
+    }
+
+    /// A pod of the claim that has waited for a while, and would fit on a node if that had a copy.
+    fn unschedulable_pod(&self) -> Option<&'a Object> {
+        let (claim, reason) = (self.claim?.key(), Unfit::NoCopy.to_string());
+        let mut pods = self.state.list(Kind::Pod, Some(&claim.namespace));
+        pods.find(|pod| {
+            pod.pod()
+                .is_some_and(|view| view.node.is_none() && view.nominated.is_none())
+                && mentions(pod, &reason)
+                && claims_of(pod).contains(claim)
+                && json::condition(&pod.to_value(), "PodScheduled")
+                    .and_then(|found| condition::time(found, "lastTransitionTime"))
+                    .is_some_and(|since| self.now.since(since) >= UNSCHEDULABLE_MAX)
+        })
+    }
+
+    /// The pod whose constraints a new copy should meet.
+    pub(super) fn pod(&self) -> Option<&'a Object> {
+        let first = self.users.first().map(|(pod, _)| *pod);
+        first.or_else(|| self.unschedulable_pod())
+    }
+}
+
+fn record(state: &State, claim: &Key) -> Option<Record> {
+    Record::of(&bound_volume(state, &state.get(claim)?.to_value())?.to_value())
+}
+
+/// The built-in workload that would replace the pod.
+fn workload(state: &State, pod: &Object) -> Option<Value> {
+    let mut kinds = [Kind::ReplicaSet, Kind::StatefulSet, Kind::Job].into_iter();
+    let owner = kinds.find_map(|kind| controller_key(pod, kind))?;
+    state.get(&owner).map(Object::to_value)
+}
+
+/// Why deleting a pod would not move its work off `node`, or would not be safe.
+fn pin(state: &State, pod: &Object, node: &str) -> Option<String> {
+    let (value, namespace) = (pod.to_value(), &pod.key().namespace);
+    let is_replicated = |data: &Data| {
+        let key = |name| Key::new(Kind::PersistentVolumeClaim, namespace, name);
+        matches!(data, Data::Claim(name) if record(state, &key(name)).is_some())
+    };
+    let exclusive = ExclusiveData::of(state, namespace, &value);
+    let other = exclusive
+        .shared_with(&value)
+        .find(|data| !is_replicated(data));
+    if let Some(data) = other.filter(|_| !is_fenced(pod)) {
+        return Some(format!("it also writes to {data}, which is not replicated"));
+    }
+    if pod.meta().deletion.is_some() {
+        return None;
+    }
+    if pod.meta().controller().is_none() {
+        return Some("no controller would replace it".into());
+    }
+    let affinity = Affinity::read(&value["spec"]);
+    let mut others = state
+        .list(Kind::Node, None)
+        .filter(|other| &*other.key().name != node);
+    let owner = workload(state, pod).unwrap_or_default();
+    let is_free = text(&owner, "/spec/template/spec/nodeName").is_empty()
+        && others.any(|other| affinity.admits(&other.key().name, &other.meta().labels));
+    (!is_free).then(|| "its spec allows no other node".into())
+}

@@ -1,0 +1,142 @@
+//! Decides which copy is the primary: after a restore, a failure, a pod's move, or an administrator's command.
+
+use std::time::Duration;
+
+use skiff_api::volume::replicated::CopyState;
+use skiff_api::volume::replication::Placement;
+
+use super::Volume;
+use crate::object::event::Severity;
+use crate::policy::replicated::rebuild_delay;
+
+/// How long a primary's volume process may be reported as unresponsive. Restarting it takes less.
+const UNRESPONSIVE_MAX: Duration = Duration::from_secs(10);
+
+impl Volume<'_> {
+    /// Takes over a placement that is newer than the stored one, which shows that the cluster's state was set back.
+    /// Unless a restore is known, only nodes that are already trusted with the current data are believed.
+    pub(super) fn adopt_newer_placement(&mut self) {
+        let placement = self.placement();
+        let newer = self.reports().filter_map(|(node, report)| {
+            let is_trusted = self.record.is_unconfirmed
+                || node == placement.primary
+                || placement.in_sync_image(node).is_some();
+            let is_newer = report.placement.as_ref()?.version > placement.version;
+            (is_trusted && is_newer).then(|| placement.after_report(node, report))?
+        });
+        if let Some(newest) = newer.max_by_key(|one| one.version) {
+            self.record.placement = newest;
+            self.record.is_unconfirmed = true;
+            self.record.promoting = None;
+            self.record.copies.clear();
+        }
+    }
+
+    /// The nodes that could have continued a restored placement, and have not shown that they did not.
+    pub(super) fn unconfirmed_nodes(&self) -> Vec<&str> {
+        let placement = self.placement();
+        let is_missing = |node: &&str| match placement.is_new() {
+            true => self
+                .report(node)
+                .map_or(self.answer(node).is_none(), |report| {
+                    report.placement.is_none() && !report.is_failed
+                }),
+            false => placement.in_sync_image(node).is_some() && self.serving(node).is_none(),
+        };
+        self.record.nodes().filter(is_missing).collect()
+    }
+
+    pub(super) fn confirm(&mut self) {
+        if self.unconfirmed_nodes().is_empty() {
+            self.record.is_unconfirmed = false;
+            self.record.placement.version = self.past_lost_history(self.placement().version);
+        }
+    }
+
+    /// A version or epoch beyond any that an absent node may have stored before a restore. They grow by far less than
+    /// one per millisecond, so the time is such a number, also after a second restore of the same backup.
+    fn past_lost_history(&self, number: u64) -> u64 {
+        number.saturating_add(1).max(self.now.0.unsigned_abs())
+    }
+
+    pub(super) fn promote_by_request(&mut self) {
+        let Some(node) = self.record.promoting.take() else {
+            return;
+        };
+        let promoted = self.record.promotion_loss(&node).and_then(|loss| {
+            let report = self.report(&node);
+            let next = report.and_then(|report| self.placement().promote_stale(&node, report));
+            Ok((next.ok_or("its node has not reported it")?, loss))
+        });
+        let (reason, message) = match promoted {
+            Ok((mut next, loss)) => {
+                if std::mem::take(&mut self.record.is_unconfirmed) {
+                    next.version = self.past_lost_history(next.version);
+                    next.epoch = self.past_lost_history(next.epoch);
+                }
+                self.record.placement = next;
+                let message = format!("An administrator promoted the copy on {node}. {loss}");
+                ("StaleCopyPromoted", message)
+            }
+            Err(why) => (
+                "PromotionFailed",
+                format!("The copy on {node} was not promoted: {why}"),
+            ),
+        };
+        self.events.push((Severity::Warning, reason, message));
+    }
+
+    /// The placement after the primary's proposal.
+    pub(super) fn proposed(&self) -> Option<Placement> {
+        let primary = &self.placement().primary;
+        self.placement()
+            .after_report(primary, self.report(primary)?)
+    }
+
+    /// Replaces a primary that cannot serve by an in-sync copy.
+    pub(super) fn fail_over(&mut self) -> Option<Placement> {
+        let old = self.placement().primary.clone();
+        let status = self.record.copies.get(&old)?;
+        let is_down = match status.state {
+            CopyState::Failed | CopyState::Unreachable => true,
+            CopyState::Unresponsive => self.unchanged_for(&old) >= UNRESPONSIVE_MAX,
+            CopyState::InSync
+            | CopyState::Rebuilding
+            | CopyState::Creating
+            | CopyState::Stale
+            | _ => false,
+        };
+        let others = self.record.nodes().skip(1).filter(|_| is_down);
+        let (node, report) = others
+            .filter_map(|node| Some((node, self.serving(node)?)))
+            .min_by_key(|(node, _)| !self.is_used_on(node))?;
+        // The primary may only be cut off from the servers. A failover would then stop a pod that nothing replaces.
+        if status.state != CopyState::Failed
+            && self.unchanged_for(&old) < rebuild_delay(&self.claim_value)
+            && let Some(obstacle) = self.pinned_pod(&old)
+        {
+            self.obstacles.push(obstacle);
+            return None;
+        }
+        let next = self.placement().promote(node, report)?;
+        let message =
+            format!("The copy on {old} {status}, so the copy on {node} is now the primary");
+        self.events.push((Severity::Warning, "Failover", message));
+        Some(next)
+    }
+
+    /// Hands the volume over to the node of its pods.
+    pub(super) fn follow_pod(&self) -> Option<Placement> {
+        let mut nodes = self.users.iter();
+        nodes.find_map(|(_, node)| self.hand_over(node))
+    }
+
+    /// Makes `node` the primary once the volume is closed, which keeps all copies in sync.
+    pub(super) fn hand_over(&self, node: &str) -> Option<Placement> {
+        let placement = self.placement();
+        if placement.writer.is_some() || self.is_used_on(&placement.primary) {
+            return None;
+        }
+        placement.promote(node, self.serving(node)?)
+    }
+}

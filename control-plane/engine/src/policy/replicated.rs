@@ -1,0 +1,131 @@
+//! The class `replicated`: which claims and nodes can use it, and the shape of its PersistentVolumes.
+
+#![expect(
+    clippy::indexing_slicing,
+    reason = "JSON indexing: a missing field reads as null and is created on write"
+)]
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use skiff_api::json::{annotation, texts};
+use skiff_api::volume::replicated::{self, DRIVER, PORT_ANNOTATION, RECORD, Record};
+use skiff_api::volume::replication::Placement;
+use skiff_api::{Kind, Object, duration, volume};
+
+use crate::object::edit::{child, entry};
+use crate::object::references::mentions;
+use crate::policy::volume::{LOCAL, class_of};
+use crate::{Draft, Stamper, State, Write};
+
+/// The first format whose servers manage replicated volumes.
+pub const SINCE: u16 = 10;
+/// The name of the built-in StorageClass.
+pub(crate) const CLASS: &str = "replicated";
+/// Claim annotation, `true` on a converted claim. Its class is immutable, but its new volumes must be replicated too.
+pub(crate) const CONVERTED: &str = "skiff.io/replicated";
+/// Claim annotation that overrides [`REBUILD_DELAY`].
+pub(crate) const REBUILD_AFTER: &str = "skiff.io/rebuild-after";
+/// How long a copy may be away before another node gets one. A reboot takes less, and needs only a resync.
+const REBUILD_DELAY: Duration = Duration::from_secs(300);
+/// The smallest image, which leaves room beside the file system's journal.
+const BYTES_MIN: u64 = 64 << 20;
+/// What a node without the replication port lacks.
+pub(crate) const INCAPABLE: &str = "cannot hold replicated volumes; run `skiff doctor` there";
+
+/// The write that creates the StorageClass `replicated`, unless a class has its name or its provisioner.
+pub fn built_in_class(state: &State, stamper: &mut Stamper) -> Option<Write> {
+    let mut classes = state.list(Kind::StorageClass, None);
+    if classes.any(|class| &*class.key().name == CLASS || mentions(class, DRIVER)) {
+        return None;
+    }
+    let class = Draft::new(Kind::StorageClass, "", CLASS, stamper)
+        .with("provisioner", DRIVER.into())
+        .with("reclaimPolicy", "Delete".into())
+        .with("volumeBindingMode", "WaitForFirstConsumer".into())
+        .with("allowVolumeExpansion", true.into());
+    Some(class.create())
+}
+
+/// Whether a new volume for this claim is replicated.
+pub(crate) fn is_wanted(state: &State, claim: &Value) -> bool {
+    let class = class_of(state, claim).unwrap_or_default();
+    class["provisioner"] == DRIVER
+        || (class["provisioner"] == LOCAL && annotation(claim, CONVERTED) == "true")
+}
+
+/// Why a claim's access modes rule out a replicated volume.
+pub(crate) fn mode_refusal(claim: &Value) -> Option<String> {
+    let mode = texts(claim, "/spec/accessModes").find(|mode| mode.ends_with("Many"))?;
+    Some(format!(
+        "a replicated volume is mounted on one node at a time, so it cannot be {mode}; use ReadWriteOnce, which \
+         pods on one node can share, or an nfs volume"
+    ))
+}
+
+/// The size of the image for a claim's request.
+pub(crate) fn image_bytes(claim: &Value) -> u64 {
+    let bytes = volume::request(claim).unsigned_abs();
+    bytes.next_multiple_of(1 << 20).max(BYTES_MIN)
+}
+
+pub(crate) fn rebuild_delay(claim: &Value) -> Duration {
+    duration::parse(annotation(claim, REBUILD_AFTER)).unwrap_or(REBUILD_DELAY)
+}
+
+/// A node's replication port, if it can hold copies.
+pub(crate) fn port(node: &Object) -> Option<u16> {
+    // The cheap test avoids parsing the nodes of older agents.
+    let value = mentions(node, PORT_ANNOTATION).then(|| node.to_value())?;
+    annotation(&value, PORT_ANNOTATION).parse().ok()
+}
+
+/// Picks the node for the first copy of a volume that no pod has placed.
+pub(crate) fn any_node(state: &State) -> Result<&str, &'static str> {
+    crate::policy::volume::any_node_that(state, |node| port(node).is_some())
+        .ok_or("no ready node can hold replicated volumes; run `skiff doctor` on the nodes")
+}
+
+/// Makes a new PersistentVolume an empty replicated one, with its first copy on `node`.
+pub(crate) fn initialize(volume: &mut Value, claim: &Value, node: &str) {
+    let source = json!({"driver": DRIVER, "volumeHandle": volume["metadata"]["name"]});
+    let spec = entry(volume, "spec");
+    spec.remove("local");
+    spec.remove("nodeAffinity");
+    spec.insert("csi".into(), source);
+    let placement = Placement::new(node, image_bytes(claim));
+    store(volume, &Record::new(placement));
+}
+
+pub(crate) fn store(volume: &mut Value, record: &Record) {
+    let annotations = child(entry(volume, "metadata"), "annotations");
+    annotations.insert(RECORD.into(), json!(record).to_string().into());
+}
+
+/// The replicated PersistentVolumes, each with its JSON and its record.
+pub fn volumes(state: &State) -> impl Iterator<Item = (&Object, Value, Record)> {
+    let all = state.list(Kind::PersistentVolume, None);
+    all.filter(|one| mentions(one, DRIVER)).filter_map(|one| {
+        let value = one.to_value();
+        let record = replicated::image(&value).and(Record::of(&value))?;
+        Some((one, value, record))
+    })
+}
+
+/// Marks the record of a volume that comes from a backup or a manifest as possibly out of date.
+pub(crate) fn mark_unconfirmed(volume: &mut Value) {
+    if let Some(mut record) = Record::of(volume) {
+        record.is_unconfirmed = true;
+        (record.moving_to, record.moving_from, record.promoting) = (None, None, None);
+        store(volume, &record);
+    }
+}
+
+/// The replicated volumes of a state that is being restored, marked as possibly out of date.
+pub fn restored(state: &State) -> impl Iterator<Item = Object> {
+    volumes(state).map(|(object, ..)| {
+        let mut draft = Draft::of(object);
+        mark_unconfirmed(&mut draft.value);
+        draft.object()
+    })
+}

@@ -1,0 +1,90 @@
+//! The server's part in commands on replicated volumes: their route, and the choice of the copy to read or fill.
+
+use std::io;
+use std::time::Duration;
+
+use axum::extract::{RawQuery, State as Shared};
+use axum::response::Response;
+use bytes::Bytes;
+use serde_json::{Value, json};
+use skiff_api::volume::replicated::{Health, Record};
+use skiff_api::{Key, Kind, Object};
+use skiff_engine::controllers::storage::replication::operations;
+use skiff_engine::controllers::storage::tasks::DataLocation;
+use skiff_store::Store;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::transfer::Transfer;
+use super::{bad, perform};
+use crate::http::failure::{Failure, read};
+use crate::http::{query::Query, response};
+use crate::util::stamper;
+
+/// How long a transfer waits for a new image, for a failover, or for the primary's sync.
+const WAIT_MAX: Duration = Duration::from_secs(30);
+const CHECK_EVERY: Duration = Duration::from_millis(100);
+
+/// Starts an operation on the claim that the query names. Returns `{"copy": NAME}`, the replicated PersistentVolume.
+pub(super) async fn operate(
+    Shared(store): Shared<Store>,
+    RawQuery(query): RawQuery,
+    body: Bytes,
+) -> Result<Response, Failure> {
+    let query = Query::parse(query.as_deref()).map_err(|refused| *refused)?;
+    let field = |name| query.get(name).unwrap_or_default();
+    let claim = Key::new(
+        Kind::PersistentVolumeClaim,
+        field("namespace"),
+        field("claim"),
+    );
+    let operation = read(&body)?;
+    let written = perform(&store, |state| {
+        operations::decide(state, &claim, &operation, &mut stamper())
+    });
+    let volume = written.await.map_err(|error| *bad(error))?;
+    Ok(response::ok(&json!({"copy": volume.name})))
+}
+
+impl Transfer {
+    /// A PersistentVolume, or null. Waits until a replicated one has a primary that can serve it.
+    pub(super) async fn available(&self, name: &str) -> io::Result<Value> {
+        let (key, deadline) = (
+            Key::cluster(Kind::PersistentVolume, name),
+            Instant::now() + WAIT_MAX,
+        );
+        loop {
+            // Read the latest state, because the leader may have only just created the volume.
+            let state = self.store.read().await.map_err(io::Error::other)?;
+            let volume = state.get(&key).map(Object::to_value).unwrap_or_default();
+            let Some(record) = Record::of(&volume).filter(|record| {
+                record.placement.is_new()
+                    || record.is_unconfirmed
+                    || record.health == Health::Unavailable
+            }) else {
+                return Ok(volume);
+            };
+            if Instant::now() > deadline {
+                let problem = record.problem.unwrap_or_default();
+                return Err(io::Error::other(format!(
+                    "pv/{name} is unavailable. {problem}"
+                )));
+            }
+            sleep(CHECK_EVERY).await;
+        }
+    }
+
+    /// Where to read a PersistentVolume of either class. A replicated one is read from its secondary, once the primary
+    /// has sent it the data that no pod has synced.
+    pub(crate) async fn source(&self, name: &str) -> io::Result<DataLocation> {
+        let (volume, primary) = self.volume(name).await?;
+        let secondary = |volume| DataLocation::secondary(&self.store.state(), volume);
+        if secondary(&volume).is_none() {
+            return Ok(primary);
+        }
+        // Without the sync, the secondary still has all that a power cut would leave.
+        drop(timeout(WAIT_MAX, self.walk(&primary, "sync")).await);
+        // The sync may have ended because the secondary was marked as stale.
+        let (volume, primary) = self.volume(name).await?;
+        Ok(secondary(&volume).unwrap_or(primary))
+    }
+}
