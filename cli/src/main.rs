@@ -42,7 +42,7 @@ fn main() -> ExitCode {
     // The DNS server and the watchdog are mostly idle, so one thread is enough and saves memory.
     let mut builder = if matches!(
         cli.command,
-        Command::Dns(_) | Command::Watchdog | Command::VolumeProcess { .. }
+        Command::BackupWorker | Command::Dns(_) | Command::Watchdog | Command::VolumeProcess { .. }
     ) {
         tokio::runtime::Builder::new_current_thread()
     } else {

@@ -108,16 +108,17 @@ fn dependencies_between_crates_only_go_down() {
         ("engine", "api"),
         ("upgrade", "util"),
         ("store", "api engine util"),
+        ("repository", "api"),
         ("replication", "api conn-limit util"),
         ("network", "api client conn-limit util"),
         ("gateway", "api client conn-limit network util"),
         (
             "node-agent",
-            "api client conn-limit gateway network replication streams upgrade util",
+            "api client conn-limit gateway network replication repository streams upgrade util",
         ),
         (
             "control-plane",
-            "api client conn-limit engine store streams upgrade util",
+            "api client conn-limit engine repository store streams upgrade util",
         ),
     ];
     let up = allowed.iter().flat_map(|(name, below)| {

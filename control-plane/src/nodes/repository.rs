@@ -24,7 +24,7 @@ pub(crate) use backend::Location;
 use worker::Workers;
 
 /// The directory for the workers' cache and temporary files, in a server's data directory.
-pub(crate) const CACHE: &str = "backup-cache";
+const CACHE: &str = "backup-cache";
 /// Timeout for the backup of one volume, because a node could keep it open forever. The next attempt does not upload the
 /// same data again.
 const BACKUP_TIMEOUT: Duration = Duration::from_secs(24 * 3600);

@@ -42,11 +42,15 @@ pub(crate) fn file(dir: &Path) -> io::Result<File> {
 
 /// Fails if writing `bytes` would leave the disk nearly full.
 pub(crate) fn check_space(dir: &Path, bytes: u64) -> io::Result<()> {
+    check_reserve(dir, bytes, RESERVE)
+}
+
+pub(crate) fn check_reserve(dir: &Path, bytes: u64, reserve: u64) -> io::Result<()> {
     let disk = rustix::fs::statvfs(dir)?;
-    if bytes.saturating_add(RESERVE) <= disk.f_bavail.saturating_mul(disk.f_frsize) {
+    if bytes.saturating_add(reserve) <= disk.f_bavail.saturating_mul(disk.f_frsize) {
         return Ok(());
     }
-    let (dir, reserve) = (dir.display(), RESERVE >> 20);
+    let (dir, reserve) = (dir.display(), reserve >> 20);
     let why = format!("not enough disk space in {dir}: {reserve} MiB must stay free");
     Err(io::Error::new(io::ErrorKind::StorageFull, why))
 }

@@ -14,6 +14,8 @@ use crate::{invalid, scratch};
 
 /// Maximum size of a file or a listing, which is held in memory. restic's largest packs have 128 MiB.
 pub const FILE_MAX: usize = 256 << 20;
+/// Disk space that packs leave free. It includes room for the temporary files of pruning, in case a server shares the disk.
+const RESERVE: u64 = 512 << 20;
 /// An unfinished file of this age was left by a crash.
 const ABANDONED_AFTER: Duration = Duration::from_secs(3600);
 
@@ -153,7 +155,7 @@ impl Directory {
         }
         // Locks and index files may use the reserve, so that a full repository can be pruned.
         if matches!(name, Name::File(Kind::Pack, _)) {
-            scratch::check_space(&self.0, bytes.len() as u64)?;
+            scratch::check_reserve(&self.0, bytes.len() as u64, RESERVE)?;
         }
         let mut draft = tempfile::NamedTempFile::new_in(drafts)?;
         draft.write_all(bytes)?;

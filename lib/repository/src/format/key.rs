@@ -14,7 +14,11 @@ pub(crate) const NONCE: usize = 16;
 /// What encryption adds: a nonce before the data, and a MAC after it.
 pub(crate) const OVERHEAD: u32 = 32;
 /// scrypt's N, r and p for a new key. It takes 32 MiB.
-const COST: (u32, u32, u32) = (1 << 15, 8, 3);
+const COST: (u32, u32, u32) = if cfg!(test) {
+    (16, 8, 1)
+} else {
+    (1 << 15, 8, 3)
+};
 /// Limits on scrypt's memory and on its repetitions. A key file is not authenticated before they are spent.
 const COST_MAX: (u64, u32) = (256 << 20, 64);
 

@@ -80,17 +80,11 @@ pub(crate) fn volume(
                 },
                 0,
             ) if root_name.is_none() => {
-                let warnings = warning
-                    .as_deref()
-                    .map(wire::printable)
-                    .into_iter()
-                    .collect();
-                builder.summary = Summary {
-                    chunk_bytes,
-                    paused_millis,
-                    warnings,
-                    ..builder.summary
-                };
+                let summary = &mut builder.summary;
+                summary
+                    .warnings
+                    .extend(warning.as_deref().map(wire::printable));
+                (summary.chunk_bytes, summary.paused_millis) = (chunk_bytes, paused_millis);
                 return builder.finish();
             }
             _ => return Err(unexpected()),
@@ -181,7 +175,12 @@ impl<'a> Builder<'a> {
             // If it is damaged, the agent sends the rest.
             let marked =
                 Trees::new(self.repository)?.mark(&mut self.index, parent.tree, 0, &mut found);
-            drop(damage(marked)?);
+            let warning = |error| {
+                format!("the previous snapshot was damaged: {error}; run `skiff backup verify`")
+            };
+            self.summary
+                .warnings
+                .extend(damage(marked)?.err().map(warning));
         }
         wire::write(to, &Message::Ids, ids.as_flattened())?;
         wire::write(to, &Message::Start { chunk_bytes }, &[])?;

@@ -46,6 +46,12 @@ struct Usage {
 pub(crate) fn run(repository: &Repository<'_>) -> io::Result<Pruned> {
     repository.lock(Mode::Exclusive)?;
     let snapshots = repository.list(Kind::Snapshot)?;
+    if snapshots.is_empty() {
+        // Retention always keeps one. If their files were lost, `restic recover` can still find the data.
+        return Err(invalid(
+            "nothing was pruned, because the repository has no snapshots",
+        ));
+    }
     let mut index = Index::load(repository)?;
     index.add_unlisted(repository)?;
     let usages = mark(repository, &mut index, &snapshots)?;

@@ -138,8 +138,7 @@ fn pruning_that_outlives_its_lock_never_breaks_a_new_snapshot() {
         });
         drop(old_leader.prune());
         fixture.assert_current(&fixture.ask::<Vec<Snapshot>>(Operation::List).unwrap()[1]);
-        // One late removal of an index file is possible, which pruning repairs.
-        fixture.prune().unwrap();
+
         fixture.assert_intact();
     }
 }
@@ -214,7 +213,7 @@ fn a_damaged_pack_is_named_and_the_next_backup_replaces_it_once_it_is_gone() {
         assert_fails(fixture.prune(), name);
         assert_eq!(fixture.files(Kind::Pack), packs);
         drop(fs::remove_file(&pack));
-        fixture.back_up().unwrap();
+        assert!(fixture.back_up().unwrap().warnings[0].contains(name));
         fixture.assert_current(&snapshot);
         fixture.prune().unwrap();
         fixture.assert_restic_accepts();
@@ -236,6 +235,8 @@ fn a_damaged_index_loses_nothing_and_a_damaged_snapshot_stops_pruning() {
     fixture.sh("truncate -s 50 repository/snapshots/*");
     assert_fails(fixture.prune(), "nothing was pruned");
     assert_eq!(fixture.verify().damaged_snapshots, [snapshot.id]);
+    fixture.sh("rm repository/snapshots/*");
+    assert_fails(fixture.prune(), "no snapshots");
 }
 
 #[test]

@@ -234,9 +234,16 @@ fn a_file_is_stored_from_memory() {
 #[test]
 fn a_large_directory_has_a_pack_of_its_own() {
     let fixture = Fixture::new();
-    for number in 0..11_000 {
-        fixture.write(&format!("{number:0200}"), &noise(number, 8));
+    for number in 0..1100 {
+        std::os::unix::fs::symlink(
+            format!("{number:04000}"),
+            fixture.path(&format!("volume/{number}")),
+        )
+        .unwrap();
     }
+    fixture.write("file", b"content");
+    fixture.back_up().unwrap();
+    assert_eq!(fixture.files(Kind::Pack).len(), 3);
     fixture.assert_current(&fixture.back_up().unwrap());
     fixture.assert_restic_accepts();
 }
