@@ -132,7 +132,7 @@ impl Repository {
         pause_max: Option<Duration>,
         progress: &Progress,
     ) -> io::Result<Snapshot> {
-        let data = self.transfer.volume(volume).await?.1;
+        let data = self.transfer.source(volume).await?;
         let verb = pause_max.map_or("read".into(), |pause| format!("read/{}", pause.as_millis()));
         let running = Box::pin(self.with_agent(Operation::BackUp(new), &data, &verb, progress));
         let late = |_| io::Error::other("the backup did not finish within a day");

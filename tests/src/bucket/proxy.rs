@@ -13,7 +13,7 @@ use crate::wait;
 /// A request recorded by the proxy.
 #[derive(Clone, Debug)]
 pub struct Request {
-    /// The S3 operation: `create`, `part N`, `complete`, `abort`, `get` or `head`.
+    /// The S3 operation: `create`, `part N`, `complete`, `abort`, `put`, `get` or `head`.
     pub call: String,
     /// `/BUCKET/KEY`.
     pub path: String,
@@ -142,7 +142,7 @@ impl Shared {
         let call = match (method, query.split(['=', '&']).nth(1)) {
             ("POST", Some("")) => "create".into(),
             ("POST", _) => "complete".into(),
-            ("PUT", number) => format!("part {}", number?),
+            ("PUT", Some(number)) => format!("part {number}"),
             ("DELETE", _) => "abort".into(),
             _ => method.to_lowercase(),
         };
