@@ -1,6 +1,7 @@
 //! The commands that operate the cluster itself: servers, tokens, users, nodes, volumes, images and gateways.
 
 pub(crate) mod alert;
+pub(crate) mod backup;
 pub(crate) mod cluster;
 pub(crate) mod gateway;
 pub(crate) mod help_files;

@@ -4,6 +4,7 @@
 mod access;
 mod alert;
 mod backup;
+mod backups;
 mod cluster;
 mod compose;
 pub(crate) mod config;
@@ -33,6 +34,9 @@ use skiff_client::Server;
 pub(crate) use access::{AccessArgs, HistoryArgs, UserCommand};
 pub(crate) use alert::{AddAlertArgs, AlertCommand, AlertFormat, FindingsArgs};
 pub(crate) use backup::{BackupArgs, RecoverArgs, RestoreArgs};
+pub(crate) use backups::{
+    BackupCommand, BackupRestoreArgs, BackupsArgs, KeyArgs, ScheduleArgs, SourceArgs,
+};
 pub(crate) use cluster::ClusterCommand;
 pub(crate) use compose::{ComposeCommand, ConvertArgs, DownArgs, ProjectArgs, TargetArgs, UpArgs};
 pub(crate) use gateway::{GatewayArgs, GatewayCommand, GatewayShowArgs};
@@ -170,6 +174,8 @@ pub(crate) enum Command {
     /// Send problems and their recovery to webhooks
     #[command(subcommand)]
     Alert(AlertCommand),
+    /// Back up and restore objects and volumes
+    Backup(BackupsArgs),
     /// Show gateways and their routes
     #[command(subcommand)]
     Gateway(GatewayCommand),

@@ -25,6 +25,7 @@ use crate::identity::pki::Pki;
 
 pub mod file;
 pub mod recovery;
+pub mod scheduled;
 mod sealed;
 
 pub use file::{Backup, BackupError, Header, Keys, Reader, Sealed};

@@ -102,13 +102,15 @@ impl Server {
         let access = (Arc::clone(&audit), oidc);
         let locator = Locator::new(&cluster, &roster, &me, &config.join);
         let scanner = Scanner::new(&cluster, &reports.nodes, &reports.address_problems, dir);
-        let own = (&config, &locator, &scanner);
+        let backups = crate::backup::scheduled::Backups::new(store.clone(), reports.nodes.clone());
+        let own = (&config, &locator, &scanner, &backups);
         let served = routes::all(own, &hub, &reports, &peers, &applied, access);
         let maintenance = maintenance_of(&config, &locator, &reports, local_url, network);
 
         let tasks = vec![
             tokio::spawn(listener::serve(listener, tls, served, stop.clone())),
             tokio::spawn(alerts::run(scanner, hub.clone(), stop.clone())),
+            tokio::spawn(backups.run(hub.clone(), stop.clone())),
             tokio::spawn(leader::run(store.clone(), hub, reports, pki, stop.clone())),
             tokio::spawn(upgrade::end_trial(store.clone(), stop.clone())),
             tokio::spawn(cluster::run(cluster.clone(), stop.clone())),

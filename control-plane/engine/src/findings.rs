@@ -6,6 +6,7 @@
 
 mod addresses;
 pub mod alerts;
+mod backups;
 mod certificates;
 mod extensions;
 mod machines;
@@ -75,6 +76,7 @@ pub fn derive(state: &State, observed: &Observations, now: Millis) -> Vec<Findin
     all.extend(replication::find(state));
     all.extend(extensions::find(state));
     all.extend(storage::find(state, now));
+    all.extend(backups::find(state, now));
     all.extend(certificates::find(state, observed, now));
     all.extend(alerts::failing(state));
     all.extend(pods.findings);

@@ -2,6 +2,7 @@
 //! allocation and storage classes. Pure functions of the state.
 
 pub mod backends;
+pub mod backup;
 pub mod built_in_roles;
 pub mod defects;
 pub mod escalation;

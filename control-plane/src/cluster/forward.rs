@@ -35,7 +35,11 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Timeout for the leader's response headers.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Routes whose data exists only in the leader's memory, so even reads are forwarded.
-const LEADER_ONLY_PATHS: [&str; 2] = [skiff_api::gateway::PATH, protocol::STATUS];
+const LEADER_ONLY_PATHS: [&str; 3] = [
+    skiff_api::gateway::PATH,
+    protocol::STATUS,
+    protocol::BACKUP_SCHEDULES,
+];
 
 /// Middleware that forwards leader-only requests.
 pub(crate) struct Forwarder {
@@ -150,7 +154,8 @@ fn verdict(attempt: &Result<Response, ForwardError>) -> Verdict {
 /// will be rejected as unauthenticated.
 fn is_served_locally(method: &Method, path: &str, has_identity: bool) -> bool {
     let read = matches!(*method, Method::GET | Method::HEAD) && !LEADER_ONLY_PATHS.contains(&path);
-    let needs_no_leader = path == protocol::SERVER_LOCATE || is_pod_connection(path);
+    let needs_no_leader = [protocol::SERVER_LOCATE, protocol::BACKUP_REPOSITORY].contains(&path)
+        || is_pod_connection(path);
     read || needs_no_leader || (!has_identity && !path.starts_with(protocol::PREFIX))
 }
 

@@ -31,7 +31,8 @@ fn key() -> Key {
     Key::new(Kind::ConfigMap, CONFIG.0, CONFIG.1)
 }
 
-fn written(state: &State) -> Option<String> {
+/// The stored instance name.
+pub(crate) fn written(state: &State) -> Option<String> {
     let value = state.get(&key())?.to_value();
     let name = value.get("data")?.get(ENTRY).and_then(Value::as_str)?;
     is_instance(name).then(|| name.to_owned())

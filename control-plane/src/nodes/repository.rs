@@ -13,7 +13,7 @@ use http::Method;
 use skiff_engine::controllers::storage::tasks::DataLocation;
 use skiff_repository::worker::{Job, Operation};
 use skiff_repository::{BLOB_MAX, MasterKey};
-pub(crate) use skiff_repository::{Labels, NewSnapshot, Pruned, Snapshot, Verified};
+pub(crate) use skiff_repository::{NewSnapshot, Pruned, Snapshot, Verified};
 use tokio::sync::Mutex;
 
 use super::requests::Pipe;

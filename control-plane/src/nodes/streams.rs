@@ -74,6 +74,20 @@ impl PodLink {
 }
 
 impl Session {
+    /// Waits for the end of a process that takes no input. Its standard output is discarded.
+    pub(crate) async fn wait(mut self, mut on_stderr: impl FnMut(&[u8])) -> End {
+        loop {
+            match record::read(&mut self.0).await.map(Output::decode) {
+                Ok(Some(Output::End(end))) => return end,
+                Ok(Some(Output::Stderr(piece))) => on_stderr(&piece),
+                Ok(Some(Output::Stdout(_))) => {}
+                Ok(None) | Err(_) => {
+                    return End::Failed("the connection to the node's agent was lost".into());
+                }
+            }
+        }
+    }
+
     /// Relays messages between the client and the agent. Returns how the session ended, or `None` if the client
     /// disconnected first. `inputs` carries the client's messages and closes when the client disconnects. `frame`
     /// encodes a channel's data for the client, or returns `None` if the client did not open that channel.

@@ -129,7 +129,7 @@ async fn copy(
 }
 
 /// A response that streams progress while a copy runs. Dropping the response cancels the copy.
-fn with_progress(
+pub(crate) fn with_progress(
     copying: futures_util::future::BoxFuture<'static, Result<Value, Refused>>,
     progress: Progress,
 ) -> Response {

@@ -9,7 +9,7 @@ use skiff_store::watch::WatchHub;
 use crate::api::bodies::BodyReader;
 use crate::api::listener::ConnectionHandlers;
 use crate::api::{self, Api};
-use crate::backup;
+use crate::backup::{self, scheduled::Backups};
 use crate::cluster::forward::Forwarder;
 use crate::cluster::peers::Peers;
 use crate::cluster::{audit_history, locate::Locator};
@@ -28,7 +28,7 @@ use crate::nodes::{images, logs, network, upgrade, volumes};
 /// Builds the handlers for the Kubernetes API and Skiff's own routes under `/skiff/v1`. Writes are forwarded to the
 /// leader.
 pub(super) fn all(
-    (config, locator, scanner): (&super::ServerConfig, &Locator, &Scanner),
+    (config, locator, scanner, backups): (&super::ServerConfig, &Locator, &Scanner, &Backups),
     hub: &WatchHub,
     reports: &LiveReports,
     peers: &Peers,
@@ -55,7 +55,7 @@ pub(super) fn all(
         .merge(cluster.router())
         .merge(locator.router())
         .merge(scanner.router())
-        .merge(backup)
+        .merge(backup.merge(backups.router()))
         .merge(audit_history::router(cluster.clone(), Arc::clone(&audit)))
         .merge(network)
         .merge(network::routes::router(store.clone()))

@@ -16,7 +16,8 @@ use crate::policy::volume::bound_claim;
 /// The share of its capacity at which a volume is filling up.
 const FILLING_PERCENT: u128 = 90;
 /// A backup is overdue when it is late by its own interval, but by at least the first and at most the second of these.
-const LATENESS: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs(6 * 3600));
+pub(super) const LATENESS: (Duration, Duration) =
+    (Duration::from_secs(30), Duration::from_secs(6 * 3600));
 /// The reason of the Event that records a failed backup.
 const FAILED: &str = "BackupFailed";
 

@@ -46,6 +46,7 @@ fn validate(object: &At<'_, '_>, errors: &mut Errors) {
         errors.too_long(object, BYTES_MAX);
     }
     validate_addresses(object, errors);
+    crate::policy::backup::validate_schedule(object, errors);
 }
 
 /// Validates the ConfigMaps that hold the address pools and the virtual IP.

@@ -63,6 +63,7 @@ fn validate(object: &At<'_, '_>, errors: &mut Errors) {
         errors.too_long(&data, BYTES_MAX);
     }
     validate_type(object, &data, errors);
+    crate::policy::backup::validate_password(object, errors);
 }
 
 fn validate_type(object: &At<'_, '_>, data: &At<'_, '_>, errors: &mut Errors) {

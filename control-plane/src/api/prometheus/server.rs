@@ -7,7 +7,7 @@ use skiff_api::volume::replicated::Health;
 use skiff_api::{Kind, Millis, duration, volume};
 use skiff_engine::State;
 use skiff_engine::controllers::Heartbeats;
-use skiff_engine::policy::replicated;
+use skiff_engine::policy::{backup, replicated};
 use skiff_store::raft::RaftStatus;
 
 use super::page::{Labels, Page};
@@ -23,6 +23,7 @@ pub(super) fn page(state: &State, status: &RaftStatus, heartbeats: &Heartbeats) 
     replication(&mut page, state);
     controllers(&mut page);
     backups(&mut page, state);
+    backup_schedules(&mut page, state);
     process(&mut page);
     for node in state.list(Kind::Node, None) {
         let name = &*node.key().name;
@@ -211,6 +212,41 @@ fn backups(page: &mut Page, state: &State) {
                 last.unwrap_or_default(),
             );
         }
+    }
+}
+
+fn backup_schedules(page: &mut Page, state: &State) {
+    for backup::Stored { name, status, .. } in backup::schedules(state) {
+        let labels = Labels::of([("schedule", name.as_str())]);
+        let time = |text: &str| Millis::parse(text).unwrap_or_default();
+        page.add(
+            "skiff_backup_last_complete_timestamp_seconds",
+            "When the schedule's last complete backup began; 0 if it has none.",
+            &labels,
+            time(&status.last_complete.unwrap_or_default()),
+        );
+        let Some(run) = status.last_run else { continue };
+        let backup = run.backup.unwrap_or_default();
+        let saved = || backup.snapshots();
+        let unsupported = backup.claims_that_are(backup::catalog::Coverage::Unsupported);
+        #[rustfmt::skip]
+        let counts = [
+            ("skiff_backup_errors", "Errors in the last run.", run.errors.len() as u64),
+            ("skiff_backup_duration_seconds", "Duration of the last run.", time(&run.ended).since(time(&run.began)).as_secs()),
+            ("skiff_backup_size_bytes", "Size of the last backup.", saved().map(|data| data.bytes).fold(0, u64::saturating_add)),
+            ("skiff_backup_added_bytes", "What the last run added to the repository.", saved().map(|data| data.added_bytes).fold(0, u64::saturating_add)),
+            ("skiff_backup_unsupported_claims", "Claims whose volume type cannot be backed up.", unsupported.count() as u64),
+        ];
+        for (name, help, count) in counts {
+            page.add(name, help, &labels, count);
+        }
+        let pause = saved().filter_map(|data| data.paused_millis).max();
+        page.add(
+            "skiff_backup_pause_seconds",
+            "The longest pause of containers in the last run.",
+            &labels,
+            std::time::Duration::from_millis(pause.unwrap_or(0)).as_secs_f64(),
+        );
     }
 }
 

@@ -1,0 +1,207 @@
+//! Finds a repository and its secrets, and has a server operate on it. Never prints a password.
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::Path;
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use http::Method;
+use serde::de::DeserializeOwned;
+use serde_json::{Map, Value, json};
+use skiff_api::json::{at, text};
+use skiff_api::{Key, Kind, protocol};
+use skiff_client::{Client, ClientError, DeleteOptions, Request, WriteOptions};
+use skiff_control_plane::backup::scheduled::{Access, Call, Operation, policy};
+
+use super::schedule;
+use crate::args::{KeyArgs, SourceArgs};
+use crate::client::connect::Cluster;
+use crate::output::error::CliError;
+use crate::output::progress::Meter;
+
+/// Maximum time between two lines of a response. The server sends one each second.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(90);
+/// Maximum length of a line. One holds all objects of a backup.
+const LINE_BYTES_MAX: usize = 2 << 30;
+/// The variables that `--s3-from-env` stores. The first two are required.
+const S3_VARIABLES: [&str; 6] = [
+    "AWS_ACCESS_KEY_ID",
+    "AWS_SECRET_ACCESS_KEY",
+    "AWS_SESSION_TOKEN",
+    "AWS_ENDPOINT_URL",
+    "AWS_REGION",
+    "AWS_S3_ADDRESSING_STYLE",
+];
+
+pub(super) struct Repository<'a> {
+    pub client: &'a Client,
+    pub access: Access,
+    /// The schedule through which it was found.
+    pub schedule: Option<String>,
+}
+
+impl<'a> Repository<'a> {
+    pub(super) async fn of(cluster: &'a Cluster, source: &SourceArgs) -> Result<Self, CliError> {
+        let (repository, schedule) = match &source.from {
+            Some(from) => (from.trim_end_matches('/').to_owned(), None),
+            None => {
+                let view = schedule::find(cluster, source.schedule.as_deref()).await?;
+                (view.status.repository, Some(view.name))
+            }
+        };
+        let client = &cluster.client;
+        let password = password(
+            client,
+            &source.keys,
+            schedule.as_deref().unwrap_or_default(),
+        )
+        .await?;
+        Ok(Self {
+            client,
+            access: Access {
+                repository,
+                password,
+            },
+            schedule,
+        })
+    }
+
+    /// Like [`Self::call`], but first stores the S3 keys if that was asked for. They are removed if the call fails, so
+    /// that the command can be repeated with others.
+    pub(super) async fn first_call<T: DeserializeOwned>(
+        &self,
+        keys: &KeyArgs,
+        operation: Operation,
+    ) -> Result<T, CliError> {
+        let key = Key::new(Kind::Secret, policy::NAMESPACE, "skiff-s3");
+        let is_new = keys.s3_from_env && self.store_s3_keys(&key).await?;
+        let result = self.call(operation).await;
+        if is_new && result.is_err() {
+            drop(self.client.delete(&key, &DeleteOptions::default()).await);
+        }
+        result
+    }
+
+    /// Returns whether the Secret was created.
+    async fn store_s3_keys(&self, key: &Key) -> Result<bool, CliError> {
+        let mut data = Map::new();
+        for (index, name) in S3_VARIABLES.into_iter().enumerate() {
+            match std::env::var(name).unwrap_or_default().trim() {
+                "" if index < 2 => {
+                    return Err(CliError::Usage(format!(
+                        "--s3-from-env needs the variable {name}"
+                    )));
+                }
+                "" => {}
+                value => drop(data.insert(name.into(), STANDARD.encode(value).into())),
+            }
+        }
+        if let Some(path) = std::env::var_os("AWS_CA_BUNDLE").filter(|path| !path.is_empty()) {
+            let bundle = std::fs::read(&path).map_err(CliError::file("read", path.as_ref()))?;
+            data.insert("ca.crt".into(), STANDARD.encode(bundle).into());
+        }
+        match self.client.get_opt::<Value>(key).await? {
+            Some(old) if at(&old, "/data").as_object() == Some(&data) => Ok(false),
+            Some(_) => Err(CliError::usage(
+                "the Secret kube-system/skiff-s3 exists with other settings; leave out --s3-from-env to use it, or delete it",
+            )),
+            None => {
+                let secret = json!({"metadata": {"name": key.name}, "data": data});
+                self.client
+                    .create::<Value>(
+                        key.kind,
+                        Some(&key.namespace),
+                        &secret,
+                        &WriteOptions::default(),
+                    )
+                    .await?;
+                Ok(true)
+            }
+        }
+    }
+
+    /// Shows the progress of an operation, and returns its result.
+    pub(super) async fn call<T: DeserializeOwned>(
+        &self,
+        operation: Operation,
+    ) -> Result<T, CliError> {
+        let call = Call {
+            access: self.access.clone(),
+            operation,
+        };
+        let request = Request::new(Method::POST, protocol::BACKUP_REPOSITORY)
+            .json("application/json", &call)?;
+        let mut stream = self.client.stream(request).await?;
+        let (mut meter, mut buffer) = (Meter::new(None), Vec::new());
+        let stalled = |_| ClientError::BodyStalled(IDLE_TIMEOUT);
+        while let Some(chunk) = tokio::time::timeout(IDLE_TIMEOUT, stream.next())
+            .await
+            .map_err(stalled)??
+        {
+            for piece in chunk.split_inclusive(|byte| *byte == b'\n') {
+                buffer.extend_from_slice(piece);
+                if buffer.len() > LINE_BYTES_MAX {
+                    return Err(ClientError::BodyTooLarge(LINE_BYTES_MAX).into());
+                }
+                if !piece.ends_with(b"\n") {
+                    continue;
+                }
+                let mut line: Value = serde_json::from_slice(&std::mem::take(&mut buffer))
+                    .map_err(ClientError::Decode)?;
+                if let Some(result) = line.get_mut("result") {
+                    return Ok(serde_json::from_value(result.take()).map_err(ClientError::Decode)?);
+                }
+                if let Some(status) = line.get("error") {
+                    return Err(CliError::Failed(text(status, "/message").to_owned()));
+                }
+                show_progress(&mut meter, &line);
+            }
+        }
+        Err(CliError::Failed(
+            "the server stopped before it was done; run the command again".into(),
+        ))
+    }
+}
+
+pub(super) fn show_progress(meter: &mut Meter, report: &Value) {
+    let (bytes, retrying) = (
+        at(report, "/bytes").as_u64().unwrap_or(0),
+        text(report, "/retrying"),
+    );
+    meter.total = at(report, "/total").as_u64();
+    if bytes > 0 || !retrying.is_empty() {
+        meter.set(bytes, retrying);
+    }
+}
+
+/// The password from `--password-file`, or else that of the schedule.
+pub(super) async fn password(
+    client: &Client,
+    keys: &KeyArgs,
+    schedule: &str,
+) -> Result<String, CliError> {
+    if let Some(path) = &keys.password_file {
+        return read_password(path).map_err(CliError::file("read the password from", path));
+    }
+    let secret: Option<Value> = client.get_opt(&policy::password_key(schedule)).await?;
+    policy::password_in(&secret.unwrap_or_default()).map_err(|_| {
+        CliError::Usage(format!(
+            "no password is stored for the schedule {schedule}; pass --password-file"
+        ))
+    })
+}
+
+fn read_password(path: &Path) -> io::Result<String> {
+    let source: Box<dyn Read> = if path == Path::new("-") {
+        Box::new(io::stdin())
+    } else {
+        Box::new(File::open(path)?)
+    };
+    let mut bytes = Vec::new();
+    source
+        .take(policy::PASSWORD_BYTES_MAX as u64 + 1)
+        .read_to_end(&mut bytes)?;
+    policy::password(&bytes).map_err(io::Error::other)
+}

@@ -1,0 +1,298 @@
+//! `skiff backup restore`: creates a backup's objects through the API, and has servers fill the claims. It deletes no
+//! object and no claim's data, and repeating it continues where it stopped.
+
+mod choose;
+mod execute;
+mod fill;
+mod plan;
+mod rewrite;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ring::digest::{SHA256, digest};
+use serde::Serialize;
+use serde_json::{Value, json};
+use skiff_api::{Key, Kind, json};
+use skiff_client::{Client, ClientError, DeleteOptions, ListOptions};
+use skiff_control_plane::backup::scheduled::policy::{self, RestoreRecord, catalog::Backup};
+use skiff_control_plane::backup::scheduled::{Catalog, Operation};
+
+use super::{Output, Repository, by_id, fail_on};
+use crate::args::BackupRestoreArgs;
+use crate::client::connect::Cluster;
+use crate::output::error::CliError;
+use crate::output::{age, print};
+use choose::Scope;
+use plan::{Inputs, Plan};
+
+/// A restore in progress.
+struct Restore<'a> {
+    client: &'a Client,
+    repository: &'a Repository<'a>,
+    args: &'a BackupRestoreArgs,
+    scope: &'a Scope,
+    nodes: &'a Nodes,
+    record_key: Key,
+    record: RestoreRecord,
+    report: Report,
+}
+
+/// The result, as `-o json` prints it.
+#[derive(Default, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Report {
+    backup: String,
+    time: String,
+    dry_run: bool,
+    created: BTreeSet<String>,
+    replaced: BTreeSet<String>,
+    /// Objects that existed, and were left unchanged.
+    kept: BTreeSet<String>,
+    claims: Vec<Filled>,
+    warnings: Vec<String>,
+    errors: Vec<String>,
+}
+
+/// A claim whose data was restored.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Filled {
+    claim: String,
+    backup: String,
+    bytes: u64,
+    /// The PersistentVolume with the data that the claim had before.
+    previous_data: Option<String>,
+}
+
+/// This cluster's nodes.
+#[derive(Default)]
+struct Nodes {
+    all: BTreeSet<String>,
+    ready: BTreeSet<String>,
+    /// Those that accept any pod.
+    open: BTreeSet<String>,
+    /// `--map-node`.
+    map: BTreeMap<String, String>,
+}
+
+impl Nodes {
+    async fn read(client: &Client, mappings: &[String]) -> Result<Self, CliError> {
+        let mut nodes = Self::default();
+        for node in client
+            .list::<Value>(Kind::Node, None, &ListOptions::default())
+            .await?
+            .items
+        {
+            let name = || json::name(&node).to_owned();
+            let is_ready = json::condition(&node, "Ready")
+                .is_some_and(|one| json::text(one, "/status") == "True");
+            let is_open = is_ready
+                && !json::flag(&node, "/spec/unschedulable")
+                && json::len(&node, "/spec/taints") == 0;
+            nodes.all.insert(name());
+            nodes.ready.extend(is_ready.then(name));
+            nodes.open.extend(is_open.then(name));
+        }
+        for mapping in mappings {
+            let pair = mapping
+                .split_once('=')
+                .filter(|(_, new)| nodes.ready.contains(*new));
+            let (old, new) = pair.ok_or_else(|| {
+                CliError::Usage(format!(
+                    "--map-node {mapping}: write OLD=NEW, where NEW is a ready node"
+                ))
+            })?;
+            nodes.map.insert(old.to_owned(), new.to_owned());
+        }
+        Ok(nodes)
+    }
+}
+
+pub(super) async fn run(
+    cluster: &Cluster,
+    args: &BackupRestoreArgs,
+    output: Output,
+) -> Result<(), CliError> {
+    let (client, namespace) = (&cluster.client, cluster.scope(false).unwrap_or_default());
+    let scope = &Scope::parse(args.what.as_deref(), args.new_name.as_deref(), namespace)
+        .map_err(CliError::Usage)?;
+    let repository = &Repository::of(cluster, &args.source).await?;
+    let nodes = &Nodes::read(client, &args.map_node).await?;
+    let catalog: Catalog = repository
+        .first_call(&args.source.keys, Operation::List)
+        .await?;
+    let identity = digest(
+        &SHA256,
+        format!("{} {scope:?}", repository.access.repository).as_bytes(),
+    );
+    let record_key = Key::new(
+        Kind::ConfigMap,
+        policy::NAMESPACE,
+        &format!("{}{:.12}", policy::RESTORE, hex::encode(identity)),
+    );
+    let record = RestoreRecord::read(
+        &client.get_opt(&record_key).await?.unwrap_or_default(),
+        age::now(),
+    )
+    .unwrap_or_default();
+    let mut restore = Restore {
+        client,
+        repository,
+        args,
+        scope,
+        nodes,
+        record_key,
+        record,
+        report: Report::default(),
+    };
+    let backup = restore.choose(&catalog)?;
+    let snapshot = backup.objects.clone().unwrap_or_default().snapshot;
+    let list: String = repository.call(Operation::Objects(snapshot)).await?;
+    let list: Value = serde_json::from_str(&list).map_err(ClientError::Decode)?;
+    let objects = json::items(&list, "/items");
+    let plan = Inputs {
+        scope,
+        backup,
+        backups: &catalog.items,
+        objects,
+        nodes: &nodes.all,
+        node_map: &nodes.map,
+    }
+    .plan();
+    restore.begin(backup, &plan).await?;
+    if let Err(error) = Box::pin(restore.execute(&plan.items)).await {
+        restore.report.errors.push(error.to_string());
+    }
+    if restore.report.errors.is_empty() && !args.dry_run {
+        client
+            .delete(&restore.record_key, &DeleteOptions::default())
+            .await?;
+    }
+    restore.report.print(output)
+}
+
+impl Restore<'_> {
+    fn choose<'c>(&self, catalog: &'c Catalog) -> Result<&'c Backup, CliError> {
+        let at = self.args.at.as_ref().map(|at| choose::time(at, age::now()));
+        let at = at.transpose().map_err(CliError::Usage)?;
+        let backup = match (&self.args.id, by_id(catalog, &self.record.backup)) {
+            (Some(id), _) => by_id(catalog, id)?,
+            (None, Ok(backup)) if at.is_none() => {
+                print::note(
+                    "Continuing an unfinished restore; --at or --id chooses another backup",
+                );
+                backup
+            }
+            (None, _) => {
+                choose::newest(catalog, self.scope, self.repository.schedule.as_deref(), at)
+                    .map_err(CliError::Failed)?
+            }
+        };
+        let (id, time) = (&backup.id, &backup.time);
+        if !self.scope.is_in(backup) {
+            return Err(CliError::Failed(format!(
+                "backup {id} does not have {}",
+                self.scope.describe()
+            )));
+        }
+        print::note(&format!(
+            "Using backup {id}, which is {} old ({time})",
+            age::since(time, age::now())
+        ));
+        Ok(backup)
+    }
+
+    /// Checks what can be checked before the first change, and records the choices.
+    async fn begin(&mut self, backup: &Backup, plan: &Plan<'_>) -> Result<(), CliError> {
+        let record = &mut self.record;
+        if std::mem::replace(&mut record.backup, backup.id.clone()) != backup.id {
+            record.filled.clear();
+        }
+        let fills = || plan.items.iter().filter_map(|item| item.fill.as_ref());
+        record.earlier = fills()
+            .filter_map(|fill| Some(fill.source?.0.to_owned()))
+            .collect();
+        let old: BTreeSet<&str> = fills().filter_map(|fill| fill.node).collect();
+        let Nodes {
+            ready, open, map, ..
+        } = self.nodes;
+        let mut usable = ready.clone();
+        usable.retain(|node| open.is_empty() || open.contains(node) || old.contains(node.as_str()));
+        record.nodes.retain(|_, node| ready.contains(node));
+        record.nodes.extend(map.clone());
+        choose::place(&old, &usable, &mut record.nodes);
+        self.report = Report {
+            backup: backup.id.clone(),
+            time: backup.time.clone(),
+            dry_run: self.args.dry_run,
+            warnings: plan.warnings.clone(),
+            errors: plan.errors.clone(),
+            ..Report::default()
+        };
+        for item in &plan.items {
+            self.check(item).await?;
+        }
+        self.save().await
+    }
+
+    async fn save(&mut self) -> Result<(), CliError> {
+        self.record.updated = age::now().rfc3339();
+        let data = json!({"record": json!(self.record).to_string()});
+        super::schedule::merge(self.client, &self.record_key, data, self.args.dry_run)
+            .await
+            .map(drop)
+    }
+}
+
+impl Report {
+    fn print(&self, output: Output) -> Result<(), CliError> {
+        match output {
+            Some(format) => print::document(format, &json!(self))?,
+            None => self.print_text()?,
+        }
+        self.warnings
+            .iter()
+            .for_each(|warning| print::warning(warning));
+        fail_on(&self.errors).map_err(|_| {
+            CliError::Failed(
+                "the restore is incomplete; repair the causes, and run the same command again"
+                    .into(),
+            )
+        })
+    }
+
+    fn print_text(&self) -> Result<(), CliError> {
+        let dry = if self.dry_run { " (dry run)" } else { "" };
+        for (objects, verb) in [(&self.created, "created"), (&self.replaced, "replaced")] {
+            objects
+                .iter()
+                .try_for_each(|object| print::line(&format!("{object} {verb}{dry}")))?;
+        }
+        for Filled {
+            claim,
+            bytes,
+            previous_data,
+            ..
+        } in &self.claims
+        {
+            let previous = previous_data
+                .as_ref()
+                .map(|copy| format!("; its previous data is kept as pv/{copy}"));
+            print::line(&format!(
+                "Data of claim {claim} restored, {}{}{dry}",
+                super::size(*bytes),
+                previous.unwrap_or_default()
+            ))?;
+        }
+        print::line(&format!(
+            "Objects: {} created, {} replaced, {} existed and are unchanged. Claims filled: {}{dry}",
+            self.created.len(),
+            self.replaced.len(),
+            self.kept.len(),
+            self.claims.len()
+        ))
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,178 @@
+//! Decides what a restore covers, which backup it uses, and which nodes get the data. No I/O.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use skiff_api::{Key, Kind, Millis};
+use skiff_control_plane::backup::scheduled::Catalog;
+use skiff_control_plane::backup::scheduled::policy::catalog::Backup;
+
+use crate::args::parse_duration;
+
+/// What is restored, and under which name.
+#[derive(Debug)]
+pub(super) enum Scope {
+    All,
+    Namespace { from: String, to: String },
+    Claim { from: Key, to: Key },
+}
+
+/// A claim's name in a backup.
+pub(super) fn claim_name(key: &Key) -> String {
+    format!("{}/{}", key.namespace, key.name)
+}
+
+impl Scope {
+    pub(super) fn parse(
+        what: Option<&str>,
+        new_name: Option<&str>,
+        namespace: &str,
+    ) -> Result<Self, String> {
+        let Some(what) = what else {
+            return Ok(Self::All);
+        };
+        let (kind, name) = what.split_once('/').unwrap_or_default();
+        let claim = |name: &str, namespace: &str| {
+            let (namespace, name) = name.split_once('/').unwrap_or((namespace, name));
+            Key::new(Kind::PersistentVolumeClaim, namespace, name)
+        };
+        let to = new_name.unwrap_or(name);
+        if new_name.is_some() && to.split('/').any(str::is_empty) {
+            return Err("--as needs a name".into());
+        }
+        match Kind::by_alias(if kind == "claim" { "pvc" } else { kind })
+            .filter(|_| !name.is_empty())
+        {
+            Some(Kind::Namespace) => Ok(Self::Namespace {
+                from: name.into(),
+                to: to.into(),
+            }),
+            Some(Kind::PersistentVolumeClaim) => {
+                let from = claim(name, namespace);
+                Ok(Self::Claim {
+                    to: claim(to, &from.namespace),
+                    from,
+                })
+            }
+            _ => Err(format!(
+                "cannot restore {what:?}; write namespace/NAME, pvc/NAME or --all"
+            )),
+        }
+    }
+
+    pub(super) fn is_renamed(&self) -> bool {
+        match self {
+            Self::All => false,
+            Self::Namespace { from, to } => from != to,
+            Self::Claim { from, to } => from != to,
+        }
+    }
+
+    pub(super) fn is_in(&self, backup: &Backup) -> bool {
+        backup.objects.is_some()
+            && match self {
+                Self::All => !backup.namespaces.is_empty(),
+                Self::Namespace { from, .. } => backup.namespaces.contains(from),
+                Self::Claim { from, .. } => backup.data_of(&claim_name(from)).is_some(),
+            }
+    }
+
+    pub(super) fn describe(&self) -> String {
+        match self {
+            Self::All => "the cluster's objects".into(),
+            Self::Namespace { from, .. } => format!("namespace {from}"),
+            Self::Claim { from, .. } => format!("the data of claim {}", claim_name(from)),
+        }
+    }
+}
+
+/// Parses `--at`. A time needs an offset: a guessed time zone could select a backup from after the accident.
+pub(super) fn time(text: &str, now: Millis) -> Result<Millis, String> {
+    let is_age = text.ends_with(char::is_alphabetic) && !text.starts_with('-');
+    let age = parse_duration(text)
+        .ok()
+        .filter(|_| is_age)
+        .map(|age| now.before(age));
+    Millis::parse(text).or(age).ok_or_else(|| {
+        format!("cannot read --at {text:?}; write 2026-03-01T14:00Z, 2026-03-01T15:00+01:00, or an age such as 2h")
+    })
+}
+
+/// The newest backup that has the scope. Refuses to guess between clusters, and between schedules for `--all`: the
+/// newest backup may be that of an empty new cluster, or of one namespace.
+pub(super) fn newest<'a>(
+    catalog: &'a Catalog,
+    scope: &Scope,
+    schedule: Option<&str>,
+    at: Option<Millis>,
+) -> Result<&'a Backup, String> {
+    let is_all = matches!(scope, Scope::All);
+    let fits = |one: &&Backup| {
+        scope.is_in(one)
+            && at.is_none_or(|at| one.began() <= at)
+            && schedule.is_none_or(|name| one.schedule == name)
+    };
+    let origin = |one: &'a Backup| (&one.cluster, is_all.then_some(&one.schedule));
+    let latest: BTreeMap<_, _> = catalog
+        .items
+        .iter()
+        .filter(fits)
+        .map(|one| (origin(one), one))
+        .collect();
+    match Vec::from_iter(latest.into_values()).as_slice() {
+        [only] => Ok(only),
+        [] => {
+            let when = at
+                .map(|at| format!(" up to {}", at.rfc3339()))
+                .unwrap_or_default();
+            let whose = schedule
+                .map(|name| format!(" of the schedule {name}"))
+                .unwrap_or_default();
+            Err(format!(
+                "no backup{whose}{when} has {}; see `skiff backup list`",
+                scope.describe()
+            ))
+        }
+        several => {
+            let describe = |one: &&Backup| {
+                let cluster = if one.cluster == catalog.cluster {
+                    "this cluster"
+                } else {
+                    &one.cluster
+                };
+                format!("{} (schedule {} of {cluster})", one.id, one.schedule)
+            };
+            let choices = Vec::from_iter(several.iter().map(describe)).join(", ");
+            Err(format!(
+                "the repository has backups from several sources; choose one with --id: {choices}"
+            ))
+        }
+    }
+}
+
+/// The newest backup, up to `chosen` and of the same cluster, that has a claim's data.
+pub(super) fn source_of<'a>(all: &'a [Backup], chosen: &Backup, claim: &str) -> Option<&'a Backup> {
+    let mut earlier = all.iter().rev().skip_while(|one| one.id != chosen.id);
+    earlier.find(|one| one.cluster == chosen.cluster && one.data_of(claim).is_some())
+}
+
+/// Completes the mapping from the backup's nodes to `usable` ones. Claims that shared a node still do, because one pod
+/// may use them all, and the others are spread.
+pub(super) fn place(
+    old: &BTreeSet<&str>,
+    usable: &BTreeSet<String>,
+    map: &mut BTreeMap<String, String>,
+) {
+    for name in old.iter().filter(|name| usable.contains(**name)) {
+        map.entry((*name).to_owned())
+            .or_insert_with(|| (*name).to_owned());
+    }
+    for name in old {
+        if let Some(emptiest) = usable
+            .iter()
+            .min_by_key(|node| map.values().filter(|taken| taken == node).count())
+        {
+            map.entry((*name).to_owned())
+                .or_insert_with(|| emptiest.clone());
+        }
+    }
+}

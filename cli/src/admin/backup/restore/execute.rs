@@ -1,0 +1,275 @@
+//! Writes the objects of a plan. An object that fails does not stop the others, except that no workload is created
+//! while it could start without its data or its NetworkPolicies.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use serde_json::{Value, json};
+use skiff_api::json::{self, annotation, items, text};
+use skiff_api::{Key, Kind, Reason, Subresource};
+use skiff_client::{Patch, WriteOptions};
+
+use super::plan::{self, Item, Stage, label};
+use super::{Restore, fill, rewrite};
+use crate::admin::backup::is_temporary;
+use crate::output::error::CliError;
+use crate::output::print;
+
+/// Interval between attempts at the objects that failed.
+const RETRY: Duration = Duration::from_secs(1);
+
+/// What has been written so far.
+#[derive(Default)]
+struct Written {
+    /// The new UID for each UID in the backup.
+    uids: BTreeMap<String, String>,
+    /// The objects that need [`rewrite::completion`].
+    unfinished: BTreeSet<Key>,
+    /// The claims and NetworkPolicies for which the workloads of their namespace wait.
+    blockers: BTreeSet<Key>,
+}
+
+fn uid(object: &Value) -> &str {
+    text(object, "/metadata/uid")
+}
+
+impl Restore<'_> {
+    pub(super) async fn execute(&mut self, all: &[Item<'_>]) -> Result<(), CliError> {
+        let (last, first): (Vec<_>, Vec<_>) =
+            all.iter().partition(|item| item.stage == Stage::Admission);
+        let mut written = Written::default();
+        for group in [first, last] {
+            self.write_all(group, &mut written).await?;
+            let planned = all.iter().map(|item| uid(item.original));
+            let absent: BTreeSet<&str> = planned
+                .filter(|old| !written.uids.contains_key(*old))
+                .collect();
+            for item in all {
+                let mut owners = items(item.original, "/metadata/ownerReferences").iter();
+                if !owners.any(|owner| absent.contains(text(owner, "/uid")))
+                    && written.unfinished.remove(&item.key)
+                    && let Err(error) = self.complete(item, &written.uids).await
+                {
+                    self.report
+                        .errors
+                        .push(format!("{}: {error}", label(&item.key)));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes objects in rounds, for as long as a later round may succeed: a webhook's pod may be among them.
+    async fn write_all(
+        &mut self,
+        mut pending: Vec<&Item<'_>>,
+        written: &mut Written,
+    ) -> Result<(), CliError> {
+        let mut waiting_since = None;
+        loop {
+            let (before, mut errors, mut awaited) = (pending.len(), Vec::new(), None);
+            for item in std::mem::take(&mut pending) {
+                let Err(error) = self.write(item, written).await else {
+                    continue;
+                };
+                // Without a server, every further object would only wait for its own timeout.
+                if matches!(&error, CliError::Client(error) if error.status().is_none()) {
+                    return Err(error);
+                }
+                let message = format!("{}: {error}", label(&item.key));
+                let is_new_kind = |error: &skiff_client::ClientError| {
+                    item.key.kind.is_custom() && error.is_not_found()
+                };
+                if matches!(&error, CliError::Timeout { .. })
+                    || matches!(&error, CliError::Client(error) if is_temporary(error) || is_new_kind(error))
+                {
+                    awaited = Some(message.clone());
+                }
+                errors.push(message);
+                pending.push(item);
+            }
+            if pending.len() < before {
+                continue;
+            }
+            if let (Some(message), None) = (&awaited, waiting_since) {
+                print::note(&format!("Waiting to restore {message}"));
+            }
+            if awaited.is_none()
+                || waiting_since.get_or_insert_with(Instant::now).elapsed() >= self.args.timeout
+            {
+                self.report.errors.extend(errors);
+                return Ok(());
+            }
+            tokio::time::sleep(RETRY).await;
+        }
+    }
+
+    async fn write(&mut self, item: &Item<'_>, written: &mut Written) -> Result<(), CliError> {
+        let key = &item.key;
+        if matches!(item.stage, Stage::Custom | Stage::Workload)
+            && let Some(blocker) = written
+                .blockers
+                .iter()
+                .find(|one| one.namespace == key.namespace)
+        {
+            return Err(CliError::Failed(format!(
+                "left out, because {} is not restored",
+                label(blocker)
+            )));
+        }
+        if matches!(key.kind, Kind::PersistentVolumeClaim | Kind::NetworkPolicy) {
+            written.blockers.insert(key.clone());
+        }
+        let live = match self.client.get_opt(key).await? {
+            Some(live) => self.update(item, live).await?,
+            None => self.create(item).await?,
+        };
+        written
+            .uids
+            .insert(uid(item.original).to_owned(), uid(&live).to_owned());
+        if !self.args.dry_run && !annotation(&live, rewrite::UNFINISHED).is_empty() {
+            written.unfinished.insert(key.clone());
+        }
+        let filled = Box::pin(self.fill(item, &live)).await;
+        if filled.is_ok() || fill::awaits_data(&live) {
+            written.blockers.remove(key);
+        }
+        self.report
+            .errors
+            .extend(filled.err().map(|error| format!("{}: {error}", label(key))));
+        Ok(())
+    }
+
+    async fn create(&mut self, item: &Item<'_>) -> Result<Value, CliError> {
+        let (key, mut object) = (&item.key, item.object.clone());
+        if !self.args.dry_run {
+            self.check_backends(item).await?;
+            object = loop {
+                match self
+                    .client
+                    .create(
+                        key.kind,
+                        Some(&key.namespace),
+                        &object,
+                        &WriteOptions::default(),
+                    )
+                    .await
+                {
+                    Err(error) if self.reallocates(key, &mut object, &error) => {}
+                    created => break created?,
+                }
+            };
+        }
+        if let Some(name) = rewrite::schedule_name(key) {
+            self.report.warnings.push(format!(
+                "backup schedule {name} is restored as suspended; unless this is a rehearsal, run `skiff backup schedule {name} --resume`"
+            ));
+        }
+        self.report.created.insert(label(key));
+        Ok(object)
+    }
+
+    /// Gives up the addresses of a Service if they are why it was refused.
+    fn reallocates(
+        &mut self,
+        key: &Key,
+        service: &mut Value,
+        error: &skiff_client::ClientError,
+    ) -> bool {
+        let refusal = error
+            .status()
+            .filter(|status| key.kind == Kind::Service && status.is(Reason::Invalid));
+        let Some(refusal) = refusal.filter(|status| rewrite::release(service, &status.message))
+        else {
+            return false;
+        };
+        let what = if refusal.message.contains("clusterIP") {
+            "a new ClusterIP"
+        } else {
+            "new node ports"
+        };
+        self.report
+            .warnings
+            .push(format!("{} gets {what}: {}", label(key), refusal.message));
+        true
+    }
+
+    /// A webhook without a backend would reject writes, including those of its own pods.
+    async fn check_backends(&self, item: &Item<'_>) -> Result<(), CliError> {
+        for key in plan::backends(item) {
+            let endpoints: Value = self.client.get_opt(&key).await?.unwrap_or_default();
+            let service = Key {
+                kind: Kind::Service,
+                ..key
+            };
+            let found: Value = self.client.get_opt(&service).await?.unwrap_or_default();
+            let is_ready = items(&endpoints, "/subsets")
+                .iter()
+                .any(|one| json::len(one, "/addresses") > 0);
+            if !is_ready && text(&found, "/spec/type") != "ExternalName" {
+                return Err(CliError::Timeout {
+                    message: format!("its {} has no ready pod", label(&service)),
+                    code: 1,
+                });
+            }
+        }
+        Ok(())
+    }
+
+    async fn update(&mut self, item: &Item<'_>, live: Value) -> Result<Value, CliError> {
+        if !text(&live, "/metadata/deletionTimestamp").is_empty() {
+            return Err(CliError::Timeout {
+                message: "it is still being deleted".into(),
+                code: 1,
+            });
+        }
+        let overwrite = self.args.overwrite
+            && !item.is_dependency
+            && annotation(&live, rewrite::UNFINISHED).is_empty();
+        let mut is_changed = false;
+        if let Some(mut new) = rewrite::replacement(&item.key, &item.object, &live, overwrite) {
+            let options = WriteOptions {
+                dry_run: self.args.dry_run,
+                ..WriteOptions::default()
+            };
+            let replaced: Value = loop {
+                match self.client.replace(&item.key, None, &new, &options).await {
+                    Err(error) if self.reallocates(&item.key, &mut new, &error) => {}
+                    replaced => break replaced?,
+                }
+            };
+            is_changed = replaced != live;
+        }
+        if is_changed {
+            &mut self.report.replaced
+        } else {
+            &mut self.report.kept
+        }
+        .insert(label(&item.key));
+        Ok(live)
+    }
+
+    async fn complete(
+        &self,
+        item: &Item<'_>,
+        uids: &BTreeMap<String, String>,
+    ) -> Result<(), CliError> {
+        let (key, options) = (&item.key, WriteOptions::default());
+        if rewrite::is_finished_job(key.kind, item.original) {
+            let status = Patch::Merge(json!({"status": json::at(item.original, "/status")}));
+            self.client
+                .patch::<Value>(key, Some(Subresource::Status), &status, &options)
+                .await?;
+        }
+        let patch = Patch::Merge(rewrite::completion(key.kind, item.original, uids));
+        match self
+            .client
+            .patch::<Value>(key, None, &patch, &options)
+            .await
+        {
+            // A finished Job may have expired at once.
+            Err(error) if error.is_not_found() => Ok(()),
+            patched => Ok(patched.map(drop)?),
+        }
+    }
+}

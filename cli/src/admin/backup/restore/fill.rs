@@ -1,0 +1,219 @@
+//! Restores a claim's data into a new volume, and only then switches the claim to it.
+
+use http::Method;
+use serde_json::{Value, json};
+use skiff_api::json::{self, items, text};
+use skiff_api::volume::{self, Purpose, Step};
+use skiff_api::{Key, Kind, protocol};
+use skiff_client::{ListOptions, Request, WriteOptions};
+use skiff_control_plane::backup::scheduled::Operation;
+use skiff_control_plane::backup::scheduled::policy::contents::AWAITING_DATA;
+
+use super::choose::{Scope, claim_name};
+use super::plan::{Item, label};
+use super::{Filled, Restore};
+use crate::output::error::CliError;
+use crate::output::print;
+
+/// Whether no pod can start with this claim.
+pub(super) fn awaits_data(claim: &Value) -> bool {
+    text(claim, "/spec/volumeName") == AWAITING_DATA
+}
+
+fn is_bound(claim: &Value) -> bool {
+    text(claim, "/status/phase") == "Bound"
+}
+
+impl Restore<'_> {
+    fn replaces_data(&self) -> bool {
+        self.args.overwrite
+            || (matches!(self.scope, Scope::Claim { .. }) && !self.scope.is_renamed())
+    }
+
+    fn is_filled(&self, claim: &Value) -> bool {
+        self.record.filled.contains(text(claim, "/metadata/uid"))
+    }
+
+    /// Refuses the whole restore if a namespace or a claim cannot take it.
+    pub(super) async fn check(&self, item: &Item<'_>) -> Result<(), CliError> {
+        let key = &item.key;
+        let refuse = |why: &str| {
+            Err(CliError::Failed(format!(
+                "nothing was restored: {} {why}",
+                label(key)
+            )))
+        };
+        if item.fill.is_none() && key.kind != Kind::Namespace {
+            return Ok(());
+        }
+        if item.fill.is_some() && self.nodes.ready.is_empty() {
+            return refuse("needs a ready node; join one first");
+        }
+        let Some(live) = self.client.get_opt::<Value>(key).await? else {
+            if key.kind == Kind::Namespace && self.scope.is_renamed() {
+                let options = WriteOptions {
+                    dry_run: true,
+                    ..WriteOptions::default()
+                };
+                self.client
+                    .create::<Value>(key.kind, None, &item.object, &options)
+                    .await?;
+            }
+            return Ok(());
+        };
+        if !text(&live, "/metadata/deletionTimestamp").is_empty() {
+            return refuse("is still being deleted; wait until it is gone, or restore with --as");
+        }
+        if !is_bound(&live) || self.is_filled(&live) {
+            return Ok(());
+        }
+        if !self.replaces_data() {
+            let is_only_claim = matches!(self.scope, Scope::Claim { .. });
+            return if is_only_claim {
+                refuse("exists; choose another name, or pass --overwrite")
+            } else {
+                Ok(())
+            };
+        }
+        let pods = self
+            .client
+            .list::<Value>(Kind::Pod, Some(&key.namespace), &ListOptions::default())
+            .await?;
+        let uses = |pod: &&Value| {
+            self.nodes.ready.contains(text(pod, "/spec/nodeName"))
+                && !matches!(text(pod, "/status/phase"), "Succeeded" | "Failed")
+                && items(pod, "/spec/volumes")
+                    .iter()
+                    .any(|one| volume::claim_name(pod, one).as_deref() == Some(&key.name))
+        };
+        pods.items.iter().find(uses).map_or(Ok(()), |pod| {
+            refuse(&format!(
+                "is used by pod {}; stop the pod first, or restore a copy with --as",
+                json::name(pod)
+            ))
+        })
+    }
+
+    pub(super) async fn fill(&mut self, item: &Item<'_>, live: &Value) -> Result<(), CliError> {
+        let (Some(fill), false) = (&item.fill, self.is_filled(live)) else {
+            return Ok(());
+        };
+        let claim = claim_name(&item.key);
+        if is_bound(live) && !self.replaces_data() {
+            self.report.warnings.push(format!(
+                "the data of claim {claim} is NOT restored, because the claim exists; to replace it, stop its pods and pass --overwrite"
+            ));
+            return Ok(());
+        }
+        let (backup, data) = fill.source.ok_or_else(|| {
+            CliError::Failed("no backup has its data; to start with an empty volume, delete the claim and create it again".into())
+        })?;
+        let mut previous_data = None;
+        if !self.args.dry_run {
+            print::note(&format!("Restoring the data of claim {claim}"));
+            let node = self.node_for(fill.node, live).await?;
+            let copy = self.copy(&item.key, node, &data.snapshot).await?;
+            self.record
+                .filled
+                .insert(text(live, "/metadata/uid").to_owned());
+            previous_data = is_bound(live).then_some(copy);
+        }
+        self.report.claims.push(Filled {
+            claim,
+            backup: backup.to_owned(),
+            bytes: data.bytes,
+            previous_data,
+        });
+        self.save().await
+    }
+
+    /// A claim stays on its present node if that is ready, unless `--map-node` says otherwise.
+    async fn node_for(&self, old: Option<&str>, claim: &Value) -> Result<Option<String>, CliError> {
+        let present: Value = match volume::volume_ref(claim).filter(|_| is_bound(claim)) {
+            Some(key) => self.client.get(&key).await?,
+            None => Value::Null,
+        };
+        let present = volume::node(&present).and_then(|node| self.nodes.ready.get(node));
+        Ok(old
+            .and_then(|old| {
+                self.nodes
+                    .map
+                    .get(old)
+                    .or(present)
+                    .or(self.record.nodes.get(old))
+            })
+            .cloned())
+    }
+
+    /// Returns the name of the reserved PersistentVolume, which then has the claim's previous data, if there was any.
+    async fn copy(
+        &mut self,
+        claim: &Key,
+        node: Option<String>,
+        snapshot: &str,
+    ) -> Result<String, CliError> {
+        self.discard_copy().await?;
+        let volume = self
+            .step(
+                claim,
+                Step::Reserve {
+                    node,
+                    purpose: Purpose::Restore,
+                },
+            )
+            .await?;
+        self.record.copy = Some(volume.clone());
+        self.save().await?;
+        let filled = self
+            .repository
+            .call::<()>(Operation::Fill {
+                snapshot: snapshot.to_owned(),
+                volume: volume.clone(),
+            })
+            .await;
+        if let Err(error) = filled {
+            // If this fails too, the next attempt discards the copy.
+            drop(self.discard_copy().await);
+            return Err(error);
+        }
+        self.step(claim, Step::Switch(volume.clone())).await?;
+        self.record.copy = None;
+        Ok(volume)
+    }
+
+    /// Deletes the volume that an earlier attempt reserved, unless a claim was switched to it.
+    async fn discard_copy(&mut self) -> Result<(), CliError> {
+        let Some(name) = &self.record.copy else {
+            return Ok(());
+        };
+        let key = Key::cluster(Kind::PersistentVolume, name);
+        if let Some(copy) = self
+            .client
+            .get_opt::<Value>(&key)
+            .await?
+            .filter(volume::is_incomplete)
+        {
+            let unchanged = json!({"preconditions": {"resourceVersion": text(&copy, "/metadata/resourceVersion")}});
+            let request = Request::new(
+                Method::DELETE,
+                format!("/api/v1/persistentvolumes/{}", json::name(&copy)),
+            );
+            self.client
+                .bytes(request.json("application/json", &unchanged)?)
+                .await?;
+        }
+        self.record.copy = None;
+        Ok(())
+    }
+
+    async fn step(&self, claim: &Key, step: Step) -> Result<String, CliError> {
+        let request = Request::new(Method::POST, protocol::VOLUME_STEP)
+            .query("namespace", &*claim.namespace)
+            .query("claim", &*claim.name);
+        let response: Value = self
+            .client
+            .json(request.json("application/json", &step)?)
+            .await?;
+        Ok(text(&response, "/copy").to_owned())
+    }
+}

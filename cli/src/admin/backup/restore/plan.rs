@@ -1,0 +1,319 @@
+//! Turns the objects of a backup into the objects to create, in order. No I/O.
+
+#![expect(
+    clippy::indexing_slicing,
+    reason = "JSON indexing: a missing field reads as null and is created on write"
+)]
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::{Value, json};
+use skiff_api::json::{self, at, items, text};
+use skiff_api::{CustomKind, Key, Kind, volume};
+use skiff_control_plane::backup::scheduled::policy::catalog::{Backup, Coverage, Data};
+use skiff_control_plane::backup::scheduled::policy::contents::{AWAITING_DATA, is_managed};
+
+use super::choose::{self, Scope, claim_name};
+use super::rewrite::{self, remove};
+
+/// The order in which objects are created.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Stage {
+    Namespace,
+    /// Definitions, classes, roles and volumes.
+    Cluster,
+    /// Before limits, which an older claim may exceed.
+    Claim,
+    /// Before custom resources, so that an operator finds its Secrets instead of generating new ones.
+    Configuration,
+    /// Before workloads, so that a restored operator finds all of them when it starts.
+    Custom,
+    Workload,
+    /// What could reject the other objects: quotas, admission policies, webhooks and extension APIs.
+    Admission,
+}
+
+fn stage(key: &Key) -> Stage {
+    match key.kind {
+        Kind::Namespace => Stage::Namespace,
+        Kind::PersistentVolumeClaim => Stage::Claim,
+        Kind::ResourceQuota
+        | Kind::ValidatingAdmissionPolicyBinding
+        | Kind::APIService
+        | Kind::MutatingWebhookConfiguration
+        | Kind::ValidatingWebhookConfiguration => Stage::Admission,
+        kind if kind.is_custom() => Stage::Custom,
+        kind if rewrite::pod_spec(kind).is_some() => Stage::Workload,
+        _ if key.namespace.is_empty() => Stage::Cluster,
+        _ => Stage::Configuration,
+    }
+}
+
+/// An object to restore.
+pub(super) struct Item<'a> {
+    /// Its key after the restore.
+    pub key: Key,
+    pub stage: Stage,
+    /// The object in the backup.
+    pub original: &'a Value,
+    /// The object to create.
+    pub object: Value,
+    /// Whether it lies outside the scope, and is only needed by it. Such an object is never replaced.
+    pub is_dependency: bool,
+    /// For a claim that had data.
+    pub fill: Option<Fill<'a>>,
+}
+
+/// The data of a claim.
+pub(super) struct Fill<'a> {
+    /// The ID of the backup and its snapshot; `None` if every backup of the claim failed.
+    pub source: Option<(&'a str, &'a Data)>,
+    /// The node that had the directory.
+    pub node: Option<&'a str>,
+}
+
+#[derive(Default)]
+pub(super) struct Plan<'a> {
+    pub items: Vec<Item<'a>>,
+    pub warnings: Vec<String>,
+    pub errors: Vec<String>,
+}
+
+/// What a plan is made from.
+pub(super) struct Inputs<'a> {
+    pub scope: &'a Scope,
+    pub backup: &'a Backup,
+    /// All backups in the repository, oldest first.
+    pub backups: &'a [Backup],
+    pub objects: &'a [Value],
+    /// The names of this cluster's nodes.
+    pub nodes: &'a BTreeSet<String>,
+    /// `--map-node`.
+    pub node_map: &'a BTreeMap<String, String>,
+}
+
+/// How messages name an object.
+pub(super) fn label(key: &Key) -> String {
+    match &*key.namespace {
+        "" => format!("{} {}", key.kind, key.name),
+        namespace => format!("{} {namespace}/{}", key.kind, key.name),
+    }
+}
+
+fn kind_of(object: &Value, definitions: &[&Value]) -> Option<Kind> {
+    let (version, name) = (text(object, "/apiVersion"), text(object, "/kind"));
+    let (group, version) = version.split_once('/').unwrap_or(("", version));
+    Kind::in_group(group, name).or_else(|| {
+        let defines = |one: &&&Value| {
+            text(one, "/spec/group") == group && text(one, "/spec/names/kind") == name
+        };
+        let plural = text(definitions.iter().find(defines)?, "/spec/names/plural");
+        let scope = if json::namespace(object).is_empty() {
+            skiff_api::Scope::Cluster
+        } else {
+            skiff_api::Scope::Namespaced
+        };
+        Kind::custom(&CustomKind {
+            version,
+            ..CustomKind::new(group, plural, name, scope)
+        })
+    })
+}
+
+/// The cluster-scoped objects that an object refers to.
+fn needs(key: &Key, object: &Value) -> Vec<Key> {
+    let mut all = vec![Key::cluster(Kind::Namespace, &key.namespace)];
+    let mut add = |kind, from, pointer| all.push(Key::cluster(kind, text(from, pointer)));
+    if let Some(spec) = rewrite::pod_spec(key.kind) {
+        add(Kind::PriorityClass, at(object, spec), "/priorityClassName");
+        add(Kind::RuntimeClass, at(object, spec), "/runtimeClassName");
+    }
+    if key.kind == Kind::PersistentVolumeClaim {
+        add(Kind::StorageClass, object, "/spec/storageClassName");
+        add(Kind::PersistentVolume, object, "/spec/volumeName");
+    }
+    if text(object, "/roleRef/kind") == "ClusterRole" {
+        add(Kind::ClusterRole, object, "/roleRef/name");
+    }
+    all.push(Key::cluster(
+        Kind::CustomResourceDefinition,
+        &key.kind.info().qualified(),
+    ));
+    all
+}
+
+impl<'a> Inputs<'a> {
+    pub(super) fn plan(&self) -> Plan<'a> {
+        let mut plan = Plan::default();
+        let all = self.index(&mut plan);
+        let selected = all.iter().filter(|(key, _)| self.covers(key));
+        let needed: BTreeSet<Key> = selected
+            .flat_map(|(key, object)| needs(key, object))
+            .collect();
+        for (old, &original) in all
+            .iter()
+            .filter(|(key, _)| self.covers(key) || needed.contains(key))
+        {
+            if old.kind == Kind::PersistentVolume
+                && (is_managed(original) || self.scope.is_renamed())
+            {
+                continue;
+            }
+            if old.kind == Kind::Ingress && self.scope.is_renamed() {
+                plan.warnings.push(format!(
+                    "{} is left out, because its copy would compete for the same hosts",
+                    label(old)
+                ));
+                continue;
+            }
+            let key = self.rename(old);
+            let object = rewrite::for_creation(old, &key, original);
+            let mut item = Item {
+                stage: stage(&key),
+                key,
+                original,
+                object,
+                is_dependency: !self.covers(old),
+                fill: None,
+            };
+            if old.kind == Kind::PersistentVolumeClaim {
+                let volume = volume::volume_ref(original).and_then(|key| all.get(&key).copied());
+                let warnings = self.prepare_claim(&claim_name(old), volume, &mut item);
+                plan.warnings.extend(
+                    warnings
+                        .iter()
+                        .map(|text| format!("claim {}: {text}", claim_name(&item.key))),
+                );
+            }
+            for node in
+                rewrite::map_nodes(old.kind, &mut item.object, self.node_map).difference(self.nodes)
+            {
+                plan.warnings.push(format!(
+                    "{} names the node {node}, which this cluster does not have; edit it, or restore it with --map-node {node}=NODE",
+                    label(&item.key)
+                ));
+            }
+            plan.items.push(item);
+        }
+        plan.items.sort_by_key(|item| item.stage);
+        plan
+    }
+
+    fn index(&self, plan: &mut Plan<'_>) -> BTreeMap<Key, &'a Value> {
+        let definitions = Vec::from_iter(
+            self.objects
+                .iter()
+                .filter(|one| one["kind"] == "CustomResourceDefinition"),
+        );
+        let mut all = BTreeMap::new();
+        for object in self.objects {
+            match kind_of(object, &definitions).filter(|kind| rewrite::is_well_formed(*kind, object)) {
+                Some(kind) => drop(all.insert(json::key(kind, object), object)),
+                None if self.covers(&json::key(Kind::ConfigMap, object)) => plan.errors.push(format!(
+                    "{} {:?} is malformed, or of a kind that this version of Skiff does not know",
+                    text(object, "/kind"), json::name(object)
+                )),
+                None => {}
+            }
+        }
+        all
+    }
+
+    fn covers(&self, key: &Key) -> bool {
+        match self.scope {
+            Scope::All => true,
+            Scope::Namespace { from, .. } => {
+                *key.namespace == **from || *key == Key::cluster(Kind::Namespace, from)
+            }
+            Scope::Claim { from, .. } => key == from,
+        }
+    }
+
+    fn rename(&self, key: &Key) -> Key {
+        let namespace = match self.scope {
+            Scope::All => return key.clone(),
+            Scope::Claim { from, to } if from == key => return to.clone(),
+            Scope::Claim { to, .. } => &*to.namespace,
+            Scope::Namespace { to, .. } => to,
+        };
+        match (key.kind, &*key.namespace) {
+            (Kind::Namespace, _) => Key::cluster(Kind::Namespace, namespace),
+            (_, "") => key.clone(),
+            (kind, _) => Key::new(kind, namespace, &key.name),
+        }
+    }
+
+    /// Decides where a claim's data comes from. Returns warnings.
+    fn prepare_claim(
+        &self,
+        name: &str,
+        volume: Option<&'a Value>,
+        item: &mut Item<'a>,
+    ) -> Vec<String> {
+        let state = self
+            .backup
+            .claims
+            .get(name)
+            .map_or(Coverage::Missing, |claim| claim.state);
+        let spec = &mut item.object["spec"];
+        if volume.is_some_and(|volume| !is_managed(volume)) {
+            if !self.scope.is_renamed() {
+                return vec![
+                    "the backup does not have its data; it gets what its volume holds now".into(),
+                ];
+            }
+            spec["volumeName"] = json!(AWAITING_DATA);
+            return vec!["the backup does not have its data, and a copy must not share its volume, so it stays Pending".into()];
+        }
+        if matches!(state, Coverage::Empty | Coverage::Excluded) {
+            if volume.is_some() {
+                remove(spec, "", &["volumeName"]);
+            }
+            return Vec::from_iter(
+                (state == Coverage::Excluded)
+                    .then(|| "its data was excluded from the backup".into()),
+            );
+        }
+        spec["volumeName"] = json!(AWAITING_DATA);
+        let found = choose::source_of(self.backups, self.backup, name);
+        let source = found.and_then(|found| Some((found.id.as_str(), found.data_of(name)?)));
+        let node = volume
+            .filter(|volume| volume::directory(volume).is_some())
+            .and_then(volume::node);
+        item.fill = Some(Fill { source, node });
+        let Some((id, data)) = source else {
+            return Vec::new();
+        };
+        let earlier = (id != self.backup.id).then(|| {
+            format!("this backup lacks its data, which comes from the earlier backup {id}")
+        });
+        let hook = data.hook.then(|| {
+            "it was backed up after a hook, without a pause; trust only what the hook wrote"
+                .to_owned()
+        });
+        data.warnings
+            .iter()
+            .cloned()
+            .chain(earlier)
+            .chain(hook)
+            .collect()
+    }
+}
+
+/// The Endpoints of the Services that a webhook configuration or an APIService calls.
+pub(super) fn backends(item: &Item<'_>) -> Vec<Key> {
+    let webhooks = items(&item.object, "/webhooks")
+        .iter()
+        .map(|one| at(one, "/clientConfig/service"));
+    let services = webhooks.chain([at(&item.object, "/spec/service")]);
+    services
+        .filter(|service| item.stage == Stage::Admission && service.is_object())
+        .map(|service| {
+            Key::new(
+                Kind::Endpoints,
+                text(service, "/namespace"),
+                text(service, "/name"),
+            )
+        })
+        .collect()
+}

@@ -1,0 +1,135 @@
+//! Tests of the decisions of a restore. The suite `hosts_backups` restores objects of many kinds.
+
+use skiff_api::Millis;
+use skiff_control_plane::backup::scheduled::policy::catalog::Data;
+
+use super::*;
+
+fn backup(second: i64, cluster: &str, namespace: &str, has_claim: bool) -> Backup {
+    let mut backup = Backup {
+        id: second.to_string(),
+        time: Millis(second * 1000).rfc3339(),
+        cluster: cluster.into(),
+        namespaces: [namespace.to_owned()].into(),
+        objects: Some(Data::default()),
+        ..Backup::default()
+    };
+    if has_claim {
+        backup.add(&backup.labels_of_claim("shop/db", false), Data::default());
+    }
+    backup
+}
+
+#[test]
+fn the_newest_backup_with_the_scope_is_chosen() {
+    let items = vec![
+        backup(1, "a", "shop", true),
+        backup(2, "a", "shop", false),
+        backup(3, "a", "x", false),
+        backup(4, "b", "x", false),
+    ];
+    let catalog = Catalog {
+        cluster: "b".into(),
+        items,
+    };
+    let cases = [
+        ("a deleted namespace", Some("ns/shop"), 9, Ok("2")),
+        ("at the backup's time", Some("ns/shop"), 1, Ok("1")),
+        ("too early", Some("ns/shop"), 0, Err("no backup up to")),
+        ("a claim that failed later", Some("pvc/db"), 9, Ok("1")),
+        ("a new cluster has written too", None, 9, Err("--id")),
+        ("before it did", None, 3, Ok("3")),
+    ];
+    for (name, what, second, expected) in cases {
+        let scope = Scope::parse(what, None, "shop").unwrap();
+        match choose::newest(&catalog, &scope, None, Some(Millis(second * 1000))) {
+            Ok(found) => assert_eq!(Ok(&*found.id), expected, "{name}"),
+            Err(why) => assert!(
+                expected.is_err_and(|words| why.contains(words)),
+                "{name}: {why}"
+            ),
+        }
+    }
+    let source = |index| {
+        choose::source_of(&catalog.items, &catalog.items[index], "shop/db").map(|one| &*one.id)
+    };
+    assert_eq!([1, 3].map(source), [Some("1"), None]);
+}
+
+#[test]
+fn an_ambiguous_time_is_refused() {
+    let now = Millis::parse("2026-03-02T14:00:00Z").unwrap();
+    for text in [
+        "1d",
+        "24h",
+        "2026-03-01T14:00Z",
+        "2026-03-01 15:00:00+01:00",
+    ] {
+        assert_eq!(
+            choose::time(text, now).unwrap().rfc3339(),
+            "2026-03-01T14:00:00Z"
+        );
+    }
+    for text in [
+        "",
+        "-1h",
+        "20260301",
+        "2026-03-01",
+        "2026-03-01 14:00",
+        "yesterday",
+    ] {
+        assert!(choose::time(text, now).is_err(), "{text}");
+    }
+}
+
+#[test]
+fn claims_of_missing_nodes_are_spread() {
+    let mut map = BTreeMap::from([("d".to_owned(), "x".to_owned())]);
+    choose::place(
+        &["a", "b", "c", "d"].into(),
+        &["b", "x", "y", "z"].map(str::to_owned).into(),
+        &mut map,
+    );
+    assert_eq!(json!(map), json!({"a": "y", "b": "b", "c": "z", "d": "x"}));
+}
+
+#[test]
+fn a_plan_orders_objects_and_reports_what_it_cannot_restore() {
+    let object = |kind, name, spec| json!({"apiVersion": "v1", "kind": kind, "metadata": {"name": name, "namespace": "shop"}, "spec": spec});
+    let pinned = |node| json!({"nodeSelector": {"kubernetes.io/hostname": node}});
+    let objects = &[
+        object("ResourceQuota", "quota", json!({})),
+        object("Pod", "mapped", pinned("old")),
+        object("Pod", "unmapped", pinned("gone")),
+        object("Secret", "secret", Value::Null),
+        object("PersistentVolumeClaim", "db", json!({})),
+        object("PersistentVolumeClaim", "malformed", json!(1)),
+        object("Future", "unknown", json!({})),
+        json!("text"),
+    ];
+    let backups = &[backup(1, "a", "shop", false)];
+    let (nodes, node_map) = (
+        &["new".to_owned()].into(),
+        &[("old".to_owned(), "new".to_owned())].into(),
+    );
+    let plan = Inputs {
+        scope: &Scope::All,
+        backup: &backups[0],
+        backups,
+        objects,
+        nodes,
+        node_map,
+    }
+    .plan();
+    assert_eq!(
+        Vec::from_iter(plan.items.iter().map(|item| &*item.key.name)),
+        ["db", "secret", "mapped", "unmapped", "quota"]
+    );
+    assert!(
+        fill::awaits_data(&plan.items[0].object),
+        "a claim without data must not start empty"
+    );
+    assert_eq!(plan.items[2].object["spec"], pinned("new"));
+    assert!(matches!(&*plan.warnings, [only] if only.contains("--map-node gone=NODE")));
+    assert_eq!(plan.errors.len(), 3);
+}

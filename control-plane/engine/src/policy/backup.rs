@@ -1,0 +1,337 @@
+//! Backup schedules, and the records of their runs and of restores. All are ConfigMaps and Secrets with reserved names,
+//! which only administrators may change.
+
+pub mod catalog;
+pub mod contents;
+pub mod retention;
+mod schedule;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use skiff_api::json::text;
+use skiff_api::{Key, Kind, Millis, Object};
+
+use crate::object::field::{At, Errors};
+use crate::{Draft, Stamper, State, Write};
+use catalog::Backup;
+pub use schedule::Schedule;
+
+/// The namespace of all these objects.
+pub const NAMESPACE: &str = "kube-system";
+/// The start of the name of a schedule's ConfigMap.
+pub const SCHEDULE: &str = "skiff-backup-schedule-";
+/// The start of the name of the Secret with a schedule's password.
+pub const PASSWORD: &str = "skiff-backup-password-";
+/// The start of the name of the ConfigMap with a [`RestoreRecord`].
+pub const RESTORE: &str = "skiff-backup-restore-";
+/// The start of the name of the Secret with a [`Status`]. It is a Secret because it may hold a hook's output.
+const STATUS: &str = "skiff-backup-status-";
+/// The delay after a failed run. It triples with each failure, because every attempt pauses containers.
+const RETRY: Duration = Duration::from_secs(60);
+/// How long after its last step an unfinished restore is continued, and protects its backups from retention.
+const RESTORE_LIFE: Duration = Duration::from_secs(2 * 24 * 3600);
+/// Maximum length of a password. A longer file is probably not a password file.
+pub const PASSWORD_BYTES_MAX: usize = 4096;
+
+/// The key of a schedule's ConfigMap.
+#[must_use]
+pub fn schedule_key(name: &str) -> Key {
+    Key::new(Kind::ConfigMap, NAMESPACE, &format!("{SCHEDULE}{name}"))
+}
+
+/// The key of the Secret with a schedule's password.
+#[must_use]
+pub fn password_key(name: &str) -> Key {
+    Key::new(Kind::Secret, NAMESPACE, &format!("{PASSWORD}{name}"))
+}
+
+fn status_key(name: &str) -> Key {
+    Key::new(Kind::Secret, NAMESPACE, &format!("{STATUS}{name}"))
+}
+
+/// Reads a password as restic reads a password file: a byte order mark selects the encoding, and surrounding white
+/// space is dropped.
+///
+/// # Errors
+/// Why the bytes are no password. The message never quotes them.
+pub fn password(bytes: &[u8]) -> Result<String, &'static str> {
+    let utf16 = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
+        let units = rest.chunks(2).map(|pair| pair.try_into().ok().map(unit));
+        String::from_utf16(&units.collect::<Option<Vec<_>>>()?).ok()
+    };
+    let decoded = match bytes {
+        _ if bytes.len() > PASSWORD_BYTES_MAX => {
+            return Err("the password is longer than 4096 bytes");
+        }
+        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
+        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
+        [0xef, 0xbb, 0xbf, rest @ ..] | rest => String::from_utf8(rest.to_vec()).ok(),
+    };
+    match decoded
+        .as_deref()
+        .filter(|text| !text.contains('\0'))
+        .map(str::trim)
+    {
+        None => Err("the password is not text; save it as UTF-8"),
+        Some("") => Err("the password is empty"),
+        Some(text) => Ok(text.to_owned()),
+    }
+}
+
+/// The password in a schedule's Secret.
+///
+/// # Errors
+/// Why there is none.
+pub fn password_in(secret: &Value) -> Result<String, &'static str> {
+    password(
+        &STANDARD
+            .decode(text(secret, "/data/password"))
+            .unwrap_or_default(),
+    )
+}
+
+/// The rest of an object's name, if it is in [`NAMESPACE`] and starts with `prefix`.
+fn suffix<'v>(object: &At<'_, 'v>, prefix: &str) -> Option<&'v str> {
+    let metadata = object.field("metadata");
+    let name = metadata.field("name").text().strip_prefix(prefix);
+    name.filter(|_| metadata.field("namespace").text() == NAMESPACE)
+}
+
+/// Validates a ConfigMap if it is a schedule.
+pub(crate) fn validate_schedule(object: &At<'_, '_>, errors: &mut Errors) {
+    if suffix(object, SCHEDULE).is_some() {
+        Schedule::read(object, errors);
+    }
+}
+
+/// Validates a Secret if it holds a schedule's password.
+pub(crate) fn validate_password(object: &At<'_, '_>, errors: &mut Errors) {
+    if let Some(Err(why)) = suffix(object, PASSWORD)
+        .and(object.value())
+        .map(password_in)
+    {
+        errors.invalid_as(
+            &object.field("data").key("password"),
+            "<secret contents redacted>",
+            why,
+        );
+    }
+}
+
+/// What the leader has recorded about a schedule. Times are in RFC 3339.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Status {
+    /// Counts the requests of `skiff backup now`.
+    pub requested: u64,
+    /// The value of `requested` when the last finished run began.
+    pub served: u64,
+    /// The repository that the other fields are about.
+    pub repository: String,
+    /// The last finished run.
+    pub last_run: Option<Run>,
+    /// When the last complete backup began.
+    pub last_complete: Option<String>,
+    /// The number of runs since then.
+    pub failures: u32,
+    /// When the repository was last pruned.
+    pub last_pruned: Option<String>,
+}
+
+/// The result of one run of a schedule.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Run {
+    /// When it began.
+    pub began: String,
+    /// When it ended.
+    pub ended: String,
+    /// What it stored.
+    pub backup: Option<Backup>,
+    /// What failed, including retention.
+    pub errors: Vec<String>,
+    /// What the user should know about the backup.
+    pub warnings: Vec<String>,
+    /// The end of the standard error of failed hooks, by pod. Findings never quote it.
+    pub hook_output: BTreeMap<String, String>,
+    /// The number of backups that retention removed.
+    pub removed_backups: usize,
+    /// The space that pruning freed, if the run pruned.
+    pub pruned_bytes: Option<u64>,
+}
+
+impl Status {
+    /// Records a run that began when the status was `before`.
+    pub fn record(&mut self, before: &Self, run: &Run) {
+        *self = Self {
+            requested: self.requested,
+            served: before.requested,
+            last_run: Some(run.clone()),
+            failures: before.failures.saturating_add(1),
+            ..before.clone()
+        };
+        if run.backup.as_ref().is_some_and(|backup| backup.complete) {
+            (self.last_complete, self.failures) = (Some(run.began.clone()), 0);
+        }
+        if run.pruned_bytes.is_some() {
+            self.last_pruned = Some(run.ended.clone());
+        }
+    }
+}
+
+/// A schedule as it is stored.
+pub struct Stored {
+    /// The schedule's name.
+    pub name: String,
+    /// The ConfigMap.
+    pub object: Object,
+    /// The settings, or why they are invalid. An older server stores them unchecked.
+    pub schedule: Result<Schedule, String>,
+    /// The results so far.
+    pub status: Status,
+}
+
+impl Stored {
+    /// The schedule with this name.
+    #[must_use]
+    pub fn get(state: &State, name: &str) -> Option<Self> {
+        let object = state.get(&schedule_key(name))?.clone();
+        let (value, mut errors) = (object.to_value(), Errors::default());
+        let schedule = Schedule::read(&At::root(&value), &mut errors);
+        let is_its = |secret: &&Object| {
+            secret
+                .meta()
+                .owners
+                .iter()
+                .any(|owner| owner.uid == object.meta().uid)
+        };
+        let status = state
+            .get(&status_key(name))
+            .filter(is_its)
+            .and_then(|secret| {
+                serde_json::from_slice(
+                    &STANDARD
+                        .decode(text(&secret.to_value(), "/data/status"))
+                        .ok()?,
+                )
+                .ok()
+            });
+        let mut status: Status = status.unwrap_or_default();
+        if status.repository != schedule.to {
+            status = Status {
+                requested: status.requested,
+                served: status.served,
+                repository: schedule.to.clone(),
+                ..Status::default()
+            };
+        }
+        let problems = || errors.lines().collect::<Vec<_>>().join("; ");
+        Some(Self {
+            name: name.to_owned(),
+            schedule: errors.is_empty().then_some(schedule).ok_or_else(problems),
+            object,
+            status,
+        })
+    }
+
+    /// When the next run is due; `None` if the schedule is suspended. A run that a leader change interrupted has left
+    /// no record, so it is still due.
+    #[must_use]
+    pub fn due(&self) -> Option<Millis> {
+        let (schedule, status) = (self.schedule.as_ref().ok(), &self.status);
+        let created = self.object.meta().created;
+        if status.requested > status.served {
+            return Some(created);
+        }
+        if schedule.is_some_and(|schedule| schedule.suspend) {
+            return None;
+        }
+        let Some(run) = &status.last_run else {
+            return Some(created);
+        };
+        let time = |text: &str| Millis::parse(text).unwrap_or(created);
+        let regular = schedule.and_then(|schedule| schedule.after(time(&run.began)));
+        let retry = status
+            .failures
+            .checked_sub(1)
+            .map(|earlier| time(&run.ended).after(RETRY * 3_u32.pow(earlier.min(5))));
+        regular.into_iter().chain(retry).min()
+    }
+
+    /// The write that stores `self.status`.
+    pub fn save(&self, state: &State, stamper: &mut Stamper) -> Option<Write> {
+        let key = status_key(&self.name);
+        let new = || Draft::new(key.kind, NAMESPACE, &key.name, stamper);
+        state
+            .get(&key)
+            .map_or_else(new, Draft::of)
+            .with_meta("ownerReferences", json!([]))
+            .owned_by(&self.object)
+            .with("type", "skiff.io/backup-status".into())
+            .with(
+                "data",
+                json!({"status": STANDARD.encode(json!(self.status).to_string())}),
+            )
+            .write()
+    }
+}
+
+fn named<'a>(state: &'a State, prefix: &str) -> Vec<(&'a str, &'a Object)> {
+    let all = state.list(Kind::ConfigMap, Some(NAMESPACE));
+    all.filter_map(|one| Some((one.key().name.strip_prefix(prefix)?, one)))
+        .collect()
+}
+
+/// All schedules, by name.
+#[must_use]
+pub fn schedules(state: &State) -> Vec<Stored> {
+    let all = named(state, SCHEDULE).into_iter();
+    all.filter_map(|(name, _)| Stored::get(state, name))
+        .collect()
+}
+
+/// The choices and the progress of an unfinished restore. Without it, a repeated command would choose a newer backup,
+/// which may be one of the half-restored state.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct RestoreRecord {
+    /// The time of the last step.
+    pub updated: String,
+    /// The ID of the backup.
+    pub backup: String,
+    /// The IDs of earlier backups that supply claims which failed in that one.
+    pub earlier: BTreeSet<String>,
+    /// The node that takes the claims of each node of the backup.
+    pub nodes: BTreeMap<String, String>,
+    /// The UIDs of the claims that have their data.
+    pub filled: BTreeSet<String>,
+    /// The PersistentVolume that is being filled.
+    pub copy: Option<String>,
+}
+
+impl RestoreRecord {
+    /// Parses a ConfigMap; `None` if the record has expired.
+    #[must_use]
+    pub fn read(config: &Value, now: Millis) -> Option<Self> {
+        let record: Self = serde_json::from_str(text(config, "/data/record")).ok()?;
+        (now.since(Millis::parse(&record.updated)?) < RESTORE_LIFE).then_some(record)
+    }
+}
+
+/// The IDs of the backups that unfinished restores need.
+#[must_use]
+pub fn being_restored(state: &State, now: Millis) -> BTreeSet<String> {
+    let records = named(state, RESTORE).into_iter();
+    records
+        .filter_map(|(_, config)| RestoreRecord::read(&config.to_value(), now))
+        .flat_map(|record| record.earlier.into_iter().chain([record.backup]))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests;

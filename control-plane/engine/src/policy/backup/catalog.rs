@@ -1,0 +1,204 @@
+//! Describes backups in the labels of their snapshots, and reads them back without any cluster state.
+//!
+//! A backup is one snapshot of the objects and one for each claim. The first names the claims that must follow, so an
+//! interrupted run is recognized as partial.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use skiff_api::Millis;
+
+/// The labels of a snapshot.
+pub type Labels = BTreeMap<String, String>;
+
+/// One run of a schedule.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Backup {
+    /// Unique within the repository.
+    pub id: String,
+    /// When the run began, in RFC 3339.
+    pub time: String,
+    /// The schedule's name.
+    pub schedule: String,
+    /// The cluster's instance name.
+    pub cluster: String,
+    /// Whether it has the objects, and no claim is [`Coverage::Missing`].
+    pub complete: bool,
+    /// The namespaces whose objects it has.
+    pub namespaces: BTreeSet<String>,
+    /// The snapshot of the objects.
+    pub objects: Option<Data>,
+    /// The claims, by `NAMESPACE/NAME`.
+    pub claims: BTreeMap<String, Claim>,
+}
+
+/// A claim in a backup.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Claim {
+    /// Whether the backup has its data.
+    pub state: Coverage,
+    /// The snapshot of its data.
+    pub data: Option<Data>,
+}
+
+/// Whether a backup has a claim's data, or why not.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Coverage {
+    /// It has the data.
+    Saved,
+    /// It should have the data, but the copy failed or has not finished.
+    Missing,
+    /// The claim had no data yet.
+    Empty,
+    /// An annotation excludes the data.
+    Excluded,
+    /// Skiff does not manage the claim's volume.
+    Unsupported,
+}
+
+/// A snapshot in the repository.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Data {
+    /// restic's ID.
+    pub snapshot: String,
+    /// The size of its files.
+    pub bytes: u64,
+    /// What it added to the repository.
+    pub added_bytes: u64,
+    /// How long containers were paused for it.
+    pub paused_millis: Option<u64>,
+    /// Whether a hook ran instead of the pause.
+    pub hook: bool,
+    /// Defects, such as a file that shrank while it was read.
+    pub warnings: Vec<String>,
+}
+
+impl Backup {
+    /// When the run began.
+    #[must_use]
+    pub fn began(&self) -> Millis {
+        Millis::parse(&self.time).unwrap_or_default()
+    }
+
+    /// The cluster and the schedule that took it.
+    #[must_use]
+    pub fn origin(&self) -> (&str, &str) {
+        (&self.cluster, &self.schedule)
+    }
+
+    /// The snapshot of the claim `NAMESPACE/NAME`.
+    #[must_use]
+    pub fn data_of(&self, claim: &str) -> Option<&Data> {
+        self.claims.get(claim)?.data.as_ref()
+    }
+
+    /// All its snapshots, that of the objects last.
+    pub fn snapshots(&self) -> impl Iterator<Item = &Data> {
+        self.claims
+            .values()
+            .filter_map(|claim| claim.data.as_ref())
+            .chain(&self.objects)
+    }
+
+    /// The claims in one state.
+    pub fn claims_that_are(&self, state: Coverage) -> impl Iterator<Item = &str> {
+        let found = self
+            .claims
+            .iter()
+            .filter(move |(_, claim)| claim.state == state);
+        found.map(|(name, _)| name.as_str())
+    }
+
+    fn labels(&self) -> Labels {
+        let all = [
+            ("backup", &self.id),
+            ("began", &self.time),
+            ("schedule", &self.schedule),
+            ("cluster", &self.cluster),
+        ];
+        all.map(|(key, value)| (key.to_owned(), value.clone()))
+            .into()
+    }
+
+    /// The labels for the snapshot of the objects.
+    #[must_use]
+    pub fn labels_of_objects(&self) -> Labels {
+        let mut labels = self.labels();
+        labels.extend(
+            self.namespaces
+                .iter()
+                .map(|name| (format!("namespace/{name}"), "included".into())),
+        );
+        for (name, claim) in &self.claims {
+            let word = match claim.state {
+                Coverage::Saved | Coverage::Missing => "included",
+                Coverage::Empty => "empty",
+                Coverage::Excluded => "excluded",
+                Coverage::Unsupported => "unsupported",
+            };
+            labels.insert(format!("claim/{name}"), word.into());
+        }
+        labels
+    }
+
+    /// The labels for the snapshot of a claim.
+    #[must_use]
+    pub fn labels_of_claim(&self, claim: &str, after_hook: bool) -> Labels {
+        let mut labels = self.labels();
+        labels.insert("claim".into(), claim.into());
+        labels.extend(after_hook.then(|| ("hook".into(), "true".into())));
+        labels
+    }
+
+    /// Adds one of its snapshots.
+    pub fn add(&mut self, labels: &Labels, mut data: Data) {
+        data.hook = labels.contains_key("hook");
+        match labels.get("claim") {
+            Some(name) => drop(self.claims.insert(
+                name.clone(),
+                Claim {
+                    state: Coverage::Saved,
+                    data: Some(data),
+                },
+            )),
+            None => self.objects = Some(data),
+        }
+        for (key, value) in labels {
+            self.namespaces
+                .extend(key.strip_prefix("namespace/").map(str::to_owned));
+            if let Some(name) = key.strip_prefix("claim/") {
+                let state = serde_json::from_value(json!(value)).unwrap_or(Coverage::Missing);
+                self.claims
+                    .entry(name.to_owned())
+                    .or_insert(Claim { state, data: None });
+            }
+        }
+        self.complete =
+            self.objects.is_some() && self.claims_that_are(Coverage::Missing).next().is_none();
+    }
+}
+
+/// Groups snapshots into backups, oldest first. Snapshots that belong to no backup are ignored.
+pub fn backups(snapshots: impl IntoIterator<Item = (Labels, Data)>) -> Vec<Backup> {
+    let mut all = BTreeMap::new();
+    for (labels, data) in snapshots {
+        let found = ["backup", "began", "schedule", "cluster"].map(|key| labels.get(key).cloned());
+        if let [Some(id), Some(time), Some(schedule), Some(cluster)] = found {
+            let new = Backup {
+                id,
+                time,
+                schedule,
+                cluster,
+                ..Backup::default()
+            };
+            all.entry((new.began(), new.id.clone()))
+                .or_insert(new)
+                .add(&labels, data);
+        }
+    }
+    all.into_values().collect()
+}

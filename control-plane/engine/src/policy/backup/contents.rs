@@ -1,0 +1,231 @@
+//! Decides what a backup contains: objects, claims and hooks. It never contains the cluster's CA, members or tokens.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use serde_json::Value;
+use skiff_api::json::{self, annotation, items, text};
+use skiff_api::volume;
+use skiff_api::{Key, Kind, Object, duration};
+
+use super::catalog::Coverage;
+use super::{NAMESPACE, PASSWORD, SCHEDULE};
+use crate::State;
+use crate::policy::extension::AUTHENTICATION;
+use crate::policy::network::floating::POOLS;
+use crate::policy::volume::{active_users, bound_volume, is_ready, managed_location};
+
+/// The `spec.volumeName` of a restored claim until it has its data. No volume has this name, so no pod starts.
+pub const AWAITING_DATA: &str = "skiff-restore-pending";
+/// Claim annotation: `false` excludes its data.
+const INCLUDE: &str = "skiff.io/backup";
+/// Pod annotation: a shell command, or a JSON array of words, that runs instead of the pause.
+const HOOK: &str = "skiff.io/backup-hook";
+const HOOK_CONTAINER: &str = "skiff.io/backup-hook-container";
+const HOOK_TIMEOUT: &str = "skiff.io/backup-hook-timeout";
+const DEFAULT_HOOK_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// The starts of the reserved names that hold an administrator's settings. The others belong to one cluster.
+const SETTINGS: [&str; 7] = [
+    SCHEDULE,
+    PASSWORD,
+    POOLS,
+    "skiff-s3",
+    "skiff-acme",
+    "skiff-alert-",
+    "skiff-pod-security",
+];
+/// Kinds that describe machines or running processes.
+const TRANSIENT: [Kind; 8] = [
+    Kind::Node,
+    Kind::Event,
+    Kind::Lease,
+    Kind::CertificateSigningRequest,
+    Kind::ControllerRevision,
+    Kind::CSINode,
+    Kind::CSIStorageCapacity,
+    Kind::VolumeAttachment,
+];
+/// The cluster-scoped kinds that objects in a namespace may need.
+const SHARED: [Kind; 4] = [
+    Kind::CustomResourceDefinition,
+    Kind::StorageClass,
+    Kind::PriorityClass,
+    Kind::RuntimeClass,
+];
+
+/// Whether Skiff stores the volume's data, and can therefore back it up.
+#[must_use]
+pub fn is_managed(volume: &Value) -> bool {
+    managed_location(volume).is_some()
+        || text(volume, "/spec/csi/driver") == volume::replicated::DRIVER
+}
+
+/// The objects to back up. An empty `namespaces` means the whole cluster.
+#[must_use]
+pub fn objects<'a>(state: &'a State, namespaces: &BTreeSet<String>) -> Vec<&'a Object> {
+    let covers = |name: &str| {
+        let namespace = state.get(&Key::cluster(Kind::Namespace, name));
+        (namespaces.is_empty() || namespaces.contains(name))
+            && namespace.is_some_and(|one| one.meta().deletion.is_none())
+    };
+    let is_covered = |object: &Object| match (object.kind(), &*object.key().namespace) {
+        (Kind::Namespace, _) => covers(&object.key().name),
+        (Kind::PersistentVolume, _) => {
+            let value = object.to_value();
+            volume::claim_ref(&value)
+                .map_or(namespaces.is_empty() && !is_managed(&value), |claim| {
+                    covers(&claim.namespace)
+                })
+        }
+        (kind, "") => namespaces.is_empty() || SHARED.contains(&kind),
+        (_, namespace) => covers(namespace),
+    };
+    // A deleted claim stays in use for as long as its pod runs.
+    let is_live = |object: &Object| {
+        object.meta().deletion.is_none()
+            || matches!(
+                object.kind(),
+                Kind::PersistentVolumeClaim | Kind::PersistentVolume
+            )
+    };
+    state
+        .objects()
+        .filter(|one| !is_derived(state, one) && is_live(one) && is_covered(one))
+        .collect()
+}
+
+/// Whether a cluster creates the object by itself.
+fn is_derived(state: &State, object: &Object) -> bool {
+    let Key {
+        kind,
+        namespace,
+        name,
+    } = object.key();
+    let controller = object.meta().controller();
+    let parent = controller
+        .and_then(skiff_api::Owner::served_kind)
+        .filter(|kind| !kind.is_custom());
+    let starts = |starts: &[&str]| starts.iter().any(|start| name.starts_with(start));
+    let has = |object: &Object, pointer| !json::at(&object.to_value(), pointer).is_null();
+    match *kind {
+        Kind::Service | Kind::Endpoints | Kind::EndpointSlice
+            if (&**namespace, &**name) == ("default", "kubernetes") =>
+        {
+            true
+        }
+        Kind::Pod => {
+            controller.is_some() || object.pod().is_some_and(|pod| pod.phase.is_terminal())
+        }
+        Kind::ReplicaSet | Kind::Job | Kind::EndpointSlice | Kind::PodGroup => parent.is_some(),
+        Kind::PersistentVolumeClaim => parent == Some(Kind::Pod),
+        Kind::Endpoints => {
+            let service = state.get(&Key::new(Kind::Service, namespace, name));
+            service.is_some_and(|service| json::len(&service.to_value(), "/spec/selector") > 0)
+        }
+        Kind::ConfigMap | Kind::Secret => {
+            let is_reserved = &**namespace == NAMESPACE
+                && starts(&["skiff-", "bootstrap-token-", AUTHENTICATION]);
+            (is_reserved && !starts(&SETTINGS))
+                || &**name == skiff_api::identity::ROOT_CA
+                || (parent.is_some() && !annotation(&object.to_value(), volume::COPY_OF).is_empty())
+        }
+        Kind::ClusterRole | Kind::ClusterRoleBinding | Kind::Role => {
+            let value = object.to_value();
+            json::entries(&value, "/metadata/labels")
+                .any(|(key, _)| key == "kubernetes.io/bootstrapping")
+        }
+        Kind::PersistentVolume => !annotation(&object.to_value(), volume::COPY_OF).is_empty(),
+        Kind::PriorityClass => starts(&["system-"]),
+        Kind::APIService => !has(object, "/spec/service"),
+        kind => TRANSIENT.contains(&kind),
+    }
+}
+
+/// A claim's state before any data is copied: [`Coverage::Missing`] if it must be copied.
+#[must_use]
+pub fn coverage(state: &State, claim: &Value) -> Coverage {
+    let had_data =
+        text(claim, "/status/phase") == "Lost" || text(claim, "/spec/volumeName") == AWAITING_DATA;
+    match bound_volume(state, claim) {
+        _ if annotation(claim, INCLUDE) == "false" => Coverage::Excluded,
+        Some(volume) if !is_managed(&volume.to_value()) => Coverage::Unsupported,
+        None if !had_data => Coverage::Empty,
+        Some(_) | None => Coverage::Missing,
+    }
+}
+
+/// Whether a bound volume may have no directory yet. Its node creates one for the first pod.
+#[must_use]
+pub fn may_be_unused(state: &State, claim: &Key, volume: &Value) -> bool {
+    volume::used(volume).is_none()
+        && managed_location(volume).is_some_and(|(node, _)| is_ready(state, node))
+        && running_users(state, claim).is_empty()
+}
+
+/// The pods that use a claim and have a running container.
+#[must_use]
+pub fn running_users(state: &State, claim: &Key) -> Vec<Object> {
+    let is_running = |pod: &Object| {
+        let value = pod.to_value();
+        items(&value, "/status/containerStatuses")
+            .iter()
+            .any(|one| json::at(one, "/state/running").is_object())
+    };
+    active_users(state, claim)
+        .map(|(pod, _)| pod.clone())
+        .filter(is_running)
+        .collect()
+}
+
+/// A command that prepares a pod's claims for a backup.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Hook {
+    /// The container in which it runs.
+    pub container: String,
+    /// The program and its arguments.
+    pub command: Vec<String>,
+    /// How long it may take.
+    pub timeout: Duration,
+}
+
+impl Hook {
+    /// The hook in the annotations of a pod or a pod template.
+    ///
+    /// # Errors
+    /// Which annotation is invalid.
+    pub fn of(pod: &Value) -> Result<Option<Self>, String> {
+        let script = annotation(pod, HOOK).trim();
+        let command = match serde_json::from_str::<Vec<String>>(script) {
+            _ if script.is_empty() => return Ok(None),
+            Ok(words) if !words.is_empty() => words,
+            Err(_) if !script.starts_with("[\"") => {
+                ["/bin/sh", "-c", script].map(str::to_owned).into()
+            }
+            Ok(_) | Err(_) => {
+                return Err(format!(
+                    "{HOOK} must be a shell command or a JSON array of strings"
+                ));
+            }
+        };
+        let wanted = annotation(pod, HOOK_CONTAINER);
+        let containers = ["/spec/containers", "/spec/initContainers"]
+            .into_iter()
+            .flat_map(|list| items(pod, list));
+        let container = containers
+            .map(|one| text(one, "/name"))
+            .find(|name| wanted.is_empty() || *name == wanted);
+        let container = container
+            .ok_or_else(|| format!("{HOOK_CONTAINER} must name a container of the pod"))?
+            .to_owned();
+        let timeout = match annotation(pod, HOOK_TIMEOUT) {
+            "" => DEFAULT_HOOK_TIMEOUT,
+            text => duration::parse(text).map_err(|why| format!("{HOOK_TIMEOUT} {why}"))?,
+        };
+        Ok(Some(Self {
+            container,
+            command,
+            timeout,
+        }))
+    }
+}

@@ -1,0 +1,66 @@
+//! Decides which backups of a schedule have expired. A partial backup never displaces a complete one, or one that has a
+//! claim which it lacks.
+
+use std::collections::BTreeSet;
+
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
+
+use super::catalog::Backup;
+
+/// Each rule's key in a schedule, and the time format that is equal within one of its periods.
+pub(super) const RULES: [(&str, Option<&str>); 6] = [
+    ("keep-last", None),
+    ("keep-hourly", Some("%F %H")),
+    ("keep-daily", Some("%F")),
+    ("keep-weekly", Some("%G %V")),
+    ("keep-monthly", Some("%Y %m")),
+    ("keep-yearly", Some("%Y")),
+];
+
+/// How many periods each rule keeps. Without any rule, everything is kept.
+pub struct Retention {
+    pub(super) counts: [usize; RULES.len()],
+    pub(super) zone: TimeZone,
+}
+
+impl Retention {
+    /// The backups to remove after the run that stored `latest`. `all` is sorted oldest first. Backups of other
+    /// schedules and clusters are left alone, and so are those dated later, which a wrong clock produces.
+    #[must_use]
+    pub fn expired<'a>(&self, all: &'a [Backup], latest: &Backup) -> Vec<&'a Backup> {
+        if self.counts.iter().all(|count| *count == 0) {
+            return Vec::new();
+        }
+        let is_ours =
+            |one: &&Backup| one.origin() == latest.origin() && one.began() <= latest.began();
+        let ours = || all.iter().rev().filter(is_ours);
+        let mut kept = self.kept(ours());
+        kept.extend(self.kept(ours().filter(|one| one.complete)));
+        for claim in latest.claims.keys() {
+            kept.extend(self.kept(ours().filter(|one| one.data_of(claim).is_some())));
+        }
+        ours()
+            .filter(|one| !kept.contains(one.id.as_str()))
+            .collect()
+    }
+
+    /// For each rule, the newest backup of each of the latest periods that have one.
+    fn kept<'a>(
+        &self,
+        newest_first: impl Iterator<Item = &'a Backup> + Clone,
+    ) -> BTreeSet<&'a str> {
+        let mut kept = BTreeSet::new();
+        for ((_, format), count) in RULES.into_iter().zip(self.counts) {
+            let mut periods = BTreeSet::new();
+            let firsts = newest_first.clone().filter(|one| {
+                let time = Timestamp::from_millisecond(one.began().0)
+                    .unwrap_or_default()
+                    .to_zoned(self.zone.clone());
+                format.is_none_or(|format| periods.insert(time.strftime(format).to_string()))
+            });
+            kept.extend(firsts.take(count).map(|one| one.id.as_str()));
+        }
+        kept
+    }
+}

@@ -1,0 +1,144 @@
+//! Parses the settings of a backup schedule. Admission and the leader use the same parser.
+
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use jiff::tz::TimeZone;
+use skiff_api::{Millis, duration};
+
+use super::retention::{RULES, Retention};
+use crate::object::field::{At, Errors};
+use crate::object::{cron, names};
+
+const KEYS: [&str; 7] = [
+    "to",
+    "every",
+    "cron",
+    "time-zone",
+    "namespaces",
+    "max-pause",
+    "suspend",
+];
+const DEFAULT_INTERVAL: Duration = Duration::from_secs(24 * 3600);
+const DEFAULT_PAUSE: Duration = Duration::from_secs(10);
+
+/// The settings of a schedule.
+pub struct Schedule {
+    /// The repository.
+    pub to: String,
+    /// The namespaces to back up; empty for the whole cluster.
+    pub namespaces: BTreeSet<String>,
+    /// The backups to keep.
+    pub retention: Retention,
+    /// How long the containers that write to a claim may be paused.
+    pub pause_max: Duration,
+    /// Whether it runs only on request.
+    pub suspend: bool,
+    every: Duration,
+    cron: Option<cron::Schedule>,
+}
+
+impl Schedule {
+    /// Reads a ConfigMap. The result is meaningful only if no error was reported.
+    pub(super) fn read(object: &At<'_, '_>, errors: &mut Errors) -> Self {
+        let (metadata, data) = (object.field("metadata"), object.field("data"));
+        let name = super::suffix(object, super::SCHEDULE).unwrap_or_default();
+        errors.problems(&metadata.field("name"), name, &names::dns_label(name));
+        let known = [&KEYS[..], &RULES.map(|(key, _)| key)].concat();
+        for (key, _) in data.entries().filter(|(key, _)| !known.contains(key)) {
+            errors.forbidden(
+                &data.key(key),
+                &format!("a backup schedule has only the keys {}", known.join(", ")),
+            );
+        }
+        errors.non_empty(&data.key("to"));
+        errors.one_of_if_set(&data.key("suspend"), &["true", "false"]);
+        if data.key("cron").exists() {
+            errors.forbidden_if_set(&data.key("every"), "may not be set together with cron");
+        }
+        let zone = parse(&data.key("time-zone"), errors, |text| {
+            cron::zone(text).ok_or("must be a time zone such as Europe/Berlin".into())
+        });
+        let counts = RULES.map(|(key, _)| {
+            let count = |text: &str| {
+                text.parse()
+                    .map_err(|_| "must be a number of backups".into())
+            };
+            parse(&data.key(key), errors, count).unwrap_or(0)
+        });
+        let every = |text: &str| within(text, 10..=744 * 3600, "10s to 744h");
+        let pause = |text: &str| within(text, 1..=300, "1s to 5m");
+        Self {
+            to: parse(&data.key("to"), errors, location).unwrap_or_default(),
+            namespaces: parse(&data.key("namespaces"), errors, namespaces).unwrap_or_default(),
+            pause_max: parse(&data.key("max-pause"), errors, pause).unwrap_or(DEFAULT_PAUSE),
+            suspend: data.key("suspend").text() == "true",
+            every: parse(&data.key("every"), errors, every).unwrap_or(DEFAULT_INTERVAL),
+            cron: parse(&data.key("cron"), errors, |text| {
+                calendar(text, zone.clone())
+            }),
+            retention: Retention {
+                counts,
+                zone: zone.unwrap_or(TimeZone::UTC),
+            },
+        }
+    }
+
+    /// When the run after one that began at `began` is due.
+    #[must_use]
+    pub fn after(&self, began: Millis) -> Option<Millis> {
+        match &self.cron {
+            Some(cron) => cron.around(began, began).1,
+            None => Some(began.after(self.every)),
+        }
+    }
+}
+
+fn parse<T>(
+    at: &At<'_, '_>,
+    errors: &mut Errors,
+    parser: impl Fn(&str) -> Result<T, String>,
+) -> Option<T> {
+    at.value()?;
+    parser(at.text().trim())
+        .map_err(|why| errors.invalid(at, &why))
+        .ok()
+}
+
+fn within(text: &str, seconds: RangeInclusive<u64>, range: &str) -> Result<Duration, String> {
+    let found = duration::parse_go(text).filter(|found| seconds.contains(&found.as_secs()));
+    found.ok_or_else(|| format!("must be a duration from {range}"))
+}
+
+fn calendar(text: &str, zone: Option<TimeZone>) -> Result<cron::Schedule, String> {
+    let schedule = cron::Schedule::parse(text, zone)?;
+    let (_, next) = schedule.around(Millis(0), Millis(0));
+    next.map(|_| schedule).ok_or("matches no date".into())
+}
+
+fn namespaces(text: &str) -> Result<BTreeSet<String>, String> {
+    let all = text.split([',', ' ', '\n']).filter(|name| !name.is_empty());
+    all.map(|name| match names::dns_label(name).is_empty() {
+        true => Ok(name.to_owned()),
+        false => Err("must be names of namespaces, separated by commas".into()),
+    })
+    .collect()
+}
+
+fn location(text: &str) -> Result<String, String> {
+    let text = text.trim_end_matches('/');
+    let is_name = |name| names::dns_subdomain(name).is_empty();
+    let is_valid = match text.split('/').collect::<Vec<_>>().as_slice() {
+        ["node", node] => is_name(node),
+        ["node", node, name] => is_name(node) && names::dns_label(name).is_empty(),
+        ["s3:", "", bucket, prefix @ ..] => {
+            names::config_key(bucket).is_empty()
+                && prefix.iter().all(|part| !["", ".", ".."].contains(part))
+        }
+        _ => false,
+    };
+    is_valid
+        .then(|| text.to_owned())
+        .ok_or("must be s3://BUCKET[/PREFIX] or node/NODE[/NAME]".into())
+}

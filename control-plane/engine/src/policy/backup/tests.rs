@@ -1,0 +1,274 @@
+//! Tests of schedules, the catalog and retention.
+
+use proptest::prelude::*;
+use skiff_api::Revision;
+use skiff_api::finding::Cause;
+
+use super::catalog::{Claim, Coverage, Data};
+use super::*;
+
+const START: &str = "2026-12-28T00:00:00Z";
+
+fn minute(minutes: u64) -> Millis {
+    Millis::parse(START)
+        .unwrap()
+        .after(Duration::from_secs(minutes * 60))
+}
+
+fn state_of(objects: impl IntoIterator<Item = Value>) -> State {
+    State::restore(
+        Revision(1),
+        objects
+            .into_iter()
+            .map(|one| Object::from_value(one).unwrap()),
+    )
+}
+
+fn object(kind: &str, namespace: &str, name: &str) -> Value {
+    json!({"apiVersion": "v1", "kind": kind, "metadata": {"name": name, "namespace": namespace, "uid": name, "creationTimestamp": START}})
+}
+
+fn stored(mut data: Value) -> Stored {
+    data.as_object_mut()
+        .unwrap()
+        .entry("to")
+        .or_insert("node/n1".into());
+    let mut config = object("ConfigMap", NAMESPACE, &schedule_key("s").name);
+    config["data"] = data;
+    Stored::get(&state_of([config]), "s").unwrap()
+}
+
+/// A backup of the claims `a` and `b` in which those in `saved` succeeded, as read back from its labels.
+fn backup(minutes: u64, saved: &str) -> Backup {
+    let missing = Claim {
+        state: Coverage::Missing,
+        data: None,
+    };
+    let claims = ["a", "b"]
+        .map(|name| (name.to_owned(), missing.clone()))
+        .into();
+    let planned = Backup {
+        id: minutes.to_string(),
+        time: minute(minutes).rfc3339(),
+        claims,
+        ..Backup::default()
+    };
+    let labels = saved
+        .chars()
+        .map(|name| planned.labels_of_claim(&name.to_string(), false));
+    let labels = labels.chain([planned.labels_of_objects(), catalog::Labels::new()]);
+    let [found] = catalog::backups(labels.map(|labels| (labels, Data::default())))
+        .try_into()
+        .unwrap();
+    assert_eq!(found.complete, saved == "ab");
+    found
+}
+
+fn kept(rules: Value, all: &[Backup]) -> Vec<u64> {
+    let expired = stored(rules)
+        .schedule
+        .unwrap()
+        .retention
+        .expired(all, all.last().unwrap());
+    all.iter()
+        .filter(|one| !expired.contains(one))
+        .map(|one| one.id.parse().unwrap())
+        .collect()
+}
+
+#[test]
+fn mistakes_in_a_schedule_are_named() {
+    let cases = [
+        (json!({"keepDaily": "7"}), "keep-daily"),
+        (json!({"keep-daily": "-1"}), "number of backups"),
+        (json!({"to": "/backups"}), "node/NODE"),
+        (json!({"to": "s3://"}), "s3://BUCKET"),
+        (json!({"to": "node/n1/.."}), "node/NODE"),
+        (json!({"every": "1"}), "10s to 744h"),
+        (json!({"every": "1h", "cron": "@daily"}), "together"),
+        (json!({"cron": "0 0 31 2 *"}), "no date"),
+        (json!({"time-zone": "Berlin"}), "time zone"),
+        (json!({"namespaces": "a;b"}), "commas"),
+        (json!({"suspend": "yes"}), "Unsupported value"),
+    ];
+    for (data, words) in cases {
+        let error = stored(data.clone()).schedule.err().unwrap_or_default();
+        assert!(error.contains(words), "{data}: {error}");
+    }
+}
+
+#[test]
+fn a_password_is_the_same_however_its_file_was_saved() {
+    let same: [&[u8]; 5] = [
+        b"a b",
+        b"a b\n",
+        b"\xef\xbb\xbfa b\r\n",
+        b"\xff\xfea\0 \0b\0\r\0\n\0",
+        b"\xfe\xff\0a\0 \0b",
+    ];
+    for bytes in same {
+        assert_eq!(password(bytes).as_deref(), Ok("a b"));
+    }
+    for bytes in [&b" \n"[..], b"\xe4", b"a\0b\0", b"\xff\xfea", &[b'a'; 4097]] {
+        assert!(password(bytes).is_err(), "{bytes:?}");
+    }
+}
+
+#[test]
+fn each_rule_keeps_the_newest_backup_of_its_periods() {
+    // Day 4 is New Year's Day, in the same ISO week as day 0.
+    let times = [0, 30, 70, 1400, 1500, 4 * 1440, 7 * 1440];
+    let cases = [
+        (json!({"keep-last": "0"}), times.to_vec()),
+        (json!({"keep-last": "2"}), vec![5760, 10080]),
+        (json!({"keep-hourly": "9"}), times[1..].to_vec()),
+        (json!({"keep-daily": "4"}), vec![1400, 1500, 5760, 10080]),
+        (
+            json!({"keep-daily": "4", "time-zone": "Europe/Berlin"}),
+            vec![70, 1500, 5760, 10080],
+        ),
+        (json!({"keep-weekly": "9"}), vec![5760, 10080]),
+        (json!({"keep-monthly": "9"}), vec![1500, 10080]),
+        (
+            json!({"keep-yearly": "2", "keep-last": "2"}),
+            vec![1500, 5760, 10080],
+        ),
+    ];
+    for (rules, expected) in cases {
+        assert_eq!(
+            kept(rules.clone(), &times.map(|time| backup(time, "ab"))),
+            expected,
+            "{rules}"
+        );
+    }
+}
+
+#[test]
+fn backups_of_others_never_expire() {
+    let mut all = [0, 1, 2, 3].map(|time| backup(time, "ab"));
+    all[0].cluster = "old".into();
+    all[1].schedule = "other".into();
+    assert_eq!(kept(json!({"keep-last": "1"}), &all), [0, 1, 3]);
+}
+
+proptest! {
+    #[test]
+    fn partial_runs_never_displace_the_last_good_backups(runs in prop::collection::vec("a?b?", 1..20)) {
+        let mut all = Vec::new();
+        for (time, saved) in (0..).zip(&runs) {
+            all.push(backup(time, saved));
+            let kept = kept(json!({"keep-last": "1"}), &all);
+            all.retain(|one| kept.contains(&one.id.parse().unwrap()));
+        }
+        let last = |part| runs.iter().rposition(|saved| saved.contains(part));
+        let expected = BTreeSet::from_iter(["", "a", "b", "ab"].into_iter().filter_map(last));
+        prop_assert_eq!(BTreeSet::from_iter(all.iter().map(|one| one.id.parse::<usize>().unwrap())), expected);
+    }
+}
+
+fn finish(stored: &mut Stored, minutes: u64, saved: &str) {
+    let (time, backup) = (minute(minutes).rfc3339(), backup(minutes, saved));
+    let errors = Vec::from_iter((!backup.complete).then(|| "failed".to_owned()));
+    let run = Run {
+        began: time.clone(),
+        ended: time,
+        backup: Some(backup),
+        errors,
+        ..Run::default()
+    };
+    stored.status.record(&stored.status.clone(), &run);
+}
+
+#[test]
+fn failed_runs_are_retried_until_the_next_regular_one() {
+    let mut stored = stored(json!({"cron": "*/10 * * * *"}));
+    for (due, saved) in [
+        (0, "ab"),
+        (10, "a"),
+        (11, ""),
+        (14, "a"),
+        (20, "ab"),
+        (30, "ab"),
+    ] {
+        assert_eq!(stored.due(), Some(minute(due)));
+        finish(&mut stored, due, saved);
+    }
+    let before = stored.status.clone();
+    stored.status.requested += 1;
+    stored
+        .status
+        .record(&before, before.last_run.as_ref().unwrap());
+    assert_eq!(
+        stored.due(),
+        Some(minute(0)),
+        "a request during a run needs another run"
+    );
+}
+
+#[test]
+fn failures_and_delays_are_findings() {
+    let cases = [
+        ("late by less than the interval", "false", "ab", 119, None),
+        ("later", "false", "ab", 121, Some(Cause::BackupOverdue)),
+        ("suspended", "true", "ab", 61, Some(Cause::BackupOverdue)),
+        ("partial", "false", "a", 1, Some(Cause::BackupFailed)),
+    ];
+    for (name, suspend, saved, now, expected) in cases {
+        let mut stored = stored(json!({"every": "1h", "suspend": suspend}));
+        finish(&mut stored, 0, saved);
+        let Some(Write::Put { object, .. }) =
+            stored.save(&State::default(), &mut Stamper::new(minute(0), 1))
+        else {
+            panic!("no write");
+        };
+        let state = State::restore(Revision(1), [stored.object, object]);
+        let found = crate::findings::derive(&state, &Default::default(), minute(now));
+        let found = found.iter().find(|one| one.object.kind == "BackupSchedule");
+        assert_eq!(found.map(|one| one.cause), expected, "{name}");
+    }
+}
+
+#[test]
+fn a_backup_has_settings_but_not_the_identity_of_the_cluster() {
+    let secrets = [
+        "skiff-ca",
+        "skiff-user-a",
+        "bootstrap-token-a",
+        "skiff-backup-status-a",
+        "skiff-s3",
+        "mine",
+    ];
+    let others = [object("Namespace", "", NAMESPACE), object("Node", "", "n1")];
+    let state = state_of(
+        secrets
+            .map(|name| object("Secret", NAMESPACE, name))
+            .into_iter()
+            .chain(others),
+    );
+    let names = |namespaces| {
+        Vec::from_iter(
+            contents::objects(&state, &namespaces)
+                .iter()
+                .map(|one| &*one.key().name),
+        )
+    };
+    assert_eq!(names([].into()), [NAMESPACE, "mine", "skiff-s3"]);
+    assert!(names(["shop".to_owned()].into()).is_empty());
+}
+
+#[test]
+fn a_hook_is_a_script_or_a_list_of_words() {
+    let cases = [
+        ("[ -d a ]", Some("/bin/sh|-c|[ -d a ]")),
+        (r#"["a", "b c"]"#, Some("a|b c")),
+        (r#"["a""#, None),
+        ("[]", None),
+    ];
+    for (text, expected) in cases {
+        let pod = json!({"metadata": {"annotations": {"skiff.io/backup-hook": text}}, "spec": {"containers": [{"name": "c"}]}});
+        let command = contents::Hook::of(&pod)
+            .ok()
+            .map(|hook| hook.unwrap().command.join("|"));
+        assert_eq!(command.as_deref(), expected, "{text}");
+    }
+}

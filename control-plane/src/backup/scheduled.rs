@@ -1,0 +1,204 @@
+//! The server's side of `skiff backup`: the leader's loop, which runs one due schedule at a time, and the routes. The
+//! engine's `policy::backup` decides. Only the progress of the current run is kept in memory.
+
+mod hook;
+mod routes;
+mod run;
+
+use std::io;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use skiff_api::Kind;
+use skiff_engine::State;
+use skiff_store::Store;
+use skiff_store::watch::{Interest, WatchHub};
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
+
+use crate::http::progress::Progress;
+use crate::nodes::Nodes;
+use crate::nodes::repository::{Repository, Snapshot};
+use crate::nodes::volumes::{transfer::Transfer, update};
+use crate::util::{lock, now, stamper};
+use policy::Stored;
+use policy::catalog::{self, Backup, Data, Labels};
+pub use routes::{Access, Call, Catalog, Operation, ScheduleView, Verification};
+pub use skiff_engine::policy::backup as policy;
+
+/// Interval between checks for a due schedule, while there is a schedule.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// The delay after a run whose result cannot be stored, as on a full disk. The run is still due then.
+const UNRECORDED_DELAY: Duration = Duration::from_secs(300);
+/// The interval between attempts while the repository is locked, and the longest wait.
+const LOCK_WAIT: (Duration, Duration) = (Duration::from_secs(3), Duration::from_secs(600));
+/// Maximum number of concurrent operations for clients. Each has a worker process.
+const CALLS_MAX: usize = 4;
+/// The file in the snapshot of the objects: a `List`.
+const OBJECTS_FILE: &str = "objects.json";
+
+/// The shared state of the loop and the routes. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct Backups {
+    transfer: Transfer,
+    running: Arc<Mutex<Option<Running>>>,
+    slots: Arc<Semaphore>,
+}
+
+/// The current step of the current run.
+struct Running {
+    schedule: String,
+    step: String,
+    progress: Progress,
+}
+
+impl Backups {
+    pub(crate) fn new(store: Store, nodes: Nodes) -> Self {
+        Self {
+            transfer: Transfer { store, nodes },
+            running: Arc::default(),
+            slots: Arc::new(Semaphore::new(CALLS_MAX)),
+        }
+    }
+
+    /// Runs the loop whenever this server is the leader, until `stop` is cancelled.
+    pub(crate) async fn run(self, hub: WatchHub, stop: CancellationToken) {
+        let mut leadership = self.transfer.store.leadership();
+        let terms = async {
+            while leadership.wait_for(|leads| *leads).await.is_ok() {
+                let deposed = async { leadership.wait_for(|leads| !*leads).await.is_ok() };
+                tokio::select! {
+                    _ = deposed => {}
+                    () = self.lead(&hub) => {}
+                }
+                *lock(&self.running) = None;
+            }
+        };
+        stop.run_until_cancelled(terms).await;
+    }
+
+    async fn lead(&self, hub: &WatchHub) {
+        loop {
+            sleep(INTERVAL).await;
+            let (schedules, revision) = {
+                let state = self.transfer.store.state();
+                (policy::schedules(&state), state.revision())
+            };
+            if schedules.is_empty()
+                && let Ok(mut changes) = hub.watch(
+                    Interest::Namespace(Kind::ConfigMap, policy::NAMESPACE.into()),
+                    revision,
+                )
+            {
+                changes.next().await;
+            }
+            let due = schedules
+                .iter()
+                .filter(|one| one.due().is_some_and(|due| due <= now()));
+            if let Some(stored) = due.min_by_key(|one| one.due()) {
+                Box::pin(self.run_and_record(stored)).await;
+            }
+        }
+    }
+
+    /// Runs a schedule. Removing the schedule, or changing its repository, cancels the run.
+    async fn run_and_record(&self, stored: &Stored) {
+        let (store, schedule) = (&self.transfer.store, &stored.name);
+        let current = |state: &State| {
+            Stored::get(state, schedule).filter(|now| {
+                now.object.meta().uid == stored.object.meta().uid
+                    && now.status.repository == stored.status.repository
+            })
+        };
+        let removed = async {
+            while current(&store.state()).is_some() {
+                sleep(INTERVAL).await;
+            }
+        };
+        let run = tokio::select! {
+            run = Box::pin(run::perform(self, stored)) => Some(run),
+            () = removed => None,
+        };
+        *lock(&self.running) = None;
+        let Some(run) = run else { return };
+        match run.errors.is_empty() {
+            true => tracing::info!(schedule, "finished a backup"),
+            false => tracing::warn!(schedule, errors = ?run.errors, "a backup failed"),
+        }
+        let record = |state: &State| {
+            let mut now = current(state)?;
+            now.status.record(&stored.status, &run);
+            now.save(state, &mut stamper())
+        };
+        if let Err(error) = update(store, record).await {
+            tracing::warn!(schedule, %error, "cannot record the result of a backup");
+            sleep(UNRECORDED_DELAY).await;
+        }
+    }
+
+    async fn open(&self, access: &Access, may_create: bool) -> io::Result<Repository> {
+        let location = access.repository.parse().map_err(io::Error::other)?;
+        match may_create {
+            true => Repository::open_or_init(&self.transfer, &location, &access.password).await,
+            false => Repository::open(&self.transfer, &location, &access.password).await,
+        }
+    }
+}
+
+/// The cluster's name in backups.
+fn cluster_name(state: &State) -> String {
+    crate::identity::instance::written(state).unwrap_or_default()
+}
+
+fn describe(snapshot: Snapshot) -> (Labels, Data) {
+    /// A node supplies the warnings, and the schedule's status stores them.
+    const WARNINGS_MAX: usize = 3;
+    let data = Data {
+        snapshot: snapshot.id,
+        bytes: snapshot.bytes,
+        added_bytes: snapshot.added_bytes,
+        paused_millis: snapshot.paused_millis,
+        warnings: snapshot
+            .warnings
+            .iter()
+            .take(WARNINGS_MAX)
+            .map(|text| shorten(text))
+            .collect(),
+        hook: false,
+    };
+    (snapshot.labels, data)
+}
+
+/// Limits text from a node or a container, and replaces its control characters.
+fn shorten(text: &str) -> String {
+    const CHARACTERS_MAX: usize = 500;
+    let kept = text.trim().chars().take(CHARACTERS_MAX);
+    kept.map(|one| if one.is_control() { ' ' } else { one })
+        .collect()
+}
+
+async fn list(repository: &Repository, progress: &Progress) -> io::Result<Vec<Backup>> {
+    let snapshots = when_unlocked(progress, || repository.snapshots()).await?;
+    Ok(catalog::backups(snapshots.into_iter().map(describe)))
+}
+
+/// Repeats an operation while another process holds a conflicting lock on the repository.
+async fn when_unlocked<T, F: Future<Output = io::Result<T>>>(
+    progress: &Progress,
+    operation: impl Fn() -> F,
+) -> io::Result<T> {
+    let deadline = Instant::now() + LOCK_WAIT.1;
+    loop {
+        match operation().await {
+            Err(error)
+                if error.kind() == io::ErrorKind::ResourceBusy && Instant::now() < deadline =>
+            {
+                progress.set_retrying(Some(error.to_string()));
+                sleep(LOCK_WAIT.0).await;
+                progress.set_retrying(None);
+            }
+            result => return result,
+        }
+    }
+}

@@ -1,0 +1,51 @@
+//! Runs a pod's backup hook through the session protocol of `exec`.
+
+use skiff_api::Object;
+use skiff_streams::{End, Stdio, Target};
+use tokio::time::timeout;
+
+use super::policy::contents::Hook;
+use crate::nodes::Nodes;
+use crate::nodes::streams::PodLink;
+
+/// How much of the end of a hook's standard error is kept.
+const OUTPUT_BYTES_MAX: usize = 500;
+
+/// Runs the pod's hook, and returns whether it has one.
+pub(super) async fn run(nodes: &Nodes, pod: &Object, output: &mut Vec<u8>) -> Result<bool, String> {
+    let Some(hook) = Hook::of(&pod.to_value())? else {
+        return Ok(false);
+    };
+    let link = PodLink {
+        nodes: nodes.clone(),
+        user: "skiff-backup".into(),
+        node: pod
+            .pod()
+            .and_then(|pod| pod.node.clone())
+            .unwrap_or_default(),
+        uid: pod.meta().uid.clone(),
+    };
+    let target = Target::Process {
+        container: hook.container,
+        command: Some(hook.command),
+        stdio: Stdio {
+            stdout: true,
+            stderr: true,
+            ..Stdio::default()
+        },
+    };
+    let session = link.open(&target).await.map_err(|status| status.message)?;
+    let keep = |piece: &[u8]| {
+        output.extend_from_slice(piece);
+        output.drain(..output.len().saturating_sub(OUTPUT_BYTES_MAX));
+    };
+    match timeout(hook.timeout, session.wait(keep)).await {
+        Ok(End::Exited(0)) => Ok(true),
+        Ok(End::Exited(code)) => Err(format!("it exited with code {code}")),
+        Ok(End::Failed(why)) => Err(why),
+        Err(_) => Err(format!(
+            "it did not finish within {}s; raise skiff.io/backup-hook-timeout",
+            hook.timeout.as_secs()
+        )),
+    }
+}

@@ -1,0 +1,227 @@
+//! The routes of `skiff backup`, and their messages. A password travels only in a request's body, and is never logged.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::State as Shared;
+use axum::response::Response;
+use axum::routing::{get, post};
+use bytes::Bytes;
+use futures_util::FutureExt as _;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use skiff_api::{Millis, Reason, Status, json, protocol};
+use skiff_engine::State;
+
+use super::policy::{self, Stored, catalog::Backup};
+use super::{Backups, OBJECTS_FILE, cluster_name, list, when_unlocked};
+use crate::http::failure::{Failure, read};
+use crate::http::progress::Progress;
+use crate::http::response::{bad_request, ok, unavailable};
+use crate::nodes::volumes::{update, with_progress};
+use crate::util::{lock, now, stamper};
+
+/// A repository and its password.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Access {
+    /// `s3://BUCKET[/PREFIX]` or `node/NODE[/NAME]`.
+    pub repository: String,
+    /// The password.
+    pub password: String,
+}
+
+/// The request of [`protocol::BACKUP_REPOSITORY`]. The response has a line of progress each second, and ends with
+/// `{"result": …}` or `{"error": STATUS}`.
+#[derive(Serialize, Deserialize)]
+pub struct Call {
+    /// The repository.
+    pub access: Access,
+    /// What to do with it.
+    pub operation: Operation,
+}
+
+/// An operation on a repository.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
+pub enum Operation {
+    /// Checks the password, or creates the repository if there is none.
+    Prepare,
+    /// Returns a [`Catalog`].
+    List,
+    /// Returns a [`Verification`].
+    Verify {
+        /// Whether to read all data too.
+        read_data: bool,
+    },
+    /// Returns the text of the `List` in this snapshot of objects.
+    Objects(String),
+    /// Copies a claim's snapshot into a newly reserved PersistentVolume.
+    Fill {
+        /// The snapshot's ID.
+        snapshot: String,
+        /// The volume's name.
+        volume: String,
+    },
+}
+
+/// The contents of a repository.
+#[derive(Serialize, Deserialize)]
+pub struct Catalog {
+    /// The name of the cluster that responded.
+    pub cluster: String,
+    /// The backups, oldest first.
+    pub items: Vec<Backup>,
+}
+
+/// The result of checking a repository.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Verification {
+    /// The number of backups.
+    pub backups: usize,
+    /// The amount of data that was read.
+    pub read_bytes: u64,
+    /// The damage that was found.
+    pub problems: Vec<String>,
+    /// The IDs of the backups that it affects.
+    pub damaged_backups: Vec<String>,
+}
+
+/// An item in the response of [`protocol::BACKUP_SCHEDULES`].
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ScheduleView {
+    /// The schedule's name.
+    pub name: String,
+    /// The data of its ConfigMap.
+    pub settings: BTreeMap<String, String>,
+    /// Its results.
+    pub status: policy::Status,
+    /// When the next run is due.
+    pub next_run: Option<String>,
+    /// The current step, while it runs.
+    pub step: Option<String>,
+    /// The progress of that step.
+    pub progress: Option<Value>,
+}
+
+impl Backups {
+    pub(crate) fn router(&self) -> Router {
+        Router::new()
+            .route(protocol::BACKUP_SCHEDULES, get(schedules))
+            .route(protocol::BACKUP_NOW, post(request_run))
+            .route(protocol::BACKUP_REPOSITORY, post(call))
+            .with_state(self.clone())
+    }
+
+    async fn operate(&self, call: Call, progress: &Progress) -> io::Result<Value> {
+        let repository = self
+            .open(&call.access, matches!(call.operation, Operation::Prepare))
+            .await?;
+        Ok(match call.operation {
+            Operation::Prepare => Value::Null,
+            Operation::List => {
+                let items = list(&repository, progress).await?;
+                json!(Catalog {
+                    cluster: cluster_name(&self.transfer.store.state()),
+                    items
+                })
+            }
+            Operation::Verify { read_data } => {
+                let found =
+                    when_unlocked(progress, || repository.verify(read_data, progress)).await?;
+                let all = list(&repository, progress).await?;
+                let is_damaged = |one: &Backup| {
+                    one.snapshots()
+                        .any(|data| found.damaged_snapshots.contains(&data.snapshot))
+                };
+                json!(Verification {
+                    backups: all.len(),
+                    read_bytes: found.read_bytes,
+                    damaged_backups: all
+                        .into_iter()
+                        .filter(is_damaged)
+                        .map(|one| one.id)
+                        .collect(),
+                    problems: found.problems,
+                })
+            }
+            Operation::Objects(snapshot) => {
+                let bytes =
+                    when_unlocked(progress, || repository.read_blob(&snapshot, OBJECTS_FILE))
+                        .await?;
+                String::from_utf8(bytes.into())
+                    .map_err(io::Error::other)?
+                    .into()
+            }
+            Operation::Fill { snapshot, volume } => {
+                when_unlocked(progress, || {
+                    repository.restore_volume(&snapshot, &volume, progress)
+                })
+                .await?;
+                Value::Null
+            }
+        })
+    }
+}
+
+async fn schedules(Shared(backups): Shared<Backups>) -> Result<Response, Failure> {
+    let state = backups.transfer.store.read().await.map_err(unavailable)?;
+    let running = lock(&backups.running);
+    let views = policy::schedules(&state).into_iter().map(|stored| {
+        let running = running
+            .as_ref()
+            .filter(|running| running.schedule == stored.name);
+        ScheduleView {
+            settings: serde_json::from_value(json::at(&stored.object.to_value(), "/data").clone())
+                .unwrap_or_default(),
+            next_run: stored.due().map(|due| due.max(now())).map(Millis::rfc3339),
+            step: running.map(|running| running.step.clone()),
+            progress: running.map(|running| json!(running.progress.report())),
+            name: stored.name,
+            status: stored.status,
+        }
+    });
+    Ok(ok(&views.collect::<Vec<_>>()))
+}
+
+/// Stores a request for a run, so that it survives a leader change. Responds with the schedule's status.
+async fn request_run(Shared(backups): Shared<Backups>, body: Bytes) -> Result<Response, Failure> {
+    let (store, body) = (&backups.transfer.store, read::<Value>(&body)?);
+    let name = json::text(&body, "/name");
+    let request = |state: &State| {
+        let mut stored = Stored::get(state, name)?;
+        stored.status.requested = stored.status.requested.saturating_add(1);
+        stored.save(state, &mut stamper())
+    };
+    update(store, request).await.map_err(unavailable)?;
+    let stored = Stored::get(&store.read().await.map_err(unavailable)?, name);
+    let missing = || {
+        Status::failure(
+            Reason::NotFound,
+            format!("backup schedule {name:?} not found"),
+        )
+    };
+    Ok(ok(&stored.ok_or_else(missing)?.status))
+}
+
+async fn call(Shared(backups): Shared<Backups>, body: Bytes) -> Result<Response, Failure> {
+    let (call, progress): (Call, _) = (read(&body)?, Progress::new());
+    let slot = Arc::clone(&backups.slots).try_acquire_owned();
+    let slot = slot.map_err(|_| {
+        Status::failure(
+            Reason::TooManyRequests,
+            "too many `skiff backup` commands are running",
+        )
+    })?;
+    let watched = progress.clone();
+    let work = async move {
+        let _held = slot;
+        let result = Box::pin(backups.operate(call, &progress)).await;
+        let result = result.map_err(|error| bad_request(error.to_string()))?;
+        Ok(Value::from_iter([("result", result)]))
+    };
+    Ok(with_progress(work.boxed(), watched))
+}

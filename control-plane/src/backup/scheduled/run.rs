@@ -1,0 +1,322 @@
+//! One run of a schedule: the objects, each claim, then retention. A claim that fails does not stop the others.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::time::Duration;
+
+use bytes::Bytes;
+use skiff_api::{Key, Kind, Millis, Object, Uid, volume};
+use skiff_engine::State;
+use skiff_engine::controllers::storage::tasks::DataLocation;
+use skiff_engine::policy::volume::bound_volume;
+
+use super::policy::catalog::{Backup, Claim, Coverage};
+use super::policy::{self, Run, Schedule, Stored, contents};
+use super::{
+    Access, Backups, OBJECTS_FILE, Running, cluster_name, describe, hook, list, shorten,
+    when_unlocked,
+};
+use crate::http::progress::Progress;
+use crate::nodes::repository::{Location, NewSnapshot, Repository};
+use crate::util::{lock, now};
+
+/// The shortest interval between two prunes. A prune reads every tree, and locks the repository.
+const PRUNE_EVERY: Duration = Duration::from_secs(6 * 3600);
+/// Maximum number of errors and of warnings in a schedule's status.
+const MESSAGES_MAX: usize = 100;
+
+struct Runner<'a> {
+    backups: &'a Backups,
+    stored: &'a Stored,
+    schedule: &'a Schedule,
+    run: &'a mut Run,
+    /// The result of each pod's hook, which runs once even if the pod has several claims.
+    hooks: BTreeMap<Uid, Result<bool, String>>,
+}
+
+pub(super) async fn perform(backups: &Backups, stored: &Stored) -> Run {
+    let mut run = Run {
+        began: now().rfc3339(),
+        ..Run::default()
+    };
+    let result = match &stored.schedule {
+        Ok(schedule) => {
+            let mut runner = Runner {
+                backups,
+                stored,
+                schedule,
+                run: &mut run,
+                hooks: BTreeMap::new(),
+            };
+            runner.back_up().await.map_err(|error| error.to_string())
+        }
+        Err(why) => Err(format!("the schedule is invalid: {why}")),
+    };
+    run.errors.extend(result.err());
+    for messages in [&mut run.errors, &mut run.warnings] {
+        *messages = messages
+            .iter()
+            .take(MESSAGES_MAX)
+            .map(|text| shorten(text))
+            .collect();
+    }
+    run.ended = now().rfc3339();
+    run
+}
+
+fn name_of(claim: &Key) -> String {
+    format!("{}/{}", claim.namespace, claim.name)
+}
+
+fn as_list(objects: &[&Object]) -> Bytes {
+    let mut list = br#"{"apiVersion":"v1","kind":"List","items":["#.to_vec();
+    for (index, object) in objects.iter().enumerate() {
+        list.extend_from_slice(if index == 0 { b"\n" } else { b",\n" });
+        object.write_json(&mut list);
+    }
+    list.extend_from_slice(b"\n]}\n");
+    list.into()
+}
+
+impl Runner<'_> {
+    fn state(&self) -> State {
+        self.backups.transfer.store.state()
+    }
+
+    /// Publishes the next step, and returns its progress.
+    fn step(&self, step: &str) -> Progress {
+        let progress = Progress::new();
+        *lock(&self.backups.running) = Some(Running {
+            schedule: self.stored.name.clone(),
+            step: step.to_owned(),
+            progress: progress.clone(),
+        });
+        progress
+    }
+
+    async fn back_up(&mut self) -> io::Result<()> {
+        let repository = self.open().await?;
+        let (mut backup, claims) = self.save_objects(&repository).await?;
+        for claim in claims {
+            if let Err(error) = self.save_claim(&repository, &mut backup, &claim).await {
+                self.run
+                    .errors
+                    .push(format!("claim {}: {error}", name_of(claim.key())));
+            }
+        }
+        let expired = self.expire(&repository, &backup).await;
+        self.run.backup = Some(backup);
+        match expired {
+            Err(error) if error.kind() == io::ErrorKind::ResourceBusy => {
+                self.run
+                    .warnings
+                    .push(format!("expired backups are left to a later run: {error}"));
+            }
+            Err(error) => self
+                .run
+                .errors
+                .push(format!("cannot remove expired backups: {error}")),
+            Ok(()) => {}
+        }
+        Ok(())
+    }
+
+    async fn open(&self) -> io::Result<Repository> {
+        self.step("Opening the repository");
+        let name = &self.stored.name;
+        let key = policy::password_key(name);
+        let secret = self.state().get(&key).map(Object::to_value);
+        let password = secret
+            .as_ref()
+            .map_or(Err("it does not exist"), policy::password_in)
+            .map_err(|why| {
+                io::Error::other(format!(
+                    "cannot read the password from the Secret {}: {why}",
+                    name_of(&key)
+                ))
+            })?;
+        let access = Access {
+            repository: self.schedule.to.clone(),
+            password,
+        };
+        // A repository that has disappeared, as when its disk is not mounted, must not be replaced unnoticed.
+        let is_new = self.stored.status.last_complete.is_none();
+        self.backups.open(&access, is_new).await.map_err(|error| match error.kind() == io::ErrorKind::NotFound && !is_new {
+            true => io::Error::other(format!(
+                "{error}; if it is lost, create a new one with `skiff backup schedule {name} --to {}`", access.repository
+            )),
+            false => error,
+        })
+    }
+
+    /// Stores the objects. Returns the backup so far, and the claims that it lacks.
+    async fn save_objects(&mut self, repository: &Repository) -> io::Result<(Backup, Vec<Object>)> {
+        let progress = self.step("Backing up the objects");
+        let state = self
+            .backups
+            .transfer
+            .store
+            .read()
+            .await
+            .map_err(io::Error::other)?;
+        let (objects, time) = (
+            contents::objects(&state, &self.schedule.namespaces),
+            jiff::Timestamp::now(),
+        );
+        let of = |kind| objects.iter().filter(move |one| one.kind() == kind);
+        let mut backup = Backup {
+            id: format!(
+                "{}-{:04x}",
+                time.strftime("%Y%m%d-%H%M%S"),
+                rand::random::<u16>()
+            ),
+            time: Millis::from(time).rfc3339(),
+            schedule: self.stored.name.clone(),
+            cluster: cluster_name(&state),
+            namespaces: of(Kind::Namespace)
+                .map(|one| one.key().name.to_string())
+                .collect(),
+            ..Backup::default()
+        };
+        for name in self.schedule.namespaces.difference(&backup.namespaces) {
+            self.run.errors.push(format!(
+                "the schedule names the namespace {name}, which does not exist"
+            ));
+        }
+        let all: Vec<Object> = of(Kind::PersistentVolumeClaim)
+            .map(|one| (*one).clone())
+            .collect();
+        let mut claims = Vec::new();
+        for claim in all {
+            let state = self.coverage(&state, &claim).await;
+            backup
+                .claims
+                .insert(name_of(claim.key()), Claim { state, data: None });
+            claims.extend((state == Coverage::Missing).then_some(claim));
+        }
+        let list = as_list(&objects);
+        let store = || {
+            let new = NewSnapshot {
+                time: time.into(),
+                path: "/objects".into(),
+                labels: backup.labels_of_objects(),
+            };
+            repository.store_blob(new, OBJECTS_FILE, list.clone())
+        };
+        let (labels, data) = describe(when_unlocked(&progress, store).await?);
+        backup.add(&labels, data);
+        Ok((backup, claims))
+    }
+
+    async fn coverage(&self, state: &State, claim: &Object) -> Coverage {
+        let value = claim.to_value();
+        let volume = bound_volume(state, &value)
+            .map(Object::to_value)
+            .unwrap_or_default();
+        if contents::may_be_unused(state, claim.key(), &volume)
+            && let Some(data) = DataLocation::of(&volume)
+            && let Err(error) = self.backups.transfer.walk(&data, "measure").await
+            // Agents use one status code for all errors.
+            && error.to_string().contains("is not on this node")
+        {
+            return Coverage::Empty;
+        }
+        contents::coverage(state, &value)
+    }
+
+    async fn save_claim(
+        &mut self,
+        repository: &Repository,
+        backup: &mut Backup,
+        claim: &Object,
+    ) -> io::Result<()> {
+        let name = name_of(claim.key());
+        let volume = bound_volume(&self.state(), &claim.to_value()).cloned();
+        let volume = volume.ok_or_else(|| {
+            io::Error::other("it has no volume: it was deleted, or its restore is unfinished")
+        })?;
+        let has_hook = self
+            .run_hooks(claim.key())
+            .await
+            .map_err(io::Error::other)?;
+        let progress = self.step(&format!("Backing up claim {name}"));
+        let pause_max = (!has_hook).then_some(self.schedule.pause_max);
+        let copy = || {
+            let new = NewSnapshot {
+                time: now(),
+                path: format!("/volumes/{name}"),
+                labels: backup.labels_of_claim(&name, has_hook),
+            };
+            repository.back_up_volume(&volume.key().name, new, pause_max, &progress)
+        };
+        let (labels, data) = describe(when_unlocked(&progress, copy).await?);
+        backup.add(&labels, data);
+        if let Ok(Location::Node { node, .. }) = self.schedule.to.parse()
+            && volume::node(&volume.to_value()) == Some(&node)
+        {
+            self.run.warnings.push(format!("claim {name} and the repository are both on node {node}, and would be lost together"));
+        }
+        Ok(())
+    }
+
+    /// Runs the hooks of the claim's pods, and returns whether there was one.
+    async fn run_hooks(&mut self, claim: &Key) -> Result<bool, String> {
+        let (pods, mut has_hook) = (contents::running_users(&self.state(), claim), false);
+        for pod in pods {
+            let (name, uid, mut output) = (name_of(pod.key()), &pod.meta().uid, Vec::new());
+            let result = match self.hooks.remove(uid) {
+                Some(result) => result,
+                None => {
+                    self.step(&format!("Preparing pod {name}"));
+                    hook::run(&self.backups.transfer.nodes, &pod, &mut output).await
+                }
+            };
+            if result.is_err() && !output.is_empty() && self.run.hook_output.len() < MESSAGES_MAX {
+                self.run
+                    .hook_output
+                    .insert(name.clone(), shorten(&String::from_utf8_lossy(&output)));
+            }
+            self.hooks.insert(uid.clone(), result.clone());
+            has_hook |=
+                result.map_err(|why| format!("the backup hook of pod {name} failed: {why}"))?;
+        }
+        Ok(has_hook)
+    }
+
+    async fn expire(&mut self, repository: &Repository, latest: &Backup) -> io::Result<()> {
+        // Otherwise the backups of a deleted namespace would be replaced by empty ones.
+        if !self.schedule.namespaces.is_subset(&latest.namespaces) {
+            return Ok(());
+        }
+        let progress = self.step("Removing expired backups");
+        let all = list(repository, &progress).await?;
+        // The user may have raised the retention during the run.
+        let current =
+            Stored::get(&self.state(), &self.stored.name).and_then(|stored| stored.schedule.ok());
+        let mut expired = current
+            .map(|schedule| schedule.retention.expired(&all, latest))
+            .unwrap_or_default();
+        let needed = policy::being_restored(&self.state(), now());
+        expired.retain(|one| !needed.contains(&one.id));
+        if expired.is_empty() {
+            return Ok(());
+        }
+        let snapshots: Vec<String> = expired
+            .iter()
+            .flat_map(|one| one.snapshots())
+            .map(|data| data.snapshot.clone())
+            .collect();
+        repository.forget(&snapshots).await?;
+        self.run.removed_backups = expired.len();
+        let pruned = self
+            .stored
+            .status
+            .last_pruned
+            .as_deref()
+            .and_then(Millis::parse);
+        if pruned.is_none_or(|at| now().since(at) >= PRUNE_EVERY) {
+            self.run.pruned_bytes = Some(repository.prune(&progress).await?.removed_bytes);
+        }
+        Ok(())
+    }
+}
