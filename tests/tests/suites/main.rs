@@ -24,6 +24,7 @@ mod gateway;
 mod gateway_agent;
 mod harness;
 mod hosts_address;
+mod hosts_backups;
 mod hosts_docker;
 mod hosts_failover;
 mod hosts_findings;
