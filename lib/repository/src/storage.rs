@@ -16,6 +16,8 @@ use crate::{invalid, scratch};
 pub const FILE_MAX: usize = 256 << 20;
 /// Disk space that packs leave free. It includes room for the temporary files of pruning, in case a server shares the disk.
 const RESERVE: u64 = 512 << 20;
+/// Packs also leave a tenth of the disk free, up to this much. Below that, the node's trash would be purged.
+const TRASH_RESERVE_MAX: u64 = 2 << 30;
 /// An unfinished file of this age was left by a crash.
 const ABANDONED_AFTER: Duration = Duration::from_secs(3600);
 
@@ -155,7 +157,9 @@ impl Directory {
         }
         // Locks and index files may use the reserve, so that a full repository can be pruned.
         if matches!(name, Name::File(Kind::Pack, _)) {
-            scratch::check_reserve(&self.0, bytes.len() as u64, RESERVE)?;
+            let disk = rustix::fs::statvfs(&self.0)?;
+            let trash = TRASH_RESERVE_MAX.min(disk.f_blocks.saturating_mul(disk.f_frsize) / 10);
+            scratch::check_reserve(&self.0, bytes.len() as u64, RESERVE + trash)?;
         }
         let mut draft = tempfile::NamedTempFile::new_in(drafts)?;
         draft.write_all(bytes)?;

@@ -42,6 +42,9 @@ pub struct Snapshot {
     pub time: Millis,
     /// The absolute path of the data within the snapshot.
     pub path: String,
+    /// When the snapshot was complete. None of its data is newer.
+    #[serde(with = "MillisNumber")]
+    pub finished: Millis,
     /// The labels that it was given.
     pub labels: Labels,
     /// The size of the files, without large holes.
@@ -60,6 +63,7 @@ pub struct Snapshot {
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Summary {
+    pub(crate) finished: Time,
     pub(crate) bytes: u64,
     pub(crate) files: u64,
     pub(crate) added_bytes: u64,
@@ -130,6 +134,7 @@ impl SnapshotFile {
             labels: labels
                 .map(|(key, value)| (key.into(), value.into()))
                 .collect(),
+            finished: Millis(self.time.max(self.summary.finished).0.as_millisecond()),
             bytes: self.summary.bytes,
             files: self.summary.files,
             added_bytes: self.summary.added_bytes,

@@ -285,6 +285,7 @@ impl<'a> Builder<'a> {
         }
         let tree = self.store_tree(Listing::new(repository)?)?;
         self.packer.flush()?;
+        self.summary.finished = format::Time::now();
         self.summary.added_bytes = repository.added.get();
         let file = SnapshotFile::new(self.new, tree, self.summary)?;
         repository.confirm_lock()?;

@@ -16,6 +16,8 @@ use crate::{damage, invalid};
 
 /// The number of problems that are reported.
 const PROBLEMS_MAX: usize = 100;
+/// What to do about a damaged pack. A backup does not read packs, and so cannot notice it.
+const REMEDY: &str = "new backups may depend on that file too, so move it out of the repository and run `skiff backup now`";
 
 /// The result of verifying a repository.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -55,7 +57,7 @@ pub(crate) fn run(repository: &Repository<'_>, reads_data: bool) -> io::Result<V
             let read = damage(read_pack(repository, &mut index, id))?;
             verified
                 .problems
-                .extend(read.err().map(|error| error.to_string()));
+                .extend(read.err().map(|error| format!("{error}; {REMEDY}")));
             repository.advance(size)?;
         }
     }

@@ -53,6 +53,7 @@ fn skiff_and_restic_restore_content_and_metadata() {
         ),
         (9, Some(7), "a=b")
     );
+    assert!(snapshot.finished > snapshot.time);
     fixture.restore(&snapshot).unwrap();
     assert_eq!(
         fixture.ask::<Vec<Snapshot>>(Operation::List).unwrap(),
@@ -242,8 +243,7 @@ fn a_large_directory_has_a_pack_of_its_own() {
         .unwrap();
     }
     fixture.write("file", b"content");
-    fixture.back_up().unwrap();
-    assert_eq!(fixture.files(Kind::Pack).len(), 3);
     fixture.assert_current(&fixture.back_up().unwrap());
+    assert_eq!(fixture.files(Kind::Pack).len(), 3);
     fixture.assert_restic_accepts();
 }

@@ -133,7 +133,12 @@ impl Reader {
             Pass::Paused { deadline },
             &mut spool,
         )?;
-        Ok(Capture(spool))
+        match &self.changed {
+            None => Ok(Capture(spool)),
+            Some((_, path)) => Err(io::Error::other(format!(
+                "{path} changed while the volume's containers were paused; stop the other process that writes to it"
+            ))),
+        }
     }
 
     /// Completes the backup. Without this call, the worker stores no snapshot.
