@@ -128,6 +128,16 @@ impl Agent {
             .unwrap_or_default()
     }
 
+    /// Whether the node has a pod of this workload; `None` while its agent does not know.
+    pub(crate) fn has_pod(&self, workload: &str) -> Option<bool> {
+        if !self.is_on {
+            return Some(false);
+        }
+        let process = self.process.as_ref().filter(|process| process.synced)?;
+        let mut pods = process.pods.values();
+        Some(pods.any(|pod| pod.pod.name.starts_with(workload)))
+    }
+
     /// Runs a scheduled task.
     pub(crate) fn run(&mut self, context: &mut Context, task: Task) {
         self.set_clock(context);

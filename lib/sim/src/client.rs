@@ -13,7 +13,7 @@ use crate::message::{Call, CallError, CallOutput, Message, Peer};
 use crate::options::Workload;
 use crate::time::millis;
 use crate::watcher::{WatchUpdate, Watcher};
-use crate::workload::{self, stack};
+use crate::workload::{self, stack, volume};
 
 /// Request timeout in milliseconds.
 const TIMEOUT_MILLIS: u64 = 6000;
@@ -56,6 +56,10 @@ impl Client {
         let (required_calls, final_calls) = match (index, context.options.workload) {
             (0, _) => (workload::setup_calls(), Vec::new()),
             (1, Workload::Stack) => (stack::setup_calls(), stack::teardown_calls()),
+            (1, Workload::Volume) => (
+                volume::setup_calls(context),
+                vec![volume::scale(context, 1)],
+            ),
             _ => Default::default(),
         };
         Self {
@@ -150,6 +154,8 @@ impl Client {
             let is_stack = context.options.workload == Workload::Stack;
             let call = if is_stack && context.rng.per_mille(850) {
                 stack::some_call(&mut context.rng, &context.checker.objects)
+            } else if context.options.workload == Workload::Volume {
+                volume::some_call(context)
             } else {
                 workload::some_deployment(&mut context.rng)
             };

@@ -8,7 +8,7 @@ use skiff_engine::State;
 
 use crate::event::{Event, Events};
 use crate::invariants::InvariantChecker;
-use crate::message::{Call, CallError, CallOutput, Message, Peer, Request, Response};
+use crate::message::{Call, CallError, CallOutput, Message, Peer, Replication, Request, Response};
 use crate::mutation::Mutation;
 use crate::network::{Fate, Network};
 use crate::options::Options;
@@ -94,6 +94,21 @@ impl Context {
         }
     }
 
+    /// Sends a message about the volume. While the network reorders, some assignments and reports arrive again later.
+    pub(crate) fn send_replication(&mut self, from: Peer, to: Peer, message: Replication) {
+        if self.network.reorders
+            && !matches!(message, Replication::Remove)
+            && self.rng.per_mille(300)
+        {
+            let (delay, message) = (
+                self.some_millis(1, 5000),
+                Message::Replication(message.clone()),
+            );
+            self.after(delay, Event::Deliver { from, to, message });
+        }
+        self.send(from, to, Message::Replication(message));
+    }
+
     /// Whether the message belongs to a watch whose connection is broken. Once a watch item is lost, later items of
     /// that watch must never arrive.
     pub(crate) fn is_broken(&self, message: &Message) -> bool {
@@ -109,7 +124,10 @@ impl Context {
     pub(crate) fn lost(&mut self, noticed: Time, (from, to): (Peer, Peer), message: &Message) {
         let broken = |peer, id| Event::Broken { peer, id };
         match message {
-            Message::Raft(_) | Message::Heartbeat(_) | Message::Grant(_) => {}
+            Message::Raft(_)
+            | Message::Heartbeat(_)
+            | Message::Grant(_)
+            | Message::Replication(_) => {}
             Message::Snapshot(parts) => self.fail_snapshot(noticed, (to, from), parts.0.to),
             // The snapshot's connection broke before the acknowledgement, so it counts as failed.
             Message::SnapshotDone { member, .. } => {

@@ -158,6 +158,26 @@ fn draw(
     })
 }
 
+/// Draws the start and end of a node's outage: it loses power, or its links to the servers, or all its links.
+pub(crate) fn outage(
+    node: usize,
+    options: &Options,
+    rng: &mut Rng,
+) -> Option<(FaultAction, FaultAction)> {
+    if rng.per_mille(500) {
+        let actions = (FaultAction::PowerOff(node), FaultAction::StartAgent(node));
+        return options.has(Fault::Crash).then_some(actions);
+    }
+    let agents = (0..options.nodes * rng.index(2)).map(Peer::Agent);
+    let others = (0..options.servers).map(Peer::Server).chain(agents);
+    let links: Vec<_> = others
+        .flat_map(|other| [(Peer::Agent(node), other), (other, Peer::Agent(node))])
+        .collect();
+    options
+        .has(Fault::Partition)
+        .then(|| (FaultAction::Cut(links.clone()), FaultAction::Mend(links)))
+}
+
 /// Draws the links to cut: around one server or node, or between two peers, in one or both directions.
 fn partition(options: &Options, rng: &mut Rng) -> Vec<(Peer, Peer)> {
     let mut all: Vec<Peer> = (0..options.servers).map(Peer::Server).collect();

@@ -230,7 +230,8 @@ impl InvariantChecker {
         self.record(linearizable::SENTENCE, linear);
     }
 
-    fn record(&mut self, sentence: &'static str, result: CheckResult) {
+    /// Records the result of a check. Only the first violation is kept.
+    pub(crate) fn record(&mut self, sentence: &'static str, result: CheckResult) {
         if let Err(details) = result
             && self.violation.is_none()
         {

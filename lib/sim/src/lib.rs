@@ -11,7 +11,7 @@
 //! | [`invariants`], [`history`], [`linear`] | correctness checks |
 //! | [`trace`] | the human-readable log of a run |
 //!
-//! Not simulated: TLS, HTTP, authentication, probes, volume data and real threads.
+//! Not simulated: TLS, HTTP, authentication, probes, file systems and real threads.
 
 pub mod agent;
 pub mod client;
@@ -43,6 +43,7 @@ pub use mutation::Mutation;
 pub use options::{Fault, Options, Workload};
 
 use invariants::alive;
+use skiff_replication::protocol::simulated::Coverage;
 use world::World;
 
 /// The result of a simulation.
@@ -60,6 +61,8 @@ pub struct Report {
     pub operations: usize,
     /// How long the cluster took to heal, if it did.
     pub healed_after: Option<Duration>,
+    /// What happened to the replicated volume, if the workload has one.
+    pub volume: Option<Coverage>,
     /// The violated invariant, if any.
     pub violation: Option<Violation>,
     /// The last lines of the trace.
@@ -85,6 +88,7 @@ pub fn simulate(options: &Options) -> Report {
         changes: context.checker.log.latest().0,
         operations: context.checker.history.len(),
         healed_after: world.healed_after(),
+        volume: world.volume.as_ref().map(|one| one.volume.coverage()),
         violation: panicked.or_else(|| context.checker.violation().cloned()),
         last: context.trace.last().map(str::to_owned).collect(),
         trace: context.trace.whole().map(str::to_owned),
@@ -111,10 +115,12 @@ impl fmt::Display for Report {
         let Some(Violation { sentence, details }) = &self.violation else {
             let healed = self.healed_after.unwrap_or_default().as_secs_f64();
             let seed = options.seed;
+            let volume = self.volume.map(|reached| format!("; volume: {reached}"));
             return write!(
                 f,
                 "seed {seed}: {events} events, {changes} changes, {operations} operations, healed \
-                 after {healed:.1} s, trace {hash:016x}"
+                 after {healed:.1} s, trace {hash:016x}{}",
+                volume.unwrap_or_default()
             );
         };
         for line in &self.last {

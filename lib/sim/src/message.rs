@@ -1,11 +1,13 @@
 //! The participants and messages of the simulated network.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
 use raft::eraftpb;
 use serde_json::Value;
 use skiff_api::fence::Grant;
+use skiff_api::volume::replication::{Assignment, Report};
 use skiff_api::{Key, Kind, Object, Revision};
 use skiff_engine::Change;
 use skiff_store::snapshot::StateAt;
@@ -54,6 +56,8 @@ pub enum Message {
     Heartbeat(Duration),
     /// The leader's response to a heartbeat, which renews the node's leases.
     Grant(Grant),
+    /// A message about the replicated volume.
+    Replication(Replication),
     /// An item on a watch.
     Watch {
         /// Id of the request that started the watch.
@@ -61,6 +65,17 @@ pub enum Message {
         /// The delivered item.
         item: Item,
     },
+}
+
+/// A message between the leader and an agent about the replicated volume.
+#[derive(Clone, Debug)]
+pub enum Replication {
+    /// The leader's poll.
+    Assign(Vec<Assignment>),
+    /// The agent's answer, by image.
+    Reports(BTreeMap<String, Report>),
+    /// Deletes the node's image.
+    Remove,
 }
 
 /// An item that a watch delivers.

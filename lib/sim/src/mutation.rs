@@ -7,6 +7,7 @@ use std::str::FromStr;
 use serde_json::Value;
 use skiff_api::Object;
 use skiff_engine::State;
+use skiff_replication::protocol::simulated::Bug;
 
 use crate::workload::stack::RIVAL;
 
@@ -57,11 +58,17 @@ pub enum Mutation {
     PreemptEquals,
     /// Services are written without the allocation lock and without their quota.
     AllocateUnguarded,
+    /// A volume's secondary confirms a flush without syncing its disk.
+    SkipVolumeSync,
+    /// A promoted copy still confirms the flushes of the old primary.
+    ConfirmOldEpoch,
+    /// A resync overlooks some blocks that differ.
+    SkipResyncBlock,
 }
 
 impl Mutation {
     /// All mutations.
-    pub const ALL: [Self; 22] = [
+    pub const ALL: [Self; 25] = [
         Self::AcknowledgeBeforeSync,
         Self::ForgetVote,
         Self::ForgetDisk,
@@ -84,10 +91,27 @@ impl Mutation {
         Self::ShareClaims,
         Self::PreemptEquals,
         Self::AllocateUnguarded,
+        Self::SkipVolumeSync,
+        Self::ConfirmOldEpoch,
+        Self::SkipResyncBlock,
     ];
 }
 
 impl Mutation {
+    /// The bug that this mutation plants in the simulated volume.
+    #[expect(
+        clippy::wildcard_enum_match_arm,
+        reason = "the other mutations are injected elsewhere"
+    )]
+    pub(crate) const fn volume_bug(self) -> Option<Bug> {
+        match self {
+            Self::SkipVolumeSync => Some(Bug::SkipSync),
+            Self::ConfirmOldEpoch => Some(Bug::ConfirmOldEpoch),
+            Self::SkipResyncBlock => Some(Bug::SkipBlock),
+            _ => None,
+        }
+    }
+
     /// The falsified state that the leader's controllers and scheduler see under this mutation.
     pub(crate) fn distort(self, state: &State) -> State {
         let objects = state.objects().map(|object| {

@@ -58,6 +58,11 @@ impl Network {
         self.cut.clear();
     }
 
+    /// The links that are cut.
+    pub(crate) fn cuts(&self) -> impl Iterator<Item = (Peer, Peer)> {
+        self.cut.iter().copied()
+    }
+
     /// Whether a link is cut.
     pub(crate) fn is_cut(&self, from: Peer, to: Peer) -> bool {
         self.cut.contains(&(from, to))

@@ -95,6 +95,8 @@ pub enum Workload {
     Shop,
     /// `Shop` plus a fenced StatefulSet, Jobs, a CronJob, claims, a disruption budget and priorities.
     Stack,
+    /// A pod that writes to a replicated volume. [`Fault::Crash`] then includes the faults of its copies.
+    Volume,
 }
 
 impl fmt::Display for Workload {
@@ -102,6 +104,7 @@ impl fmt::Display for Workload {
         f.write_str(match self {
             Self::Shop => "shop",
             Self::Stack => "stack",
+            Self::Volume => "volume",
         })
     }
 }
@@ -110,10 +113,10 @@ impl FromStr for Workload {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let known = [Self::Shop, Self::Stack]
+        let known = [Self::Shop, Self::Stack, Self::Volume]
             .into_iter()
             .find(|one| one.to_string() == text);
-        known.ok_or_else(|| format!("unknown workload {text:?}; expected shop or stack"))
+        known.ok_or_else(|| format!("unknown workload {text:?}; expected shop, stack or volume"))
     }
 }
 

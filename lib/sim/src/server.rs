@@ -7,6 +7,7 @@ mod fencing;
 mod loops;
 mod open;
 mod peers;
+mod replication;
 mod requests;
 mod watching;
 

@@ -3,6 +3,7 @@
 
 pub(crate) mod objects;
 pub(crate) mod stack;
+pub(crate) mod volume;
 
 use serde_json::{Value, json};
 use skiff_api::{Key, Kind, Object};

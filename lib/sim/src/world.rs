@@ -1,5 +1,7 @@
 //! The simulation's event loop: dispatches each event to its server, agent or client until the run ends.
 
+mod volume;
+
 use std::time::Duration;
 
 use skiff_api::Revision;
@@ -16,6 +18,7 @@ use crate::options::{Options, Workload};
 use crate::server::Server;
 use crate::time::Time;
 use crate::watcher::Watcher;
+use volume::ClusterVolume;
 
 /// Number of simulated clients.
 pub const CLIENTS: usize = 4;
@@ -35,6 +38,7 @@ pub struct World {
     agents: Vec<Agent>,
     clients: Vec<Client>,
     operator: Operator,
+    pub(crate) volume: Option<ClusterVolume>,
     fault_schedule: Vec<ScheduledFault>,
     /// When the faults ended.
     calm_since: Option<Time>,
@@ -71,10 +75,16 @@ impl World {
         for (index, fault) in fault_schedule.iter().enumerate() {
             context.events.schedule(fault.at, Event::Fault(index));
         }
+        let mut agents: Vec<Agent> = (0..options.nodes).map(Agent::new).collect();
+        let volume = (options.workload == Workload::Volume).then(|| {
+            agents.iter_mut().for_each(Agent::offer_replication);
+            ClusterVolume::new(&mut context)
+        });
         Self {
             context,
             servers,
-            agents: (0..options.nodes).map(Agent::new).collect(),
+            agents,
+            volume,
             clients,
             operator: Operator::default(),
             fault_schedule,
@@ -155,7 +165,26 @@ impl World {
             Event::Broken { peer, id } => self.broken(peer, id),
             Event::Fault(index) => self.fault(index),
             Event::Operator => self.operator.step(&mut self.context, &mut self.servers),
+            Event::Volume => self.step_volume(),
             Event::CheckHealed => self.check_healed(),
+        }
+    }
+
+    fn step_volume(&mut self) {
+        let (context, Some(volume)) = (&mut self.context, &mut self.volume) else {
+            return;
+        };
+        volume.step(context, &self.agents);
+        if let Some((begins, ends)) = volume.disturb(context) {
+            let until = context.now + context.some_millis(2000, 15_000);
+            for (at, act) in [(context.now, begins), (until, ends)] {
+                if at < Time::default() + context.options.length {
+                    context
+                        .events
+                        .schedule(at, Event::Fault(self.fault_schedule.len()));
+                    self.fault_schedule.push(ScheduledFault { at, act });
+                }
+            }
         }
     }
 
@@ -204,9 +233,12 @@ impl World {
             Peer::Server(index) => {
                 self.on_server(index, |one, context| one.receive(context, from, message))
             }
-            Peer::Agent(index) => {
-                self.on_agent(index, |one, context| one.receive(context, message))
-            }
+            Peer::Agent(index) => match (message, &mut self.volume) {
+                (Message::Replication(message), Some(volume)) => {
+                    volume.receive(context, from, index, message)
+                }
+                (message, _) => self.on_agent(index, |one, context| one.receive(context, message)),
+            },
             Peer::Client(index) => {
                 self.on_client(index, |one, context| one.receive(context, message))
             }
@@ -296,6 +328,9 @@ impl World {
     fn calm(&mut self, dead: Option<usize>) {
         let context = &mut self.context;
         context.calm = true;
+        if let Some(cluster) = &mut self.volume {
+            cluster.volume.end_faults();
+        }
         context.network.restore_all();
         (context.network.lost_per_mille, context.network.reorders) = (0, false);
         for (index, server) in self.servers.iter_mut().enumerate() {
@@ -358,6 +393,15 @@ impl World {
         }
         if !self.operator.is_done() {
             return Some("a server is being replaced".into());
+        }
+        if let Some(cluster) = &self.volume {
+            // Without any in-sync image, the pod rightly waits for an administrator.
+            if cluster.volume.is_destroyed() {
+                return None;
+            }
+            if let Some(why) = cluster.why_not_healed(&self.context) {
+                return Some(why);
+            }
         }
         let servers = self.servers.iter().map(|server| {
             let member = server.member()?;

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use serde_json::json;
+use skiff_api::volume::{replicated::PORT_ANNOTATION, replication::PORT};
 use skiff_api::{BACK_WITHIN, Key, Kind, Millis};
 use skiff_node_agent::node::NodeFacts;
 use skiff_node_agent::pod::Pods;
@@ -87,6 +88,13 @@ impl Agent {
             is_on: true,
             process: None,
         }
+    }
+
+    /// Makes the agent announce that its node can hold replicated volumes.
+    pub(crate) fn offer_replication(&mut self) {
+        self.facts
+            .network
+            .insert(PORT_ANNOTATION.into(), Some(PORT.to_string()));
     }
 
     /// Starts the agent, and boots the machine if it is off.

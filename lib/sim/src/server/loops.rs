@@ -13,8 +13,10 @@ use skiff_store::member::{Member, WriteTicket};
 use skiff_store::watch::{Interest, Watch, WatchHub};
 
 use super::fencing::Fencing;
+use super::replication::ReplicationLoop;
 use crate::context::Context;
 use crate::mutation::Mutation;
+use crate::options::Workload;
 use crate::time::Time;
 use crate::workload::stack::RIVAL;
 
@@ -38,6 +40,7 @@ pub(super) struct Loops {
     resync_at: Time,
     scheduling: Option<Scheduling>,
     pub(super) fencing: Fencing,
+    pub(super) replication: ReplicationLoop,
     health: Option<WriteTicket>,
     /// When node health checks start to count missed heartbeats, measured from when this server began listening for
     /// them. It is the time of the election plus the grace period in which agents reconnect.
@@ -82,6 +85,7 @@ impl Loops {
             resync_at: context.now,
             scheduling: None,
             fencing: Fencing::default(),
+            replication: ReplicationLoop::default(),
             health: None,
             since: since + leader::RECONNECT_GRACE,
             earlier: BTreeMap::new(),
@@ -92,6 +96,9 @@ impl Loops {
     pub(super) fn step(&mut self, context: &mut Context, env: &LoopEnv<'_>) -> bool {
         self.wake(context, env);
         let mut proposed = self.fencing.step(context, env);
+        if context.options.workload == Workload::Volume {
+            proposed |= self.replication.step(context, env);
+        }
         for runner in &mut self.runners {
             proposed |= runner.step(context, env);
         }

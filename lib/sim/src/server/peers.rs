@@ -6,7 +6,7 @@ use skiff_store::member::Ticket;
 use super::{ServerStep, index_of};
 use crate::context::Context;
 use crate::event::ServerThread;
-use crate::message::{Message, Peer};
+use crate::message::{Message, Peer, Replication};
 use crate::mutation::Mutation;
 
 /// Raft messages per thousand in which an entry is blanked under [`Mutation::SkipEntry`].
@@ -59,6 +59,15 @@ impl ServerStep<'_> {
                 }
                 None => self.running.member.report_snapshot(member, false),
             }
+        }
+    }
+
+    fn receive_reports(&mut self, context: &mut Context, from: Peer, message: Replication) {
+        if let (Peer::Agent(node), Replication::Reports(images), Some(loops)) =
+            (from, message, &mut self.running.loops)
+        {
+            loops.replication.receive(context.now, node, images);
+            self.schedule(context, ServerThread::Loops);
         }
     }
 
@@ -116,6 +125,7 @@ impl ServerStep<'_> {
                         .insert(name, (context.now, sent));
                 }
             }
+            Message::Replication(message) => self.receive_reports(context, from, message),
             // Only agents and clients receive these.
             Message::Watch { .. } | Message::Grant(_) => {}
         }

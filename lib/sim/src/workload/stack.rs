@@ -31,7 +31,7 @@ const VOLUMES: usize = 2;
 /// The quota for Services.
 pub(crate) const SERVICES_MAX: usize = 2;
 
-fn object(kind: Kind, name: &str, mut fields: Value) -> Call {
+pub(super) fn object(kind: Kind, name: &str, mut fields: Value) -> Call {
     let namespace = Some(NAMESPACE).filter(|_| kind.info().scope == Scope::Namespaced);
     if let Some(fields) = fields.as_object_mut() {
         fields.insert("apiVersion".into(), kind.info().api_version().into());
@@ -44,7 +44,7 @@ fn object(kind: Kind, name: &str, mut fields: Value) -> Call {
     Call::Create(kind, fields)
 }
 
-fn patch(kind: Kind, name: &str, spec: &Value) -> Call {
+pub(super) fn patch(kind: Kind, name: &str, spec: &Value) -> Call {
     let key = Key::new(kind, NAMESPACE, name);
     Call::Patch {
         key,
@@ -53,7 +53,7 @@ fn patch(kind: Kind, name: &str, spec: &Value) -> Call {
     }
 }
 
-fn delete(key: Key) -> Call {
+pub(super) fn delete(key: Key) -> Call {
     Call::Delete { key, at_once: None }
 }
 
