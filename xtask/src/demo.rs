@@ -1,6 +1,6 @@
 //! `demo`: a narrated tour of Skiff on one machine. It starts the servers, three agents, the shop behind a gateway, and
 //! a database. It kills the leader (if there are several servers) and a container. Then, under constant load, it shows
-//! scaling, a rollout and the loss of a node.
+//! scaling, a rollout and the loss of the database's node.
 //!
 //! It stops everything that it started, unless `--keep` is given.
 
@@ -12,6 +12,7 @@ mod network;
 mod options;
 mod request;
 mod spark;
+mod volumes;
 mod writes;
 
 use std::time::Instant;
@@ -171,9 +172,10 @@ fn killed_container(cluster: &mut Cluster) -> Done {
 fn lost_node(cluster: &mut Cluster) -> Done {
     let lost = &*database::node(cluster)?;
     title(&format!(
-        "Node failure: the agent and all containers of {lost} are killed"
+        "Node failure: {lost}, which runs the database, is killed while orders arrive"
     ));
-    cluster.lose(lost)?;
+    database::show_copies(cluster)?;
+    let confirmed = database::lose_during_orders(cluster, lost)?;
     let began = Instant::now();
     cluster.until(
         "the whole shop runs elsewhere",
@@ -197,10 +199,11 @@ fn lost_node(cluster: &mut Cluster) -> Done {
     ));
     cluster.show(&["get", "nodes"])?;
 
-    database::survives(cluster, lost)?;
+    database::survives(cluster, lost, confirmed)?;
     title(&format!("{lost} comes back; no pod runs twice"));
     cluster.start_agent(lost)?;
     all_nodes_ready(cluster)?;
+    database::show_copies(cluster)?;
     wait_for_shop(cluster, PODS)?;
     cluster.show(&["get", "pods", "-n", SHOP, "-o", "wide"])
 }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use super::{NODES, network, request};
+use super::{NODES, network, request, volumes};
 use crate::shell::{self, Done, Failure, command, read, run, say};
 use crate::table::Table;
 use crate::tools;
@@ -19,6 +19,8 @@ const PORT: u16 = 16443;
 
 /// Gateway port of the first server. Further servers use the following ports.
 const GATEWAY_PORT: u16 = 18080;
+/// Replication port of the first node. Further nodes use the following ports.
+const REPLICATION_PORT: usize = 16450;
 
 /// Docker filter for the containers in the shop's namespace.
 const OF_SHOP: &str = "label=io.skiff.namespace=shop";
@@ -149,7 +151,9 @@ impl Cluster {
         let server = servers.collect::<Vec<_>>().join(",");
         let data = self.demo_dir.join(node).display().to_string();
         let join = ["--server", &server, "--token", token.trim()];
-        let own = ["--data-dir", &data, "--name", node];
+        let number = NODES.iter().take_while(|other| **other != node).count();
+        let port = format!("--replication-port={}", REPLICATION_PORT + number);
+        let own = ["--data-dir", &data, "--name", node, &port];
         self.spawn(node, &[&["agent"][..], &join, &own].concat())
     }
 
@@ -185,10 +189,20 @@ impl Cluster {
         args: &[&str],
         holds: impl Fn(&Table<'_>) -> bool,
     ) -> Done {
+        self.until_output(fact, args, |text| holds(&Table::parse(text)))
+    }
+
+    /// Like [`Self::until`], for the command's plain output.
+    pub(super) fn until_output(
+        &mut self,
+        fact: &str,
+        args: &[&str],
+        holds: impl Fn(&str) -> bool,
+    ) -> Done {
         let began = Instant::now();
         loop {
             let seen = read(&mut self.skiff(args));
-            if seen.as_ref().is_ok_and(|text| holds(&Table::parse(text))) {
+            if seen.as_ref().is_ok_and(|text| holds(text)) {
                 return Ok(());
             }
             self.all_alive()?;
@@ -213,17 +227,16 @@ impl Cluster {
         run(&mut command("docker", ["kill", first]))
     }
 
-    /// Simulates the loss of a node by killing its agent and its containers.
+    /// Simulates the loss of a node by killing its agent, its volume processes and its containers.
     pub(super) fn lose(&mut self, node: &str) -> Done {
         say(&format!(
-            "$ kill -9 <agent {node}>; docker kill <its containers>"
+            "$ kill -9 <agent {node}> <its volume processes>; docker kill <its containers>"
         ));
         if let Some(agent) = self.processes.remove(node) {
             kill_process(agent);
         }
-        let label = label(node);
-        let containers = ids(&["ps", "--quiet", "--filter", &label])?;
-        read(Command::new("docker").arg("kill").args(containers)).map(drop)
+        volumes::kill(&self.demo_dir.join(node))?;
+        remove_all(&["ps", "--quiet", "--filter", &label(node)], &["kill"])
     }
 
     /// Leaves the cluster running and prints how to use it.
@@ -245,7 +258,8 @@ impl Cluster {
         clean(&self.demo_dir)
     }
 
-    fn skiff(&self, args: &[&str]) -> Command {
+    /// A `skiff` command for this cluster.
+    pub(super) fn skiff(&self, args: &[&str]) -> Command {
         let mut command = Command::new(&self.skiff);
         command.args(args).current_dir(shell::root());
         command.env("KUBECONFIG", self.kubeconfig(self.active_server));
@@ -301,19 +315,36 @@ pub(super) fn stop_previous() -> Done {
         .map(|entry| entry.path())
         .filter(|path| path.extension().is_some_and(|extension| extension == "pid"));
     for path in pids {
-        let pid = fs::read_to_string(&path).map_err(Failure::file(&path))?;
-        // The PID may have been reused, so check that the command line contains the demo's directory.
-        let line = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-        if String::from_utf8_lossy(&line).contains(&*folder.to_string_lossy()) {
-            // Use the shell's built-in `kill`: a minimal Debian has no `kill` program.
-            run(&mut command("sh", ["-c", "kill -KILL \"$0\"", &pid]))?;
-        }
+        kill_recorded(&path)?;
     }
     clean(&folder)
 }
 
+/// Kills the demo's process whose ID is in this file, if it still runs.
+pub(super) fn kill_recorded(path: &Path) -> Done {
+    let pid = fs::read_to_string(path).unwrap_or_default();
+    let Ok(pid) = pid.trim().parse::<u32>() else {
+        return Ok(());
+    };
+    // The PID may have been reused, so check that the command line contains the demo's directory.
+    let line = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
+    if String::from_utf8_lossy(&line).contains(&*demo_dir().to_string_lossy()) {
+        // Use the shell's built-in `kill`: a minimal Debian has no `kill` program.
+        read(&mut command(
+            "sh",
+            ["-c", "kill -KILL \"$0\"", &pid.to_string()],
+        ))?;
+    }
+    Ok(())
+}
+
 fn clean(folder: &Path) -> Done {
+    // A container cannot be removed while its write waits for another copy.
     for node in NODES {
+        volumes::kill(&folder.join(node))?;
+    }
+    for node in NODES {
+        volumes::unmount(&folder.join(node))?;
         let label = label(node);
         remove_all(
             &["ps", "--all", "--quiet", "--filter", &label],
@@ -379,7 +410,7 @@ fn demo_dir() -> PathBuf {
     shell::target_dir().join("demo")
 }
 
-fn kill_process(mut child: Child) {
+pub(super) fn kill_process(mut child: Child) {
     // These fail only if the process has already exited, which is fine.
     child.kill().unwrap_or_default();
     drop(child.wait());

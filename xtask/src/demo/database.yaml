@@ -1,13 +1,4 @@
 apiVersion: v1
-kind: PersistentVolume
-metadata: {name: shared}
-spec:
-  storageClassName: shared
-  capacity: {storage: 1Gi}
-  accessModes: [ReadWriteMany]
-  hostPath: {path: "SHARED", type: DirectoryOrCreate}
----
-apiVersion: v1
 kind: Service
 metadata: {name: db}
 spec:
@@ -23,7 +14,7 @@ spec:
   template:
     metadata:
       labels: {app: db}
-      annotations: {skiff.io/fenced: "true"} # by itself on NFS; a hostPath counts as data of one node
+      annotations: {}
     spec:
       containers:
         - name: redis
@@ -34,9 +25,9 @@ spec:
   volumeClaimTemplates:
     - metadata: {name: data}
       spec:
-        storageClassName: shared
-        accessModes: [ReadWriteMany]
-        resources: {requests: {storage: 1Gi}}
+        storageClassName: replicated
+        accessModes: [ReadWriteOnce]
+        resources: {requests: {storage: 128Mi}}
 ---
 apiVersion: batch/v1
 kind: CronJob
