@@ -3,12 +3,12 @@
 use crate::shell::{Done, Failure, command, run};
 use crate::tools;
 
-/// Default number of seeds, the same as in `cargo xtask test --full`.
+/// Default number of seeds.
 const SEEDS: u64 = 1000;
 /// `skiff sim` arguments for small, short simulations: a thousand of these find more bugs than one large one.
 const SIZE: [&str; 4] = ["--nodes", "5", "--seconds", "60"];
 
-/// Runs `--seeds N` seeds starting at `--from N`, half with each workload. Any other arguments are passed to `skiff
+/// Runs `--seeds N` seeds starting at `--from N`, a third with each workload. Any other arguments are passed to `skiff
 /// sim` and replace the default size and workloads.
 ///
 /// # Errors
@@ -39,8 +39,12 @@ pub(crate) fn sim(args: &[String]) -> Done {
     if !others.is_empty() {
         return run(simulate(from..end).args(others));
     }
-    let middle = from + (end - from) / 2;
-    for (range, workload) in [(from..middle, "shop"), (middle..end, "stack")] {
+    let [first, second] = [1, 2].map(|thirds| from + (end - from) / 3 * thirds);
+    for (range, workload) in [
+        (from..first, "shop"),
+        (first..second, "stack"),
+        (second..end, "volume"),
+    ] {
         if !range.is_empty() {
             run(simulate(range).args(SIZE).args(["--workload", workload]))?;
         }

@@ -28,7 +28,8 @@ pub(crate) struct SimArgs {
     #[arg(long, value_name = "N", conflicts_with = "minutes",
         value_parser = clap::value_parser!(u64).range(1..=600_000))]
     pub seconds: Option<u64>,
-    /// Workload to run: shop, or stack, which adds StatefulSets, Jobs, claims, disruption budgets and priorities
+    /// Workload to run: shop; stack, which adds StatefulSets, Jobs, claims, disruption budgets and priorities; or
+    /// volume, which writes to a replicated volume
     #[arg(long, value_name = "NAME", default_value_t = Workload::Shop)]
     pub workload: Workload,
     /// Faults to inject, separated by commas; the default lists all of them

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use skiff_sim::{Options, Report, simulate};
+use skiff_sim::{Options, Report, Workload, simulate};
 
 use crate::args::SimArgs;
 use crate::output::error::CliError;
@@ -14,6 +14,11 @@ use crate::output::print;
 
 /// Runs the simulation and prints the result. Exits with 2 if an invariant is violated.
 pub(crate) async fn run(args: SimArgs) -> Result<(), CliError> {
+    if args.workload == Workload::Volume && args.nodes < 3 {
+        return Err(CliError::Usage(
+            "--workload volume needs --nodes 3 or more, so that a lost copy can be rebuilt".into(),
+        ));
+    }
     let work = tokio::task::spawn_blocking(move || match args.seeds.clone() {
         Some(seeds) => many(&args, &seeds),
         None => one(&args),

@@ -116,6 +116,50 @@ fn the_first_seeds_of_the_stack_find_nothing() {
     seeds_find_nothing("stack", "501..521");
 }
 
+#[test]
+fn a_replicated_volume_must_keep_its_promises() {
+    for (mistake, faults, by) in [
+        ("SkipVolumeSync", "loss", "write to a volume is lost"),
+        (
+            "ConfirmOldEpoch",
+            "partition",
+            "a volume never has two writers",
+        ),
+        ("SkipResyncBlock", "crash", "called in sync is identical"),
+    ] {
+        is_noticed(
+            mistake,
+            &format!("--workload volume --faults {faults}"),
+            &[by],
+        );
+    }
+}
+
+#[test]
+fn the_first_seeds_of_the_volume_reach_failovers_and_find_nothing() {
+    let run = |seed| {
+        let said = simulate(&format!("--workload volume --seed {seed}"));
+        assert_eq!(said.code, 0, "{said:?}");
+        said.out
+    };
+    let summaries: Vec<String> = (1..=5).map(run).collect();
+    for what in [
+        "flushes",
+        "failovers",
+        "resyncs",
+        "faults during resyncs",
+        "expansions",
+    ] {
+        let has_reached =
+            |line: &String| line.contains(what) && !line.contains(&format!(" 0 {what}"));
+        assert!(
+            summaries.iter().any(has_reached),
+            "no {what}: {summaries:#?}"
+        );
+    }
+    assert_eq!(run(1), summaries[0], "a seed must replay identically");
+}
+
 mod full {
     use super::*;
 
@@ -141,5 +185,10 @@ mod full {
     #[test]
     fn the_other_seeds_of_the_stack_find_nothing() {
         seeds_find_nothing("stack", "521..1001");
+    }
+
+    #[test]
+    fn the_other_seeds_of_the_volume_find_nothing() {
+        seeds_find_nothing("volume", "6..201");
     }
 }
