@@ -178,7 +178,7 @@ impl LocalCopy {
         let image = Image::open(&dir.join("image"))?;
         let (record_file, stored) = RecordFile::open(&dir.join("record"))?;
         let record = match stored {
-            Some(record) if image.size_bytes() >= record.assignment.placement.size_bytes => record,
+            Some(record) if record.describes(&desired.node, image.size_bytes()) => record,
             // The image is new, was deleted or truncated, or has lost its record. With a new id it is not in sync.
             stored => {
                 let assignment = stored

@@ -38,7 +38,7 @@ pub struct Settings {
     pub key: Arc<dyn Fn() -> io::Result<String> + Send + Sync>,
     /// The command that calls [`crate::run`] with a directory.
     pub command: Arc<dyn Fn(&Path) -> Command + Send + Sync>,
-    /// Identifies the binary. A process of another build is replaced while its volume is not in use here.
+    /// Identifies the binary. A process of another build is replaced while its volume is closed.
     pub build: String,
 }
 
@@ -161,7 +161,22 @@ impl Supervisor {
             state.reports() == state.reported
         };
         let changed = async { while is_reported() && changes.changed().await.is_ok() {} };
-        timeout(POLL, changed).await.ok();
+        // Writes may be waiting for a proposal whose answer went to an earlier leader.
+        let is_urgent = self
+            .state()
+            .reported
+            .values()
+            .any(|report| report.proposal.is_some());
+        timeout(
+            if is_urgent {
+                crate::protocol::TICK
+            } else {
+                POLL
+            },
+            changed,
+        )
+        .await
+        .ok();
         let mut state = self.state();
         state.reported = state.reports();
         state.reported.clone()

@@ -202,18 +202,7 @@ fn a_volume_survives_the_loss_of_either_copy() {
         assert_eq!(first_byte(&File::open(&snapshot.file).unwrap()), 1);
         drop(snapshot);
 
-        // An upgrade replaces only the secondary's process.
-        let runs = [&a, &b].map(|node| node.report().run);
-        a.start_agent(&b, &raft, "2");
-        b.start_agent(&a, &raft, "2");
-        until("b is replaced", || {
-            ![None, runs[1]].contains(&b.report().run)
-        })
-        .await;
-        commit(&file, 3, 1).unwrap();
-        identical(&a, &b, &raft).await;
-        assert_eq!(a.report().run, runs[0]);
-
+        let file = upgrade(&mut a, &mut b, &raft, file).await;
         lose_the_secondary(&a, &b, &raft, &file).await;
 
         // The old primary does not learn of the failover, and must not acknowledge anything.
@@ -256,4 +245,28 @@ async fn lose_the_secondary(a: &Node, b: &Node, raft: &watch::Sender<Placement>,
     })
     .await;
     identical(a, b, raft).await;
+}
+
+/// New agents leave the processes of an open volume alone, and replace them once it is closed.
+async fn upgrade(a: &mut Node, b: &mut Node, raft: &watch::Sender<Placement>, file: File) -> File {
+    let runs = [a.report().run, b.report().run];
+    a.start_agent(b, raft, "2");
+    b.start_agent(a, raft, "2");
+    commit(&file, 3, 1).unwrap();
+    identical(a, b, raft).await;
+    assert_eq!([a.report().run, b.report().run], runs);
+    drop(file);
+    eventually("the volume closes", async || {
+        a.supervisor().close("v").await.ok()
+    })
+    .await;
+    for (node, run) in [&a, &b].into_iter().zip(runs) {
+        until("the process is replaced", || {
+            ![None, run].contains(&node.report().run)
+        })
+        .await;
+    }
+    let file = a.open().await;
+    identical(a, b, raft).await;
+    file
 }

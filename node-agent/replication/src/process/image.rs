@@ -6,7 +6,7 @@ use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::sync::Arc;
 
-use rustix::fs::{Advice, FallocateFlags, SeekFrom};
+use rustix::fs::{Advice, FallocateFlags, IFlags, SeekFrom};
 
 use super::snapshot::Snapshot;
 use crate::protocol::Disk;
@@ -23,6 +23,10 @@ pub(super) struct Image {
 impl Image {
     pub(super) fn open(path: &Path) -> io::Result<Self> {
         let file = super::open_private(path)?;
+        // On btrfs, an overwrite would need new space. Other file systems refuse or ignore the flag.
+        rustix::fs::ioctl_getflags(&file)
+            .and_then(|flags| rustix::fs::ioctl_setflags(&file, flags | IFlags::NOCOW))
+            .ok();
         // After a failed sync, the cache holds clean pages that never reached the disk.
         file.sync_all()?;
         rustix::fs::fadvise(&file, 0, None, Advice::DontNeed)?;

@@ -19,6 +19,15 @@ pub(super) struct Record {
     pub(super) assignment: Assignment,
 }
 
+impl Record {
+    /// Whether an image of this size can be the recorded one. A stale copy may have had no room for an expansion.
+    pub(super) fn describes(&self, node: &str, size_bytes: u64) -> bool {
+        let placement = &self.assignment.placement;
+        size_bytes >= placement.size_bytes
+            || (size_bytes > 0 && placement.in_sync_image(node).is_none())
+    }
+}
+
 pub(super) struct RecordFile(File);
 
 impl RecordFile {
@@ -26,6 +35,10 @@ impl RecordFile {
     pub(super) fn open(path: &Path) -> io::Result<(Self, Option<Record>)> {
         let file = Self(super::open_private(path)?);
         let record = SLOTS.into_iter().find_map(|offset| file.read(offset));
+        if record.is_none() {
+            // A disk that cannot be read now must not cost the image its id.
+            io::copy(&mut &file.0, &mut io::sink())?;
+        }
         Ok((file, record))
     }
 

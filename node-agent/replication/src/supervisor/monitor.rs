@@ -22,8 +22,10 @@ const SECOND: Duration = Duration::from_secs(1);
 const STARTING: Duration = Duration::from_millis(20);
 /// Seconds without a status after which the leader is told, so that it can fail over.
 const SILENT_SECONDS: u32 = 5;
-/// Seconds without a status after which a process is killed. Its pods cannot even be stopped while it hangs.
-const HUNG_SECONDS: u32 = 30;
+/// Seconds without a status after which a stopped process is killed. Its pods cannot even be deleted meanwhile.
+const STOPPED_SECONDS: u32 = 30;
+/// Seconds after which a process is restarted although that may do harm, as to one that only waits for a slow disk.
+const LAST_RESORT_SECONDS: u32 = 300;
 /// Seconds after which a process whose disk has failed is restarted, to try the disk again.
 const FAILED_SECONDS: u32 = 15;
 
@@ -40,15 +42,21 @@ pub(super) async fn connect(dir: &Path, socket: &str) -> io::Result<UnixStream> 
     UnixStream::connect(socket_path(&dir, socket)).await
 }
 
-/// Kills the process at the other end of a connection.
+/// The process at the other end of a connection.
+fn pid_of(process: &UnixStream) -> Option<Pid> {
+    Pid::from_raw(process.peer_cred().ok()?.pid()?)
+}
+
 pub(super) fn kill(process: &UnixStream) {
-    let pid = process
-        .peer_cred()
-        .ok()
-        .and_then(|peer| Pid::from_raw(peer.pid()?));
-    if let Some(pid) = pid {
+    if let Some(pid) = pid_of(process) {
         rustix::process::kill_process(pid, Signal::KILL).ok();
     }
+}
+
+/// Whether a signal has stopped the process.
+fn is_stopped(pid: Pid) -> bool {
+    let status = std::fs::read_to_string(format!("/proc/{}/status", pid.as_raw_nonzero()));
+    status.is_ok_and(|status| status.contains("\nState:\tT"))
 }
 
 impl Monitor {
@@ -121,39 +129,44 @@ impl Monitor {
 
     /// Talks to the process until the connection breaks, or there is a reason to restart it.
     async fn follow(&mut self, process: &mut UnixStream) -> io::Result<&'static str> {
+        let pid = pid_of(process);
         let (reader, mut writer) = process.split();
         let mut lines = BufReader::new(reader).lines();
         // Seconds are counted, so that an agent that was frozen itself does not blame the process.
         let mut seconds = tokio::time::interval(SECOND);
         seconds.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (mut silent, mut failed) = (0, 0);
+        let mut health = Health::default();
         let (mut sent, mut latest) = (Desired::default(), None::<Status>);
         loop {
             let mut desired = self.desired.borrow_and_update().clone();
             desired.node.clone_from(&self.settings.node);
             desired.build.clone_from(&self.settings.build);
             desired.key = (self.settings.key)().unwrap_or_else(|_| sent.key.clone());
-            if desired != sent && silent < SILENT_SECONDS {
+            if desired != sent && health.silent_seconds < SILENT_SECONDS {
                 write_line(&mut writer, &desired).await?;
                 sent = desired.clone();
             }
-            if let Some(reason) = reason_to_restart(&desired, latest.as_ref(), silent, failed) {
+            if let Some(reason) = reason_to_restart(&desired, latest.as_ref(), health) {
                 return Ok(reason);
             }
             tokio::select! {
                 line = lines.next_line() => {
-                    silent = 0;
+                    health.silent_seconds = 0;
                     let status = serde_json::from_str(&line?.unwrap_or_default())?;
                     self.publish(latest.insert(status).clone());
                 }
                 Ok(()) = self.desired.changed() => {}
                 _ = seconds.tick() => {
-                    silent += 1;
+                    health.silent_seconds += 1;
+                    health.is_stopped = health.silent_seconds >= SILENT_SECONDS && pid.is_some_and(is_stopped);
                     let is_failed = latest.as_ref().is_some_and(|status| status.report.is_failed);
-                    failed = if is_failed { failed + 1 } else { 0 };
+                    health.failed_seconds = if is_failed { health.failed_seconds + 1 } else { 0 };
                 }
             }
-            if let Some(status) = latest.clone().filter(|_| silent >= SILENT_SECONDS) {
+            if let Some(status) = latest
+                .clone()
+                .filter(|_| health.silent_seconds >= SILENT_SECONDS)
+            {
                 let mut report = Report::default();
                 report.problem = Some("the volume process does not answer".into());
                 self.publish(Status { report, ..status });
@@ -162,25 +175,121 @@ impl Monitor {
     }
 }
 
+/// What the monitor has observed besides statuses.
+#[derive(Clone, Copy, Default)]
+struct Health {
+    silent_seconds: u32,
+    failed_seconds: u32,
+    is_stopped: bool,
+}
+
 fn reason_to_restart(
     desired: &Desired,
     status: Option<&Status>,
-    silent_seconds: u32,
-    failed_seconds: u32,
+    health: Health,
 ) -> Option<&'static str> {
-    if silent_seconds >= HUNG_SECONDS {
+    let patience = if health.is_stopped {
+        STOPPED_SECONDS
+    } else {
+        LAST_RESORT_SECONDS
+    };
+    if health.silent_seconds >= patience {
         return Some("it does not answer");
     }
     let status = status?;
+    let assigned = desired
+        .assignment
+        .as_ref()
+        .map(|assignment| &assignment.placement);
+    let placement = assigned.or(status.report.placement.as_ref())?;
+    let is_primary = placement.primary == desired.node;
     if status.opened.is_some() {
-        let is_demoted = desired.assignment.as_ref()?.placement.primary != desired.node;
-        return (is_demoted && silent_seconds >= SILENT_SECONDS)
+        return (!is_primary && health.silent_seconds >= SILENT_SECONDS)
             .then_some("it does not answer, and another node has taken over");
     }
-    if failed_seconds >= FAILED_SECONDS {
+    // A new run of the primary would make the healthy copy stale, and overwrite it from the failing disk.
+    let awaits_failover = is_primary && placement.in_sync().count() > 1;
+    let patience = if awaits_failover {
+        LAST_RESORT_SECONDS
+    } else {
+        FAILED_SECONDS
+    };
+    if health.failed_seconds >= patience {
         return Some("its copy has failed");
     }
-    let is_writer = status.report.placement.as_ref()?.writer == status.report.run;
-    let is_used = is_writer || desired.open == Some(true) || desired.snapshot.is_some();
+    let is_used =
+        placement.writer.is_some() || desired.open == Some(true) || desired.snapshot.is_some();
     (status.build != desired.build && !is_used).then_some("it runs another build")
+}
+
+#[cfg(test)]
+mod tests {
+    use skiff_api::volume::replication::{ImageId, Placement};
+
+    use super::*;
+    use crate::Opened;
+
+    #[test]
+    fn a_process_is_restarted_only_when_that_can_help() {
+        let silent = |silent_seconds, is_stopped| Health {
+            silent_seconds,
+            is_stopped,
+            ..Health::default()
+        };
+        let failed = |failed_seconds| Health {
+            failed_seconds,
+            ..Health::default()
+        };
+        let rows = [
+            (
+                "the primary waits for its disk",
+                "a",
+                true,
+                silent(60, false),
+                false,
+            ),
+            ("the primary is stopped", "a", true, silent(60, true), true),
+            (
+                "the primary hangs for good",
+                "a",
+                true,
+                silent(300, false),
+                true,
+            ),
+            ("a deposed primary hangs", "b", true, silent(5, false), true),
+            (
+                "a failed primary awaits the failover",
+                "a",
+                false,
+                failed(60),
+                false,
+            ),
+            ("a failed secondary", "b", false, failed(15), true),
+        ];
+        for (name, node, is_open, health, is_restarted) in rows {
+            let mut placement = Placement::new("a", 1);
+            placement.copies = ["a", "b"]
+                .map(|node| (node.into(), Some(ImageId(1))))
+                .into();
+            let opened = is_open.then(|| Opened {
+                file: PathBuf::new(),
+                id: 1,
+                size_bytes: 1,
+            });
+            let mut status = Status {
+                opened,
+                ..Status::default()
+            };
+            status.report.placement = Some(placement);
+            let desired = Desired {
+                node: node.into(),
+                ..Desired::default()
+            };
+            assert_eq!(
+                reason_to_restart(&desired, Some(&status), health).is_some(),
+                is_restarted,
+                "{name}"
+            );
+        }
+    }
 }
