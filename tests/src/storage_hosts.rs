@@ -66,6 +66,15 @@ impl StorageHosts {
             }
             hosts.start_agent(host);
         }
+        wait::until("the nodes can hold copies", RECOVERY_MAX, || {
+            let nodes = hosts.send(&Call::get("/api/v1/nodes"))?;
+            let count = items(&nodes)
+                .filter(|node| {
+                    node["metadata"]["annotations"]["skiff.io/replication-port"].is_string()
+                })
+                .count();
+            (count == HOSTS).then_some(()).ok_or(format!("{count} can"))
+        });
         hosts.world.cluster.wait_for_nodes(HOSTS);
         hosts
     }
@@ -135,9 +144,15 @@ impl StorageHosts {
             self.world.hosts().plug(host, "down");
             self.world.cluster.agent(&format!("n{host}")).kill();
             self.world.cluster.process(host).kill();
-            self.disks.get(host).into_iter().for_each(Disk::power_off);
+        }
+        // This must come first, because the pid files are on the disks.
+        for &host in hosts {
             copies::signal(&self.data_dir(host), Signal::KILL);
         }
+        hosts
+            .iter()
+            .filter_map(|host| self.disks.get(*host))
+            .for_each(Disk::power_off);
     }
 
     /// Boots a host after [`Self::power_off`].

@@ -68,7 +68,7 @@ pub(crate) const SUITES: &[Suite] = &[
     ("network_services", &[Nodes, Dig]),
     ("network_shared", &[Docker, Busybox, Network, Curl]),
     ("partitions", &[Hosts]),
-    ("node_cleanup", &[Docker, Busybox, Network]),
+    ("node_cleanup", &[Docker, Busybox, Network, Mounts]),
     ("pods", &[Docker, Busybox]),
     ("powerloss", &[Mounts]),
     ("recovery", &[Docker, Busybox]),

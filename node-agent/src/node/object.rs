@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value, json};
 use skiff_api::json::{annotation, at, entries};
+use skiff_api::volume::replicated::PORT_ANNOTATION;
 use skiff_api::{BACK_WITHIN, Millis, quantity, schema};
 
 use super::NodeFacts;
@@ -74,9 +75,8 @@ pub fn changes(facts: &NodeFacts, found: &Value) -> Option<Value> {
 /// The merge patch that says whether the node can hold replicated volumes; `None` if that is up to date.
 pub(super) fn replication(facts: &NodeFacts, found: &Value) -> Option<Value> {
     let port = facts.replication_port.map(|port| port.to_string());
-    let differs =
-        annotation(found, "skiff.io/replication-port") != port.as_deref().unwrap_or_default();
-    differs.then(|| json!({"metadata": {"annotations": {"skiff.io/replication-port": port}}}))
+    let differs = annotation(found, PORT_ANNOTATION) != port.as_deref().unwrap_or_default();
+    differs.then(|| json!({"metadata": {"annotations": {PORT_ANNOTATION: port}}}))
 }
 
 /// The merge patch for the Node's status; `None` if it is up to date.

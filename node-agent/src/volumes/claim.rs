@@ -76,9 +76,8 @@ impl ResolvedVolume {
     pub(crate) fn read(volume: &Volume, persistent: &Value) -> Option<Self> {
         let spec = at(persistent, "/spec");
         let field = |pointer| text(spec, pointer).to_owned();
-        let source = if text(spec, "/csi/driver") == "replicated.skiff.io" {
-            let name = Some(field("/csi/volumeHandle"));
-            Source::Replicated(name.filter(|name| skiff_api::volume::is_directory_name(name))?)
+        let source = if let Some(name) = skiff_api::volume::replicated::image(persistent) {
+            Source::Replicated(name.into())
         } else if let Some(name) = skiff_api::volume::directory(persistent) {
             Source::Managed(name.into())
         } else if spec.get("local").is_some() {

@@ -21,7 +21,7 @@ const ANNOTATIONS: [&str; 11] = [
     "compose.skiff.io/directories",
     "compose.skiff.io/sysctls",
     "skiff.io/devices",
-    "skiff.io/replication-port",
+    skiff_api::volume::replicated::PORT_ANNOTATION,
     "network.skiff.io/gateway",
     "network.skiff.io/mode",
     "network.skiff.io/vtep",
