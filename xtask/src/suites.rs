@@ -38,7 +38,7 @@ pub(crate) const SUITES: &[Suite] = &[
     ("harness", &[Docker, Busybox, Kubectl, Mounts, SecondDocker]),
     ("hosts_address", &[Nodes, Clients, Kubectl]),
     ("hosts_address::full", &[Machines]),
-    ("hosts_backups", &[Nodes, Shop, Curl, S3, Restic, Postgres]),
+    ("hosts_backups", &[Nodes, Mounts, Shop, Curl, S3, Restic, Postgres]),
     ("hosts_docker", &[Nodes, Shop, Ufw, Registry]),
     ("hosts_docker::full", &[Docker26]),
     ("hosts_failover", &[Nodes, PowerCuts]),

@@ -53,7 +53,6 @@ fn skiff_and_restic_restore_content_and_metadata() {
         ),
         (9, Some(7), "a=b")
     );
-    assert!(snapshot.finished > snapshot.time);
     fixture.restore(&snapshot).unwrap();
     assert_eq!(
         fixture.ask::<Vec<Snapshot>>(Operation::List).unwrap(),
@@ -120,6 +119,7 @@ fn scattered_pages_and_inserted_bytes_upload_little() {
     fixture.write("dump", &dump);
     let last = fixture.back_up().unwrap();
     assert!(last.added_bytes < size as u64 / 20, "{last:?}");
+    assert!(last.finished > last.time);
     fixture.assert_current(&last);
 }
 
