@@ -149,12 +149,12 @@ fn list(catalog: &Catalog, id: Option<&str>, output: Output) -> Result<(), CliEr
         (None, None) => {}
     }
     let mut table = Table::new(&[
-        "ID", "TIME", "AGE", "SCHEDULE", "CLUSTER", "STATUS", "CLAIMS", "SIZE", "ADDED",
+        "ID", "FINISHED", "AGE", "SCHEDULE", "CLUSTER", "STATUS", "CLAIMS", "SIZE", "ADDED",
     ]);
     for backup in &catalog.items {
         table.row(vec![
             backup.id.clone(),
-            backup.time.clone(),
+            backup.ended.clone(),
             age::since(&backup.time, age::now()),
             backup.schedule.clone(),
             if backup.cluster == catalog.cluster {

@@ -136,7 +136,7 @@ pub(crate) struct BackupRestoreArgs {
     /// Restore under this name; a claim may be given as NAMESPACE/NAME
     #[arg(long = "as", value_name = "NAME")]
     pub new_name: Option<String>,
-    /// Use the newest backup up to this time: 2026-03-01T14:00Z, or an age such as 2h
+    /// Use the newest backup finished by this time: 2026-03-01T14:00Z, or an age such as 2h
     #[arg(long, value_name = "TIME", conflicts_with = "id")]
     pub at: Option<String>,
     /// Use the backup with this ID

@@ -156,6 +156,7 @@ fn describe(snapshot: Snapshot) -> (Labels, Data) {
     const WARNINGS_MAX: usize = 3;
     let data = Data {
         snapshot: snapshot.id,
+        ended: snapshot.finished.rfc3339(),
         bytes: snapshot.bytes,
         added_bytes: snapshot.added_bytes,
         paused_millis: snapshot.paused_millis,

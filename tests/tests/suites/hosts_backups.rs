@@ -102,7 +102,7 @@ mod full {
             shop_hosts(Cluster::server_on(Hosts::new(2)), 2, "n"),
         );
         let cluster = &world.cluster;
-        cluster.skiff("create namespace shop").ok();
+        create_namespace(cluster, "shop");
         let load = start_database(cluster, class);
         schedule(cluster, &minio);
         let taken = Vec::from_iter((0..count).map(|_| {
@@ -242,6 +242,11 @@ fn apply(cluster: &Cluster, namespace: &str, object: &Value) -> CommandOutput {
         "apply -n {namespace} -f {}",
         cluster.file("object.json", &object.to_string())
     ))
+}
+
+fn create_namespace(cluster: &Cluster, name: &str) {
+    let namespace = json!({"metadata": {"name": name}});
+    cluster.api().create("/api/v1/namespaces", &namespace);
 }
 
 fn set_hook(cluster: &Cluster, namespace: &str, script: Option<&str>) {

@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ring::digest::{SHA256, digest};
 use serde::Serialize;
 use serde_json::{Value, json};
+use skiff_api::volume::replicated::PORT_ANNOTATION;
 use skiff_api::{Key, Kind, json};
 use skiff_client::{Client, ClientError, DeleteOptions, ListOptions};
 use skiff_control_plane::backup::scheduled::policy::{self, RestoreRecord, catalog::Backup};
@@ -71,6 +72,8 @@ struct Nodes {
     ready: BTreeSet<String>,
     /// Those that accept any pod.
     open: BTreeSet<String>,
+    /// Those that can hold replicated volumes.
+    replicating: BTreeSet<String>,
     /// `--map-node`.
     map: BTreeMap<String, String>,
 }
@@ -89,6 +92,8 @@ impl Nodes {
             let is_open = is_ready
                 && !json::flag(&node, "/spec/unschedulable")
                 && json::len(&node, "/spec/taints") == 0;
+            let can_replicate = !json::annotation(&node, PORT_ANNOTATION).is_empty();
+            nodes.replicating.extend(can_replicate.then(name));
             nodes.all.insert(name());
             nodes.ready.extend(is_ready.then(name));
             nodes.open.extend(is_open.then(name));
@@ -212,7 +217,7 @@ impl Restore<'_> {
         record.earlier = fills()
             .filter_map(|fill| Some(fill.source?.0.to_owned()))
             .collect();
-        let old: BTreeSet<&str> = fills().filter_map(|fill| fill.node).collect();
+        let old: BTreeSet<&str> = fills().filter_map(|fill| fill.node.as_deref()).collect();
         let Nodes {
             ready, open, map, ..
         } = self.nodes;

@@ -323,9 +323,32 @@ impl RestoreRecord {
     }
 }
 
-/// The IDs of the backups that unfinished restores need.
+/// The backups that a schedule removes now. `origin` is the name of the cluster and of the schedule.
 #[must_use]
-pub fn being_restored(state: &State, now: Millis) -> BTreeSet<String> {
+pub fn expired<'a>(
+    state: &State,
+    origin: (&str, &str),
+    all: &'a [Backup],
+    now: Millis,
+) -> Vec<&'a Backup> {
+    let schedule = Stored::get(state, origin.1).and_then(|stored| stored.schedule.ok());
+    let latest = all
+        .iter()
+        .rfind(|one| one.origin() == origin && one.began() <= now);
+    let mut expired = match schedule.zip(latest) {
+        // Otherwise the backups of a deleted namespace would be replaced by empty ones.
+        Some((schedule, latest)) if schedule.namespaces.is_subset(&latest.namespaces) => {
+            schedule.retention.expired(all, latest)
+        }
+        Some(_) | None => Vec::new(),
+    };
+    let needed = being_restored(state, now);
+    expired.retain(|one| !needed.contains(&one.id));
+    expired
+}
+
+/// The IDs of the backups that unfinished restores need.
+fn being_restored(state: &State, now: Millis) -> BTreeSet<String> {
     let records = named(state, RESTORE).into_iter();
     records
         .filter_map(|(_, config)| RestoreRecord::read(&config.to_value(), now))

@@ -11,10 +11,10 @@ use crate::nodes::streams::PodLink;
 /// How much of the end of a hook's standard error is kept.
 const OUTPUT_BYTES_MAX: usize = 500;
 
-/// Runs the pod's hook, and returns whether it has one.
-pub(super) async fn run(nodes: &Nodes, pod: &Object, output: &mut Vec<u8>) -> Result<bool, String> {
+/// Runs the pod's hook, if it has one.
+pub(super) async fn run(nodes: &Nodes, pod: &Object, output: &mut Vec<u8>) -> Result<(), String> {
     let Some(hook) = Hook::of(&pod.to_value())? else {
-        return Ok(false);
+        return Ok(());
     };
     let link = PodLink {
         nodes: nodes.clone(),
@@ -40,7 +40,7 @@ pub(super) async fn run(nodes: &Nodes, pod: &Object, output: &mut Vec<u8>) -> Re
         output.drain(..output.len().saturating_sub(OUTPUT_BYTES_MAX));
     };
     match timeout(hook.timeout, session.wait(keep)).await {
-        Ok(End::Exited(0)) => Ok(true),
+        Ok(End::Exited(0)) => Ok(()),
         Ok(End::Exited(code)) => Err(format!("it exited with code {code}")),
         Ok(End::Failed(why)) => Err(why),
         Err(_) => Err(format!(

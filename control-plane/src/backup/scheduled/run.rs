@@ -31,7 +31,7 @@ struct Runner<'a> {
     schedule: &'a Schedule,
     run: &'a mut Run,
     /// The result of each pod's hook, which runs once even if the pod has several claims.
-    hooks: BTreeMap<Uid, Result<bool, String>>,
+    hooks: BTreeMap<Uid, Result<(), String>>,
 }
 
 pub(super) async fn perform(backups: &Backups, stored: &Stored) -> Run {
@@ -96,17 +96,27 @@ impl Runner<'_> {
 
     async fn back_up(&mut self) -> io::Result<()> {
         let repository = self.open().await?;
-        let (mut backup, claims) = self.save_objects(&repository).await?;
-        for claim in claims {
-            if let Err(error) = self.save_claim(&repository, &mut backup, &claim).await {
-                self.run
-                    .errors
-                    .push(format!("claim {}: {error}", name_of(claim.key())));
+        let mut is_full = false;
+        match self.save_objects(&repository).await {
+            Ok((mut backup, claims)) => {
+                for claim in claims {
+                    if let Err(error) = self.save_claim(&repository, &mut backup, &claim).await {
+                        is_full |= error.kind() == io::ErrorKind::StorageFull;
+                        self.run
+                            .errors
+                            .push(format!("claim {}: {error}", name_of(claim.key())));
+                    }
+                }
+                self.run.backup = Some(backup);
             }
+            // Retention must still run, or nothing would ever free space.
+            Err(error) if error.kind() == io::ErrorKind::StorageFull => {
+                is_full = true;
+                self.run.errors.push(error.to_string());
+            }
+            Err(error) => return Err(error),
         }
-        let expired = self.expire(&repository, &backup).await;
-        self.run.backup = Some(backup);
-        match expired {
+        match self.expire(&repository, is_full).await {
             Err(error) if error.kind() == io::ErrorKind::ResourceBusy => {
                 self.run
                     .warnings
@@ -194,6 +204,12 @@ impl Runner<'_> {
                 .insert(name_of(claim.key()), Claim { state, data: None });
             claims.extend((state == Coverage::Missing).then_some(claim));
         }
+        // A slow hook must not delay the claims that have none.
+        claims.sort_by_cached_key(|claim| {
+            contents::running_users(&state, claim.key())
+                .iter()
+                .any(contents::has_hook)
+        });
         let list = as_list(&objects);
         let store = || {
             let new = NewSnapshot {
@@ -235,12 +251,16 @@ impl Runner<'_> {
         let volume = volume.ok_or_else(|| {
             io::Error::other("it has no volume: it was deleted, or its restore is unfinished")
         })?;
-        let has_hook = self
-            .run_hooks(claim.key())
-            .await
-            .map_err(io::Error::other)?;
+        let pods = contents::running_users(&self.state(), claim.key());
+        let has_hook = contents::hooks_replace_pause(&pods, &claim.key().name);
+        for warning in pods.iter().filter_map(contents::split_warning) {
+            if !self.run.warnings.contains(&warning) {
+                self.run.warnings.push(warning);
+            }
+        }
+        self.run_hooks(pods).await.map_err(io::Error::other)?;
         let progress = self.step(&format!("Backing up claim {name}"));
-        let pause_max = (!has_hook).then_some(self.schedule.pause_max);
+        let pause_max = (!has_hook).then(|| contents::pause_max(claim, self.schedule.pause_max));
         let copy = || {
             let new = NewSnapshot {
                 time: now(),
@@ -259,9 +279,7 @@ impl Runner<'_> {
         Ok(())
     }
 
-    /// Runs the hooks of the claim's pods, and returns whether there was one.
-    async fn run_hooks(&mut self, claim: &Key) -> Result<bool, String> {
-        let (pods, mut has_hook) = (contents::running_users(&self.state(), claim), false);
+    async fn run_hooks(&mut self, pods: Vec<Object>) -> Result<(), String> {
         for pod in pods {
             let (name, uid, mut output) = (name_of(pod.key()), &pod.meta().uid, Vec::new());
             let result = match self.hooks.remove(uid) {
@@ -277,36 +295,30 @@ impl Runner<'_> {
                     .insert(name.clone(), shorten(&String::from_utf8_lossy(&output)));
             }
             self.hooks.insert(uid.clone(), result.clone());
-            has_hook |=
-                result.map_err(|why| format!("the backup hook of pod {name} failed: {why}"))?;
+
+            result.map_err(|why| format!("the backup hook of pod {name} failed: {why}"))?;
         }
-        Ok(has_hook)
+        Ok(())
     }
 
-    async fn expire(&mut self, repository: &Repository, latest: &Backup) -> io::Result<()> {
-        // Otherwise the backups of a deleted namespace would be replaced by empty ones.
-        if !self.schedule.namespaces.is_subset(&latest.namespaces) {
-            return Ok(());
-        }
+    async fn expire(&mut self, repository: &Repository, is_full: bool) -> io::Result<()> {
         let progress = self.step("Removing expired backups");
         let all = list(repository, &progress).await?;
-        // The user may have raised the retention during the run.
-        let current =
-            Stored::get(&self.state(), &self.stored.name).and_then(|stored| stored.schedule.ok());
-        let mut expired = current
-            .map(|schedule| schedule.retention.expired(&all, latest))
-            .unwrap_or_default();
-        let needed = policy::being_restored(&self.state(), now());
-        expired.retain(|one| !needed.contains(&one.id));
-        if expired.is_empty() {
-            return Ok(());
-        }
+        // The current settings apply: the user may have raised the retention during the run.
+        let expired = policy::expired(
+            &self.state(),
+            (&cluster_name(&self.state()), &self.stored.name),
+            &all,
+            now(),
+        );
         let snapshots: Vec<String> = expired
             .iter()
             .flat_map(|one| one.snapshots())
             .map(|data| data.snapshot.clone())
             .collect();
-        repository.forget(&snapshots).await?;
+        if !snapshots.is_empty() {
+            repository.forget(&snapshots).await?;
+        }
         self.run.removed_backups = expired.len();
         let pruned = self
             .stored
@@ -314,7 +326,9 @@ impl Runner<'_> {
             .last_pruned
             .as_deref()
             .and_then(Millis::parse);
-        if pruned.is_none_or(|at| now().since(at) >= PRUNE_EVERY) {
+        if is_full
+            || (!expired.is_empty() && pruned.is_none_or(|at| now().since(at) >= PRUNE_EVERY))
+        {
             self.run.pruned_bytes = Some(repository.prune(&progress).await?.removed_bytes);
         }
         Ok(())

@@ -39,7 +39,7 @@ fn repository(cluster: &Cluster) -> PathBuf {
 }
 
 fn create_objects(cluster: &Cluster) {
-    cluster.skiff("create namespace app").ok();
+    create_namespace(cluster, "app");
     let mut database = given::stateful_set("db", DATABASE, "local", "1Gi");
     database["metadata"]["annotations"] = json!({"skiff.io/reload": "true"});
     database["spec"]["template"]["spec"]["containers"][0]["envFrom"] =
@@ -190,7 +190,7 @@ fn a_deleted_namespace_comes_back(cluster: &Cluster) {
 
 fn an_interrupted_copy_is_continued(cluster: &Cluster, older: &Value) {
     // This pod would start as soon as its claim exists.
-    cluster.skiff("create namespace copy").ok();
+    create_namespace(cluster, "copy");
     let mut eager = given::pod("eager", DATABASE);
     eager["spec"]["volumes"] =
         json!([{"name": "data", "persistentVolumeClaim": {"claimName": "data-db-0"}}]);

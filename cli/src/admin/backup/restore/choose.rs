@@ -108,7 +108,7 @@ pub(super) fn newest<'a>(
     let is_all = matches!(scope, Scope::All);
     let fits = |one: &&Backup| {
         scope.is_in(one)
-            && at.is_none_or(|at| one.began() <= at)
+            && at.is_none_or(|at| Millis::parse(&one.ended).is_some_and(|ended| ended <= at))
             && schedule.is_none_or(|name| one.schedule == name)
     };
     let origin = |one: &'a Backup| (&one.cluster, is_all.then_some(&one.schedule));

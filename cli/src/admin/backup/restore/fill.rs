@@ -10,7 +10,7 @@ use skiff_control_plane::backup::scheduled::Operation;
 use skiff_control_plane::backup::scheduled::policy::contents::AWAITING_DATA;
 
 use super::choose::{Scope, claim_name};
-use super::plan::{Item, label};
+use super::plan::{Fill, Item, label, node_of};
 use super::{Filled, Restore};
 use crate::output::error::CliError;
 use crate::output::print;
@@ -95,10 +95,17 @@ impl Restore<'_> {
     }
 
     pub(super) async fn fill(&mut self, item: &Item<'_>, live: &Value) -> Result<(), CliError> {
-        let (Some(fill), false) = (&item.fill, self.is_filled(live)) else {
+        let Some(fill) = &item.fill else {
             return Ok(());
         };
         let claim = claim_name(&item.key);
+        if self.is_filled(live) {
+            self.report.warnings.push(format!(
+                "claim {claim} is left as it is, because an earlier attempt filled it; to fill it again, delete the {} if it remains, and repeat the restore",
+                label(&self.record_key)
+            ));
+            return Ok(());
+        }
         if is_bound(live) && !self.replaces_data() {
             self.report.warnings.push(format!(
                 "the data of claim {claim} is NOT restored, because the claim exists; to replace it, stop its pods and pass --overwrite"
@@ -111,7 +118,7 @@ impl Restore<'_> {
         let mut previous_data = None;
         if !self.args.dry_run {
             print::note(&format!("Restoring the data of claim {claim}"));
-            let node = self.node_for(fill.node, live).await?;
+            let node = self.node_for(fill, live).await?;
             let copy = self.copy(&item.key, node, &data.snapshot).await?;
             self.record
                 .filled
@@ -128,21 +135,17 @@ impl Restore<'_> {
     }
 
     /// A claim stays on its present node if that is ready, unless `--map-node` says otherwise.
-    async fn node_for(&self, old: Option<&str>, claim: &Value) -> Result<Option<String>, CliError> {
+    async fn node_for(&self, fill: &Fill<'_>, claim: &Value) -> Result<Option<String>, CliError> {
         let present: Value = match volume::volume_ref(claim).filter(|_| is_bound(claim)) {
             Some(key) => self.client.get(&key).await?,
             None => Value::Null,
         };
-        let present = volume::node(&present).and_then(|node| self.nodes.ready.get(node));
-        Ok(old
-            .and_then(|old| {
-                self.nodes
-                    .map
-                    .get(old)
-                    .or(present)
-                    .or(self.record.nodes.get(old))
-            })
-            .cloned())
+        let present = node_of(&present).and_then(|node| self.nodes.ready.get(&node));
+        let old = fill.node.as_deref().unwrap_or_default();
+        let chosen = present.or(self.record.nodes.get(old));
+        let chosen =
+            chosen.filter(|node| !fill.is_replicated || self.nodes.replicating.contains(*node));
+        Ok(self.nodes.map.get(old).or(chosen).cloned())
     }
 
     /// Returns the name of the reserved PersistentVolume, which then has the claim's previous data, if there was any.

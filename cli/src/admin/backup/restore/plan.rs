@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 use skiff_api::json::{self, at, items, text};
+use skiff_api::volume::replicated::Record;
 use skiff_api::{CustomKind, Key, Kind, volume};
 use skiff_control_plane::backup::scheduled::policy::catalog::{Backup, Coverage, Data};
 use skiff_control_plane::backup::scheduled::policy::contents::{AWAITING_DATA, is_managed};
@@ -68,8 +69,15 @@ pub(super) struct Item<'a> {
 pub(super) struct Fill<'a> {
     /// The ID of the backup and its snapshot; `None` if every backup of the claim failed.
     pub source: Option<(&'a str, &'a Data)>,
-    /// The node that had the directory.
-    pub node: Option<&'a str>,
+    /// The node that had the directory or the primary copy.
+    pub node: Option<String>,
+    pub is_replicated: bool,
+}
+
+/// The node on which a volume's pods run.
+pub(super) fn node_of(volume: &Value) -> Option<String> {
+    let primary = Record::of(volume).map(|record| record.placement.primary);
+    primary.or_else(|| volume::node(volume).map(str::to_owned))
 }
 
 #[derive(Default)]
@@ -277,10 +285,12 @@ impl<'a> Inputs<'a> {
         spec["volumeName"] = json!(AWAITING_DATA);
         let found = choose::source_of(self.backups, self.backup, name);
         let source = found.and_then(|found| Some((found.id.as_str(), found.data_of(name)?)));
-        let node = volume
-            .filter(|volume| volume::directory(volume).is_some())
-            .and_then(volume::node);
-        item.fill = Some(Fill { source, node });
+        let is_replicated = volume.and_then(Record::of).is_some();
+        item.fill = Some(Fill {
+            source,
+            node: volume.and_then(node_of),
+            is_replicated,
+        });
         let Some((id, data)) = source else {
             return Vec::new();
         };

@@ -8,7 +8,7 @@ use super::*;
 fn backup(second: i64, cluster: &str, namespace: &str, has_claim: bool) -> Backup {
     let mut backup = Backup {
         id: second.to_string(),
-        time: Millis(second * 1000).rfc3339(),
+        ended: Millis(second * 1000).rfc3339(),
         cluster: cluster.into(),
         namespaces: [namespace.to_owned()].into(),
         objects: Some(Data::default()),

@@ -20,6 +20,8 @@ pub struct Backup {
     pub id: String,
     /// When the run began, in RFC 3339.
     pub time: String,
+    /// When its last snapshot was finished. It has no data from after that time.
+    pub ended: String,
     /// The schedule's name.
     pub schedule: String,
     /// The cluster's instance name.
@@ -65,6 +67,8 @@ pub enum Coverage {
 pub struct Data {
     /// restic's ID.
     pub snapshot: String,
+    /// When it was finished, in RFC 3339.
+    pub ended: String,
     /// The size of its files.
     pub bytes: u64,
     /// What it added to the repository.
@@ -156,6 +160,7 @@ impl Backup {
 
     /// Adds one of its snapshots.
     pub fn add(&mut self, labels: &Labels, mut data: Data) {
+        self.ended = (&self.ended).max(&data.ended).clone();
         data.hook = labels.contains_key("hook");
         match labels.get("claim") {
             Some(name) => drop(self.claims.insert(

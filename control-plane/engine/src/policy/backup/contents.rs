@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::Value;
 use skiff_api::json::{self, annotation, items, text};
 use skiff_api::volume;
-use skiff_api::{Key, Kind, Object, duration};
+use skiff_api::{Key, Kind, Object, duration, exclusive};
 
 use super::catalog::Coverage;
 use super::{NAMESPACE, PASSWORD, SCHEDULE};
@@ -24,6 +24,8 @@ const HOOK: &str = "skiff.io/backup-hook";
 const HOOK_CONTAINER: &str = "skiff.io/backup-hook-container";
 const HOOK_TIMEOUT: &str = "skiff.io/backup-hook-timeout";
 const DEFAULT_HOOK_TIMEOUT: Duration = Duration::from_secs(600);
+/// A hook holds up all other backups.
+const HOOK_TIMEOUT_MAX: Duration = Duration::from_secs(3600);
 
 /// The starts of the reserved names that hold an administrator's settings. The others belong to one cluster.
 const SETTINGS: [&str; 7] = [
@@ -178,6 +180,48 @@ pub fn running_users(state: &State, claim: &Key) -> Vec<Object> {
         .collect()
 }
 
+/// Whether a pod asks for a hook.
+#[must_use]
+pub fn has_hook(pod: &Object) -> bool {
+    Hook::of(&pod.to_value()) != Ok(None)
+}
+
+/// The claims that a pod writes to without having a hook.
+fn unprepared_claims(pod: &Object) -> BTreeSet<String> {
+    let value = pod.to_value();
+    let written = exclusive::written(json::at(&value, "/spec")).filter(|_| !has_hook(pod));
+    written
+        .filter_map(|(one, _)| volume::claim_name(&value, one))
+        .collect()
+}
+
+/// Whether a claim of these pods needs no pause. One pod's hook says nothing about what another pod writes.
+#[must_use]
+pub fn hooks_replace_pause(pods: &[Object], claim: &str) -> bool {
+    pods.iter().any(has_hook)
+        && !pods
+            .iter()
+            .any(|pod| unprepared_claims(pod).contains(claim))
+}
+
+/// A warning if a pod's data is saved at several instants.
+#[must_use]
+pub fn split_warning(pod: &Object) -> Option<String> {
+    let Key {
+        namespace, name, ..
+    } = pod.key();
+    (unprepared_claims(pod).len() > 1).then(|| {
+        format!("the claims of pod {namespace}/{name} are saved one after another; if they must match, give it a {HOOK}")
+    })
+}
+
+/// The longest pause for a claim. Its annotation can lower the schedule's limit, but not turn the pause off.
+#[must_use]
+pub fn pause_max(claim: &Object, limit: Duration) -> Duration {
+    let own = duration::parse(annotation(&claim.to_value(), "skiff.io/backup-max-pause"));
+    own.map_or(limit, |own| own.min(limit))
+}
+
 /// A command that prepares a pod's claims for a backup.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Hook {
@@ -220,7 +264,10 @@ impl Hook {
             .to_owned();
         let timeout = match annotation(pod, HOOK_TIMEOUT) {
             "" => DEFAULT_HOOK_TIMEOUT,
-            text => duration::parse(text).map_err(|why| format!("{HOOK_TIMEOUT} {why}"))?,
+            text => duration::parse(text)
+                .ok()
+                .filter(|timeout| *timeout <= HOOK_TIMEOUT_MAX)
+                .ok_or_else(|| format!("{HOOK_TIMEOUT} must be a duration of at most 1h"))?,
         };
         Ok(Some(Self {
             container,

@@ -2,11 +2,12 @@
 //! claim which it lacks.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
-use super::catalog::Backup;
+use super::catalog::{Backup, Coverage};
 
 /// Each rule's key in a schedule, and the time format that is equal within one of its periods.
 pub(super) const RULES: [(&str, Option<&str>); 6] = [
@@ -17,6 +18,9 @@ pub(super) const RULES: [(&str, Option<&str>); 6] = [
     ("keep-monthly", Some("%Y %m")),
     ("keep-yearly", Some("%Y")),
 ];
+
+/// How long the last backup of a deleted claim is kept, whatever the rules are.
+const DELETED_CLAIM_LIFE: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// How many periods each rule keeps. Without any rule, everything is kept.
 pub struct Retention {
@@ -37,6 +41,17 @@ impl Retention {
         let ours = || all.iter().rev().filter(is_ours);
         let mut kept = self.kept(ours());
         kept.extend(self.kept(ours().filter(|one| one.complete)));
+        let mut seen = BTreeSet::new();
+        for one in ours().take_while(|one| latest.began().since(one.began()) < DELETED_CLAIM_LIFE) {
+            if one
+                .claims_that_are(Coverage::Saved)
+                .filter(|claim| seen.insert(*claim))
+                .count()
+                > 0
+            {
+                kept.insert(&one.id);
+            }
+        }
         for claim in latest.claims.keys() {
             kept.extend(self.kept(ours().filter(|one| one.data_of(claim).is_some())));
         }

@@ -151,6 +151,53 @@ fn backups_of_others_never_expire() {
     assert_eq!(kept(json!({"keep-last": "1"}), &all), [0, 1, 3]);
 }
 
+#[test]
+fn the_last_backup_of_a_deleted_claim_stays_for_a_week() {
+    for (now, expected) in [(10_000, vec![1, 10_000]), (10_100, vec![10_100])] {
+        let mut all = [0, 1, now].map(|time| backup(time, "ab"));
+        all[2].claims.remove("b");
+        assert_eq!(kept(json!({"keep-last": "1"}), &all), expected);
+    }
+}
+
+#[test]
+fn an_unfinished_restore_and_a_missing_namespace_hold_back_retention() {
+    let all = [0, 1, 2].map(|time| Backup {
+        schedule: "s".into(),
+        ..backup(time, "ab")
+    });
+    let mut record = object("ConfigMap", NAMESPACE, &format!("{RESTORE}a"));
+    record["data"] = json!({"record": json!({"updated": START, "backup": "0"}).to_string()});
+    for (namespaces, now, expected) in [("", 2, "1"), ("", 3000, "10"), ("gone", 3000, "")] {
+        let schedule = stored(json!({"keep-last": "1", "namespaces": namespaces}));
+        let state = state_of([schedule.object.to_value(), record.clone()]);
+        let found = expired(&state, ("", "s"), &all, minute(now));
+        assert_eq!(
+            String::from_iter(found.iter().map(|one| &*one.id)),
+            expected
+        );
+    }
+}
+
+#[test]
+fn a_writer_without_a_hook_is_paused() {
+    let pod = |hook, is_read_only| {
+        let mut pod = object("Pod", "d", "p");
+        pod["metadata"]["annotations"] = json!({"skiff.io/backup-hook": hook});
+        pod["spec"] = json!({"volumes": [{"name": "v", "persistentVolumeClaim": {"claimName": "c"}}],
+            "containers": [{"name": "m", "volumeMounts": [{"name": "v", "readOnly": is_read_only}]}]});
+        Object::from_value(pod).unwrap()
+    };
+    assert!(contents::hooks_replace_pause(
+        &[pod("dump", false), pod("", true)],
+        "c"
+    ));
+    assert!(!contents::hooks_replace_pause(
+        &[pod("dump", true), pod("", false)],
+        "c"
+    ));
+}
+
 proptest! {
     #[test]
     fn partial_runs_never_displace_the_last_good_backups(runs in prop::collection::vec("a?b?", 1..20)) {
