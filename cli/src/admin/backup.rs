@@ -79,7 +79,7 @@ async fn now(cluster: &Cluster, name: Option<&str>, output: Output) -> Result<()
     for (pod, text) in &run.hook_output {
         print::note(&format!("The hook of pod {pod} wrote: {text}"));
     }
-    fail_on(&run.errors)
+    fail_on(&run.errors, "the run failed")
 }
 
 /// Shows the progress of a schedule until a run has served the request with this number.
@@ -125,11 +125,14 @@ fn is_temporary(error: &ClientError) -> bool {
 }
 
 /// Prints the errors, and fails if there is one.
-fn fail_on(errors: &[String]) -> Result<(), CliError> {
+fn fail_on(errors: &[String], summary: &str) -> Result<(), CliError> {
     errors
         .iter()
         .for_each(|error| print::error(&CliError::Failed(error.clone())));
-    errors.is_empty().then_some(()).ok_or(CliError::Reported)
+    errors
+        .is_empty()
+        .then_some(())
+        .ok_or_else(|| CliError::Failed(summary.into()))
 }
 
 fn by_id<'a>(catalog: &'a Catalog, id: &str) -> Result<&'a Backup, CliError> {
@@ -262,5 +265,5 @@ fn report_verification(found: &Verification, output: Output) -> Result<(), CliEr
             size(found.read_bytes)
         ))?,
     }
-    fail_on(&errors)
+    fail_on(&errors, "the verification failed")
 }

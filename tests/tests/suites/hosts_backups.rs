@@ -23,8 +23,8 @@ const REPOSITORY: &str = "s3://plain/shop";
 fn one_command_brings_the_shop_back_after_all_hosts_are_wiped() {
     let minio = Minio::start();
     let acknowledged = {
-        let mut old = shop_hosts(Cluster::servers_on(Hosts::new(3)), 3, "old");
-        let cluster = &mut old.cluster;
+        let old = shop_hosts(Cluster::server_on(Hosts::new(3)), 3, "old");
+        let cluster = &old.cluster;
         cluster.skiff("apply -f manifests/shop").ok();
         cluster
             .skiff("scale deployment/front -n shop --replicas 1")
@@ -32,7 +32,7 @@ fn one_command_brings_the_shop_back_after_all_hosts_are_wiped() {
         let load = start_database(cluster, "local");
         schedule(cluster, &minio);
         let acknowledged = load.acknowledged();
-        back_up_across_a_leader_change(cluster);
+        cluster.skiff("backup now").ok();
         acknowledged
     };
     let new = shop_hosts(Cluster::server_on(Hosts::new(2)), 2, "new");
@@ -63,27 +63,45 @@ fn one_command_brings_the_shop_back_after_all_hosts_are_wiped() {
     check_bucket(cluster, &minio);
 }
 
-/// The request goes through a follower, and the leader changes while a hook holds up the run.
-fn back_up_across_a_leader_change(cluster: &Cluster) {
-    set_hook(cluster, "shop", Some("sleep 600"));
-    let follower = (cluster.leader() + 1) % 3;
-    std::thread::scope(|scope| {
-        let now = scope.spawn(|| cluster.skiff_at(follower, "backup now"));
-        shows(cluster, "backup schedule", "Preparing pod shop/db-0");
-        set_hook(cluster, "shop", None);
-        cluster.skiff("cluster transfer").ok();
-        now.join().unwrap().ok();
-    });
-    let all = backups(cluster);
-    assert_eq!(all[0]["complete"], false, "the interrupted run");
-    assert!(
-        all.last().unwrap()["claims"]["shop/data-db-0"]["data"]["pausedMillis"].is_u64(),
-        "{all:?}"
-    );
-}
-
 mod full {
     use super::*;
+
+    /// The request goes through a follower, and the leader changes while a hook holds up the run.
+    #[test]
+    fn a_new_leader_repeats_the_run() {
+        let mut world = World::without_nodes(Cluster::servers_on(Hosts::new(3)), 1);
+        world.start_agent(0, &[]);
+        let cluster = &world.cluster;
+        create_namespace(cluster, "shop");
+        apply(
+            cluster,
+            "shop",
+            &given::stateful_set("db", given::FOREVER, "local", "1Gi"),
+        )
+        .ok();
+        cluster.wait_for_pods("shop", "app=db", 1);
+        let password = cluster.file("password", PASSWORD_FILE);
+        cluster
+            .skiff(&format!(
+                "backup schedule main --to node/n0 --suspend --password-file {password}"
+            ))
+            .ok();
+        set_hook(cluster, "shop", Some("sleep 600"));
+        let follower = (cluster.leader() + 1) % 3;
+        std::thread::scope(|scope| {
+            let now = scope.spawn(|| cluster.skiff_at(follower, "backup now"));
+            shows(cluster, "backup schedule", "Preparing pod shop/db-0");
+            set_hook(cluster, "shop", None);
+            cluster.skiff("cluster transfer").ok();
+            now.join().unwrap().ok();
+        });
+        let all = backups(cluster);
+        assert_eq!(all[0]["complete"], false, "the interrupted run");
+        assert!(
+            all.last().unwrap()["claims"]["shop/data-db-0"]["data"]["pausedMillis"].is_u64(),
+            "{all:?}"
+        );
+    }
 
     #[test]
     fn backups_of_a_local_database_under_load_are_consistent() {
@@ -286,5 +304,5 @@ fn shows(cluster: &Cluster, line: &str, words: &str) {
 
 #[track_caller]
 fn refuses(said: CommandOutput, words: &str) {
-    assert!(said.code == 1 && said.err.contains(words), "{said:?}");
+    assert!(said.code != 0 && said.err.contains(words), "{said:?}");
 }

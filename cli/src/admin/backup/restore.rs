@@ -258,12 +258,7 @@ impl Report {
         self.warnings
             .iter()
             .for_each(|warning| print::warning(warning));
-        fail_on(&self.errors).map_err(|_| {
-            CliError::Failed(
-                "the restore is incomplete; repair the causes, and run the same command again"
-                    .into(),
-            )
-        })
+        fail_on(&self.errors, "the restore is incomplete; repair the causes, and run the same command again")
     }
 
     fn print_text(&self) -> Result<(), CliError> {

@@ -243,7 +243,7 @@ fn an_interrupted_copy_is_continued(cluster: &Cluster, older: &Value) {
 }
 
 fn existing_data_is_never_lost(cluster: &Cluster, older: &Value) {
-    let at = text(&older["time"]);
+    let at = text(&older["ended"]);
     let report = parsed(cluster, &format!("backup restore ns/app --at {at}"));
     assert_eq!(
         [&report["created"], &report["replaced"], &report["claims"]],
