@@ -35,7 +35,7 @@ enum Step {
     /// The mounted file returns only errors: stop the pods, and unmount.
     Recover,
     Detach,
-    Grow(u64),
+    Grow,
 }
 
 /// `opened` is `None` while the state of the volume process is unknown.
@@ -48,9 +48,7 @@ fn next_step(volume: &Attachment, opened: Option<Option<&Opened>>) -> Option<Ste
             Some(Step::Recover)
         }
         _ if volume.pods.is_empty() => (!volume.is_closed).then_some(Step::Detach),
-        (Some(_), Some(opened)) if opened.size_bytes > volume.size_bytes => {
-            Some(Step::Grow(opened.size_bytes))
-        }
+        (Some(_), Some(opened)) if opened.size_bytes > volume.size_bytes => Some(Step::Grow),
         _ => None,
     }
 }
@@ -137,14 +135,18 @@ async fn execute(tools: &PodServices, view: &View, volume: Locked, step: Step) -
                 .map(drop)
         }
         Step::Detach => tools.volumes.replicated()?.detach(volume, space).await,
-        Step::Grow(size_bytes) => {
+        Step::Grow => {
+            let status = tools.volumes.replicated()?.supervisor.status(&name);
+            let Some(opened) = status.and_then(|status| status.opened) else {
+                return Ok(());
+            };
             let pods = Vec::from_iter(
                 volume
                     .pods
                     .keys()
                     .filter_map(|uid| view.desired.pods.get(&**uid)),
             );
-            let grown = with_volume(volume, move |volume| volume.grow(size_bytes, &space)).await;
+            let grown = with_volume(volume, move |volume| volume.grow(&opened, &space)).await;
             grown.map(drop).inspect_err(|error| {
                 for pod in pods {
                     let message = format!("Cannot grow volume {name} while it is mounted; stop its pods and start them again: {error}");
@@ -258,7 +260,7 @@ mod tests {
                 Some("a"),
                 true,
                 opened("a", 9),
-                Some(Step::Grow(9)),
+                Some(Step::Grow),
             ),
             (
                 "the last pod stopped",

@@ -315,11 +315,12 @@ impl Attachment {
     }
 
     /// Grows the mounted file system. After a failure, the next mount tries again.
-    pub(crate) fn grow(&mut self, size_bytes: u64, space: &MountNamespace) -> io::Result<()> {
-        self.size_bytes = size_bytes;
-        space.enter(|| {
-            device::mounted_at(&self.mount_point)?
-                .map_or(Ok(()), |device| ext4::grow_online(&device))
-        })
+    pub(crate) fn grow(&mut self, opened: &Opened, space: &MountNamespace) -> io::Result<()> {
+        self.size_bytes = opened.size_bytes;
+        let Some(device) = space.enter(|| device::mounted_at(&self.mount_point))? else {
+            return Ok(());
+        };
+        device::grow(&device, &opened.file, opened.size_bytes)?;
+        space.enter(|| ext4::grow_online(&device))
     }
 }

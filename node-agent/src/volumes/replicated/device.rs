@@ -3,7 +3,7 @@
 
 use std::ffi::OsStr;
 use std::fs::{self, DirBuilder, File};
-use std::io;
+use std::io::{self, Seek as _, SeekFrom};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
@@ -27,6 +27,8 @@ const PROGRAMS: [(&str, &str); 7] = [
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Interval between checks whether the kernel has released a device.
 const RELEASE_POLL: Duration = Duration::from_millis(20);
+/// FUSE may ignore a new size that arrives during a write, so growing a device can take several attempts.
+const GROW_ATTEMPTS: usize = 100;
 /// The most words of a program's output that an error quotes.
 const WORDS_MAX: usize = 60;
 
@@ -89,6 +91,8 @@ impl Device {
     /// Creates the only device for a file. Two devices would have separate caches.
     pub(super) fn attach(file: &Path) -> io::Result<Self> {
         release(file)?;
+        // Refreshes the cached size; see `grow`.
+        fs::metadata(file)?;
         let path = PathBuf::from(run(
             command("losetup --find --show --direct-io=on").arg(file)
         )?);
@@ -151,6 +155,22 @@ pub(super) fn release(file: &Path) -> io::Result<()> {
         }
     }
     Ok(())
+}
+
+/// Makes a device as large as its file has become.
+pub(super) fn grow(device: &Path, file: &Path, size_bytes: u64) -> io::Result<()> {
+    for _ in 0..GROW_ATTEMPTS {
+        // Older kernels give the device the file's cached size, which this refreshes.
+        fs::metadata(file)?;
+        run(command("losetup --set-capacity").arg(device))?;
+        if File::open(device)?.seek(SeekFrom::End(0))? >= size_bytes {
+            return Ok(());
+        }
+    }
+    Err(io::Error::other(format!(
+        "{} keeps its old size",
+        device.display()
+    )))
 }
 
 /// The device that is mounted at a path without white space. Never touches the file system.

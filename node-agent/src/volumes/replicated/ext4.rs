@@ -130,9 +130,8 @@ pub(super) fn can_grow_online() -> bool {
     capabilities(None).is_ok_and(|own| own.effective.contains(CapabilitySet::SYS_RESOURCE))
 }
 
-/// Grows a mounted file system to the size of the file behind its device. The journal makes this safe in a power cut.
+/// Grows a mounted file system to the size of its device. The journal makes this safe in a power cut.
 pub(super) fn grow_online(device: &Path) -> io::Result<()> {
-    run(command("losetup --set-capacity").arg(device))?;
     run(command("resize2fs").arg(device)).map(drop)
 }
 
