@@ -44,7 +44,8 @@ mod replication;
 mod reviews;
 mod scheduling;
 pub(crate) mod signing;
-pub(crate) mod volume_tasks;
+pub(crate) mod volume_inventory;
+mod volume_tasks;
 
 pub use health::{INTERVAL as HEALTH_INTERVAL, RECONNECT_GRACE, heartbeats_since};
 pub use scheduling::Scheduler;
@@ -157,6 +158,7 @@ fn start(
         Box::pin(extensions.clone().run(hub.clone())),
         Box::pin(autoscaling::run(store.clone(), reports.clone(), extensions)),
         Box::pin(acme::run(store.clone(), reports.gateways.clone())),
+        Box::pin(volume_inventory::run(store.clone(), reports.nodes.clone())),
         Box::pin(volume_tasks::run(store.clone(), reports.nodes.clone())),
     ];
     for part in parts {

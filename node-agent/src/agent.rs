@@ -213,6 +213,7 @@ async fn initialize(
     home: &IdentityStore,
     runtime: &dyn Runtime,
 ) -> Result<(Identity, RuntimeInfo), AgentError> {
+    crate::volumes::archive::staged::remove_leftovers(&config.data_dir);
     if let Some(freezer) = runtime.freezer() {
         tokio::spawn(freezer.clone().recover(config.data_dir.clone()));
     }

@@ -8,6 +8,7 @@ mod backup;
 mod connect;
 mod connections;
 mod disks;
+mod export;
 mod heartbeats;
 mod logs;
 mod pause;

@@ -3,7 +3,7 @@
 //! async threads.
 
 mod access;
-mod archive;
+pub(crate) mod archive;
 mod atomic;
 mod claim;
 mod content;
@@ -11,6 +11,7 @@ mod empty_dir;
 mod entries;
 mod host_path;
 mod image;
+mod inventory;
 mod managed;
 mod mounted;
 mod mounts;

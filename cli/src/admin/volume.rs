@@ -5,6 +5,7 @@
 mod data;
 mod list;
 mod replicated;
+mod trash;
 
 use http::Method;
 use serde_json::{Value, json};
@@ -39,10 +40,13 @@ pub(crate) async fn run(connection: &Connection, command: VolumeCommand) -> Resu
                 None => claim.schedule(None).await,
             }
         }
-        VolumeCommand::Restore { claim, from, node } => {
-            let claim = Claim::read(cluster, &claim).await?;
-            claim.restore(from, node).await
-        }
+        VolumeCommand::Restore {
+            claim,
+            from,
+            node,
+            restart_pods,
+        } => trash::restore(cluster, &claim, from, node, restart_pods).await,
+        VolumeCommand::Purge { names } => trash::purge(cluster, &names).await,
         VolumeCommand::Move { claim, node, from } => {
             let claim = Claim::read(cluster, &claim).await?;
             match Record::of(&claim.volume).is_some() || from.is_some() {
@@ -110,7 +114,7 @@ impl<'a> Claim<'a> {
             return Err(CliError::Usage(format!("--every {why}")));
         }
         let (from, taken) = (format!("pv/{}", self.volume_name()?), age::now().rfc3339());
-        let warning = if let Some(node) = to.strip_prefix("node/") {
+        let copied = if let Some(node) = to.strip_prefix("node/") {
             let (copy, copied) = self.copy(&from, Some(node.into()), Purpose::Backup).await?;
             if let Some(warning) = &copied.warning {
                 self.annotate(&copy, json!({BACKUP_WARNING: warning}))
@@ -118,12 +122,12 @@ impl<'a> Claim<'a> {
             }
             let place = format!("pv/{copy}");
             self.step(Step::Record { place, taken }).await?;
-            copied.warning
+            copied
         } else if to.starts_with("s3://") {
             let copied = data::copy(self.client, &from, to).await?;
             let place = to.into();
             self.step(Step::Record { place, taken }).await?;
-            copied.warning
+            copied
         } else if every.is_some() {
             return Err(CliError::usage(
                 "scheduled backups (--every) cannot be written to a local file; use --to node/NAME or --to s3://BUCKET/KEY",
@@ -141,15 +145,8 @@ impl<'a> Claim<'a> {
             }
         };
         print::line(&format!("{} is backed up to {to}", self.key.name))?;
-        if let Some(warning) = warning {
-            print::warning(&format!(
-                "the backup is incomplete: {warning}; stop the pods that write to the volume and back up again"
-            ));
-        }
+        copied.report();
         self.warn_of_leftovers().await;
-        print::note(
-            "Files are copied one by one, so the backup of a running database may be inconsistent; use a dump instead.",
-        );
         match every {
             Some(every) => self.schedule(Some((to, every))).await,
             None => Ok(()),
@@ -189,16 +186,8 @@ impl<'a> Claim<'a> {
         ))
     }
 
-    async fn restore(&self, from: Option<String>, node: Option<String>) -> Result<(), CliError> {
+    async fn restore(&self, from: &str, node: Option<String>) -> Result<(), CliError> {
         let name = &self.key.name;
-        let from = from
-            .as_deref()
-            .unwrap_or(annotation(&self.volume, LAST_BACKUP));
-        if from.is_empty() {
-            return Err(CliError::Failed(format!(
-                "no backup of claim {name} is recorded; specify one with --from"
-            )));
-        }
         let source: Value = match from.strip_prefix("pv/") {
             Some(source) => self.client.get(&volume_key(source)).await?,
             None => Value::Null,
@@ -236,7 +225,7 @@ impl<'a> Claim<'a> {
         }
         replicated::nodes(&self.volume).map_or(Ok(()), |old| {
             print::line(&format!(
-                "The previous data on node {old} is kept until you run `skiff delete pv {copy}`"
+                "The previous data on node {old} is kept until you run `skiff volume purge pv/{copy}`"
             ))
         })
     }
@@ -247,6 +236,14 @@ impl<'a> Claim<'a> {
         let (copy, _) = self.copy(&from, Some(node.into()), Purpose::Move).await?;
         self.switch(&copy).await?;
         print::line(&format!("{} is on node {node}", self.key.name))?;
+        if let Some(last) = annotation(&self.volume, LAST_BACKUP).strip_prefix("pv/")
+            && let Ok(last) = self.client.get::<Value>(&volume_key(last)).await
+            && volume::node(&last) == Some(node)
+        {
+            print::warning(
+                "the claim and its last backup are now on the same node; back it up to another",
+            );
+        }
         self.step(Step::Discard(copy)).await.map(drop)
     }
 
@@ -256,7 +253,7 @@ impl<'a> Claim<'a> {
         let switched = self.step(Step::Switch(copy.into())).await;
         if switched.is_err() {
             print::warning(&format!(
-                "the claim may not have switched to the copied data; the copy is kept until you run `skiff delete pv {copy}`"
+                "the claim may not have switched to the copied data; the copy is kept until you run `skiff volume purge pv/{copy}`"
             ));
         }
         switched.map(drop)

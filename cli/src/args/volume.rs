@@ -5,7 +5,7 @@ use clap::Subcommand;
 /// Subcommands of `skiff volume`.
 #[derive(Clone, Debug, Subcommand)]
 pub(crate) enum VolumeCommand {
-    /// List claims and the copies of their data, with node, size and last backup
+    /// List claims, their copies, the trash and unknown data, with node, size and last backup
     Ls {
         /// List claims in all namespaces
         #[arg(short = 'A', long)]
@@ -25,16 +25,25 @@ pub(crate) enum VolumeCommand {
         #[arg(long, conflicts_with_all = ["to", "every"])]
         unschedule: bool,
     },
-    /// Restore a claim's data from a backup; the current data is kept as a copy
+    /// Restore a claim's data from a backup or the trash; the current data is kept
     Restore {
         /// Name of the PersistentVolumeClaim
         claim: String,
-        /// Source: FILE, pv/NAME or s3://BUCKET/KEY [default: the last backup to a node or a bucket]
+        /// Source: FILE, pv/NAME or s3://BUCKET/KEY [default: the last backup to a node or a bucket, or else the trash]
         #[arg(long, value_name = "LOCATION")]
         from: Option<String>,
         /// Node to restore to [default: the claim's node if it is ready, otherwise a node with few pods]
         #[arg(long)]
         node: Option<String>,
+        /// For a restore from the trash: replace the pods that use the claim
+        #[arg(long)]
+        restart_pods: bool,
+    },
+    /// Permanently delete data in the trash, unknown data or a copy; never a claim's live data
+    Purge {
+        /// Name of a deleted claim, or pv/NAME from `skiff volume ls`
+        #[arg(required = true, value_name = "NAME")]
+        names: Vec<String>,
     },
     /// Move a claim's data to another node; a local claim must not be in use by a pod
     Move {

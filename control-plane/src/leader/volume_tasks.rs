@@ -181,6 +181,14 @@ async fn back_up(transfer: &Transfer, volume: &Key, claim: &Key, to: &str) -> io
         .map(|warning| format!("the backup at {location} is incomplete: {warning}"));
     let place = location;
     perform_step(store, claim, &Step::Record { place, taken }).await?;
+    if let Some(millis) = written.paused_millis.filter(|millis| *millis > 0) {
+        // Whole seconds, so that repeated backups share one Event.
+        let message = format!(
+            "a backup paused the claim's writers for at most {}s",
+            millis.div_ceil(1000)
+        );
+        note(store, claim, Severity::Normal, "BackupPaused", &message).await;
+    }
     let earlier = incomplete_copies(&store.state(), claim);
     for message in defect.into_iter().chain(earlier) {
         warn(store, claim, "BackupIncomplete", &message).await;
@@ -235,10 +243,14 @@ fn incomplete_copies(state: &State, claim: &Key) -> Vec<String> {
 }
 
 async fn warn(store: &Store, about: &Key, reason: &str, message: &str) {
+    note(store, about, Severity::Warning, reason, message).await;
+}
+
+async fn note(store: &Store, about: &Key, severity: Severity, reason: &str, message: &str) {
     let record = |state: &State| {
         let note = Note {
             about: state.get(about)?,
-            severity: Severity::Warning,
+            severity,
             reason,
             message,
             source: "persistentvolume-controller",

@@ -7,7 +7,8 @@
 //! the response body is the archive. If the archive is marked as incomplete, the response also has `"warning": TEXT`.
 //!
 //! With `to` and `progress=true`, the response starts immediately. It has one line `{"bytes": N}` per second, with
-//! `total` and `retrying` where they apply. The last line is the result or `{"error": STATUS}`.
+//! `total` and `retrying` where they apply. The last line is the result or `{"error": STATUS}`. The result of a
+//! point-in-time copy then also has `pausedMillis`.
 
 pub(crate) mod list;
 mod replicated;
@@ -28,11 +29,12 @@ use http::{HeaderValue, StatusCode};
 use serde_json::{Value, json};
 use skiff_api::volume::Step;
 use skiff_api::{Key, Kind, Reason};
-use skiff_engine::controllers::storage::copies;
+use skiff_engine::controllers::storage::{copies, trash};
 use skiff_engine::{Outcome, State, Write};
 use skiff_store::Store;
 use tokio::sync::Semaphore;
 
+use crate::http::failure::{self, Failure};
 use crate::http::progress::Progress;
 use crate::http::query::Query;
 use crate::http::response::{Refused, bad_request, ok, refuse, status, with_body};
@@ -56,6 +58,7 @@ pub(crate) fn steps(store: Store) -> Router {
             .unwrap_or_else(|refused| status(&refused))
     };
     Router::new()
+        .route(protocol::VOLUME_TRASH, post(operate_trash))
         .route(protocol::VOLUME_STEP, post(handle))
         .route(protocol::VOLUME_REPLICATION, post(replicated::operate))
         .with_state(store)
@@ -87,6 +90,18 @@ async fn step(store: &Store, query: Option<&str>, body: &[u8]) -> Result<Respons
     Ok(ok(&json!({"copy": copy.name})))
 }
 
+/// Restores or purges data. Returns `{"volume": NAME}`: what was purged, or what a restore has moved to the trash.
+async fn operate_trash(Shared(store): Shared<Store>, body: Bytes) -> Result<Response, Failure> {
+    let operation = failure::read(&body)?;
+    let written = perform(&store, |state| {
+        trash::decide(state, &operation, &mut stamper())
+    });
+    let key = written.await.map_err(|error| *bad(error))?;
+    Ok(ok(
+        &json!({"volume": (key.kind == Kind::PersistentVolume).then_some(key.name)}),
+    ))
+}
+
 async fn copy(
     transfer: Transfer,
     slots: Arc<Semaphore>,
@@ -109,7 +124,7 @@ async fn copy(
         let media = HeaderValue::from_static("application/x-tar");
         return Ok(with_body(StatusCode::OK, media, Body::from_stream(archive)));
     };
-    let watched = progress.clone();
+    let (watched, has_progress) = (progress.clone(), query.flag("progress"));
     let copying = async move {
         let _held = slot;
         let source = match from {
@@ -119,10 +134,11 @@ async fn copy(
                 archive: transfer::archive(body),
             },
         };
-        let written = transfer.write(&to, source, &progress).await.map_err(bad)?;
+        let mut written = transfer.write(&to, source, &progress).await.map_err(bad)?;
+        written.paused_millis.take_if(|_| !has_progress);
         Ok(json!(written))
     };
-    match query.flag("progress") {
+    match has_progress {
         true => Ok(with_progress(copying.boxed(), watched)),
         false => Ok(ok(&copying.boxed().await?)),
     }

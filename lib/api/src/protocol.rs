@@ -85,6 +85,8 @@ pub const IMAGES: &str = "/skiff/v1/images";
 pub const IMAGES_NEEDED: &str = "/skiff/v1/images/needed";
 /// `GET`: the volumes and copies of one namespace's claims.
 pub const VOLUMES: &str = "/skiff/v1/volumes";
+/// `POST`: an [`Operation`](crate::volume::inventory::Operation) on the trash.
+pub const VOLUME_TRASH: &str = "/skiff/v1/volumes/trash";
 /// `POST`: one [`Step`](crate::volume::Step) of a volume backup, restore or move.
 pub const VOLUME_STEP: &str = "/skiff/v1/volumes/step";
 /// Converts, moves or promotes a replicated volume.

@@ -1,5 +1,6 @@
 //! Constants and accessors for claims and persistent volumes, shared by servers, agents and the CLI.
 
+pub mod inventory;
 pub mod replicated;
 pub mod replication;
 pub mod trailer;
@@ -27,6 +28,8 @@ pub const TAKEN: &str = "skiff.io/taken";
 pub const BACKUP_TO: &str = "skiff.io/backup-to";
 /// Volume annotation: the interval between scheduled backups.
 pub const BACKUP_EVERY: &str = "skiff.io/backup-every";
+/// Claim annotation: for how long `skiff volume backup` may pause the containers that write to it; `0` for no pause.
+pub const MAX_PAUSE: &str = "skiff.io/backup-max-pause";
 /// Volume annotation: the location of the last backup, `pv/NAME` or `s3://BUCKET/KEY`.
 pub const LAST_BACKUP: &str = "skiff.io/last-backup";
 /// Volume annotation: when the last backup began.

@@ -21,8 +21,8 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
 use super::Tunnel;
+use super::export::{CHUNK_BYTES, CHUNKS_MAX, ChunkWriter};
 use super::router::{TunnelResponse, bad_request};
-use super::volumes::{CHUNK_BYTES, CHUNKS_MAX, ChunkWriter};
 use crate::sync::work::BlockingArchiveReader;
 
 /// The directory of the node's repositories, in the data directory.

@@ -1,38 +1,38 @@
-//! Handles the servers' volume requests: export, import, measure and remove.
+//! Handles the servers' volume requests: inventory, export, import, measure and remove.
 
-use std::io::{self, BufWriter, Write};
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
 
-use bytes::Bytes;
-use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use futures_util::{StreamExt as _, TryStreamExt as _};
 use http::Request;
-use http_body_util::{BodyExt as _, StreamBody};
-use hyper::body::{Frame, Incoming};
+use http_body_util::{BodyExt as _, Limited};
+use hyper::body::Incoming;
 use serde_json::json;
-use skiff_api::volume::is_directory_name;
+use skiff_api::volume::{inventory, is_directory_name};
 use skiff_api::{Millis, Reason, Status};
 use skiff_util::Chain;
-use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 
 use super::Tunnel;
 use super::router::{TunnelResponse, json_response};
-use crate::identity::wall_clock;
-use crate::runtime::{RuntimeError, Step};
 use crate::sync::work::BlockingArchiveReader;
-
-/// Size of an archive chunk, in bytes.
-pub(super) const CHUNK_BYTES: usize = 64 << 10;
-/// Number of chunks buffered for sending.
-pub(super) const CHUNKS_MAX: usize = 4;
 
 impl Tunnel {
     pub(super) async fn volume(
-        &self,
+        self: &Arc<Self>,
         path: &[&str],
         request: Request<Incoming>,
     ) -> Result<TunnelResponse, Status> {
         let response = match (request.method().as_str(), path) {
-            ("GET", ["volumes", name]) if is_directory_name(name) => self.export((*name).into()),
+            ("GET", ["volumes", name]) if is_directory_name(name) => {
+                self.export((*name).into(), Duration::ZERO).await
+            }
+            ("POST", ["volumes", name, "export", pause_millis]) if is_directory_name(name) => {
+                let pause_max = Duration::from_millis(pause_millis.parse().unwrap_or(0));
+                self.export((*name).into(), pause_max).await
+            }
+            ("POST", ["volumes"]) => self.inventory(request.into_body()).await,
             ("POST", ["volumes", name, operation]) if is_directory_name(name) => {
                 self.act((*name).into(), operation, request.into_body())
                     .await
@@ -92,50 +92,23 @@ impl Tunnel {
         Ok(json_response(result.to_string()))
     }
 
-    /// Streams a volume's archive. The stream ends with an error unless the whole volume was read.
-    fn export(&self, name: String) -> io::Result<TunnelResponse> {
-        let managed = self.volumes.managed().clone();
-        managed.existing(&name)?;
-        let (sender, mut pieces) = mpsc::channel(CHUNKS_MAX);
-        let packing = spawn_blocking(move || {
-            let writer = BufWriter::with_capacity(CHUNK_BYTES, ChunkWriter(sender));
-            let packed = managed.export(&name, wall_clock(), writer);
-            packed.inspect_err(
-                |error| tracing::warn!(volume = name, %error, "cannot export a volume"),
-            )
-        });
-        let end = stream::once(async { packing.await?.map(|()| Bytes::new()) });
-        let pieces = stream::poll_fn(move |context| pieces.poll_recv(context))
-            .map(Ok)
-            .chain(end);
-        let frames = pieces
-            .map_ok(Frame::data)
-            .map_err(|error| RuntimeError::Refused {
-                step: Step::Disk,
-                message: error.to_string(),
-            });
-        Ok(TunnelResponse::new(StreamBody::new(frames).boxed_unsync()))
-    }
-}
-
-/// Passes chunks from the archiving thread to the connection.
-pub(super) struct ChunkWriter(pub(super) mpsc::Sender<Bytes>);
-
-impl Write for ChunkWriter {
-    fn write(&mut self, piece: &[u8]) -> io::Result<usize> {
-        let sent = self.0.blocking_send(Bytes::copy_from_slice(piece));
-        sent.map(|()| piece.len())
-            .map_err(|_| io::ErrorKind::BrokenPipe.into())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
+    async fn inventory(&self, body: Incoming) -> io::Result<TunnelResponse> {
+        let body = Limited::new(body, inventory::BYTES_MAX)
+            .collect()
+            .await
+            .map_err(io::Error::other)?;
+        let (labels, volumes) = (
+            serde_json::from_slice(&body.to_bytes())?,
+            self.volumes.clone(),
+        );
+        let report = spawn_blocking(move || volumes.inventory(&labels)).await??;
+        Ok(json_response(serde_json::to_vec(&report)?))
     }
 }
 
 /// Whether a pod may still be running. Only a terminal pod without running containers is known to have stopped; a
 /// force-deleted one may still run.
-fn may_run(view: &crate::sync::reconcile::View, uid: &str) -> bool {
+pub(super) fn may_run(view: &crate::sync::reconcile::View, uid: &str) -> bool {
     let (pod, observed) = (view.desired.pods.get(uid), view.observed_pods.get(uid));
     pod.is_none_or(|pod| !pod.terminal)
         || observed.is_some_and(|pod| pod.all().any(crate::pod::observed::is_running))

@@ -8,6 +8,7 @@
 
 mod attributes;
 mod sparse;
+pub(crate) mod staged;
 #[cfg(test)]
 mod tests;
 
@@ -81,87 +82,161 @@ impl ShrunkFiles {
 
     fn warning(&self) -> Option<String> {
         let Self { count, paths } = self;
-        let mut warning = match count {
-            0 => return None,
-            1 => format!("1 file shrank while it was read, and is padded with zeros: {paths}"),
-            _ => format!(
+        match count {
+            0 => None,
+            1 => Some(format!(
+                "1 file shrank while it was read, and is padded with zeros: {paths}"
+            )),
+            _ => Some(format!(
                 "{count} files shrank while they were read, and are padded with zeros: {paths}"
-            ),
-        };
-        if warning.len() > trailer::WARNING_MAX {
-            while warning.len() > trailer::WARNING_MAX - '…'.len_utf8() {
-                warning.pop();
-            }
-            warning.push('…');
+            )),
         }
-        Some(warning)
     }
 }
 
-/// Writes the archive of a directory.
+/// Whether an archive is from one point in time.
+pub(crate) enum Consistency {
+    /// It is, and containers were paused for this long.
+    Paused(std::time::Duration),
+    /// It is not, for this reason.
+    Failed(String),
+    NotRequested,
+}
+
+#[cfg(test)]
 pub(super) fn pack(dir: &Path, now: Millis, to: impl Write) -> io::Result<()> {
-    let header_of = |entry: &Entry| {
-        let mut header = Header::new_gnu();
-        header.set_metadata(&entry.meta);
-        header
-    };
+    pack_as(dir, now, to, || Consistency::NotRequested)
+}
+
+/// Writes the archive of a directory. Calls `consistency` when all files have been read.
+pub(crate) fn pack_as(
+    dir: &Path,
+    now: Millis,
+    to: impl Write,
+    consistency: impl FnOnce() -> Consistency,
+) -> io::Result<()> {
+    let (root, mut archive) = (Entry::root(dir)?, hashing(to));
+    let first = begin(&mut archive, &root, now)?;
+    let (mut links, mut shrunk) = (Links::default(), ShrunkFiles::default());
+    root.walk(&mut |entry| {
+        if let Some(header) = links.append(&mut archive, entry)? {
+            let content = Content::new(File::open(entry.handle())?, &entry.meta);
+            if append_content(&mut archive, header, &entry.path, content)? {
+                shrunk.add(&entry.path);
+            }
+        }
+        Ok(())
+    })?;
+    finish(archive, first, consistency(), shrunk.warning())
+}
+
+fn hashing<W: Write>(to: W) -> Builder<HashingWriter<W>> {
     let sum = Context::new(&SHA256);
-    let (root, mut archive) = (Entry::root(dir)?, Builder::new(HashingWriter { to, sum }));
-    let mut header = header_of(&root);
+    Builder::new(HashingWriter { to, sum })
+}
+
+fn header_of(entry: &Entry) -> Header {
+    let mut header = Header::new_gnu();
+    header.set_metadata(&entry.meta);
+    header
+}
+
+/// Writes the first entry, and returns its header.
+fn begin(archive: &mut Builder<impl Write>, root: &Entry, now: Millis) -> io::Result<Header> {
+    let mut header = header_of(root);
     header.set_username(MARK)?;
     header.set_groupname(SUMMED)?;
     header.set_mtime(now.0.unsigned_abs() / 1000);
-    attributes::append(&mut archive, &root)?;
+    attributes::append(archive, root)?;
     archive.append_data(&mut header, ".", io::empty())?;
-    let (mut links, mut link_bytes, mut shrunk) = (BTreeMap::new(), 0, ShrunkFiles::default());
-    root.walk(&mut |entry| {
+    Ok(header)
+}
+
+/// The first paths of the hard-linked files in an archive.
+#[derive(Default)]
+struct Links {
+    paths: BTreeMap<(u64, i64, i64), PathBuf>,
+    bytes: usize,
+}
+
+impl Links {
+    /// Writes an entry. For a file with content, writes only its attributes and returns the header for `append_content`.
+    fn append(
+        &mut self,
+        archive: &mut Builder<impl Write>,
+        entry: &Entry,
+    ) -> io::Result<Option<Header>> {
         let (mut header, Entry { path, file, meta }) = (header_of(entry), entry);
         // Include the ctime, because the inode number of a deleted file can be reused.
         let identity = (meta.ino(), meta.ctime(), meta.ctime_nsec());
         if meta.is_dir() {
-            attributes::append(&mut archive, entry)?;
-            archive.append_data(&mut header, path, io::empty())
+            attributes::append(archive, entry)?;
+            archive.append_data(&mut header, path, io::empty())?;
         } else if meta.is_symlink() {
             let target = rustix::fs::readlinkat(file, "", Vec::new())?;
             // Set the target literally: the tar library would normalize a short target as it does a path.
             match header.set_link_name_literal(target.as_bytes()) {
-                Ok(()) => archive.append_data(&mut header, path, io::empty()),
+                Ok(()) => archive.append_data(&mut header, path, io::empty())?,
                 Err(_) => {
-                    archive.append_link(&mut header, path, OsStr::from_bytes(target.as_bytes()))
+                    archive.append_link(&mut header, path, OsStr::from_bytes(target.as_bytes()))?
                 }
             }
-        } else if let Some(first) = links.get(&identity) {
+        } else if let Some(first) = self.paths.get(&identity) {
             header.set_entry_type(EntryType::Link);
             header.set_size(0);
-            archive.append_link(&mut header, path, first)
+            archive.append_link(&mut header, path, first)?;
         } else if meta.is_file() {
-            if meta.nlink() > 1 && link_bytes < LINK_BYTES_MAX {
-                link_bytes += path.as_os_str().len() + size_of::<(PathBuf, [u64; 3])>();
-                links.insert(identity, path.clone());
+            if meta.nlink() > 1 && self.bytes < LINK_BYTES_MAX {
+                self.bytes += path.as_os_str().len() + size_of::<(PathBuf, [u64; 3])>();
+                self.paths.insert(identity, path.clone());
             }
-            attributes::append(&mut archive, entry)?;
-            let mut content = Content::new(File::open(entry.handle())?, meta);
-            let holes = content.describe(&mut header);
-            archive.append_data(&mut header, path, holes.chain(&mut content))?;
-            if content.has_shrunk {
-                shrunk.add(path);
-            }
-            Ok(())
-        } else {
-            Ok(())
+            attributes::append(archive, entry)?;
+            return Ok(Some(header));
         }
-    })?;
-    finish(archive, header, shrunk.warning())
+        Ok(None)
+    }
+}
+
+/// Writes a file's header and content. Returns whether the file shrank meanwhile.
+fn append_content(
+    archive: &mut Builder<impl Write>,
+    mut header: Header,
+    path: &Path,
+    mut content: Content,
+) -> io::Result<bool> {
+    let holes = content.describe(&mut header);
+    archive.append_data(&mut header, path, holes.chain(&mut content))?;
+    Ok(content.has_shrunk)
 }
 
 /// Writes the optional warning and the final entry with the checksum.
 fn finish(
     mut archive: Builder<HashingWriter<impl Write>>,
     mut root: Header,
-    warning: Option<String>,
+    consistency: Consistency,
+    mut warning: Option<String>,
 ) -> io::Result<()> {
     root.set_link_name_literal(hex::encode(archive.get_ref().sum.clone().finish()))?;
-    if let Some(warning) = warning {
+    match consistency {
+        Consistency::Paused(length) => {
+            root.set_username(&format!("{}{}", trailer::PAUSED, length.as_millis()))?
+        }
+        Consistency::Failed(why) => {
+            let more = warning.map(|more| format!("; {more}")).unwrap_or_default();
+            warning = Some(format!(
+                "it is not point-in-time, because {}{more}",
+                why.replace('\n', " ")
+            ));
+        }
+        Consistency::NotRequested => {}
+    }
+    if let Some(mut warning) = warning {
+        if warning.len() > trailer::WARNING_MAX {
+            while warning.len() > trailer::WARNING_MAX - '…'.len_utf8() {
+                warning.pop();
+            }
+            warning.push('…');
+        }
         archive.append_pax_extensions([("comment", warning.as_bytes())])?;
         root.set_username(trailer::MARK)?;
     }

@@ -2,14 +2,13 @@
 //! requests it, and never unpacks into an existing one.
 
 use std::fs::{self, DirBuilder, File, Permissions};
-use std::io::{self, Write};
+use std::io;
 use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
-use skiff_api::Millis;
 use skiff_api::volume::FOLDER;
 
-use super::{archive, remove_all};
+use super::remove_all;
 use crate::runtime::{Disk, MountNamespace};
 
 /// The managed volumes of a node. Callers must validate volume names.
@@ -72,13 +71,6 @@ impl ManagedVolumes {
         dir.ancestors()
             .take(3)
             .try_for_each(|dir| File::open(dir)?.sync_all())
-    }
-
-    /// Writes a volume's archive.
-    pub(crate) fn export(&self, name: &str, now: Millis, to: impl Write) -> io::Result<()> {
-        archive::pack(&self.existing(name)?, now, to)?;
-        // Fail if the volume was removed meanwhile. Removal renames the directory before it deletes any file.
-        self.existing(name).map(drop)
     }
 
     /// Creates a volume with the files that `write` adds. The directory gets its final name only after everything is

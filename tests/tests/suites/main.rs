@@ -37,6 +37,7 @@ mod hosts_restart;
 mod hosts_shutdown;
 mod hosts_single_writer;
 mod hosts_transfers;
+mod hosts_trash;
 mod hosts_upgrade;
 mod hosts_wireguard;
 mod identities;

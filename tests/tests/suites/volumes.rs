@@ -224,6 +224,9 @@ fn reclaimed(cluster: &Cluster) {
     shows(cluster, "get pvc data -o yaml", "InUse");
     assert!(dir.exists());
     cluster.skiff("delete pod p").ok();
+    shows(cluster, "volume ls", "TRASH");
+    assert!(dir.exists());
+    cluster.skiff("volume purge data").ok();
     gone("the directory", || dir.exists());
 }
 

@@ -15,6 +15,7 @@ use tokio::time::timeout;
 
 use crate::output::error::CliError;
 use crate::output::file::{directory_of, temporary};
+use crate::output::print;
 use crate::output::progress::{self, Meter};
 
 /// Timeout for the start of a response. It is long because an older server responds only once the copy has finished or
@@ -29,6 +30,26 @@ pub(super) struct Copied {
     pub(super) taken: String,
     /// Why the archive is incomplete, for example because a file shrank while it was read.
     pub(super) warning: Option<String>,
+    /// For how long containers were paused, if the archive is from one point in time.
+    paused_millis: Option<u64>,
+}
+
+impl Copied {
+    /// Says whether a new backup is from one point in time.
+    pub(super) fn report(&self) {
+        match (&self.warning, self.paused_millis) {
+            (Some(warning), _) => print::warning(&format!(
+                "the backup is incomplete: {warning}; stop the pods that write to the volume and back up again"
+            )),
+            (None, Some(0)) => print::note("The backup is point-in-time; no container was paused."),
+            (None, Some(millis)) => print::note(&format!(
+                "The backup is point-in-time; containers were paused for {millis} ms."
+            )),
+            (None, None) => print::note(
+                "The backup is not point-in-time, so that of a running database may be inconsistent: the claim allows no pause, or the cluster runs an older Skiff.",
+            ),
+        }
+    }
 }
 
 fn request() -> Request {
@@ -52,6 +73,7 @@ pub(super) async fn copy(client: &Client, from: &str, to: &str) -> Result<Copied
     };
     Ok(Copied {
         taken: text(&response, "/taken").into(),
+        paused_millis: at(&response, "/pausedMillis").as_u64(),
         warning: at(&response, "/warning").as_str().map(str::to_owned),
     })
 }
@@ -87,14 +109,14 @@ async fn unless_stalled<T>(
         .map_err(|_| ClientError::BodyStalled(IDLE_TIMEOUT))?
 }
 
-/// Downloads an archive of about `size` bytes and returns its warning, if any. The file is renamed to `path` only after
+/// Downloads an archive of about `size` bytes. The file is renamed to `path` only after
 /// it is complete and synced.
 pub(super) async fn download(
     client: &Client,
     from: &str,
     path: &Path,
     size: Option<u64>,
-) -> Result<Option<String>, CliError> {
+) -> Result<Copied, CliError> {
     let failed = CliError::file("write", path);
     if path.exists() && !path.is_file() {
         return Err(failed(io::Error::other("it is not a regular file")));
@@ -115,5 +137,9 @@ pub(super) async fn download(
     File::open(directory_of(path))
         .and_then(|parent_dir| parent_dir.sync_all())
         .map_err(failed)?;
-    Ok(trailer.warning())
+    Ok(Copied {
+        taken: String::new(),
+        warning: trailer.warning(),
+        paused_millis: trailer.paused_millis(),
+    })
 }

@@ -1,9 +1,10 @@
-//! `skiff volume ls`: lists claims, their copies and any warnings.
+//! `skiff volume ls`: lists claims, their copies, the trash, unknown data and any warnings.
 
 use serde_json::Value;
 use skiff_api::json::{self, annotation, text};
+use skiff_api::volume::inventory::{self, FORMER_ROLE, PURGE_AFTER, Role};
 use skiff_api::volume::{self, BACKUP_EVERY, BACKUP_TO, COPY_OF, LAST_BACKUP_AT, TAKEN};
-use skiff_api::{Kind, Reason, protocol};
+use skiff_api::{Kind, Millis, Reason, protocol};
 use skiff_client::{ClientError, ListOptions, Request};
 
 use crate::client::connect::Cluster;
@@ -31,20 +32,15 @@ pub(super) async fn run(cluster: &Cluster, namespace: Option<&str>) -> Result<()
         table.row(row(claim, bound.unwrap_or(&Value::Null)));
     }
     print::text(&table.text(true))?;
-    let mut copies = Table::new(&["COPY", "OF", "NODE", "AGE"]);
-    for copy in &volumes {
-        let of = annotation(copy, COPY_OF);
-        if let Some((of_namespace, _)) = of.split_once('/')
-            && namespace.is_none_or(|only| only == of_namespace)
-        {
-            let name = format!("pv/{}", json::name(copy));
-            let node = volume::node(copy).unwrap_or("-");
-            let age = age_of(copy, TAKEN, "incomplete");
-            copies.row(vec![name, of.into(), node.into(), age]);
-        }
-    }
-    if !copies.is_empty() {
-        print::text(&format!("\n{}", copies.text(true)))?;
+    let is_shown = |one: &&Value| {
+        let of = annotation(one, COPY_OF).split_once('/');
+        of.is_some_and(|(of, _)| namespace.is_none_or(|only| only == of))
+    };
+    for table in unclaimed(volumes.iter().filter(is_shown))
+        .iter()
+        .filter(|table| !table.is_empty())
+    {
+        print::text(&format!("\n{}", table.text(true)))?;
     }
     for claim in &claims {
         if let Some(condition) =
@@ -55,6 +51,59 @@ pub(super) async fn run(cluster: &Cluster, namespace: Option<&str>) -> Result<()
         }
     }
     Ok(())
+}
+
+/// The tables of copies, of the trash and of unknown data.
+fn unclaimed<'a>(volumes: impl Iterator<Item = &'a Value>) -> [Table; 3] {
+    let mut copies = Table::new(&["COPY", "OF", "NODE", "AGE", "DIRECTORY"]);
+    let mut trash = Table::new(&[
+        "TRASH",
+        "OF",
+        "NODE",
+        "AGE",
+        "USED",
+        "PURGED IN",
+        "DIRECTORY",
+    ]);
+    let mut unknown = Table::new(&["UNKNOWN", "OF", "NODE", "AGE", "WAS", "DIRECTORY"]);
+    for one in volumes {
+        let expiry = Millis::parse(annotation(one, PURGE_AFTER));
+        let left = expiry.map_or("never".into(), |expiry| {
+            age::human(expiry.since(age::now()))
+        });
+        let (table, details) = match Role::of(one) {
+            role if role.is_trash() => (&mut trash, vec![used(one), left]),
+            Role::Unknown => (&mut unknown, vec![annotation(one, FORMER_ROLE).into()]),
+            _ => (&mut copies, Vec::new()),
+        };
+        let age = match text(one, "/metadata/deletionTimestamp") {
+            "" if inventory::is_missing(one) => "missing".into(),
+            "" => age_of(one, TAKEN, "incomplete"),
+            _ => "purging".into(),
+        };
+        let nodes = non_empty_or(&inventory::holders(one).join(","), "-").into();
+        let start = vec![
+            format!("pv/{}", json::name(one)),
+            annotation(one, COPY_OF).into(),
+            nodes,
+            age,
+        ];
+        table.row(
+            [
+                start,
+                details,
+                vec![inventory::data_name(one).unwrap_or("-").into()],
+            ]
+            .concat(),
+        );
+    }
+    [copies, trash, unknown]
+}
+
+fn used(volume: &Value) -> String {
+    volume::used(volume).map_or("-".into(), |bytes| {
+        format!("{}Mi", bytes.unsigned_abs().div_ceil(1 << 20))
+    })
 }
 
 /// The volumes and copies of the namespace's claims. A user who may list PersistentVolumes needs no other permission,
@@ -73,17 +122,20 @@ async fn volumes(cluster: &Cluster, namespace: Option<&str>) -> Result<Vec<Value
 }
 
 fn row(claim: &Value, bound: &Value) -> Vec<String> {
-    let used =
-        volume::used(bound).map(|bytes| format!("{}Mi", bytes.unsigned_abs().div_ceil(1 << 20)));
     vec![
         format!("{}/{}", json::namespace(claim), json::name(claim)),
         text(claim, "/status/phase").into(),
         volume::node(bound).unwrap_or("-").into(),
-        used.unwrap_or_else(|| "-".into()),
+        used(bound),
         non_empty_or(text(bound, "/spec/capacity/storage"), "-").into(),
         age_of(bound, LAST_BACKUP_AT, "-"),
         match annotation(bound, BACKUP_EVERY) {
             "" => "-".into(),
+            _ if volume::node(bound)
+                .is_some_and(|own| annotation(bound, BACKUP_TO) == format!("node/{own}")) =>
+            {
+                "FAILING: to its own node".into()
+            }
             every => format!("every {every} to {}", annotation(bound, BACKUP_TO)),
         },
     ]

@@ -3,9 +3,11 @@
 
 pub mod copies;
 pub(crate) mod ephemeral_volume;
+pub mod inventory;
 pub mod replication;
 pub mod tasks;
 #[cfg(test)]
 pub(crate) mod tests;
+pub mod trash;
 pub(crate) mod volume;
 pub(crate) mod volume_claim;

@@ -123,6 +123,7 @@ pub(super) fn validate_terms(spec: &At<'_, '_>, size: &At<'_, '_>, errors: &mut 
 }
 
 fn validate(object: &At<'_, '_>, errors: &mut Errors) {
+    validate_annotations(object, errors);
     let spec = object.field("spec");
     validate_terms(&spec, &spec.field("capacity").key("storage"), errors);
     let policy = spec.field("persistentVolumeReclaimPolicy");
@@ -223,6 +224,32 @@ fn validate_affinity(spec: &At<'_, '_>, errors: &mut Errors) {
         if let Some(Err(why)) = term.value().map(LabelSelector::from_json) {
             errors.invalid(&term, &why.0);
         }
+    }
+}
+
+/// Checks the annotations for the trash and for backups, on a volume, claim or class.
+pub(super) fn validate_annotations(object: &At<'_, '_>, errors: &mut Errors) {
+    let meta = object.field("metadata");
+    let annotations = meta.field("annotations");
+    let retention = annotations.key(volume::inventory::RETENTION);
+    if retention.exists()
+        && let Err(why) = volume::inventory::parse_retention(retention.text())
+    {
+        errors.invalid(&retention, why);
+    }
+    let expiry = annotations.key(volume::inventory::PURGE_AFTER);
+    if expiry.exists() && skiff_api::Millis::parse(expiry.text()).is_none() {
+        errors.invalid(&expiry, "must be a time like 2030-01-31T12:00:00Z");
+    }
+    let pause = annotations.key(volume::MAX_PAUSE);
+    if pause.exists()
+        && (pause.text().starts_with('-')
+            || duration::parse_go(pause.text()).is_none_or(|pause| pause.as_secs() > 3600))
+    {
+        errors.invalid(
+            &pause,
+            "must be a duration like 30s, at most 1h, or 0 for no pause",
+        );
     }
 }
 

@@ -52,6 +52,7 @@ pub(super) static RULES: Rules = Rules {
 
 /// Validates a claim or a claim template.
 pub(super) fn validate(claim: &At<'_, '_>, errors: &mut Errors) {
+    super::volume::validate_annotations(claim, errors);
     let spec = claim.field("spec");
     validate_terms(
         &spec,

@@ -88,7 +88,8 @@ pub(crate) fn any_node(state: &State) -> Result<&str, &'static str> {
 
 /// Makes a new PersistentVolume an empty replicated one, with its first copy on `node`.
 pub(crate) fn initialize(volume: &mut Value, claim: &Value, node: &str) {
-    let source = json!({"driver": DRIVER, "volumeHandle": volume["metadata"]["name"]});
+    let image = skiff_api::volume::directory(volume).unwrap_or(skiff_api::json::name(volume));
+    let source = json!({"driver": DRIVER, "volumeHandle": image});
     let spec = entry(volume, "spec");
     spec.remove("local");
     spec.remove("nodeAffinity");

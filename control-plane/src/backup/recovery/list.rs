@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 use skiff_api::{Object, Revision};
 use skiff_engine::State;
+use skiff_engine::controllers::storage::trash;
 use skiff_engine::policy::replicated;
 use skiff_store::checkpoint::Mark;
 use skiff_store::snapshot::StateAt;
@@ -47,6 +48,8 @@ pub(super) fn advance_revision(
     let changed = changed.map(|object| object.with_revision(Revision(revision)));
     let objects = at.state.objects().cloned().chain(changed);
     let state = State::restore(Revision(revision), objects);
+    let held = trash::restored(&state).map(|object| object.with_revision(Revision(revision)));
+    let state = State::restore(Revision(revision), state.objects().cloned().chain(held));
     let mark = Mark {
         revision,
         ..at.mark

@@ -109,6 +109,7 @@ pub(super) const PATHS: &[(&str, &str, AllowedCallers)] = &[
     ("POST", protocol::IMAGES, Users),
     ("GET", protocol::VOLUMES, Users),
     ("POST", protocol::VOLUME_REPLICATION, Admins),
+    ("POST", protocol::VOLUME_TRASH, Admins),
     ("POST", protocol::VOLUME_STEP, Admins),
     ("POST", protocol::VOLUME_DATA, Admins),
     ("GET", protocol::IMAGES_NEEDED, Nodes),

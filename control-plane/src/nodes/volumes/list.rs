@@ -8,6 +8,7 @@ use axum::routing::get;
 use axum::{Extension, Router};
 use serde_json::{Value, json};
 use skiff_api::json::{annotation, at, name, text};
+use skiff_api::volume::inventory::{FORMER_ROLE, MISSING, PURGE_AFTER, PURPOSE, data_name};
 use skiff_api::volume::{BACKUP_EVERY, BACKUP_TO, COPY_OF, LAST_BACKUP_AT, TAKEN, USED};
 use skiff_api::{Kind, protocol};
 use skiff_engine::rbac::Action;
@@ -17,7 +18,11 @@ use crate::http::{failure::Failure, query::Query, response};
 use crate::identity::auth::{Identity, demand};
 
 /// The annotations that `skiff volume ls` shows.
-const SHOWN: [&str; 6] = [
+const SHOWN: [&str; 10] = [
+    FORMER_ROLE,
+    MISSING,
+    PURGE_AFTER,
+    PURPOSE,
     BACKUP_EVERY,
     BACKUP_TO,
     COPY_OF,
@@ -53,8 +58,8 @@ async fn list(
     Ok(response::ok(&json!({"items": items.collect::<Vec<_>>()})))
 }
 
-/// The fields of a volume that the users of `namespace` may see; `None` if it is not theirs. Its source is left out,
-/// because a driver's options may contain passwords.
+/// The fields of a volume that the users of `namespace` may see; `None` if it is not theirs. Its source is left out
+/// unless Skiff manages it, because a driver's options may contain passwords.
 fn summary(volume: &Value, namespace: &str) -> Option<Value> {
     let owner = match annotation(volume, COPY_OF).split_once('/') {
         Some((owner, _)) => owner,
@@ -65,10 +70,15 @@ fn summary(volume: &Value, namespace: &str) -> Option<Value> {
     }
     let annotations = SHOWN.map(|key| (key, annotation(volume, key))).into_iter();
     let annotations: Value = annotations.filter(|(_, text)| !text.is_empty()).collect();
-    let spec = ["capacity", "claimRef", "nodeAffinity"];
+    let source = ["csi", "local"]
+        .into_iter()
+        .filter(|_| data_name(volume).is_some());
+    let spec = ["capacity", "claimRef", "nodeAffinity"]
+        .into_iter()
+        .chain(source);
     let spec = spec.map(|field| (field, at(volume, &format!("/spec/{field}")).clone()));
     Some(json!({
-        "metadata": {"name": name(volume), "annotations": annotations},
+        "metadata": {"name": name(volume), "annotations": annotations, "deletionTimestamp": at(volume, "/metadata/deletionTimestamp")},
         "spec": Value::from_iter(spec),
     }))
 }

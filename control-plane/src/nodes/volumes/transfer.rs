@@ -14,8 +14,8 @@ use http::Response;
 use serde::Serialize;
 use serde_json::Value;
 use skiff_api::json::{self, annotation, text};
-use skiff_api::volume::TAKEN;
 use skiff_api::volume::trailer::Trailer;
+use skiff_api::volume::{MAX_PAUSE, TAKEN, claim_ref};
 use skiff_api::{Key, Kind, Millis, Status};
 use skiff_engine::controllers::storage::tasks::DataLocation;
 use skiff_store::Store;
@@ -33,6 +33,10 @@ const STALL: Duration = Duration::from_secs(60);
 const IMPORT_IDLE_TIMEOUT: Duration = Duration::from_secs(900);
 /// Timeout for measuring or removing a volume, which may have millions of files.
 const WALK_TIMEOUT: Duration = Duration::from_secs(3600);
+/// Timeout for a node's temporary copy of a volume, which may hold terabytes.
+const STAGE_TIMEOUT: Duration = Duration::from_secs(12 * 3600);
+/// The default of [`MAX_PAUSE`]. Most clients of a database wait this long.
+const PAUSE_MAX: Duration = Duration::from_secs(10);
 /// Size limit for an agent's response, which holds a number or a time.
 const RESPONSE_BYTES_MAX: usize = 4096;
 
@@ -54,6 +58,9 @@ pub(crate) struct Written {
     /// The warning recorded in the archive's trailer if the archive is incomplete.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) warning: Option<String>,
+    /// For how long containers were paused, if the archive is from one point in time.
+    #[serde(rename = "pausedMillis", skip_serializing_if = "Option::is_none")]
+    pub(crate) paused_millis: Option<u64>,
 }
 
 /// Reads and writes volume data on nodes and in buckets.
@@ -70,9 +77,34 @@ impl Transfer {
             return Ok(self.object(location, progress)?.get().await?.0);
         };
         let DataLocation { node, path } = self.source(name).await?;
+        let export = format!("{path}/export/{}", self.pause_max(name).as_millis());
+        // The node responds when it has made a temporary copy of the volume.
+        let answer = timeout(
+            STAGE_TIMEOUT,
+            self.nodes.post(&node, &export, stream::empty()),
+        )
+        .await?;
+        match accepted(&node, answer).await {
+            // An older agent can only read the files while they are in use.
+            Err(error) if error.to_string() == format!("node {node}: unsupported") => {}
+            answer => return answer.map(archive),
+        }
         accepted(&node, self.nodes.get(&node, Caller::Server, &path).await)
             .await
             .map(archive)
+    }
+
+    /// For how long the containers that write to a PersistentVolume may be paused.
+    fn pause_max(&self, name: &str) -> Duration {
+        let state = self.store.state();
+        let read = |key: Key| Some(state.get(&key)?.to_value());
+        let volume = read(Key::cluster(Kind::PersistentVolume, name));
+        let claim = volume
+            .as_ref()
+            .and_then(claim_ref)
+            .and_then(read)
+            .unwrap_or_default();
+        skiff_api::duration::parse_go(annotation(&claim, MAX_PAUSE)).unwrap_or(PAUSE_MAX)
     }
 
     /// Opens the archive at a location and estimates its size.
@@ -112,7 +144,12 @@ impl Transfer {
         };
         let warning = lock(&trailer).warning();
         let taken = taken.map(Millis::rfc3339);
-        Ok(Written { taken, warning })
+        let paused_millis = lock(&trailer).paused_millis();
+        Ok(Written {
+            taken,
+            warning,
+            paused_millis,
+        })
     }
 
     /// Has a node unpack the archive into the named PersistentVolume, which must be an unused, newly reserved copy.

@@ -7,6 +7,8 @@
 /// The user name that marks the last tar entry of an archive that has a warning. It is in a tar header, so file
 /// contents cannot forge it.
 pub const MARK: &str = "skiff-warning";
+/// The user name of the last tar entry of a point-in-time archive, followed by the length of the pause in milliseconds.
+pub const PAUSED: &str = "skiff-paused-";
 /// The maximum length of a warning in bytes, so that it fits into one block with its pax key.
 pub const WARNING_MAX: usize = 490;
 
@@ -32,6 +34,17 @@ impl Trailer {
     #[must_use]
     pub fn is_whole(&self) -> bool {
         self.0.ends_with(&[0; 2 * BLOCK])
+    }
+
+    /// For how long containers were paused; `None` unless the archive is known to be from one point in time.
+    #[must_use]
+    pub fn paused_millis(&self) -> Option<u64> {
+        let rest = self
+            .0
+            .get(BLOCK + USER_NAME_AT..)?
+            .strip_prefix(PAUSED.as_bytes())?;
+        let digits = rest.split(|byte| *byte == 0).next()?;
+        std::str::from_utf8(digits).ok()?.parse().ok()
     }
 
     /// The archive's warning, if it has one.

@@ -65,6 +65,11 @@ impl Content {
         self.extents.iter().map(|one| one.end - one.start).sum()
     }
 
+    /// The offset in the file of the next read; `None` at the end.
+    pub(super) fn position(&self) -> Option<u64> {
+        self.extents.front().map(|extent| extent.start)
+    }
+
     /// Records the holes, if any, in the file's header. Returns the blocks that go between the header and the content.
     pub(super) fn describe(&self, header: &mut Header) -> Vec<u8> {
         let (mut blocks, mut extents) = (Vec::new(), self.extents.iter());

@@ -1,11 +1,14 @@
+use std::io::Write;
 use std::os::unix::fs::{MetadataExt as _, symlink};
 
+use skiff_api::Millis;
 use skiff_api::volume::trailer::Trailer;
 use skiff_damage::Cases;
 use skiff_damage::archive::{assert_confined, describe};
 use tar::EntryType::{Directory, Link, Regular, Symlink};
 
 use super::*;
+use crate::volumes::archive;
 
 impl ManagedVolumes {
     fn import(&self, name: &str, from: impl io::Read) -> io::Result<Option<Millis>> {
@@ -33,7 +36,7 @@ fn node() -> (tempfile::TempDir, ManagedVolumes) {
 #[test]
 fn a_whole_archive_gives_the_same_volume_and_a_part_gives_none() {
     let ((_dir, managed), mut archive) = (node(), Vec::new());
-    managed.export("a", Millis(7000), &mut archive).unwrap();
+    archive::pack(&managed.dir("a"), Millis(7000), &mut archive).unwrap();
     assert!(!String::from_utf8_lossy(&archive).contains("hidden"));
     for cut in (0..=archive.len() - 512).step_by(256) {
         assert!(managed.import("b", &archive[..cut]).is_err(), "{cut}");
@@ -59,7 +62,7 @@ fn a_whole_archive_gives_the_same_volume_and_a_part_gives_none() {
 #[test]
 fn a_changed_content_or_a_lost_checksum_gives_no_volume() {
     let ((_dir, managed), mut archive) = (node(), Vec::new());
-    managed.export("a", Millis(7000), &mut archive).unwrap();
+    archive::pack(&managed.dir("a"), Millis(7000), &mut archive).unwrap();
     let content = archive
         .chunks(512)
         .position(|block| block.starts_with(b"data"));
@@ -81,9 +84,12 @@ fn a_changed_content_or_a_lost_checksum_gives_no_volume() {
 fn tar_reads_a_backup_and_what_it_packs_is_restored() {
     let (dir, managed) = node();
     let (file, unpacked) = (dir.path().join("a.tar"), dir.path().join("unpacked"));
-    managed
-        .export("a", Millis(7000), fs::File::create(&file).unwrap())
-        .unwrap();
+    archive::pack(
+        &managed.dir("a"),
+        Millis(7000),
+        fs::File::create(&file).unwrap(),
+    )
+    .unwrap();
     fs::create_dir(&unpacked).unwrap();
     for words in [&["xf", "../a.tar"][..], &["cf", "../a.tar", "."]] {
         let tar = std::process::Command::new("tar")
@@ -134,7 +140,7 @@ fn an_archive_names_the_files_that_shrank_and_is_still_restored() {
             fs::write(managed.dir("a").join(format!("log-ü{number}")), "xyz").unwrap();
         }
         let mut writer = Truncating(managed.dir("a"), Vec::new());
-        managed.export("a", Millis(7000), &mut writer).unwrap();
+        archive::pack(&managed.dir("a"), Millis(7000), &mut writer).unwrap();
         let (archive, mut trailer) = (writer.1, Trailer::default());
         archive.chunks(700).for_each(|piece| trailer.push(piece));
         let warning = trailer.warning();
@@ -164,7 +170,7 @@ fn the_estimate_counts_holes_as_the_archive_does() {
     let ((_dir, managed), mut archive) = (node(), Vec::new());
     let sparse = File::create(managed.dir("a").join("sparse")).unwrap();
     sparse.set_len(1 << 20).unwrap();
-    managed.export("a", Millis(7000), &mut archive).unwrap();
+    archive::pack(&managed.dir("a"), Millis(7000), &mut archive).unwrap();
     let estimate = archive::estimate(&managed.dir("a")).unwrap();
     assert!(estimate.abs_diff(archive.len() as u64) < 4096, "{estimate}");
 }

@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use serde_json::Value;
 use skiff_api::json::{self, annotation, text};
+use skiff_api::volume::inventory::{FORMER_ROLE, PURPOSE, is_missing};
 use skiff_api::volume::replicated::{RECORD, Record};
 use skiff_api::volume::{
-    self, COPY_OF, COPYING_AT, LAST_BACKUP, LAST_BACKUP_AT, Purpose, Step, TAKEN, USED,
+    self, BACKUP_TO, COPY_OF, COPYING_AT, LAST_BACKUP, LAST_BACKUP_AT, Purpose, Step, TAKEN, USED,
 };
 use skiff_api::{Key, Kind, Millis, Object};
 
@@ -29,8 +30,6 @@ pub const COPY_MAX: Duration = Duration::from_secs(24 * 3600);
 /// Claim annotation, set during a move: the name of the PersistentVolume that the data is being copied to. The claim
 /// controller removes the annotation when a pod uses the claim, which cancels the move.
 pub(crate) const MOVING: &str = "skiff.io/moving-to";
-/// Annotation with a copy's purpose: `Backup`, `Restore` or `Move`.
-const PURPOSE: &str = "skiff.io/copied-for";
 
 /// The claim whose data is being copied, with its bound volume.
 struct CopiedClaim<'a> {
@@ -100,12 +99,12 @@ pub(crate) fn is_abandoned(copy: &Object, now: Millis) -> bool {
     has_expired(copy, now) && is_incomplete(copy, Purpose::Backup)
 }
 
-/// If a volume's last backup was deleted, updates its annotations to refer to the newest remaining backup.
+/// If a volume's last backup is gone, updates its annotations to refer to the newest remaining backup.
 pub(crate) fn follow_backups(state: &State, claim: &Value, volume: &mut Draft) {
     let Some(last) = annotation(&volume.value, LAST_BACKUP).strip_prefix("pv/") else {
         return;
     };
-    let is_kept = |copy: &&Object| copy.meta().deletion.is_none();
+    let is_kept = |copy: &&Object| copy.meta().deletion.is_none() && !is_missing(&copy.to_value());
     let backup = state.get(&Key::cluster(Kind::PersistentVolume, last));
     if backup.filter(is_kept).is_some() {
         return;
@@ -114,8 +113,14 @@ pub(crate) fn follow_backups(state: &State, claim: &Value, volume: &mut Draft) {
     let created = text(claim, "/metadata/creationTimestamp");
     let volumes = state.list(Kind::PersistentVolume, None);
     let copies = volumes.filter(is_kept).map(Object::to_value);
-    let backups = copies
-        .filter(|copy| annotation(copy, COPY_OF) == of && annotation(copy, PURPOSE) == "Backup");
+    // After a cluster restore, the newest backup is unknown data. Only the node that was trusted with the last one counts.
+    let last = backup.map(Object::to_value).unwrap_or_default();
+    let is_backup = |copy: &Value| {
+        annotation(copy, PURPOSE) == "Backup"
+            || (annotation(copy, FORMER_ROLE) == "backup"
+                && volume::node(copy) == volume::node(&last))
+    };
+    let backups = copies.filter(|copy| annotation(copy, COPY_OF) == of && is_backup(copy));
     let newest = backups
         .map(|copy| {
             let destination = format!("pv/{}", json::name(&copy));
@@ -234,6 +239,14 @@ impl<'a> CopiedClaim<'a> {
                 "the claim's data is on node {node}; choose a different node"
             ));
         }
+        if purpose == Purpose::Move
+            && annotation(&volume, BACKUP_TO).strip_prefix("node/") == Some(node)
+        {
+            return Err(format!(
+                "the claim's scheduled backups go to node {node}, and would fail after the move; first run `skiff volume backup {}` with another --to and --every, or with --unschedule",
+                self.claim.key().name
+            ));
+        }
         Ok(writes(self.new_copy(node, purpose, stamper)))
     }
 
@@ -263,7 +276,11 @@ impl<'a> CopiedClaim<'a> {
         let name = format!("pvc-{}", stamper.uid());
         let mut claim = Draft::of(self.claim);
         let mut copy = draft_for(&claim.value, &name, Some(node), stamper);
-        copy.value["spec"]["local"] = local_source(&name);
+        // This directory may become the claim's while the copy gets the old one, so it must not have the copy's name.
+        copy.value["spec"]["local"] = match purpose {
+            Purpose::Backup => local_source(&name),
+            Purpose::Restore | Purpose::Move => local_source(&format!("data-{}", stamper.uid())),
+        };
         // No StorageClass has this name, so the scheduler never matches the copy to a claim.
         copy.value["spec"]["storageClassName"] = "copy.skiff.io".into();
         copy.annotate(COPY_OF, Some(&self.name()));
@@ -376,7 +393,7 @@ impl<'a> CopiedClaim<'a> {
 }
 
 /// Exchanges the directories or images of two PersistentVolumes.
-fn swap_data(one: &mut Draft, other: &mut Draft) {
+pub(super) fn swap_data(one: &mut Draft, other: &mut Draft) {
     let sources = [other.value.clone(), one.value.clone()];
     for (draft, source) in [one, other].into_iter().zip(&sources) {
         for field in ["csi", "local", "nodeAffinity"] {

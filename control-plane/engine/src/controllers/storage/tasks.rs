@@ -101,6 +101,7 @@ pub(crate) fn is_discarded(state: &State, volume: &Value) -> bool {
         && json::texts(volume, "/metadata/finalizers").any(|one| one == VOLUME_PROTECTION)
         && is_disposable(volume)
         && bound_claim(state, volume).is_none()
+        && !super::trash::is_wanted(state, volume)
 }
 
 /// The data that must be deleted before a terminating volume can be removed. Data on a node that has left the cluster

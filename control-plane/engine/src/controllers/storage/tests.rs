@@ -1,3 +1,5 @@
+mod trash;
+
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;
@@ -249,6 +251,8 @@ fn data_is_deleted_only_after_a_deletion_and_after_its_pods() {
         }
         assert!(removals(&mut world).is_empty(), "{name}");
         world.apply(vec![Write::remove(&pod)]);
+        assert!(removals(&mut world).is_empty(), "{name}");
+        world.now = world.now.after(super::trash::DEFAULT_RETENTION);
         assert_eq!(removals(&mut world).len(), expected, "{name}");
         assert!(world.state.get(&key()).is_none(), "{name}");
     }
@@ -284,9 +288,12 @@ fn a_move_fails_if_a_pod_came_and_went_meanwhile() {
     let copy = reserve(&mut world, Purpose::Move).unwrap();
     step(&mut world, &Step::Switch(copy.clone())).unwrap();
     assert!(step(&mut world, &Step::Switch(copy.clone())).is_err());
-    assert_eq!(
-        managed_location(&bound(&world).to_value()),
-        Some(("n2", &*copy))
+    let moved = bound(&world).to_value();
+    let (node, directory) = managed_location(&moved).unwrap();
+    assert_eq!(node, "n2");
+    assert_ne!(
+        directory, copy,
+        "live data has the name of a disposable copy"
     );
     step(&mut world, &Step::Discard(copy)).unwrap();
     assert_eq!(removals(&mut world), ["n1"]);

@@ -3,15 +3,18 @@
 
 use serde_json::{Value, json};
 use skiff_api::json::{annotation, text};
+use skiff_api::volume::inventory::Role;
 use skiff_api::volume::{self, COPY_OF, TAKEN, replicated};
-use skiff_api::{Key, Kind, Object};
+use skiff_api::{Key, Kind};
 
 use crate::admit::deletion::remove_finalizer;
 use crate::controllers::storage::copies::is_abandoned;
 use crate::controllers::storage::tasks::{is_disposable, removal};
-use crate::controllers::{Controller, Reconciliation, all, delete};
+use crate::controllers::storage::trash;
+use crate::controllers::{Controller, Reconciliation, all};
+use crate::object::event::Severity;
 use crate::policy::volume::{VOLUME_PROTECTION, bound_claim, protect, unsupported};
-use crate::{Change, Draft, Stamper, State, Write};
+use crate::{Change, Draft, Stamper, State};
 
 pub(crate) const CONTROLLER: Controller = Controller {
     name: "volume",
@@ -44,16 +47,33 @@ fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation 
     }
     let is_protected = meta.finalizers.contains(&VOLUME_PROTECTION.into());
     let has_images = replicated::image(volume).is_some() && is_disposable(volume);
-    if meta.deletion.is_some() && is_protected && !has_images && removal(state, volume).is_none() {
+    let expiry = trash::expiry(volume);
+    if meta.deletion.is_some() && is_protected && trash::is_wanted(state, volume) {
+        result
+            .writes
+            .extend(trash::reclaim(state, object, &Value::Null, stamper));
+    } else if expiry.is_some_and(|expiry| expiry <= stamper.at()) {
+        let why = "its time in the trash has ended";
+        result
+            .writes
+            .push(trash::expire(state, object, Severity::Normal, why, stamper));
+    } else if meta.deletion.is_some()
+        && is_protected
+        && !has_images
+        && removal(state, volume).is_none()
+    {
         result
             .writes
             .push(remove_finalizer(object, VOLUME_PROTECTION));
     } else if meta.deletion.is_none() && is_abandoned(object, stamper.at()) {
-        result.writes.extend(reclaim(state, object, stamper));
+        result
+            .writes
+            .extend(trash::reclaim(state, object, &Value::Null, stamper));
     } else {
         protect(volume, VOLUME_PROTECTION);
         volume["status"] = status(volume);
         result.change(draft);
+        result.requeue_at = expiry;
     }
     result.requeue_if_written(stamper.at());
     result
@@ -75,6 +95,8 @@ fn status(volume: &Value) -> Value {
                  name, or delete the volume"
                 .into(),
         ),
+        claim if Role::of(volume).is_trash() => ("Trash", format!("the former data of {claim}; see `skiff volume ls -A`")),
+        _ if Role::of(volume) == Role::Unknown => ("UnknownData", "its node holds this data, which no volume referred to; see `skiff volume ls -A`".into()),
         claim if annotation(volume, TAKEN).is_empty() => {
             ("Copying", format!("an incomplete copy of {claim}"))
         }
@@ -84,9 +106,4 @@ fn status(volume: &Value) -> Value {
         ),
     };
     json!({"phase": "Released", "reason": reason, "message": message})
-}
-
-/// Deletes a volume if its reclaim policy is `Delete` and Skiff can remove its data.
-pub(crate) fn reclaim(state: &State, volume: &Object, stamper: &mut Stamper) -> Option<Write> {
-    is_disposable(&volume.to_value()).then(|| delete(state, volume, stamper))?
 }

@@ -136,7 +136,9 @@ fn sync_binding(
     bind(claim, volume);
     let problem = match record {
         Some(record) => replication_problem(record),
-        None => lost_node(state, claim, volume).or_else(|| overfull(volume)),
+        None => lost_node(state, claim, volume)
+            .or_else(|| missing(claim, volume))
+            .or_else(|| overfull(volume)),
     };
     (found.write(), problem)
 }
@@ -179,6 +181,17 @@ fn lost_node(state: &State, claim: &Value, volume: &Value) -> Option<ClaimProble
         format!(
             "the data is on node {node}, which {is}. It is available again when the node returns. Only if \
                  the node is permanently lost, {help}delete the claim to start with an empty volume"
+        ),
+    ))
+}
+
+fn missing(claim: &Value, volume: &Value) -> Option<ClaimProblem> {
+    let node = volume::node(volume).filter(|_| volume::inventory::is_missing(volume))?;
+    let (name, namespace) = (json::name(claim), json::namespace(claim));
+    Some((
+        "DataMissing",
+        format!(
+            "node {node} does not have the volume's directory; `skiff volume ls -n {namespace}` lists other data of the claim, for `skiff volume restore {name} -n {namespace} --from`"
         ),
     ))
 }
@@ -234,6 +247,7 @@ fn release(state: &State, claim: &Object, stamper: &mut Stamper) -> Option<Write
         return None;
     }
     let volume = bound_volume(state, &claim.to_value());
-    let reclaimed = volume.and_then(|volume| super::volume::reclaim(state, volume, stamper));
+    let reclaimed =
+        volume.and_then(|volume| super::trash::reclaim(state, volume, &claim.to_value(), stamper));
     Some(reclaimed.into_iter().fold(Write::remove(claim), Write::and))
 }

@@ -1,0 +1,295 @@
+//! Tests of the trash and of the inventory.
+
+use std::time::Duration;
+
+use skiff_api::finding::DiskSpace;
+use skiff_api::json::{annotation, name};
+use skiff_api::volume::inventory::{Label, Operation, RETENTION, Report, Role};
+
+use super::super::{inventory, trash};
+use super::*;
+
+const DAY: Duration = Duration::from_secs(86_400);
+
+fn having(world: &World, role: Role) -> Vec<Value> {
+    let all = world
+        .state
+        .list(Kind::PersistentVolume, None)
+        .map(Object::to_value);
+    all.filter(|one| Role::of(one) == role).collect()
+}
+
+/// Deletes the claim and its pod. Returns the volume that it had.
+fn discard(world: &mut World, pod: &Object) -> Value {
+    let volume = bound(world).to_value();
+    world.apply(vec![Write::remove(pod)]);
+    delete(world, &key());
+    world.settle();
+    volume
+}
+
+fn operate(world: &mut World, operation: &Operation) -> Result<(), String> {
+    let mut stamper = world.stamper();
+    world.apply(vec![trash::decide(&world.state, operation, &mut stamper)?]);
+    world.settle();
+    Ok(())
+}
+
+fn restore(world: &mut World, volume: &Value) -> Result<(), String> {
+    let (volume, namespace, claim) = (name(volume).into(), "d".into(), "c".into());
+    operate(
+        world,
+        &Operation::Restore {
+            volume,
+            namespace,
+            claim,
+            restart_pods: true,
+        },
+    )
+}
+
+/// What a node reports if it holds exactly the cluster's volumes.
+fn report_of(world: &World, node: &str) -> Report {
+    Report {
+        directories: inventory::labels(&world.state)
+            .remove(node)
+            .unwrap_or_default(),
+        ..Report::default()
+    }
+}
+
+fn receive(world: &mut World, node: &str, report: &Report) {
+    let mut stamper = world.stamper();
+    world.apply(inventory::reconcile(
+        &world.state,
+        &world.state,
+        node,
+        report,
+        &mut stamper,
+    ));
+    world.settle();
+}
+
+#[test]
+fn data_is_kept_for_its_retention() {
+    let cases = [
+        ("default", None, None, 7),
+        ("class", Some("30d"), None, 30),
+        ("claim first", Some("30d"), Some("48h"), 2),
+        ("off", None, Some("0"), 0),
+    ];
+    for (case, of_class, of_claim, days) in cases {
+        let (mut world, pod) = in_use();
+        for (key, value) in [
+            (Key::cluster(Kind::StorageClass, "local"), of_class),
+            (key(), of_claim),
+        ] {
+            if let Some(value) = value {
+                world.change(&key, |one| {
+                    one["metadata"]["annotations"][RETENTION] = value.into()
+                });
+            }
+        }
+        let own = bound(&world);
+        discard(&mut world, &pod);
+        for _ in 0..days {
+            assert!(
+                removals(&mut world).is_empty() && world.state.get(own.key()).is_none(),
+                "{case}"
+            );
+            world.now = world.now.after(DAY);
+        }
+        assert_eq!(removals(&mut world), ["n1"], "{case}");
+    }
+}
+
+#[test]
+fn an_invalid_retention_is_refused() {
+    for value in ["", "7", "-1h", "week", "99999999d"] {
+        let mut claim = claim("c", &json!({}));
+        claim["metadata"]["annotations"] = json!({RETENTION: value});
+        let (kind, mut errors) = (Kind::PersistentVolumeClaim, Errors::default());
+        (crate::kinds::rules(kind).validate)(&At::root(&claim), &mut errors);
+        assert!(
+            errors
+                .into_result(kind, "c")
+                .unwrap_err()
+                .message
+                .contains(RETENTION),
+            "{value}"
+        );
+    }
+}
+
+#[test]
+fn deleting_the_volume_itself_does_not_bypass_the_trash() {
+    for is_claim_removed in [false, true] {
+        let (mut world, pod) = in_use();
+        let own = bound(&world);
+        world.change(own.key(), |one| protect(one, "example.com/other"));
+        delete(&mut world, own.key());
+        if is_claim_removed {
+            world.apply(vec![Write::remove(world.state.get(&key()).unwrap())]);
+            assert!(tasks::removal(&world.state, &world.value(own.key())).is_none());
+        } else {
+            discard(&mut world, &pod);
+        }
+        assert!(removals(&mut world).is_empty());
+        assert_eq!(having(&world, Role::Deleted).len(), 1);
+    }
+}
+
+#[test]
+fn a_restore_brings_the_data_back_and_loses_none() {
+    for case in ["gone", "pending", "bound"] {
+        let (mut world, pod) = in_use();
+        let old = discard(&mut world, &pod);
+        let entry = having(&world, Role::Deleted).remove(0);
+        if case != "gone" {
+            world.put(claim("c", &json!({})));
+        }
+        if case == "bound" {
+            let pod = start_pod(&mut world);
+            assert!(
+                restore(&mut world, &entry)
+                    .unwrap_err()
+                    .contains("no controller")
+            );
+            world.apply(vec![Write::remove(&pod)]);
+        }
+        restore(&mut world, &entry).unwrap();
+        let live = bound(&world).to_value();
+        assert_eq!(managed_location(&live), managed_location(&old), "{case}");
+        assert!(restore(&mut world, &entry).is_err(), "{case}");
+        let refused = operate(&mut world, &Operation::Purge(name(&live).into()));
+        assert!(refused.unwrap_err().contains("live data"), "{case}");
+        assert_eq!(
+            having(&world, Role::Replaced).len(),
+            usize::from(case == "bound")
+        );
+        world.now = world.now.after(DAY * 8);
+        assert_eq!(
+            removals(&mut world).len(),
+            usize::from(case == "bound"),
+            "{case}"
+        );
+    }
+}
+
+#[test]
+fn a_short_disk_purges_the_oldest_trash_first() {
+    let (mut world, pod) = in_use();
+    let oldest = discard(&mut world, &pod);
+    world.now = world.now.after(DAY);
+    world.put(claim("c", &json!({})));
+    let pod = start_pod(&mut world);
+    discard(&mut world, &pod);
+    let cases = [
+        ("room", "n1", 50, 9, 0),
+        ("a large disk", "n1", 900, 50, 0),
+        ("another node", "n2", 50, 1, 0),
+        ("short", "n1", 50, 1, 1),
+        ("still purging", "n1", 50, 1, 1),
+    ];
+    for (case, node, total, free, expected) in cases {
+        let disk = Some(DiskSpace {
+            total_bytes: total << 30,
+            free_bytes: free << 30,
+        });
+        let report = Report {
+            disk,
+            ..report_of(&world, node)
+        };
+        receive(&mut world, node, &report);
+        assert_eq!(removals(&mut world).len(), expected, "{case}");
+    }
+    let purged = having(&world, Role::Deleted)
+        .iter()
+        .find_map(|one| tasks::removal(&world.state, one));
+    assert_eq!(purged, tasks::DataLocation::of(&oldest));
+    assert!(world.event_messages("TrashPurged")[0].contains("1024 MiB"));
+}
+
+#[test]
+fn the_trash_of_a_restored_state_does_not_expire() {
+    let (mut world, pod) = in_use();
+    discard(&mut world, &pod);
+    let held =
+        Vec::from_iter(trash::restored(&world.state).map(|one| trash::expiry(&one.to_value())));
+    assert_eq!(held, [None]);
+}
+
+#[test]
+fn after_a_cluster_restore_the_newer_backup_is_found() {
+    let (mut world, _) = in_use();
+    let (place, taken) = (
+        format!("pv/{}", reserve(&mut world, Purpose::Backup).unwrap()),
+        world.now.rfc3339(),
+    );
+    step(&mut world, &Step::Record { place, taken }).unwrap();
+    let (_, mut label) = report_of(&world, "n2").directories.pop_first().unwrap();
+    let newer = Report {
+        directories: [("newer".into(), label.clone())].into(),
+        ..Report::default()
+    };
+    world.now = world.now.after(DAY);
+    label.taken = world.now.rfc3339();
+    let mut elsewhere = report_of(&world, "n1");
+    elsewhere.directories.insert("elsewhere".into(), label);
+    receive(&mut world, "n1", &elsewhere);
+    receive(&mut world, "n2", &newer);
+    let last = annotation(&bound(&world).to_value(), volume::LAST_BACKUP).replace("pv/", "");
+    assert_eq!(
+        volume::directory(&world.value(&Key::cluster(Kind::PersistentVolume, &last))),
+        Some("newer")
+    );
+    world.now = world.now.after(DAY * 999);
+    let disk = Some(DiskSpace {
+        total_bytes: 100,
+        free_bytes: 0,
+    });
+    receive(&mut world, "n2", &Report { disk, ..newer });
+    assert!(removals(&mut world).is_empty());
+    operate(&mut world, &Operation::Purge(last)).unwrap();
+    assert_eq!(removals(&mut world), ["n2"]);
+}
+
+#[test]
+fn reports_are_limited_and_checked() {
+    let mut world = world();
+    let label = Label {
+        claim: "a/\u{1b}".into(),
+        capacity: "-".into(),
+        ..Label::default()
+    };
+    let names = (0..300).map(|n| n.to_string()).chain(["../pki".into()]);
+    let report = Report {
+        directories: names.map(|name| (name, label.clone())).collect(),
+        ..Report::default()
+    };
+    receive(&mut world, "n1", &report);
+    receive(&mut world, "n1", &report);
+    let found = having(&world, Role::Unknown);
+    assert_eq!(found.len(), inventory::UNKNOWN_MAX);
+    assert!(
+        found.iter().all(
+            |one| volume::directory(one).is_some() && annotation(one, volume::COPY_OF) == "-/-"
+        )
+    );
+    receive(&mut world, "n1", &Report::default());
+    assert!(having(&world, Role::Unknown).is_empty());
+}
+
+#[test]
+fn a_move_to_the_node_of_the_scheduled_backups_is_refused() {
+    let (mut world, pod) = in_use();
+    world.apply(vec![Write::remove(&pod)]);
+    world.change(bound(&world).key(), |one| {
+        one["metadata"]["annotations"][volume::BACKUP_TO] = "node/n2".into()
+    });
+    assert!(
+        reserve(&mut world, Purpose::Move)
+            .unwrap_err()
+            .contains("--unschedule")
+    );
+}

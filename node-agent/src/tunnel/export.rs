@@ -1,0 +1,148 @@
+//! Streams a volume's archive, from one point in time where that is possible. Where it is not, the archive is still
+//! written, and its trailer says why.
+
+use std::io::{self, BufWriter, Write};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use http_body_util::{BodyExt as _, StreamBody};
+use hyper::body::Frame;
+use skiff_api::volume::MAX_PAUSE;
+use tokio::runtime::Handle;
+use tokio::sync::mpsc;
+
+use super::Tunnel;
+use super::router::TunnelResponse;
+use crate::identity::wall_clock;
+use crate::runtime::{RuntimeError, Step};
+use crate::volumes::archive::{Consistency, pack_as, staged::Staged};
+
+/// Size of an archive chunk, in bytes.
+pub(super) const CHUNK_BYTES: usize = 64 << 10;
+/// Number of chunks buffered for sending.
+pub(super) const CHUNKS_MAX: usize = 4;
+/// A first pass that took longer than this is repeated, so that the pause has fewer changes to copy.
+const CATCH_UP_AFTER: Duration = Duration::from_secs(1);
+
+impl Tunnel {
+    /// Responds once the archive's first chunk is ready. The stream ends with an error unless the whole volume was read.
+    /// Nothing is paused if `pause_max` is zero.
+    pub(super) async fn export(
+        self: &Arc<Self>,
+        name: String,
+        pause_max: Duration,
+    ) -> io::Result<TunnelResponse> {
+        let (this, (sender, mut pieces)) = (Arc::clone(self), mpsc::channel(CHUNKS_MAX));
+        let packing = tokio::task::spawn_blocking(move || {
+            let packed = this.write_archive(&name, pause_max, &sender);
+            packed.inspect_err(
+                |error| tracing::warn!(volume = name, %error, "cannot export a volume"),
+            )
+        });
+        let Some(first) = pieces.recv().await else {
+            return packing.await?.and(Err(io::ErrorKind::UnexpectedEof.into()));
+        };
+        let rest = stream::poll_fn(move |context| pieces.poll_recv(context));
+        let end = stream::once(async { packing.await?.map(|()| Bytes::new()) });
+        let pieces = stream::iter([first]).chain(rest).map(Ok).chain(end);
+        let frames = pieces
+            .map_ok(Frame::data)
+            .map_err(|error| RuntimeError::Refused {
+                step: Step::Disk,
+                message: error.to_string(),
+            });
+        Ok(TunnelResponse::new(StreamBody::new(frames).boxed_unsync()))
+    }
+
+    fn write_archive(
+        &self,
+        name: &str,
+        pause_max: Duration,
+        sender: &mpsc::Sender<Bytes>,
+    ) -> io::Result<()> {
+        let volume = self.volumes.open_for_reading(name)?;
+        let (dir, to) = (
+            volume.dir(),
+            BufWriter::with_capacity(CHUNK_BYTES, ChunkWriter(sender.clone())),
+        );
+        let idle = Consistency::Paused(Duration::ZERO);
+        if volume.is_snapshot() {
+            return pack_as(dir, wall_clock(), to, || idle);
+        }
+        let lock = self.freezer().ok().map(|freezer| freezer.start_lock(name));
+        let starts = || lock.as_ref().map(|lock| lock.starts());
+        let (before, view) = (starts(), self.view.borrow().clone());
+        let may_write = |uid: &str| {
+            super::volumes::may_run(&view, uid) && self.volumes.writable(uid).contains_key(name)
+        };
+        let is_written = self.volumes.is_attached(name, may_write);
+        drop(view);
+        if !is_written {
+            pack_as(dir, wall_clock(), to, || match starts() == before {
+                true => idle,
+                false => Consistency::Failed("a pod started to use the volume meanwhile".into()),
+            })?;
+        } else if pause_max.is_zero() {
+            pack_as(dir, wall_clock(), to, || Consistency::NotRequested)?;
+        } else {
+            match self.stage(name, dir, pause_max, &|| sender.is_closed()) {
+                Ok((staged, root, paused)) => staged.pack(root, paused, to)?,
+                Err(error) => pack_as(dir, wall_clock(), to, || {
+                    Consistency::Failed(explain(&error, pause_max))
+                })?,
+            }
+        }
+        // Fail if the volume was removed meanwhile. Removal renames the directory before it deletes any file.
+        self.volumes.managed().existing(name).map(drop)
+    }
+
+    fn stage<'a>(
+        &self,
+        name: &str,
+        dir: &'a Path,
+        pause_max: Duration,
+        is_cancelled: &'a dyn Fn() -> bool,
+    ) -> io::Result<(Staged<'a>, tar::Header, Duration)> {
+        let mut staged = Staged::new(dir, is_cancelled)?;
+        // The passes get shorter. If even the third exceeds the limit, a pause would only interrupt the pods.
+        if staged.prepare()? > CATCH_UP_AFTER
+            && staged.prepare()? > pause_max
+            && staged.prepare()? > pause_max
+        {
+            return Err(io::ErrorKind::TimedOut.into());
+        }
+        let pause = Handle::current().block_on(self.pause_writers(name, pause_max))?;
+        let root = pause
+            .mapped_inodes()
+            .and_then(|mapped| staged.capture(wall_clock(), pause.deadline(), &mapped));
+        let paused = Handle::current().block_on(pause.resume())?;
+        Ok((staged, root?, paused))
+    }
+}
+
+fn explain(error: &io::Error, pause_max: Duration) -> String {
+    match error.kind() == io::ErrorKind::TimedOut {
+        true => format!(
+            "it needs a pause of more than {pause_max:?}, the limit in the claim's annotation {MAX_PAUSE}"
+        ),
+        false => error.to_string(),
+    }
+}
+
+/// Passes chunks from the archiving thread to the connection.
+pub(super) struct ChunkWriter(pub(super) mpsc::Sender<Bytes>);
+
+impl Write for ChunkWriter {
+    fn write(&mut self, piece: &[u8]) -> io::Result<usize> {
+        let sent = self.0.blocking_send(Bytes::copy_from_slice(piece));
+        sent.map(|()| piece.len())
+            .map_err(|_| io::ErrorKind::BrokenPipe.into())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
