@@ -49,28 +49,15 @@ fn deleted_and_unknown_data_is_listed_restored_and_purged() {
     cluster.skiff("volume purge data -n shop").ok();
     until("the replaced data is purged", || !replaced.exists());
 
-    // Make the cluster forget the data, as the restore of an older state would.
     let own = cluster
         .skiff("get pvc data -n shop -o jsonpath={.spec.volumeName}")
         .ok();
     let refused = cluster.skiff(&format!("volume purge pv/{own}")).refused();
     assert!(refused.contains("live data"), "{refused}");
-    let retain = json!({"spec": {"persistentVolumeReclaimPolicy": "Retain"}});
-    assert_eq!(
-        cluster
-            .api()
-            .send(&Call::merge(
-                &format!("/api/v1/persistentvolumes/{}", own.trim()),
-                &retain
-            ))
-            .status,
-        200
-    );
+    forget(cluster, own.trim());
     delete_namespace(cluster);
     let stray = directory.with_file_name("stray");
     fs::create_dir(&stray).expect("a directory");
-    cluster.skiff(&format!("delete pv {own}")).ok();
-    let name = |row: String| row.split_whitespace().next().expect("a name").to_owned();
     let unknown = name(row(
         cluster,
         &directory.file_name().expect("a name").to_string_lossy(),
@@ -142,6 +129,76 @@ fn a_backup_is_point_in_time_and_its_pause_always_ends() {
     assert_eq!(pods[0]["status"]["containerStatuses"][0]["restartCount"], 0);
 }
 
+mod full {
+    use super::*;
+
+    #[test]
+    fn replicated_data_goes_through_the_trash_and_the_inventory() {
+        let world = World::new(Hosts::new(2), 2, &[]);
+        let cluster = &world.cluster;
+        for (class, is_default) in [("local", false), ("replicated", true)] {
+            let line = format!(
+                "annotate sc {class} --overwrite storageclass.kubernetes.io/is-default-class={is_default}"
+            );
+            wait::until("the class exists", PODS_MAX, || {
+                cluster.skiff(&line).result()
+            });
+        }
+        let images = || {
+            let folders =
+                ["n0/replicated", "n1/replicated"].map(|path| cluster.temp_dir().join(path));
+            let copies = folders.iter().flat_map(fs::read_dir).flatten().flatten();
+            copies
+                .filter(|copy| copy.path().join("image").exists())
+                .count()
+        };
+        let founder = deploy(&world, FOUNDER);
+        until("there are two copies", || images() == 2);
+        delete_namespace(cluster);
+        assert_ne!(deploy(&world, FOUNDER), founder);
+        cluster
+            .skiff("volume restore data -n shop --restart-pods")
+            .ok();
+        until("the new pod has the old data", || {
+            read_founder(cluster).as_ref() == Ok(&founder)
+        });
+        cluster.skiff("volume purge data -n shop").ok();
+        until("the replaced images are purged", || {
+            images() == 2 && !cluster.skiff("get pv").ok().contains("trash-")
+        });
+
+        delete_namespace(cluster);
+        let entry = name(row(cluster, "pv/trash-"));
+        forget(cluster, entry.trim_start_matches("pv/"));
+        let unknown = name(row(cluster, "pv/unknown-"));
+        assert_ne!(deploy(&world, FOUNDER), founder);
+        cluster.skiff("delete deployment db -n shop").ok();
+        until("the pod is gone", || {
+            cluster.pods("shop", "app=db").is_empty()
+        });
+        cluster
+            .skiff(&format!("volume restore data -n shop --from {unknown}"))
+            .ok();
+        assert_eq!(deploy(&world, FOUNDER), founder);
+        until("every image has its second copy", || images() == 6);
+        cluster.skiff(&format!("volume purge {unknown}")).ok();
+        until("the unknown image is purged", || images() == 5);
+    }
+}
+
+/// Makes the cluster forget a volume's data, as the restore of an older state would.
+fn forget(cluster: &Cluster, volume: &str) {
+    let path = format!("/api/v1/persistentvolumes/{volume}");
+    let retain = json!({"spec": {"persistentVolumeReclaimPolicy": "Retain"}});
+    for call in [Call::merge(&path, &retain), Call::delete(&path)] {
+        assert!(cluster.api().send(&call).status < 300);
+    }
+}
+
+fn name(row: String) -> String {
+    row.split_whitespace().next().expect("a name").to_owned()
+}
+
 /// Runs a backup, and sends a signal to the agent while the container is paused. Fails if it missed the pause.
 fn interrupt(world: &mut World, backup: &str, signal: Signal) -> Result<(), String> {
     let agent = world.cluster.agent("n0").pid();
@@ -184,7 +241,7 @@ fn limit_pause(cluster: &Cluster, limit: &str) {
 fn deploy(world: &World, script: &str) -> String {
     let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "shop"}});
     let claim = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "data"},
-        "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}});
+        "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "64Mi"}}}});
     let mut deployment = given::deployment("db", 1, script);
     let spec = &mut deployment["spec"]["template"]["spec"];
     spec["volumes"] = json!([{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}]);

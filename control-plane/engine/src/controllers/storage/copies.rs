@@ -307,12 +307,15 @@ impl<'a> CopiedClaim<'a> {
         };
         let mut copy = Draft::of(self.copy(name)?);
         copy.annotate(TAKEN, Some(taken));
+        let has_warning = |copy: &Value| !annotation(copy, volume::BACKUP_WARNING).is_empty();
         let is_replaced = |old: &Value| {
             [COPY_OF, PURPOSE]
                 .iter()
                 .all(|key| annotation(old, key) == annotation(&copy.value, key))
                 && volume::node(old) == volume::node(&copy.value)
                 && !annotation(old, TAKEN).is_empty()
+                // A backup that may be inconsistent must not replace a good one.
+                && (has_warning(old) || !has_warning(&copy.value))
         };
         // Copies older than the claim belong to an earlier claim of the same name.
         let others = self.state.list(Kind::PersistentVolume, None).filter(|old| {

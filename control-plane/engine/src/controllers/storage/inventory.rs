@@ -1,5 +1,5 @@
 //! Compares the data that a node holds with the PersistentVolumes. Data that none of them names gets one, and is never
-//! deleted automatically. A node's report is untrusted, and affects only volumes on that node.
+//! deleted automatically. A node's report is untrusted, and affects only volumes of which it holds data.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,6 +26,8 @@ pub(super) const UNKNOWN_MAX: usize = 200;
 const NAME_MAX: usize = 255;
 /// A disk with more free space than this is short only if its node reports disk pressure.
 const AMPLE_BYTES: u64 = 2 << 30;
+/// Newer trash is not purged for disk space, so that a mistake can be undone on a full disk too.
+const AGE_MIN: std::time::Duration = std::time::Duration::from_secs(3600);
 /// A purge that has not finished after this long no longer delays the next one.
 const PURGE_WAIT: std::time::Duration = std::time::Duration::from_secs(600);
 
@@ -172,7 +174,8 @@ fn free_space(
         "node {node} has only {} MiB of disk space left",
         disk.free_bytes >> 20
     );
-    (!is_purging).then(|| trash::expire(state, oldest, Severity::Warning, &why, stamper))
+    (!is_purging && stamper.at().since(oldest.meta().created) >= AGE_MIN)
+        .then(|| trash::expire(state, oldest, Severity::Warning, &why, stamper))
 }
 
 fn is_short(state: &State, node: &str, disk: DiskSpace) -> bool {

@@ -79,7 +79,13 @@ pub(super) fn reclaim(
         draft.annotate(RETENTION, Some("0"));
         return Some(terminate(volume, draft, stamper.at()));
     }
-    let kept = new_entry(&draft.value, claim, Role::Deleted, retention, stamper);
+    let kept = new_entry(
+        &draft.value,
+        claim,
+        Role::Deleted,
+        Some(stamper.at().after(retention)),
+        stamper,
+    );
     Some(kept.create().and(forget(volume, stamper.at())))
 }
 
@@ -121,7 +127,7 @@ fn new_entry(
     volume: &Value,
     claim: &Value,
     role: Role,
-    retention: Duration,
+    expiry: Option<Millis>,
     stamper: &mut Stamper,
 ) -> Draft {
     let mut draft = successor(volume, &format!("trash-{}", stamper.uid()), stamper);
@@ -130,8 +136,7 @@ fn new_entry(
     draft.annotate(COPY_OF, Some(&super::inventory::claim_of(volume)));
     draft.annotate(PURPOSE, Some(&format!("{role:?}")));
     draft.annotate(TAKEN, Some(&stamper.at().rfc3339()));
-    let expiry = is_disposable(volume).then(|| stamper.at().after(retention).rfc3339());
-    draft.annotate(PURGE_AFTER, expiry.as_deref());
+    draft.annotate(PURGE_AFTER, expiry.map(Millis::rfc3339).as_deref());
     draft.annotate(CLAIM_UID, volume["spec"]["claimRef"]["uid"].as_str());
     let meta = json!({"labels": claim["metadata"]["labels"], "annotations": claim["metadata"]["annotations"]});
     let saved = match claim.is_null() {
@@ -275,6 +280,7 @@ fn restore(
         Some(claim) => Draft::of(claim),
         None => new_claim(state, &kept, key, stamper)?,
     };
+    check_class(state, &claim.value, &kept)?;
     claim.annotate(MOVING, None);
     claim.annotate(SELECTED_NODE, volume::node(&kept));
     let mut volume = match bound_volume(state, &claim.value).map(Draft::of) {
@@ -286,17 +292,10 @@ fn restore(
                 ));
             }
             writes.extend(stop_users(state, key, restart_pods, stamper)?);
-            let retention = retention(state, &current.value, &claim.value).max(DEFAULT_RETENTION);
+            // Nobody has deleted this data, so it does not expire.
             writes.insert(
                 0,
-                new_entry(
-                    &current.value,
-                    &claim.value,
-                    Role::Replaced,
-                    retention,
-                    stamper,
-                )
-                .create(),
+                new_entry(&current.value, &claim.value, Role::Replaced, None, stamper).create(),
             );
             take_data(&mut current, source);
             current
@@ -314,6 +313,17 @@ fn restore(
         .into_iter()
         .reduce(Write::and)
         .ok_or_else(String::new)
+}
+
+fn check_class(state: &State, claim: &Value, kept: &Value) -> Result<(), &'static str> {
+    match crate::policy::replicated::is_wanted(state, claim)
+        && volume::replicated::image(kept).is_none()
+    {
+        true => Err(
+            "the claim is replicated and the data is not; add --node NAME to copy the data into the claim",
+        ),
+        false => Ok(()),
+    }
 }
 
 fn check_source(volume: &Value) -> Result<(), &'static str> {

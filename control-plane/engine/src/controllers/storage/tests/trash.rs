@@ -168,11 +168,7 @@ fn a_restore_brings_the_data_back_and_loses_none() {
             usize::from(case == "bound")
         );
         world.now = world.now.after(DAY * 8);
-        assert_eq!(
-            removals(&mut world).len(),
-            usize::from(case == "bound"),
-            "{case}"
-        );
+        assert!(removals(&mut world).is_empty(), "{case}");
     }
 }
 
@@ -180,6 +176,13 @@ fn a_restore_brings_the_data_back_and_loses_none() {
 fn a_short_disk_purges_the_oldest_trash_first() {
     let (mut world, pod) = in_use();
     let oldest = discard(&mut world, &pod);
+    let mut full = report_of(&world, "n1");
+    full.disk = Some(DiskSpace {
+        total_bytes: 100,
+        free_bytes: 0,
+    });
+    receive(&mut world, "n1", &full);
+    assert!(removals(&mut world).is_empty(), "too recent");
     world.now = world.now.after(DAY);
     world.put(claim("c", &json!({})));
     let pod = start_pod(&mut world);
@@ -292,4 +295,18 @@ fn a_move_to_the_node_of_the_scheduled_backups_is_refused() {
             .unwrap_err()
             .contains("--unschedule")
     );
+}
+
+#[test]
+fn a_backup_with_a_warning_does_not_replace_a_good_one() {
+    let (mut world, _) = in_use();
+    for (warning, replaced) in [("", 0), ("torn", 0), ("torn", 1), ("", 3)] {
+        let copy = reserve(&mut world, Purpose::Backup).unwrap();
+        world.change(&Key::cluster(Kind::PersistentVolume, &copy), |one| {
+            one["metadata"]["annotations"][volume::BACKUP_WARNING] = warning.into()
+        });
+        let (place, taken) = (format!("pv/{copy}"), world.now.rfc3339());
+        step(&mut world, &Step::Record { place, taken }).unwrap();
+        assert_eq!(removals(&mut world).len(), replaced);
+    }
 }
