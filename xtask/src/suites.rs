@@ -54,6 +54,7 @@ pub(crate) const SUITES: &[Suite] = &[
     ("hosts_shutdown", &[Nodes]),
     ("hosts_single_writer", &[Nodes]),
     ("hosts_transfers", &[Nodes, S3]),
+    ("hosts_trash", &[Nodes]),
     ("hosts_upgrade", &[Machines, Busybox, Curl]),
     ("hosts_wireguard", &[Nodes, Ufw, WireguardGo]),
     ("identities", &[Docker]),

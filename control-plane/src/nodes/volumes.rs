@@ -35,9 +35,8 @@ use skiff_store::Store;
 use tokio::sync::Semaphore;
 
 use crate::http::failure::{self, Failure};
-use crate::http::progress::Progress;
-use crate::http::query::Query;
 use crate::http::response::{Refused, bad_request, ok, refuse, status, with_body};
+use crate::http::{progress::Progress, query::Query};
 use crate::nodes::Nodes;
 use crate::util::stamper;
 use skiff_api::protocol;
