@@ -163,7 +163,7 @@ fn get(storage: &dyn Storage, name: Name, part: Option<(u64, u64)>) -> io::Resul
     bytes.ok_or_else(|| io::Error::new(ErrorKind::NotFound, format!("{name} is missing")))
 }
 
-fn download(storage: &dyn Storage, kind: Kind, id: Id) -> io::Result<Vec<u8>> {
+pub(crate) fn download(storage: &dyn Storage, kind: Kind, id: Id) -> io::Result<Vec<u8>> {
     let bytes = get(storage, Name::File(kind, id), None)?;
     check_name(kind, id, &bytes).map(|()| bytes)
 }

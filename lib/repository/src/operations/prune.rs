@@ -14,7 +14,7 @@ use crate::format::snapshot::SnapshotFile;
 use crate::index::{self, Index, Located, Stored};
 use crate::lock::Mode;
 use crate::packer::{BLOBS_MAX, PACK_BYTES, Packer, Unpacker};
-use crate::repository::{Repository, check_name};
+use crate::repository::{Repository, check_name, download};
 use crate::storage::Kind;
 use crate::trees::Trees;
 use crate::{damage, invalid};
@@ -79,12 +79,13 @@ pub(crate) fn run(repository: &Repository<'_>) -> io::Result<Pruned> {
         Err(error) if error.kind() == io::ErrorKind::StorageFull && !removed.is_empty() => 0,
         stored => stored.inspect(|_| removed.extend(rewritten.iter().map(|pack| pack.id)))?,
     };
-    let replaced = write_index(repository, &index, &removed)?;
-    let files = replaced.iter().map(|id| (Kind::Index, id));
-    for (kind, id) in files.chain(removed.iter().map(|id| (Kind::Pack, id))) {
+    for id in write_index(repository, &index, &removed)? {
+        remove_index_file(repository, id)?;
+    }
+    for id in &removed {
         repository.advance(0)?;
         repository.confirm_lock()?;
-        repository.remove(kind, *id)?;
+        repository.remove(Kind::Pack, *id)?;
     }
     let size = |is_removed| {
         let packs = index
@@ -96,6 +97,18 @@ pub(crate) fn run(repository: &Repository<'_>) -> io::Result<Pruned> {
     Ok(Pruned {
         removed_bytes: size(true).saturating_sub(stored_bytes),
         kept_bytes: size(false) + stored_bytes,
+    })
+}
+
+/// Puts the file back if the lock expired during its removal, because a backup may have relied on it meanwhile.
+fn remove_index_file(repository: &Repository<'_>, id: Id) -> io::Result<()> {
+    repository.advance(0)?;
+    let content = damage(download(repository.storage, Kind::Index, id))?;
+    repository.confirm_lock()?;
+    repository.remove(Kind::Index, id)?;
+    repository.confirm_lock().inspect_err(|_| {
+        // If this fails too, restores find the packs by their headers, and the next prune lists them again.
+        drop(content.and_then(|content| repository.put(Kind::Index, &content)));
     })
 }
 
