@@ -12,7 +12,8 @@ const LINES_MAX: usize = 500;
 /// Maximum number of `use` statements in a file. A file with more should be split.
 const IMPORTS_MAX: usize = 25;
 /// Files that may sleep in real time, because they wait for other processes or for a kernel timer.
-const SLEEPERS: [&str; 4] = [
+const SLEEPERS: [&str; 5] = [
+    "node-agent/src/volumes/replicated/device.rs",
     "node-agent/gateway/src/serve/upstream/socket.rs",
     "xtask/src/shell.rs",
     "tests/src/wait.rs",

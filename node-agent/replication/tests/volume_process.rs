@@ -12,12 +12,14 @@ use rcgen::{KeyPair, PublicKeyData as _};
 use rustix::process::{Pid, Signal};
 use skiff_api::volume::replication::{Assignment, Peer, Placement, Report};
 use skiff_replication::{Settings, Supervisor};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 
 /// When this is set, the test binary is the volume process of that directory.
 const DIRECTORY: &str = "SKIFF_TEST_VOLUME";
 const SIZE: u64 = 16 << 20;
+/// Notified whenever a node has reported: on each change, and once a second.
+static REPORTED: Notify = Notify::const_new();
 
 struct Node {
     name: &'static str,
@@ -78,6 +80,7 @@ impl Node {
                     peers,
                 };
                 let reports = polled.exchange(vec![assignment]).await;
+                REPORTED.notify_one();
                 raft.send_if_modified(|now| {
                     now.after_report(name, &reports["v"])
                         .map(|next| *now = next)
@@ -136,7 +139,7 @@ async fn eventually<T>(what: &str, probe: impl AsyncFn() -> Option<T>) -> T {
         loop {
             match probe().await {
                 Some(found) => return found,
-                None => tokio::time::sleep(Duration::from_millis(50)).await,
+                None => REPORTED.notified().await,
             }
         }
     };
