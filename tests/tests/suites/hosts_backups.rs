@@ -114,7 +114,8 @@ mod full {
     }
 
     fn back_up_under_load(class: &str) {
-        let count = std::env::var("SKIFF_BACKUPS").map_or(20, |count| count.parse().unwrap());
+        let count =
+            std::env::var("SKIFF_BACKUPS").map_or(20, |count| count.parse().expect("a number"));
         let (minio, world) = (
             Minio::start(),
             shop_hosts(Cluster::server_on(Hosts::new(2)), 2, "n"),
@@ -139,7 +140,7 @@ mod full {
                 .ok();
             let database = Client::in_pod(cluster, &copy, "db-0");
             database.wait_until_up();
-            let transactions = database.check(acknowledged).unwrap();
+            let transactions = database.check(acknowledged).expect("consistent data");
             assert!(
                 transactions > before,
                 "pgbench did not run before backup {id}"
@@ -205,7 +206,7 @@ fn set_keys(command: &mut Command, keys: &Value) {
         .envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
     command.envs(
         keys.as_object()
-            .unwrap()
+            .expect("a map")
             .iter()
             .map(|(name, value)| (name, text(value))),
     );
@@ -275,7 +276,7 @@ fn set_hook(cluster: &Cluster, namespace: &str, script: Option<&str>) {
 }
 
 fn parsed(cluster: &Cluster, line: &str) -> Value {
-    serde_json::from_str(&cluster.skiff(&format!("{line} -o json")).ok()).unwrap()
+    serde_json::from_str(&cluster.skiff(&format!("{line} -o json")).ok()).expect("JSON")
 }
 
 fn field(cluster: &Cluster, object: &str, path: &str) -> String {

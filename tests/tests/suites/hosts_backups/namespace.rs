@@ -281,7 +281,8 @@ fn existing_data_is_never_lost(cluster: &Cluster, older: &Value) {
 
 fn rows_in(cluster: &Cluster, volume: &str) -> String {
     let directory = field(cluster, &format!("pv/{volume}"), ".spec.local.path");
-    fs::read_to_string(cluster.temp_dir().join("n0").join(directory).join("rows")).unwrap()
+    fs::read_to_string(cluster.temp_dir().join("n0").join(directory).join("rows"))
+        .expect("the rows")
 }
 
 fn a_webhook_waits_for_its_backend(cluster: &Cluster) {
@@ -315,18 +316,18 @@ fn a_webhook_waits_for_its_backend(cluster: &Cluster) {
 
 fn damage_is_reported(cluster: &Cluster) {
     let folders = fs::read_dir(repository(cluster).join("data"))
-        .unwrap()
+        .expect("the repository's files")
         .flatten();
     let pack = folders
-        .flat_map(|folder| fs::read_dir(folder.path()).unwrap())
+        .flat_map(|folder| fs::read_dir(folder.path()).expect("the repository's files"))
         .flatten()
         .next()
-        .unwrap();
-    fs::remove_file(pack.path()).unwrap();
+        .expect("the repository's files");
+    fs::remove_file(pack.path()).expect("the repository's files");
     refuses(
         cluster.skiff("backup verify --quick"),
         &pack.file_name().to_string_lossy()[..8],
     );
-    fs::remove_dir_all(repository(cluster)).unwrap();
+    fs::remove_dir_all(repository(cluster)).expect("the repository's files");
     refuses(cluster.skiff("backup now"), "if it is lost");
 }
