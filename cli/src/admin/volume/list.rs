@@ -71,10 +71,12 @@ fn unclaimed<'a>(volumes: impl Iterator<Item = &'a Value>) -> [Table; 3] {
         let left = expiry.map_or("never".into(), |expiry| {
             age::human(expiry.since(age::now()))
         });
-        let (table, details) = match Role::of(one) {
-            role if role.is_trash() => (&mut trash, vec![used(one), left]),
-            Role::Unknown => (&mut unknown, vec![annotation(one, FORMER_ROLE).into()]),
-            _ => (&mut copies, Vec::new()),
+        let (table, details) = if Role::of(one).is_trash() {
+            (&mut trash, vec![used(one), left])
+        } else if Role::of(one) == Role::Unknown {
+            (&mut unknown, vec![annotation(one, FORMER_ROLE).into()])
+        } else {
+            (&mut copies, Vec::new())
         };
         let age = match text(one, "/metadata/deletionTimestamp") {
             "" if inventory::is_missing(one) => "missing".into(),
