@@ -50,6 +50,7 @@ pub(crate) const SUITES: &[Suite] = &[
     ("hosts_logs", &[Nodes, Rsyslog]),
     ("hosts_metrics", &[Nodes, Kubectl, Prometheus]),
     ("hosts_network_check", &[Nodes]),
+    ("hosts_replicated_claims", &[Nodes, PowerCuts]),
     ("hosts_restart", &[Machines, Busybox, Curl]),
     ("hosts_shutdown", &[Nodes]),
     ("hosts_single_writer", &[Nodes]),

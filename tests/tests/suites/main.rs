@@ -33,6 +33,7 @@ mod hosts_last_state;
 mod hosts_logs;
 mod hosts_metrics;
 mod hosts_network_check;
+mod hosts_replicated_claims;
 mod hosts_restart;
 mod hosts_shutdown;
 mod hosts_single_writer;

@@ -3,6 +3,7 @@
 use serde_json::Value;
 use skiff_api::json::{self, annotation, text};
 use skiff_api::volume::inventory::{self, FORMER_ROLE, PURGE_AFTER, Role};
+use skiff_api::volume::replicated::Record;
 use skiff_api::volume::{self, BACKUP_EVERY, BACKUP_TO, COPY_OF, LAST_BACKUP_AT, TAKEN};
 use skiff_api::{Kind, Millis, Reason, protocol};
 use skiff_client::{ClientError, ListOptions, Request};
@@ -124,10 +125,14 @@ async fn volumes(cluster: &Cluster, namespace: Option<&str>) -> Result<Vec<Value
 }
 
 fn row(claim: &Value, bound: &Value) -> Vec<String> {
+    let phase = text(claim, "/status/phase");
     vec![
         format!("{}/{}", json::namespace(claim), json::name(claim)),
-        text(claim, "/status/phase").into(),
-        volume::node(bound).unwrap_or("-").into(),
+        Record::of(bound).map_or_else(
+            || phase.into(),
+            |record| format!("{phase}, {}", record.summary()),
+        ),
+        super::replicated::nodes(bound).unwrap_or_else(|| "-".into()),
         used(bound),
         non_empty_or(text(bound, "/spec/capacity/storage"), "-").into(),
         age_of(bound, LAST_BACKUP_AT, "-"),

@@ -11,11 +11,11 @@ use serde_json::{Value, json};
 use skiff_api::json::{annotation, texts};
 use skiff_api::volume::replicated::{self, DRIVER, PORT_ANNOTATION, RECORD, Record};
 use skiff_api::volume::replication::Placement;
-use skiff_api::{Kind, Object, duration, volume};
+use skiff_api::{Key, Kind, Object, duration, volume};
 
 use crate::object::edit::{child, entry};
 use crate::object::references::mentions;
-use crate::policy::volume::{LOCAL, class_of};
+use crate::policy::volume::{LOCAL, bound_volume, class_of};
 use crate::{Draft, Stamper, State, Write};
 
 /// The first format whose servers manage replicated volumes.
@@ -86,7 +86,7 @@ pub(crate) fn any_node(state: &State) -> Result<&str, &'static str> {
         .ok_or("no ready node can hold replicated volumes; run `skiff doctor` on the nodes")
 }
 
-/// Makes a new PersistentVolume an empty replicated one, with its first copy on `node`.
+/// Turns the directory of a new PersistentVolume into an image of that name, with its first copy on `node`.
 pub(crate) fn initialize(volume: &mut Value, claim: &Value, node: &str) {
     let image = skiff_api::volume::directory(volume).unwrap_or(skiff_api::json::name(volume));
     let source = json!({"driver": DRIVER, "volumeHandle": image});
@@ -101,6 +101,11 @@ pub(crate) fn initialize(volume: &mut Value, claim: &Value, node: &str) {
 pub(crate) fn store(volume: &mut Value, record: &Record) {
     let annotations = child(entry(volume, "metadata"), "annotations");
     annotations.insert(RECORD.into(), json!(record).to_string().into());
+}
+
+/// The record of a claim's volume, if that is replicated.
+pub(crate) fn record_of(state: &State, claim: &Key) -> Option<Record> {
+    Record::of(&bound_volume(state, &state.get(claim)?.to_value())?.to_value())
 }
 
 /// The replicated PersistentVolumes, each with its JSON and its record.

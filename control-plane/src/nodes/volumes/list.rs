@@ -9,6 +9,7 @@ use axum::{Extension, Router};
 use serde_json::{Value, json};
 use skiff_api::json::{annotation, at, name, text};
 use skiff_api::volume::inventory::{FORMER_ROLE, MISSING, PURGE_AFTER, PURPOSE, data_name};
+use skiff_api::volume::replicated::RECORD;
 use skiff_api::volume::{BACKUP_EVERY, BACKUP_TO, COPY_OF, LAST_BACKUP_AT, TAKEN, USED};
 use skiff_api::{Kind, protocol};
 use skiff_engine::rbac::Action;
@@ -18,7 +19,7 @@ use crate::http::{failure::Failure, query::Query, response};
 use crate::identity::auth::{Identity, demand};
 
 /// The annotations that `skiff volume ls` shows.
-const SHOWN: [&str; 10] = [
+const SHOWN: [&str; 11] = [
     FORMER_ROLE,
     MISSING,
     PURGE_AFTER,
@@ -27,6 +28,7 @@ const SHOWN: [&str; 10] = [
     BACKUP_TO,
     COPY_OF,
     LAST_BACKUP_AT,
+    RECORD,
     TAKEN,
     USED,
 ];

@@ -135,7 +135,7 @@ impl<'a> Volume<'a> {
         self.promote_by_request();
         if self.record.is_unconfirmed {
             self.confirm();
-        } else if !self.seen.is_upgrading && self.placement().version == committed {
+        } else if !self.awaits_upgrade() && self.placement().version == committed {
             let reserve_bytes = self.reserve_bytes(nodes);
             self.assign(reserve_bytes, nodes, plan);
             self.delete_surplus_images(plan);
@@ -177,6 +177,11 @@ impl<'a> Volume<'a> {
         self.report(node).filter(|report| {
             is_current && report.placement.is_some() && self.placement().can_serve(node, report)
         })
+    }
+
+    /// Whether the volume must stay empty, because a future leader might not manage it.
+    const fn awaits_upgrade(&self) -> bool {
+        self.seen.is_upgrading && self.placement().is_new()
     }
 
     fn is_served(&self) -> bool {

@@ -15,6 +15,7 @@ use skiff_api::{Key, Kind, Object};
 use super::workload::{is_deleted, is_lost, may_run};
 use crate::object::condition::Condition;
 use crate::object::event::Severity;
+use crate::policy::replicated::record_of;
 use crate::{Draft, State};
 
 /// The condition type set on a workload that is not replacing a pod yet, because the old pod may still be writing to a
@@ -43,7 +44,11 @@ const SYSTEM_PATHS: [&str; 15] = [
 
 /// The single-writer volumes (claims and host paths) of a pod template, by volume name.
 #[derive(Clone, Debug)]
-pub(crate) struct ExclusiveData(Vec<(String, Data)>);
+pub(crate) struct ExclusiveData {
+    volumes: Vec<(String, Data)>,
+    /// Those that are replicated claims.
+    replicated: Vec<Data>,
+}
 
 /// The reason why a replacement pod is not created yet.
 pub(crate) struct ReplacementWait {
@@ -72,17 +77,33 @@ impl ExclusiveData {
             None => is_exclusive(state, namespace, volume, data),
         });
         let named = exclusive.map(|(volume, data)| (text(volume, "/name").to_owned(), data));
-        Self(named.collect())
+        let volumes: Vec<_> = named.collect();
+        let is_replicated = |data: &Data| {
+            let key = |name| Key::new(Kind::PersistentVolumeClaim, namespace, name);
+            matches!(data, Data::Claim(name) if record_of(state, &key(name)).is_some())
+        };
+        let all = volumes.iter().map(|(_, data)| data.clone());
+        let replicated = all.filter(is_replicated).collect();
+        Self {
+            volumes,
+            replicated,
+        }
+    }
+
+    /// The first volume that a failover cannot take from the pod.
+    pub(crate) fn unreplicated(&self) -> Option<&Data> {
+        let mut all = self.volumes.iter().map(|(_, data)| data);
+        all.find(|data| !self.replicated.contains(data))
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.volumes.is_empty()
     }
 
     /// Lists a new pod's single-writer volumes in an annotation. The node's agent needs the list, because only the
     /// agent can see whether the containers of a force-deleted pod are still running.
     pub(crate) fn annotate(state: &State, namespace: &str, pod: &mut Draft) {
-        let Self(volumes) = Self::of(state, namespace, &pod.value);
+        let Self { volumes, .. } = Self::of(state, namespace, &pod.value);
         if !volumes.is_empty() {
             let names: Vec<&str> = volumes.iter().map(|(name, _)| name.as_str()).collect();
             pod.annotate(EXCLUSIVE_VOLUMES, Some(&names.join(",")));
@@ -92,7 +113,7 @@ impl ExclusiveData {
     /// The single-writer volumes that `template`, another pod or pod template, also writes.
     pub(crate) fn shared_with(&self, template: &Value) -> impl Iterator<Item = Data> {
         let all = written(&template["spec"]).map(|(_, data)| data);
-        all.filter(|data| self.0.iter().any(|(_, own)| own == data))
+        all.filter(|data| self.volumes.iter().any(|(_, own)| own == data))
     }
 
     /// Whether a pod may still be writing data that its replacement would get.
@@ -131,6 +152,15 @@ impl ExclusiveData {
             });
         }
         let namespace = &pod.key().namespace;
+        if self.replicated.contains(&data) {
+            return Some(ReplacementWait {
+                severity: Severity::Normal,
+                reason: "VolumeFailover",
+                message: format!(
+                    "Pod {name} will be replaced once {data} has failed over; see `skiff volume ls -n {namespace}`"
+                ),
+            });
+        }
         let remedy = if let Data::Claim(claim) = &data {
             format!(
                 "If the node is permanently down, run `skiff volume restore {claim} -n {namespace}`, or \

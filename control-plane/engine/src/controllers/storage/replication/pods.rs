@@ -5,10 +5,9 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use serde_json::Value;
-use skiff_api::exclusive::Data;
 use skiff_api::json::{self, text};
-use skiff_api::volume::replicated::{CopyState, Record};
-use skiff_api::{Key, Kind, Object};
+use skiff_api::volume::replicated::CopyState;
+use skiff_api::{Kind, Object};
 
 use super::nodes::Nodes;
 use super::status::is_unreachable;
@@ -20,7 +19,8 @@ use crate::controllers::{controller_key, warning};
 use crate::object::references::mentions;
 use crate::object::{condition, event};
 use crate::policy::node_affinity::Affinity;
-use crate::policy::volume::{bound_volume, claims_of};
+use crate::policy::replicated::record_of;
+use crate::policy::volume::claims_of;
 use crate::schedule::{self, Unfit};
 use crate::{Stamper, State, Write};
 
@@ -63,7 +63,7 @@ impl<'a> Volume<'a> {
         if is_unreachable(self.state, node) && self.answer(node).is_none() {
             let mut records = claims_of(pod)
                 .into_iter()
-                .filter_map(|claim| record(self.state, &claim));
+                .filter_map(|claim| record_of(self.state, &claim));
             let is_cut_off =
                 records.all(|one| one.placement.primary != node && !one.is_unconfirmed);
             // The fencing controller deletes a pod that has a lease.
@@ -124,10 +124,6 @@ impl<'a> Volume<'a> {
     }
 }
 
-fn record(state: &State, claim: &Key) -> Option<Record> {
-    Record::of(&bound_volume(state, &state.get(claim)?.to_value())?.to_value())
-}
-
 /// The built-in workload that would replace the pod.
 fn workload(state: &State, pod: &Object) -> Option<Value> {
     let mut kinds = [Kind::ReplicaSet, Kind::StatefulSet, Kind::Job].into_iter();
@@ -138,15 +134,8 @@ fn workload(state: &State, pod: &Object) -> Option<Value> {
 /// Why deleting a pod would not move its work off `node`, or would not be safe.
 fn pin(state: &State, pod: &Object, node: &str) -> Option<String> {
     let (value, namespace) = (pod.to_value(), &pod.key().namespace);
-    let is_replicated = |data: &Data| {
-        let key = |name| Key::new(Kind::PersistentVolumeClaim, namespace, name);
-        matches!(data, Data::Claim(name) if record(state, &key(name)).is_some())
-    };
     let exclusive = ExclusiveData::of(state, namespace, &value);
-    let other = exclusive
-        .shared_with(&value)
-        .find(|data| !is_replicated(data));
-    if let Some(data) = other.filter(|_| !is_fenced(pod)) {
+    if let Some(data) = exclusive.unreplicated().filter(|_| !is_fenced(pod)) {
         return Some(format!("it also writes to {data}, which is not replicated"));
     }
     if pod.meta().deletion.is_some() {

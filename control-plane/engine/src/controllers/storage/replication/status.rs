@@ -133,6 +133,7 @@ impl<'a> Volume<'a> {
 
     /// Sets the health and the problem.
     pub(super) fn summarize(&mut self) {
+        let is_held = self.record.is_unconfirmed || self.awaits_upgrade();
         let record = &mut self.record;
         let is_building = |node| {
             matches!(
@@ -143,7 +144,6 @@ impl<'a> Volume<'a> {
         let is_choosing = record.copies.len() < COPIES
             && self.obstacles.is_empty()
             && self.now.since(self.object.meta().created) < CREATION_MAX;
-        let is_held = record.is_unconfirmed || self.seen.is_upgrading;
         record.health = if is_held || record.state(&record.placement.primary) > CopyState::Creating
         {
             Health::Unavailable
@@ -159,7 +159,7 @@ impl<'a> Volume<'a> {
     }
 
     fn diagnosis(&self) -> Vec<String> {
-        if self.seen.is_upgrading {
+        if self.awaits_upgrade() {
             let why = "Replicated volumes wait until all servers are upgraded; then run `skiff upgrade --confirm`.";
             return vec![why.into()];
         }

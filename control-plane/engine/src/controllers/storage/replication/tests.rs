@@ -33,6 +33,9 @@ fn a_workload_fails_over_and_the_lost_copy_is_rebuilt_after_the_delay() {
         site.off.insert("n1");
         site.run(4);
         assert_eq!(site.pods(), ["n2"], "{kind:?}");
+        let waits = site.world.event_messages("NodeUnavailable").concat()
+            + &site.world.event_messages("ReplacementWaiting").concat();
+        assert!(!waits.contains("volume restore"), "{waits}");
         site.run(20);
         assert_eq!(site.show("c"), "degraded: n2 n1?");
         assert!(has_finding(&site, Cause::VolumeDegraded));
@@ -165,10 +168,10 @@ fn a_pod_that_cannot_move_is_not_stopped() {
         site.assert_says(why);
         // The data regains its redundancy in the end, and comes back to the pod.
         site.run_long();
-        assert_eq!(site.show("c"), "in sync: n2 n3");
+        assert_eq!(site.show("c"), "in sync: n2 n1? n3");
         site.power_on("n1");
         site.run(30);
-        assert_eq!(site.show("c"), "in sync: n1 n2", "{why}");
+        assert_eq!(site.show("c"), "in sync: n1 n3", "{why}");
         assert_eq!(site.pods(), ["n1"]);
     }
 }
@@ -186,9 +189,10 @@ fn the_volume_follows_a_drained_pod_and_always_has_two_copies() {
             site.tick();
             assert!(site.record("c").placement.in_sync().count() >= 2);
         }
-        assert_eq!(site.show("c"), format!("in sync: {expected} n1"));
+        let other = drained.last().unwrap();
+        assert_eq!(site.show("c"), format!("in sync: {expected} {other}"));
         assert_eq!(site.pods(), [expected]);
-        site.patch_node("n1", json!({"spec": {"unschedulable": false}}));
+        site.patch_node(other, json!({"spec": {"unschedulable": false}}));
         site.scale(2);
         assert_eq!(site.pods(), [expected; 2]);
     }

@@ -203,10 +203,11 @@ impl Site {
         for (node, image) in plan.removals {
             self.node(&node).images.remove(&image);
         }
-        for (node, assignments) in &plan.assignments {
-            if !self.off.contains(node.as_str()) {
+        for node in NODES {
+            if !self.off.contains(node) {
                 self.run_pods(node);
-                assignments.iter().for_each(|one| self.answer(node, one));
+                let assignments = plan.assignments.get(node).into_iter().flatten();
+                assignments.for_each(|one| self.answer(node, one));
             }
         }
     }
