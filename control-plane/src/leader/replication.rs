@@ -252,9 +252,9 @@ async fn measure(nodes: &Nodes, node: &str, answers: &mpsc::Sender<(String, Answ
     }
 }
 
-/// Deletes an image, unless its node has stored a placement newer than `version` meanwhile.
+/// Deletes an image, if its placement still has the reported `version`.
 async fn remove(transfer: Transfer, (node, image): (String, String), version: u64) {
-    let operation = format!("remove-up-to-{version}");
+    let operation = format!("remove-at-{version}");
     if let Err(error) = transfer
         .walk(&DataLocation::new(&node, &image), &operation)
         .await

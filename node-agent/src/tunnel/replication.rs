@@ -40,13 +40,13 @@ impl Tunnel {
         let Some(replicated) = self.volumes.replicating(name) else {
             return Ok(None);
         };
-        let operation = match operation.strip_prefix("remove-up-to-") {
+        let operation = match operation.strip_prefix("remove-at-") {
             Some(version) => {
                 // A delayed request must not delete a copy that a later leader has assigned again.
                 let status = replicated.supervisor.status(name);
                 let known = status.and_then(|status| status.report.placement);
-                if known.map(|known| known.version) > version.parse().ok() {
-                    return Err(io::Error::other("the copy has a newer placement"));
+                if Ok(known.map_or(0, |known| known.version)) != version.parse() {
+                    return Err(io::Error::other("the copy has changed since its last report"));
                 }
                 "remove"
             }

@@ -66,10 +66,10 @@ impl Site {
     /// Durably creates the file `name`, and checks the names of all files.
     fn append(&self, name: &str, expected: &str) {
         self.skiff(&format!(
-            "exec db-0 -- dd if=/dev/urandom of=/data/{name} bs=4k count=8 conv=fsync"
+            "exec db-0 -- busybox dd if=/dev/urandom of=/data/{name} bs=4k count=8 conv=fsync"
         ));
         assert_eq!(
-            self.skiff("exec db-0 -- ls /data").replace('\n', ""),
+            self.skiff("exec db-0 -- busybox ls /data").replace('\n', ""),
             expected
         );
     }
@@ -179,4 +179,4 @@ impl Site {
 }
 
 /// Writes more than fits before the expansion.
-const FILL: &str = "exec db-0 -- dd if=/dev/zero of=/data/large bs=1M count=70";
+const FILL: &str = "exec db-0 -- busybox dd if=/dev/zero of=/data/large bs=1M count=70";

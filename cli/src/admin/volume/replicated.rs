@@ -61,7 +61,8 @@ impl Claim<'_> {
     pub(super) async fn promote(&self, node: &str, is_confirmed: bool) -> Result<(), CliError> {
         let (node, record) = (node_name(node), self.record(&self.volume)?);
         let loss = record.promotion_loss(&node).map_err(CliError::Failed)?;
-        let others: Vec<_> = record.nodes().filter(|other| *other != node).collect();
+        let holders = record.copies.keys().map(String::as_str);
+        let others: Vec<_> = holders.filter(|other| *other != node).collect();
         print::line(&format!(
             "{loss}\nThe data on {} will be overwritten or deleted when it is reachable again.",
             others.join(" and ")

@@ -81,8 +81,11 @@ impl Transfer {
         if secondary(&volume).is_none() {
             return Ok(primary);
         }
-        // Without the sync, the secondary still has all that a power cut would leave.
-        drop(timeout(WAIT_MAX, self.walk(&primary, "sync")).await);
+        // Without the sync, the secondary could lack the end of a dump that a backup hook has just written.
+        let synced = timeout(WAIT_MAX, self.walk(&primary, "sync")).await;
+        if !matches!(synced, Ok(Ok(_))) {
+            return Ok(primary);
+        }
         // The sync may have ended because the secondary was marked as stale.
         let (volume, primary) = self.volume(name).await?;
         Ok(secondary(&volume).unwrap_or(primary))

@@ -117,6 +117,7 @@ pub fn reconcile(state: &State, seen: &Observations, stamper: &mut Stamper) -> P
             events: Vec::new(),
         };
         if tasks::is_discarded(state, value) && !volume.is_open() {
+            volume.depose_former_writers(&mut plan);
             volume.delete_images(&mut plan);
             continue;
         }
@@ -124,6 +125,11 @@ pub fn reconcile(state: &State, seen: &Observations, stamper: &mut Stamper) -> P
         nodes.count(value, volume.placement());
         plan.writes.extend(volume.write(stored, stamper));
     }
+    // An assignment would create a deleted image again.
+    plan.removals.retain(|(node, image)| {
+        let mut assigned = plan.assignments.get(node).into_iter().flatten();
+        assigned.all(|one| one.name != *image)
+    });
     plan
 }
 
@@ -138,6 +144,7 @@ impl<'a> Volume<'a> {
         } else if !self.awaits_upgrade() && self.placement().version == committed {
             let reserve_bytes = self.reserve_bytes(nodes);
             self.assign(reserve_bytes, nodes, plan);
+            self.depose_former_writers(plan);
             self.delete_surplus_images(plan);
             plan.writes.extend(self.replace_pods(stamper));
             // One transition for each pass. Proposals come first, because a write may be waiting for one.
@@ -241,6 +248,26 @@ impl<'a> Volume<'a> {
         }
     }
 
+    /// Sends the placement to a node that has missed a failover and has no assignment any more. It would keep the volume
+    /// open for ever, so that its pod could not stop and its image could not be deleted.
+    fn depose_former_writers(&self, plan: &mut Plan) {
+        for (node, report) in self.reports() {
+            if let Some(known) = &report.placement
+                && known.epoch < self.placement().epoch
+                && known.primary == node
+                && let Some(assignments) = plan.assignments.get_mut(node)
+                && assignments.iter().all(|one| one.name != self.image)
+            {
+                assignments.push(Assignment {
+                    name: self.image.into(),
+                    placement: self.placement().clone(),
+                    reserve_bytes: known.size_bytes,
+                    peers: BTreeMap::new(),
+                });
+            }
+        }
+    }
+
     /// The nodes that have recently reported an image of this volume, whether or not they should have one.
     fn reports(&self) -> impl Iterator<Item = (&'a str, &'a Report)> {
         let nodes = self.seen.nodes.keys();
@@ -255,8 +282,10 @@ impl<'a> Volume<'a> {
             return;
         }
         for (node, report) in self.reports() {
-            let version = report.placement.as_ref().map_or(0, |known| known.version);
-            if !placement.copies.contains_key(node) && version <= placement.version {
+            let known = report.placement.as_ref();
+            let is_superseded =
+                known.map_or(report.is_failed, |known| known.version <= placement.version);
+            if !placement.copies.contains_key(node) && is_superseded {
                 plan.removals.insert((node.into(), self.image.into()));
             }
         }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use skiff_api::volume::replicated::CopyState;
-use skiff_api::volume::replication::Placement;
+use skiff_api::volume::replication::{MAX_COPIES, Placement};
 
 use super::Volume;
 use crate::object::event::Severity;
@@ -30,6 +30,20 @@ impl Volume<'_> {
             self.record.promoting = None;
             self.record.copies.clear();
         }
+    }
+
+    /// The nodes outside a restored placement that report a newer one, in which they are in sync. Any node could claim
+    /// that, so only an administrator's promotion accepts it.
+    pub(super) fn later_holders(&self) -> impl Iterator<Item = (&str, &Placement)> {
+        let reports = self.reports().filter(|(node, _)| {
+            self.record.is_unconfirmed && !self.placement().copies.contains_key(*node)
+        });
+        let later = reports.filter_map(|(node, report)| {
+            let known = report.placement.as_ref()?;
+            let is_valid = known.copies.len() <= MAX_COPIES && known.can_serve(node, report);
+            (is_valid && known.version > self.placement().version).then_some((node, known))
+        });
+        later.take(MAX_COPIES)
     }
 
     /// The nodes that could have continued a restored placement, and have not shown that they did not.
@@ -64,8 +78,10 @@ impl Volume<'_> {
             return;
         };
         let promoted = self.record.promotion_loss(&node).and_then(|loss| {
+            let later = self.later_holders().find(|(holder, _)| *holder == node);
+            let placement = later.map_or(self.placement(), |(_, known)| known);
             let report = self.report(&node);
-            let next = report.and_then(|report| self.placement().promote_stale(&node, report));
+            let next = report.and_then(|report| placement.promote_stale(&node, report));
             Ok((next.ok_or("its node has not reported it")?, loss))
         });
         let (reason, message) = match promoted {

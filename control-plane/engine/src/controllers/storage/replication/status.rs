@@ -41,7 +41,14 @@ impl<'a> Volume<'a> {
     pub(super) fn observe(&mut self, nodes: &Nodes<'_>) {
         let all = self.record.nodes();
         let copies = all.map(|node| (node.to_owned(), self.status(nodes, node)));
-        self.record.copies = copies.collect();
+        let later = self.later_holders().map(|(node, _)| {
+            let mut status = CopyStatus::default();
+            status.state = CopyState::InSync;
+            status.problem =
+                Some("by its own account, which is newer than the restored record".into());
+            (node.to_owned(), status)
+        });
+        self.record.copies = copies.chain(later).collect();
     }
 
     fn status(&self, nodes: &Nodes<'_>, node: &str) -> CopyStatus {
@@ -207,9 +214,9 @@ impl<'a> Volume<'a> {
         let (name, namespace) = self
             .claim
             .map(|claim| (&claim.key().name, &claim.key().namespace))?;
-        let stale = self
-            .record
-            .nodes()
+        let later = self.later_holders().map(|(node, _)| node);
+        let stale = later
+            .chain(self.record.nodes())
             .find(|node| self.record.promotion_loss(node).is_ok());
         let promote = stale
             .map(|node| format!("run `skiff volume promote {name} {node} -n {namespace}`, or "));

@@ -124,6 +124,23 @@ fn a_restored_record_does_not_promote_a_copy_that_became_stale_since() {
 }
 
 #[test]
+fn a_copy_that_was_built_after_the_backup_can_be_promoted() {
+    let mut site = Site::running();
+    let backup = restored(&site.world.state).next().unwrap();
+    site.operate("c", &move_to("n3", None)).unwrap();
+    site.run(6);
+    site.off.insert("n1");
+    site.run(5);
+    site.world
+        .apply(vec![Write::replace(&site.volume("c"), backup)]);
+    site.run(3);
+    site.assert_says("skiff volume promote c n3");
+    promote(&mut site, "n3").unwrap();
+    site.run(3);
+    assert_eq!(site.show("c"), "degraded: n3 n1?");
+}
+
+#[test]
 fn clients_cannot_change_or_duplicate_the_record() {
     let mut site = Site::running();
     let old = site.volume("c").to_value();

@@ -201,7 +201,10 @@ impl Site {
             driver::schedule(&mut Cluster::read(state), state, stamper).unwrap_or_default(),
         );
         for (node, image) in plan.removals {
-            self.node(&node).images.remove(&image);
+            // A node refuses to delete an image that it has open.
+            self.node(&node).images.retain(|name, report| {
+                *name != image || report.placement.as_ref().unwrap().writer == report.run
+            });
         }
         for node in NODES {
             if !self.off.contains(node) {
