@@ -46,7 +46,9 @@ impl Tunnel {
                 let status = replicated.supervisor.status(name);
                 let known = status.and_then(|status| status.report.placement);
                 if Ok(known.map_or(0, |known| known.version)) != version.parse() {
-                    return Err(io::Error::other("the copy has changed since its last report"));
+                    return Err(io::Error::other(
+                        "the copy has changed since its last report",
+                    ));
                 }
                 "remove"
             }

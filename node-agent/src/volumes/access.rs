@@ -77,6 +77,9 @@ impl Volumes {
 
     /// Fills a new volume from an archive. Returns the time of the backup.
     pub(crate) fn import(&self, name: &str, from: impl Read) -> io::Result<Option<Millis>> {
-        self.fill(name, |dir| archive::unpack(from, dir))
+        self.fill(name, |dir| match self.replicating(name) {
+            Some(_) => archive::unpack_into_image(from, dir),
+            None => archive::unpack(from, dir),
+        })
     }
 }

@@ -247,6 +247,19 @@ fn finish(
 /// Unpacks an archive into an empty directory that no container has mounted. Returns the time of the backup, if the
 /// archive records it.
 pub(super) fn unpack(from: impl Read, dir: &Path) -> io::Result<Option<Millis>> {
+    unpack_checked(from, dir, check_space)
+}
+
+/// Like [`unpack`], into a file system of the volume's own, which may be filled completely.
+pub(super) fn unpack_into_image(from: impl Read, dir: &Path) -> io::Result<Option<Millis>> {
+    unpack_checked(from, dir, |_, _| Ok(()))
+}
+
+fn unpack_checked(
+    from: impl Read,
+    dir: &Path,
+    check_space: fn(&Path, u64) -> io::Result<()>,
+) -> io::Result<Option<Millis>> {
     let left = &Cell::new(HEADERS_MAX);
     let sum = &RefCell::new(Context::new(&SHA256));
     let mut archive = Archive::new(LimitedHashingReader { from, left, sum });

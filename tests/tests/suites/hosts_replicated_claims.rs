@@ -69,7 +69,8 @@ impl Site {
             "exec db-0 -- busybox dd if=/dev/urandom of=/data/{name} bs=4k count=8 conv=fsync"
         ));
         assert_eq!(
-            self.skiff("exec db-0 -- busybox ls /data").replace('\n', ""),
+            self.skiff("exec db-0 -- busybox ls /data")
+                .replace('\n', ""),
             expected
         );
     }
