@@ -1,6 +1,7 @@
 //! Takes one claim on three hosts through the commands for replicated volumes, and checks its data after each.
 
 use serde_json::json;
+use skiff_tests::api::Call;
 use skiff_tests::storage_hosts::{Copies, HOSTS, RECOVERY_MAX, StorageHosts};
 use skiff_tests::{given, wait};
 
@@ -122,7 +123,18 @@ impl Site {
         self.append("c", "abc");
         self.shows("volume ls", "degraded");
         self.shows("status", "Volume degraded");
-        self.shows("get --raw /metrics", r#"state="degraded"} 1"#);
+        wait::until("the metrics show it", RECOVERY_MAX, || {
+            let page = self
+                .0
+                .world
+                .cluster
+                .api()
+                .try_send(&Call::get("/metrics"))?
+                .text();
+            page.contains(r#"state="degraded"} 1"#)
+                .then_some(())
+                .ok_or(page)
+        });
         self.shows(
             &format!("node remove n{}", before.primary),
             "ONLY in-sync copy",
