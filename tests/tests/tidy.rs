@@ -178,7 +178,7 @@ const LAYERS: [(&str, &str); 11] = [
         "kind schema definition view object canary gateway jsonpath manifest protobuf volume",
     ),
     ("lib/client", "proxy config client"),
-    ("lib/sim", "workload invariants agent server"),
+    ("lib/sim", "workload invariants agent server world"),
 ];
 
 #[test]

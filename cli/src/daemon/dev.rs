@@ -147,7 +147,7 @@ fn start_nodes(
         config.starts_max = Some(starts_max);
         config.network = args.network;
         // The nodes share one address.
-        config.replication_port += u16::from(number) - 1;
+        config.replication_port += number - 1;
         config.labels.insert(MACHINE_LABEL.into(), "dev".into());
         // No restart grace period is needed: the server stops together with the agents, so it cannot evict their pods.
         config.restart_grace = Duration::ZERO;

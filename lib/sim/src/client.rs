@@ -57,8 +57,8 @@ impl Client {
             (0, _) => (workload::setup_calls(), Vec::new()),
             (1, Workload::Stack) => (stack::setup_calls(), stack::teardown_calls()),
             (1, Workload::Volume) => (
-                volume::setup_calls(context),
-                vec![volume::scale(context, 1)],
+                volume::setup_calls(context.options.seed),
+                vec![volume::scale(context.options.seed, 1)],
             ),
             _ => Default::default(),
         };
@@ -155,7 +155,12 @@ impl Client {
             let call = if is_stack && context.rng.per_mille(850) {
                 stack::some_call(&mut context.rng, &context.checker.objects)
             } else if context.options.workload == Workload::Volume {
-                volume::some_call(context)
+                volume::some_call(
+                    context.options.seed,
+                    context.now,
+                    &mut context.rng,
+                    &context.checker.objects,
+                )
             } else {
                 workload::some_deployment(&mut context.rng)
             };

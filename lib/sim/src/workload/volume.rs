@@ -5,9 +5,10 @@ use skiff_api::volume::replicated::DRIVER;
 use skiff_api::{Key, Kind};
 
 use super::NAMESPACE;
+use super::objects::Objects;
 use super::stack::{delete, object, patch};
-use crate::context::Context;
 use crate::message::Call;
+use crate::rng::Rng;
 use crate::time::Time;
 
 /// Name of the workload and of its claim.
@@ -19,19 +20,19 @@ pub(crate) fn claim() -> Key {
     Key::new(Kind::PersistentVolumeClaim, NAMESPACE, ORDERS)
 }
 
-const fn kind(context: &Context) -> Kind {
-    match context.options.seed % 2 {
+const fn kind(seed: u64) -> Kind {
+    match seed % 2 {
         0 => Kind::StatefulSet,
         _ => Kind::Deployment,
     }
 }
 
-pub(crate) fn scale(context: &Context, replicas: u32) -> Call {
-    patch(kind(context), ORDERS, &json!({"replicas": replicas}))
+pub(crate) fn scale(seed: u64, replicas: u32) -> Call {
+    patch(kind(seed), ORDERS, &json!({"replicas": replicas}))
 }
 
 /// The calls that create the initial objects, in reverse order.
-pub(crate) fn setup_calls(context: &Context) -> Vec<Call> {
+pub(crate) fn setup_calls(seed: u64) -> Vec<Call> {
     let labels = json!({"app": ORDERS});
     let pod = json!({"terminationGracePeriodSeconds": 2,
         "containers": [{"name": "main", "image": "db:v1", "volumeMounts": [{"name": "data", "mountPath": "/data"}]}],
@@ -43,25 +44,22 @@ pub(crate) fn setup_calls(context: &Context) -> Vec<Call> {
             "resources": {"requests": {"storage": format!("{SIZE_MIB}Mi")}}}});
     let class = json!({"provisioner": DRIVER, "volumeBindingMode": "WaitForFirstConsumer", "allowVolumeExpansion": true});
     vec![
-        object(kind(context), ORDERS, json!({"spec": spec})),
+        object(kind(seed), ORDERS, json!({"spec": spec})),
         Call::Create(Kind::PersistentVolumeClaim, claim),
         object(Kind::StorageClass, "replicated", class),
     ]
 }
 
 /// A random call. Most leave the pod running, so that faults find it writing.
-pub(crate) fn some_call(context: &mut Context) -> Call {
-    match (
-        context.rng.below(100),
-        context.checker.objects.pods_of(ORDERS).next(),
-    ) {
+pub(crate) fn some_call(seed: u64, now: Time, rng: &mut Rng, objects: &Objects) -> Call {
+    match (rng.below(100), objects.pods_of(ORDERS).next()) {
         (0, Some(pod)) => delete(pod.key().clone()),
-        (1, _) => scale(context, 0),
+        (1, _) => scale(seed, 0),
         (2, _) => {
-            let size = SIZE_MIB + SIZE_MIB.min(context.now.since(Time::default()).as_secs() / 4);
+            let size = SIZE_MIB + SIZE_MIB.min(now.since(Time::default()).as_secs() / 4);
             let spec = json!({"resources": {"requests": {"storage": format!("{size}Mi")}}});
             patch(Kind::PersistentVolumeClaim, ORDERS, &spec)
         }
-        _ => scale(context, 1),
+        _ => scale(seed, 1),
     }
 }
