@@ -162,17 +162,10 @@ impl Runner<'_> {
     /// Stores the objects. Returns the backup so far, and the claims that it lacks.
     async fn save_objects(&mut self, repository: &Repository) -> io::Result<(Backup, Vec<Object>)> {
         let progress = self.step("Backing up the objects");
-        let state = self
-            .backups
-            .transfer
-            .store
-            .read()
-            .await
-            .map_err(io::Error::other)?;
-        let (objects, time) = (
-            contents::objects(&state, &self.schedule.namespaces),
-            jiff::Timestamp::now(),
-        );
+        let state = self.backups.transfer.store.read().await;
+        let state = state.map_err(io::Error::other)?;
+        let objects = contents::objects(&state, &self.schedule.namespaces);
+        let time = jiff::Timestamp::now();
         let of = |kind| objects.iter().filter(move |one| one.kind() == kind);
         let mut backup = Backup {
             id: format!(
