@@ -56,7 +56,7 @@ impl Site {
             &file,
             json!({"apiVersion": "v1", "kind": "List", "items": [claim, set]}).to_string(),
         )
-        .unwrap();
+        .expect("the manifest is written");
         self.skiff(&format!("apply -f {}", file.display()));
         match replicas {
             0 => self.shows("get pod db-0", "not found"),
