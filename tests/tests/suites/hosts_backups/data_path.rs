@@ -180,7 +180,7 @@ fn a_full_disk_fails_only_the_new_backup(cluster: &Cluster, dir: &Path, disk: &D
     write_random(&dir.join("more"), 4 << 20);
     let said = cluster.skiff("backup now");
     assert!(
-        said.code == 1 && format!("{said:?}").contains("not enough disk space"),
+        said.code == 2 && format!("{said:?}").contains("not enough disk space"),
         "{said:?}"
     );
     fs::remove_file(dir.join("more")).expect("remove the file");
