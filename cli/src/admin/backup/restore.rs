@@ -258,7 +258,10 @@ impl Report {
         self.warnings
             .iter()
             .for_each(|warning| print::warning(warning));
-        fail_on(&self.errors, "the restore is incomplete; repair the causes, and run the same command again")
+        fail_on(
+            &self.errors,
+            "the restore is incomplete; repair the causes, and run the same command again",
+        )
     }
 
     fn print_text(&self) -> Result<(), CliError> {
