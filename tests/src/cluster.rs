@@ -281,7 +281,8 @@ impl Cluster {
 
     /// Waits until exactly `count` nodes are Ready and have lost their not-ready taint.
     pub fn wait_for_nodes(&self, count: usize) {
-        wait::until(&format!("{count} nodes are Ready"), UP_MAX, || {
+        // Each agent first hashes its binary, which is large in a debug build.
+        wait::until(&format!("{count} nodes are Ready"), 3 * UP_MAX, || {
             let nodes = self.api().get("/api/v1/nodes");
             let ready = items(&nodes)
                 .filter(|node| condition(node, "Ready") == "True" && !has_not_ready_taint(node))
