@@ -48,7 +48,7 @@ pub fn run(dir: &Path) -> io::Result<()> {
     // The kernel frees memory by writing through this process, so it must not kill it or make it wait for those writes.
     fs::write("/proc/self/oom_score_adj", "-1000").ok();
     if let Err(error) = rustix::process::configure_io_flusher_behavior(true) {
-        tracing::warn!(%error, "cannot set PR_SET_IO_FLUSHER; the volume may stall when memory runs out");
+        tracing::warn!(%error, "cannot set PR_SET_IO_FLUSHER; the volume may be restarted when memory runs out");
     }
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()

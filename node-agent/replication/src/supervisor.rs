@@ -1,6 +1,7 @@
 //! The agent's handle on this node's copies. It never deletes an image unless [`Supervisor::remove`] is called, and the
 //! volume processes keep running when it is dropped.
 
+mod deadlock;
 mod listener;
 mod monitor;
 
