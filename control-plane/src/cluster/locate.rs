@@ -68,19 +68,29 @@ impl Locator {
         router.with_state(self.clone())
     }
 
-    /// Looks for the other servers whenever there is no leader, until `stop` is cancelled.
+    /// Looks for the other servers whenever that is needed, until `stop` is cancelled.
     pub(crate) async fn run(self, stop: CancellationToken) {
         let rounds = async {
             let mut suggested = BTreeSet::new();
             loop {
                 sleep(INTERVAL).await;
-                suggested = match self.cluster.store().status().leader {
-                    Some(_) => BTreeSet::new(),
-                    None => Box::pin(self.round(suggested)).await,
+                suggested = match self.must_search() {
+                    false => BTreeSet::new(),
+                    true => Box::pin(self.round(suggested)).await,
                 };
             }
         };
         stop.run_until_cancelled(rounds).await;
+    }
+
+    /// Whether there is no leader, or this server leads and a member does not respond. That member may hear the leader,
+    /// and so not search, while it sends its responses to the leader's old address.
+    fn must_search(&self) -> bool {
+        let status = self.cluster.store().status();
+        let is_silent = |id: &u64| !super::members::is_active(&status, *id);
+        status.leader.is_none_or(|leader| {
+            leader == self.me.id && self.roster.members().keys().any(is_silent)
+        })
     }
 
     /// Contacts every address at which a server may be. Returns the addresses that the responses suggest.
