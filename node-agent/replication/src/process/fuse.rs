@@ -18,6 +18,8 @@ use crate::protocol::{Disk as _, MAX_WRITE_BYTES, fits};
 
 /// A file's name is this prefix and its id in hex. `losetup --list` shows it.
 const PREFIX: &str = "skiff-volume-";
+/// The size of the buffer into which fuser reads requests.
+const FUSER_BUFFER_BYTES: usize = (16 << 20) + 4096;
 
 pub(super) struct Mount {
     root: PathBuf,
@@ -54,9 +56,13 @@ impl Mount {
             fuser::SessionACL::All,
             fuser::Config::default(),
         )?;
+        // fuser has freed the buffer of its handshake, and is about to allocate another. Reused memory would be cleared,
+        // and so become resident, whereas fresh memory is touched only as far as requests reach.
+        let placeholder = std::hint::black_box(Vec::<u8>::with_capacity(FUSER_BUFFER_BYTES));
         std::thread::Builder::new()
             .name("fuse".into())
             .spawn(move || {
+                let _placeholder = placeholder;
                 let error = session
                     .run()
                     .err()
