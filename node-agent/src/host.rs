@@ -7,6 +7,7 @@ pub(crate) mod disk_usage;
 pub(crate) mod process;
 pub mod record;
 pub mod resources;
+pub(crate) mod sockets;
 pub(crate) mod stats;
 
 use std::io;

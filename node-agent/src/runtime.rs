@@ -203,6 +203,11 @@ pub trait Runtime: Send + Sync + 'static {
         None
     }
 
+    /// The TCP addresses that listen in a running container's network namespace. Does blocking file I/O.
+    fn listeners(&self, _id: &ContainerId) -> Option<Vec<std::net::SocketAddr>> {
+        None
+    }
+
     /// A container's log, oldest first. It stays available after the container exits, until the container is removed.
     fn logs(&self, id: &ContainerId, options: LogOptions) -> RuntimeStream<LogChunk>;
 

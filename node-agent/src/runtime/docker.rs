@@ -420,6 +420,10 @@ impl Runtime for DockerRuntime {
         crate::host::stats::container(&id.0, self.details.pid(&id.0)?)
     }
 
+    fn listeners(&self, id: &ContainerId) -> Option<Vec<std::net::SocketAddr>> {
+        crate::host::sockets::listeners(self.details.pid(&id.0)?)
+    }
+
     fn logs(&self, id: &ContainerId, options: LogOptions) -> RuntimeStream<LogChunk> {
         logs::logs(&self.docker, id, options)
     }

@@ -72,6 +72,7 @@ impl Tunnel {
             ("GET", ["pods", namespace, name, uid, "log"]) => {
                 self.open_log([namespace, name, uid], uri.query()).await
             }
+            ("GET", ["pods", uid, "ports", port]) => self.test_port(uid, port).await,
             ("GET", ["kept-logs", namespace, uid]) => Ok(self.list_kept_logs(namespace, uid).await),
             ("POST", ["pods", uid, "session"]) => self.session(uid, request.into_body()).await,
             ("POST", ["backup", rest @ ..]) => self.backup(rest, request.into_body()),
