@@ -8,6 +8,7 @@ mod backups;
 mod cluster;
 mod compose;
 pub(crate) mod config;
+mod diagnose;
 mod gateway;
 mod grants;
 mod image;
@@ -31,7 +32,7 @@ use std::time::Duration;
 use clap::{Args, Parser, Subcommand};
 use skiff_client::Server;
 
-pub(crate) use access::{AccessArgs, HistoryArgs, UserCommand};
+pub(crate) use access::{AccessArgs, UserCommand};
 pub(crate) use alert::{AddAlertArgs, AlertCommand, AlertFormat, FindingsArgs};
 pub(crate) use backup::{BackupArgs, RecoverArgs, RestoreArgs};
 pub(crate) use backups::{
@@ -39,6 +40,7 @@ pub(crate) use backups::{
 };
 pub(crate) use cluster::ClusterCommand;
 pub(crate) use compose::{ComposeCommand, ConvertArgs, DownArgs, ProjectArgs, TargetArgs, UpArgs};
+pub(crate) use diagnose::{HistoryArgs, Moment, PlanArgs, UiArgs, UndoCommandArgs, WhyArgs};
 pub(crate) use gateway::{GatewayArgs, GatewayCommand, GatewayShowArgs};
 pub(crate) use grants::GrantArgs;
 pub(crate) use image::{ImageCommand, LoadArgs};
@@ -112,6 +114,9 @@ pub(crate) struct Connection {
         env = "SKIFF_SERVER"
     )]
     pub server: Vec<Server>,
+    /// The command's name, for the journal.
+    #[arg(skip)]
+    pub command_name: Option<String>,
 }
 
 /// The top-level commands.
@@ -264,8 +269,16 @@ pub(crate) enum ApiCommand {
     Drain(DrainArgs),
     /// List events, oldest first
     Events(EventsArgs),
-    /// Show who changed an object, from the audit log
+    /// Explain why an object does not work, and how to fix it
+    Why(WhyArgs),
+    /// Show what a change would do, without making it
+    Plan(PlanArgs),
+    /// List recent commands, or the changes to one object
     History(HistoryArgs),
+    /// Take back your last command, or a chosen one
+    Undo(UndoCommandArgs),
+    /// Serve the web UI on this machine
+    Ui(UiArgs),
     /// Wait until objects meet a condition
     Wait(WaitArgs),
     /// Set or remove labels

@@ -12,7 +12,7 @@ mod verbs;
 
 use std::process::ExitCode;
 
-use clap::Parser;
+use clap::{CommandFactory as _, FromArgMatches as _};
 use skiff_api::json;
 
 use args::{ApiCommand, Cli, Command, Connection};
@@ -35,7 +35,7 @@ fn main() -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
-    let cli = match Cli::try_parse_from(line) {
+    let cli = match parse(line) {
         Ok(cli) => cli,
         Err(error) => return output::print::usage(&error),
     };
@@ -60,6 +60,15 @@ fn main() -> ExitCode {
             ExitCode::from(error.exit_code())
         }
     }
+}
+
+fn parse(line: Vec<std::ffi::OsString>) -> Result<Cli, clap::Error> {
+    let matches = Cli::command().try_get_matches_from(line)?;
+    let mut cli = Cli::from_arg_matches(&matches)?;
+    cli.connection.command_name = matches
+        .subcommand_name()
+        .map(|name| format!("skiff {name}"));
+    Ok(cli)
 }
 
 async fn run(cli: Cli) -> Result<(), CliError> {
@@ -139,6 +148,10 @@ async fn dispatch(cluster: &Cluster, command: &ApiCommand) -> Result<(), CliErro
         ApiCommand::Drain(args) => verbs::drain::drain(cluster, args).await,
         ApiCommand::Events(args) => verbs::events::run(cluster, args).await,
         ApiCommand::History(args) => verbs::history::run(cluster, args).await,
+        ApiCommand::Why(args) => verbs::why::run(cluster, args).await,
+        ApiCommand::Plan(args) => verbs::plan::run(cluster, args).await,
+        ApiCommand::Undo(args) => verbs::undo::run(cluster, args).await,
+        ApiCommand::Ui(args) => verbs::ui::run(cluster, args).await,
         ApiCommand::Wait(args) => verbs::wait::run(cluster, args).await,
         ApiCommand::Label(args) => verbs::annotate::run(cluster, args, Field::Labels).await,
         ApiCommand::Annotate(args) => verbs::annotate::run(cluster, args, Field::Annotations).await,

@@ -1,4 +1,4 @@
-//! The commands that kubectl has too, one module each.
+//! The commands that work on objects, one module each.
 
 pub(crate) mod annotate;
 pub(crate) mod apply;
@@ -15,10 +15,14 @@ pub(crate) mod get;
 pub(crate) mod history;
 pub(crate) mod logs;
 pub(crate) mod patch;
+pub(crate) mod plan;
 pub(crate) mod rollout;
 pub(crate) mod scale;
 pub(crate) mod session;
 pub(crate) mod set_image;
 pub(crate) mod top;
+pub(crate) mod ui;
+pub(crate) mod undo;
 pub(crate) mod version;
 pub(crate) mod wait;
+pub(crate) mod why;

@@ -7,6 +7,7 @@
 //! - `listener`, `bodies`, `path`, `options`, `request`: reading requests; `encode`, `table`: responses;
 //! - `filter`, `fields`, `pages`: object selection; `list`, `watching`, `socket`, `read`: reads;
 //! - `create`, `change`, `apply`, `remove`, `pod`, `write`, `webhooks`, `owner`, `preconditions`, `event_limiter`: writes;
+//! - `journal`, `plan`, `undo`: the past, and forecasts; `denials`: what pods were refused;
 //! - `session`, `proxy`: connections to pods; `metrics`, `prometheus`: resource usage and other metrics;
 //! - `aggregation`, `conversion`, `backend`: extension API servers and conversion webhooks;
 //! - `about`, `discovery`, `openapi`, `access`: health, discovery, schemas and access reviews.
@@ -20,12 +21,14 @@ pub(crate) mod bodies;
 mod change;
 mod conversion;
 mod create;
+pub(crate) mod denials;
 mod discovery;
 mod encode;
 mod event_limiter;
 mod fields;
 mod filter;
 pub(crate) mod ingress;
+pub(crate) mod journal;
 mod json;
 mod legacy;
 mod list;
@@ -36,6 +39,7 @@ mod options;
 mod owner;
 mod pages;
 mod path;
+mod plan;
 mod pod;
 mod preconditions;
 mod prometheus;
@@ -50,6 +54,7 @@ mod socket;
 mod store;
 mod table;
 mod token;
+mod undo;
 mod watching;
 pub(crate) mod webhooks;
 mod write;
@@ -117,7 +122,13 @@ pub struct Api {
     /// Limits concurrent requests with large bodies that may wait for webhooks.
     heavy_reviewed: Semaphore,
     /// Finds the warnings about an Ingress.
-    ingress_check: Option<ingress::IngressCheck>,
+    pub(crate) ingress_check: Option<ingress::IngressCheck>,
+    /// Limits concurrent forecasts, explanations and scans of the journal.
+    analyses: Arc<Semaphore>,
+    /// Limits concurrent plans, and so leaves one analysis for everything else.
+    plans: Semaphore,
+    /// The requests of pods that were recently denied.
+    pub(crate) denials: denials::Denials,
     /// Per-node rate limit for creating Events.
     event_limiter: EventRateLimiter,
     /// Serializes the allocation of Service addresses, ports and quota.
@@ -141,6 +152,9 @@ impl Api {
             heavy: Semaphore::new(HEAVY_CONCURRENCY),
             heavy_reviewed: Semaphore::new(HEAVY_REVIEWED_CONCURRENCY),
             ingress_check: None,
+            analyses: Arc::new(Semaphore::new(journal::ANALYSES_MAX)),
+            plans: Semaphore::new(journal::ANALYSES_MAX - 1),
+            denials: denials::Denials::default(),
             event_limiter: EventRateLimiter::default(),
             allocation_lock: Arc::default(),
         }

@@ -18,6 +18,7 @@ mod observe;
 mod status;
 mod targets;
 mod webhook;
+pub(crate) mod why;
 
 /// What a scan for findings needs. Cheap to clone.
 #[derive(Clone)]

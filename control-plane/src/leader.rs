@@ -44,6 +44,7 @@ mod replication;
 mod reviews;
 mod scheduling;
 pub(crate) mod signing;
+mod usage_history;
 pub(crate) mod volume_inventory;
 mod volume_tasks;
 
@@ -65,6 +66,8 @@ pub struct LiveReports {
     pub canaries: Canaries,
     /// What keeps addresses from working, according to the agents' reports.
     pub address_problems: tokio::sync::watch::Sender<Problems>,
+    /// Recent resource usage and traffic, for charts.
+    pub usage: usage_history::UsageHistory,
 }
 
 /// Runs the loops whenever this server is the leader, until `stop` is cancelled.
@@ -138,6 +141,7 @@ fn start(
         Box::pin(issuer::run(store.clone(), hub.clone(), Arc::clone(pki))),
         Box::pin(wake(store.clone(), hub.clone(), queues)),
         Box::pin(scheduling::run(store.clone(), hub.clone())),
+        Box::pin(usage_history::run(store.clone(), reports.clone())),
         Box::pin(defects::run(store.clone())),
         Box::pin(fencing::run(store.clone(), reports.nodes.clone())),
         Box::pin(health::run(store.clone(), reports.nodes.clone())),

@@ -34,7 +34,8 @@ mod routes;
 mod virtual_ip;
 
 pub use config::{
-    AlternativeName, AuditConfig, IngressCheck, Level, OidcConfig, ServerConfig, parse_virtual_ip,
+    AlternativeName, AuditConfig, IngressCheck, JournalLimits, Level, OidcConfig, ServerConfig,
+    parse_virtual_ip,
 };
 pub use error::ServerError;
 
@@ -114,6 +115,7 @@ impl Server {
             tokio::spawn(leader::run(store.clone(), hub, reports, pki, stop.clone())),
             tokio::spawn(upgrade::end_trial(store.clone(), stop.clone())),
             tokio::spawn(cluster::run(cluster.clone(), stop.clone())),
+            tokio::spawn(opening::write_journal(store.clone(), stop.clone())),
             tokio::spawn(locator.run(stop.clone())),
             tokio::spawn(maintenance.run(stop.clone())),
         ];
@@ -164,7 +166,10 @@ impl Server {
         drop(tokio::time::timeout(STOP_TIMEOUT, crate::nodes::s3::uploads_ended()).await);
         self.store.shutdown().await;
         self.peers.stop().await;
-        let flushing = tokio::task::spawn_blocking(move || self.audit.flush());
+        let flushing = tokio::task::spawn_blocking(move || {
+            self.audit.flush();
+            self.store.journal().flush();
+        });
         drop(tokio::time::timeout(STOP_TIMEOUT, flushing).await);
     }
 

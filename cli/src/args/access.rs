@@ -1,10 +1,10 @@
-//! Arguments of `skiff user` and `skiff history`, and the server's OIDC and audit log flags.
+//! Arguments of `skiff user`, and the server's OIDC, audit log and journal flags.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use skiff_control_plane::server::{AuditConfig, OidcConfig};
+use skiff_control_plane::server::{AuditConfig, JournalLimits, OidcConfig};
 
 use super::parse_duration;
 
@@ -32,15 +32,7 @@ pub(crate) enum UserCommand {
     },
 }
 
-/// Arguments of `skiff history`.
-#[derive(Clone, Debug, Args)]
-pub(crate) struct HistoryArgs {
-    /// Object as TYPE/NAME or TYPE NAME; it may already be deleted
-    #[arg(value_name = "OBJECT", required = true, num_args = 1..=2)]
-    pub object: Vec<String>,
-}
-
-/// Server flags for OIDC and the audit log, named as in kube-apiserver.
+/// Server flags for OIDC and the audit log, named as in kube-apiserver, and for the journal.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct AccessArgs {
     /// Accept ID tokens from this OIDC issuer; use the same --oidc flags on all servers
@@ -114,6 +106,13 @@ pub(crate) struct AccessArgs {
     #[arg(long, value_name = "N", env = "SKIFF_AUDIT_LOG_MAXBACKUP",
         default_value_t = AuditConfig::default().backups, value_parser = clap::value_parser!(u32).range(1..=100))]
     audit_log_maxbackup: u32,
+    /// Size of the journal that serves history and undo; 0 turns it off and deletes it
+    #[arg(long, value_name = "MB", env = "SKIFF_JOURNAL_MAX_SIZE",
+        default_value_t = JournalLimits::default().bytes >> 20, value_parser = clap::value_parser!(u64).range(..=2048))]
+    journal_max_size: u64,
+    /// How long the journal keeps a change
+    #[arg(long, value_name = "TIME", env = "SKIFF_JOURNAL_MAX_AGE", default_value = "7d", value_parser = parse_duration)]
+    journal_max_age: Duration,
 }
 
 impl AccessArgs {
@@ -132,6 +131,14 @@ impl AccessArgs {
             groups_prefix: flags.oidc_groups_prefix.unwrap_or_default(),
             required_claims: flags.oidc_required_claim,
         })
+    }
+
+    /// The journal's limits.
+    pub(crate) const fn journal(&self) -> JournalLimits {
+        JournalLimits {
+            bytes: self.journal_max_size << 20,
+            age: self.journal_max_age,
+        }
     }
 
     /// The audit log settings.

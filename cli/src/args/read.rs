@@ -38,6 +38,9 @@ pub(crate) struct GetArgs {
     /// After listing, watch for changes
     #[arg(short, long)]
     pub watch: bool,
+    /// Show the objects as they were: a time ago, such as 10m, or at a time, such as 2026-12-24T18:00:00Z
+    #[arg(long, value_name = "TIME", conflicts_with = "watch")]
+    pub at: Option<super::Moment>,
     /// Do not print column headers
     #[arg(long)]
     pub no_headers: bool,

@@ -64,8 +64,12 @@ fn open(connection: &Connection, mut config: ClientConfig) -> Result<Cluster, Cl
     config.on_warning = Some(warnings_shown_once());
     let namespace = config.namespace.clone();
     let namespace_named = connection.namespace.is_some();
+    let client = Client::new(config)?;
     Ok(Cluster {
-        client: Client::new(config)?,
+        client: connection
+            .command_name
+            .as_ref()
+            .map_or_else(|| client.clone(), |name| client.for_command(name)),
         namespace,
         namespace_named,
     })

@@ -44,6 +44,7 @@ pub(crate) async fn run(args: ServerArgs) -> Result<(), CliError> {
         pod_security: args.pod_security,
         oidc: args.access.oidc(),
         audit: args.access.audit(),
+        journal: args.access.journal(),
         ingress_check: Some(skiff_gateway::route::warnings),
         ..ServerConfig::new(args.data_dir, args.listen)
     };

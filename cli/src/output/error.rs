@@ -109,6 +109,9 @@ pub(crate) enum CliError {
     /// `skiff status` has printed a problem.
     #[error("the cluster has a problem")]
     Unhealthy,
+    /// A plan was printed, and has this exit code.
+    #[error("the plan has changes")]
+    Planned(u8),
     /// The individual errors have already been printed.
     #[error("some operations failed")]
     Reported,
@@ -149,7 +152,7 @@ impl CliError {
         match self {
             Self::Closed => 0,
             Self::Failed(_) | Self::Unhealthy => EXIT_FAILED,
-            Self::Timeout { code, .. } | Self::Exited(code) => *code,
+            Self::Timeout { code, .. } | Self::Exited(code) | Self::Planned(code) => *code,
             Self::Refused { .. } => EXIT_REFUSED,
             Self::Usage(_)
             | Self::UnknownKind(_)
@@ -168,7 +171,10 @@ impl CliError {
 
     /// Whether to print nothing, because stdout was closed or the errors were already printed.
     pub(crate) fn is_quiet(&self) -> bool {
-        matches!(self, Self::Closed | Self::Reported | Self::Unhealthy)
+        matches!(
+            self,
+            Self::Closed | Self::Reported | Self::Unhealthy | Self::Planned(_)
+        )
     }
 
     /// Formats the error and its chain of causes as one line.

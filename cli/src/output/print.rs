@@ -191,6 +191,20 @@ pub(crate) fn quote(word: &str) -> String {
     format!("'{}'", word.replace('\'', r"'\''"))
 }
 
+/// Asks a yes-or-no question. Without a terminal it fails, and says that `consequence` follows.
+pub(crate) fn confirm(question: &str, consequence: &str) -> Result<bool, CliError> {
+    if !io::stdin().is_terminal() {
+        return Err(CliError::Usage(format!(
+            "{consequence}: standard input is not a terminal; use --yes to confirm"
+        )));
+    }
+    text(&format!("{question} [y/N] "))?;
+    let mut answer = String::new();
+    let read = io::stdin().read_line(&mut answer);
+    read.map_err(|source| CliError::process("cannot read the confirmation", source))?;
+    Ok(["y", "yes"].contains(&answer.trim().to_lowercase().as_str()))
+}
+
 #[cfg(test)]
 mod tests {
     use clap::Parser;

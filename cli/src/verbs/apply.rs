@@ -17,7 +17,7 @@ use crate::output::error::CliError;
 use crate::output::print;
 
 /// The field manager name of `kubectl apply`. Skiff uses it too, so both tools own the same fields.
-const MANAGER: &str = "kubectl-client-side-apply";
+pub(super) const MANAGER: &str = "kubectl-client-side-apply";
 
 /// Maximum number of attempts for an object that is being modified concurrently.
 const CONFLICTS_MAX: usize = 5;
@@ -120,9 +120,7 @@ async fn attempt_apply(
             merge::LAST_APPLIED,
         ));
     }
-    let desired = merge::with_last_applied(&manifest.value, last);
-    let original: Option<Value> = serde_json::from_str(last).ok();
-    let mut patch = merge::patch(key.kind.schema(), original.as_ref(), &desired, &current);
+    let mut patch = patch_for(manifest, &current);
     if patch.as_object().is_none_or(serde_json::Map::is_empty) {
         return Ok(Change::Unchanged);
     }
@@ -147,4 +145,17 @@ async fn attempt_apply(
     } else {
         Change::Configured
     })
+}
+
+/// The three-way patch that applies a manifest to the current object.
+pub(super) fn patch_for(manifest: &Manifest, current: &Value) -> Value {
+    let last = json::annotation(current, merge::LAST_APPLIED);
+    let desired = merge::with_last_applied(&manifest.value, last);
+    let original: Option<Value> = serde_json::from_str(last).ok();
+    merge::patch(
+        manifest.key.kind.schema(),
+        original.as_ref(),
+        &desired,
+        current,
+    )
 }

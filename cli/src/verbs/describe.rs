@@ -75,6 +75,12 @@ async fn describe(cluster: &Cluster, kind: Kind, object: &Value) -> Result<Strin
         }
         Kind::IngressClass => ingress::class(object, &mut sheet),
         Kind::NetworkPolicy => policy::describe(object, &mut sheet),
+        Kind::ConfigMap => other::config_map(object, &mut sheet),
+        Kind::Role | Kind::ClusterRole => other::role(object, &mut sheet),
+        Kind::ResourceQuota => other::quota(object, &mut sheet),
+        Kind::StatefulSet | Kind::DaemonSet | Kind::Job | Kind::ReplicationController => {
+            workload::other(object, &mut sheet)
+        }
         _ => other::describe(object, &mut sheet),
     }
     if kind != Kind::Event {

@@ -42,7 +42,7 @@ pub(crate) async fn cordon(
 }
 
 /// The node names in `words`, which may be written as `n1` or `node/n1`.
-fn node_names(words: &[String]) -> impl Iterator<Item = &str> {
+pub(super) fn node_names(words: &[String]) -> impl Iterator<Item = &str> {
     words.iter().map(|word| match word.split_once('/') {
         Some((alias, name)) if Kind::by_alias(alias) == Some(Kind::Node) => name,
         _ => word.as_str(),

@@ -29,6 +29,11 @@ const PAGE: &str = "500";
 /// Runs `skiff get`.
 pub(crate) async fn run(cluster: &Cluster, args: &GetArgs) -> Result<(), CliError> {
     let targets = resource::resolve(cluster, &args.selection.resources).await?;
+    let past = match args.at {
+        Some(at) => Some(super::history::as_of(cluster, at).await?),
+        None => None,
+    };
+    let cluster = past.as_ref().unwrap_or(cluster);
     let filter = Filter {
         labels: args.selection.selector.as_deref(),
         fields: args.field_selector.as_deref(),

@@ -99,7 +99,7 @@ fn warning(cause: Cause, object: Reference, evidence: &str, remedy: String) -> F
 }
 
 /// Shortens untrusted text, and replaces its line breaks and other control characters.
-fn one_line(text: &str, characters_max: usize) -> String {
+pub(crate) fn one_line(text: &str, characters_max: usize) -> String {
     let is_break = |one: char| one.is_control() || matches!(one, '\u{2028}' | '\u{2029}');
     let mut rest = text.trim_end().chars();
     let kept = rest.by_ref().take(characters_max);
@@ -131,7 +131,7 @@ fn workload_of(state: &State, object: &Object) -> Option<Reference> {
 }
 
 /// A command line that applies `verb` to an object, such as `skiff describe pod/web -n shop`.
-fn command(verb: &str, key: &Key) -> String {
+pub(crate) fn command(verb: &str, key: &Key) -> String {
     let (kind, name) = (key.kind.info().singular, &key.name);
     match &*key.namespace {
         "" => format!("skiff {verb} {kind}/{name}"),
@@ -140,12 +140,12 @@ fn command(verb: &str, key: &Key) -> String {
 }
 
 /// Formats a duration as kubectl formats ages.
-fn human(duration: Duration) -> String {
+pub(crate) fn human(duration: Duration) -> String {
     age::human(i64::try_from(duration.as_millis()).unwrap_or(i64::MAX))
 }
 
 /// Formats a size with one decimal, such as `1.5 GiB`.
-fn size(bytes: u64) -> String {
+pub(crate) fn size(bytes: u64) -> String {
     let (unit, name) = match bytes {
         0..0x10_0000 => (1 << 10, "KiB"),
         0x10_0000..0x4000_0000 => (1 << 20, "MiB"),
@@ -163,3 +163,17 @@ fn percent(part: u64, whole: u64) -> u128 {
 
 #[cfg(test)]
 mod tests;
+
+/// The findings that can be about one kind of object. For the common kinds, this does not read all pods.
+pub(crate) fn for_kind(
+    kind: &str,
+    state: &State,
+    observed: &Observations,
+    now: Millis,
+) -> Vec<Finding> {
+    match kind {
+        "Node" | "Server" => machines::find(state, observed, now),
+        "PersistentVolumeClaim" => [replication::find(state), storage::find(state, now)].concat(),
+        _ => derive(state, observed, now),
+    }
+}

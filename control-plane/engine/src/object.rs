@@ -2,12 +2,14 @@
 
 pub(crate) mod condition;
 pub(crate) mod cron;
+pub mod diff;
 pub(crate) mod edit;
 pub mod event;
 pub(crate) mod field;
 pub(crate) mod formats;
 pub(crate) mod indexes;
 pub(crate) mod names;
+pub mod owners;
 pub mod patch;
 pub(crate) mod references;
 pub(crate) mod share;

@@ -4,12 +4,15 @@
 //! Only `apply` changes a state; all other code reads clones.
 
 pub(crate) mod apply;
+pub(crate) mod author;
 pub(crate) mod command;
 pub(crate) mod defined;
 pub(crate) mod draft;
+pub(crate) mod fork;
 pub(crate) mod history;
 pub mod rbac;
 pub(crate) mod stamp;
+pub(crate) mod viewer;
 
 use std::ops::Bound;
 use std::sync::Arc;

@@ -38,7 +38,7 @@ pub(super) async fn handle(call: &Call, body: Body) -> Result<Response, Refused>
         scope,
     };
     for _ in 0..TRIES {
-        let exists = call.api.store.state().get(&key).is_some();
+        let exists = call.state().get(&key).is_some();
         let (tried, missed) = if exists || part.is_some() {
             let changed = change::change(call, |old| Ok(applied(Some(old), &config, &request)?));
             (changed.await, Reason::NotFound)

@@ -36,7 +36,7 @@ pub(super) async fn update(call: &Call, body: Body) -> Result<Response, Refused>
     let may_create = call.target.subresource.is_none()
         && preconditions::put_creates(key.kind)
         && skiff_api::json::name(&value) == &*key.name;
-    if may_create && call.api.store.state().get(&key).is_none() {
+    if may_create && call.state().get(&key).is_none() {
         call.authorize(Verb::Create).await?;
         preconditions::refuse_stale_uid(call, &value)?;
         match create::from_value(call, value.clone()).await {
@@ -123,7 +123,7 @@ pub(super) async fn change(
     let dry_run = call.dry_run()?;
     let (key, of, part) = (call.key()?, &call.target.of, call.target.subresource);
     for _ in 0..TRIES {
-        let state = call.api.store.state();
+        let state = call.state();
         let old = &call.converted(existing(&state, &key)?).await?;
         if key.kind == Kind::Event {
             // Authorize first: patch errors can reveal an object's content, and a node may not read other nodes' Events.
@@ -143,7 +143,7 @@ pub(super) async fn change(
         if matches!(part, None | Some(Subresource::EphemeralContainers)) {
             create::report_pod_security(call, &state, Some(old), &decided.decision.object);
         }
-        if let Some(object) = call.api.commit(decided).await? {
+        if let Some(object) = call.commit(decided).await? {
             return match part {
                 Some(Subresource::Scale) => Ok(response::ok(&write::view(of, part, &object))),
                 Some(_) | None => written(call, StatusCode::OK, &object),

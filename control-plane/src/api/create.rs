@@ -45,7 +45,7 @@ pub(super) async fn from_value(call: &Call, value: Value) -> Result<Response, Re
     call.encoder()?;
     let dry_run = call.dry_run()?;
     let object = create(call, value, dry_run).await?;
-    report_pod_security(call, &call.api.store.state(), None, &object);
+    report_pod_security(call, &call.state(), None, &object);
     written(call, StatusCode::CREATED, &object)
 }
 
@@ -107,7 +107,7 @@ async fn create(call: &Call, mut value: Value, dry_run: bool) -> Result<Object, 
     }
     let namespace = call.target.namespace.as_deref().unwrap_or("");
     let writer = owner::writer(call)?;
-    let mut state = call.api.store.state();
+    let mut state = call.state();
     let is_conditional = Quotas::limit(&state, namespace, kind)
         || call
             .review(&state, webhook::Operation::Create, None, dry_run)
@@ -129,7 +129,7 @@ async fn create(call: &Call, mut value: Value, dry_run: bool) -> Result<Object, 
         match call.decide(&state, writer, dry_run, operation).await {
             Ok(decided) => {
                 let key = decided.decision.object.key().clone();
-                match call.api.commit(decided).await? {
+                match call.commit(decided).await? {
                     Some(created) => return Ok(created),
                     None if retries == 0 => return Err(not_created(call, &key, is_conditional)),
                     None => {}
@@ -139,14 +139,14 @@ async fn create(call: &Call, mut value: Value, dry_run: bool) -> Result<Object, 
             Err(refusal) => return Err(refusal),
         }
         retries -= 1;
-        state = call.api.store.state();
+        state = call.state();
     }
 }
 
 /// The error for a failed create: the name is taken, the namespace or quota changed concurrently, or the kind's
 /// CustomResourceDefinition was deleted.
 fn not_created(call: &Call, key: &Key, is_conditional: bool) -> Refused {
-    if (is_conditional || key.kind.is_custom()) && call.api.store.state().get(key).is_none() {
+    if (is_conditional || key.kind.is_custom()) && call.state().get(key).is_none() {
         let why = "the object, its namespace, its ResourceQuota or its CustomResourceDefinition was modified \
                    concurrently; please try again";
         return refuse(Reason::Conflict, why);

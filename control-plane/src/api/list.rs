@@ -39,14 +39,18 @@ pub(super) async fn handle(call: &Call) -> Result<Response, Refused> {
         }
         None => (call.api.state(options.freshness).await?, None),
     };
+    let past = call.past_state().await?;
+    // A past state is not kept for further pages.
+    let limit = options.limit.filter(|_| past.is_none());
+    let state = past.unwrap_or(state);
     let listed = call.api.with_heartbeats(filter.kind(), &state);
     let listed = call
-        .converted_state(listed, &filter, after.as_ref(), options.limit)
+        .converted_state(listed, &filter, after.as_ref(), limit)
         .await?;
     let objects = Objects::new(listed, filter, after);
     // Lists for nodes are not paginated: each paginated list keeps a snapshot in a small cache, and nodes would evict
     // the snapshots of users.
-    let left = options.limit.filter(|_| call.who.node().is_none());
+    let left = limit.filter(|_| call.who.node().is_none());
     let list = List {
         api: call.api.clone(),
         state,

@@ -219,7 +219,7 @@ pub(super) async fn apply_binding(call: &Call, mut binding: Value) -> Result<Res
         let decided = call
             .decide(&state, Writer::Skiff, dry_run, operation)
             .await?;
-        if call.api.commit(decided).await?.is_some() {
+        if call.commit(decided).await?.is_some() {
             return Ok(created());
         }
     }

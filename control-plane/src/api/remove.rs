@@ -100,7 +100,7 @@ pub(super) async fn collection(call: &Call, body: Body) -> Result<Response, Refu
             encoder.item(&object, &mut out);
         }
     }
-    encoder.end(call.api.store.state().revision(), None, &mut out);
+    encoder.end(call.state().revision(), None, &mut out);
     Ok(response::json(StatusCode::OK, out))
 }
 
@@ -110,7 +110,7 @@ async fn remove_all(
     keys: &[Key],
     request: &DeleteRequest,
 ) -> Result<Vec<Object>, Refused> {
-    let state = call.api.store.state();
+    let state = call.state();
     let (mut deleted, mut proposed, mut writes) = (Vec::new(), Vec::new(), Vec::new());
     // Skip objects that another client has already deleted.
     for key in keys {
@@ -127,7 +127,7 @@ async fn remove_all(
     let outcomes = if writes.is_empty() {
         Vec::new()
     } else {
-        call.api.propose(writes).await?
+        call.propose(writes).await?
     };
     for (key, outcome) in proposed.into_iter().zip(outcomes) {
         match outcome {
@@ -156,11 +156,11 @@ pub(super) async fn remove(
     request: &DeleteRequest,
 ) -> Result<Deleted, Refused> {
     for _ in 0..TRIES {
-        let state = call.api.store.state();
+        let state = call.state();
         let old = existing(&state, key)?;
         let decided = request.decide(call, &state, old).await?;
         let is_removed = decided.decision.removes;
-        if let Some(object) = call.api.commit(decided).await? {
+        if let Some(object) = call.commit(decided).await? {
             return Ok(Deleted { object, is_removed });
         }
     }

@@ -120,6 +120,8 @@ pub(super) struct Call {
     pub(super) audit: Entry,
     /// Warnings for the response; sent whether or not the request succeeds.
     pub(super) warnings: Mutex<Vec<String>>,
+    /// Receives the writes instead of the store, if the request is part of a plan or an undo.
+    pub(super) sandbox: Option<Arc<super::plan::Sandbox>>,
 }
 
 impl Call {
@@ -145,6 +147,7 @@ impl Call {
             caller: parts.extensions.remove(),
             audit: Entry::of(&parts.extensions),
             warnings: Mutex::default(),
+            sandbox: parts.extensions.remove(),
         };
         let Target {
             of,
@@ -166,7 +169,9 @@ impl Call {
             namespace,
             name,
         });
-        call.authorize(call.verb).await?;
+        call.authorize(call.verb)
+            .await
+            .inspect_err(|_| call.api.denials.record(&call))?;
         call.audit.allowed();
         Ok(call)
     }

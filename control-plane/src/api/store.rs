@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use skiff_api::{Key, Kind, Object, Reason, Revision, Status};
-use skiff_engine::{Outcome, State, Write};
+use skiff_engine::State;
 use skiff_store::{ProposeError, ReadError};
 
 use super::Api;
@@ -129,17 +129,6 @@ impl Api {
         }
         let message = "the leader changed while the request was being processed";
         Err(unavailable(message).into())
-    }
-
-    /// Proposes a batch of writes.
-    ///
-    /// # Errors
-    /// 503, 429, 413, 507 or 504, depending on the store's error.
-    pub(super) async fn propose(&self, writes: Vec<Write>) -> Result<Vec<Outcome>, Refused> {
-        self.store
-            .propose(writes)
-            .await
-            .map_err(propose_error_status)
     }
 }
 

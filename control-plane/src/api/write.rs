@@ -12,7 +12,7 @@ use skiff_api::{Object, Reason, Status};
 use skiff_engine::admit::ownership::Writer;
 use skiff_engine::rbac::Subject;
 use skiff_engine::write::{self, Change, Decision, Operation};
-use skiff_engine::{Outcome, Stamp, State};
+use skiff_engine::{Author, Outcome, Stamp, State, Write};
 use tokio::sync::OwnedMutexGuard;
 
 use super::Api;
@@ -23,7 +23,7 @@ use crate::identity::auth::{AccessRequest, Requester, authorize};
 use crate::util::stamper;
 
 /// The exclusive right to allocate addresses, ports and quota during one Raft term.
-struct AllocationLock {
+pub(super) struct AllocationLock {
     term: u64,
     held: OwnedMutexGuard<()>,
 }
@@ -91,7 +91,7 @@ impl Call {
             writer,
             of: &self.target.of,
             part: self.target.subresource,
-            dry_run,
+            dry_run: dry_run || self.sandbox.as_ref().is_some_and(|one| one.is_forecast),
         };
         let step = write::begin(&request, operation)?;
         let mut admitted = self.api.webhooks.resolve(step).await?;
@@ -99,7 +99,10 @@ impl Call {
             Some(converter) => Some(Box::pin(converter.store(state, &mut admitted)).await?),
             None => None,
         };
-        let (lock, decision) = if admitted.needs_lock() {
+        if !dry_run {
+            admitted.keep_write();
+        }
+        let (lock, decision) = if admitted.needs_lock() && self.sandbox.is_none() {
             let lock = self.api.lock_allocations().await?;
             (Some(lock), admitted.finish(&self.api.store.state())?)
         } else {
@@ -115,12 +118,58 @@ impl Call {
 }
 
 impl Api {
-    async fn lock_allocations(&self) -> Result<AllocationLock, Refused> {
+    pub(super) async fn lock_allocations(&self) -> Result<AllocationLock, Refused> {
         let held = Arc::clone(&self.allocation_lock).lock_owned().await;
         let message =
             "this server is not the leader, and only the leader allocates addresses and quota";
         let term = self.store.leads_in().ok_or_else(|| unavailable(message))?;
         Ok(AllocationLock { term, held })
+    }
+
+    /// Proposes in a separate task, so that the lock is held until the write is applied, even if the client disconnects.
+    pub(super) async fn propose_locked(
+        &self,
+        lock: AllocationLock,
+        author: Option<Author>,
+        write: Write,
+    ) -> Result<Vec<Outcome>, Refused> {
+        let (store, AllocationLock { term, held }) = (self.store.clone(), lock);
+        let proposed = tokio::spawn(async move {
+            let outcomes = store.propose_by(author, Some(term), vec![write]).await;
+            drop(held);
+            outcomes
+        });
+        let aborted = |err| {
+            refuse(
+                Reason::InternalError,
+                format!("the write was aborted: {err}"),
+            )
+        };
+        proposed
+            .await
+            .map_err(aborted)?
+            .map_err(propose_error_status)
+    }
+}
+
+impl Call {
+    /// The state that this request's writes apply to.
+    pub(super) fn state(&self) -> State {
+        self.sandbox
+            .as_ref()
+            .map_or_else(|| self.api.store.state(), |one| one.fork().state.clone())
+    }
+
+    /// Proposes writes in the client's name, and waits for their outcomes.
+    pub(super) async fn propose(&self, writes: Vec<Write>) -> Result<Vec<Outcome>, Refused> {
+        if let Some(sandbox) = &self.sandbox {
+            return Ok(sandbox.fork().apply(writes));
+        }
+        self.api
+            .store
+            .propose_by(self.author(), None, writes)
+            .await
+            .map_err(propose_error_status)
     }
 
     /// Proposes a decision's write, if it has one. Returns the object to respond with, or `None` if the write
@@ -141,21 +190,7 @@ impl Api {
         };
         let outcomes = match decided.lock {
             None => self.propose(vec![write]).await?,
-            Some(AllocationLock { term, held }) => {
-                let store = self.store.clone();
-                // Propose in a separate task, so that the allocation lock is held until the write is applied, even if
-                // the client disconnects.
-                let proposed = tokio::spawn(async move {
-                    let outcomes = store.propose_in(term, vec![write]).await;
-                    drop(held);
-                    outcomes
-                });
-                let outcomes = proposed.await.map_err(|err| {
-                    let message = format!("the write was aborted: {err}");
-                    refuse(Reason::InternalError, message)
-                })?;
-                outcomes.map_err(propose_error_status)?
-            }
+            Some(lock) => self.api.propose_locked(lock, self.author(), write).await?,
         };
         match outcomes.into_iter().next() {
             Some(Outcome::Done(stored)) if responds_with_stored => Ok(Some(stored)),

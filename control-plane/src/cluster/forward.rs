@@ -35,7 +35,11 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Timeout for the leader's response headers.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Routes whose data exists only in the leader's memory, so even reads are forwarded.
-const LEADER_ONLY_PATHS: [&str; 3] = [
+const LEADER_ONLY_PATHS: [&str; 7] = [
+    protocol::WHY,
+    protocol::JOURNAL_COMMANDS,
+    protocol::JOURNAL_CHANGES,
+    protocol::USAGE_HISTORY,
     skiff_api::gateway::PATH,
     protocol::STATUS,
     protocol::BACKUP_SCHEDULES,

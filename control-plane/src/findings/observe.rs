@@ -78,6 +78,10 @@ impl Scanner {
         observed
             .server_disks
             .retain(|name, _| members.values().any(|one| one.name == *name));
+        Self::read_certificates(state, observed).await;
+    }
+
+    pub(super) async fn read_certificates(state: &State, observed: &mut Observations) {
         let state = state.clone();
         let parsed = spawn_blocking(move || {
             let secrets = certificate_secrets(&state);
@@ -90,7 +94,7 @@ impl Scanner {
         }
     }
 
-    async fn node_disks(&self, node: &Arc<str>) -> Option<(Arc<str>, Disks)> {
+    pub(super) async fn node_disks(&self, node: &Arc<str>) -> Option<(Arc<str>, Disks)> {
         let ask = async {
             let response = self.nodes.get(node, Caller::Server, "/disks").await.ok()?;
             let response = response.status().is_success().then_some(response)?;
@@ -100,7 +104,7 @@ impl Scanner {
         Some((Arc::clone(node), timeout(DISKS_TIMEOUT, ask).await.ok()??))
     }
 
-    async fn server_disks(&self, member: &Member) -> Option<(String, Disks)> {
+    pub(super) async fn server_disks(&self, member: &Member) -> Option<(String, Disks)> {
         let raft = self.cluster.store().status();
         let disks = if member.id == raft.member {
             self.own_disks()

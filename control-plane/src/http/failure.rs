@@ -17,6 +17,12 @@ impl From<Status> for Failure {
     }
 }
 
+impl From<Box<Status>> for Failure {
+    fn from(status: Box<Status>) -> Self {
+        Self(*status)
+    }
+}
+
 impl IntoResponse for Failure {
     fn into_response(self) -> Response {
         let code = StatusCode::from_u16(self.0.code).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);

@@ -205,6 +205,15 @@ impl Identity {
         self.is_in(SERVERS)
     }
 
+    /// This user, for decisions about what to show from `state`.
+    pub(crate) fn viewer(&self, state: State) -> skiff_engine::Viewer {
+        skiff_engine::Viewer {
+            user: Arc::clone(&self.user),
+            groups: Arc::clone(&self.groups),
+            state,
+        }
+    }
+
     fn is_in(&self, group: &str) -> bool {
         self.groups.iter().any(|one| one == group)
     }

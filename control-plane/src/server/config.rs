@@ -8,6 +8,7 @@ use std::time::Duration;
 pub use skiff_engine::policy::network::floating::parse_address as parse_virtual_ip;
 use skiff_engine::policy::network::{Range, Settings};
 pub use skiff_engine::policy::pod_security::Level;
+pub use skiff_store::journal::JournalLimits;
 
 use super::ServerError;
 pub use crate::api::ingress::IngressCheck;
@@ -54,6 +55,8 @@ pub struct ServerConfig {
     pub oidc: Option<OidcConfig>,
     /// Settings of the audit log.
     pub audit: AuditConfig,
+    /// How much of the past the journal keeps.
+    pub journal: JournalLimits,
     /// Finds the warnings for a client that writes an Ingress.
     pub ingress_check: Option<IngressCheck>,
 }
@@ -78,6 +81,7 @@ impl ServerConfig {
             pod_security: None,
             oidc: None,
             audit: AuditConfig::default(),
+            journal: JournalLimits::default(),
             ingress_check: None,
         }
     }

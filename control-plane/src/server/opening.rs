@@ -8,6 +8,7 @@ use std::sync::Arc;
 use skiff_api::Revision;
 use skiff_engine::State;
 use skiff_engine::policy::network::Settings;
+use skiff_store::journal::Journal;
 use skiff_store::open::{self, Stopped};
 use skiff_store::watch::WatchHub;
 use skiff_store::{OpenError, StateUpdate, Store, StoreConfig, private};
@@ -48,13 +49,15 @@ pub(super) async fn read_files(
         joining::check_restart(&server.data_dir, &server.join, record, pki).await?;
     }
     let (dir, key) = (server.data_dir.clone(), server.storage_key.clone());
-    let (member, founders) = (record.id, record.founders.clone());
+    let (member, founders, limits) = (record.id, record.founders.clone(), server.journal);
     let reading = tokio::task::spawn_blocking(move || {
         let mut config = StoreConfig {
             founders,
             ..StoreConfig::of_server(&dir, member, key.as_deref())?
         };
-        open::read(&mut config).map(|stopped| (config, stopped))
+        let stopped = open::read(&mut config)?;
+        config.journal = Journal::open(&config.dir, config.key.clone(), limits);
+        Ok::<_, OpenError>((config, stopped))
     });
     let pki = found.map_or_else(open_pki, Ok);
     let store = reading.await.map_err(|_| ServerError::StoreThread)?;
@@ -129,6 +132,12 @@ pub(super) fn take_data_dir(dir: &Path) -> Result<File, ServerError> {
         .ok_or_else(|| ServerError::Locked { path: path() })?;
     recovery::refuse_unfinished(dir)?;
     Ok(lock)
+}
+
+/// Writes the journal in the background until `stop` is cancelled.
+pub(super) async fn write_journal(store: Store, stop: tokio_util::sync::CancellationToken) {
+    stop.run_until_cancelled(store.journal().write_forever())
+        .await;
 }
 
 #[cfg(test)]

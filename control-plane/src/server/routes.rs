@@ -41,7 +41,7 @@ pub(super) fn all(
     let nodes = &reports.nodes;
     let authn = Authenticator::new(store.clone(), pki.watch_authorities(), oidc);
     let api = Api::new(store.clone(), hub.clone(), nodes.clone(), authn.clone());
-    let api = api.with_ingress_check(config.ingress_check);
+    let api = Arc::new(api.with_ingress_check(config.ingress_check));
     let backup = backup::router(store.clone(), pki.clone());
     let (gateways, canaries) = (reports.gateways.clone(), reports.canaries.clone());
     let gateways = network::gateways::router(store.clone(), gateways, canaries);
@@ -54,7 +54,7 @@ pub(super) fn all(
     let ours = join::router(join)
         .merge(cluster.router())
         .merge(locator.router())
-        .merge(scanner.router())
+        .merge(diagnostics(&api, scanner, reports))
         .merge(backup.merge(backups.router()))
         .merge(audit_history::router(cluster.clone(), Arc::clone(&audit)))
         .merge(network)
@@ -65,7 +65,6 @@ pub(super) fn all(
         .merge(images::router(store.clone()));
     // Only routes under `/skiff/` are authorized by path (`auth::guard`). The Kubernetes API authorizes its own
     // requests, because the decision depends on the objects involved.
-    let api = Arc::new(api);
     let ours = auth::guard(ours, store.clone()).merge(api::router(Arc::clone(&api)));
     let is_ours = |request: &Request| request.uri().path().starts_with("/skiff/");
     let forwarder = Forwarder {
@@ -98,4 +97,15 @@ pub(super) fn all(
         revocation: Some(revocation),
         store: Some(cluster.store().clone()),
     }
+}
+
+/// The routes that explain, forecast and undo.
+fn diagnostics(api: &Arc<Api>, scanner: &Scanner, reports: &LiveReports) -> axum::Router {
+    let why =
+        crate::findings::why::router(Arc::clone(api), scanner.clone(), reports.gateways.clone());
+    scanner
+        .router()
+        .merge(why)
+        .merge(api::journal::router(Arc::clone(api)))
+        .merge(reports.usage.router(api.store.clone()))
 }

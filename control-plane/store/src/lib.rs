@@ -6,11 +6,13 @@
 //! | [`watch`] | the only source of change notifications |
 //! | [`raft`], [`snapshot`], [`members`] | replication |
 //! | [`log`], [`checkpoint`], [`disk`], [`replay`] | durability |
+//! | [`journal`] | past changes, for history and undo |
 //! | [`seal`], [`private`] | file encryption and permissions |
 
 pub mod checkpoint;
 pub mod disk;
 mod error;
+pub mod journal;
 pub mod log;
 pub mod members;
 pub mod private;

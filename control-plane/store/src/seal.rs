@@ -33,6 +33,8 @@ pub enum Purpose {
     Checkpoint,
     /// One backup.
     Backup,
+    /// A frame of the journal.
+    Journal,
 }
 
 impl Purpose {
@@ -41,6 +43,7 @@ impl Purpose {
             Self::Frame => b"frame",
             Self::Checkpoint => b"checkpoint",
             Self::Backup => b"backup",
+            Self::Journal => b"journal",
         }
     }
 }

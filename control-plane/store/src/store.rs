@@ -8,11 +8,12 @@ use std::thread::JoinHandle;
 use std::time::{Duration, SystemTime};
 
 use skiff_api::{Millis, Object, Revision};
-use skiff_engine::{Command, Outcome, State, Write};
+use skiff_engine::{Author, Command, Outcome, State, Write};
 use tokio::sync::{Semaphore, oneshot, watch};
 
 use crate::checkpoint::{Checkpoints, SledCheckpoints};
 use crate::disk::{Disk, RealDisk};
+use crate::journal::Journal;
 use crate::log::{self, ENTRY_BYTES_MAX};
 use crate::members::{self, FORMAT_OLDEST, write_format};
 use crate::raft::{
@@ -69,6 +70,8 @@ pub struct StoreConfig {
     pub elections: Option<ElectionSeed>,
     /// Duration of one Raft tick. Heartbeat intervals and election timeouts are multiples of it.
     pub tick: std::time::Duration,
+    /// Records each applied change. The default records nothing.
+    pub journal: Journal,
 }
 
 impl StoreConfig {
@@ -103,6 +106,7 @@ impl StoreConfig {
             on_fatal: abort_on_fatal(),
             elections: None,
             tick: crate::raft::TICK,
+            journal: Journal::default(),
         }
     }
 }
@@ -114,6 +118,7 @@ pub struct Store {
 }
 
 struct Inner {
+    journal: Journal,
     shared: Arc<Shared>,
     inbox: Arc<Inbox>,
     /// Limits concurrent linearizable reads.
@@ -167,7 +172,7 @@ impl Store {
     /// Each [`ProposeError`] variant documents whether the writes may have been applied. A batch over 1 MiB may be
     /// partly applied after any error except [`ProposeError::TooLarge`].
     pub async fn propose(&self, writes: Vec<Write>) -> Result<Vec<Outcome>, ProposeError> {
-        self.propose_if(writes, None).await
+        self.propose_by(None, None, writes).await
     }
 
     /// Like [`Store::propose`], but only if this member is still the leader of `term` when the writes are appended. No
@@ -180,13 +185,18 @@ impl Store {
         term: u64,
         writes: Vec<Write>,
     ) -> Result<Vec<Outcome>, ProposeError> {
-        self.propose_if(writes, Some(term)).await
+        self.propose_by(None, Some(term), writes).await
     }
 
-    async fn propose_if(
+    /// Like [`Store::propose_in`], with an optional term, and with the author that the journal records.
+    ///
+    /// # Errors
+    /// As for [`Store::propose`].
+    pub async fn propose_by(
         &self,
-        writes: Vec<Write>,
+        author: Option<Author>,
         only_in: Option<u64>,
+        writes: Vec<Write>,
     ) -> Result<Vec<Outcome>, ProposeError> {
         if !self.is_leader() {
             return Err(self.not_leader());
@@ -195,9 +205,17 @@ impl Store {
         // Check all sizes first, so that an oversized write does not leave the batch partly applied.
         check_sizes(&writes)?;
         let shared = &self.inner.shared;
+        let author = author.filter(|_| self.records_authors()).map(Arc::new);
         let mut outcomes = Vec::with_capacity(writes.len());
         for part in in_parts(writes, PART_BYTES) {
-            let replies = propose(shared, &self.inner.inbox, part, now(), only_in)?;
+            let replies = propose(
+                shared,
+                &self.inner.inbox,
+                part,
+                now(),
+                only_in,
+                author.as_ref(),
+            )?;
             for reply in replies {
                 outcomes.extend(reply.await.unwrap_or(Err(ProposeError::Stopped))?);
             }
@@ -337,6 +355,18 @@ impl Store {
         }
     }
 
+    /// This server's record of past changes.
+    #[must_use]
+    pub fn journal(&self) -> &Journal {
+        &self.inner.journal
+    }
+
+    /// Whether all servers can read commands that name their author.
+    #[must_use]
+    pub fn records_authors(&self) -> bool {
+        self.write_format() >= Author::SINCE
+    }
+
     fn not_leader(&self) -> ProposeError {
         if self.inner.inbox.is_closed() {
             return ProposeError::Stopped;
@@ -394,6 +424,7 @@ pub(crate) fn propose(
     writes: Vec<Write>,
     at: Millis,
     only_in: Option<u64>,
+    author: Option<&Arc<Author>>,
 ) -> Result<Vec<Reply>, ProposeError> {
     check_sizes(&writes)?;
     let term = shared.status_term();
@@ -401,15 +432,16 @@ pub(crate) fn propose(
     let mut proposals = Vec::with_capacity(1);
     for writes in in_parts(writes, COMMAND_BYTES) {
         let command = Command { term, at, writes };
-        let size = command.size() + PACK_OVERHEAD;
+        let size = command.size() + author.map_or(0, |one| one.size()) + PACK_OVERHEAD;
         let permit = shared.admission.admit(size);
         let permit = permit.ok_or(ProposeError::Overloaded)?;
         // Encode on the caller's thread, to keep this work off the shared Raft thread.
         let mut bytes = Vec::with_capacity(size);
-        command.encode(&mut bytes);
+        command.encode_by(author.map(Arc::as_ref), &mut bytes);
         let (reply, receiver) = oneshot::channel();
         proposals.push(Proposal {
             command,
+            author: author.cloned(),
             bytes,
             only_in,
             reply,

@@ -93,6 +93,22 @@ pub const VOLUME_STEP: &str = "/skiff/v1/volumes/step";
 pub const VOLUME_REPLICATION: &str = "/skiff/v1/volumes/replication";
 /// `POST`: copies a volume's data.
 pub const VOLUME_DATA: &str = "/skiff/v1/volumes/data";
+/// `GET`: explains an object's condition.
+pub const WHY: &str = "/skiff/v1/why";
+/// `GET`, between servers: the API requests of a namespace's pods that this server has recently denied.
+pub const SERVER_DENIALS: &str = "/skiff/v1/servers/denials";
+/// `POST`: forecasts what API requests would do.
+pub const PLAN: &str = "/skiff/v1/plan";
+/// `POST`: reverses a command, or forecasts that.
+pub const UNDO: &str = "/skiff/v1/undo";
+/// `GET`: the latest commands in the journal.
+pub const JOURNAL_COMMANDS: &str = "/skiff/v1/journal/commands";
+/// `GET`: the latest changes to one object.
+pub const JOURNAL_CHANGES: &str = "/skiff/v1/journal/changes";
+/// `GET`: the server's clock.
+pub const JOURNAL_TIME: &str = "/skiff/v1/journal/time";
+/// `GET`: the recent resource usage or traffic of an object or the cluster.
+pub const USAGE_HISTORY: &str = "/skiff/v1/usage";
 
 /// An agent's request to join the cluster.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -16,6 +16,8 @@ pub const LATENCY: &str = "latency-seconds";
 /// The HorizontalPodAutoscaler annotation that sets how long the scaled workload may be idle before it is scaled to
 /// zero.
 pub const ZERO_AFTER: &str = "skiff.io/scale-to-zero-after";
+/// The key in [`Traffics`] of all responses since the gateway started.
+pub const ALL_TRAFFIC: &str = "*";
 
 /// The resource usage of a node or a container.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -39,7 +39,14 @@ pub type Upload = Pin<Box<dyn Stream<Item = io::Result<Bytes>> + Send>>;
 
 /// A handle to the API. Cheap to clone; clones share connections.
 #[derive(Clone)]
-pub struct Client(Arc<Inner>);
+pub struct Client(Arc<Inner>, Arc<Additions>);
+
+/// What a handle adds to each of its requests.
+#[derive(Clone, Default)]
+struct Additions {
+    headers: Vec<(&'static str, String)>,
+    query: Vec<(&'static str, String)>,
+}
 
 struct Inner {
     pool: ServerPool,
@@ -60,16 +67,41 @@ impl Client {
         let connector = connector(&config.trust, config.identity.as_ref())?;
         let authorization = config.token.as_ref().map(Token::header).transpose()?;
         let pool = ServerPool::new(config.servers, connector).ok_or(ConfigError::NoServer)?;
-        Ok(Self(Arc::new(Inner {
-            pool,
-            writes: config.writes,
-            reply_timeout: config.reply_timeout,
-            authorization: RwLock::new(authorization),
-            user_agent: HeaderValue::from_str(&config.user_agent)
-                .unwrap_or(HeaderValue::from_static("skiff")),
-            namespace: config.namespace,
-            on_warning: config.on_warning,
-        })))
+        Ok(Self(
+            Arc::new(Inner {
+                pool,
+                writes: config.writes,
+                reply_timeout: config.reply_timeout,
+                authorization: RwLock::new(authorization),
+                user_agent: HeaderValue::from_str(&config.user_agent)
+                    .unwrap_or(HeaderValue::from_static("skiff")),
+                namespace: config.namespace,
+                on_warning: config.on_warning,
+            }),
+            Arc::default(),
+        ))
+    }
+
+    /// A handle whose writes form one command in the journal, which `skiff undo` takes back as a whole. It sends the
+    /// headers by which kubectl identifies an invocation.
+    #[must_use]
+    pub fn for_command(&self, name: &str) -> Self {
+        let random = ring::rand::generate::<[u8; 16]>(&ring::rand::SystemRandom::new());
+        let session = random.map(|bytes| format!("{:032x}", u128::from_le_bytes(bytes.expose())));
+        let mut client = self.clone();
+        Arc::make_mut(&mut client.1).headers = vec![
+            ("kubectl-command", name.to_owned()),
+            ("kubectl-session", session.unwrap_or_default()),
+        ];
+        client
+    }
+
+    /// A handle that adds a query parameter to each request.
+    #[must_use]
+    pub fn with_query(&self, name: &'static str, value: String) -> Self {
+        let mut client = self.clone();
+        Arc::make_mut(&mut client.1).query.push((name, value));
+        client
     }
 
     /// The default namespace.
@@ -276,11 +308,18 @@ impl Client {
         request: &Request,
         body: Body,
     ) -> Result<http::Request<Body>, ClientError> {
+        let mut request = std::borrow::Cow::Borrowed(request);
+        for parameter in &self.1.query {
+            request.to_mut().query.push(parameter.clone());
+        }
         let mut message = http::Request::builder()
             .method(&request.method)
             .uri(server.uri(&request.target()))
             .header(ACCEPT, request.accept)
             .header(USER_AGENT, &self.0.user_agent);
+        for (name, value) in &self.1.headers {
+            message = message.header(*name, value);
+        }
         if let Some(content_type) = request.content_type {
             message = message.header(CONTENT_TYPE, content_type);
         }

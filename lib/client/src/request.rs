@@ -151,6 +151,16 @@ fn encode(text: &str, out: &mut String) {
     out.extend(utf8_percent_encode(text, RESERVED));
 }
 
+/// A GET of one of Skiff's own routes, with the parameters that identify an object.
+#[must_use]
+pub fn about(path: &str, key: &Key) -> Request {
+    Request::get(path)
+        .query("apiGroup", key.kind.info().group)
+        .query("resource", key.kind.info().plural)
+        .query("namespace", &*key.namespace)
+        .query("name", &*key.name)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -118,6 +118,13 @@ impl Client {
         }
     }
 
+    /// Makes the client send these calls, in order.
+    #[cfg(test)]
+    pub(crate) fn require(&mut self, context: &mut Context, calls: Vec<Call>) {
+        self.required_calls.extend(calls.into_iter().rev());
+        context.after(millis(1), self.event(ClientTask::Next));
+    }
+
     fn awaits(&self, id: u64) -> bool {
         self.waiting.as_ref().is_some_and(|one| one.id == id)
     }

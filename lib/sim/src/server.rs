@@ -1,7 +1,7 @@
 //! A simulated server: the real Raft member and log on an in-memory disk, the real watch hub and controller passes, and
 //! a simplified request handler. The work of each real thread runs in steps at random times.
 
-mod decide;
+pub(crate) mod decide;
 mod disk;
 mod fencing;
 mod loops;

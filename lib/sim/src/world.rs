@@ -1,5 +1,7 @@
 //! The simulation's event loop: dispatches each event to its server, agent or client until the run ends.
 
+#[cfg(test)]
+mod tests;
 mod volume;
 
 use std::time::Duration;

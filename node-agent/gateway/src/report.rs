@@ -27,10 +27,13 @@ const INTERVAL_MIN: Duration = Duration::from_millis(50);
 pub(crate) struct Totals {
     requests: AtomicU64,
     errors: AtomicU64,
+    latency_micros: AtomicU64,
 }
 
 impl Totals {
-    pub(crate) fn record_response(&self, code: StatusCode) {
+    pub(crate) fn record_response(&self, code: StatusCode, after: Duration) {
+        let micros = u64::try_from(after.as_micros()).unwrap_or(0);
+        self.latency_micros.fetch_add(micros, Ordering::Relaxed);
         self.requests.fetch_add(1, Ordering::Relaxed);
         if code.is_server_error() {
             self.errors.fetch_add(1, Ordering::Relaxed);
@@ -58,6 +61,12 @@ pub(crate) async fn publish(shared: Arc<Shared>, published: watch::Sender<Arc<Re
         gateway.connections = shared.connections.load(Ordering::Relaxed);
         gateway.requests = shared.totals.requests.load(Ordering::Relaxed);
         gateway.errors = shared.totals.errors.load(Ordering::Relaxed);
+        let total = skiff_api::usage::Traffic {
+            answers: gateway.requests,
+            latency_micros: shared.totals.latency_micros.load(Ordering::Relaxed),
+            ..Default::default()
+        };
+        traffic.add(skiff_api::usage::ALL_TRAFFIC.to_owned(), total);
         published.send_replace(Arc::new(Report {
             instance: instance.clone(),
             gateway,

@@ -4,7 +4,7 @@
 use serde::Serialize;
 use serde_json::Value;
 use skiff_api::Kind;
-use skiff_api::gateway::{Heard, Host, Known, PATH};
+use skiff_api::gateway::{APPROVED, Heard, Host, Known, PATH};
 use skiff_client::{ListOptions, Request};
 
 use crate::args::GatewayShowArgs;
@@ -23,6 +23,9 @@ struct StatusOutput {
     gateways: Vec<Known>,
     /// Nodes whose gateway does not report to the leader.
     silent: Vec<String>,
+    /// Those of them that an administrator has not approved.
+    #[serde(rename = "notApproved")]
+    not_approved: Vec<String>,
 }
 
 /// Runs `skiff gateway status`.
@@ -32,6 +35,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &GatewayShowArgs) -> Result<(),
     let nodes = cluster.client.list::<Value>(Kind::Node, None, &all).await?;
     let shown = StatusOutput {
         silent: silent(&nodes.items, &reported.gateways),
+        not_approved: not_approved(&nodes.items),
         gateways: reported.gateways,
     };
     match args.output {
@@ -73,6 +77,18 @@ fn silent(nodes: &[Value], reported: &[Known]) -> Vec<String> {
     names.filter(|name| !has_reported(name)).collect()
 }
 
+fn not_approved(nodes: &[Value]) -> Vec<String> {
+    let lacks_label = |node: &&Value| {
+        read::at(node, "/metadata/labels")
+            .get(APPROVED)
+            .is_none_or(|value| value != "true")
+    };
+    silent(
+        &Vec::from_iter(nodes.iter().filter(lacks_label).cloned()),
+        &[],
+    )
+}
+
 fn text(shown: &StatusOutput) -> String {
     let mut table = Table::new(&[
         "GATEWAY",
@@ -105,9 +121,18 @@ fn text(shown: &StatusOutput) -> String {
     for node in &shown.silent {
         let unknown = std::iter::repeat_n("<unknown>".to_owned(), 6);
         let row = std::iter::once(format!("node/{node}")).chain(unknown);
-        table.row(row.chain(["Silent".to_owned()]).collect());
+        let status = if shown.not_approved.contains(node) {
+            "NotApproved"
+        } else {
+            "Silent"
+        };
+        table.row(row.chain([status.to_owned()]).collect());
     }
-    table.text(true)
+    let hints = shown
+        .not_approved
+        .iter()
+        .map(|node| format!("To approve it: skiff label node {node} {APPROVED}=true\n"));
+    table.text(true) + &hints.collect::<String>()
 }
 
 #[cfg(test)]
@@ -133,9 +158,11 @@ mod tests {
             node("a", Some("0.0.0.0:80,0.0.0.0:443")),
             node("b", None),
             node("c", Some("127.0.0.1:8080")),
+            node("d", Some("127.0.0.1:8080")),
         ];
         let shown = StatusOutput {
             silent: silent(&nodes, &reported.gateways),
+            not_approved: not_approved(&nodes[3..]),
             gateways: reported.gateways,
         };
         assert_data_eq!(
@@ -145,6 +172,8 @@ GATEWAY     ADDRESS     HTTP             HTTPS         CONNECTIONS   REQUESTS   
 node/a      10.0.0.1    0.0.0.0:80       0.0.0.0:443   3             1200        7           Ready
 server/s1   127.0.0.1   127.0.0.1:8080   <none>        0             0           0           Ready
 node/c      <unknown>   <unknown>        <unknown>     <unknown>     <unknown>   <unknown>   Silent
+node/d      <unknown>   <unknown>        <unknown>     <unknown>     <unknown>   <unknown>   NotApproved
+To approve it: skiff label node d node-restriction.kubernetes.io/gateway=true
 
 "#]]
         );

@@ -1,7 +1,5 @@
 //! `skiff node clean`: removes what permanently stopped agents have left on this machine.
 
-use std::io::{self, IsTerminal as _};
-
 use skiff_node_agent::agent::cleanup::{self, AgentResources, AgentStatus, scan};
 
 use crate::args::CleanArgs;
@@ -20,7 +18,7 @@ pub(crate) async fn run(args: &CleanArgs) -> Result<(), CliError> {
     for resources in &gone {
         print::line(&format!("{}: {resources}", named(resources)))?;
     }
-    if !args.yes && !confirm()? {
+    if !args.yes && !print::confirm("Remove these leftovers?", "nothing was removed")? {
         return print::line("Nothing was removed.");
     }
     // Scan again: an agent may have started while the prompt was open.
@@ -94,18 +92,6 @@ fn kept(resources: &AgentResources) -> String {
             format!("{named} is gone but does not match --instance; kept: {resources}")
         }
     }
-}
-
-fn confirm() -> Result<bool, CliError> {
-    if !io::stdin().is_terminal() {
-        let why = "nothing was removed: standard input is not a terminal; use --yes to confirm";
-        return Err(CliError::usage(why));
-    }
-    print::text("Remove these leftovers? [y/N] ")?;
-    let mut answer = String::new();
-    let read = io::stdin().read_line(&mut answer);
-    read.map_err(|source| CliError::process("cannot read the confirmation", source))?;
-    Ok(["y", "yes"].contains(&answer.trim().to_lowercase().as_str()))
 }
 
 /// The error for leftovers that could not be removed.

@@ -1,26 +1,91 @@
-//! `skiff describe` for Secrets, and the fallback for other kinds: metadata, then the fields as YAML.
+//! `skiff describe` for configuration, roles and quotas, and for any other kind: its fields under readable labels.
+
+use std::collections::BTreeSet;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
-use skiff_api::manifest::to_yaml;
+use skiff_api::jsonpath::shown;
 
-use super::sheet::Sheet;
+use super::sheet::{Sheet, joined};
 use crate::json;
 
-/// Top-level fields that are skipped because they are obvious or were already printed.
-const SHOWN: [&str; 3] = ["apiVersion", "kind", "metadata"];
+/// Maps whose keys are data, and are printed as they are.
+const LITERAL_MAPS: [&str; 9] = [
+    "labels",
+    "annotations",
+    "matchLabels",
+    "nodeSelector",
+    "parameters",
+    "capacity",
+    "requests",
+    "limits",
+    "volumeAttributes",
+];
+/// The most columns of a list that is shown as a table.
+const COLUMNS_MAX: usize = 6;
 
 pub(super) fn describe(object: &Value, sheet: &mut Sheet) {
     sheet.metadata(object);
-    for (name, value) in json::entries(object, "").filter(|(name, _)| !SHOWN.contains(name)) {
-        if value.as_object().is_some_and(serde_json::Map::is_empty) {
-            sheet.field(0, &title(name), "");
-        } else if value.is_object() || value.is_array() {
-            sheet.heading(0, &title(name));
-            to_yaml(value).lines().for_each(|line| sheet.line(1, line));
+    fields(object, &["apiVersion", "kind", "metadata"], 0, sheet);
+}
+
+pub(super) fn fields(map: &Value, skipped: &[&str], level: usize, sheet: &mut Sheet) {
+    let is_scalar = |value: &Value| !value.is_object() && !value.is_array();
+    for (name, value) in
+        json::entries(map, "").filter(|(name, value)| !skipped.contains(name) && !value.is_null())
+    {
+        let (label, items) = (title(name), json::items(value, ""));
+        let cells = || items.iter().flat_map(|item| json::entries(item, ""));
+        let mut columns = Vec::from_iter(BTreeSet::from_iter(cells().map(|(name, _)| name)));
+        columns.sort_by_key(|name| {
+            (
+                !["type", "kind", "name"].contains(name),
+                *name != "status",
+                *name == "message",
+            )
+        });
+        if is_scalar(value) {
+            sheet.list(
+                level,
+                &label,
+                shown(value).lines().map(str::to_owned).collect(),
+            );
+        } else if value.is_array() && !items.iter().any(Value::is_object) {
+            sheet.list(level, &label, items.iter().map(shown).collect());
+        } else if value
+            .as_object()
+            .is_some_and(|map| map.is_empty() || LITERAL_MAPS.contains(&name))
+        {
+            sheet.list(
+                level,
+                &label,
+                json::entries(value, "")
+                    .map(|(key, value)| format!("{key}={}", shown(value)))
+                    .collect(),
+            );
+        } else if value.is_object() {
+            sheet.heading(level, &label);
+            fields(value, &[], level + 1, sheet);
+        } else if columns.len() <= COLUMNS_MAX && cells().all(|(_, value)| is_scalar(value)) {
+            let titles = Vec::from_iter(columns.iter().map(|name| title(name)));
+            let rows = items.iter().map(|item| {
+                columns
+                    .iter()
+                    .map(|name| item.get(name).map(shown).unwrap_or_default())
+                    .collect()
+            });
+            sheet.heading(level, &label);
+            sheet.table(
+                level + 1,
+                &Vec::from_iter(titles.iter().map(String::as_str)),
+                rows.collect(),
+            );
         } else {
-            sheet.field(0, &title(name), &skiff_api::jsonpath::shown(value));
+            for (index, item) in items.iter().enumerate() {
+                sheet.heading(level, &format!("{label} [{index}]"));
+                fields(item, &[], level + 1, sheet);
+            }
         }
     }
 }
@@ -38,10 +103,98 @@ pub(super) fn secret(object: &Value, sheet: &mut Sheet) {
     }
 }
 
-/// Capitalizes a field name: `firstTimestamp` becomes `FirstTimestamp`.
+pub(super) fn config_map(object: &Value, sheet: &mut Sheet) {
+    sheet.metadata(object);
+    sheet.heading(0, "Data");
+    for (key, value) in json::entries(object, "/data") {
+        sheet.list(1, key, shown(value).lines().map(str::to_owned).collect());
+    }
+    for (key, value) in json::entries(object, "/binaryData") {
+        sheet.field(
+            1,
+            key,
+            &format!(
+                "{} bytes",
+                STANDARD.decode(shown(value)).map_or(0, |data| data.len())
+            ),
+        );
+    }
+}
+
+pub(super) fn role(object: &Value, sheet: &mut Sheet) {
+    sheet.metadata(object);
+    sheet.heading(0, "PolicyRule");
+    let rows = json::items(object, "/rules").iter().flat_map(|rule| {
+        let resources =
+            json::texts(rule, "/resources").chain(json::texts(rule, "/nonResourceURLs"));
+        resources.map(|resource| {
+            std::iter::once(resource.to_owned())
+                .chain(
+                    ["/apiGroups", "/resourceNames", "/verbs"]
+                        .map(|list| format!("[{}]", joined(rule, list, " "))),
+                )
+                .collect()
+        })
+    });
+    sheet.table(
+        1,
+        &["Resource", "API Groups", "Resource Names", "Verbs"],
+        rows.collect(),
+    );
+}
+
+pub(super) fn quota(object: &Value, sheet: &mut Sheet) {
+    sheet.metadata(object);
+    fields(json::at(object, "/spec"), &["hard"], 0, sheet);
+    let used = |name: &str| {
+        json::at(object, "/status/used")
+            .get(name)
+            .map(shown)
+            .unwrap_or_default()
+    };
+    let rows = json::entries(object, "/spec/hard")
+        .map(|(name, hard)| vec![name.to_owned(), used(name), shown(hard)]);
+    sheet.table(0, &["Resource", "Used", "Hard"], rows.collect());
+}
+
+/// `scaleTargetRef` as `Scale Target Ref`. A key that is not a plain word stays as it is.
 fn title(name: &str) -> String {
-    let mut chars = name.chars();
-    chars.next().map_or_else(String::new, |first| {
-        first.to_uppercase().chain(chars).collect()
-    })
+    if !name.chars().all(|one| one.is_ascii_alphanumeric()) {
+        return name.to_owned();
+    }
+    let mut title = String::new();
+    for one in name.chars() {
+        if one.is_ascii_uppercase() && title.ends_with(|last: char| last.is_ascii_lowercase()) {
+            title.push(' ');
+        }
+        title.push(if title.is_empty() {
+            one.to_ascii_uppercase()
+        } else {
+            one
+        });
+    }
+    title
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn any_kind_gets_labels_lists_and_tables() {
+        let object = serde_json::json!({"metadata": {"name": "a"}, "spec": {"maxReplicas": 3, "matchLabels": {"myApp": "x"}, "hosts": ["a", "b"]},
+            "status": {"conditions": [{"message": "why", "status": "False", "type": "Ready"}]}});
+        let mut sheet = Sheet::default();
+        describe(&object, &mut sheet);
+        let text = Vec::from_iter(sheet.text().split_whitespace()).join(" ");
+        for expected in [
+            "Hosts: a b",
+            "Match Labels: myApp=x",
+            "Max Replicas: 3",
+            "Type Status Message",
+            "Ready False why",
+        ] {
+            assert!(text.contains(expected), "{expected}: {text}");
+        }
+    }
 }

@@ -1,4 +1,4 @@
-//! `skiff describe` for Deployments, ReplicaSets and CronJobs.
+//! `skiff describe` for workloads.
 
 use serde_json::Value;
 use skiff_api::{Kind, LabelSelector};
@@ -150,4 +150,20 @@ fn pod_template(object: &Value, sheet: &mut Sheet) {
     let spec = json::at(object, "/spec/template/spec");
     template::containers(spec, &Value::Null, 1, sheet);
     template::volumes(spec, 1, sheet);
+}
+
+/// Any other kind with a pod template.
+pub(super) fn other(object: &Value, sheet: &mut Sheet) {
+    sheet.metadata(object);
+    sheet.field_opt(0, "Selector", &selector(object));
+    super::other::fields(
+        json::at(object, "/spec"),
+        &["selector", "template"],
+        0,
+        sheet,
+    );
+    sheet.heading(0, "Status");
+    super::other::fields(json::at(object, "/status"), &["conditions"], 1, sheet);
+    pod_template(object, sheet);
+    sheet.conditions(object, &CONDITIONS);
 }

@@ -6,11 +6,10 @@ use serde_json::Value;
 use skiff_api::finding::{Cause, Finding};
 use skiff_api::json::{annotation, text};
 use skiff_api::volume::{self, BACKUP_EVERY, LAST_BACKUP_AT};
-use skiff_api::{Key, Kind, Millis, Object, duration};
+use skiff_api::{Kind, Millis, Object, duration};
 
 use super::{command, human, percent, size, warning};
 use crate::State;
-use crate::object::references::mentions;
 use crate::policy::volume::bound_claim;
 
 /// The share of its capacity at which a volume is filling up.
@@ -83,15 +82,9 @@ fn backup(state: &State, claim: &Object, volume: &Value, now: Millis) -> Option<
 
 /// The time and message of the claim's latest [`FAILED`] Event.
 fn latest_failure(state: &State, claim: &Object) -> Option<(Millis, String)> {
-    // An Event's name starts with its object's name, which is shortened if it is very long.
-    let (key, uid) = (claim.key(), claim.meta().uid.as_str());
-    let prefix = key.name.get(..63).unwrap_or(&key.name);
-    let before = Key::new(Kind::Event, &key.namespace, prefix);
-    let events = state.list_after(&before, Some(&key.namespace));
-    events
-        .take_while(|event| event.key().name.starts_with(prefix))
-        .filter(|event| mentions(event, FAILED))
-        .map(Object::to_value)
+    let uid = claim.meta().uid.as_str();
+    crate::object::event::by_prefix(state, claim.key())
+        .into_iter()
         .filter(|event| {
             text(event, "/reason") == FAILED && text(event, "/involvedObject/uid") == uid
         })

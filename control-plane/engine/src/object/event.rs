@@ -127,6 +127,30 @@ fn key_of(note: &Note<'_>) -> Key {
     )
 }
 
+/// The Events whose objects' names start with this object's name, oldest first. Events are named after their objects,
+/// so these are the object's own Events and those of the pods that it has generated.
+pub(crate) fn by_prefix(state: &State, key: &Key) -> Vec<serde_json::Value> {
+    /// Bounds the parsing for a workload with very many pods.
+    const EVENTS_MAX: usize = 2000;
+    let namespace = if key.namespace.is_empty() {
+        "default"
+    } else {
+        &key.namespace
+    };
+    let prefix = key.name.get(..NAME_PREFIX_MAX).unwrap_or(&key.name);
+    let before = Key::new(Kind::Event, namespace, prefix);
+    let events = state.list_after(&before, Some(namespace));
+    let mut events =
+        Vec::from_iter(events.take_while(|event| event.key().name.starts_with(prefix)));
+    events.sort_by_key(|event| event.revision());
+    let skipped = events.len().saturating_sub(EVENTS_MAX);
+    events
+        .into_iter()
+        .skip(skipped)
+        .map(Object::to_value)
+        .collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

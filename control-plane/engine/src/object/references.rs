@@ -48,3 +48,61 @@ pub fn names_config(pod: &Value, kind: Kind, name: &str) -> bool {
 pub(crate) fn mentions(object: &Object, text: &str) -> bool {
     std::str::from_utf8(object.body()).is_ok_and(|body| body.contains(text))
 }
+
+/// A required ConfigMap or Secret, or a key in one, that does not exist.
+pub(crate) struct MissingConfig {
+    pub(crate) object: skiff_api::Key,
+    /// The missing key, if the object exists.
+    pub(crate) key: Option<String>,
+    /// The JSON pointer of the pod's field that names what is missing.
+    pub(crate) pointer: String,
+}
+
+impl std::fmt::Display for MissingConfig {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let (kind, name) = (self.object.kind.info().name, &self.object.name);
+        match &self.key {
+            Some(key) => write!(f, "{kind} {name} has no key {key}."),
+            None => write!(f, "{kind} {name} does not exist."),
+        }
+    }
+}
+
+/// The references that keep a pod from starting.
+pub(crate) fn missing_config(state: &crate::State, pod: &Value) -> Vec<MissingConfig> {
+    let missing = |(kind, pointer): (Kind, String)| {
+        let parent = pointer.rsplit_once('/')?.0.to_owned();
+        let object = skiff_api::Key::new(kind, json::namespace(pod), json::text(pod, &pointer));
+        if json::at(pod, &format!("{parent}/optional")) == true {
+            return None;
+        }
+        let Some(found) = state.get(&object) else {
+            return Some(MissingConfig {
+                object,
+                key: None,
+                pointer,
+            });
+        };
+        let listed = (0..json::len(pod, &format!("{parent}/items")))
+            .map(|index| format!("{parent}/items/{index}/key"));
+        let content = std::cell::LazyCell::new(|| found.to_value());
+        let lacks = |key: &str| {
+            !key.is_empty()
+                && ["/data", "/binaryData"]
+                    .iter()
+                    .all(|map| json::at(&content, map).get(key).is_none())
+        };
+        let pointer = listed
+            .chain([format!("{parent}/key")])
+            .find(|at| lacks(json::text(pod, at)))?;
+        Some(MissingConfig {
+            object,
+            key: Some(json::text(pod, &pointer).to_owned()),
+            pointer,
+        })
+    };
+    config_references(pod)
+        .into_iter()
+        .filter_map(missing)
+        .collect()
+}

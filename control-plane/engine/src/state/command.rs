@@ -3,13 +3,15 @@
 
 use skiff_api::{Key, Kind, Malformed, Millis, Object, Revision};
 
+use super::author::Author;
+
 /// The newest format version of commands and snapshots. A format covers both their encoding and the kinds they may
 /// contain. Servers of different versions share a Raft log, so a leader only writes what all servers support; see
 /// [`Write::format`].
 ///
-/// Formats 3, 4 and 10 add no kinds. Since format 3, servers record which public key owns a node name; since format 4,
-/// they support CA rotation; since format 10, replicated volumes.
-pub const FORMAT: u16 = 10;
+/// Formats 3, 4, 10 and 11 add no kinds. Since format 3, servers record which public key owns a node name; since format 4,
+/// they support CA rotation; since format 10, replicated volumes; since format 11, commands name their [`Author`].
+pub const FORMAT: u16 = 11;
 
 /// The first format that supports write groups.
 const GROUPS_SINCE: u16 = 6;
@@ -198,7 +200,9 @@ pub enum CorruptCommand {
     Kind(String),
 }
 
-const VERSION: u8 = 1;
+/// The encoding of a command without an author.
+const ANONYMOUS: u8 = 1;
+const VERSION: u8 = 2;
 const PUT: u8 = 1;
 const DELETE: u8 = 2;
 const GROUP: u8 = 3;
@@ -206,13 +210,21 @@ const ABSENT: u8 = 0;
 const AT: u8 = 1;
 
 impl Command {
-    /// The encoding version that this binary writes, and the newest that it reads.
+    /// The newest encoding version that this binary reads.
     pub const VERSION: u8 = VERSION;
 
     /// Appends the encoded command: version, term, time, then the writes. Integers are little-endian; strings and
     /// bodies have a 32-bit length prefix.
     pub fn encode(&self, out: &mut Vec<u8>) {
-        out.push(VERSION);
+        self.encode_by(None, out);
+    }
+
+    /// Like [`Command::encode`], with the author after the version.
+    pub fn encode_by(&self, author: Option<&Author>, out: &mut Vec<u8>) {
+        out.push(author.map_or(ANONYMOUS, |_| VERSION));
+        if let Some(author) = author {
+            author.encode(out);
+        }
         out.extend_from_slice(&self.term.to_le_bytes());
         out.extend_from_slice(&self.at.0.to_le_bytes());
         put_len(out, self.writes.len());
@@ -230,11 +242,20 @@ impl Command {
     /// # Errors
     /// [`CorruptCommand`] if the bytes are not a valid command.
     pub fn decode(bytes: &[u8]) -> Result<Self, CorruptCommand> {
-        let mut reader = Reader { bytes, at: 0 };
-        let version = reader.byte()?;
-        if version != VERSION {
-            return Err(CorruptCommand::Version(version));
-        }
+        Self::decode_with_author(bytes).map(|(command, _)| command)
+    }
+
+    /// Decodes the output of [`Command::encode_by`].
+    ///
+    /// # Errors
+    /// [`CorruptCommand`] if the bytes are not a valid command.
+    pub fn decode_with_author(bytes: &[u8]) -> Result<(Self, Option<Author>), CorruptCommand> {
+        let mut reader = Reader::new(bytes);
+        let author = match reader.byte()? {
+            ANONYMOUS => None,
+            VERSION => Some(Author::decode(&mut reader)?.into()),
+            version => return Err(CorruptCommand::Version(version)),
+        };
         let term = reader.u64()?;
         let at = Millis(reader.u64()?.cast_signed());
         let count = reader.len()?;
@@ -245,7 +266,7 @@ impl Command {
         if reader.at != bytes.len() {
             return Err(reader.damaged());
         }
-        Ok(Self { term, at, writes })
+        Ok((Self { term, at, writes }, author))
     }
 }
 
@@ -276,7 +297,7 @@ fn put_len(out: &mut Vec<u8>, len: usize) {
     out.extend_from_slice(&u32::try_from(len).unwrap_or(u32::MAX).to_le_bytes());
 }
 
-fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
+pub(crate) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     put_len(out, bytes.len());
     out.extend_from_slice(bytes);
 }
@@ -291,12 +312,16 @@ fn put_expect(out: &mut Vec<u8>, expect: Expect) {
     }
 }
 
-struct Reader<'a> {
+pub(crate) struct Reader<'a> {
     bytes: &'a [u8],
     at: usize,
 }
 
 impl<'a> Reader<'a> {
+    pub(crate) const fn new(bytes: &'a [u8]) -> Self {
+        Self { bytes, at: 0 }
+    }
+
     const fn damaged(&self) -> CorruptCommand {
         CorruptCommand::Damaged(self.at)
     }
@@ -312,11 +337,11 @@ impl<'a> Reader<'a> {
         self.take(N)?.try_into().map_err(|_| self.damaged())
     }
 
-    fn byte(&mut self) -> Result<u8, CorruptCommand> {
+    pub(crate) fn byte(&mut self) -> Result<u8, CorruptCommand> {
         self.array().map(u8::from_le_bytes)
     }
 
-    fn u64(&mut self) -> Result<u64, CorruptCommand> {
+    pub(crate) fn u64(&mut self) -> Result<u64, CorruptCommand> {
         self.array().map(u64::from_le_bytes)
     }
 
@@ -324,12 +349,12 @@ impl<'a> Reader<'a> {
         usize::try_from(u32::from_le_bytes(self.array()?)).map_err(|_| self.damaged())
     }
 
-    fn slice(&mut self) -> Result<&'a [u8], CorruptCommand> {
+    pub(crate) fn slice(&mut self) -> Result<&'a [u8], CorruptCommand> {
         let len = self.len()?;
         self.take(len)
     }
 
-    fn text(&mut self) -> Result<&'a str, CorruptCommand> {
+    pub(crate) fn text(&mut self) -> Result<&'a str, CorruptCommand> {
         let at = self.at;
         std::str::from_utf8(self.slice()?).map_err(|_| CorruptCommand::Damaged(at))
     }

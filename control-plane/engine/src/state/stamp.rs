@@ -29,6 +29,11 @@ impl Stamper {
         self.at
     }
 
+    /// Moves the clock of a forecast.
+    pub(crate) const fn advance_to(&mut self, at: Millis) {
+        self.at = at;
+    }
+
     /// A new uid in the form of a version 4 UUID.
     pub fn uid(&mut self) -> Uid {
         let (high, low) = (self.draw(), self.draw());

@@ -60,6 +60,11 @@ impl<'a> Admitted<'a> {
         Self::step(request, false, Pending::Decided(decision))
     }
 
+    /// Makes a dry run return its write, for a caller that applies it to a [`crate::Fork`].
+    pub const fn keep_write(&mut self) {
+        self.dry_run = false;
+    }
+
     fn step(request: &Request<'_>, allocates: bool, pending: Pending<'a>) -> Step<'a> {
         Step::Admitted(Self {
             pending,

@@ -48,6 +48,8 @@ struct GatewayRegistry {
     duties: Option<Duties>,
     /// Notified when a gateway reports that it is holding a request.
     held: Arc<Notify>,
+    /// The requests, errors and microseconds of latency since [`Gateways::take_totals`].
+    totals: [u64; 3],
 }
 
 #[derive(Debug)]
@@ -57,6 +59,8 @@ struct Last {
     at: Instant,
     /// Number of reports received from this gateway.
     reports: u64,
+    /// The requests, errors and microseconds of latency since the gateway started.
+    totals: [u64; 3],
 }
 
 /// Guard that keeps ACME challenges published to the gateways until it is dropped.
@@ -152,6 +156,22 @@ impl Gateways {
         now: Instant,
     ) -> Told {
         let mut registry = self.lock();
+        let latency = traffic
+            .0
+            .get(skiff_api::usage::ALL_TRAFFIC)
+            .map_or(0, |all| all.latency_micros);
+        let totals = [gateway.requests, gateway.errors, latency];
+        let earlier = registry
+            .latest
+            .get(&named)
+            .map_or(totals, |last| last.totals);
+        for (sum, (now, earlier)) in registry
+            .totals
+            .iter_mut()
+            .zip(totals.into_iter().zip(earlier))
+        {
+            *sum = sum.saturating_add(now.saturating_sub(earlier));
+        }
         let duties = registry.duties.as_ref();
         traffic
             .0
@@ -165,6 +185,7 @@ impl Gateways {
             traffic,
             at: now,
             reports: before + 1,
+            totals,
         };
         registry.latest.insert(named, last);
         Told {
@@ -225,6 +246,12 @@ impl Gateways {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         posted
+    }
+
+    /// The requests, errors and microseconds of latency since the last call; `None` without a gateway.
+    pub(crate) fn take_totals(&self) -> Option<[u64; 3]> {
+        let mut registry = self.lock();
+        Some(std::mem::take(&mut registry.totals)).filter(|_| !registry.latest.is_empty())
     }
 
     fn lock(&self) -> MutexGuard<'_, GatewayRegistry> {

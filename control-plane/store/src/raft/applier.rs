@@ -44,6 +44,7 @@ pub(crate) struct Applier {
     pub(crate) plain_until: Option<u64>,
     pub(crate) on_applied: OnApplied,
     pub(crate) fatal: OnFatal,
+    pub(crate) journal: crate::journal::Journal,
 }
 
 type PendingReply = (
@@ -179,6 +180,11 @@ impl Applier {
         if let Some(own) = entry.own {
             for proposal in own {
                 let applied = self.at.state.apply(&proposal.command);
+                self.journal.record(
+                    proposal.command.at,
+                    proposal.author.as_deref(),
+                    &applied.changes,
+                );
                 changes.extend(applied.changes);
                 replies.push((proposal.reply, applied.outcomes, proposal.permit));
             }
@@ -189,8 +195,12 @@ impl Applier {
         let commands =
             unpack(&entry.data).ok_or_else(|| unreadable("its data is not a list of commands"))?;
         for command in commands {
-            let command = Command::decode(command).map_err(|err| unreadable(&err.to_string()))?;
-            changes.extend(self.at.state.apply(&command).changes);
+            let (command, author) =
+                Command::decode_with_author(command).map_err(|err| unreadable(&err.to_string()))?;
+            let applied = self.at.state.apply(&command);
+            self.journal
+                .record(command.at, author.as_ref(), &applied.changes);
+            changes.extend(applied.changes);
         }
         Ok(())
     }

@@ -26,6 +26,7 @@ const MESSAGE_BYTES_MAX: usize = 32 << 20;
 pub(crate) struct Proposal {
     /// The decoded command, kept for the applier.
     pub(crate) command: Command,
+    pub(crate) author: Option<std::sync::Arc<skiff_engine::Author>>,
     /// The encoded command.
     pub(crate) bytes: Vec<u8>,
     /// If set, the only term in which the command may be appended.

@@ -159,7 +159,7 @@ impl Member {
             let leader = leader.filter(|leader| *leader != member);
             return Err(ProposeError::NotLeader { leader });
         }
-        let left = propose(&self.shared, &self.inbox, writes, at, None)?;
+        let left = propose(&self.shared, &self.inbox, writes, at, None, None)?;
         Ok(WriteTicket {
             left: left.into(),
             outcomes: Vec::new(),

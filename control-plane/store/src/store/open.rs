@@ -225,6 +225,7 @@ fn start(parts: Parts) -> Result<Inner, OpenError> {
     let inner = Inner {
         shared,
         inbox,
+        journal: parts.applier.journal.clone(),
         readers: Semaphore::new(READERS_MAX),
         format: Mutex::new((None, skiff_engine::FORMAT)),
         threads: Mutex::new(threads),
@@ -256,10 +257,9 @@ pub(crate) fn connect(
         .map_err(OpenError::Raft)?;
     // Fill in the status now, because it may be read before the driver thread runs.
     node.fill_status(&mut shared.status_mut());
-    let inbox = Arc::new(Inbox::default());
     let checkpoint_status = Arc::new(CheckpointStatus::of(&stopped.at.state));
     let ((writer_jobs, jobs), (applier_entries, decided)) = (channel(), channel());
-    let (checkpointer, tasks) = sync_channel(TASKS_QUEUED);
+    let ((checkpointer, tasks), inbox) = (sync_channel(TASKS_QUEUED), Arc::<Inbox>::default());
     let checkpointer_part = Checkpointer {
         checkpoints: config.checkpoints,
         tasks,
@@ -279,6 +279,7 @@ pub(crate) fn connect(
         bytes: 0,
         plain_until: stopped.plain_until,
         on_applied,
+        journal: config.journal,
         fatal: fatal.clone(),
     };
     applier.renew_if_due();

@@ -15,7 +15,7 @@ use crate::message::Call;
 ///
 /// # Errors
 /// The `Status` that the API would return.
-pub(super) fn decide(call: &Call, state: &State, stamp: Stamp) -> Result<(Decision, bool), Status> {
+pub(crate) fn decide(call: &Call, state: &State, stamp: Stamp) -> Result<(Decision, bool), Status> {
     let find = |key: &Key| {
         state
             .get(key)

@@ -485,7 +485,9 @@ async fn accounts(server: &Server, pki: &Pki, rows: &[Row]) {
     };
     let token = claims.sign(pki.authorities().signing(), skiff_api::Millis(0));
     let mut account = Caller::new(server, pki, None, token).await;
-    account.compare(&["anyone", "authenticated"], rows).await;
+    account
+        .compare(&["anyone", "authenticated", "user"], rows)
+        .await;
 
     let binding = json!({"metadata": {"name": "viewers"}, "roleRef": {"kind": "ClusterRole", "name": "view"},
         "subjects": [{"kind": "Group", "name": "system:serviceaccounts:d"}]});
@@ -496,7 +498,7 @@ async fn accounts(server: &Server, pki: &Pki, rows: &[Row]) {
         .await
         .unwrap();
     account
-        .compare(&["anyone", "authenticated", "view"], rows)
+        .compare(&["anyone", "authenticated", "user", "view"], rows)
         .await;
 }
 

@@ -96,7 +96,7 @@ impl RequestRecord {
     pub(super) fn responded(&mut self, code: StatusCode) {
         let after = self.began.elapsed();
         let shared = &self.connection.worker.shared;
-        shared.totals.record_response(code);
+        shared.totals.record_response(code, after);
         if let Some(live) = &self.live {
             live.stats.of(self.version).record_response(code, after);
             if let Some(canary_stats) = live.canary_stats.as_ref().filter(|_| self.is_chosen) {

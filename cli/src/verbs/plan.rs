@@ -1,0 +1,136 @@
+//! `skiff plan`: builds the requests that `apply`, `scale` and `delete` would send, and prints the leader's forecast.
+
+use http::Method;
+use serde_json::{Value, json};
+use skiff_api::{Key, Subresource, protocol};
+use skiff_client::Request;
+use skiff_client::request::{collection_path, object_path};
+use skiff_engine::plan::{self, Plan, Question, Scenario};
+
+use super::apply::{MANAGER, patch_for};
+use super::history::needs_upgrade;
+use crate::args::{PlanArgs, VersionFormat};
+use crate::client::connect::Cluster;
+use crate::client::input::{self, Manifest};
+use crate::client::{merge, resource};
+use crate::output::error::CliError;
+use crate::output::print;
+
+const EXIT_CHANGES: u8 = 2;
+const EXIT_WOULD_NOT_RUN: u8 = 3;
+
+pub(crate) async fn run(cluster: &Cluster, args: &PlanArgs) -> Result<(), CliError> {
+    let key_of = |word: &str| -> Result<Key, CliError> {
+        resource::parse_slashed(word).map(|target| cluster.key(target.kind, &target.names.concat()))
+    };
+    // Resolve all kinds before reading standard input, which a retry cannot read again.
+    let mut others = Vec::new();
+    for (word, replicas) in &args.scale {
+        let key = key_of(word)?;
+        if !key.kind.info().has(Subresource::Scale) {
+            return Err(CliError::Usage(format!(
+                "{} cannot be scaled",
+                key.kind.info().plural
+            )));
+        }
+        others.push(plan::Request::new(
+            "PATCH",
+            object_path(&key, Some(Subresource::Scale)),
+            &json!({"spec": {"replicas": replicas}}),
+        ));
+    }
+    for word in &args.delete {
+        others.push(plan::Request::new(
+            "DELETE",
+            object_path(&key_of(word)?, None),
+            &json!({"propagationPolicy": "Background"}),
+        ));
+    }
+    let manifests = if args.files.is_empty() {
+        Vec::new()
+    } else {
+        input::read(cluster, &args.files).await?
+    };
+    let mut requests = Vec::new();
+    for (index, manifest) in manifests.iter().enumerate() {
+        manifest.named()?;
+        // Of several manifests for one object, the last takes effect.
+        if manifests
+            .iter()
+            .skip(index + 1)
+            .all(|later| later.key != manifest.key)
+        {
+            requests.extend(apply_request(cluster, manifest).await?);
+        }
+    }
+    requests.extend(others);
+    let names = |words: &[String]| super::drain::node_names(words).map(str::to_owned).collect();
+    let question = Question {
+        requests,
+        scenario: Scenario {
+            drain: names(&args.drain),
+            without_nodes: names(&args.without_node),
+        },
+    };
+    let request = Request::new(Method::POST, protocol::PLAN).json("application/json", &question)?;
+    let plan: Plan = cluster.client.json(request).await.map_err(needs_upgrade)?;
+    let printed = show(&plan, args.output);
+    match (plan.has_problems(), plan.has_changes()) {
+        (true, _) => Err(CliError::Planned(EXIT_WOULD_NOT_RUN)),
+        (false, true) => Err(CliError::Planned(EXIT_CHANGES)),
+        (false, false) => printed,
+    }
+}
+
+async fn apply_request(
+    cluster: &Cluster,
+    manifest: &Manifest,
+) -> Result<Option<plan::Request>, CliError> {
+    let (key, options) = (
+        &manifest.key,
+        format!("?fieldManager={MANAGER}&fieldValidation=Strict"),
+    );
+    let Some(current) = cluster
+        .client
+        .get_opt::<Value>(key)
+        .await
+        .map_err(|error| manifest.failed(error))?
+    else {
+        let path = collection_path(key.kind, Some(&key.namespace)) + &options;
+        return Ok(Some(plan::Request::new(
+            "POST",
+            path,
+            &merge::with_last_applied(&manifest.value, ""),
+        )));
+    };
+    let patch = patch_for(manifest, &current);
+    let mut request = plan::Request::new("PATCH", object_path(key, None) + &options, &patch);
+    if !key.kind.is_custom() {
+        request.content_type = "application/strategic-merge-patch+json".into();
+    }
+    Ok(patch
+        .as_object()
+        .is_some_and(|fields| !fields.is_empty())
+        .then_some(request))
+}
+
+pub(super) fn show(plan: &Plan, format: Option<VersionFormat>) -> Result<(), CliError> {
+    if let Some(format) = format {
+        return print::document(format, &json!(plan));
+    }
+    let mut lines = Vec::from_iter(plan.undoes.iter().map(|one| {
+        format!(
+            "Undo command {}: {}, by {} at {}\n",
+            one.id, one.program, one.user, one.time
+        )
+    }));
+    for change in &plan.changes {
+        lines.push(format!("{} {}", change.action.word(), change.object));
+        lines.extend(change.fields.iter().map(|field| format!("  {field}")));
+    }
+    for section in plan.sections() {
+        lines.push(format!("\n{}:", section.title));
+        lines.extend(section.lines.iter().map(|line| format!("  {line}")));
+    }
+    print::line(format!("{}\n\n{}", lines.join("\n"), plan.headline()).trim_start())
+}

@@ -1,0 +1,79 @@
+//! `skiff undo`: shows the plan for reversing a command, and carries it out after confirmation.
+
+use std::time::{Duration, Instant};
+
+use http::Method;
+use skiff_api::protocol;
+use skiff_client::{ClientError, Request};
+use skiff_engine::journal::undo::STILL_DELETING;
+use skiff_engine::plan::Plan;
+
+use super::history::needs_upgrade;
+use crate::args::UndoCommandArgs;
+use crate::client::connect::Cluster;
+use crate::output::error::CliError;
+use crate::output::print;
+
+/// How often to check whether a deletion has finished.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+fn awaits_deletion(error: &ClientError) -> bool {
+    let details = error.status().and_then(|status| status.details.as_ref());
+    details.is_some_and(|details| {
+        !details.causes.is_empty()
+            && details
+                .causes
+                .iter()
+                .all(|cause| cause.reason == STILL_DELETING)
+    })
+}
+
+pub(crate) async fn run(cluster: &Cluster, args: &UndoCommandArgs) -> Result<(), CliError> {
+    let request = |id: Option<u64>| {
+        Request::new(Method::POST, protocol::UNDO).query_opt("id", id.map(|id| id.to_string()))
+    };
+    let (began, mut notice) = (
+        Instant::now(),
+        Some("Waiting for the deletion to finish, so that the objects can be created again."),
+    );
+    let mut id = args.id;
+    let plan: Plan = loop {
+        match cluster
+            .client
+            .json(request(id).query("dryRun", "All"))
+            .await
+        {
+            Err(error) if awaits_deletion(&error) && began.elapsed() < args.timeout => {
+                // Stay with this command, even if the user runs another meanwhile.
+                id = id.or_else(|| error.status()?.details.as_ref()?.name.parse().ok());
+                notice.take().into_iter().for_each(print::note)
+            }
+            planned => break planned.map_err(needs_upgrade)?,
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    };
+    super::plan::show(&plan, args.output)?;
+    let Some(id) = plan
+        .undoes
+        .as_ref()
+        .map(|command| command.id)
+        .filter(|_| plan.has_changes())
+    else {
+        return Err(CliError::usage(
+            "this command left nothing to take back; to undo an earlier one, give its ID from `skiff history`",
+        ));
+    };
+    if args.dry_run {
+        return Ok(());
+    }
+    if !args.yes && !print::confirm("Undo this command?", "nothing was undone")? {
+        return Err(CliError::usage("nothing was undone"));
+    }
+    let done: Plan = cluster.client.json(request(Some(id))).await?;
+    done.notes
+        .iter()
+        .filter(|note| !plan.notes.contains(note))
+        .for_each(|note| print::warning(note));
+    print::note(&format!("Command {id} is undone."));
+    Ok(())
+}

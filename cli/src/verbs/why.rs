@@ -1,0 +1,122 @@
+//! `skiff why`: prints the leader's explanation of an object on one screen.
+
+use skiff_api::protocol;
+use skiff_client::{Request, request::about};
+use skiff_engine::why::{Explanation, Problem};
+
+use super::history::needs_upgrade;
+use crate::args::WhyArgs;
+use crate::client::connect::Cluster;
+use crate::client::resource;
+use crate::output::error::CliError;
+use crate::output::{age, print};
+
+/// How many problems are shown in full.
+const DETAILED: usize = 2;
+/// How many fields of the last change are shown.
+const FIELDS_SHOWN: usize = 3;
+
+pub(crate) async fn run(cluster: &Cluster, args: &WhyArgs) -> Result<(), CliError> {
+    let object = args.object.join("/");
+    let request = match object.strip_prefix("server/") {
+        Some(name) => Request::get(protocol::WHY).query("server", name),
+        None => {
+            let target = resource::parse_slashed(&object)?;
+            about(
+                protocol::WHY,
+                &cluster.key(target.kind, &target.names.concat()),
+            )
+        }
+    };
+    let request = request.query_opt(
+        "from",
+        args.from
+            .as_ref()
+            .map(|pod| pod.strip_prefix("pod/").unwrap_or(pod)),
+    );
+    let found: Explanation = cluster.client.json(request).await.map_err(needs_upgrade)?;
+    let printed = match args.output {
+        Some(format) => print::document(format, &serde_json::json!(found)),
+        None => print::text(&screen(&found)),
+    };
+    if found.healthy {
+        printed
+    } else {
+        Err(CliError::Unhealthy)
+    }
+}
+
+fn labelled(label: &str, lines: impl IntoIterator<Item = String>) -> String {
+    let labels = std::iter::once(label).chain(std::iter::repeat(""));
+    Vec::from_iter(
+        labels
+            .zip(lines)
+            .map(|(label, line)| format!("  {label:<13}{line}\n")),
+    )
+    .concat()
+}
+
+fn screen(found: &Explanation) -> String {
+    let mut blocks = Vec::from_iter(found.problems.iter().take(DETAILED).map(detailed));
+    blocks.extend(
+        found
+            .healthy
+            .then(|| format!("{} is healthy.\n", found.object)),
+    );
+    blocks.push(labelled(
+        "Also:",
+        found
+            .problems
+            .iter()
+            .skip(DETAILED)
+            .map(|one| format!("{}: {}", one.object, one.summary)),
+    ));
+    blocks.push(labelled("Checks:", found.checked.clone()));
+    blocks.retain(|block| !block.is_empty());
+    blocks.join("\n")
+}
+
+fn detailed(problem: &Problem) -> String {
+    let chain = Vec::from_iter(
+        problem
+            .chain
+            .iter()
+            .map(|one| format!("{} {}", one.kind, one.name)),
+    );
+    let change = problem.last_change.iter().flat_map(|one| {
+        let heading = format!(
+            "{} {}d {} {} ago with {} (revision {})",
+            one.user,
+            one.action.word(),
+            one.object,
+            age::since(&one.time, age::now()),
+            one.program,
+            one.revision
+        );
+        std::iter::once(heading).chain(
+            one.fields
+                .iter()
+                .take(FIELDS_SHOWN)
+                .map(ToString::to_string),
+        )
+    });
+    [
+        format!("{}: {}\n", problem.cause, problem.summary),
+        labelled("Chain:", [chain.join(" -> ")]),
+        labelled(
+            "Field:",
+            problem
+                .field
+                .iter()
+                .map(|field| format!("{field} of {}", problem.object)),
+        ),
+        labelled("Evidence:", problem.evidence.clone()),
+        labelled(
+            "Output:",
+            problem.log.iter().map(|line| format!("| {line}")),
+        ),
+        labelled("Last change:", change),
+        labelled("Fix:", [problem.fix.clone()]),
+    ]
+    .concat()
+}

@@ -1,0 +1,214 @@
+//! Groups the journal's entries into commands: all writes of one invocation of a client.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use skiff_api::finding::Reference;
+use skiff_api::{Key, Millis, Reason, Revision, Status};
+
+use super::{Entry, Past};
+use crate::Author;
+
+/// For a client that names no session, such as Helm, a longer pause between writes starts a new command.
+const PAUSE_MAX: Duration = Duration::from_secs(2);
+/// The most writes of one command that can be undone.
+pub(super) const WRITES_MAX: usize = 2000;
+/// The most commands that one scan collects, which bounds its memory.
+const COMMANDS_MAX: usize = 200;
+/// The most objects that a listed command names.
+const NAMED_MAX: usize = 10;
+
+/// A command in the journal.
+#[derive(Clone, Debug)]
+pub struct Recorded {
+    pub(super) author: Author,
+    /// The revision of its first write, which is its ID.
+    pub(super) first: Revision,
+    began: Millis,
+    /// Its writes; one more than [`WRITES_MAX`] if there are too many.
+    pub(super) writes: BTreeMap<Revision, Key>,
+    is_undone: bool,
+    /// Whether the journal begins so shortly before it that its first writes may be missing.
+    pub(super) may_be_cut: bool,
+}
+
+/// A command, as `skiff history` lists it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct CommandView {
+    /// The ID that `skiff undo` accepts.
+    pub id: u64,
+    /// When it began, in RFC 3339.
+    pub time: String,
+    /// Who ran it.
+    pub user: String,
+    /// The program, such as `kubectl apply`.
+    pub program: String,
+    /// The first objects that it wrote.
+    pub objects: Vec<Reference>,
+    /// How many other objects it wrote.
+    pub more_objects: usize,
+    /// The command that it undid.
+    pub undoes: Option<u64>,
+    /// Whether it has been undone.
+    pub undone: bool,
+}
+
+impl Recorded {
+    /// The written objects, in order.
+    pub(super) fn keys(&self) -> Vec<Key> {
+        let mut seen = BTreeSet::new();
+        self.writes
+            .values()
+            .filter(|key| seen.insert(*key))
+            .cloned()
+            .collect()
+    }
+
+    /// The command for display.
+    #[must_use]
+    pub fn view(&self) -> CommandView {
+        let keys = self.keys();
+        CommandView {
+            id: self.first.0,
+            time: self.began.rfc3339(),
+            user: self.author.user.clone(),
+            program: self.author.program.clone(),
+            objects: keys.iter().take(NAMED_MAX).map(Reference::from).collect(),
+            more_objects: keys.len().saturating_sub(NAMED_MAX),
+            undoes: Some(self.author.undoes).filter(|id| *id != 0),
+            undone: self.is_undone,
+        }
+    }
+}
+
+impl Past<'_> {
+    /// The newest commands with wanted entries, newest first. Only those entries are included.
+    fn group(&self, mut is_wanted: impl FnMut(&Entry<'_>, &Author<&str>) -> bool) -> Vec<Recorded> {
+        let (mut all, mut open): (Vec<Recorded>, BTreeMap<Author, usize>) = Default::default();
+        // An undo is atomic, so its entries are adjacent. This is its oldest revision so far, and its author.
+        let mut undos: Vec<(u64, Author)> = Vec::new();
+        let horizon = self.scan(|entry| {
+            let Some(author) = &entry.author else {
+                return true;
+            };
+            if author.undoes != 0 {
+                undos.pop_if(|(_, last)| last.session == author.session);
+                undos.push((entry.revision.0, author.clone().into()));
+            }
+            if !is_wanted(entry, author) {
+                return true;
+            }
+            let author: Author = author.clone().into();
+            let continues = |one: &Recorded| {
+                !author.session.is_empty() || one.began.since(entry.at) <= PAUSE_MAX
+            };
+            let index = open
+                .get(&author)
+                .copied()
+                .filter(|index| all.get(*index).is_some_and(continues));
+            let index = index.unwrap_or(all.len());
+            if index == all.len() && index < COMMANDS_MAX {
+                open.insert(author.clone(), index);
+                all.push(Recorded {
+                    author,
+                    first: entry.revision,
+                    began: entry.at,
+                    writes: BTreeMap::new(),
+                    is_undone: false,
+                    may_be_cut: false,
+                });
+            }
+            if let Some(command) = all.get_mut(index) {
+                (command.first, command.began) = (entry.revision, entry.at);
+                if command.writes.len() <= WRITES_MAX {
+                    command
+                        .writes
+                        .extend(entry.key().map(|key| (entry.revision, key)));
+                }
+            }
+            true
+        });
+        Self::mark(&mut all, undos, horizon.unwrap_or_default());
+        all
+    }
+
+    fn mark(all: &mut [Recorded], undos: Vec<(u64, Author)>, horizon: super::Horizon) {
+        let mut undone = BTreeSet::new();
+        for (id, author) in undos {
+            if !undone.contains(&id) {
+                undone.insert(author.undoes);
+            }
+        }
+        for one in all {
+            one.is_undone = undone.contains(&one.first.0);
+            one.may_be_cut = horizon.revision.0 > 0 && one.began.since(horizon.since) <= PAUSE_MAX;
+        }
+    }
+
+    fn may_see(&self, user: &str, key: &Key, at: Millis) -> bool {
+        let viewer = self.viewer;
+        (user == &*viewer.user || viewer.may("get", key, "history"))
+            && at >= viewer.past_begins(key)
+    }
+
+    /// The newest commands, with the objects whose history the user may see. An empty namespace stands for all.
+    #[must_use]
+    pub fn commands(&self, namespace: &str) -> Vec<CommandView> {
+        let is_admin = self.viewer.is_admin();
+        let found = self.group(|entry, author| {
+            let is_namespace = || {
+                entry.name == namespace
+                    && entry
+                        .key()
+                        .is_some_and(|key| key.kind == skiff_api::Kind::Namespace)
+            };
+            (namespace.is_empty() || entry.namespace == namespace || is_namespace())
+                && (is_admin
+                    || entry
+                        .key()
+                        .is_some_and(|key| self.may_see(author.user, &key, entry.at)))
+        });
+        found.iter().map(Recorded::view).collect()
+    }
+
+    /// The command that wrote a revision, or else the user's last command that is neither an undo nor undone.
+    ///
+    /// # Errors
+    /// 404 if there is none, or the user may not see all of it.
+    pub fn command(&self, revision: Option<Revision>) -> Result<Recorded, Status> {
+        let user = &*self.viewer.user;
+        let Some(revision) = revision else {
+            let own = self.group(|_, author| author.user == user && author.undoes == 0);
+            let why = format!("the journal has no command of {user} to undo");
+            return own
+                .into_iter()
+                .find(|one| !one.is_undone)
+                .ok_or_else(|| Status::failure(Reason::NotFound, why));
+        };
+        let mut wanted: Option<Author> = None;
+        self.scan(|entry| {
+            if entry.revision == revision {
+                wanted = entry.author.clone().map(Author::from);
+            }
+            entry.revision > revision
+        });
+        let all = self.group(|_, author| {
+            wanted.as_ref().is_some_and(|one| {
+                (&*one.user, &*one.session, &*one.program)
+                    == (author.user, author.session, author.program)
+            })
+        });
+        let found = all.into_iter().find(|one| one.first <= revision);
+        let found = found.filter(|one| {
+            // A create also writes the namespace's quota.
+            let may_see = |key| self.may_see(&one.author.user, key, one.began);
+            let is_quota =
+                |key: &Key| key.kind == skiff_api::Kind::ResourceQuota && self.viewer.may_get(key);
+            one.writes.values().any(may_see)
+                && one.writes.values().all(|key| may_see(key) || is_quota(key))
+        });
+        found.ok_or_else(|| Status::failure(Reason::NotFound, format!("the journal has no command {revision} that you may see in full; list them with `skiff history`")))
+    }
+}

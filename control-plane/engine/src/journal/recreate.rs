@@ -1,0 +1,263 @@
+//! Prepares deleted objects to be created again. They get new UIDs, so tokens that were bound to them stay invalid.
+#![expect(
+    clippy::indexing_slicing,
+    reason = "JSON indexing: a missing field reads as null and is created on write"
+)]
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+use skiff_api::json::{self, annotation, items, text};
+use skiff_api::volume::{self, COPY_OF, inventory};
+use skiff_api::{Key, Kind, Object, Reason, Status};
+
+use super::Edit;
+use super::undo::Step;
+use crate::controllers::storage::trash;
+use crate::object::edit::{entry, map};
+use crate::object::references::mentions;
+use crate::policy::volume::{SELECTED_NODE, bind};
+use crate::{Draft, Fork, Stamper, State};
+
+pub(super) fn is_finished_job(object: &Object) -> bool {
+    object.kind() == Kind::Job
+        && ["Complete", "Failed"].iter().any(|kind| {
+            json::condition(&object.to_value(), kind).is_some_and(|one| one["status"] == "True")
+        })
+}
+
+/// Whether an edit is to a volume that follows its claim.
+pub(super) fn is_provisioned(edit: &Edit) -> bool {
+    let is_deletion =
+        super::Verb::between(edit.was.as_ref(), edit.now.as_ref()) == super::Verb::Delete;
+    let mut sides = edit.was.iter().chain(&edit.now);
+    edit.key.kind == Kind::PersistentVolume
+        && sides
+            .any(|one| (!is_deletion && mentions(one, "\"claimRef\"")) || mentions(one, COPY_OF))
+}
+
+/// Orders steps so that each finds what it needs, and is not judged by rules that the undo itself brings back.
+pub(super) fn sort(steps: &mut [(Key, Step)]) {
+    let owners = BTreeMap::from_iter(steps.iter().filter_map(|(_, step)| match step {
+        Step::Create(value) => Some((
+            text(value, "/metadata/uid").to_owned(),
+            text(value, "/metadata/ownerReferences/0/uid").to_owned(),
+        )),
+        Step::Update(_) | Step::Delete => None,
+    }));
+    steps.sort_by_cached_key(|(key, step)| {
+        let Step::Create(value) = step else {
+            return (if matches!(step, Step::Delete) { 0 } else { 3 }, 0, false);
+        };
+        let rank = match key.kind {
+            Kind::Namespace
+            | Kind::CustomResourceDefinition
+            | Kind::StorageClass
+            | Kind::PriorityClass => 1,
+            Kind::Pod => 4,
+            Kind::ResourceQuota | Kind::LimitRange => 5,
+            kind if kind.info().group == "admissionregistration.k8s.io" => 5,
+            _ => 2,
+        };
+        let ancestors = std::iter::successors(owners.get(text(value, "/metadata/uid")), |uid| {
+            owners.get(*uid)
+        });
+        (
+            rank,
+            ancestors.take(owners.len()).count(),
+            matches!(
+                key.kind,
+                Kind::RoleBinding
+                    | Kind::ClusterRoleBinding
+                    | Kind::PersistentVolumeClaim
+                    | Kind::Secret
+            ),
+        )
+    });
+}
+
+/// The body that creates a deleted object again. Adds a note for each thing that cannot be as it was.
+#[must_use]
+pub fn recreated(state: &State, key: &Key, last: &Value, notes: &mut Vec<String>) -> Value {
+    let mut value = without_identity(state, key, last);
+    match key.kind {
+        Kind::Pod => {
+            let is_pinned = last["metadata"]["managedFields"]
+                .to_string()
+                .contains("\"f:nodeName\"");
+            entry(&mut value, "spec").retain(|name, _| {
+                name != "ephemeralContainers" && (is_pinned || name != "nodeName")
+            });
+        }
+        Kind::Job if last["spec"]["manualSelector"] != true => {
+            entry(&mut value, "spec").remove("selector");
+            let keep = |name: &String, _: &mut Value| !name.ends_with("controller-uid");
+            entry(&mut value["metadata"], "labels").retain(keep);
+            entry(&mut value["spec"]["template"]["metadata"], "labels").retain(keep);
+        }
+        Kind::Secret if last["type"] == "kubernetes.io/service-account-token" => {
+            map(&mut value).remove("data");
+            entry(&mut value["metadata"], "annotations")
+                .remove("kubernetes.io/service-account.uid");
+            notes.push(format!("Secret {} gets a new token.", key.name));
+        }
+        Kind::Service if is_address_taken(state, text(last, "/spec/clusterIP")) => {
+            entry(&mut value, "spec").retain(|name, _| !name.starts_with("clusterIP"));
+            notes.push(format!(
+                "Service {} gets a new cluster IP, because its old one is in use.",
+                key.name
+            ));
+        }
+        Kind::PersistentVolumeClaim
+            if last["status"]["phase"] == "Bound" && kept_data(state, key, last).is_none() =>
+        {
+            entry(&mut value, "spec").remove("volumeName");
+            entry(&mut value["metadata"], "annotations")
+                .retain(|name, _| name != SELECTED_NODE && !name.starts_with("pv.kubernetes.io/"));
+            notes.push(format!(
+                "Claim {} comes back EMPTY: its data is no longer in the trash.",
+                key.name
+            ));
+        }
+        _ => {}
+    }
+    value
+}
+
+/// The object without what the server assigns, and with the current UIDs of those owners that exist.
+fn without_identity(state: &State, key: &Key, last: &Value) -> Value {
+    let mut value = last.clone();
+    map(&mut value).remove("status");
+    let owners = Vec::from_iter(items(last, "/metadata/ownerReferences").iter().filter_map(
+        |owner| {
+            let group = text(owner, "/apiVersion")
+                .split_once('/')
+                .map_or("", |(group, _)| group);
+            let kind = state.kinds().find(|kind| {
+                kind.info().name == text(owner, "/kind") && kind.info().group == group
+            })?;
+            let found = state.get(&Key::new(kind, &key.namespace, text(owner, "/name")))?;
+            let mut owner = owner.clone();
+            owner["uid"] = found.meta().uid.as_str().into();
+            Some(owner)
+        },
+    ));
+    let meta = entry(&mut value, "metadata");
+    meta.retain(|name, _| {
+        !crate::kinds::metadata::SERVER_OWNED.contains(&name.as_str())
+            && !["resourceVersion", "ownerReferences"].contains(&name.as_str())
+    });
+    meta.extend((!owners.is_empty()).then(|| ("ownerReferences".to_owned(), owners.into())));
+    value
+}
+
+fn is_address_taken(state: &State, address: &str) -> bool {
+    let mut services = state.list(Kind::Service, None).filter_map(Object::service);
+    address
+        .parse()
+        .is_ok_and(|ip| services.any(|other| other.cluster_ips.contains(&ip)))
+}
+
+/// The volume that still has a deleted claim's data: in the trash, or retained.
+fn kept_data<'a>(state: &'a State, key: &Key, claim: &Value) -> Option<&'a Object> {
+    // The volume's name identifies the data. The claim's UID changes with each undo.
+    let name = Some(text(claim, "/spec/volumeName"))
+        .filter(|name| !name.is_empty() && claim["status"]["phase"] == "Bound")?;
+    let volumes = state
+        .list(Kind::PersistentVolume, None)
+        .filter(|one| one.meta().deletion.is_none() && mentions(one, name));
+    let own = volumes.filter(|one| {
+        let value = one.to_value();
+        match inventory::Role::of(&value) == inventory::Role::Deleted {
+            true => {
+                annotation(&value, COPY_OF).split_once('/') == Some((&key.namespace, &key.name))
+            }
+            false => &*one.key().name == name && volume::claim_ref(&value).as_ref() == Some(key),
+        }
+    });
+    own.max_by_key(|one| {
+        (
+            mentions(one, text(claim, "/metadata/uid")),
+            one.meta().created,
+        )
+    })
+}
+
+/// Whether a step would create a volume whose data has gone to the trash. It returns with its claim instead.
+pub(super) fn is_in_trash(state: &State, step: &Step) -> bool {
+    let Step::Create(value) = step else {
+        return false;
+    };
+    let data = inventory::data_name(value).filter(|_| value["kind"] == "PersistentVolume");
+    data.is_some_and(|data| {
+        state
+            .list(Kind::PersistentVolume, None)
+            .any(|other| inventory::data_name(&other.to_value()) == Some(data))
+    })
+}
+
+/// The claims that a StatefulSet has made from its templates.
+pub(super) fn claims_of_set<'a>(
+    state: &'a State,
+    set: &'a Object,
+) -> impl Iterator<Item = &'a Object> {
+    let value = if set.kind() == Kind::StatefulSet {
+        set.to_value()
+    } else {
+        Value::Null
+    };
+    let prefixes = Vec::from_iter(
+        items(&value, "/spec/volumeClaimTemplates")
+            .iter()
+            .map(|one| format!("{}-{}", json::name(one), set.key().name)),
+    );
+    let claims = state.list(Kind::PersistentVolumeClaim, Some(&set.key().namespace));
+    claims.filter(move |claim| {
+        claim
+            .key()
+            .name
+            .rsplit_once('-')
+            .is_some_and(|(start, ordinal)| {
+                prefixes.iter().any(|one| one == start) && ordinal.parse::<u32>().is_ok()
+            })
+    })
+}
+
+/// Gives a claim that was just created again the data of its last version. Returns whether there was any.
+///
+/// # Errors
+/// 409 if the data exists but cannot be restored.
+pub fn reattach_data(
+    fork: &mut Fork,
+    key: &Key,
+    last: &Value,
+    stamper: &mut Stamper,
+) -> Result<bool, Status> {
+    let found = fork
+        .state
+        .get(key)
+        .filter(|_| key.kind == Kind::PersistentVolumeClaim);
+    let Some((claim, kept)) =
+        found.and_then(|claim| Some((claim, kept_data(&fork.state, key, last)?)))
+    else {
+        return Ok(false);
+    };
+    let (mut claim, mut volume) = (Draft::of(claim), Draft::of(kept));
+    let writes = if annotation(&volume.value, COPY_OF).is_empty() {
+        bind(&mut claim.value, &mut volume.value);
+        claim.write().into_iter().chain(volume.write()).collect()
+    } else {
+        let restore = inventory::Operation::Restore {
+            volume: kept.key().name.to_string(),
+            namespace: key.namespace.to_string(),
+            claim: key.name.to_string(),
+            restart_pods: false,
+        };
+        vec![
+            trash::decide(&fork.state, &restore, stamper)
+                .map_err(|why| Status::failure(Reason::Conflict, why))?,
+        ]
+    };
+    fork.apply(writes);
+    Ok(true)
+}

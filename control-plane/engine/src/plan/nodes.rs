@@ -1,0 +1,99 @@
+//! The nodes of a forecast: evictions from drained nodes, and the heartbeats and reports that lost nodes do not send.
+
+use std::time::Duration;
+
+use skiff_api::volume::replicated;
+use skiff_api::volume::replication::Report;
+use skiff_api::{Kind, Object};
+
+use super::simulation::Simulation;
+use crate::admit::{budget, deletion};
+use crate::controllers::storage::replication::{self, NodeReport, Observations};
+use crate::controllers::{Heartbeats, UNREACHABLE_AFTER, controller_key, node_health};
+use crate::policy::replicated::volumes;
+
+impl Simulation<'_> {
+    /// Evicts the pods of drained nodes one by one, as far as their disruption budgets allow.
+    pub(super) fn evict(&mut self) -> Option<()> {
+        let (base, scenario) = (self.base, self.scenario);
+        for old in scenario.drain.iter().flat_map(|node| base.pods_on(node)) {
+            let is_due = |pod: &&Object| {
+                pod.meta().uid == old.meta().uid
+                    && pod.meta().deletion.is_none()
+                    && controller_key(pod, Kind::DaemonSet).is_none()
+            };
+            let Some(pod) = self.state.get(old.key()).filter(is_due) else {
+                continue;
+            };
+            let Some(write) = deletion::delete_pod(&self.state, pod, &mut self.stamper) else {
+                continue;
+            };
+            match budget::evict(&self.state, pod, write, self.stamper.at()) {
+                Ok(write) => {
+                    self.obstacles.remove(old.key());
+                    self.apply(vec![write]);
+                    self.run_control_plane()?;
+                }
+                Err(why) => drop(self.obstacles.insert(
+                    old.key().clone(),
+                    format!("Its pods cannot be evicted: {why}"),
+                )),
+            }
+        }
+        Some(())
+    }
+
+    /// Runs the leader's loops that depend on what nodes report.
+    pub(super) fn run_node_controllers(&mut self) {
+        if !self.affects_nodes {
+            return;
+        }
+        let elapsed = self.stamper.at().since(self.began);
+        let names = self
+            .state
+            .list(Kind::Node, None)
+            .map(|node| node.key().name.to_string());
+        let alive = Vec::from_iter(names.filter(|name| self.is_alive(name)));
+        let each = |time: Duration| alive.iter().map(|name| (name.clone(), time)).collect();
+        let heartbeats = Heartbeats {
+            without_heartbeat: each(Duration::ZERO),
+            listening: UNREACHABLE_AFTER + elapsed,
+        };
+        let health = node_health(&self.state, &heartbeats, &mut self.stamper);
+        self.apply(health.writes);
+        if self.scenario.without_nodes.is_empty() {
+            return;
+        }
+        let fencing =
+            self.leases
+                .reconcile(&self.state, &each(elapsed), elapsed, &mut self.stamper);
+        self.apply(fencing.writes);
+        let failover =
+            replication::reconcile(&self.state, &self.copy_reports(&alive), &mut self.stamper);
+        self.apply(failover.writes);
+    }
+
+    /// The reports of nodes whose copies are as the records say.
+    fn copy_reports(&self, alive: &[String]) -> Observations {
+        let mut seen = Observations::default();
+        seen.nodes.extend(
+            alive
+                .iter()
+                .map(|name| (name.clone(), NodeReport::default())),
+        );
+        for (_, value, record) in volumes(&self.state) {
+            for node in record.healthy() {
+                let mut report = Report::default();
+                report.placement = Some(record.placement.clone());
+                report.image = record.placement.in_sync_image(node);
+                report.run = record.placement.writer;
+                report.reserved_bytes = record.placement.size_bytes;
+                if let Some((node, image)) = seen.nodes.get_mut(node).zip(replicated::image(&value))
+                {
+                    node.images.insert(image.to_owned(), report);
+                }
+            }
+        }
+        seen
+    }
+}

@@ -1,0 +1,203 @@
+//! The loop of a forecast, in virtual time. Only what a change wakes is reconciled, so the cost follows the change.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem::take;
+use std::time::Duration;
+
+use skiff_api::{Key, Kind, Millis};
+
+use super::Scenario;
+use super::effects::Tally;
+use crate::controllers::driver::{self, BATCH, Keys, Pass, RETRY};
+use crate::controllers::{Controller, LeaseGrantor, controllers};
+use crate::policy::quota;
+use crate::schedule::{self, Cluster};
+use crate::{Change, Command, Fork, Outcome, Stamper, State, Write};
+
+/// The most bytes of objects that a forecast writes, which bounds its memory.
+const WRITTEN_BYTES_MAX: usize = 128 << 20;
+/// A forecast has settled when no pod has changed for this long. It exceeds the default toleration of a lost node.
+const QUIET_FOR: Duration = Duration::from_secs(400);
+/// The virtual time between the steps of agents and nodes.
+pub(super) const STEP: Duration = Duration::from_secs(1);
+/// Controllers that act on schedules, or whose writes affect no pod.
+const SKIPPED: [&str; 6] = [
+    "cron_job",
+    "events",
+    "rebalance",
+    "endpoints",
+    "endpoint_slice",
+    "endpoint_mirror",
+];
+
+pub(super) struct Simulation<'a> {
+    pub(super) base: &'a State,
+    pub(super) state: State,
+    pub(super) scenario: &'a Scenario,
+    pub(super) stamper: Stamper,
+    pub(super) began: Millis,
+    pub(super) tally: Tally,
+    /// Pods that have changed since the agents' last step.
+    pub(super) for_agents: BTreeSet<Key>,
+    /// Why pods cannot start, or cannot be evicted.
+    pub(super) obstacles: BTreeMap<Key, String>,
+    /// Whether admission webhooks or policies would review a new pod.
+    pub(super) skipped_reviews: bool,
+    /// Whether the node controllers have anything to do.
+    pub(super) affects_nodes: bool,
+    pub(super) leases: LeaseGrantor,
+    queues: Vec<(Controller, Keys<Millis>)>,
+    /// Built when it is first needed, because that reads every pod.
+    scheduler: Option<Cluster>,
+    last_pod_change: Millis,
+    written_bytes: usize,
+    is_overdue: &'a dyn Fn() -> bool,
+}
+
+impl<'a> Simulation<'a> {
+    pub(super) fn new(
+        fork: &'a Fork,
+        scenario: &'a Scenario,
+        stamper: Stamper,
+        is_overdue: &'a dyn Fn() -> bool,
+    ) -> Self {
+        let active = controllers()
+            .into_iter()
+            .filter(|one| !SKIPPED.contains(&one.name));
+        Self {
+            base: &fork.base,
+            state: fork.state.clone(),
+            scenario,
+            began: stamper.at(),
+            last_pod_change: stamper.at(),
+            stamper,
+            tally: Tally::default(),
+            for_agents: BTreeSet::new(),
+            obstacles: BTreeMap::new(),
+            skipped_reviews: false,
+            affects_nodes: !scenario.without_nodes.is_empty(),
+            leases: LeaseGrantor::default(),
+            queues: active.map(|one| (one, Keys::default())).collect(),
+            scheduler: None,
+            written_bytes: 0,
+            is_overdue,
+        }
+    }
+
+    /// Runs until the state has settled. `None` if a limit was reached first.
+    pub(super) fn run(&mut self, requested: &[Change]) -> Option<()> {
+        // The control plane reacts to each request before the client sends the next.
+        for change in requested {
+            self.observe(change);
+            self.run_control_plane()?;
+        }
+        loop {
+            let revision = self.state.revision();
+            self.evict()?;
+            self.run_node_controllers();
+            self.run_control_plane()?;
+            self.run_agents()?;
+            let now = self.stamper.at();
+            let timers = self.queues.iter().filter_map(|(_, keys)| keys.next_due());
+            let is_busy = revision != self.state.revision();
+            let step = (is_busy || self.affects_nodes)
+                .then(|| now.after(if is_busy { STEP } else { 5 * STEP }));
+            match timers
+                .chain(step)
+                .min()
+                .filter(|next| next.since(self.last_pod_change) <= QUIET_FOR)
+            {
+                Some(next) => self.stamper.advance_to(next.max(now.after(RETRY))),
+                None => return Some(()),
+            }
+        }
+    }
+
+    /// Runs the controllers and the scheduler until they have nothing left to do now.
+    pub(super) fn run_control_plane(&mut self) -> Option<()> {
+        loop {
+            if self.written_bytes > WRITTEN_BYTES_MAX || (self.is_overdue)() {
+                return None;
+            }
+            let passes = (0..self.queues.len())
+                .filter_map(|index| self.run_controller(index))
+                .count();
+            let bindings = self
+                .scheduler
+                .as_mut()
+                .and_then(|cluster| driver::schedule(cluster, &self.state, &mut self.stamper));
+            match bindings {
+                Some(writes) => drop(self.apply(writes)),
+                None if passes == 0 => return Some(()),
+                None => {}
+            }
+        }
+    }
+
+    /// Runs one pass. `None` if the controller has no work.
+    fn run_controller(&mut self, index: usize) -> Option<()> {
+        let now = self.stamper.at();
+        let (controller, queue) = self.queues.get_mut(index)?;
+        let keys = Some(queue.take(now, BATCH)).filter(|keys| !keys.is_empty())?;
+        let mut pass = Pass::run(controller, &self.state, keys, &mut self.stamper);
+        // How long a Job runs is unknown, so its deadlines never pass.
+        for (key, delay) in pass
+            .requeues
+            .drain(..)
+            .filter(|(key, delay)| key.kind != Kind::Job || delay.is_zero())
+        {
+            queue.add_at(key, now.after(delay));
+        }
+        let outcomes = self.apply(take(&mut pass.writes));
+        for (key, writes) in take(&mut pass.for_review) {
+            self.skipped_reviews = true;
+            self.apply(quota::charge(&self.state, &key.namespace, writes).unwrap_or_default());
+        }
+        let (_, queue) = self.queues.get_mut(index)?;
+        pass.refused(&outcomes)
+            .into_iter()
+            .for_each(|key| queue.add_at(key, now.after(RETRY)));
+        Some(())
+    }
+
+    pub(super) fn apply(&mut self, writes: Vec<Write>) -> Vec<Outcome> {
+        let command = Command {
+            term: 0,
+            at: self.stamper.at(),
+            writes,
+        };
+        self.written_bytes += command.size();
+        let applied = self.state.apply(&command);
+        applied
+            .changes
+            .iter()
+            .for_each(|change| self.observe(change));
+        applied.outcomes
+    }
+
+    fn observe(&mut self, change: &Change) {
+        let key = change.key();
+        for (controller, queue) in &mut self.queues {
+            queue.add((controller.wakes)(&self.state, change));
+        }
+        if schedule::KINDS.contains(&key.kind) {
+            if self.scheduler.is_none() {
+                // Pods that are already terminating will free their resources.
+                let ending = self
+                    .base
+                    .list(Kind::Pod, None)
+                    .filter(|pod| pod.meta().deletion.is_some());
+                self.for_agents.extend(ending.map(|pod| pod.key().clone()));
+            }
+            self.scheduler
+                .get_or_insert_with(|| Cluster::read(self.base))
+                .observe(change);
+        }
+        self.affects_nodes |= key.kind == Kind::Node;
+        if key.kind == Kind::Pod {
+            self.last_pod_change = self.stamper.at();
+            self.for_agents.insert(key.clone());
+        }
+        self.tally.observe([&self.state, self.base], change);
+    }
+}

@@ -1,0 +1,193 @@
+//! Samples resource usage and gateway traffic for charts. The samples are only in the leader's memory, and bounded.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use axum::extract::{RawQuery, State as Shared};
+use axum::response::Response;
+use axum::{Extension, Router, routing::get};
+use skiff_api::usage::{GROUP, Usage};
+use skiff_api::{Key, Kind, protocol};
+use skiff_engine::controllers::workloads::usage::Measured;
+use skiff_engine::{State, object::owners, rbac::Action};
+use skiff_store::Store;
+
+use super::LiveReports;
+use crate::api::journal::key_in;
+use crate::http::{failure::Failure, query::Query, response::ok};
+use crate::identity::auth::{Identity, demand};
+use crate::nodes::Caller;
+use crate::util::{lock, now, ticker};
+
+/// The time between samples.
+const INTERVAL: Duration = Duration::from_secs(15);
+/// Four hours of samples.
+const SAMPLES_MAX: u32 = 960;
+/// With 16 bytes for each sample, all series take at most 33 MB. Further objects get no chart.
+const SERIES_MAX: usize = 2000;
+
+/// Seconds since 1970, then either millicores, KiB and 0, or requests, errors and their mean latency in microseconds.
+type Sample = [u32; 4];
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Subject {
+    Cluster,
+    Gateways,
+    /// A node, a namespace, or a workload.
+    Object(Key),
+}
+
+/// The recent samples. Cheap to clone.
+#[derive(Clone, Debug, Default)]
+pub struct UsageHistory(Arc<Mutex<BTreeMap<Subject, VecDeque<Sample>>>>);
+
+pub(super) async fn run(store: Store, reports: LiveReports) {
+    let mut ticks = ticker(INTERVAL);
+    loop {
+        ticks.tick().await;
+        let (state, traffic) = (store.state(), reports.gateways.take_totals());
+        let nodes = state
+            .list(Kind::Node, None)
+            .map(|node| node.key().name.clone())
+            .collect();
+        let mut values = sums(&state, &reports.nodes.measure(nodes, Caller::Server).await);
+        values.extend(traffic.map(|[requests, errors, micros]| {
+            (
+                Subject::Gateways,
+                [requests, errors, micros / requests.max(1)],
+            )
+        }));
+        reports
+            .usage
+            .add(&state, now().0.unsigned_abs() / 1000, values);
+    }
+}
+
+fn sums(state: &State, measured: &Measured) -> BTreeMap<Subject, [u64; 3]> {
+    let mut all: BTreeMap<Subject, (u64, u64)> = BTreeMap::new();
+    let mut add = |subjects: [Subject; 2], usage: &Usage| {
+        for subject in subjects {
+            let (cpu, memory) = all.entry(subject).or_default();
+            (*cpu, *memory) = (
+                cpu.saturating_add(usage.cpu_nanocores),
+                memory.saturating_add(usage.memory_bytes),
+            );
+        }
+    };
+    for node in state.list(Kind::Node, None) {
+        if let Some((usage, _)) = measured.node(&node.key().name) {
+            add(
+                [Subject::Cluster, Subject::Object(node.key().clone())],
+                &usage,
+            );
+        }
+    }
+    for pod in state.list(Kind::Pod, None) {
+        for usage in measured
+            .pod(pod)
+            .into_iter()
+            .flat_map(|(containers, _)| containers.values())
+        {
+            add(
+                [
+                    Key::cluster(Kind::Namespace, &pod.key().namespace),
+                    owners::top(state, pod).key().clone(),
+                ]
+                .map(Subject::Object),
+                usage,
+            );
+        }
+    }
+    all.into_iter()
+        .map(|(subject, (cpu, memory))| (subject, [cpu.div_ceil(1_000_000), memory >> 10, 0]))
+        .collect()
+}
+
+impl UsageHistory {
+    fn add(&self, state: &State, second: u64, values: BTreeMap<Subject, [u64; 3]>) {
+        let mut all = lock(&self.0);
+        let oldest = second.saturating_sub((INTERVAL * SAMPLES_MAX).as_secs());
+        all.retain(|subject, series| {
+            // The samples of a deleted object must not pass for those of a new one with its name.
+            let created = match subject {
+                Subject::Cluster | Subject::Gateways => 0,
+                Subject::Object(key) => state.get(key).map_or(u64::MAX, |found| {
+                    found.meta().created.0.unsigned_abs() / 1000
+                }),
+            };
+            series
+                .retain(|[time, ..]| (created.max(oldest + 1)..second).contains(&u64::from(*time)));
+            !series.is_empty()
+        });
+        for (subject, [first, middle, last]) in values {
+            if all.len() < SERIES_MAX
+                || all.contains_key(&subject)
+                || !matches!(subject, Subject::Object(_))
+            {
+                all.entry(subject).or_default().push_back(
+                    [second, first, middle, last].map(|value| value.try_into().unwrap_or(u32::MAX)),
+                );
+            }
+        }
+    }
+
+    pub(crate) fn router(&self, store: Store) -> Router {
+        Router::new()
+            .route(protocol::USAGE_HISTORY, get(serve))
+            .with_state((self.clone(), store))
+    }
+}
+
+/// Usage needs the rights of `kubectl top`, and the gateways' traffic those of an administrator.
+async fn serve(
+    Shared((history, store)): Shared<(UsageHistory, Store)>,
+    Extension(who): Extension<Identity>,
+    RawQuery(query): RawQuery,
+) -> Result<Response, Failure> {
+    let query = Query::parse(query.as_deref())?;
+    let subject = match query.get("resource") {
+        Some(_) => Subject::Object(key_in(&query, &store.state())?),
+        None if query.flag("gateways") => Subject::Gateways,
+        None => Subject::Cluster,
+    };
+    let top = |resource| Action::new("list", GROUP, resource, None);
+    let (namespace, action) = match &subject {
+        Subject::Gateways => ("", Action::ANY),
+        Subject::Object(key) if key.kind == Kind::Namespace => (&*key.name, top("pods")),
+        Subject::Object(key) if key.kind != Kind::Node => (&*key.namespace, top("pods")),
+        Subject::Cluster | Subject::Object(_) => ("", top("nodes")),
+    };
+    demand(&store, &who, namespace, action).await?;
+    let samples = lock(&history.0).get(&subject).cloned().unwrap_or_default();
+    Ok(ok(
+        &serde_json::json!({"intervalSeconds": INTERVAL.as_secs(), "samples": samples}),
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn old_samples_and_those_of_deleted_objects_are_dropped() {
+        let (history, gone) = (
+            UsageHistory::default(),
+            Subject::Object(Key::cluster(Kind::Node, "gone")),
+        );
+        for tick in 1..1500 {
+            history.add(
+                &State::default(),
+                tick * 15,
+                [
+                    (Subject::Cluster, [tick, u64::MAX, 0]),
+                    (gone.clone(), [0; 3]),
+                ]
+                .into(),
+            );
+        }
+        let all = lock(&history.0);
+        assert_eq!((all[&Subject::Cluster].len(), all[&gone].len()), (960, 1));
+        assert_eq!(all[&Subject::Cluster][959], [1499 * 15, 1499, u32::MAX, 0]);
+    }
+}
