@@ -20,6 +20,7 @@ pub mod copies;
 mod network;
 mod resolvers;
 mod servers;
+mod shortcuts;
 
 pub(crate) use network::SERVICES;
 pub use network::{free_address, free_range};

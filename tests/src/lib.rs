@@ -3,6 +3,7 @@
 
 pub mod api;
 pub mod backend;
+pub mod browser;
 pub mod bucket;
 pub mod capture;
 mod claim;

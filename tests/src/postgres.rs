@@ -93,19 +93,15 @@ pub fn import_image(docker: &DockerCli) {
         "ENV PATH={}/bin:/bin PGHOST=127.0.0.1 TZ=UTC",
         home.display()
     );
-    docker
-        .invoke(&[
-            "import",
-            "-c",
-            &env,
-            "-c",
-            "USER 999:999",
-            "-c",
-            "STOPSIGNAL SIGINT",
-            &tar,
-            IMAGE,
-        ])
-        .ok();
+    let import = ["import", "-c", &env, "-c", "USER 999:999", &tar, IMAGE];
+    // Docker 20.10 cannot import a stop signal. There PostgreSQL waits for its clients before it stops.
+    if docker
+        .invoke(&[&import[..], &["-c", "STOPSIGNAL SIGINT"]].concat())
+        .code
+        != 0
+    {
+        docker.invoke(&import).ok();
+    }
 }
 
 /// A StatefulSet with the pod `NAME-0`, labelled `app=NAME`, and the claim `data-NAME-0`.

@@ -108,6 +108,7 @@ fn dependencies_between_crates_only_go_down() {
         ("client", "api"),
         ("engine", "api"),
         ("upgrade", "util"),
+        ("ui", "api client engine streams util"),
         ("store", "api engine util"),
         ("repository", "api"),
         ("replication", "api conn-limit util"),
@@ -149,7 +150,8 @@ fn dependencies_between_crates_only_go_down() {
 }
 
 /// The directories directly in each crate's `src/`, lowest layer first.
-const LAYERS: [(&str, &str); 11] = [
+const LAYERS: [(&str, &str); 12] = [
+    ("cli/ui", "widgets pages"),
     ("cli", "args output client verbs compose admin daemon"),
     (
         "control-plane",
@@ -157,11 +159,11 @@ const LAYERS: [(&str, &str); 11] = [
     ),
     (
         "control-plane/engine",
-        "state object cel policy kinds admit write schedule controllers findings",
+        "state object cel policy kinds admit write schedule controllers findings journal why plan",
     ),
     (
         "control-plane/store",
-        "disk seal checkpoint log raft members store",
+        "disk seal journal checkpoint log raft members store",
     ),
     (
         "node-agent",

@@ -24,6 +24,7 @@ const UNCHECKED_SCRIPTS: [&str; 10] = [
 pub(crate) fn check() -> Done {
     run(&mut cargo("fmt --all --check"))?;
     shellcheck()?;
+    javascript()?;
     run(&mut cargo(
         "clippy --quiet --workspace --all-targets -- --deny warnings",
     ))?;
@@ -56,4 +57,15 @@ pub(crate) fn fix() -> Done {
     ))?;
     run(&mut cargo("fmt --all"))?;
     run(&mut command("git", ["diff", "--stat"]))
+}
+
+/// Checks the types and lints of the web UI's scripts.
+fn javascript() -> Done {
+    tools::installed("tsc", "node-typescript")?;
+    tools::installed("eslint", "eslint")?;
+    run(&mut command("tsc", ["--project", "cli/ui"]))?;
+    run(&mut command(
+        "eslint",
+        ["--format", "unix", "cli/ui/assets"],
+    ))
 }

@@ -70,8 +70,7 @@ pub(crate) fn demo(args: &[String]) -> Done {
         false => show(&mut cluster),
     });
     if keep && shown.is_ok() {
-        cluster.keep();
-        return Ok(());
+        return cluster.keep();
     }
     title("Cleaning up");
     let cleaned = cluster.stop();

@@ -81,8 +81,11 @@ pub(crate) const SUITES: &[Suite] = &[
     ("simulation", &[]),
     ("streams", &[Docker, Busybox, Network, OldKubectl]),
     ("tutorial", &[Docker, Busybox, Network, Curl, Clients]),
+    ("ui", &[Docker, Busybox, Network, Curl, Chromium]),
+    ("undo", &[Docker, Busybox, Kubectl, Postgres]),
     ("unreachable", &[Nodes]),
     ("volumes", &[Nodes, S3]),
+    ("why", &[Docker, Busybox, Network]),
     ("workloads", &[Nodes, Clients]),
 ];
 

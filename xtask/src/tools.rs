@@ -64,6 +64,8 @@ pub(crate) enum Need {
     OpenTofu,
     /// restic, which judges backup repositories, and Python for a process that maps a file.
     Restic,
+    /// Chromium and its WebDriver.
+    Chromium,
     /// The reference image registry.
     Registry,
     /// rsyslog, as a log collector.
@@ -106,6 +108,7 @@ pub(crate) fn provide(need: Need) -> Done {
         Need::Mounts => mounts(),
         Need::SecondDocker => root("starting a second Docker daemon"),
         Need::Faketime => installed("faketime", "faketime"),
+        Need::Chromium => installed("chromedriver", "chromium-driver"),
         Need::Restic => {
             installed("restic", "restic").and_then(|()| installed("python3", "python3"))
         }

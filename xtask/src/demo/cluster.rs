@@ -240,14 +240,40 @@ impl Cluster {
     }
 
     /// Leaves the cluster running and prints how to use it.
-    pub(super) fn keep(self) {
+    pub(super) fn keep(mut self) -> Done {
         let kubeconfig = self.kubeconfig(self.active_server);
+        self.spawn(
+            "ui",
+            &[
+                "ui",
+                "--port",
+                "0",
+                "--kubeconfig",
+                &kubeconfig.to_string_lossy(),
+            ],
+        )?;
+        let log = self.demo_dir.join("ui.log");
+        let link = || {
+            Some(
+                fs::read_to_string(&log)
+                    .ok()?
+                    .split_once('\n')?
+                    .0
+                    .to_owned(),
+            )
+        };
+        self.until_output("the web UI listens", &["version"], |_| link().is_some())?;
+        say(&format!(
+            "\nThe web UI: {}\nThe link works once, within ten minutes. For another, run `skiff ui`.",
+            link().unwrap_or_default()
+        ));
         say(&format!(
             "\nThe cluster keeps running. Use it:\n  export KUBECONFIG={}\n  {} get pods -A -o wide\n  \
                  kubectl get pods -A -o wide\nStop it: cargo xtask demo --stop",
             kubeconfig.display(),
             self.skiff.display()
         ));
+        Ok(())
     }
 
     /// Kills all processes and removes all containers, networks and files.

@@ -6,6 +6,7 @@ mod api;
 mod api3;
 mod boot;
 mod client_pod;
+mod diagnostics;
 mod dns;
 mod failover;
 mod gateway;
@@ -44,7 +45,7 @@ struct Bench {
     measure: Measure,
 }
 
-const BENCHES: [Bench; 17] = [
+const BENCHES: [Bench; 19] = [
     bench("boot", |_| boot::rows()),
     bench("memory", |_| memory::rows()),
     bench("roles", |_| roles::rows()),
@@ -59,6 +60,8 @@ const BENCHES: [Bench; 17] = [
     }),
     bench("pods", |_| pods::rows()),
     bench("schedule", |options| schedule::rows(options.pods)),
+    bench("journal", |_| diagnostics::journal()),
+    bench("plan", |options| diagnostics::large(options.pods)),
     bench("rollout", |_| rollout::rows()),
     bench("outage", |options| outage::rows(options.outages)),
     bench("services", |_| services::rows()),

@@ -124,7 +124,7 @@ fn create_pods(api: &Api, pods: u32) {
     });
 }
 
-fn node(number: u64) -> Call {
+pub(crate) fn node(number: u64) -> Call {
     let node = json!({"metadata": {"name": format!("node-{number:05}")},
         "status": {"allocatable": {"cpu": "32", "memory": "64Gi", "pods": "110"},
             "conditions": [{"type": "Ready", "status": "True"}]}});

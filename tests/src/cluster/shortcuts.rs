@@ -1,0 +1,36 @@
+//! Things that tests often do with the CLI.
+
+use std::path::PathBuf;
+
+use serde_json::{Value, json};
+
+use super::Cluster;
+
+impl Cluster {
+    /// Writes objects to a manifest, and returns its path. The next call overwrites it.
+    #[must_use]
+    pub fn manifest(&self, objects: &[Value]) -> String {
+        self.file(
+            "objects.json",
+            &json!({"apiVersion": "v1", "kind": "List", "items": objects}).to_string(),
+        )
+    }
+
+    /// Applies objects with one command.
+    pub fn apply(&self, objects: &[Value]) {
+        self.skiff(&format!("apply -f {}", self.manifest(objects)))
+            .ok();
+    }
+
+    /// Adds a user with a built-in role in one namespace, and returns the kubeconfig.
+    #[must_use]
+    pub fn user(&self, name: &str, role: &str, namespace: &str) -> PathBuf {
+        self.apply(&[json!({"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "RoleBinding", "metadata": {"name": name, "namespace": namespace},
+            "roleRef": {"kind": "ClusterRole", "name": role}, "subjects": [{"kind": "User", "name": name}]})]);
+        self.file(
+            name,
+            &self.skiff(&format!("user add {name} -n {namespace}")).ok(),
+        )
+        .into()
+    }
+}
