@@ -95,7 +95,7 @@ pub struct Plan {
     pub blocked: Vec<Remark>,
     /// The ready pods of each affected workload.
     pub availability: Vec<Availability>,
-    /// Data that is deleted.
+    /// Data that is deleted, is copied, or loses a copy.
     pub data: Vec<Remark>,
     /// Warnings of the API, and what an undo restores differently.
     pub notes: Vec<String>,

@@ -105,6 +105,11 @@ pub(super) fn report(fork: &Fork, run: &Simulation<'_>, viewer: &Viewer) -> Plan
         report.unknowns(fork);
     }
     let mut plan = report.plan;
+    let copies = run
+        .copy_changes()
+        .filter(|(claim, _)| viewer.may_get(claim));
+    plan.data
+        .extend(copies.map(|(claim, sentence)| remark(&claim, sentence)));
     for remarks in [&mut plan.blocked, &mut plan.data] {
         remarks.sort();
         remarks.dedup();

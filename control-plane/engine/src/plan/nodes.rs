@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
-use skiff_api::volume::replicated;
-use skiff_api::volume::replication::Report;
-use skiff_api::{Kind, Object};
+use skiff_api::volume::replicated::{self, CopyState};
+use skiff_api::volume::replication::{ImageId, Proposal, Report, RunId};
+use skiff_api::{Key, Kind, Object};
 
 use super::simulation::Simulation;
 use crate::admit::{budget, deletion};
 use crate::controllers::storage::replication::{self, NodeReport, Observations};
 use crate::controllers::{Heartbeats, UNREACHABLE_AFTER, controller_key, node_health};
-use crate::policy::replicated::volumes;
+use crate::policy::replicated::{record_of, volumes};
 
 impl Simulation<'_> {
     /// Evicts the pods of drained nodes one by one, as far as their disruption budgets allow.
@@ -61,19 +61,33 @@ impl Simulation<'_> {
         };
         let health = node_health(&self.state, &heartbeats, &mut self.stamper);
         self.apply(health.writes);
-        if self.scenario.without_nodes.is_empty() {
-            return;
+        if !self.scenario.without_nodes.is_empty() {
+            let fencing =
+                self.leases
+                    .reconcile(&self.state, &each(elapsed), elapsed, &mut self.stamper);
+            self.apply(fencing.writes);
         }
-        let fencing =
-            self.leases
-                .reconcile(&self.state, &each(elapsed), elapsed, &mut self.stamper);
-        self.apply(fencing.writes);
         let failover =
             replication::reconcile(&self.state, &self.copy_reports(&alive), &mut self.stamper);
         self.apply(failover.writes);
     }
 
-    /// The reports of nodes whose copies are as the records say.
+    /// The replicated claims that lose a copy or get a new one, each with a sentence about that.
+    pub(super) fn copy_changes(&self) -> impl Iterator<Item = (Key, String)> {
+        volumes(&self.state).filter_map(|(_, value, now)| {
+            let claim = skiff_api::volume::claim_ref(&value)?;
+            let was = record_of(self.base, &claim)?;
+            let added = now.nodes().find(|node| !was.placement.copies.contains_key(*node));
+            let lost = was.healthy().find(|node| self.scenario.without_nodes.iter().any(|lost| lost == node));
+            let sentence = match lost {
+                Some(node) => format!("Its copy on {node} is unavailable, until that node returns or the copy is rebuilt."),
+                None => format!("Its data is copied to {}. A pod that needs it there waits for the copy.", added?),
+            };
+            Some((claim, sentence))
+        })
+    }
+
+    /// The reports of nodes whose copies are as the records say. A new copy is complete at once.
     fn copy_reports(&self, alive: &[String]) -> Observations {
         let mut seen = Observations::default();
         seen.nodes.extend(
@@ -82,11 +96,19 @@ impl Simulation<'_> {
                 .map(|name| (name.clone(), NodeReport::default())),
         );
         for (_, value, record) in volumes(&self.state) {
-            for node in record.healthy() {
+            let built = record.nodes().skip(1).find(|node| {
+                seen.nodes.contains_key(*node)
+                    && matches!(
+                        record.state(node),
+                        CopyState::Creating | CopyState::Rebuilding
+                    )
+            });
+            for node in record.healthy().chain(built) {
                 let mut report = Report::default();
                 report.placement = Some(record.placement.clone());
-                report.image = record.placement.in_sync_image(node);
-                report.run = record.placement.writer;
+                report.image = record.placement.in_sync_image(node).or(Some(ImageId(0)));
+                report.run = record.placement.writer.or(Some(RunId(0)));
+                report.proposal = built.map(|peer| Proposal::MarkInSync(peer.into(), ImageId(0)));
                 report.reserved_bytes = record.placement.size_bytes;
                 if let Some((node, image)) = seen.nodes.get_mut(node).zip(replicated::image(&value))
                 {

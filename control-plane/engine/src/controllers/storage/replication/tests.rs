@@ -232,3 +232,25 @@ fn a_new_volume_waits_for_the_upgrade_and_avoids_incapable_nodes() {
     site.run(10);
     assert_eq!(site.show("c"), "in sync: n2 n3");
 }
+
+#[test]
+fn a_plan_forecasts_moved_and_lost_copies() {
+    for (scenario, words) in [
+        (json!({"drain": ["n1", "n2"]}), "is copied to n3"),
+        (json!({"withoutNodes": ["n2"]}), "copy on n2 is unavailable"),
+    ] {
+        let scenario: crate::plan::Scenario = serde_json::from_value(scenario).unwrap();
+        let mut world = Site::running().world;
+        let mut fork = crate::Fork::new(world.state.clone());
+        for node in &scenario.drain {
+            let mut draft =
+                crate::Draft::of(world.state.get(&Key::cluster(Kind::Node, node)).unwrap());
+            draft.value["spec"]["unschedulable"] = true.into();
+            fork.apply(draft.write().into_iter().collect());
+        }
+        let viewer = crate::Viewer::admin(world.state.clone());
+        let plan = crate::plan::forecast(&fork, &scenario, &viewer, world.stamper(), &|| false);
+        let text = format!("{:#?}", plan.sections());
+        assert!(!plan.has_problems() && text.contains(words), "{text}");
+    }
+}
