@@ -167,6 +167,24 @@ dependency:
   objects: [{apiVersion: v1, kind: Service, metadata: {name: db}, spec: {selector: {app: db}, ports: [{port: 80}]}}]
   script: <<sleep 999|busybox wget http://db.dependency.svc.cluster.local/>>
   expect: SelectorMatchesNothing Service/db spec.selector
+dependency-port:
+  objects: [{apiVersion: v1, kind: Service, metadata: {name: db}, spec: {ports: [{port: 80}]}}]
+  script: <<sleep 999|echo dial tcp db:81 connection refused; exit 1>>
+  expect: WrongServicePort Service/db spec.ports
+crlf:
+  objects: [{apiVersion: v1, kind: ConfigMap, metadata: {name: bin}, data: {start: "#!/bin/sh<<|\r>>\nsleep 999\n"}}]
+  pod: {volumes: [{name: bin, configMap: {name: bin, defaultMode: 493}}]}
+  container: {command: [/opt/start], volumeMounts: [{name: bin, mountPath: /opt}]}
+  expect: BadCommand ConfigMap/bin data.start
+read-only:
+  script: echo > /pid && sleep 999
+  container: {securityContext: {readOnlyRootFilesystem: <<false|true>>}}
+  expect: ReadOnlyFileSystem Deployment/app POD.containers[0].securityContext.readOnlyRootFilesystem
+next-pod:
+  objects: [*config]
+  container: {envFrom: [{configMapRef: {name: settings}}]}
+  then: [delete configmap settings]
+  expect: ConfigMapMissing Deployment/app POD.containers[0].envFrom[0].configMapRef.name
 zero:
   replicas: <<1|0>>
   service: {}

@@ -176,6 +176,9 @@ impl Container<'_> {
     }
 
     fn bad_command(&self) -> Problem {
+        if let Some(problem) = self.script_with_crlf() {
+            return problem;
+        }
         let field = ["/command", "/args"]
             .into_iter()
             .find(|field| at(self.spec, field).is_array());
@@ -384,8 +387,10 @@ impl Container<'_> {
             .is_some_and(|field| field.contains("Probe."));
         let cause = || {
             self.full_volume(log)
+                .or_else(|| self.read_only(log))
                 .or_else(|| pod.denied())
                 .or_else(|| pod.wrong_dns_policy(log))
+                .or_else(|| pod.wrong_service_port(log))
                 .or_else(|| pod.failed_dependency(log))
                 .or_else(|| {
                     pod.breaking_change(self.name)
@@ -399,5 +404,28 @@ impl Container<'_> {
                 .fold(cause.seen(symptom.summary), Problem::seen),
             None => symptom,
         }
+    }
+
+    fn read_only(&self, log: &str) -> Option<Problem> {
+        const ROOT: &str = "/securityContext/readOnlyRootFilesystem";
+        let line = log
+            .lines()
+            .rev()
+            .take(LOG_LINES)
+            .find(|line| line.to_lowercase().contains("read-only file system"))?;
+        let mount = items(self.spec, "/volumeMounts")
+            .iter()
+            .position(|one| line.contains(text(one, "/mountPath")));
+        let field = mount
+            .map(|index| format!("/volumeMounts/{index}"))
+            .or_else(|| (at(self.spec, ROOT) == true).then(|| ROOT.into()))?;
+        Some(
+            self.at(
+                "ReadOnlyFileSystem",
+                &field,
+                "writes to a read-only file system",
+            )
+            .fix(self.pod.edit("Mount a writable volume at that path")),
+        )
     }
 }

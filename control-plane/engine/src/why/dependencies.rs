@@ -69,6 +69,33 @@ fn host_in(word: &str) -> Option<&str> {
 }
 
 impl Container<'_> {
+    /// A script from a ConfigMap whose interpreter is not found, because its first line ends in CRLF.
+    pub(super) fn script_with_crlf(&self) -> Option<Problem> {
+        let pod = self.pod;
+        let words = Vec::from_iter(texts(self.spec, "/command").chain(texts(self.spec, "/args")));
+        items(&pod.value, "/spec/volumes")
+            .iter()
+            .find_map(|volume| {
+                let key = Key::new(
+                    Kind::ConfigMap,
+                    &pod.source.namespace,
+                    text(volume, "/configMap/name"),
+                );
+                let value = pod.why.get(&key)?.to_value();
+                let (name, _) = value["data"].as_object()?.iter().find(|(name, script)| {
+                    let script = text(script, "");
+                    script.starts_with("#!")
+                        && script.contains("\r\n")
+                        && words.iter().any(|word| word.contains(*name))
+                })?;
+                let summary = format!("The script {name} has Windows line endings (CRLF).");
+                Some(
+                    Problem::new("BadCommand", &key, &format!("data.{name}"), summary)
+                        .fix("Save it with LF line endings, and apply the ConfigMap again."),
+                )
+            })
+    }
+
     pub(super) fn full_volume(&self, log: &str) -> Option<Problem> {
         let pod = self.pod;
         let line = log.lines().rfind(|line| {
@@ -271,7 +298,20 @@ impl Pod<'_> {
                         .into_iter()
                         .next()
                 }
-                None => (why.is_missing(&key) && logged.contains(host)).then(|| why.absent(&key)),
+                None => (why.is_missing(&key) && logged.contains(host)).then(|| {
+                    let all = why.list(Kind::Service, "");
+                    let other = all
+                        .into_iter()
+                        .map(skiff_api::Object::key)
+                        .find(|other| other.name == key.name);
+                    let hint = other.map(|other| {
+                        format!(
+                            "Another namespace has a Service of that name: {}.{}",
+                            other.name, other.namespace
+                        )
+                    });
+                    why.absent(&key).seen(hint.unwrap_or_default())
+                }),
             }
         })
     }
@@ -318,6 +358,35 @@ impl Pod<'_> {
                     ..problem
                 })
             })
+    }
+
+    /// A failed connection to a port that the Service does not have.
+    pub(super) fn wrong_service_port(&self, log: &str) -> Option<Problem> {
+        let words = log.split(|one| !is_host_character(one) && one != ':');
+        let hosts = Some(self.hosts()).filter(|_| has_any(log, &CONNECTION_ERRORS))?;
+        words.rev().find_map(|word| {
+            let (host, port) = word.trim_end_matches([':', '.']).split_once(':')?;
+            let (key, port) = (
+                self.service_named(hosts.get(host)?)?,
+                port.parse::<u16>().ok()?,
+            );
+            let service = self.why.get(&key)?.to_value();
+            // Without a cluster IP, a client may use any port of the pods.
+            let is_proxied = !matches!(text(&service, "/spec/clusterIP"), "" | "None");
+            (is_proxied
+                && items(&service, "/spec/ports")
+                    .iter()
+                    .all(|one| one["port"] != port))
+            .then(|| {
+                Problem::new(
+                    "WrongServicePort",
+                    &key,
+                    "spec.ports",
+                    format!("Service {} has no port {port}.", key.name),
+                )
+                .fix(self.edit("Add that port to the Service, or correct the address"))
+            })
+        })
     }
 }
 

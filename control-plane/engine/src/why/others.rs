@@ -75,6 +75,15 @@ impl Why<'_> {
         }
     }
 
+    fn missing_role(&self, binding: &Key, value: &Value) -> Option<Problem> {
+        let name = text(value, "/roleRef/name");
+        let role = match text(value, "/roleRef/kind") {
+            "Role" => Key::new(Kind::Role, &binding.namespace, name),
+            _ => Key::cluster(Kind::ClusterRole, name),
+        };
+        self.is_missing(&role).then(|| self.absent(&role))
+    }
+
     /// The message of a `Preempted` Event, with the other pod's name if the user may read that pod.
     pub(super) fn preemption(&self, event: &Value) -> String {
         let message = text(event, "/message");
@@ -203,6 +212,9 @@ impl Why<'_> {
                 if found.is_empty() {
                     found = self.claim(object, &value);
                 }
+            }
+            Kind::RoleBinding | Kind::ClusterRoleBinding => {
+                found.extend(self.missing_role(key, &value))
             }
             Kind::HorizontalPodAutoscaler => found.extend(self.autoscaler(key, &value)),
             Kind::ValidatingWebhookConfiguration | Kind::MutatingWebhookConfiguration => {

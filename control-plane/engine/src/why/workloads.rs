@@ -6,11 +6,11 @@ use serde_json::Value;
 use skiff_api::json::{self, flag, int, text};
 use skiff_api::{Key, Kind, Object, Phase};
 
-use super::problem::Problem;
+use super::problem::{Problem, field_of};
 use super::{Why, autoscaler_of};
 use crate::findings::command;
 use crate::object::owners;
-use crate::object::references::mentions;
+use crate::object::references::{mentions, missing_config};
 
 /// How many pods of a workload or a Service are examined.
 const SAMPLE_MAX: usize = 4;
@@ -72,7 +72,7 @@ impl Why<'_> {
                 .fix(fix),
             ];
         }
-        match key.kind {
+        let mut found = match key.kind {
             Kind::CronJob => {
                 let jobs = self
                     .state
@@ -84,9 +84,36 @@ impl Why<'_> {
                     .chain(newest.into_iter().flat_map(|job| self.follow(job)))
                     .collect()
             }
-            Kind::Job => self.job(object, &value),
+            Kind::Job => return self.job(object, &value),
             _ => self.replicas(object, &value),
+        };
+        if found.is_empty() {
+            found.extend(self.next_pod(key, &value));
         }
+        found
+    }
+
+    /// Missing configuration that would keep the workload's next pod from starting.
+    fn next_pod(&self, key: &Key, value: &Value) -> Option<Problem> {
+        let prefix = pod_spec_field(key.kind);
+        let spec = json::at(value, &format!("/{}", prefix.replace('.', "/")));
+        let pod = serde_json::json!({"metadata": {"namespace": &*key.namespace}, "spec": spec});
+        let missing = missing_config(self.state, &pod)
+            .into_iter()
+            .find(|one| self.viewer.may_get(&one.object))?;
+        let what = if missing.key.is_some() {
+            "Key"
+        } else {
+            missing.object.kind.info().name
+        };
+        let field = field_of(&missing.pointer).replacen("spec", prefix, 1);
+        let problem = Problem::new(&format!("{what}Missing"), key, &field, missing.to_string());
+        Some(
+            problem
+                .seen("Its next pod cannot start.")
+                .involving(&missing.object)
+                .fix("Create what is missing, or correct the reference."),
+        )
     }
 
     fn job(&self, job: &Object, value: &Value) -> Vec<Problem> {
