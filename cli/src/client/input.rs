@@ -92,8 +92,12 @@ fn read_text(name: &str, path: &Path, from: impl Read) -> Result<Vec<Document>, 
             path.display()
         )));
     }
-    let text = skiff_api::manifest::to_text(bytes)
-        .ok_or_else(|| CliError::Usage(format!("{} is not a text file", path.display())))?;
+    let text = skiff_api::manifest::to_text(bytes).ok_or_else(|| {
+        CliError::Usage(format!(
+            "{} is not a text file; save it as UTF-8",
+            path.display()
+        ))
+    })?;
     Ok(manifest::parse(name, &text)?)
 }
 

@@ -51,7 +51,21 @@ pub(super) async fn run(cluster: &Cluster, namespace: Option<&str>) -> Result<()
             print::warning(&format!("{}: {message}", json::name(claim)));
         }
     }
+    mention_cluster_backups(cluster).await;
     Ok(())
+}
+
+/// The table shows only the backups of single claims. Only administrators may read the cluster's schedules.
+async fn mention_cluster_backups(cluster: &Cluster) {
+    let schedules = cluster
+        .client
+        .json::<Vec<Value>>(Request::get(protocol::BACKUP_SCHEDULES))
+        .await;
+    if schedules.is_ok_and(|list| !list.is_empty()) {
+        print::note(
+            "The table leaves out the cluster's scheduled backups; see `skiff backup list`.",
+        );
+    }
 }
 
 /// The tables of copies, of the trash and of unknown data.
