@@ -24,6 +24,9 @@ fn a_hundred_kills_in_the_middle_of_writes_lose_nothing_and_leave_nothing_half()
     for round in 0..KILLS {
         let label = format!("r{round}");
         let writers = Writers::start(&Identity::of(&cluster.kubeconfig()), WRITERS, &label);
+        wait::closely("the server is busy", UP_MAX, || {
+            (writers.count() > 10).then_some(()).ok_or_else(String::new)
+        });
         // Vary the delay, so that the kill comes after anywhere from a few writes to a few hundred.
         wait::pause(Duration::from_millis(5 + round * 37 % 150));
         cluster.server.kill();

@@ -478,11 +478,11 @@ mod tests {
     #[test]
     fn a_newer_version_is_refused_with_a_message() {
         let mut newer = bytes(&command());
-        newer[0] = 2;
+        newer[0] = 3;
         let err = Command::decode(&newer).unwrap_err();
         assert_eq!(
             err.to_string(),
-            "the Raft log command has encoding version 2, but this binary supports only up to 1"
+            "the Raft log command has encoding version 3, but this binary supports only up to 2"
         );
     }
 
