@@ -298,20 +298,8 @@ impl Pod<'_> {
                         .into_iter()
                         .next()
                 }
-                None => (why.is_missing(&key) && logged.contains(host)).then(|| {
-                    let all = why.list(Kind::Service, "");
-                    let other = all
-                        .into_iter()
-                        .map(skiff_api::Object::key)
-                        .find(|other| other.name == key.name);
-                    let hint = other.map(|other| {
-                        format!(
-                            "Another namespace has a Service of that name: {}.{}",
-                            other.name, other.namespace
-                        )
-                    });
-                    why.absent(&key).seen(hint.unwrap_or_default())
-                }),
+                None => (why.is_missing(&key) && logged.contains(host))
+                    .then(|| self.missing_service(&key)),
             }
         })
     }
@@ -358,6 +346,21 @@ impl Pod<'_> {
                     ..problem
                 })
             })
+    }
+
+    fn missing_service(&self, key: &Key) -> Problem {
+        let all = self.why.list(Kind::Service, "");
+        let other = all
+            .into_iter()
+            .map(skiff_api::Object::key)
+            .find(|other| other.name == key.name);
+        let hint = other.map(|other| {
+            format!(
+                "Another namespace has a Service of that name: {}.{}",
+                other.name, other.namespace
+            )
+        });
+        self.why.absent(key).seen(hint.unwrap_or_default())
     }
 
     /// A failed connection to a port that the Service does not have.
