@@ -72,6 +72,7 @@ pub(crate) fn large(pods: u32) -> Vec<Row> {
 
 fn measure(mut cluster: Cluster, nodes: u64) -> Vec<Row> {
     let admin = [cluster.identity_of(0)];
+    cluster.server.kill();
     cluster.restart_server();
     load::drive(&admin, 64, Until::Sent(nodes), 201, crate::schedule::node);
     wait::until("all pods are bound", Duration::from_secs(900), || {
@@ -93,6 +94,7 @@ fn measure(mut cluster: Cluster, nodes: u64) -> Vec<Row> {
         skiff::run(Command::new("curl").args(["-s", "-d", &code, &format!("{origin}/login")])).ok();
     let [mut plans, mut pages] = [Vec::new(), Vec::new()];
     for _ in 0..3 {
+        cluster.server.kill();
         cluster.restart_server();
         let ready = json!({"status": {"conditions": [{"type": "Ready", "status": "True"}]}});
         load::drive(&admin, 64, Until::Sent(nodes), 200, move |number| {
