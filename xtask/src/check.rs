@@ -64,8 +64,7 @@ fn javascript() -> Done {
     tools::installed("tsc", "node-typescript")?;
     tools::installed("eslint", "eslint")?;
     run(&mut command("tsc", ["--project", "cli/ui"]))?;
-    run(&mut command(
-        "eslint",
-        ["--format", "unix", "cli/ui/assets"],
-    ))
+    let mut eslint = command("eslint", ["--format", "unix", "cli/ui/assets"]);
+    // Only Debian's own build of Node.js searches the directories of Debian's modules.
+    run(eslint.env("NODE_PATH", "/usr/share/nodejs:/usr/lib/nodejs"))
 }
