@@ -8,6 +8,7 @@ use std::time::Duration;
 use axum::body::to_bytes;
 use futures_util::future::join_all;
 use skiff_api::grace::PING_TIMEOUT;
+use skiff_api::{Kind, Object};
 use skiff_engine::controllers::{GraceMonitor, Pings};
 use skiff_store::Store;
 use tokio::time::timeout;
@@ -28,6 +29,14 @@ pub(super) async fn run(store: Store, nodes: Nodes) {
     let mut monitor = GraceMonitor::default();
     loop {
         ticker.tick().await;
+        if !store
+            .state()
+            .list(Kind::Node, None)
+            .any(Object::has_stop_notice)
+        {
+            monitor = GraceMonitor::default();
+            continue;
+        }
         let heartbeats = heartbeats_since(nodes.heartbeats(), since);
         let (rounds, mut writes) = monitor.reconcile(&store.state(), &heartbeats, now());
         let replies = join_all(rounds.iter().map(|round| ping_all(&nodes, &round.requests))).await;

@@ -234,6 +234,20 @@ impl Object {
         self.data.extra.has_balancer
     }
 
+    /// Whether the object is a Node with any of the annotations about a stopping or stopped agent.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_stop_notice(&self) -> bool {
+        self.data.extra.has_stop_notice
+    }
+
+    /// Whether the object is a Node whose `Ready` condition says that its heartbeats are missing.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_reported_unreachable(&self) -> bool {
+        self.data.extra.is_reported_unreachable
+    }
+
     /// The parsed summary, if the object is a Node.
     #[must_use]
     pub fn node(&self) -> Option<&NodeView> {

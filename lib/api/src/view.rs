@@ -230,7 +230,11 @@ impl Meta {
             generation: meta["generation"].as_i64().unwrap_or(0),
             created: time(&meta["creationTimestamp"]).unwrap_or_default(),
             labels: Labels::from_json(meta.get("labels")),
-            owners: items(&meta["ownerReferences"]).map(Owner::read).collect(),
+            // From a slice, so that the vector has no spare capacity.
+            owners: crate::json::items(meta, "/ownerReferences")
+                .iter()
+                .map(Owner::read)
+                .collect(),
             finalizers: items(&meta["finalizers"])
                 .filter_map(Value::as_str)
                 .map(Into::into)

@@ -12,6 +12,8 @@ use crate::time::Millis;
 pub(crate) struct Extra {
     pub(crate) last_exit: Option<Millis>,
     pub(crate) has_balancer: bool,
+    pub(crate) has_stop_notice: bool,
+    pub(crate) is_reported_unreachable: bool,
 }
 
 impl Extra {
@@ -19,6 +21,8 @@ impl Extra {
         Self {
             last_exit: (kind == Kind::Pod).then(|| last_exit(object)).flatten(),
             has_balancer: kind == Kind::Service && has_balancer(object),
+            has_stop_notice: kind == Kind::Node && has_stop_notice(object),
+            is_reported_unreachable: kind == Kind::Node && is_reported_unreachable(object),
         }
     }
 }
@@ -31,6 +35,22 @@ fn last_exit(pod: &Value) -> Option<Millis> {
     let of_init = exits("initContainerStatuses").filter(|exit| exit["reason"] != "Completed");
     let all = of_init.chain(exits("containerStatuses"));
     all.filter_map(|exit| time(&exit["finishedAt"])).max()
+}
+
+fn has_stop_notice(node: &Value) -> bool {
+    let annotations = field(node, "metadata", "annotations");
+    [
+        super::BACK_WITHIN,
+        crate::grace::STOPPING,
+        crate::grace::PROBES,
+    ]
+    .iter()
+    .any(|name| annotations.get(name).is_some())
+}
+
+fn is_reported_unreachable(node: &Value) -> bool {
+    let reason = super::condition(node, "Ready").map(|ready| text(&ready["reason"]));
+    matches!(reason, Some("NodeStatusUnknown" | "NodeStatusNeverUpdated"))
 }
 
 fn has_balancer(service: &Value) -> bool {

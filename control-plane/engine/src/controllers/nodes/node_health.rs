@@ -19,7 +19,7 @@ mod tests;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use skiff_api::{Kind, Millis, Object, json};
+use skiff_api::{Effect, Kind, Millis, Object, Taint, UNREACHABLE, json};
 
 use self::mass_failure::NodeFailures;
 use crate::controllers::Reconciliation;
@@ -127,13 +127,14 @@ pub fn node_health(
         if is_healthy(node, silence) {
             continue;
         }
-        let updated = update_node(state, node, silence, stamper, &mut result);
+        let updated = unchanged(node, silence)
+            .unwrap_or_else(|| update_node(state, node, silence, stamper, &mut result));
         if let Some(since) = updated.since {
             failures.since.insert(node.key().name.clone(), since);
         }
         nodes.push(updated);
     }
-    failures.now = stamper.at();
+    failures.complete(stamper.at());
     let evicted = eviction::reconcile(state, &nodes, &failures, stamper, &mut result);
     lost::reconcile(state, &nodes, &failures, &evicted, &mut result);
     result
@@ -148,6 +149,28 @@ fn is_healthy(node: &Object, silence: Duration) -> bool {
             && !view.unschedulable
             && view.taints.is_empty()
             && view.back_within.is_none()
+    })
+}
+
+/// A fast path for a tainted or unreachable node whose condition and taints are already right. Parsing each such node
+/// four times a second would cost a core for every 5,000.
+fn unchanged(node: &Object, silence: Duration) -> Option<UpdatedNode> {
+    let view = node.node().filter(|_| !node.has_stop_notice())?;
+    let (health, since) = if silence < UNREACHABLE_AFTER {
+        view.ready.then_some((Health::Ready, None))?
+    } else {
+        let is_first =
+            |taint: &&Taint| &*taint.key == UNREACHABLE && taint.effect == Effect::NoSchedule;
+        let since = view.taints.iter().find(is_first)?.added?;
+        node.is_reported_unreachable()
+            .then_some((Health::Unreachable, Some(since)))?
+    };
+    taints::are_set(view, since.is_some()).then(|| UpdatedNode {
+        node: node.clone(),
+        health,
+        heartbeat_age: silence,
+        since,
+        grace: None,
     })
 }
 

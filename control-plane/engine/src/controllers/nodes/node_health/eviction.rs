@@ -22,6 +22,8 @@ use crate::state::stamp::Stamper;
 /// The maximum number of evictions per second across all nodes, so that a mistake cannot empty a large cluster at once.
 const RATE: usize = 200;
 const SECOND: Duration = Duration::from_secs(1);
+/// The number of nodes that get an Event about paused evictions. Each pass looks those Events up.
+const PAUSE_REPORTS_MAX: usize = 20;
 
 /// Evicts the pods whose tolerations have expired from the given nodes. The nodes' taints must already be up to date.
 /// Returns the evicted pods.
@@ -35,6 +37,7 @@ pub(super) fn reconcile(
     let mut evicted = BTreeSet::new();
     // How many more evictions the rate limit allows in the current second. Computed on first use.
     let mut budget = None;
+    let mut reports = 0;
     for updated in nodes {
         let name = &updated.node.key().name;
         let suspicion = failures
@@ -43,9 +46,11 @@ pub(super) fn reconcile(
         // Report that evictions are paused only if this node has pods that would be evicted. This excludes joining
         // nodes, which have no pods, and nodes whose agent has just restarted, which have no `NoExecute` taint.
         if let Some(group) = suspicion.filter(FailureGroup::is_certain)
+            && reports < PAUSE_REPORTS_MAX
             && !no_execute_taints(&updated.node, false).is_empty()
             && state.pods_on(name).any(is_running)
         {
+            reports += 1;
             report_paused(state, &updated.node, group, stamper, result);
         }
         // Failed pings from other nodes can end this node's restart grace period early, but must never cause an

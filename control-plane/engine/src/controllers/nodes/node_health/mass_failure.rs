@@ -24,6 +24,8 @@ pub(super) struct NodeFailures {
     pub(super) late: BTreeSet<Arc<str>>,
     /// The time of this pass.
     pub(super) now: Millis,
+    /// The values of `since`, sorted.
+    times: Vec<Millis>,
 }
 
 /// How many nodes failed together with a given node, and how many were healthy before that.
@@ -52,26 +54,31 @@ impl FailureGroup {
 impl NodeFailures {
     /// Whether every node has failed or is late.
     pub(super) fn affects_all_nodes(&self) -> bool {
-        self.since.len() + self.only_late() >= self.nodes
+        self.since.len() + self.late.len() >= self.nodes
     }
 
-    /// The number of nodes that are late but have not failed.
-    fn only_late(&self) -> usize {
-        let late = self.late.iter();
-        late.filter(|node| !self.since.contains_key(*node)).count()
+    /// Prepares the queries, once all nodes have been added.
+    pub(super) fn complete(&mut self, now: Millis) {
+        self.now = now;
+        self.late.retain(|node| !self.since.contains_key(node));
+        self.times = self.since.values().copied().collect();
+        self.times.sort_unstable();
     }
 
     /// The group of nodes that failed together with `node`; `None` if `node` has not failed.
     pub(super) fn failure_group(&self, node: &str) -> Option<FailureGroup> {
         let since = *self.since.get(node)?;
         let window_end = |start: Millis| start.after(CORRELATION_WINDOW);
-        let times = || self.since.values();
-        let earlier = times().filter(|other| window_end(**other) < since).count();
-        let later = times().filter(|other| window_end(since) < **other).count();
+        let earlier = self
+            .times
+            .partition_point(|other| window_end(*other) < since);
+        let not_later = self
+            .times
+            .partition_point(|other| *other <= window_end(since));
         let is_recent = self.now <= window_end(since);
         Some(FailureGroup {
-            failed: self.since.len() - earlier - later,
-            late: if is_recent { self.only_late() } else { 0 },
+            failed: not_later - earlier,
+            late: if is_recent { self.late.len() } else { 0 },
             healthy_before: self.nodes - earlier,
             since,
         })
@@ -108,12 +115,13 @@ mod tests {
         for (name, nodes, seconds, late, expected) in cases {
             let since = seconds.iter().enumerate();
             let since = since.map(|(n, s)| (format!("n{n}").into(), Millis(s * 1000)));
-            let fallen = NodeFailures {
+            let mut fallen = NodeFailures {
                 nodes,
                 since: since.collect(),
                 late: (0..late).map(|n| format!("late{n}").into()).collect(),
                 ..NodeFailures::default()
             };
+            fallen.complete(Millis(0));
             let company = fallen.failure_group("n0").unwrap();
             assert_eq!(company.is_suspicious(), expected, "{name}: {company:?}");
         }

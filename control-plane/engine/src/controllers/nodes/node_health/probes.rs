@@ -19,7 +19,6 @@ use skiff_api::{Kind, Millis, Object};
 
 use super::eviction::is_running;
 use super::{Heartbeats, UNREACHABLE_AFTER, restart_grace};
-use crate::object::references::mentions;
 use crate::policy::network::Range;
 use crate::state::stamp::digest;
 use crate::{Draft, State, Write};
@@ -102,7 +101,7 @@ impl GraceMonitor {
         let mut live = None;
         for node in state.list(Kind::Node, None) {
             let is_stopped = node.node().is_some_and(|view| view.back_within.is_some());
-            if !is_stopped && !mentions(node, STOPPING) && !mentions(node, PROBES) {
+            if !node.has_stop_notice() {
                 continue;
             }
             let mut draft = Draft::of(node);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use skiff_api::{DISK_PRESSURE, Effect, Key, Kind, Millis, NOT_READY, UNREACHABLE};
+use skiff_api::{DISK_PRESSURE, Effect, Key, Kind, Millis, NOT_READY, NodeView, UNREACHABLE};
 
 use super::{Health, STRANDED_TIMEOUT, UNREADY_TIMEOUT};
 use crate::object::condition;
@@ -12,6 +12,8 @@ use crate::state::draft::Draft;
 
 const CORDONED: &str = "node.kubernetes.io/unschedulable";
 
+/// The keys of the taints that this controller sets and removes.
+const MANAGED: [&str; 4] = [NOT_READY, UNREACHABLE, CORDONED, DISK_PRESSURE];
 /// The Node annotation that records when the node last recovered from being not ready or unreachable.
 const HEALTHY_SINCE: &str = "skiff.io/well-since";
 
@@ -82,11 +84,7 @@ pub(super) fn set(node: &mut Draft, health: Health, now: Millis) -> Option<Milli
     }
     let mut wanted: Vec<(&str, Effect)> = effects.iter().map(|effect| (key, *effect)).collect();
     wanted.extend(cordon_and_disk_taints(node));
-    let ours = |taint: &Value| {
-        [NOT_READY, UNREACHABLE, CORDONED, DISK_PRESSURE]
-            .iter()
-            .any(|key| taint["key"] == *key)
-    };
+    let ours = |taint: &Value| MANAGED.iter().any(|key| taint["key"] == *key);
     let wants = |taint: &Value| wanted.iter().any(|(key, effect)| is(taint, key, *effect));
     let kept = old
         .iter()
@@ -105,6 +103,26 @@ pub(super) fn set(node: &mut Draft, health: Health, now: Millis) -> Option<Milli
         node.value["spec"]["taints"] = new.into();
     }
     since
+}
+
+/// Whether a ready or unreachable node has exactly the taints that [`set`] would give it.
+pub(super) fn are_set(node: &NodeView, is_unreachable: bool) -> bool {
+    let all = [
+        (UNREACHABLE, Effect::NoSchedule, is_unreachable),
+        (UNREACHABLE, Effect::NoExecute, is_unreachable),
+        (CORDONED, Effect::NoSchedule, node.unschedulable),
+        (DISK_PRESSURE, Effect::NoSchedule, node.disk_pressure),
+    ];
+    let wanted = || all.iter().filter(|(.., holds)| *holds);
+    let ours = || {
+        node.taints
+            .iter()
+            .filter(|taint| MANAGED.contains(&&*taint.key))
+    };
+    wanted().count() == ours().count()
+        && wanted().all(|(key, effect, _)| {
+            ours().any(|taint| *taint.key == **key && taint.effect == *effect)
+        })
 }
 
 /// The taints for a cordon and for disk pressure, where they apply.
