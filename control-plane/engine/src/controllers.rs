@@ -115,6 +115,7 @@ pub fn controllers() -> Vec<Controller> {
         cluster::definition::CONTROLLER,
         nodes::pod_gc::CONTROLLER,
         cluster::events::CONTROLLER,
+        cluster::event_limit::CONTROLLER,
         network::node_cidr::CONTROLLER,
         nodes::rebalance::CONTROLLER,
         storage::volume::CONTROLLER,

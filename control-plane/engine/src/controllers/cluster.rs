@@ -3,6 +3,7 @@
 pub(crate) mod aggregation;
 pub mod api_service;
 pub(crate) mod definition;
+pub(crate) mod event_limit;
 pub(crate) mod events;
 pub(crate) mod garbage;
 pub(crate) mod namespace;
