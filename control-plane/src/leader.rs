@@ -8,7 +8,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use skiff_api::Key;
 use skiff_engine::controllers::network::addresses::Problems;
@@ -25,7 +25,7 @@ use crate::nodes::Nodes;
 use crate::nodes::network::canary::Canaries;
 use crate::nodes::network::gateways::Gateways;
 use crate::telemetry;
-use crate::util::stamper;
+use crate::util::{scan, stamper};
 
 pub(crate) mod acme;
 mod adapters;
@@ -128,6 +128,7 @@ fn start(
             webhooks: Arc::clone(&webhooks),
             reviews: JoinSet::new(),
             under_review: BTreeSet::new(),
+            rest: None,
         };
         let stop = stop.clone();
         loops.spawn(async move { stop.run_until_cancelled(runner.run()).await.unwrap_or(()) });
@@ -176,12 +177,16 @@ fn start(
 async fn wake(store: Store, hub: WatchHub, queues: Vec<(Controller, Arc<Queue>)>) {
     loop {
         let state = store.state();
-        for (controller, queue) in &queues {
-            queue.add((controller.resync)(&state));
-        }
-        let Ok(mut watch) = hub.watch(Interest::All, state.revision()) else {
+        let Ok(mut watch) = hub.follow(Interest::All, state.revision()) else {
             continue;
         };
+        scan(&state, || {
+            for (controller, queue) in &queues {
+                queue.add((controller.resync)(&state));
+            }
+        });
+        // The snapshot would keep replaced objects in memory until the next resync.
+        drop(state);
         let resync = tokio::time::sleep(RESYNC);
         tokio::pin!(resync);
         loop {
@@ -198,6 +203,10 @@ async fn wake(store: Store, hub: WatchHub, queues: Vec<(Controller, Arc<Queue>)>
     }
 }
 
+/// After a pass this slow, a controller without a backlog pauses for as long as the pass took. Otherwise it would read
+/// all pods of a large workload again for each one that changes.
+const SLOW_PASS: Duration = Duration::from_millis(1);
+
 /// Runs one controller over its queue of keys.
 struct Runner {
     store: Store,
@@ -208,6 +217,8 @@ struct Runner {
     reviews: JoinSet<Key>,
     /// The keys in `reviews`. Each is reconciled again when its review finishes.
     under_review: BTreeSet<Key>,
+    /// The pause before the next pass.
+    rest: Option<Duration>,
 }
 
 impl Runner {
@@ -219,6 +230,9 @@ impl Runner {
                     let (began, objects) = (Instant::now(), keys.len());
                     self.pass(keys).await;
                     telemetry::record_pass(self.controller.name, objects, began.elapsed());
+                    if let Some(rest) = self.rest.take() {
+                        tokio::time::sleep(rest).await;
+                    }
                 }
                 Some(ended) = self.reviews.join_next() => {
                     // The review task panicked: exit, so that all loops restart.
@@ -240,7 +254,11 @@ impl Runner {
                 .for_each(|key| self.queue.add_in(key, RETRY));
         };
         let state = self.store.state();
-        let mut pass = Pass::run(&self.controller, &state, keys, &mut stamper());
+        let (began, is_full) = (Instant::now(), keys.len() == BATCH);
+        let mut pass = scan(&state, || {
+            Pass::run(&self.controller, &state, keys, &mut stamper())
+        });
+        self.rest = Some(began.elapsed()).filter(|took| !is_full && *took >= SLOW_PASS);
         for (set, writes) in std::mem::take(&mut pass.for_review) {
             self.under_review.insert(set.clone());
             let pending = reviews::PendingReview {

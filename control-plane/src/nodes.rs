@@ -210,10 +210,15 @@ impl Nodes {
             // A disconnected agent has exited, so its replacement may take over at once.
             other.id != beat.agent_id && other.sender.is_some() && other.heartbeat.elapsed() < ALIVE
         };
-        if agents.get(node).is_some_and(taken) {
+        let mut known = agents.get_mut(node);
+        if known.as_deref().is_some_and(taken) {
             return Err(TunnelError::Taken);
         }
-        let before = agents.get(node).and_then(|agent| agent.applied);
+        let before = known.as_ref().and_then(|agent| agent.applied);
+        let same = known
+            .as_mut()
+            .filter(|agent| agent.connection == connection);
+        let link = same.and_then(|agent| agent.sender.take());
         let applied = beat.applied.map(Revision).or(before);
         let agent = Agent {
             applied,
@@ -222,9 +227,12 @@ impl Nodes {
             heartbeat: Instant::now(),
             heartbeat_at: now(),
             connection,
-            sender: Some(sender.clone()),
+            sender: link.or_else(|| Some(sender.clone())),
         };
-        agents.insert(node.to_owned(), agent);
+        match known {
+            Some(known) => *known = agent,
+            None => drop(agents.insert(node.to_owned(), agent)),
+        }
         if applied != before {
             self.0.applied.send_replace(());
         }
@@ -258,6 +266,11 @@ impl Nodes {
             .iter()
             .map(|(node, agent)| (node.clone(), agent.heartbeat.duration_since(started)));
         lock(&self.0.pauses).heartbeats(started.elapsed(), heard)
+    }
+
+    /// The number of nodes that have sent a heartbeat to this server.
+    pub(crate) fn count(&self) -> u32 {
+        u32::try_from(self.lock().len()).unwrap_or(u32::MAX)
     }
 
     /// When each node sent its last heartbeat, on its own clock.

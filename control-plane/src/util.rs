@@ -7,7 +7,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
 use skiff_api::Millis;
-use skiff_engine::Stamper;
+use skiff_engine::{Stamper, State};
+use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::time::{Interval, MissedTickBehavior};
 
 /// The current wall-clock time.
@@ -42,4 +43,15 @@ pub(crate) fn secret_bytes(secret: &Value, key: &str) -> Option<Vec<u8>> {
 /// Like [`secret_bytes`], for a value that must be UTF-8.
 pub(crate) fn secret_text(secret: &Value, key: &str) -> Option<String> {
     String::from_utf8(secret_bytes(secret, key)?).ok()
+}
+
+/// Runs work whose time grows with the cluster. In a large one, another thread takes over this thread's other tasks,
+/// so that heartbeats and Raft messages do not wait.
+pub(crate) fn scan<T>(state: &State, work: impl FnOnce() -> T) -> T {
+    /// Reading this many objects takes some milliseconds.
+    const LARGE: usize = 10_000;
+    if state.len() < LARGE || Handle::current().runtime_flavor() == RuntimeFlavor::CurrentThread {
+        return work();
+    }
+    tokio::task::block_in_place(work)
 }

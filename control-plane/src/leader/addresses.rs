@@ -66,8 +66,10 @@ async fn until_in_use(store: &Store, hub: &WatchHub) {
             continue;
         };
         while let Some(change) = watch.next().await {
-            let kind = change.now.as_ref().map(|object| object.kind());
-            if kind == Some(Kind::Service) || kind == Some(Kind::ConfigMap) {
+            let key = change.key();
+            if key.kind == Kind::Service
+                || (key.kind == Kind::ConfigMap && &*key.namespace == "kube-system")
+            {
                 break;
             }
         }

@@ -9,12 +9,15 @@ use skiff_store::Store;
 use skiff_store::watch::{Interest, Watch, WatchHub};
 
 use super::{RETRY, propose};
-use crate::util::stamper;
+use crate::util::{scan, stamper};
 
 /// Runs the loop until the future is dropped.
 pub(super) async fn run(store: Store, hub: WatchHub) {
     loop {
-        if let Some(scheduler) = Scheduler::begin(&hub, &store.state()) {
+        let state = store.state();
+        let scheduler = scan(&state, || Scheduler::begin(&hub, &state));
+        drop(state);
+        if let Some(scheduler) = scheduler {
             scheduler.run(&store).await;
         }
         tokio::time::sleep(RETRY).await;
@@ -33,7 +36,7 @@ impl Scheduler {
     /// Builds the view from `state`; `None` if the hub no longer has the changes since that revision.
     #[must_use]
     pub fn begin(hub: &WatchHub, state: &State) -> Option<Self> {
-        let watch = |kind| hub.watch(Interest::Kind(kind), state.revision()).ok();
+        let watch = |kind| hub.follow(Interest::Kind(kind), state.revision()).ok();
         Some(Self {
             watches: KINDS.into_iter().map(watch).collect::<Option<_>>()?,
             cluster: Cluster::read(state),

@@ -26,6 +26,8 @@ const INTERVAL: Duration = Duration::from_secs(15);
 const SAMPLES_MAX: u32 = 960;
 /// With 16 bytes for each sample, all series take at most 33 MB. Further objects get no chart.
 const SERIES_MAX: usize = 2000;
+/// Nodes that are asked together. It bounds the memory of their responses.
+const NODES_AT_ONCE: usize = 100;
 
 /// Seconds since 1970, then either millicores, KiB and 0, or requests, errors and their mean latency in microseconds.
 type Sample = [u32; 4];
@@ -47,11 +49,23 @@ pub(super) async fn run(store: Store, reports: LiveReports) {
     loop {
         ticks.tick().await;
         let (state, traffic) = (store.state(), reports.gateways.take_totals());
-        let nodes = state
-            .list(Kind::Node, None)
-            .map(|node| node.key().name.clone())
+        let nodes = Vec::from_iter(
+            state
+                .list(Kind::Node, None)
+                .map(|node| node.key().name.clone()),
+        );
+        let mut sums = BTreeMap::new();
+        for some in nodes.chunks(NODES_AT_ONCE) {
+            let measured = reports
+                .nodes
+                .measure(some.iter().cloned().collect(), Caller::Server)
+                .await;
+            add_usage(&mut sums, &state, some, &measured);
+        }
+        let mut values: BTreeMap<Subject, [u64; 3]> = sums
+            .into_iter()
+            .map(|(subject, (cpu, memory))| (subject, [cpu.div_ceil(1_000_000), memory >> 10, 0]))
             .collect();
-        let mut values = sums(&state, &reports.nodes.measure(nodes, Caller::Server).await);
         values.extend(traffic.map(|[requests, errors, micros]| {
             (
                 Subject::Gateways,
@@ -64,8 +78,13 @@ pub(super) async fn run(store: Store, reports: LiveReports) {
     }
 }
 
-fn sums(state: &State, measured: &Measured) -> BTreeMap<Subject, [u64; 3]> {
-    let mut all: BTreeMap<Subject, (u64, u64)> = BTreeMap::new();
+/// Adds the nanocores and bytes of some nodes and their pods.
+fn add_usage(
+    all: &mut BTreeMap<Subject, (u64, u64)>,
+    state: &State,
+    nodes: &[Arc<str>],
+    measured: &Measured,
+) {
     let mut add = |subjects: [Subject; 2], usage: &Usage| {
         for subject in subjects {
             let (cpu, memory) = all.entry(subject).or_default();
@@ -75,15 +94,18 @@ fn sums(state: &State, measured: &Measured) -> BTreeMap<Subject, [u64; 3]> {
             );
         }
     };
-    for node in state.list(Kind::Node, None) {
-        if let Some((usage, _)) = measured.node(&node.key().name) {
+    for node in nodes {
+        if let Some((usage, _)) = measured.node(node) {
             add(
-                [Subject::Cluster, Subject::Object(node.key().clone())],
+                [
+                    Subject::Cluster,
+                    Subject::Object(Key::cluster(Kind::Node, node)),
+                ],
                 &usage,
             );
         }
     }
-    for pod in state.list(Kind::Pod, None) {
+    for pod in nodes.iter().flat_map(|node| state.pods_on(node)) {
         for usage in measured
             .pod(pod)
             .into_iter()
@@ -99,9 +121,6 @@ fn sums(state: &State, measured: &Measured) -> BTreeMap<Subject, [u64; 3]> {
             );
         }
     }
-    all.into_iter()
-        .map(|(subject, (cpu, memory))| (subject, [cpu.div_ceil(1_000_000), memory >> 10, 0]))
-        .collect()
 }
 
 impl UsageHistory {

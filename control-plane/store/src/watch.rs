@@ -46,6 +46,9 @@ pub struct WatchHub(Arc<Mutex<Inner>>);
 struct Inner {
     history: History,
     latest: Revision,
+    /// The revision of each kind's last change. Kinds without an entry have not changed since `started`.
+    changed: BTreeMap<Kind, Revision>,
+    started: Revision,
     next_id: u64,
     watchers: BTreeMap<Interest, BTreeMap<u64, Watcher>>,
     /// Bytes of changes published since the last check for slow readers.
@@ -68,6 +71,8 @@ impl WatchHub {
         Self(Arc::new(Mutex::new(Inner {
             history: History::new(start, bytes_max),
             latest: start,
+            changed: BTreeMap::new(),
+            started: start,
             next_id: 0,
             watchers: BTreeMap::new(),
             bytes: 0,
@@ -78,6 +83,7 @@ impl WatchHub {
     pub fn begin_at(&self, revision: Revision) {
         let mut inner = self.lock();
         inner.history.begin_at(revision);
+        inner.started = inner.started.max(revision);
         inner.latest = inner.latest.max(revision);
     }
 
@@ -94,6 +100,8 @@ impl WatchHub {
     fn restart_at(&self, revision: Revision) {
         let mut inner = self.lock();
         inner.history.restart_at(revision);
+        inner.changed.clear();
+        inner.started = revision;
         inner.latest = revision;
         inner.watchers.clear();
     }
@@ -102,6 +110,10 @@ impl WatchHub {
     pub fn publish(&self, changes: &[Change]) {
         let mut inner = self.lock();
         for change in changes {
+            if inner.changed.is_empty() {
+                inner.started = Revision(change.revision.0.saturating_sub(1));
+            }
+            inner.changed.insert(change.key().kind, change.revision);
             inner.latest = change.revision;
             inner.bytes += weight(change);
             inner.history.push(change.clone());
@@ -126,10 +138,32 @@ impl WatchHub {
     /// # Errors
     /// [`Expired`] if the history no longer reaches back that far.
     pub fn watch(&self, interest: Interest, from: Revision) -> Result<Watch, Expired> {
-        let (sender, receiver) = mpsc::channel(BEHIND_MAX);
+        self.subscribe(interest, from, BEHIND_MAX)
+    }
+
+    /// Like [`Self::watch`], but the reader may fall as far behind as the history reaches. For the server's own loops,
+    /// which would have to read the whole state again.
+    ///
+    /// # Errors
+    /// As for [`Self::watch`].
+    pub fn follow(&self, interest: Interest, from: Revision) -> Result<Watch, Expired> {
+        self.subscribe(interest, from, tokio::sync::Semaphore::MAX_PERMITS)
+    }
+
+    fn subscribe(
+        &self,
+        interest: Interest,
+        from: Revision,
+        behind_max: usize,
+    ) -> Result<Watch, Expired> {
+        let (sender, receiver) = mpsc::channel(behind_max);
         let read = Arc::new(AtomicU64::new(from.0));
         let mut inner = self.lock();
-        let recent = inner.history.since(from)?;
+        // If the kind has not changed, the watch needs no history, however busy other kinds have been.
+        let is_current = from >= inner.last_change(&interest);
+        let recent = inner
+            .history
+            .since(if is_current { inner.latest } else { from })?;
         let (id, latest) = (inner.next_id, inner.latest);
         inner.next_id += 1;
         let watcher = Watcher {
@@ -163,6 +197,17 @@ impl WatchHub {
 }
 
 impl Inner {
+    /// A revision after which nothing of interest has changed.
+    fn last_change(&self, interest: &Interest) -> Revision {
+        let kind = match interest {
+            Interest::All => return self.latest,
+            Interest::Kind(kind) | Interest::Namespace(kind, _) => *kind,
+            Interest::Object(key) => key.kind,
+            Interest::Node(_) => Kind::Pod,
+        };
+        self.changed.get(&kind).copied().unwrap_or(self.started)
+    }
+
     fn send(&mut self, interest: &Interest, change: &Change) {
         let Some(watchers) = self.watchers.get_mut(interest) else {
             return;
@@ -486,5 +531,27 @@ mod tests {
             watch.receiver.try_recv(),
             Err(mpsc::error::TryRecvError::Disconnected)
         ));
+    }
+
+    #[test]
+    fn a_watch_of_an_unchanged_kind_outlives_the_history() {
+        let (hub, mut state) = (
+            WatchHub::new(Revision(0), 1),
+            State::restore(Revision(5), []),
+        );
+        apply(
+            &hub,
+            &mut state,
+            vec![Write::create(pod("a", "")), Write::create(pod("b", ""))],
+        );
+        let resumes = |kind, from| hub.watch(Interest::Kind(kind), Revision(from)).is_ok();
+        assert!(resumes(Kind::Node, 5) && resumes(Kind::Pod, 7));
+        assert!(!resumes(Kind::Pod, 6), "a pod's change is lost");
+        assert!(
+            !resumes(Kind::Node, 4),
+            "the hub does not know what came before it"
+        );
+        hub.restart_at(Revision(20));
+        assert!(!resumes(Kind::Node, 7) && !resumes(Kind::Pod, 7));
     }
 }

@@ -35,6 +35,8 @@ const WAIT_DEFAULT: Duration = Duration::from_secs(2);
 const WAIT_MAX: Duration = Duration::from_secs(10);
 /// Polling interval for noticing that a lagging node has become unreachable and need not be waited for.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// The least time between checks, for each node: 50 ms with 5,000.
+const PAUSE_PER_NODE: Duration = Duration::from_micros(10);
 /// Maximum size of another server's response.
 const RESPONSE_BYTES_MAX: usize = 64 << 10;
 
@@ -133,6 +135,9 @@ impl Applied {
                 return lagging;
             }
             let next_check = until.min(now + POLL_INTERVAL);
+            // Each check reads all nodes, so do not check for each one that reports.
+            tokio::time::sleep_until(next_check.min(now + PAUSE_PER_NODE * self.0.nodes.count()))
+                .await;
             // Check again after either a change or the timeout.
             drop(timeout_at(next_check, changes.changed()).await);
         }

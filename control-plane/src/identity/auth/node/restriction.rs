@@ -59,6 +59,7 @@ pub(super) fn size(node: &str, new: &Object) -> Allowed {
     let (bytes, most) = match new.kind() {
         Kind::Event => (whole, EVENT_MAX),
         Kind::Node if whole > NODE_MAX => (whole, NODE_MAX),
+        _ if whole <= STATUS_MAX => return Ok(()),
         _ => {
             let status = part(&new.to_value(), "status").to_string();
             (status.len(), STATUS_MAX)
@@ -107,7 +108,11 @@ pub(super) fn wireguard_key(node: &str, old: &Object, new: &Object, state: &Stat
     if key.is_empty() || key == of(old) {
         return Ok(());
     }
-    let mut others = state.list(Kind::Node, None);
+    // Parse only the Nodes whose JSON has the key somewhere.
+    let quoted = Value::from(key.as_str()).to_string();
+    let has_key =
+        |other: &&Object| str::from_utf8(other.body()).is_ok_and(|body| body.contains(&quoted));
+    let mut others = state.list(Kind::Node, None).filter(has_key);
     let holder = others.find(|other| other.key().name.as_ref() != node && of(other) == key);
     holder.map_or(Ok(()), |holder| {
         let holder = &holder.key().name;
