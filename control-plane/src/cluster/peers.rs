@@ -12,6 +12,7 @@
 //! | `frame` | length-prefixed framing of streams |
 //! | `snapshots`, `assemblies` | sending and receiving snapshots |
 //! | `accept` | the server side of a connection |
+//! | `thread` | the thread on which Raft messages travel |
 //! | `group` | the interface to the store |
 
 use std::collections::BTreeMap;
@@ -24,8 +25,8 @@ use http::header::HeaderName;
 use http::{Request, Uri};
 use raft::eraftpb::{Message, MessageType};
 use skiff_store::raft::Outbound;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::{net::TcpStream, runtime::Handle};
 use tokio_rustls::TlsConnector;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -49,6 +50,7 @@ mod membership;
 mod message;
 mod queue;
 mod snapshots;
+mod thread;
 pub(crate) mod tls;
 
 #[cfg(test)]
@@ -157,16 +159,20 @@ impl Peers {
 
     /// Serves a connection from another server until it closes, the `over` future completes, or [`Peers::stop`] is
     /// called. The caller must have checked that server's certificate. Forwarded requests go to `handler`.
-    pub(crate) fn serve<S>(
+    pub(crate) fn serve(
         &self,
-        stream: S,
+        mut stream: tokio_rustls::server::TlsStream<TcpStream>,
         handler: Handler,
         over: impl Future<Output = ()> + Send + 'static,
-    ) where
-        S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    {
-        let accepted = self.0.clone().accept(stream, handler, over);
-        self.0.tasks.spawn(accepted);
+    ) {
+        if let Err(error) = thread::adopt(stream.get_mut().0) {
+            return tracing::warn!(%error, "cannot take over a Raft connection");
+        }
+        let accepted = self
+            .0
+            .clone()
+            .accept(stream, (handler, Handle::current()), over);
+        self.0.tasks.spawn_on(accepted, &thread::runtime());
     }
 
     /// Sends a client's request to another member and returns the response.
@@ -280,12 +286,14 @@ impl Inner {
                 stop: self.stop.child_token(),
             });
             links.insert(member, link.clone());
-            let (both, group, sending) = (link.clone(), group.clone(), self.sending.clone());
-            self.tasks.spawn(async move {
-                let (messages, snapshots) =
-                    (both.run(&*group), both.run_snapshots(&*group, &sending));
-                tokio::join!(messages, snapshots);
-            });
+            let (same_link, same_group) = (link.clone(), group.clone());
+            self.tasks.spawn_on(
+                async move { same_link.run(&*same_group).await },
+                &thread::runtime(),
+            );
+            let (group, sending) = (group.clone(), self.sending.clone());
+            self.tasks
+                .spawn(async move { link.run_snapshots(&*group, &sending).await });
         }
     }
 

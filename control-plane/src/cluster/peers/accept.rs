@@ -14,6 +14,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use raft::eraftpb::{Message, MessageType};
 use skiff_util::Chain;
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 use super::assemblies::{SnapshotAssembler, SnapshotId};
@@ -42,10 +43,11 @@ type TextResponse = (StatusCode, String);
 
 impl Inner {
     /// Serves a peer connection until it closes, the `over` future completes, or the transport stops.
+    /// Forwarded requests run on the runtime that comes with their handler.
     pub(super) async fn accept<S>(
         self: Arc<Self>,
         stream: S,
-        handler: Handler,
+        handler: (Handler, Handle),
         over: impl Future<Output = ()>,
     ) where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
@@ -77,7 +79,11 @@ impl Inner {
         }
     }
 
-    async fn handle(self: Arc<Self>, request: Request<Incoming>, handler: Handler) -> Response {
+    async fn handle(
+        self: Arc<Self>,
+        request: Request<Incoming>,
+        (handler, runtime): (Handler, Handle),
+    ) -> Response {
         let from = request.headers().get(MEMBER);
         let Some(from) = from.and_then(|value| value.to_str().ok()?.parse().ok()) else {
             return plain(bad("the skiff-member header is missing or invalid"));
@@ -97,9 +103,14 @@ impl Inner {
             };
         }
         if forwarded {
-            return forward(request.map(Body::new), handler).await;
+            let task = runtime.spawn(forward(request.map(Body::new), handler));
+            let response = tokio_util::task::AbortOnDropHandle::new(task).await;
+            return response.unwrap_or_else(|error| {
+                plain((StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))
+            });
         }
         if (request.method(), request.uri().path()) == (&Method::POST, forwarding::PATH) {
+            let _entered = runtime.enter();
             return forwarding::serve::serve(self, from, request.into_body(), handler);
         }
         let answered = match (request.method(), request.uri().path()) {
