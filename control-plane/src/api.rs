@@ -4,8 +4,8 @@
 //! A single handler routes every request, because the meaning of a path is data (`api::Kind`). It writes only through
 //! `Store::propose`, and never serves objects to a client without an identity.
 //!
-//! - `listener`, `bodies`, `path`, `options`, `request`: reading requests; `encode`, `table`: responses;
-//! - `filter`, `fields`, `pages`: object selection; `list`, `watching`, `socket`, `read`: reads;
+//! - `listener`, `bodies`, `fairness`, `path`, `options`, `request`: reading requests; `encode`, `table`: responses;
+//! - `filter`, `fields`, `pages`: object selection; `list`, `watching`, `socket`, `read`, `routing`: reads;
 //! - `create`, `change`, `apply`, `remove`, `pod`, `write`, `webhooks`, `owner`, `preconditions`, `event_limiter`: writes;
 //! - `journal`, `plan`, `undo`: the past, and forecasts; `denials`: what pods were refused;
 //! - `session`, `proxy`: connections to pods; `metrics`, `prometheus`: resource usage and other metrics;
@@ -25,6 +25,7 @@ pub(crate) mod denials;
 mod discovery;
 mod encode;
 mod event_limiter;
+pub(crate) mod fairness;
 mod fields;
 mod filter;
 pub(crate) mod ingress;
@@ -48,6 +49,7 @@ mod read;
 mod reauthorize;
 mod remove;
 mod request;
+mod routing;
 mod session;
 mod slow_rules;
 mod socket;
@@ -114,6 +116,8 @@ pub struct Api {
     extensions: aggregation::Extensions,
     /// State snapshots kept for paginated lists.
     pages: Pages,
+    /// The changes of Nodes that all agents watch.
+    routing: routing::Feed,
     /// Time and result of the last readiness check. Concurrent probes wait on this lock and share one result: `/readyz`
     /// is unauthenticated and must not use up the store's read capacity.
     ready: tokio::sync::Mutex<Option<(Instant, bool)>>,
@@ -148,6 +152,7 @@ impl Api {
             nodes,
             extensions: aggregation::Extensions::default(),
             pages: Pages::default(),
+            routing: routing::Feed::default(),
             ready: tokio::sync::Mutex::default(),
             heavy: Semaphore::new(HEAVY_CONCURRENCY),
             heavy_reviewed: Semaphore::new(HEAVY_REVIEWED_CONCURRENCY),
@@ -320,6 +325,9 @@ async fn dispatch(call: &Call, body: Body) -> Result<Response, Refused> {
         }
         (Verb::Get, Some(Scale)) => read::scale(call).await,
         (Verb::Get, Some(Log)) => Box::pin(pod::log(call)).await,
+        (Verb::List | Verb::Watch, None) if routing::is_requested(call) => {
+            Box::pin(routing::handle(call)).await
+        }
         (Verb::List, None) => Box::pin(list::handle(call)).await,
         (Verb::Watch, None) => Box::pin(watching::handle(call)).await,
         (Verb::Create, None) => Box::pin(create::handle(call, body)).await,

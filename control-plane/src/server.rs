@@ -35,7 +35,7 @@ mod virtual_ip;
 
 pub use config::{
     AlternativeName, AuditConfig, IngressCheck, JournalLimits, Level, OidcConfig, ServerConfig,
-    parse_virtual_ip,
+    USER_CPU_PERCENT, parse_virtual_ip,
 };
 pub use error::ServerError;
 

@@ -98,6 +98,7 @@ async fn start_server(args: &DevArgs, data_dir: &Path) -> Result<Server, CliErro
         oidc: args.access.oidc(),
         audit: args.access.audit(),
         journal: args.access.journal(),
+        user_cpu_percent: args.access.user_cpu_share,
         taken: ranges::taken(data_dir, Some(&args.docker_host)).await,
         ingress_check: Some(skiff_gateway::route::warnings),
         ..ServerConfig::new(data_dir.to_owned(), args.listen.unwrap_or(LISTEN))

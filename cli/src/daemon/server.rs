@@ -45,6 +45,8 @@ pub(crate) async fn run(args: ServerArgs) -> Result<(), CliError> {
         oidc: args.access.oidc(),
         audit: args.access.audit(),
         journal: args.access.journal(),
+        user_cpu_percent: args.access.user_cpu_share,
+        shares_process: gateway.is_some(),
         ingress_check: Some(skiff_gateway::route::warnings),
         ..ServerConfig::new(args.data_dir, args.listen)
     };

@@ -33,8 +33,8 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Limit on unauthenticated connections: health checks, joining agents, and all connections during the handshake. A
 /// flood of them does not affect authenticated clients.
 const ANONYMOUS_CONNECTIONS_MAX: usize = 2048;
-/// Limit on authenticated connections, including agents. Connections from other servers do not count.
-const AUTHENTICATED_CONNECTIONS_MAX: usize = 10_000;
+/// Limit on authenticated connections, including two for each agent. Connections from other servers do not count.
+const AUTHENTICATED_CONNECTIONS_MAX: usize = 16_000;
 /// Timeouts for idle connections. Most clients close an idle connection after 90 seconds. The server waits longer, so
 /// that it does not close a connection just as the client sends a request.
 const IDLE_TIMEOUTS: IdleTimeouts = IdleTimeouts {
@@ -42,9 +42,9 @@ const IDLE_TIMEOUTS: IdleTimeouts = IdleTimeouts {
     unauthenticated: Duration::from_secs(120),
     authenticated: Duration::from_secs(180),
 };
-/// Percentage of the process's file descriptors that the API port may use. The rest is left for other components in the
-/// process, such as a gateway.
-const SHARE_PERCENT: u64 = 50;
+/// Percentage of the process's file descriptors that the API port may use, without and with a gateway in the process.
+/// The rest is also for connections to webhooks and backup stores.
+const SHARE_PERCENT: (u64, u64) = (80, 50);
 
 /// The handlers for each kind of connection.
 pub(crate) struct ConnectionHandlers {
@@ -58,6 +58,8 @@ pub(crate) struct ConnectionHandlers {
     pub(crate) revocation: Option<RevocationCheck>,
     /// Used to look up the address of the pod bridge, or the virtual IP.
     pub(crate) store: Option<skiff_store::Store>,
+    /// Whether a gateway in this process needs file descriptors too.
+    pub(crate) shares_process: bool,
 }
 
 /// Accepts connections until `stop` is cancelled, then lets requests in progress finish.
@@ -70,7 +72,11 @@ pub(crate) async fn serve(
     let shared = Arc::new(Shared { tls, served });
     let descriptors = DescriptorShare::take(
         ANONYMOUS_CONNECTIONS_MAX + AUTHENTICATED_CONNECTIONS_MAX,
-        SHARE_PERCENT,
+        if shared.served.shares_process {
+            SHARE_PERCENT.1
+        } else {
+            SHARE_PERCENT.0
+        },
     );
     let limiter = ConnectionLimiter::new(limits(descriptors.count()));
     let watched = limiter.clone();
@@ -89,6 +95,8 @@ pub(crate) async fn serve(
         loop {
             let (stream, _, slot) = limiter.accept(&listener).await;
             take(stream, slot);
+            // When a server fails, all of its agents connect at once. Their handshakes must not delay Raft and heartbeats.
+            tokio::task::yield_now().await;
         }
     };
     let other = async {

@@ -48,11 +48,8 @@ pub(super) async fn handle(call: &Call) -> Result<Response, Refused> {
     }
     let (from, initial) = match options.start {
         Start::Behind(revision) => {
-            // The requested revision is newer than any in this cluster, so the client has seen a different history and
-            // must relist.
-            if let Reached::Never { latest } = call.api.reach(revision).await? {
-                let why = format!("too large resource version: {revision}, current: {latest}");
-                return Ok(refused(&why));
+            if let Some(refusal) = refuse_unknown(call, revision).await? {
+                return Ok(refusal);
             }
             (revision, None)
         }
@@ -93,8 +90,20 @@ pub(super) async fn handle(call: &Call) -> Result<Response, Refused> {
     Ok(response::with_body(StatusCode::OK, response::JSON, body))
 }
 
+/// Refuses a revision that is newer than any in this cluster: the client has seen a different history and must relist.
+pub(super) async fn refuse_unknown(
+    call: &Call,
+    revision: Revision,
+) -> Result<Option<Response>, Refused> {
+    let Reached::Never { latest } = call.api.reach(revision).await? else {
+        return Ok(None);
+    };
+    let why = format!("too large resource version: {revision}, current: {latest}");
+    Ok(Some(refused(&why)))
+}
+
 /// Builds the response for a watch that cannot start: 200 OK with a single Expired error event, as in Kubernetes.
-fn refused(why: &str) -> Response {
+pub(super) fn refused(why: &str) -> Response {
     let mut event = Vec::new();
     error(&Status::failure(Reason::Expired, why), &mut event);
     response::json(StatusCode::OK, event)
@@ -249,7 +258,7 @@ impl Watching {
 }
 
 /// Waits until `flag` is true or its sender is dropped.
-async fn wait_until_set(flag: &mut Receiver<bool>) {
+pub(super) async fn wait_until_set(flag: &mut Receiver<bool>) {
     drop(flag.wait_for(|set| *set).await);
 }
 

@@ -11,6 +11,7 @@ pub use skiff_engine::policy::pod_security::Level;
 pub use skiff_store::journal::JournalLimits;
 
 use super::ServerError;
+pub use crate::api::fairness::USER_CPU_PERCENT;
 pub use crate::api::ingress::IngressCheck;
 use crate::cluster::joining::JoinOptions;
 use crate::identity::audit::Audit;
@@ -57,6 +58,10 @@ pub struct ServerConfig {
     pub audit: AuditConfig,
     /// How much of the past the journal keeps.
     pub journal: JournalLimits,
+    /// The percentage of the cores that one user gets while others are active.
+    pub user_cpu_percent: u8,
+    /// Whether a gateway in this process needs file descriptors too.
+    pub shares_process: bool,
     /// Finds the warnings for a client that writes an Ingress.
     pub ingress_check: Option<IngressCheck>,
 }
@@ -82,6 +87,8 @@ impl ServerConfig {
             oidc: None,
             audit: AuditConfig::default(),
             journal: JournalLimits::default(),
+            user_cpu_percent: USER_CPU_PERCENT,
+            shares_process: true,
             ingress_check: None,
         }
     }

@@ -37,7 +37,7 @@ pub(super) fn all(
 ) -> ConnectionHandlers {
     let cluster = &locator.cluster;
     let (store, pki) = (cluster.store().clone(), cluster.pki());
-    let revocation = RevocationCheck::new(store.clone(), pki.watch_authorities());
+    let revocation = RevocationCheck::new(store.clone(), hub.clone(), pki.watch_authorities());
     let nodes = &reports.nodes;
     let authn = Authenticator::new(store.clone(), pki.watch_authorities(), oidc);
     let api = Api::new(store.clone(), hub.clone(), nodes.clone(), authn.clone());
@@ -77,14 +77,10 @@ pub(super) fn all(
     let archives = images::load::router(store.clone(), nodes.clone())
         .merge(upgrade::router(cluster.clone(), nodes.clone()))
         .merge(volumes::data(store.clone(), nodes.clone()));
-    let is_archive = |request: &Request| {
-        let path = request.uri().path();
-        [protocol::IMAGES, protocol::VOLUME_DATA].contains(&path)
-            || upgrade::UNBUFFERED.contains(&path)
-    };
     let handler = Handler::new(move |request| api::serve(Arc::clone(&api), request))
         .or(is_ours, ours.into())
-        .behind(forwarder)
+        .behind(forwarder);
+    let handler = api::fairness::limit(handler, nodes.clone(), config.user_cpu_percent)
         .behind(BodyReader::new(store.clone()))
         .or(is_archive, auth::guard(archives, store).into())
         .behind(revocation.clone())
@@ -96,6 +92,7 @@ pub(super) fn all(
         peers: peers.clone(),
         revocation: Some(revocation),
         store: Some(cluster.store().clone()),
+        shares_process: config.shares_process,
     }
 }
 
@@ -108,4 +105,9 @@ fn diagnostics(api: &Arc<Api>, scanner: &Scanner, reports: &LiveReports) -> axum
         .merge(why)
         .merge(api::journal::router(Arc::clone(api)))
         .merge(reports.usage.router(api.store.clone()))
+}
+
+fn is_archive(request: &Request) -> bool {
+    let path = request.uri().path();
+    [protocol::IMAGES, protocol::VOLUME_DATA].contains(&path) || upgrade::UNBUFFERED.contains(&path)
 }

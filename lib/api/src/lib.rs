@@ -27,6 +27,8 @@ pub mod protobuf;
 pub mod protocol;
 pub mod quantity;
 mod resource;
+#[doc(hidden)]
+pub mod routing;
 pub mod runtime_class;
 pub mod schema;
 mod selector;

@@ -46,6 +46,7 @@ pub struct Watcher {
     namespace: Option<String>,
     options: ListOptions,
     accept: &'static str,
+    view: Option<&'static str>,
     state: State,
     /// Earliest time for the next request (backoff).
     not_before: Option<Instant>,
@@ -90,6 +91,7 @@ impl Watcher {
             namespace,
             options,
             accept: "application/json",
+            view: None,
             state: State::Empty,
             not_before: None,
             backoff: Backoff::up_to(LONGEST_WAIT),
@@ -111,6 +113,14 @@ impl Watcher {
     #[must_use]
     pub fn accept(mut self, accept: &'static str) -> Self {
         self.accept = accept;
+        self
+    }
+
+    /// Asks for a reduced view of the objects.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn view(mut self, view: Option<&'static str>) -> Self {
+        self.view = view;
         self
     }
 
@@ -146,7 +156,7 @@ impl Watcher {
                 let namespace = self.namespace.as_deref();
                 let list = self
                     .client
-                    .list(self.kind, namespace, &self.options)
+                    .list_view(self.kind, namespace, &self.options, self.view)
                     .await?;
                 self.state = State::Listed {
                     revision: list.revision,
@@ -192,6 +202,7 @@ impl Watcher {
     fn request(&self, revision: &str) -> Request {
         let request = Request::get(collection_path(self.kind, self.namespace.as_deref()))
             .accept(self.accept)
+            .query_opt("view", self.view)
             .query("watch", "true")
             .query("allowWatchBookmarks", "true")
             .query("resourceVersion", revision)

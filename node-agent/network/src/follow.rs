@@ -88,7 +88,8 @@ pub(crate) async fn watch_kind<T>(
     sender: mpsc::Sender<T>,
     is_quiet: IsQuiet,
 ) {
-    let mut watcher = Watcher::new(client, kind, None, ListOptions::default());
+    let view = (kind == Kind::Node).then_some(skiff_api::routing::VIEW);
+    let mut watcher = Watcher::new(client, kind, None, ListOptions::default()).view(view);
     let mut failing = false;
     loop {
         match watcher.next().await {

@@ -56,6 +56,7 @@ impl Port {
             peers: others,
             revocation: None,
             store: None,
+            shares_process: true,
         };
         tokio::spawn(serve(listener, tls, served, until));
         Self {

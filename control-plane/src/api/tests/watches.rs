@@ -267,3 +267,58 @@ async fn a_watch_from_another_history_must_relist() {
     );
     assert_eq!(events.next().await, None);
 }
+
+#[tokio::test]
+async fn the_routing_view_sends_only_the_last_change_that_affects_routes() {
+    const NODES: &str = "/api/v1/nodes";
+    let server = Server::new().await;
+    let annotate = async |node: &str, name: &str, value: &str| {
+        let patch = json!({"metadata": {"annotations": {name: value}}});
+        server
+            .patch(&format!("{NODES}/{node}"), "merge-patch", patch)
+            .await
+            .is(200)
+    };
+    for name in ["a", "b"] {
+        server
+            .post(NODES, json!({"metadata": {"name": name}}))
+            .await
+            .is(201);
+    }
+    let list = server.get(&format!("{NODES}?view=routing")).await.is(200);
+    assert_eq!(
+        list["items"][1]["metadata"],
+        json!({"name": "b", "annotations": {}})
+    );
+    let watch = async |from: &Value| {
+        let from = from["metadata"]["resourceVersion"].as_str().unwrap();
+        let path = format!("{NODES}?view=routing&watch=1&timeoutSeconds=60&resourceVersion={from}");
+        Events::begin(&server, &path).await
+    };
+    annotate("a", "network.skiff.io/mode", "direct").await;
+    annotate("a", "network.skiff.io/mode", "vxlan").await;
+    let last = annotate("b", "note", "irrelevant").await;
+
+    let mut first = watch(&list).await;
+    let event = first.next().await.unwrap();
+    assert_eq!(
+        event["object"]["metadata"]["annotations"],
+        json!({"network.skiff.io/mode": "vxlan"})
+    );
+    let bookmark = first.next().await.unwrap()["object"].take();
+    assert_eq!(
+        bookmark["metadata"]["resourceVersion"],
+        last["metadata"]["resourceVersion"]
+    );
+
+    let mut resumed = watch(&bookmark).await;
+    assert_eq!(resumed.told().await, "BOOKMARK -");
+    server
+        .delete(&format!("{NODES}/b"), Value::Null)
+        .await
+        .is(200);
+    for events in [&mut first, &mut resumed] {
+        assert_eq!(events.told().await, "DELETED b");
+        assert_eq!(events.told().await, "BOOKMARK -");
+    }
+}

@@ -129,6 +129,7 @@ impl Half {
                 peers: peers.clone(),
                 revocation: None,
                 store: None,
+                shares_process: true,
             },
             stop.clone(),
         ));

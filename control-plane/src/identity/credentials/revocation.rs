@@ -10,6 +10,7 @@ use axum::response::Response;
 use skiff_api::identity::{PUBLIC_KEY, Refusal};
 use skiff_api::{Key, Kind, Reason, Status};
 use skiff_engine::{Draft, State};
+use skiff_store::watch::{Interest, Watch, WatchHub};
 use skiff_store::{ReadError, Store};
 use tokio::sync::watch;
 
@@ -22,7 +23,7 @@ use crate::identity::token::Token;
 use crate::util::lock;
 use skiff_store::members::{self, write_format};
 
-/// Interval at which open connections are checked, and so the longest time that a removed node stays connected.
+/// Least interval between checks of an open connection, and so the longest time that a removed node stays connected.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of rejections remembered to avoid duplicate log lines. When it is reached, they are all forgotten.
 const LOGGED_MAX: usize = 1024;
@@ -31,6 +32,7 @@ const LOGGED_MAX: usize = 1024;
 #[derive(Clone)]
 pub(crate) struct RevocationCheck {
     store: Store,
+    hub: WatchHub,
     /// Used to check that a join token names the CA that the servers currently present.
     authorities: watch::Receiver<Arc<Authorities>>,
     logged: Arc<Mutex<LoggedRejections>>,
@@ -78,9 +80,14 @@ pub(crate) fn refusing(user: &str, refusal: Refusal) -> Handler {
 
 impl RevocationCheck {
     /// Creates the check for a cluster with the given CAs.
-    pub(crate) fn new(store: Store, authorities: watch::Receiver<Arc<Authorities>>) -> Self {
+    pub(crate) fn new(
+        store: Store,
+        hub: WatchHub,
+        authorities: watch::Receiver<Arc<Authorities>>,
+    ) -> Self {
         Self {
             store,
+            hub,
             authorities,
             logged: Arc::default(),
         }
@@ -109,7 +116,24 @@ impl RevocationCheck {
                 }
             }
             tokio::time::sleep(CHECK_INTERVAL).await;
+            if let Some(mut changes) = self.watch_if_valid(node, key) {
+                changes.next().await;
+            }
         }
+    }
+
+    /// A valid key stays valid until its Node changes, so thousands of connections need not poll.
+    fn watch_if_valid(&self, node: &str, key: &KeyHash) -> Option<Watch> {
+        let state = self.store.state();
+        if node_key_status(node, Some(key), &state) != NodeKeyStatus::Valid {
+            return None;
+        }
+        self.hub
+            .watch(
+                Interest::Object(Key::cluster(Kind::Node, node)),
+                state.revision(),
+            )
+            .ok()
     }
 
     /// Returns the reason for rejecting the node, if any.

@@ -68,9 +68,19 @@ impl Client {
         namespace: Option<&str>,
         options: &ListOptions,
     ) -> Result<List<T>, ClientError> {
-        match self.list_pages(kind, namespace, options).await {
+        self.list_view(kind, namespace, options, None).await
+    }
+
+    pub(crate) async fn list_view<T: DeserializeOwned>(
+        &self,
+        kind: Kind,
+        namespace: Option<&str>,
+        options: &ListOptions,
+        view: Option<&str>,
+    ) -> Result<List<T>, ClientError> {
+        match self.list_pages(kind, namespace, options, view).await {
             Err(error) if error.is(Reason::Expired) => {
-                self.list_pages(kind, namespace, options).await
+                self.list_pages(kind, namespace, options, view).await
             }
             result => result,
         }
@@ -81,6 +91,7 @@ impl Client {
         kind: Kind,
         namespace: Option<&str>,
         options: &ListOptions,
+        view: Option<&str>,
     ) -> Result<List<T>, ClientError> {
         let limit = options.limit.unwrap_or(PAGE).to_string();
         let mut items = Vec::new();
@@ -88,6 +99,7 @@ impl Client {
         loop {
             let request = Request::get(collection_path(kind, namespace))
                 .query("limit", limit.clone())
+                .query_opt("view", view)
                 .query_opt("continue", Some(next).filter(|next| !next.is_empty()));
             let page: Page<T> = self.json(options.select(request)).await?;
             items.extend(page.items);

@@ -179,3 +179,32 @@ fn ranges_are_parsed_split_and_queried() {
         assert!(wrong.parse::<Cidr>().is_err(), "{wrong}");
     }
 }
+
+#[test]
+fn the_routing_view_has_all_that_the_catalog_reads() {
+    let read = |node| {
+        let mut catalog = Catalog::default();
+        catalog.apply(Kind::Node, Event::Applied(node));
+        catalog.node("a").cloned().unwrap()
+    };
+    let node = |annotation: &str, ready| {
+        json!({
+            "metadata": {"name": "a", "annotations": {annotation: "1s"}},
+            "spec": {"podCIDR": "10.42.1.0/24"},
+            "status": {
+                "addresses": [{"type": "InternalIP", "address": "10.0.0.1"}, {"type": ADDRESS_TYPE, "address": "10.42.1.254"}],
+                "conditions": [{"type": "Ready", "status": ready}],
+            },
+        })
+    };
+    let mode = format!("{ANNOTATION_PREFIX}mode");
+    let new = json!({"metadata": {"name": "a"}});
+    for node in [
+        node(&mode, "True"),
+        node("x", "Unknown"),
+        node(skiff_api::BACK_WITHIN, "True"),
+        new,
+    ] {
+        assert_eq!(read(skiff_api::routing::view(&node)), read(node));
+    }
+}

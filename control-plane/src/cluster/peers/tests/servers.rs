@@ -127,6 +127,7 @@ impl Cluster {
             peers: peers.clone(),
             revocation: None,
             store: None,
+            shares_process: true,
         };
         let serving = listener::serve(listener, tls, served, stop.clone());
         let server = Server {

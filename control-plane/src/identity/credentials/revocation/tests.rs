@@ -169,7 +169,8 @@ async fn a_legacy_node_is_bound_to_the_key_that_it_uses() {
         &crate::identity::pki::ServerNames::default(),
     )
     .unwrap();
-    let revocation = RevocationCheck::new(store.clone(), pki.watch_authorities());
+    let hub = skiff_store::watch::WatchHub::new(skiff_api::Revision(0), 0);
+    let revocation = RevocationCheck::new(store.clone(), hub, pki.watch_authorities());
     let key = KeyHash::of(&rcgen::PublicKeyData::subject_public_key_info(&first.key));
     let found = || keys(store.state().get(&Key::cluster(Kind::Node, "n1")).unwrap());
     let mut looks = tokio::time::interval(Duration::from_millis(10));
