@@ -79,13 +79,21 @@ impl Identity {
     #[must_use]
     pub fn of_agent(data: &Path, address: &str) -> Self {
         let read = |name: &str| std::fs::read(data.join(name)).expect("read an agent's identity");
+        Self::of_pem(address, &read("ca.crt"), Some(&read("agent.pem")))
+    }
+
+    /// The server at `host:port` with its CA, and optionally a client certificate followed by its key.
+    ///
+    /// # Panics
+    /// If the PEM is malformed.
+    #[must_use]
+    pub fn of_pem(address: &str, ca: &[u8], pair: Option<&[u8]>) -> Self {
         let all = |pem: &[u8]| -> Vec<CertificateDer<'static>> {
             let found: Result<_, _> = CertificateDer::pem_slice_iter(pem).collect();
             found.expect("certificates in PEM")
         };
-        let (pair, ca) = (read("agent.pem"), read("ca.crt"));
-        let key = PrivateKeyDer::from_pem_slice(&pair).expect("the agent's key");
-        Self::with(address, all(&ca), Some((all(&pair), key)))
+        let key = |pair: &[u8]| PrivateKeyDer::from_pem_slice(pair).expect("a key");
+        Self::with(address, all(ca), pair.map(|pair| (all(pair), key(pair))))
     }
 
     fn with(

@@ -162,7 +162,9 @@ impl Cluster {
         ];
         args.extend(["--listen".to_owned(), address.clone()]);
         let pods = network::free_range();
-        args.extend(["--pod-cidr".to_owned(), pods.clone()]);
+        if !more.contains(&"--pod-cidr") {
+            args.extend(["--pod-cidr".to_owned(), pods.clone()]);
+        }
         args.extend(["--service-cidr", SERVICES].map(str::to_owned));
         args.extend(more.iter().map(|arg| (*arg).to_owned()));
         let server = Process::start("server", environment.command(0).args(&args), folder.path());

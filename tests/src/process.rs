@@ -165,3 +165,19 @@ impl Drop for Process {
         }
     }
 }
+
+/// The path of another program of this package.
+///
+/// # Panics
+/// If it was not built.
+pub(crate) fn sibling(name: &str) -> PathBuf {
+    let own = std::env::current_exe().expect("the path of this executable");
+    let mut paths = own
+        .ancestors()
+        .skip(1)
+        .take(2)
+        .map(|folder| folder.join(name));
+    paths
+        .find(|path| path.is_file())
+        .unwrap_or_else(|| panic!("the program `{name}` is not built"))
+}

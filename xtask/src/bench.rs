@@ -6,7 +6,9 @@ use crate::shell::{self, Done, cargo, run};
 use crate::tools::{self, Need};
 
 /// Benchmarks that run only servers and so do not need Docker.
-const WITHOUT_DOCKER: [&str; 10] = [
+const WITHOUT_DOCKER: [&str; 12] = [
+    "scale",
+    "fairness",
     "journal",
     "plan",
     "httproute",

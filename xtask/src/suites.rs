@@ -23,6 +23,7 @@ pub(crate) const SUITES: &[Suite] = &[
     ("containment", &[Docker, Busybox, Kubectl]),
     ("dns", &[Docker, Busybox, Network, Dig]),
     ("extensions", &[Clients]),
+    ("fairness", &[]),
     ("faults_agent", &[Docker, Busybox, SecondDocker, Faketime]),
     ("faults_input", &[Docker]),
     ("faults_server", &[Mounts]),

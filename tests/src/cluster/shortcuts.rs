@@ -7,6 +7,19 @@ use serde_json::{Value, json};
 use super::Cluster;
 
 impl Cluster {
+    /// Adds a user who may edit the namespace `default`.
+    #[must_use]
+    pub fn editor(&self, name: &str) -> crate::api::Identity {
+        let binding = serde_json::json!({"metadata": {"name": name}, "subjects": [{"kind": "User", "name": name}],
+            "roleRef": {"kind": "ClusterRole", "name": "edit"}});
+        self.api().create(
+            "/apis/rbac.authorization.k8s.io/v1/namespaces/default/rolebindings",
+            &binding,
+        );
+        let kubeconfig = self.file(name, &self.skiff(&format!("user add {name}")).ok());
+        crate::api::Identity::of(kubeconfig.as_ref())
+    }
+
     /// Writes objects to a manifest, and returns its path. The next call overwrites it.
     #[must_use]
     pub fn manifest(&self, objects: &[Value]) -> String {

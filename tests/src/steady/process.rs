@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io::Read as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -29,7 +29,7 @@ impl Steady {
         clients: usize,
         interval: Duration,
     ) -> Self {
-        let child = wrap(&program())
+        let child = wrap(&crate::process::sibling("steady"))
             .args([clients.to_string(), interval.as_millis().to_string()])
             .args(streams.iter().map(Stream::to_string))
             .stdin(Stdio::piped())
@@ -61,21 +61,6 @@ impl Drop for Steady {
             .wait()
             .expect("wait for the load generator to exit");
     }
-}
-
-/// The path of the `steady` binary: in the current executable's directory for a benchmark, or in its parent for a test.
-///
-/// # Panics
-/// If it was not built.
-fn program() -> PathBuf {
-    let own = std::env::current_exe().expect("the path of this executable");
-    let mut folders = own.ancestors().skip(1).take(2);
-    folders
-        .find_map(|folder| {
-            let path = folder.join("steady");
-            path.is_file().then_some(path)
-        })
-        .expect("the program `steady` is built with this package")
 }
 
 /// The entry point of `steady CLIENTS PACE_MS STREAM…`. Returns the statistics as JSON.

@@ -13,6 +13,7 @@ mod connection_limits;
 mod containment;
 mod dns;
 mod extensions;
+mod fairness;
 mod faults_agent;
 mod faults_input;
 mod faults_server;

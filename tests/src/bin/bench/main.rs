@@ -9,6 +9,7 @@ mod client_pod;
 mod diagnostics;
 mod dns;
 mod failover;
+mod fairness;
 mod gateway;
 mod httproute;
 mod load;
@@ -21,6 +22,7 @@ mod pods;
 mod report;
 mod roles;
 mod rollout;
+mod scale;
 mod schedule;
 mod servers;
 mod services;
@@ -45,7 +47,7 @@ struct Bench {
     measure: Measure,
 }
 
-const BENCHES: [Bench; 19] = [
+const BENCHES: [Bench; 21] = [
     bench("boot", |_| boot::rows()),
     bench("memory", |_| memory::rows()),
     bench("roles", |_| roles::rows()),
@@ -60,6 +62,8 @@ const BENCHES: [Bench; 19] = [
     }),
     bench("pods", |_| pods::rows()),
     bench("schedule", |options| schedule::rows(options.pods)),
+    bench("scale", |options| scale::rows(options.nodes)),
+    bench("fairness", |options| fairness::rows(options.rounds)),
     bench("journal", |_| diagnostics::journal()),
     bench("plan", |options| diagnostics::large(options.pods)),
     bench("rollout", |_| rollout::rows()),
@@ -89,7 +93,7 @@ fn main() -> ExitCode {
             let names = names.join("|");
             eprintln!(
                 "bench: {why}\nusage: cargo xtask bench [{names}]… [--bundle FILE] [--json FILE] [--kills N] \
-                 [--megabytes N] [--minutes N] [--outages N] [--pods N] [--rounds N]"
+                 [--megabytes N] [--minutes N] [--nodes N] [--outages N] [--pods N] [--rounds N]"
             );
             return ExitCode::from(2);
         }

@@ -1,0 +1,46 @@
+//! A user who floods the API is rejected, while other users, nodes and controllers go on.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use skiff_tests::api::{Api, Call};
+use skiff_tests::flood::{self, CONFIG_MAPS, Flood, Kind};
+use skiff_tests::simulated::{SimulatedCluster, nodes_changed, revision};
+use skiff_tests::wait;
+
+#[test]
+fn a_flood_gets_429_and_pods_still_start() {
+    let mut simulated = SimulatedCluster::start();
+    simulated.add_nodes(5);
+    let api = simulated.cluster.api();
+    flood::prepare(&api);
+    let (joined, one) = (revision(&api), Call::get(&format!("{CONFIG_MAPS}/flood-0")));
+    for kind in [Kind::Lists, Kind::Watches, Kind::Writes] {
+        let name = format!("{kind:?}").to_lowercase();
+        let user = simulated.cluster.editor(&name);
+        let flood = Flood::start(&user, kind);
+        wait::until("the flood is rejected", Duration::from_secs(60), || {
+            assert_eq!(api.send(&one).status, 200);
+            let is_rejected = flood.counts.rejected.load(Ordering::Relaxed) > 0;
+            is_rejected
+                .then_some(())
+                .ok_or(format!("{kind:?}: {:?}", flood.counts))
+        });
+        simulated.add_pods(&name, 1, 5);
+        assert!(flood.counts.served.load(Ordering::Relaxed) > 0, "{kind:?}");
+        let log = simulated.cluster.server.log();
+        assert!(
+            log.contains(&format!("too many requests: user {name:?}")),
+            "{log}"
+        );
+        drop(flood);
+        let user = Api::new(user);
+        wait::until("the user is served again", Duration::from_secs(30), || {
+            let response = user.send(&one);
+            (response.status == 200)
+                .then_some(())
+                .ok_or(response.text())
+        });
+    }
+    assert_eq!(nodes_changed(&api, joined), 0);
+}
