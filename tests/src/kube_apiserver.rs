@@ -1,5 +1,5 @@
-//! Kubernetes' own API server with its etcd, on loopback ports, as a reference for tests and benchmarks. It runs
-//! without controllers, scheduler or nodes.
+//! Kubernetes' own API server with its etcd, on loopback ports, as a reference for tests and benchmarks. It has
+//! no nodes, and controllers and a scheduler only on request.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -36,24 +36,61 @@ impl KubeApiserver {
     /// If they are not installed or do not start.
     #[must_use]
     pub fn start() -> Self {
+        Self::start_at(&free_address())
+    }
+
+    /// Like [`Self::start`], with the API at `IP:PORT`.
+    ///
+    /// # Panics
+    /// If the processes are not installed or do not start.
+    #[must_use]
+    pub fn start_at(address: &str) -> Self {
         let temp_dir = tempfile::tempdir().expect("a temporary directory");
-        let (dir, address) = (temp_dir.path(), free_address());
-        write_credentials(dir, &address);
+        let dir = temp_dir.path();
+        write_credentials(dir, address);
         let etcd_url = format!("http://{}", free_address());
         let mut started = Self {
             etcd: start_etcd(dir, &etcd_url),
-            server: start_server(dir, &address, &etcd_url),
+            server: start_server(dir, address, &etcd_url),
             temp_dir,
         };
         let api = started.api();
         for path in ["/readyz", "/api/v1/namespaces/default"] {
             wait::until("kube-apiserver is ready", READY_MAX, || {
                 assert!(started.server.runs(), "kube-apiserver has exited");
-                let response = api.try_send(&Call::get(path))?;
-                (response.status == 200)
-                    .then_some(())
-                    .ok_or_else(|| response.text())
+                serves(&api, path)
             });
+        }
+        started
+    }
+
+    /// Starts kube-scheduler, and kube-controller-manager with only the controllers that a Deployment needs. Neither
+    /// limits its request rate.
+    ///
+    /// # Panics
+    /// If the controllers do not prepare the namespace `default` for pods.
+    #[must_use]
+    pub fn start_controllers(&self) -> [Process; 2] {
+        let dir = self.temp_dir.path();
+        let start = |name: &str, flags: &[&str]| {
+            let mut command = Command::new(installed(&format!("kube-apiserver/bin/{name}")));
+            command.current_dir(dir).args(flags).args([
+                "--kubeconfig=admin.kubeconfig",
+                "--kube-api-qps=-1",
+                "--leader-elect=false",
+                "--secure-port=0",
+            ]);
+            Process::start(name, &mut command, dir)
+        };
+        let only = "--controllers=deployment,replicaset,serviceaccount,root-ca-cert-publisher";
+        let started = [
+            start("kube-scheduler", &[]),
+            start("kube-controller-manager", &[only]),
+        ];
+        let api = self.api();
+        for object in ["serviceaccounts/default", "configmaps/kube-root-ca.crt"] {
+            let path = format!("/api/v1/namespaces/default/{object}");
+            wait::until("the controllers run", READY_MAX, || serves(&api, &path));
         }
         started
     }
@@ -69,6 +106,13 @@ impl KubeApiserver {
     pub fn api(&self) -> Api {
         Api::new(Identity::of(&self.kubeconfig()))
     }
+}
+
+fn serves(api: &Api, path: &str) -> Result<(), String> {
+    let response = api.try_send(&Call::get(path))?;
+    (response.status == 200)
+        .then_some(())
+        .ok_or_else(|| response.text())
 }
 
 fn start_etcd(dir: &Path, url: &str) -> Process {
@@ -111,12 +155,13 @@ fn start_server(dir: &Path, address: &str, etcd_url: &str) -> Process {
 
 /// Writes self-signed certificates for the server and the administrator, and a kubeconfig.
 fn write_credentials(dir: &Path, address: &str) {
+    let (host, _) = address.split_once(':').expect("host:port");
     let write = |name: &str, text: String| {
         fs::write(dir.join(name), &text).expect("write a credential");
         STANDARD.encode(text)
     };
     let [(authority, _), (certificate, key)] = ["server", "admin"].map(|name| {
-        let mut params = CertificateParams::new(["127.0.0.1".to_owned()]).expect("parameters");
+        let mut params = CertificateParams::new([host.to_owned()]).expect("parameters");
         let subject = &mut params.distinguished_name;
         subject.push(DnType::CommonName, name);
         subject.push(DnType::OrganizationName, "system:masters");

@@ -18,6 +18,7 @@ pub mod hosts;
 pub mod installed;
 pub mod kube_apiserver;
 pub mod kubectl;
+pub mod kubelet;
 pub mod machines;
 pub mod netns;
 pub mod pebble;

@@ -66,6 +66,9 @@ fn needs(args: &[String]) -> Vec<Need> {
         }
     }
     let all = names.is_empty();
+    let (versus, names): (Vec<_>, Vec<_>) = names
+        .into_iter()
+        .partition(|name| name.starts_with("versus"));
     let mut needs = Vec::new();
     if all || names.iter().any(|name| !WITHOUT_DOCKER.contains(name)) {
         needs.extend([Need::Docker, Need::Busybox, Need::Shop]);
@@ -82,7 +85,10 @@ fn needs(args: &[String]) -> Vec<Need> {
     if all || names.contains(&"volume") {
         needs.extend([Need::Nodes, Need::Mounts, Need::Postgres]);
     }
-    if args.iter().any(|word| word == "--bundle") {
+    if all || versus.contains(&"versus") || versus.contains(&"versus-pods") {
+        needs.extend([Need::Nodes, Need::Cni]);
+    }
+    if all || !versus.is_empty() || args.iter().any(|word| word == "--bundle") {
         needs.push(Need::KubeApiserver);
     }
     needs
@@ -97,18 +103,22 @@ mod tests {
         let engine = [Need::Docker, Need::Busybox, Need::Shop];
         let rivals = [Need::Nginx, Need::Haproxy];
         let both = [&engine[..], &rivals].concat();
+        let versus = [Need::Nodes, Need::Cni, Need::KubeApiserver];
         let all = [
             &both[..],
             &[Need::Nodes, Need::WireguardGo, Need::Clients],
             &[Need::Nodes, Need::Mounts, Need::Postgres],
+            &versus,
         ]
         .concat();
-        let cases: [(&str, &[Need]); 9] = [
+        let cases: [(&str, &[Need]); 11] = [
             ("", &all),
             ("--json out", &all),
             ("boot", &engine),
             ("api pods", &engine),
             ("api", &[]),
+            ("versus", &versus),
+            ("versus-api", &[Need::KubeApiserver]),
             ("failover --kills 3 --json boot", &[]),
             ("slowdisk --minutes 1 memory", &engine),
             ("gateway --rounds 2", &rivals),

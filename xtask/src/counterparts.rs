@@ -89,9 +89,17 @@ pub(crate) fn minio() -> Done {
     conda_forge("minio", "minio-server")
 }
 
-/// Installs `kube-apiserver/bin/kube-apiserver` and `etcd` from conda-forge.
+/// Installs `kube-apiserver/bin/kube-apiserver`, Kubernetes' other components and `etcd` from conda-forge.
 pub(crate) fn kube_apiserver() -> Done {
     conda_forge("kube-apiserver", "kubernetes-server=1.34.3 etcd")
+}
+
+/// Unpacks the CNI plugins into `cni/root/usr/lib/cni`.
+pub(crate) fn cni() -> Done {
+    install(
+        "cni",
+        &format!("{UNPACK} unpack bookworm containernetworking-plugins"),
+    )
 }
 
 /// Installs `opentofu/bin/tofu`, with the Kubernetes provider in `opentofu/env/plugins`.

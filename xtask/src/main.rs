@@ -41,6 +41,7 @@ usage: cargo xtask COMMAND
                    --minutes N of slowdisk (10), --outages N (20), --rounds N of gateway and volume (5),
                    --megabytes N of streams (1000); httproute needs --bundle FILE with Gateway API's CRDs;
                    --dist measures the binary as it is shipped (smaller, slow to build);
+                   versus compares with Kubernetes in --rounds N (3): versus-api, versus-schedule, versus-pods;
                    api includes api3; failover measures etcd too where Debian's is installed
   dist [BINARY DIRECTORY]
                    build a tarball, a .deb and their checksums in target/dist/packages,

@@ -74,6 +74,8 @@ pub(crate) enum Need {
     Prometheus,
     /// kube-apiserver and etcd, as a reference.
     KubeApiserver,
+    /// The CNI plugins, for the pods of a kubelet.
+    Cni,
     /// PostgreSQL with its client programs.
     Postgres,
     /// [`Need::Mounts`], and `xfs_io`, which shuts a file system down as a power cut does.
@@ -127,6 +129,7 @@ pub(crate) fn provide(need: Need) -> Done {
         Need::Rsyslog => counterparts::rsyslog(),
         Need::Prometheus => counterparts::prometheus(),
         Need::KubeApiserver => counterparts::kube_apiserver(),
+        Need::Cni => counterparts::cni(),
         Need::Postgres => postgres(),
         Need::PowerCuts => mounts().and_then(|()| installed("xfs_io", "xfsprogs")),
         Need::Ufw => counterparts::ufw(),

@@ -16,7 +16,7 @@ const ROUNDS: usize = 3;
 const ROUND: Until = Until::Elapsed(Duration::from_secs(5));
 /// The warm-up time for caches, the allocator and TLS sessions.
 const WARM_UP: Until = Until::Elapsed(Duration::from_secs(2));
-const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
+pub(crate) const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const PODS: &str = "/api/v1/namespaces/bench/pods";
 /// With its metadata the object is about 1.1 KB as stored.
 const DATA_BYTES: usize = 1000;

@@ -39,14 +39,9 @@ pub(crate) fn drive(
     expected: u16,
     call: impl Fn(u64) -> Call + Send + Sync + 'static,
 ) -> Round {
-    // Use one thread, to leave the other cores to the server.
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .expect("a runtime");
     let call = Arc::new(call);
     let number = Arc::new(AtomicU64::new(0));
-    let (latencies, elapsed) = runtime.block_on(async {
+    let (latencies, elapsed) = runtime().block_on(async {
         let mut open = Vec::new();
         for server in servers.iter().cycle().take(connections) {
             open.push(server.connect().await.expect("the server accepts"));
@@ -83,6 +78,14 @@ pub(crate) fn drive(
         (latencies, began.elapsed())
     });
     Round::of(latencies, elapsed)
+}
+
+/// A runtime with one thread, which leaves the other cores to the server.
+pub(crate) fn runtime() -> tokio::runtime::Runtime {
+    tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .expect("a runtime")
 }
 
 impl Round {

@@ -27,6 +27,7 @@ mod services;
 mod slowdisk;
 mod streams;
 mod testbed;
+mod versus;
 mod volume;
 
 use std::process::ExitCode;
@@ -40,12 +41,12 @@ type Measure = fn(&Options) -> Vec<Row>;
 /// A benchmark and the names that select it.
 struct Bench {
     name: &'static str,
-    /// The name of another benchmark that also selects this one.
+    /// The name of another benchmark, or of a group, that also selects this one.
     with: Option<&'static str>,
     measure: Measure,
 }
 
-const BENCHES: [Bench; 19] = [
+const BENCHES: [Bench; 22] = [
     bench("boot", |_| boot::rows()),
     bench("memory", |_| memory::rows()),
     bench("roles", |_| roles::rows()),
@@ -71,6 +72,21 @@ const BENCHES: [Bench; 19] = [
     bench("gateway", |options| gateway::rows(options.rounds)),
     bench("failover", |options| failover::rows(options.kills)),
     bench("slowdisk", |options| slowdisk::rows(options.minutes)),
+    Bench {
+        name: "versus-api",
+        with: Some("versus"),
+        measure: |options| versus::api(options.versus_rounds),
+    },
+    Bench {
+        name: "versus-schedule",
+        with: Some("versus"),
+        measure: |options| versus::schedule(options.versus_rounds),
+    },
+    Bench {
+        name: "versus-pods",
+        with: Some("versus"),
+        measure: |options| versus::pods(options.versus_rounds),
+    },
 ];
 
 const fn bench(name: &'static str, measure: Measure) -> Bench {
@@ -82,7 +98,8 @@ const fn bench(name: &'static str, measure: Measure) -> Bench {
 }
 
 fn main() -> ExitCode {
-    let names = BENCHES.map(|bench| bench.name);
+    let mut names = BENCHES.map(|bench| bench.name).to_vec();
+    names.push("versus");
     let options = match Options::parse(std::env::args().skip(1), &names) {
         Ok(options) => options,
         Err(why) => {

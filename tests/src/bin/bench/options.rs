@@ -11,6 +11,8 @@ const KILLS: u32 = 30;
 const OUTAGES: u32 = 20;
 /// The default number of `gateway` rounds for each proxy and connection count, and of `network` rounds for each path.
 const ROUNDS: u32 = 5;
+/// The default number of rounds in `versus`, each of which starts new clusters.
+const VERSUS_ROUNDS: u32 = 3;
 /// The default number of pods in `schedule`.
 const PODS: u32 = 50_000;
 /// The default number of megabytes that `streams` copies.
@@ -33,6 +35,8 @@ pub(crate) struct Options {
     pub(crate) outages: u32,
     /// How many rounds `gateway` runs for each proxy, `network` for each path, and `volume` for each class.
     pub(crate) rounds: u32,
+    /// How many rounds `versus` runs. `--rounds` sets this too.
+    pub(crate) versus_rounds: u32,
     /// How many pods `schedule` schedules.
     pub(crate) pods: u32,
     /// How many megabytes `streams` copies.
@@ -56,6 +60,7 @@ impl Options {
             kills: KILLS,
             outages: OUTAGES,
             rounds: ROUNDS,
+            versus_rounds: VERSUS_ROUNDS,
             pods: PODS,
             megabytes: MEGABYTES,
         };
@@ -69,7 +74,10 @@ impl Options {
                 "--outages" => options.outages = at_least_one(&arg, args.next())?,
                 "--megabytes" => options.megabytes = at_least_one(&arg, args.next())?,
                 "--pods" => options.pods = at_least_one(&arg, args.next())?,
-                "--rounds" => options.rounds = at_least_one(&arg, args.next())?,
+                "--rounds" => {
+                    options.rounds = at_least_one(&arg, args.next())?;
+                    options.versus_rounds = options.rounds;
+                }
                 name if known.contains(&name) => options.names.push(arg),
                 other => return Err(format!("unknown benchmark `{other}`")),
             }

@@ -23,7 +23,7 @@ const ROUNDS: usize = 3;
 const WAIT_MAX: Duration = Duration::from_secs(600);
 /// The polling interval. Each poll for a pending pod makes the server scan all bound pods.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/default/deployments";
+pub(crate) const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/default/deployments";
 
 /// Runs the benchmark and returns its result rows.
 pub(crate) fn rows(pods: u32) -> Vec<Row> {
