@@ -124,6 +124,7 @@ impl Reconciler {
                 .next_recheck(began)
                 .map_or(next, |recheck| next.min(recheck));
             let gap = (began.elapsed() * PASS_GAP_FACTOR).clamp(PASS_GAP, PASS_GAP_MAX);
+            let was_starting = state.tasks.is_any_starting();
             tokio::select! {
                 () = stop.cancelled() => return,
                 () = self.wake.notified() => {
@@ -134,7 +135,11 @@ impl Reconciler {
                 finished = state.tasks.finished() => state.record_finished(finished),
                 () = tokio::time::sleep_until(began + next) => {}
             }
-            tokio::time::sleep_until(began + gap).await;
+            // Once the last start has finished, Docker is idle again, and pods are waiting to be reported as ready.
+            tokio::select! {
+                () = tokio::time::sleep_until(began + gap) => {}
+                () = state.starts_finished(), if was_starting => tokio::time::sleep_until(began + PASS_GAP).await,
+            }
         }
     }
 
@@ -388,6 +393,14 @@ impl LoopState {
         let woken = self.woken?;
         let rechecks = RECHECK_DELAYS.iter().map(|after| woken + *after);
         rechecks.filter(|at| *at > pass).map(|at| at - pass).min()
+    }
+
+    /// Waits until no task starts containers. Cancel-safe.
+    async fn starts_finished(&mut self) {
+        while self.tasks.is_any_starting() {
+            let finished = self.tasks.finished().await;
+            self.record_finished(finished);
+        }
     }
 
     /// Records the outcomes of finished pod tasks.

@@ -73,6 +73,11 @@ impl PodTasks {
             .is_some_and(|task| task.longest_grace.is_none())
     }
 
+    /// Whether any pod has a running task that starts containers.
+    pub(super) fn is_any_starting(&self) -> bool {
+        self.pods.values().any(|task| task.longest_grace.is_none())
+    }
+
     /// Spawns a background task for a pod, unless its previous one is still running. Otherwise the tasks would pile up
     /// on a hung disk, each blocking a thread forever.
     pub(super) fn background(

@@ -75,3 +75,20 @@ async fn an_agent_restart_takes_no_pod_out_of_its_services() {
     rig.restart_agent();
     stays(&rig, true, "no probe has ended yet").await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_listing_does_not_delay_the_report_of_the_last_start() {
+    let rig = Rig::new(Images::All);
+    rig.sim.hold(Step::StartContainer);
+    rig.apply(pod("web", json!([{"name": "a", "image": "shop:1"}])));
+    rig.after(Duration::from_secs(3)).await;
+    rig.sim.hold(Step::List);
+    rig.sync();
+    rig.after(Duration::from_millis(200)).await;
+    rig.sim.release(Step::List);
+    rig.after(Duration::from_millis(100)).await;
+    assert!(!is_ready(&rig));
+    rig.sim.release(Step::StartContainer);
+    rig.after(Duration::from_millis(200)).await;
+    assert!(is_ready(&rig), "the gap after that listing is one second");
+}
