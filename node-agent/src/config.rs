@@ -127,6 +127,8 @@ pub struct AgentConfig {
     /// Maximum number of concurrent container starts. Default: twice Docker's CPU count. Agents that share a Docker
     /// daemon should split that number.
     pub starts_max: Option<usize>,
+    /// Whether every pod's sandbox starts before its containers. Default: it is deferred where possible.
+    pub eager_sandboxes: bool,
     /// The gateway's configuration; `None` if the node runs no gateway.
     pub gateway: Option<skiff_gateway::Config>,
     /// This agent's record in `/run/skiff`. The agent adds the cluster's address ranges to it.
@@ -212,6 +214,7 @@ impl AgentConfig {
             resolv_conf: RESOLV_CONF.into(),
             program: "/proc/self/exe".into(),
             starts_max: None,
+            eager_sandboxes: false,
             gateway: None,
             note: None,
         }

@@ -83,7 +83,7 @@ pub trait Runtime: Send + Sync + 'static {
     fn list(&self) -> RuntimeFuture<'_, Observed>;
 
     /// Creates and starts the sandbox of a pod. A sandbox that was created but failed to start is listed as not
-    /// running.
+    /// running. One whose start is deferred (see [`SandboxSpec::sole_container`]) is listed as running.
     ///
     /// # Errors
     /// - [`RuntimeError::NameTaken`] if the sandbox of this pod and attempt exists. List and adopt it.

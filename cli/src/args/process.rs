@@ -213,6 +213,10 @@ pub(crate) struct AgentArgs {
     #[arg(long, value_name = "TIME", default_value = "24h", value_parser = parse_duration,
         env = "SKIFF_POD_LOG_RETENTION")]
     pub pod_log_retention: Duration,
+    /// Start a pause container for every pod, so that /dev/shm also survives a single container's first restart; pods
+    /// start more slowly
+    #[arg(long, env = "SKIFF_EAGER_SANDBOXES")]
+    pub eager_sandboxes: bool,
     /// File that lists the upstream DNS servers for names outside the cluster
     #[arg(
         long,

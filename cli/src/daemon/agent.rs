@@ -46,6 +46,7 @@ pub(crate) async fn run(args: AgentArgs) -> Result<(), CliError> {
     config.resolv_conf = args.resolv_conf;
     config.log_link_dir = Some(args.log_link_dir).filter(|dir| dir.as_os_str() != "none");
     config.log_retention = args.pod_log_retention;
+    config.eager_sandboxes = args.eager_sandboxes;
     config.network = args.network;
     config.restart_grace = args.restart_grace;
     config.disk = Thresholds {
@@ -107,6 +108,7 @@ pub(crate) async fn run_node(
         host: docker_host.to_owned(),
         instance,
         data_dir: Some(note.data_dir.clone()),
+        eager_sandboxes: config.eager_sandboxes,
         ..DockerConfig::new(config.name.clone())
     };
     // Write the agent's state file before creating containers or networks, so that `skiff node clean` sees that they

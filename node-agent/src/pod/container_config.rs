@@ -1,6 +1,7 @@
 //! Converts a pod's spec into sandbox and container configs for the runtime. Pure: the caller passes in everything that
 //! needs a lookup.
 
+mod deferral;
 mod limits;
 mod security;
 
@@ -8,6 +9,7 @@ use std::sync::Arc;
 
 use skiff_api::k8s_openapi::api::core::v1::{Container as WireContainer, ContainerPort, PodSpec};
 
+pub use deferral::sole_container;
 pub use limits::resources;
 pub use security::{SecurityError, seccomp_file, security};
 

@@ -3,7 +3,9 @@
 //! A pod consists of a sandbox and the containers that join it. The sandbox is a pause container that owns the network
 //! namespace on the node's bridge. All state lives in Docker, as labels, and containers without this node's labels are
 //! never touched. Cached data (the network ID, exit states) may be lost at any time.
+//! `sandbox` describes how a pod with one container runs without starting its sandbox.
 
+mod addresses;
 mod archive;
 mod create;
 mod disk;
@@ -28,12 +30,13 @@ mod oom;
 mod pause;
 mod prerequisites;
 mod process;
+mod sandbox;
 mod update;
 mod volume;
 
 use std::net::IpAddr;
 use std::path::PathBuf;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bollard::models::{ContainerCreateBody, SystemInfo};
 use bollard::query_parameters::{
@@ -85,6 +88,8 @@ pub struct DockerConfig {
     /// The agent's data directory. Its path is stored in a label on the node's Docker network, so that cleanup can tell
     /// whether the agent still exists.
     pub data_dir: Option<PathBuf>,
+    /// Start every sandbox at once, even if it has a [`SandboxSpec::sole_container`].
+    pub eager_sandboxes: bool,
 }
 
 impl DockerConfig {
@@ -96,6 +101,7 @@ impl DockerConfig {
             node: node.into(),
             instance: "skiff".to_owned(),
             data_dir: None,
+            eager_sandboxes: false,
         }
     }
 }
@@ -110,6 +116,8 @@ pub struct DockerRuntime {
     freezer: Freezer,
     prerequisites: prerequisites::Prerequisites,
     details: list::InspectionCache,
+    addresses: addresses::Addresses,
+    eager_sandboxes: bool,
 }
 
 impl DockerRuntime {
@@ -131,6 +139,8 @@ impl DockerRuntime {
             },
             prerequisites: prerequisites::Prerequisites::default(),
             details: list::InspectionCache::default(),
+            addresses: addresses::Addresses::default(),
+            eager_sandboxes: config.eager_sandboxes,
         })
     }
 
@@ -158,24 +168,6 @@ impl DockerRuntime {
     /// Queries which image store Docker uses. Not cached, because an upgrade can change it.
     async fn store(&self) -> Result<ImageStore, RuntimeError> {
         Ok(ImageStore::of(&self.system_info().await?))
-    }
-
-    async fn create_and_start_sandbox(
-        &self,
-        spec: &SandboxSpec,
-    ) -> Result<SandboxId, RuntimeError> {
-        let network = if spec.host_network {
-            self.prerequisites.image(&self.docker).await?;
-            None
-        } else {
-            let ready = self.prerequisites.network(&self.docker, &self.owner);
-            Some(ready.await?.network_id)
-        };
-        let name = self.owner.sandbox_name(&spec.pod, spec.attempt);
-        let body = create::sandbox(&self.owner, spec, network.as_deref());
-        let id = create_named(&self.docker, Step::CreateSandbox, &name, body).await?;
-        self.start(Step::StartSandbox, &id).await?;
-        Ok(SandboxId(id.into()))
     }
 
     async fn start(&self, step: Step, id: &str) -> Result<(), RuntimeError> {
@@ -263,12 +255,18 @@ impl Runtime for DockerRuntime {
     }
 
     fn list(&self) -> RuntimeFuture<'_, Observed> {
-        Box::pin(list::list(&self.docker, &self.owner, &self.details))
+        Box::pin(async {
+            let began = Instant::now();
+            let observed = list::list(&self.docker, &self.owner, &self.details).await?;
+            let addresses = observed.sandboxes.iter().filter_map(|sandbox| sandbox.ip);
+            self.addresses.observe(began, addresses);
+            Ok(observed)
+        })
     }
 
     fn run_sandbox<'a>(&'a self, spec: &'a SandboxSpec) -> RuntimeFuture<'a, SandboxId> {
         Box::pin(async move {
-            let result = self.create_and_start_sandbox(spec).await;
+            let result = self.create_sandbox(spec).await;
             if result.is_err() {
                 // The network or the pause image may have been removed. Check them again for the next sandbox.
                 self.prerequisites.invalidate();
@@ -278,18 +276,14 @@ impl Runtime for DockerRuntime {
     }
 
     fn sandbox_ip<'a>(&'a self, id: &'a SandboxId) -> RuntimeFuture<'a, Option<IpAddr>> {
-        Box::pin(list::sandbox_ip(&self.docker, id))
+        Box::pin(self.address_of(id))
     }
 
     fn create_container<'a>(&'a self, spec: &'a ContainerSpec) -> RuntimeFuture<'a, ContainerId> {
         Box::pin(async move {
             let name = self.owner.container_name(&spec.container);
             let mut body = create::container(&self.owner, spec)?;
-            if !list::is_ipc_shareable(&self.docker, &spec.sandbox).await?
-                && let Some(host) = &mut body.host_config
-            {
-                host.ipc_mode = None;
-            }
+            Box::pin(self.assign_namespaces(&spec.sandbox, &name, &mut body)).await?;
             if let Some(host) = &mut body.host_config {
                 host.oom_score_adj
                     .take_if(|score| *score < 0 && !create::can_lower_oom_scores());
@@ -308,7 +302,11 @@ impl Runtime for DockerRuntime {
     fn start_container<'a>(&'a self, id: &'a ContainerId) -> RuntimeFuture<'a, ()> {
         Box::pin(async move {
             let _starting = self.details.starting.begin(&id.0);
-            self.start(Step::StartContainer, &id.0).await
+            let started = self.start(Step::StartContainer, &id.0).await;
+            if let Err(RuntimeError::Refused { .. } | RuntimeError::Gone { .. }) = started {
+                Box::pin(self.end_deferral(id)).await?;
+            }
+            started
         })
     }
 
@@ -452,7 +450,10 @@ impl Runtime for DockerRuntime {
     }
 
     fn dial_loopback<'a>(&'a self, id: &'a SandboxId, port: u16) -> RuntimeFuture<'a, TcpStream> {
-        Box::pin(loopback::dial(&self.docker, id, port))
+        Box::pin(async move {
+            let holder = list::holder(&self.docker, &self.owner, id).await?;
+            loopback::dial(&self.docker, holder.as_deref().unwrap_or(&id.0), port).await
+        })
     }
 
     fn events(&self) -> RuntimeStream<Wake> {

@@ -80,6 +80,9 @@ pub struct SandboxSpec {
     pub runtime: Option<String>,
     /// Use the host's user namespace, even if Docker remaps users by default.
     pub host_users: bool,
+    /// The container run that may hold the namespaces itself, so that the runtime can defer the sandbox's start. Set
+    /// only for a pod's first sandbox, and only if that has default settings apart from its host name.
+    pub sole_container: Option<Container>,
 }
 
 impl SandboxSpec {
@@ -94,6 +97,7 @@ impl SandboxSpec {
             host_ipc: false,
             ports: Vec::new(),
             sysctls: Vec::new(),
+            sole_container: None,
             runtime: None,
             host_users: false,
         }

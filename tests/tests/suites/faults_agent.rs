@@ -147,11 +147,12 @@ fn a_killed_agent_leaves_its_containers_running_and_takes_them_up_again() {
         .api()
         .create(DEPLOYMENTS, &given::deployment("web", 2, FOREVER));
     cluster.wait_for_pods("default", "app=web", 2);
-    let before = cluster.containers_on(&node, false);
+    let before = cluster.containers_on(&node, true);
     assert_eq!(before.len(), 4, "two sandboxes, two containers");
+    let running = cluster.containers_on(&node, false);
 
     cluster.agent(&node).kill();
-    assert_eq!(cluster.containers_on(&node, false), before);
+    assert_eq!(cluster.containers_on(&node, false), running);
     cluster.add_agent(&node);
     cluster.wait_for_nodes(1);
     wait::throughout(

@@ -1,6 +1,8 @@
 //! Tests of common host setups: current and mixed Docker versions, Docker upgrades on a running node, the containerd
 //! image store, and ufw.
 
+mod sandboxes;
+
 use std::thread;
 
 use serde_json::{Value, json};

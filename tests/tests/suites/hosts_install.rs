@@ -197,7 +197,7 @@ fn hand_started_processes_are_taken_over_and_an_agent_is_added() {
         (machines.shell(0, uid).ok(), started)
     };
     let before = state();
-    assert_eq!(before.1.len(), 2, "a sandbox and a container");
+    assert_eq!(before.1.len(), 1, "the pod's container");
 
     machines.shell(0, "skiff install server").ok();
     let checks = "systemctl is-active skiff-server; systemctl is-active skiff-agent; \

@@ -51,11 +51,7 @@ impl Fixture {
         // Each node also starts with one pod that has no owner.
         assert_eq!(world.pods().len(), NODES);
         let before = running(&world);
-        assert_eq!(
-            before.len(),
-            2 * (REPLICAS as usize + NODES),
-            "and sandboxes"
-        );
+        assert_eq!(before.len(), REPLICAS as usize + NODES);
         Self { world, before }
     }
 

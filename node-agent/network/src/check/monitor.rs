@@ -153,8 +153,9 @@ fn target(catalog: &Catalog, node: &Node, own: Option<IpAddr>) -> Option<Target>
     let IpAddr::V4(gateway) = range.gateway() else {
         return None;
     };
-    // Docker assigns the lowest free address, so the first one is nearly always in use.
-    let [first, second] = [1, 2].map(|n| Ipv4Addr::from_bits(gateway.to_bits() + n));
+    // The first address that Docker assigns, and the first that the agent assigns, which starts the upper half.
+    let first = Ipv4Addr::from_bits(gateway.to_bits() + 1);
+    let second = Ipv4Addr::from_bits(gateway.to_bits().midpoint(probe.to_bits()) + 1);
     let mut endpoints = catalog.slices().flat_map(|slice| &slice.endpoints);
     let served = endpoints.find_map(|endpoint| match endpoint.address {
         IpAddr::V4(pod) if pod > first && pod < probe => Some(pod),

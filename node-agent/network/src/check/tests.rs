@@ -163,7 +163,7 @@ fn a_target_includes_a_pod_behind_a_service() {
     catalog.apply(Kind::EndpointSlice, Event::Applied(slice));
     let targets = Monitor::new("n000".into()).targets(&catalog);
     let pods = targets.iter().map(|one| format!("{:?}", one.pods));
-    let expected = ["[10.42.1.2, 10.42.1.17]", "[10.42.2.2, 10.42.2.3]"];
+    let expected = ["[10.42.1.2, 10.42.1.17]", "[10.42.2.2, 10.42.2.128]"];
     assert_eq!(pods.collect::<Vec<_>>(), expected);
 }
 

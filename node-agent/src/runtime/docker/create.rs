@@ -1,14 +1,16 @@
 //! Converts sandbox and container specs to the body of Docker's `POST /containers/create`. Pure.
 
 use std::collections::HashMap;
+use std::net::Ipv4Addr;
 
 use bollard::models::{
-    ContainerCreateBody, DeviceMapping, DeviceRequest, HealthConfig, HostConfig,
-    HostConfigLogConfig, Mount as EngineMount, MountBindOptions, MountBindOptionsPropagationEnum,
-    MountType, PortBinding, PortMap, RestartPolicy, RestartPolicyNameEnum,
+    ContainerCreateBody, DeviceMapping, DeviceRequest, EndpointIpamConfig, EndpointSettings,
+    HealthConfig, HostConfig, HostConfigLogConfig, Mount as EngineMount, MountBindOptions,
+    MountBindOptionsPropagationEnum, MountType, NetworkingConfig, PortBinding, PortMap,
+    RestartPolicy, RestartPolicyNameEnum,
 };
 
-use super::names::{Owner, devices_label};
+use super::names::{Deferral, Owner, devices_label};
 use super::pause::PAUSE_IMAGE;
 use crate::host::devices::{Device, HostDevice};
 use crate::runtime::{
@@ -110,6 +112,37 @@ pub(super) fn container(
         host_config: Some(host),
         ..ContainerCreateBody::default()
     })
+}
+
+/// Changes a sandbox's body to that of a deferred sandbox.
+pub(super) fn defer(body: &mut ContainerCreateBody, network: &str, deferral: &Deferral) {
+    hold_namespaces(body, network, deferral.address);
+    let labels = body.labels.get_or_insert_default();
+    labels.extend(deferral.labels());
+}
+
+/// Gives a container its own namespaces, which others can join, and a fixed address on the pod network.
+pub(super) fn hold_namespaces(body: &mut ContainerCreateBody, network: &str, address: Ipv4Addr) {
+    let endpoint = EndpointSettings {
+        ipam_config: Some(EndpointIpamConfig {
+            ipv4_address: Some(address.to_string()),
+            ..EndpointIpamConfig::default()
+        }),
+        ..EndpointSettings::default()
+    };
+    body.networking_config = Some(NetworkingConfig {
+        endpoints_config: Some(HashMap::from([(network.to_owned(), endpoint)])),
+    });
+    let host = body.host_config.get_or_insert_default();
+    host.network_mode = Some(network.to_owned());
+    host.ipc_mode = Some("shareable".to_owned());
+}
+
+/// Makes a container join the namespaces of the container `holder` instead of its sandbox's.
+pub(super) fn join(body: &mut ContainerCreateBody, holder: &str) {
+    let host = body.host_config.get_or_insert_default();
+    host.network_mode = Some(format!("container:{holder}"));
+    host.ipc_mode.clone_from(&host.network_mode);
 }
 
 fn add_device(host: &mut HostConfig, device: &Device) {

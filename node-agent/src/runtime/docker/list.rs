@@ -7,12 +7,12 @@
 
 mod failures;
 mod read;
+mod sandboxes;
 mod starting;
 #[cfg(test)]
 mod tests;
 
 use std::collections::{HashMap, HashSet};
-use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -28,11 +28,12 @@ use super::names::{self, Identity, Owner};
 use super::oom;
 use crate::host::devices::Device;
 use crate::runtime::{
-    Container, ContainerId, ContainerState, Observed, ObservedContainer, ObservedSandbox,
-    Resources, RuntimeError, SandboxId, Step,
+    Container, ContainerId, ContainerState, Observed, ObservedContainer, Resources, RuntimeError,
+    SandboxId, Step,
 };
 use failures::InspectFailures;
-use read::{ip, network_mode, phase, state};
+pub(super) use read::ip;
+use read::{created_at, phase, state};
 use starting::Starting;
 
 /// Timeout for the list call. Unless it is overloaded, Docker lists 1,000 containers in well under a second.
@@ -100,11 +101,8 @@ pub(super) async fn list(
         .build();
     let call = docker.list_containers(Some(options));
     let summaries = within(Step::List, Subject::Daemon, LIST_TIMEOUT, call).await?;
-    let mut sandboxes = Vec::new();
-    let mut listed = Vec::new();
-    for summary in summaries {
-        sort(summary, &mut sandboxes, &mut listed);
-    }
+    let mut sandboxes = sandboxes::of(&summaries, names::boot_id());
+    let listed = summaries.into_iter().filter_map(container).collect();
     let mut containers = details.complete(docker, listed).await?;
     sandboxes
         .sort_by(|a, b| (a.created_at, &a.pod, a.attempt).cmp(&(b.created_at, &b.pod, b.attempt)));
@@ -115,40 +113,29 @@ pub(super) async fn list(
     })
 }
 
-/// Adds a Docker container to `sandboxes` or `listed`, according to its labels. Skips it if they are incomplete.
-fn sort(summary: ContainerSummary, sandboxes: &mut Vec<ObservedSandbox>, listed: &mut Vec<Listed>) {
+/// Reads a pod's container. Returns `None` for a sandbox, and if the labels are incomplete.
+fn container(summary: ContainerSummary) -> Option<Listed> {
     let identity = summary.labels.as_ref().and_then(Identity::parse);
     let (Some(id), Some(identity)) = (summary.id.as_deref().map(Arc::from), identity) else {
         tracing::debug!(id = ?summary.id, "ignoring a container of this node with incomplete labels");
-        return;
+        return None;
     };
-    let created_at = Millis(summary.created.unwrap_or_default().saturating_mul(1000));
-    let phase = phase(summary.state);
-    let networks = summary.network_settings.as_ref();
     match identity {
-        Identity::Sandbox { pod, attempt } => sandboxes.push(ObservedSandbox {
-            id: SandboxId(id),
-            pod,
-            attempt,
-            ip: ip(networks.and_then(|settings| settings.networks.as_ref())),
-            running: phase == Phase::Running,
-            host_network: network_mode(&summary) == Some("host"),
-            created_at,
-        }),
+        Identity::Sandbox { .. } => None,
         Identity::Container {
             container,
             sandbox,
             spec_hash,
-        } => listed.push(Listed {
+        } => Some(Listed {
             id,
-            phase,
+            phase: phase(summary.state),
+            created_at: created_at(&summary),
             container,
             sandbox,
             spec_hash,
             devices: summary.labels.iter().flat_map(names::devices).collect(),
             image: summary.image.unwrap_or_default().into(),
             image_id: summary.image_id.unwrap_or_default().into(),
-            created_at,
         }),
     }
 }
@@ -292,29 +279,24 @@ impl Listed {
     }
 }
 
-/// The address of a sandbox on the pod network.
-pub(super) async fn sandbox_ip(
+/// The ID of the running container that holds the namespaces of a deferred sandbox.
+pub(super) async fn holder(
     docker: &Docker,
+    owner: &Owner,
     id: &SandboxId,
-) -> Result<Option<IpAddr>, RuntimeError> {
-    let found = inspect(docker, &id.0).await?;
-    let settings = found.and_then(|found| found.network_settings);
-    Ok(ip(settings.and_then(|settings| settings.networks).as_ref()))
-}
-
-/// Whether containers can join the sandbox's IPC namespace. Sandboxes created by older agents do not allow it, and
-/// their pods must keep working.
-pub(super) async fn is_ipc_shareable(
-    docker: &Docker,
-    id: &SandboxId,
-) -> Result<bool, RuntimeError> {
-    let found = inspect(docker, &id.0).await?;
-    let mode = found.and_then(|found| found.host_config?.ipc_mode);
-    Ok(matches!(mode.as_deref(), Some("shareable" | "host")))
+) -> Result<Option<String>, RuntimeError> {
+    let mut filters = owner.filter();
+    let label = format!("{}={id}", names::SANDBOX);
+    filters.entry("label").or_default().push(label);
+    let options = ListContainersOptionsBuilder::default().filters(&filters);
+    let call = docker.list_containers(Some(options.build()));
+    let running = within(Step::List, Subject::Daemon, LIST_TIMEOUT, call).await?;
+    let found = running.into_iter().find(sandboxes::holds_namespaces);
+    Ok(found.and_then(|found| found.id))
 }
 
 /// Inspects a container. Returns `None` if it was removed after being listed.
-async fn inspect(
+pub(super) async fn inspect(
     docker: &Docker,
     id: &str,
 ) -> Result<Option<ContainerInspectResponse>, RuntimeError> {

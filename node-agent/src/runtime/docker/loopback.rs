@@ -13,19 +13,15 @@ use tokio::sync::oneshot;
 
 use super::PING_TIMEOUT;
 use super::error::{Subject, within};
-use crate::runtime::{RuntimeError, SandboxId, Step};
+use crate::runtime::{RuntimeError, Step};
 
-/// Connects to `port` on `127.0.0.1`, falling back to `::1`.
-pub(super) async fn dial(
-    docker: &Docker,
-    id: &SandboxId,
-    port: u16,
-) -> Result<TcpStream, RuntimeError> {
+/// Connects to `port` on `127.0.0.1`, falling back to `::1`. `id` is the container that holds the namespace.
+pub(super) async fn dial(docker: &Docker, id: &str, port: u16) -> Result<TcpStream, RuntimeError> {
     let step = Step::Dial;
-    let inspect = docker.inspect_container(&id.0, None);
-    let found = within(step, Subject::Existing(&id.0), PING_TIMEOUT, inspect).await?;
+    let inspect = docker.inspect_container(id, None);
+    let found = within(step, Subject::Existing(id), PING_TIMEOUT, inspect).await?;
     let pid = found.state.and_then(|state| state.pid).unwrap_or(0);
-    let id = id.clone();
+    let id = id.to_owned();
     let dialling = async {
         let (sender, sockets) = oneshot::channel();
         // Use a dedicated thread, not a pooled one, because the thread never leaves the pod's network namespace.
@@ -51,10 +47,10 @@ pub(super) async fn dial(
 }
 
 /// Moves this thread into a sandbox's network namespace, and creates an IPv4 and an IPv6 socket there.
-fn sockets_in(pid: i64, sandbox: &SandboxId) -> io::Result<(TcpSocket, Option<TcpSocket>)> {
+fn sockets_in(pid: i64, id: &str) -> io::Result<(TcpSocket, Option<TcpSocket>)> {
     let space = File::open(format!("/proc/{pid}/ns/net"))?;
     // Check the cgroup, because the PID may have been reused.
-    if !fs::read_to_string(format!("/proc/{pid}/cgroup"))?.contains(&*sandbox.0) {
+    if !fs::read_to_string(format!("/proc/{pid}/cgroup"))?.contains(id) {
         return Err(io::Error::other(
             "the agent cannot see the sandbox's process",
         ));

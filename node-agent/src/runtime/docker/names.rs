@@ -2,8 +2,9 @@
 //! reject duplicates.
 
 use std::collections::HashMap;
+use std::net::Ipv4Addr;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use crate::host::AgentId;
 use crate::host::devices::Device;
@@ -33,11 +34,15 @@ const ATTEMPT: &str = "io.skiff.attempt";
 /// The label with the container's name. Sandboxes are recognized by its absence.
 const CONTAINER: &str = "io.skiff.container";
 /// The label with the sandbox's ID. Only on containers.
-const SANDBOX: &str = "io.skiff.sandbox";
+pub(super) const SANDBOX: &str = "io.skiff.sandbox";
 /// The label with the hash of the container's spec. Only on containers.
 const SPEC_HASH: &str = "io.skiff.spec-hash";
 /// The label with the devices assigned exclusively to a container.
 const DEVICES: &str = "io.skiff.devices";
+/// The labels with the fields of a [`Deferral`].
+const ADDRESS: &str = "io.skiff.address";
+const DEFERRED_TO: &str = "io.skiff.deferred-to";
+const BOOT: &str = "io.skiff.boot";
 
 /// Used as the container part of a sandbox's name. It cannot collide, because Kubernetes container names are lower
 /// case.
@@ -63,6 +68,43 @@ pub(super) enum Identity {
         sandbox: SandboxId,
         spec_hash: Arc<str>,
     },
+}
+
+/// What the labels of a deferred sandbox record. They have no meaning once it has been started.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Deferral {
+    /// The pod's address.
+    pub(super) address: Ipv4Addr,
+    /// The Docker name of the container that holds the namespaces instead.
+    pub(super) container: String,
+    /// The kernel's boot ID. A sandbox must not outlast a reboot, after which the pod's volumes are prepared again.
+    pub(super) boot: String,
+}
+
+impl Deferral {
+    pub(super) fn labels(&self) -> Labels {
+        labels([
+            (ADDRESS, &self.address.to_string()),
+            (DEFERRED_TO, &self.container),
+            (BOOT, &self.boot),
+        ])
+    }
+
+    /// Parses a sandbox's labels. Returns `None` if it was not deferred.
+    pub(super) fn parse(labels: &Labels) -> Option<Self> {
+        Some(Self {
+            address: labels.get(ADDRESS)?.parse().ok()?,
+            container: labels.get(DEFERRED_TO)?.clone(),
+            boot: labels.get(BOOT)?.clone(),
+        })
+    }
+}
+
+/// The ID of the machine's current boot.
+pub(super) fn boot_id() -> Option<&'static str> {
+    static ID: OnceLock<Option<String>> = OnceLock::new();
+    let read = || std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok();
+    ID.get_or_init(read).as_deref().map(str::trim)
 }
 
 impl Owner {

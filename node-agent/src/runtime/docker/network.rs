@@ -1,7 +1,8 @@
 //! The node's Docker network: a bridge with the node's pod CIDR.
 //!
-//! Docker assigns the addresses and creates the veth pairs. Its masquerading is disabled, so pods see each other's real
-//! addresses. The node's nftables rules masquerade traffic that leaves the cluster.
+//! Docker creates the veth pairs, and assigns the addresses of sandboxes that are not deferred. Its masquerading is
+//! disabled, so pods see each other's real addresses. The node's nftables rules masquerade traffic that leaves the
+//! cluster.
 
 use std::collections::HashMap;
 use std::time::Duration;

@@ -51,6 +51,9 @@ impl PodWorker {
             self.network().await?;
             spec.hostname = self.tools.hostname(&pod)?;
         }
+        if self.observed.is_empty() {
+            spec.sole_container = container_config::sole_container(&pod, &spec);
+        }
         // Write `resolv.conf` only after the wait for the pod network, because it contains the DNS server's address on
         // that network.
         self.tools

@@ -53,6 +53,10 @@ pub(super) fn phase(state: Option<ContainerSummaryStateEnum>) -> Phase {
     }
 }
 
+pub(super) fn created_at(summary: &ContainerSummary) -> Millis {
+    Millis(summary.created.unwrap_or_default().saturating_mul(1000))
+}
+
 pub(super) fn network_mode(summary: &ContainerSummary) -> Option<&str> {
     summary.host_config.as_ref()?.network_mode.as_deref()
 }
@@ -72,7 +76,7 @@ pub(super) fn resources(host: Option<&HostConfig>) -> Resources {
 }
 
 /// A container's IP address on any of its networks.
-pub(super) fn ip(networks: Option<&HashMap<String, EndpointSettings>>) -> Option<IpAddr> {
+pub(in super::super) fn ip(networks: Option<&HashMap<String, EndpointSettings>>) -> Option<IpAddr> {
     let mut networks = networks?.values();
     networks.find_map(|network| network.ip_address.as_ref()?.parse().ok())
 }
