@@ -13,6 +13,8 @@ const OUTAGES: u32 = 20;
 const ROUNDS: u32 = 5;
 /// The default number of nodes in `scale`.
 const NODES: u32 = 5000;
+/// The default number of rounds in `versus`, each of which starts new clusters.
+const VERSUS_ROUNDS: u32 = 3;
 /// The default number of pods in `schedule`.
 const PODS: u32 = 50_000;
 /// The default number of megabytes that `streams` copies.
@@ -37,6 +39,8 @@ pub(crate) struct Options {
     pub(crate) rounds: u32,
     /// How many nodes the larger cluster of `scale` has.
     pub(crate) nodes: u32,
+    /// How many rounds `versus` runs. `--rounds` sets this too.
+    pub(crate) versus_rounds: u32,
     /// How many pods `schedule` schedules.
     pub(crate) pods: u32,
     /// How many megabytes `streams` copies.
@@ -61,6 +65,7 @@ impl Options {
             outages: OUTAGES,
             rounds: ROUNDS,
             nodes: NODES,
+            versus_rounds: VERSUS_ROUNDS,
             pods: PODS,
             megabytes: MEGABYTES,
         };
@@ -75,7 +80,10 @@ impl Options {
                 "--megabytes" => options.megabytes = at_least_one(&arg, args.next())?,
                 "--nodes" => options.nodes = at_least_one(&arg, args.next())?,
                 "--pods" => options.pods = at_least_one(&arg, args.next())?,
-                "--rounds" => options.rounds = at_least_one(&arg, args.next())?,
+                "--rounds" => {
+                    options.rounds = at_least_one(&arg, args.next())?;
+                    options.versus_rounds = options.rounds;
+                }
                 name if known.contains(&name) => options.names.push(arg),
                 other => return Err(format!("unknown benchmark `{other}`")),
             }
