@@ -56,10 +56,12 @@ const WAIT_FIRST: Duration = Duration::from_millis(100);
 /// heartbeats.
 const WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// A server that does not respond to HTTP/2 pings is disconnected after the interval plus the timeout.
-const PING_INTERVAL: Duration = Duration::from_secs(2);
-const PING_TIMEOUT: Duration = Duration::from_secs(2);
-
+/// The kernel closes the connection if a heartbeat is not acknowledged for this long. That detects an unreachable server
+/// without extra packets, and does not mistake a busy one for it.
+const UNACKNOWLEDGED_MAX_MILLIS: u32 = 3000;
+/// HTTP/2 pings detect a frozen server, or a dead one behind a proxy, after the interval plus the timeout.
+const PING_INTERVAL: Duration = Duration::from_secs(15);
+const PING_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum concurrent requests per connection. A server uses at most half of them for its API clients' requests.
 const STREAMS_MAX: u32 = 1024;
 
@@ -244,6 +246,12 @@ impl Tunnel {
         };
         let dialled = https::connect(Arc::new(config), server).await;
         let mut stream = dialled.map_err(failed)?;
+        if let Err(error) = rustix::net::sockopt::set_tcp_user_timeout(
+            stream.get_ref().0,
+            UNACKNOWLEDGED_MAX_MILLIS,
+        ) {
+            tracing::debug!(%error, "cannot set TCP_USER_TIMEOUT; only pings will detect a lost server");
+        }
         if stream.get_ref().1.alpn_protocol() != Some(ALPN) {
             return Err(TunnelError::NotSkiff { server: name() });
         }

@@ -95,8 +95,6 @@ pub(crate) async fn serve(
         loop {
             let (stream, _, slot) = limiter.accept(&listener).await;
             take(stream, slot);
-            // When a server fails, all of its agents connect at once. Their handshakes must not delay Raft and heartbeats.
-            tokio::task::yield_now().await;
         }
     };
     let other = async {
