@@ -1,4 +1,4 @@
-//! Clusters of three real servers and many simulated agents, which the program `agents` runs.
+//! Clusters of real servers and many simulated agents, which the program `agents` runs.
 
 use std::process::Command;
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::api::{Api, Call};
-use crate::cluster::{Cluster, condition, items, text};
+use crate::cluster::{Cluster, condition, items, members, text};
 use crate::process::{Process, sibling};
 use crate::{given, wait};
 
@@ -25,17 +25,28 @@ pub struct SimulatedCluster {
 }
 
 impl SimulatedCluster {
-    /// Starts three servers.
+    /// Starts one server.
     #[must_use]
     pub fn start() -> Self {
-        let mut cluster = Cluster::server_with(&["--pod-cidr", POD_CIDR]);
-        cluster.join_server();
-        cluster.join_server();
-        cluster.wait_for_voters(3);
+        let cluster = Cluster::server_with(&["--pod-cidr", POD_CIDR]);
         Self {
             agents: Vec::new(),
             cluster,
         }
+    }
+
+    /// Adds a server, and waits until it has the state and votes.
+    pub fn add_server(&mut self) {
+        let voters = self.cluster.start_joining() + 1;
+        wait::until("the server is a voter", WAIT_MAX, || {
+            let status = self.cluster.status()?;
+            let found = members(&status)
+                .filter(|one| one["role"] == "leader" || one["role"] == "voter")
+                .count();
+            (found == voters && status["changing"] == false)
+                .then_some(())
+                .ok_or(status.to_string())
+        });
     }
 
     /// Starts the agents, and waits until all nodes are ready. All send their requests to the first server.
@@ -60,7 +71,10 @@ impl SimulatedCluster {
             command.arg(directory).args(
                 [first, AGENTS_PER_PROCESS.min(count - first)].map(|number| number.to_string()),
             );
-            command.args((0..3).map(|server| cluster.address_of(server)));
+            // Huge pages make the agents cheaper, which leaves more of the machine to the servers.
+            command
+                .arg(&cluster.address)
+                .env("GLIBC_TUNABLES", "glibc.malloc.hugetlb=1");
             self.agents.push(Process::start(
                 &format!("agents-{first}"),
                 &mut command,

@@ -124,6 +124,12 @@ impl Cluster {
     /// # Panics
     /// If the existing server has not written a server token.
     pub fn join_server(&mut self) -> usize {
+        let number = self.start_joining();
+        self.wait_for_server(number);
+        number
+    }
+
+    pub(crate) fn start_joining(&mut self) -> usize {
         let number = self.count();
         let name = format!("{}-s{number}", self.prefix);
         let data = self.temp_dir.path().join(format!("server-{number}"));
@@ -156,7 +162,6 @@ impl Cluster {
             process,
             args,
         });
-        self.wait_for_server(number);
         number
     }
 

@@ -12,6 +12,7 @@ use skiff_tests::wait;
 fn a_flood_gets_429_and_pods_still_start() {
     let mut simulated = SimulatedCluster::start();
     simulated.add_nodes(5);
+    simulated.add_server();
     let api = simulated.cluster.api();
     flood::prepare(&api);
     let (joined, one) = (revision(&api), Call::get(&format!("{CONFIG_MAPS}/flood-0")));

@@ -34,7 +34,7 @@ pub(crate) fn random() -> f64 {
 }
 
 pub(crate) struct Client {
-    servers: Vec<Identity>,
+    servers: std::sync::Mutex<Vec<Identity>>,
     token: Option<String>,
     /// The number of connection attempts, which selects the next server, and the connection.
     connection: Mutex<(usize, Option<Sender>)>,
@@ -61,16 +61,21 @@ struct Metadata {
 impl Client {
     pub(crate) fn new(servers: Vec<Identity>, token: Option<String>) -> Self {
         Self {
-            servers,
+            servers: servers.into(),
             token,
             connection: Mutex::default(),
         }
     }
 
+    pub(crate) fn add_server(&self, server: Identity) {
+        self.servers.lock().expect("a lock").push(server);
+    }
+
     async fn sender(&self) -> Option<Sender> {
         let (attempts, open) = &mut *self.connection.lock().await;
         if open.as_ref().is_none_or(Sender::is_closed) {
-            let server = &self.servers[*attempts % self.servers.len()];
+            let servers = self.servers.lock().expect("a lock").clone();
+            let server = &servers[*attempts % servers.len()];
             *attempts += 1;
             let stream = tokio::time::timeout(Duration::from_secs(5), server.dial(&["h2"]))
                 .await

@@ -1,4 +1,4 @@
-//! `agents DIRECTORY FIRST COUNT SERVER…`: simulates node agents over the real protocol, without containers. The
+//! `agents DIRECTORY FIRST COUNT SERVER`: simulates node agents over the real protocol, without containers. The
 //! directory has `ca.crt` and `agent.token`. Runs until it is killed.
 
 mod client;
@@ -6,6 +6,7 @@ mod node;
 mod pods;
 mod tunnel;
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -22,7 +23,7 @@ const JOINS_MAX: usize = 64;
 
 struct Cluster {
     ca: String,
-    servers: Vec<String>,
+    server: String,
     joining: Client,
     joins: Semaphore,
     /// Heartbeats have their own thread: on real machines, the work of other nodes would not delay them.
@@ -31,8 +32,8 @@ struct Cluster {
 
 fn main() {
     let args: Vec<String> = std::env::args().skip(1).collect();
-    let [directory, first, count, servers @ ..] = args.as_slice() else {
-        panic!("usage: agents DIRECTORY FIRST COUNT SERVER…");
+    let [directory, first, count, server] = args.as_slice() else {
+        panic!("usage: agents DIRECTORY FIRST COUNT SERVER");
     };
     let [first, count] = [first, count].map(|text| text.parse::<u16>().expect("a number"));
     let [ca, token] = ["ca.crt", "agent.token"]
@@ -42,11 +43,11 @@ fn main() {
         .enable_all()
         .build()
         .expect("a runtime");
-    let anonymous = vec![Identity::of_pem(&servers[0], ca.as_bytes(), None)];
+    let anonymous = vec![Identity::of_pem(server, ca.as_bytes(), None)];
     let cluster = Arc::new(Cluster {
         joining: Client::new(anonymous, Some(token.trim().to_owned())),
         ca,
-        servers: servers.to_vec(),
+        server: server.clone(),
         joins: Semaphore::new(JOINS_MAX),
         tunnels: tunnels.handle().clone(),
     });
@@ -66,7 +67,7 @@ fn main() {
 }
 
 async fn start(cluster: Arc<Cluster>, number: u16) {
-    let _turn = cluster.joins.acquire().await;
+    let turn = cluster.joins.acquire().await;
     let name = format!("node-{number:05}");
     let key = rcgen::KeyPair::generate().expect("a key");
     let csr = rcgen::CertificateParams::default()
@@ -76,19 +77,24 @@ async fn start(cluster: Arc<Cluster>, number: u16) {
         json!({"node": name, "csr": csr.expect("a certificate request"), "keepsInstance": true});
     let call = Call::post("/skiff/v1/join", &request);
     let pair = text(&cluster.joining.json(&call).await["certificate"]) + &key.serialize_pem();
-    let identity =
-        |server: &String| Identity::of_pem(server, cluster.ca.as_bytes(), Some(pair.as_bytes()));
-    let servers: Vec<Identity> = cluster.servers.iter().map(identity).collect();
     let agent = Arc::new(node::Agent::new(
         name,
         number,
-        Client::new(servers.clone(), None),
+        Client::new(Vec::new(), None),
     ));
-    for server in servers {
-        cluster
-            .tunnels
-            .spawn(tunnel::maintain(Arc::clone(&agent), server));
-    }
+    let mut known = BTreeSet::new();
+    let mut connect = |address: String| {
+        if known.insert(address.clone()) {
+            let server = Identity::of_pem(&address, cluster.ca.as_bytes(), Some(pair.as_bytes()));
+            agent.client.add_server(server.clone());
+            cluster
+                .tunnels
+                .spawn(tunnel::maintain(Arc::clone(&agent), server));
+        }
+    };
+    connect(cluster.server.clone());
     agent.welcomed.notified().await;
-    agent.start().await;
+    Arc::clone(&agent).start().await;
+    drop(turn);
+    agent.poll_servers(connect).await;
 }

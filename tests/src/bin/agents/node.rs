@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use skiff_tests::api::Call;
-use skiff_tests::cluster::condition;
+use skiff_tests::cluster::{condition, text};
 use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
 
@@ -61,12 +61,7 @@ impl Agent {
                     agent.node_changed.notify_one();
                 }
             });
-            tokio::join!(
-                watch,
-                agent.maintain_node(),
-                agent.poll_servers(),
-                agent.run_pods()
-            );
+            tokio::join!(watch, agent.maintain_node(), agent.run_pods());
         });
         for path in SHARED {
             let (agent, (listed, is_listed)) =
@@ -83,9 +78,13 @@ impl Agent {
         );
     }
 
-    async fn poll_servers(&self) {
+    /// Passes the address of each server to `connect`, again and again.
+    pub(crate) async fn poll_servers(&self, mut connect: impl FnMut(String)) {
         loop {
-            self.client.send(&Call::get("/skiff/v1/servers")).await;
+            let list = self.client.json(&Call::get("/skiff/v1/servers")).await;
+            for server in list["servers"].as_array().expect("servers") {
+                connect(text(&server["address"]));
+            }
             tokio::time::sleep(Duration::from_secs(1)).await;
             let interval = Duration::from_secs(30).mul_f64(0.75 + random() / 2.0);
             timeout(interval, self.servers_changed.notified())

@@ -26,8 +26,8 @@ pub(crate) async fn maintain(agent: Arc<Agent>, server: Identity) {
                 hyper::service::service_fn(|request| respond(Arc::clone(&agent), request));
             let connection = Builder::new(TokioExecutor::new())
                 .timer(TokioTimer::new())
-                .keep_alive_interval(Duration::from_secs(2))
-                .keep_alive_timeout(Duration::from_secs(2))
+                .keep_alive_interval(Duration::from_secs(15))
+                .keep_alive_timeout(Duration::from_secs(10))
                 .serve_connection(TokioIo::new(stream), service);
             drop(connection.await);
             agent.servers_changed.notify_one();

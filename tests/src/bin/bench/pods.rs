@@ -1,4 +1,4 @@
-//! Measures how fast one agent starts pods, compared with making the same calls to Docker directly: two creates and two
+//! Measures how fast one agent starts pods, compared with calling Docker directly: two creates and two
 //! starts per pod, with at most two pods in flight per core.
 
 use std::sync::Arc;
@@ -43,7 +43,7 @@ pub(crate) fn rows() -> Vec<Row> {
     }
     vec![
         Row::new("scale 1 to 50, one agent", "pods/s", &skiff),
-        Row::new("the Engine alone, same creates and starts", "pods/s", &raw),
+        Row::new("the Engine alone, two containers per pod", "pods/s", &raw),
         Row::new("ratio", "", &ratio).at_least(0.85),
     ]
 }
@@ -88,7 +88,7 @@ fn by_skiff() -> Duration {
     began.elapsed()
 }
 
-/// Times the same creates and starts through Docker's API directly.
+/// Times a sandbox and a container for each pod through Docker's API directly.
 fn by_docker() -> Duration {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()

@@ -1,5 +1,6 @@
-//! Measures three servers with simulated live agents, at one size and at a tenth of it: joining, starting pods, rest, a
-//! leader change, and the loss of all nodes.
+//! Measures a cluster with simulated live agents, at one size and at a tenth of it: joining, starting pods, rest, a
+//! leader change, and the loss of all nodes. It grows with one server, because followers would take half of the
+//! machine. Two more join before the rest is measured.
 
 use std::time::{Duration, Instant};
 
@@ -21,8 +22,9 @@ const SERVICES: u32 = 5;
 const SETTLE: Duration = Duration::from_secs(10);
 /// Includes one resync of all controllers.
 const REST: Duration = Duration::from_secs(60);
-/// Longer than a new leader waits for agents.
-const AFTER_KILL: Duration = Duration::from_secs(20);
+/// Both are longer than a leader waits when many nodes are late.
+const AFTER_KILL: Duration = Duration::from_secs(35);
+const ALL_UNREACHABLE: Duration = Duration::from_secs(40);
 
 const START: &str = "until all pods are ready";
 const START_CPU: &str = "leader's CPU time for starting them";
@@ -64,10 +66,11 @@ impl Run {
             simulated: SimulatedCluster::start(),
             rows: Vec::new(),
         };
-        run.grow();
+        let (joined, nodes_mb) = run.grow();
+        run.rest(joined, nodes_mb);
         run.kill_leader();
         run.simulated.agents.clear();
-        wait::pause(SETTLE);
+        wait::pause(ALL_UNREACHABLE);
         let cores = cores(run.leader(), SETTLE);
         run.add("all nodes unreachable: leader's CPU", "cores", cores, None);
         run.rows
@@ -84,13 +87,10 @@ impl Run {
         cluster.process(cluster.leader()).pid()
     }
 
-    fn grow(&mut self) {
+    /// Returns the revision and the leader's memory from when there were nodes but no pods.
+    fn grow(&mut self) -> (u64, f64) {
         let (api, leader) = (self.simulated.cluster.api(), self.leader());
-        let (term, empty_mb, began) = (
-            servers::term(&self.simulated.cluster),
-            machine::resident_mb(leader),
-            Instant::now(),
-        );
+        let (empty_mb, began) = (machine::resident_mb(leader), Instant::now());
         self.simulated.add_nodes(self.nodes);
         self.add(
             "until all nodes are ready",
@@ -128,6 +128,23 @@ impl Run {
             api.create("/api/v1/namespaces/team-0/services", &service);
         }
 
+        (joined, nodes_mb)
+    }
+
+    fn rest(&mut self, joined: u64, nodes_mb: f64) {
+        let (api, namespaces) = (
+            self.simulated.cluster.api(),
+            self.nodes / NODES_PER_NAMESPACE,
+        );
+        let (term, began) = (servers::term(&self.simulated.cluster), Instant::now());
+        self.simulated.add_server();
+        self.simulated.add_server();
+        self.add(
+            "until two more servers vote",
+            "s",
+            began.elapsed().as_secs_f64(),
+            None,
+        );
         wait::pause(SETTLE);
         let leader = self.leader();
         self.add(REST_CPU, "cores", cores(leader, REST), Some(0.5));
