@@ -21,8 +21,9 @@ const QUIET_FOR: Duration = Duration::from_secs(400);
 /// The virtual time between the steps of agents and nodes.
 pub(super) const STEP: Duration = Duration::from_secs(1);
 /// Controllers that act on schedules, or whose writes affect no pod.
-const SKIPPED: [&str; 6] = [
+const SKIPPED: [&str; 7] = [
     "cron_job",
+    "event_limit",
     "events",
     "rebalance",
     "endpoints",

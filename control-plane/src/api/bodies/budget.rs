@@ -8,9 +8,9 @@ use crate::util::lock;
 /// Limit on the total size of all bodies in flight.
 const BYTES_MAX: usize = 256 << 20;
 
-/// Bytes reserved by each user.
+/// Bytes reserved by each user, and their sum.
 #[derive(Debug, Default)]
-pub(super) struct BodyBudget(Mutex<BTreeMap<String, usize>>);
+pub(super) struct BodyBudget(Mutex<(BTreeMap<String, usize>, usize)>);
 
 /// A reservation in the budget, released on drop.
 #[derive(Debug)]
@@ -23,13 +23,13 @@ pub(crate) struct BodyReservation {
 impl BodyBudget {
     /// Reserves `bytes` for a user; `None` if that would exceed the user's fair share.
     pub(super) fn reserve(budget: &Arc<Self>, user: &str, bytes: usize) -> Option<BodyReservation> {
-        let mut taken = lock(&budget.0);
+        let (taken, total) = &mut *lock(&budget.0);
         let own = taken.get(user).copied().unwrap_or(0);
-        if !may_reserve(own, taken.values().sum(), bytes) {
+        if !may_reserve(own, *total, bytes) {
             return None;
         }
         *taken.entry(user.to_owned()).or_default() += bytes;
-        drop(taken);
+        *total += bytes;
         Some(BodyReservation {
             budget: budget.clone(),
             user: user.to_owned(),
@@ -38,7 +38,8 @@ impl BodyBudget {
     }
 
     fn release(&self, user: &str, bytes: usize) {
-        let mut taken = lock(&self.0);
+        let (taken, total) = &mut *lock(&self.0);
+        *total = total.saturating_sub(bytes);
         if let Some(own) = taken.get_mut(user) {
             *own = own.saturating_sub(bytes);
             if *own == 0 {
@@ -95,6 +96,6 @@ mod tests {
             "what was not needed is free again"
         );
         drop((first, second));
-        assert!(lock(&budget.0).is_empty());
+        assert_eq!(*lock(&budget.0), (BTreeMap::new(), 0));
     }
 }

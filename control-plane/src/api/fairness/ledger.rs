@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// The size of a bucket, in CPU seconds: about 15,000 small writes, so that installing a large chart is never slowed.
+/// The size of a bucket, in CPU seconds: thousands of small writes, so that installing a large chart is never slowed.
 const BURST: f64 = 2.0;
 /// The greatest debt, in CPU seconds. It bounds how long a user stays slow after a flood.
 const DEBT_MAX: f64 = 0.5;

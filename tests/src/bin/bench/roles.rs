@@ -18,7 +18,8 @@ const BINDINGS: &str = "/apis/rbac.authorization.k8s.io/v1/namespaces/default/ro
 
 /// Runs the benchmark and returns its result rows.
 pub(crate) fn rows() -> Vec<Row> {
-    let cluster = Cluster::server();
+    // Otherwise each of the two would be slowed to make room for the other.
+    let cluster = Cluster::server_with(&["--user-cpu-share", "100"]);
     let user = cluster.file(
         "user",
         &cluster
