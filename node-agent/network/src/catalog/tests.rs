@@ -192,12 +192,12 @@ fn the_routing_view_has_all_that_the_catalog_reads() {
             "metadata": {"name": "a", "annotations": {annotation: "1s"}},
             "spec": {"podCIDR": "10.42.1.0/24"},
             "status": {
-                "addresses": [{"type": "InternalIP", "address": "10.0.0.1"}, {"type": ADDRESS_TYPE, "address": "10.42.1.254"}],
+                "addresses": [{"type": "InternalIP", "address": "10.0.0.1"}, {"type": super::ADDRESS_TYPE, "address": "10.42.1.254"}],
                 "conditions": [{"type": "Ready", "status": ready}],
             },
         })
     };
-    let mode = format!("{ANNOTATION_PREFIX}mode");
+    let mode = format!("{}mode", super::ANNOTATION_PREFIX);
     let new = json!({"metadata": {"name": "a"}});
     for node in [
         node(&mode, "True"),
