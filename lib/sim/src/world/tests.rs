@@ -218,11 +218,16 @@ fn outcome(before: &State, after: &State, scenario: &Scenario) -> (usize, usize,
         .list(Kind::Pod, None)
         .filter(|pod| pod.pod().unwrap().node.is_none() && !old.contains(&pod.meta().uid))
         .count();
+    // A plan reports what happens to the pods that have a node now, and not a pod that gets one only for a moment.
+    let bound = before
+        .list(Kind::Pod, None)
+        .filter(|pod| pod.pod().unwrap().node.is_some());
+    let bound: BTreeSet<&Uid> = bound.map(|pod| &pod.meta().uid).collect();
     let events = after.list(Kind::Event, None).map(Object::to_value);
     let preempted = events
         .filter(|event| {
             event["reason"] == "Preempted"
-                && old.contains(&Uid::from(event["involvedObject"]["uid"].as_str().unwrap()))
+                && bound.contains(&Uid::from(event["involvedObject"]["uid"].as_str().unwrap()))
         })
         .count();
     let mut actual = placed(after, scenario);
