@@ -27,7 +27,7 @@ mkdir lib log net.d
 mount -n --bind lib /var/lib
 mount -n --bind log /var/log
 mount -n --bind . /run
-cd /run
+cd /run || exit
 
 cat >containerd.toml <<END
 version = 3
