@@ -63,7 +63,14 @@ impl Replicated {
     /// Mounts a snapshot of this node's copy, and returns the pods' directory in it. Blocks.
     pub(crate) fn mount_snapshot(&self, name: &str) -> io::Result<(PathBuf, TemporaryMount)> {
         let snapshot = Handle::current().block_on(async {
-            self.sync(name, MountNamespace::own()).await?;
+            // A former primary may still have its old mount, which returns only errors.
+            if self
+                .supervisor
+                .status(name)
+                .is_none_or(|status| status.opened.is_some())
+            {
+                self.sync(name, MountNamespace::own()).await?;
+            }
             self.supervisor.snapshot(name).await
         })?;
         let device = Device::attach(&snapshot.file)?;
