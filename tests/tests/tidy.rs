@@ -163,7 +163,7 @@ const LAYERS: [(&str, &str); 12] = [
     ),
     (
         "control-plane/store",
-        "disk seal journal checkpoint log raft members store",
+        "disk seal journal checkpoint log raft watch members store",
     ),
     (
         "node-agent",

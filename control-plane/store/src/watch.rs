@@ -1,21 +1,23 @@
 //! Distributes applied changes to watchers: API clients, agents and control loops.
 //!
 //! `publish` runs on the apply thread and never waits for a reader. A reader that falls behind is dropped and must
-//! relist, as after `410 Gone`. Watches are indexed by their [`Interest`], so the cost of a change depends only on the
-//! watches that it matches. A new watch filters the history of recent changes on its caller's thread, outside the lock.
+//! relist, as after `410 Gone`. Watches with the same [`Interest`] share a queue, so the cost of a change depends only on
+//! the watches that wait for it. A new watch filters the history of recent changes on its caller's thread, outside the
+//! lock.
+
+mod feed;
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use skiff_api::{Key, Kind, Object, Revision};
 use skiff_engine::{Change, Expired, History, State, weight};
-use tokio::sync::mpsc;
 
+use self::feed::{Feed, Reader};
 use crate::raft::StateUpdate;
 
-/// A watcher with more than this many unread changes is dropped. At 2 KB per object a full queue takes a few MB, and a
-/// burst of a thousand writes does not drop an active reader.
+/// A watcher with more than this many unread changes is dropped. A burst of a thousand writes does not drop an active
+/// reader.
 const BEHIND_MAX: usize = 4096;
 
 /// Interval, in bytes of published changes, between checks for slow watchers. A watcher is dropped if it has unread
@@ -49,19 +51,9 @@ struct Inner {
     /// The revision of each kind's last change. Kinds without an entry have not changed since `started`.
     changed: BTreeMap<Kind, Revision>,
     started: Revision,
-    next_id: u64,
-    watchers: BTreeMap<Interest, BTreeMap<u64, Watcher>>,
+    feeds: BTreeMap<Interest, Arc<Feed>>,
     /// Bytes of changes published since the last check for slow readers.
     bytes: usize,
-}
-
-/// The hub's side of a watch.
-#[derive(Debug)]
-struct Watcher {
-    sender: mpsc::Sender<Change>,
-    /// The revision of the last change sent to this watcher; initially, the latest revision when the watch started.
-    sent: Revision,
-    read: Arc<AtomicU64>,
 }
 
 impl WatchHub {
@@ -73,8 +65,7 @@ impl WatchHub {
             latest: start,
             changed: BTreeMap::new(),
             started: start,
-            next_id: 0,
-            watchers: BTreeMap::new(),
+            feeds: BTreeMap::new(),
             bytes: 0,
         })))
     }
@@ -103,7 +94,9 @@ impl WatchHub {
         inner.changed.clear();
         inner.started = revision;
         inner.latest = revision;
-        inner.watchers.clear();
+        for feed in std::mem::take(&mut inner.feeds).values() {
+            feed.close();
+        }
     }
 
     /// Adds `changes` to the history and sends them to the matching watchers, in order.
@@ -118,7 +111,9 @@ impl WatchHub {
             inner.bytes += weight(change);
             inner.history.push(change.clone());
             for interest in interests(change) {
-                inner.send(&interest, change);
+                if let Some(feed) = inner.feeds.get(&interest) {
+                    feed.send(change);
+                }
             }
         }
         if inner.bytes >= SLOW_CHECK_BYTES {
@@ -147,7 +142,7 @@ impl WatchHub {
     /// # Errors
     /// As for [`Self::watch`].
     pub fn follow(&self, interest: Interest, from: Revision) -> Result<Watch, Expired> {
-        self.subscribe(interest, from, tokio::sync::Semaphore::MAX_PERMITS)
+        self.subscribe(interest, from, usize::MAX)
     }
 
     fn subscribe(
@@ -156,38 +151,27 @@ impl WatchHub {
         from: Revision,
         behind_max: usize,
     ) -> Result<Watch, Expired> {
-        let (sender, receiver) = mpsc::channel(behind_max);
-        let read = Arc::new(AtomicU64::new(from.0));
         let mut inner = self.lock();
         // If the kind has not changed, the watch needs no history, however busy other kinds have been.
         let is_current = from >= inner.last_change(&interest);
         let recent = inner
             .history
             .since(if is_current { inner.latest } else { from })?;
-        let (id, latest) = (inner.next_id, inner.latest);
-        inner.next_id += 1;
-        let watcher = Watcher {
-            sender,
-            sent: latest,
-            read: read.clone(),
-        };
-        let watchers = inner.watchers.entry(interest.clone()).or_default();
-        watchers.insert(id, watcher);
+        let reader = inner
+            .feeds
+            .entry(interest.clone())
+            .or_default()
+            .subscribe(behind_max);
         drop(inner);
-        let mut watch = Watch {
-            hub: self.clone(),
-            interest,
-            id,
+        Ok(Watch {
             from,
-            begun_at: latest,
-            backlog: VecDeque::new(),
-            receiver,
-            read,
-        };
-        let backlog = recent.filter(|change| watch.interest.covers(change));
-        watch.backlog = backlog.collect();
-        watch.note_backlog();
-        Ok(watch)
+            backlog: recent.filter(|change| interest.covers(change)).collect(),
+            reader,
+            subscription: Subscription {
+                hub: self.clone(),
+                interest,
+            },
+        })
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
@@ -208,43 +192,10 @@ impl Inner {
         self.changed.get(&kind).copied().unwrap_or(self.started)
     }
 
-    fn send(&mut self, interest: &Interest, change: &Change) {
-        let Some(watchers) = self.watchers.get_mut(interest) else {
-            return;
-        };
-        // Drop watchers whose queue is full. The reader drains its queue and then sees the channel closed.
-        watchers.retain(|_, watcher| watcher.send(change));
-        if watchers.is_empty() {
-            self.watchers.remove(interest);
+    fn drop_slow(&self) {
+        for feed in self.feeds.values() {
+            feed.discard_until(self.history.forgotten());
         }
-    }
-
-    fn drop_slow(&mut self) {
-        let forgotten = self.history.forgotten();
-        self.watchers.retain(|_, watchers| {
-            watchers.retain(|_, watcher| !watcher.keeps_more_than(forgotten));
-            !watchers.is_empty()
-        });
-    }
-}
-
-impl Watcher {
-    /// Sends a change. Returns false if the queue is full or closed.
-    fn send(&mut self, change: &Change) -> bool {
-        // If the reader has read everything sent so far, advance its position to just before this change. Otherwise a
-        // watch that rarely matches would look slow.
-        if self.read.load(Ordering::Relaxed) >= self.sent.0 {
-            let before = change.revision.0.saturating_sub(1);
-            self.read.store(before, Ordering::Relaxed);
-        }
-        self.sent = change.revision;
-        self.sender.try_send(change.clone()).is_ok()
-    }
-
-    /// Whether the reader has unread changes that the history has already evicted.
-    fn keeps_more_than(&self, forgotten: Revision) -> bool {
-        let read = self.read.load(Ordering::Relaxed);
-        read < self.sent.0 && read < forgotten.0
     }
 }
 
@@ -289,29 +240,24 @@ fn interests(change: &Change) -> Vec<Interest> {
 /// A running watch. Dropping it unsubscribes.
 #[derive(Debug)]
 pub struct Watch {
-    hub: WatchHub,
-    interest: Interest,
-    id: u64,
     /// Changes up to this revision are skipped, because the reader's initial list already includes them. They can still
     /// arrive, since the store publishes a state before it publishes the changes.
     from: Revision,
-    /// The latest revision when the watch started; the backlog ends there.
-    begun_at: Revision,
+    /// The changes from before the watch started.
     backlog: VecDeque<Change>,
-    receiver: mpsc::Receiver<Change>,
-    /// The revision up to which all changes have been read; shared with the hub.
-    read: Arc<AtomicU64>,
+    reader: Reader,
+    /// Declared last, so that it is dropped after the reader.
+    subscription: Subscription,
 }
 
 impl Watch {
     /// The next change; `None` once the reader has fallen too far behind and must relist.
     pub async fn next(&mut self) -> Option<Change> {
-        if let Some(change) = self.next_of_backlog() {
+        if let Some(change) = self.backlog.pop_front() {
             return Some(change);
         }
         loop {
-            let change = self.receiver.recv().await?;
-            self.note(change.revision);
+            let change = self.reader.next().await?;
             if change.revision > self.from {
                 return Some(change);
             }
@@ -320,59 +266,48 @@ impl Watch {
 
     /// The next change, if one is already queued.
     pub fn try_next(&mut self) -> Option<Change> {
-        if let Some(change) = self.next_of_backlog() {
+        if let Some(change) = self.backlog.pop_front() {
             return Some(change);
         }
         loop {
-            let change = self.receiver.try_recv().ok()?;
-            self.note(change.revision);
+            let change = self.reader.try_next()?;
             if change.revision > self.from {
                 return Some(change);
             }
         }
     }
 
-    fn next_of_backlog(&mut self) -> Option<Change> {
-        let change = self.backlog.pop_front()?;
-        self.note_backlog();
-        Some(change)
-    }
-
-    /// Reports to the hub how far the backlog has been read.
-    fn note_backlog(&self) {
-        let next = self.backlog.front();
-        self.note(next.map_or(self.begun_at, |change| Revision(change.revision.0 - 1)));
-    }
-
-    fn note(&self, revision: Revision) {
-        self.read.store(revision.0, Ordering::Relaxed);
-    }
-
     /// Whether more changes are queued or may arrive. False once the reader was dropped for being too slow and has
-    /// drained its queue.
+    /// read what is left for it.
     #[must_use]
     pub fn is_live(&self) -> bool {
-        !(self.receiver.is_closed() && self.receiver.is_empty() && self.backlog.is_empty())
+        self.reader.unread().is_some() || !self.backlog.is_empty()
     }
 
     /// The revision up to which this watch has seen all changes; `None` while changes are queued.
     #[must_use]
     pub fn bookmark(&self) -> Option<Revision> {
-        let inner = self.hub.lock();
-        let live = !self.receiver.is_closed();
-        (live && self.backlog.is_empty() && self.receiver.is_empty())
+        let inner = self.subscription.hub.lock();
+        (self.backlog.is_empty() && self.reader.unread() == Some(0))
             .then(|| inner.latest.max(self.from))
     }
 }
 
-impl Drop for Watch {
+/// Removes a feed from the hub after its last reader.
+#[derive(Debug)]
+struct Subscription {
+    hub: WatchHub,
+    interest: Interest,
+}
+
+impl Drop for Subscription {
     fn drop(&mut self) {
-        let mut inner = self.hub.lock();
-        if let Some(watchers) = inner.watchers.get_mut(&self.interest) {
-            watchers.remove(&self.id);
-            if watchers.is_empty() {
-                inner.watchers.remove(&self.interest);
-            }
+        let feeds = &mut self.hub.lock().feeds;
+        if feeds
+            .get(&self.interest)
+            .is_some_and(|feed| !feed.has_readers())
+        {
+            feeds.remove(&self.interest);
         }
     }
 }
@@ -384,7 +319,7 @@ mod tests {
     use skiff_api::Millis;
     use skiff_engine::{Command, Write};
 
-    fn pod(name: &str, node: &str) -> Object {
+    pub(super) fn pod(name: &str, node: &str) -> Object {
         Object::from_value(json!({"apiVersion": "v1", "kind": "Pod",
             "metadata": {"name": name, "namespace": "d"}, "spec": {"nodeName": node}}))
         .unwrap()
@@ -452,7 +387,7 @@ mod tests {
             assert_eq!(watch.bookmark(), Some(Revision(3)), "{name}");
         }
         assert!(
-            hub.lock().watchers.is_empty(),
+            hub.lock().feeds.is_empty(),
             "a dropped watch leaves nothing"
         );
     }
@@ -497,7 +432,7 @@ mod tests {
             apply(&hub, &mut state, writes);
             assert_eq!(drain(&mut reading).len(), 1);
         }
-        let is_dropped = |watch: &Watch| watch.receiver.is_closed();
+        let is_dropped = |watch: &Watch| watch.reader.unread().is_none();
         assert!(is_dropped(&slow) && is_dropped(&slow_from_the_start));
         assert!(!is_dropped(&reading), "it has read everything");
         assert!(!is_dropped(&quiet), "nothing was there for it to read");
@@ -512,14 +447,16 @@ mod tests {
     fn a_reader_that_falls_behind_is_dropped_with_an_error() {
         let (hub, mut state) = (WatchHub::new(Revision(0), 1 << 30), State::default());
         let mut watch = hub.watch(Interest::All, Revision(0)).unwrap();
+        let mut own_loop = hub.follow(Interest::All, Revision(0)).unwrap();
         for index in 0..=BEHIND_MAX {
+            assert!(watch.is_live());
             apply(
                 &hub,
                 &mut state,
                 vec![Write::create(pod(&format!("p{index}"), ""))],
             );
         }
-        assert!(watch.is_live());
+        assert_eq!(drain(&mut own_loop).len(), BEHIND_MAX + 1);
         assert_eq!(drain(&mut watch).len(), BEHIND_MAX);
         assert!(!watch.is_live());
         assert_eq!(
@@ -527,10 +464,6 @@ mod tests {
             None,
             "it may not claim to have seen everything"
         );
-        assert!(matches!(
-            watch.receiver.try_recv(),
-            Err(mpsc::error::TryRecvError::Disconnected)
-        ));
     }
 
     #[test]
