@@ -23,6 +23,7 @@ mod preempt;
 mod queue;
 pub(crate) mod rebalance;
 mod score;
+mod stopping;
 mod terms;
 mod topology;
 mod verdict;

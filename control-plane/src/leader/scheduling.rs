@@ -1,6 +1,8 @@
 //! The scheduler loop: keeps a columnar view of the cluster up to date through watches, and binds whole batches of
 //! pending pods in one command.
 
+use std::time::Duration;
+
 use futures_util::future::select_all;
 use skiff_engine::controllers::driver;
 use skiff_engine::schedule::{Cluster, KINDS};
@@ -83,7 +85,11 @@ impl Scheduler {
 
     async fn wait(&mut self) {
         let next = self.watches.iter_mut().map(|watch| Box::pin(watch.next()));
-        if let (Some(change), ..) = select_all(next).await {
+        let limit = self
+            .cluster
+            .next_due()
+            .map_or(Duration::MAX, |due| due.since(stamper().at()));
+        if let Ok((Some(change), ..)) = tokio::time::timeout(limit, select_all(next)).await {
             self.cluster.observe(&change);
         }
     }

@@ -105,6 +105,7 @@ impl<'a> Simulation<'a> {
                 .then(|| now.after(if is_busy { STEP } else { 5 * STEP }));
             match timers
                 .chain(step)
+                .chain(self.scheduler.as_ref().and_then(Cluster::next_due))
                 .min()
                 .filter(|next| next.since(self.last_pod_change) <= QUIET_FOR)
             {

@@ -34,6 +34,10 @@ pub(super) struct Choice<'a> {
     rejected: Vec<Candidate>,
     /// For each node, the number of its pods that have the same controller as the pods being placed.
     siblings: Vec<i64>,
+    /// The fewest siblings on a node that has room only after the pods that are stopping there.
+    siblings_soon: Option<i64>,
+    /// Whether the remaining pods wait for that node, although they fit on another.
+    pub(super) is_waiting: bool,
 }
 
 impl<'a> Choice<'a> {
@@ -44,6 +48,8 @@ impl<'a> Choice<'a> {
             filter,
             heaps: Vec::new(),
             rejected: Vec::new(),
+            siblings_soon: None,
+            is_waiting: false,
         };
         let mut heaps: BTreeMap<Vec<Option<usize>>, usize> = BTreeMap::new();
         let mut domains = Vec::new();
@@ -51,6 +57,7 @@ impl<'a> Choice<'a> {
             if !has_capacity(node, choice.filter.demand)
                 || choice.filter.excludes(slot, node).is_some()
             {
+                choice.note_stopping(cluster, slot);
                 continue;
             }
             domains.clear();
@@ -73,10 +80,22 @@ impl<'a> Choice<'a> {
 
     /// Places a pod on the best node that fits.
     pub(super) fn place(&mut self, cluster: &mut Cluster, pod: &Pod) -> Option<Slot> {
+        if self.is_waiting {
+            return None;
+        }
         let mut best = self.pop()?;
         while !self.filter.fits(cluster, best.slot) {
+            self.note_stopping(cluster, best.slot);
             self.rejected.push(best);
             best = self.pop()?;
+        }
+        if pod.nominated().is_none()
+            && self
+                .siblings_soon
+                .is_some_and(|fewest| fewest < self.siblings[best.slot.0])
+        {
+            self.is_waiting = true;
+            return None;
         }
         let minima = self.minima();
         self.filter.place(cluster, pod, best.slot, Presence::Bound);
@@ -89,6 +108,21 @@ impl<'a> Choice<'a> {
             }
         }
         Some(best.slot)
+    }
+
+    /// Records a node that is about to have room, so that a rollout on full nodes keeps its pods spread. The members of a
+    /// PodGroup never wait, because they are bound together.
+    fn note_stopping(&mut self, cluster: &Cluster, slot: Slot) {
+        let (node, demand) = (cluster.node(slot), self.filter.demand);
+        if demand.group.is_none()
+            && let Some(later) = cluster.stopping.without(node)
+            && !has_capacity(node, demand)
+            && has_capacity(&later, demand)
+            && self.filter.excludes(slot, &later).is_none()
+        {
+            let siblings = self.siblings[slot.0];
+            self.siblings_soon = Some(self.siblings_soon.unwrap_or(siblings).min(siblings));
+        }
     }
 
     /// Removes and returns the best node among the heaps whose topology domains allow the pod.

@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
-use skiff_api::{HostPort, Key, Kind, MACHINE_LABEL, Object, Revision};
+use skiff_api::{HostPort, Key, Kind, MACHINE_LABEL, Millis, Object, Revision};
 
 use super::demand::{Demand, Pod, TemplateId};
 use super::node::{Node, Presence, Slot};
 use super::queue::Queue;
+use super::stopping::Stopping;
 use crate::{Change, State};
 
 /// A group of pods with the same labels and scheduling requirements.
@@ -38,6 +39,7 @@ pub struct Cluster {
     /// The number of pods that use each claim on each node.
     claims: BTreeMap<(Key, Slot), i64>,
     pub(super) queue: Queue,
+    pub(super) stopping: Stopping,
     /// The pods that the last scheduling pass wrote as part of an atomic group of writes. They must be checked against
     /// the state, because a failed group produces no change events.
     pub(super) unconfirmed: Vec<Key>,
@@ -60,6 +62,12 @@ impl Cluster {
     /// view was built from.
     pub fn observe(&mut self, change: &Change) {
         self.update(change.key(), change.now.as_ref(), change.revision);
+    }
+
+    /// When [`Self::schedule`] must be called again, even if nothing changes.
+    #[must_use]
+    pub fn next_due(&self) -> Option<Millis> {
+        self.stopping.ends_at()
     }
 
     /// Re-reads the pods that the last pass wrote in atomic groups, because a group may have failed without producing
@@ -115,7 +123,11 @@ impl Cluster {
         let old = old.as_ref().map(|(pod, _)| pod);
         let is_same =
             was == is && old.map(|pod| &pod.demand.id) == new.as_ref().map(|pod| &pod.demand.id);
-        if (was.is_some() && !is_same) || old.and_then(Pod::nominated).is_some() {
+        if let (Some((_, Presence::Bound)), Some((_, Presence::Terminating))) = (was, is) {
+            self.stopping.add(key);
+        }
+        let is_delayed = is.is_none() && self.stopping.remove(key);
+        if (was.is_some() && !is_same && !is_delayed) || old.and_then(Pod::nominated).is_some() {
             self.queue.wake_all();
         } else if was.is_none() && is.is_some() {
             self.queue.wake_dependents();

@@ -80,6 +80,9 @@ impl Cluster {
         stamper: &mut Stamper,
     ) -> Option<Decisions> {
         self.confirm(state);
+        if self.stopping.take_retry(stamper.at()) {
+            self.queue.wake_all();
+        }
         let batch = self.queue.batch(most);
         if batch.is_empty() {
             return None;
@@ -254,6 +257,10 @@ impl Pass<'_> {
         });
         let mut choice = Choice::begin(cluster, filter);
         pods.retain(|pod| stays(pod, choice.place(cluster, pod)));
+        if choice.is_waiting {
+            cluster.stopping.request_retry();
+            pods.drain(..).for_each(|pod| cluster.queue.park(pod));
+        }
         if pods.is_empty() {
             return Ok(());
         }

@@ -61,6 +61,8 @@ struct Scheduling {
     scheduler: leader::Scheduler,
     under_way: Option<WriteTicket>,
     not_before: Time,
+    /// When the scheduler must run again, even without a change.
+    due: Option<Time>,
 }
 
 /// The parts of a server that the loops need.
@@ -116,7 +118,10 @@ impl Loops {
         });
         let waits = self.scheduling.iter().map(|one| one.not_before);
         let waits = waits.filter(|at| *at > Time::default());
-        due.chain(waits).fold(self.resync_at, Time::min)
+        let delay = self.scheduling.as_ref().and_then(|one| one.due);
+        due.chain(waits)
+            .chain(delay)
+            .fold(self.resync_at, Time::min)
     }
 
     /// Queues the keys affected by new changes, and all keys on a resync.
@@ -246,10 +251,12 @@ impl Scheduling {
             scheduler: leader::Scheduler::begin(hub, state)?,
             under_way: None,
             not_before: Time::default(),
+            due: None,
         })
     }
 
     fn step(&mut self, context: &mut Context, env: &LoopEnv<'_>, stale: Option<State>) -> bool {
+        self.due = None;
         if let Some(ticket) = &mut self.under_way {
             match ticket.poll() {
                 None => return false,
@@ -280,7 +287,10 @@ impl Scheduling {
         }
         let seen = wrong.unwrap_or_else(|| state.clone());
         let mut stamper = Stamper::new(env.wall, context.rng.draw());
-        let Some(mut writes) = self.scheduler.schedule_batch(&seen, &mut stamper) else {
+        let writes = self.scheduler.schedule_batch(&seen, &mut stamper);
+        let due = self.scheduler.cluster.next_due();
+        self.due = due.map(|due| context.now + due.since(env.wall));
+        let Some(mut writes) = writes else {
             return false;
         };
         if is_unguarded {

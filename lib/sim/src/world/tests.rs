@@ -145,8 +145,8 @@ fn change(state: &State, rng: &mut Rng, node: &str) -> (&'static str, Vec<Call>,
     (name, vec![call], scenario)
 }
 
-/// Returns the pending and the preempted pods, or how the plan differs. `timing` seeds the delays after the change.
-fn compare(seed: u64, timing: u64) -> Result<(usize, usize), String> {
+/// Returns the pending and the preempted pods, or how the plan differs.
+fn compare(seed: u64) -> Result<(usize, usize), String> {
     let mut rng = Rng::new(seed);
     let mut world = populated(seed, &mut rng);
     let (before, victim) = (world.state(), rng.index(3));
@@ -193,7 +193,7 @@ fn compare(seed: u64, timing: u64) -> Result<(usize, usize), String> {
     if !scenario.without_nodes.is_empty() {
         world.on_agent(victim, Agent::power_off);
     }
-    world.context.rng = Rng::new(seed + 1000 * timing);
+    world.context.rng = Rng::new(seed);
     world.settle(calls);
     let (pending, preempted, actual) = outcome(&before, &world.state(), &scenario);
     let (planned, happened) = (
@@ -261,17 +261,10 @@ fn populated(seed: u64, rng: &mut Rng) -> World {
 
 #[test]
 fn plans_come_true_in_200_random_scenarios() {
-    let results = Vec::from_iter((0..200).map(|seed| compare(seed, 0)));
-    // Pending pods go to whichever node frees its room first, so one scenario can end in several ways. The plan must
-    // say so, and must be one of them.
-    let races = Vec::from_iter((0..).zip(&results).filter(|(_, one)| one.is_err()));
-    println!("{} scenarios depend on timing: {races:#?}", races.len());
-    assert!(races.len() <= 12);
-    let wrong = Vec::from_iter(
-        races
-            .iter()
-            .filter(|(seed, _)| (1..30).all(|timing| compare(*seed, timing).is_err())),
-    );
+    let results = Vec::from_iter((0..200).map(compare));
+    // About one seed in a hundred beyond these can end in several ways, as docs/plan.md says. If a change to the
+    // simulator's timing makes one fail here, first check whether it is such a scenario.
+    let wrong = Vec::from_iter(results.iter().filter(|one| one.is_err()));
     assert!(wrong.is_empty(), "{wrong:#?}");
     assert!(
         results

@@ -58,3 +58,56 @@ fn overhead_comes_on_top_of_the_containers() {
     let pods = "a cpu=1 overhead=500m on=n1, b overhead=600m, c cpu=500m";
     assert_eq!(placed(&mut state("n1 cpu=2", pods)), "a→n1 b→? c→n1");
 }
+
+#[test]
+fn pending_pods_wait_briefly_for_all_pods_that_are_stopping() {
+    let cases: [(&str, &[&str], i64, &str); 5] = [
+        ("both stop", &["x", "y"], 100, "a→n1 b→n2"),
+        ("in the other order", &["y", "x"], 100, "a→n1 b→n2"),
+        ("one is still stopping", &["x"], 1999, "a→? b→? y→n2†"),
+        ("it takes too long", &["x"], 2000, "a→n1 b→n1 y→n2†"),
+        ("the clock is set back", &["x"], -1, "a→n1 b→n1 y→n2†"),
+    ];
+    for (name, stopped, after_millis, expected) in cases {
+        let mut world = World::new(
+            "n1, n2",
+            "x cpu=4 on=n1, y cpu=4 on=n2, a cpu=1 of=w, b cpu=1 of=w",
+        );
+        world.delete("x");
+        world.delete("y");
+        world.run_after(0);
+        for pod in stopped {
+            world.remove(pod);
+            world.run_after(after_millis);
+        }
+        assert_eq!(placements(&world.state), expected, "{name}");
+    }
+}
+
+#[test]
+fn a_pod_waits_briefly_for_a_node_with_fewer_of_its_siblings() {
+    let cases = [
+        ("the node is about to have room", "n2", "x cpu=4 on=n2", "?"),
+        ("it has room already", "n2", "x cpu=1 on=n2", "n2"),
+        ("it stays full", "n2", "x on=n2, y cpu=4 on=n2", "n1"),
+        ("it is down", "n2 down", "x cpu=4 on=n2", "n1"),
+        (
+            "it has as many siblings",
+            "n2",
+            "x cpu=4 on=n2, y of=w on=n2",
+            "n1",
+        ),
+    ];
+    for (name, node, pods, expected) in cases {
+        let mut world = World::new(&format!("n1, {node}"), &format!("b of=w on=n1, {pods}"));
+        world.delete("x");
+        world.put(pod("a cpu=1 of=w"));
+        world.run_after(0);
+        assert!(
+            placements(&world.state).starts_with(&format!("a→{expected} ")),
+            "{name}"
+        );
+        world.run_after(2000);
+        assert!(!placements(&world.state).contains('?'), "{name}");
+    }
+}

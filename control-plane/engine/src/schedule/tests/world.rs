@@ -115,6 +115,13 @@ impl World {
         self.apply(vec![Write::remove(self.get(Kind::Pod, pod))]);
     }
 
+    /// Marks a pod as being deleted.
+    pub(super) fn delete(&mut self, pod: &str) {
+        let mut value = self.get(Kind::Pod, pod).to_value();
+        value["metadata"]["deletionTimestamp"] = stamper().at().rfc3339().into();
+        self.put(value);
+    }
+
     /// Removes the pods that are being deleted.
     pub(super) fn bury(&mut self) {
         let dead = self
@@ -124,10 +131,23 @@ impl World {
         self.apply(dead.map(Write::remove).collect());
     }
 
+    /// The next writes, at the end of a delay if there are none now.
     pub(super) fn decide(&mut self) -> Option<Vec<Write>> {
-        let decisions = self
-            .cluster
-            .schedule(&self.state, self.batch, &mut stamper())?;
+        self.decide_at(stamper().at())
+            .or_else(|| self.decide_at(self.cluster.next_due()?))
+    }
+
+    /// Runs the scheduler at a time after the start of the test.
+    pub(super) fn run_after(&mut self, millis: i64) {
+        while let Some(writes) = self.decide_at(Millis(stamper().at().0 + millis)) {
+            self.apply(writes);
+        }
+    }
+
+    fn decide_at(&mut self, now: Millis) -> Option<Vec<Write>> {
+        let decisions =
+            self.cluster
+                .schedule(&self.state, self.batch, &mut Stamper::new(now, 1))?;
         Some(decisions.writes(&self.state, &mut stamper()))
     }
 
