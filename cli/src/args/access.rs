@@ -113,7 +113,7 @@ pub(crate) struct AccessArgs {
     /// How long the journal keeps a change
     #[arg(long, value_name = "TIME", env = "SKIFF_JOURNAL_MAX_AGE", default_value = "7d", value_parser = parse_duration)]
     journal_max_age: Duration,
-    /// Share of the CPU cores to which a busy API user is limited while other users are active
+    /// Share of the CPU cores, from 1 to 100, to which a busy API user is limited while other users are active
     #[arg(long, value_name = "PERCENT", env = "SKIFF_USER_CPU_SHARE",
         default_value_t = USER_CPU_PERCENT, value_parser = clap::value_parser!(u8).range(1..=100))]
     pub(crate) user_cpu_share: u8,
