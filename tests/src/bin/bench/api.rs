@@ -1,12 +1,13 @@
 //! Benchmarks the API's throughput and latency: durable creates, single-object reads and large lists.
 
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use rustix::process::Pid;
 use serde_json::json;
 use skiff_tests::api::{Call, Identity};
 use skiff_tests::cluster::{Cluster, items};
-use skiff_tests::wait;
+use skiff_tests::{skiff, wait};
 
 use crate::load::{self, Round, Until};
 use crate::machine;
@@ -59,6 +60,46 @@ pub(crate) fn rows() -> Vec<Row> {
     }
     rows.extend(lists(&cluster, &identity));
     rows
+}
+
+/// Compares the CPU time of a request with that of another build, in alternating rounds of equal size.
+pub(crate) fn baseline(binary: &Path) -> Vec<Row> {
+    let servers = [
+        Cluster::server(),
+        skiff::with_binary(binary, Cluster::server),
+    ];
+    let compare = |name: &str, run: &dyn Fn(&[Identity], usize) -> Round| {
+        let ratios = (0..21).map(|round| {
+            let mut cpu = [0.0; 2];
+            for side in [round % 2, 1 - round % 2] {
+                let (identity, pid) = ([servers[side].identity_of(0)], servers[side].server.pid());
+                cpu[side] = measured(pid, || run(&identity, round)).1.as_secs_f64();
+            }
+            cpu[0] / cpu[1]
+        });
+        Row::new(
+            &format!("{name}, concurrency 64: server CPU / the other build's"),
+            "×",
+            &Vec::from_iter(ratios),
+        )
+    };
+    vec![
+        compare("create", &|identity, round| {
+            load::drive(
+                identity,
+                64,
+                Until::Sent(5000),
+                201,
+                create(&format!("r{round}")),
+            )
+        })
+        .at_most(1.0),
+        compare("get", &|identity, _| {
+            load::drive(identity, 64, Until::Sent(15_000), 200, |_| {
+                Call::get(&format!("{CONFIG_MAPS}/r0-0"))
+            })
+        }),
+    ]
 }
 
 /// A request generator that creates 1 KB ConfigMaps with names that start with `prefix`.

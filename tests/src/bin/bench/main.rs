@@ -48,7 +48,7 @@ struct Bench {
     measure: Measure,
 }
 
-const BENCHES: [Bench; 24] = [
+const BENCHES: [Bench; 25] = [
     bench("boot", |_| boot::rows()),
     bench("memory", |_| memory::rows()),
     bench("roles", |_| roles::rows()),
@@ -60,6 +60,13 @@ const BENCHES: [Bench; 24] = [
     },
     bench("httproute", |options| {
         httproute::rows(options.bundle.as_deref())
+    }),
+    bench("baseline", |options| {
+        options
+            .binary
+            .as_deref()
+            .map(api::baseline)
+            .unwrap_or_default()
     }),
     bench("pods", |_| pods::rows()),
     bench("schedule", |options| schedule::rows(options.pods)),
@@ -110,7 +117,7 @@ fn main() -> ExitCode {
             let names = names.join("|");
             eprintln!(
                 "bench: {why}\nusage: cargo xtask bench [{names}]… [--bundle FILE] [--json FILE] [--kills N] \
-                 [--megabytes N] [--minutes N] [--nodes N] [--outages N] [--pods N] [--rounds N]"
+                 [--binary FILE] [--megabytes N] [--minutes N] [--nodes N] [--outages N] [--pods N] [--rounds N]"
             );
             return ExitCode::from(2);
         }

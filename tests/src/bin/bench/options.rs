@@ -29,6 +29,8 @@ pub(crate) struct Options {
     pub(crate) json: Option<PathBuf>,
     /// The file with Gateway API's CRDs, for `httproute`.
     pub(crate) bundle: Option<PathBuf>,
+    /// Another build of Skiff, for `baseline`.
+    pub(crate) binary: Option<PathBuf>,
     /// The duration of each part of `slowdisk`, in minutes.
     pub(crate) minutes: u32,
     /// How many leaders `failover` kills.
@@ -60,6 +62,7 @@ impl Options {
             names: Vec::new(),
             json: None,
             bundle: None,
+            binary: None,
             minutes: MINUTES,
             kills: KILLS,
             outages: OUTAGES,
@@ -74,6 +77,7 @@ impl Options {
             match arg.as_str() {
                 "--json" => options.json = Some(value(&arg, args.next())?),
                 "--bundle" => options.bundle = Some(value(&arg, args.next())?),
+                "--binary" => options.binary = Some(value(&arg, args.next())?),
                 "--minutes" => options.minutes = at_least_one(&arg, args.next())?,
                 "--kills" => options.kills = at_least_one(&arg, args.next())?,
                 "--outages" => options.outages = at_least_one(&arg, args.next())?,
