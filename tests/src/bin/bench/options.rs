@@ -92,6 +92,9 @@ impl Options {
                 other => return Err(format!("unknown benchmark `{other}`")),
             }
         }
+        if options.binary.is_none() && options.names.iter().any(|name| name == "baseline") {
+            return Err("baseline needs --binary FILE".to_owned());
+        }
         Ok(options)
     }
 
@@ -141,11 +144,12 @@ mod tests {
             ("--kills 0", Err("--kills: must be at least 1")),
             ("--kills", Err("--kills: a value is required")),
             ("--minutes soon", Err("--minutes: `soon` is not a number")),
+            ("baseline", Err("baseline needs --binary FILE")),
             ("bots", Err("unknown benchmark `bots`")),
         ];
         for (line, expected) in cases {
             let args = line.split_whitespace().map(str::to_owned);
-            let parsed = Options::parse(args, &["boot", "pods"]);
+            let parsed = Options::parse(args, &["baseline", "boot", "pods"]);
             let seen = parsed.map(|it| {
                 let numbers = [it.minutes, it.kills, it.outages, it.rounds];
                 (it.wants("boot"), it.wants("pods"), numbers)
