@@ -8,8 +8,7 @@ use skiff_api::{Key, Millis};
 
 use super::node::{Node, Presence};
 
-/// The longest delay, counted from the first deletion. Most pods that handle SIGTERM stop within it. Kubernetes delays
-/// retries by 1 to 10 s.
+/// The longest delay, counted from the first deletion. It is at the low end of Kubernetes' backoff of 1 to 10 s.
 const DELAY_MAX: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Debug, Default)]
