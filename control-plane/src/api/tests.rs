@@ -83,7 +83,11 @@ impl Answer {
 
 impl Server {
     async fn new() -> Self {
-        let hub = WatchHub::new(Revision(0), HISTORY_BYTES);
+        Self::with_history(HISTORY_BYTES).await
+    }
+
+    async fn with_history(bytes: usize) -> Self {
+        let hub = WatchHub::new(Revision(0), bytes);
         let publisher = hub.clone();
         let config = StoreConfig {
             disk: Arc::new(MemoryDisk::new(1)),

@@ -197,7 +197,17 @@ async fn a_watch_from_an_expired_revision_must_relist() {
 
 #[tokio::test]
 async fn a_watcher_that_falls_behind_must_relist() {
-    let server = Server::new().await;
+    let server = Server::with_history(64 * HISTORY_BYTES).await;
+    assert_eq!(events_before_expiry(server).await, 4096);
+}
+
+#[tokio::test]
+async fn a_watcher_gets_no_changes_that_the_history_has_evicted() {
+    assert_eq!(events_before_expiry(Server::new().await).await, 0);
+}
+
+/// Reads a watch only after 5,000 writes, and checks that it ends with 410 and has no gap before that.
+async fn events_before_expiry(server: Server) -> usize {
     let query = "watch=true&resourceVersion=2";
     let mut events = Events::begin(&server, &format!("{CONFIG_MAPS}?{query}")).await;
     for n in 0..5000 {
@@ -206,9 +216,10 @@ async fn a_watcher_that_falls_behind_must_relist() {
             .await
             .is(201);
     }
-    let mut last = Value::Null;
+    let mut last = events.next().await.unwrap();
     let mut count = 0;
     while let Some(event) = events.next().await {
+        assert_eq!(last["object"]["metadata"]["name"], format!("c{count}"));
         last = event;
         count += 1;
     }
@@ -216,7 +227,7 @@ async fn a_watcher_that_falls_behind_must_relist() {
         (&last["type"], &last["object"]["code"]),
         (&json!("ERROR"), &json!(410))
     );
-    assert!(count > 1, "what came before is told");
+    count
 }
 
 #[tokio::test]
