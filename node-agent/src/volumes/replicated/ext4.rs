@@ -17,7 +17,7 @@ pub(super) const DATA: &str = "data";
 /// Starts an image while it is being formatted. ext4 does not use the first kilobyte.
 const INCOMPLETE: [u8; 32] = *b"skiff: formatting is incomplete\n";
 /// The features are fixed, so that a node with an older kernel or `e2fsck` can take over.
-const MKFS: &str = "mke2fs -q -F -t ext4 -b 4096 -I 256 -i 16384 -m 0 -E lazy_journal_init=1 \
+const MKFS: &str = "mke2fs -q -F -F -t ext4 -b 4096 -I 256 -i 16384 -m 0 -E lazy_journal_init=1 \
     -O none,has_journal,ext_attr,resize_inode,dir_index,filetype,extent,64bit,flex_bg,sparse_super,large_file,\
     huge_file,dir_nlink,extra_isize,metadata_csum";
 const MIB: u64 = 1 << 20;
@@ -43,7 +43,13 @@ pub(super) fn format_if_new(device: &Path, scratch: &Path) -> io::Result<()> {
     fs::create_dir_all(&content)?;
     create_shared_dir(&content.join(DATA))?;
     File::create(&template)?.set_len(size_bytes)?;
-    run(command(MKFS).arg("-d").arg(&content).arg(&template))?;
+    // To see whether a file is mounted, `mke2fs` queries every mounted loop device, which blocks while another volume's
+    // process hangs. This variable replaces that check with a fixed result, which the second `-F` overrides.
+    run(command(MKFS)
+        .env("EXT2FS_PRETEND_RO_MOUNT", "1")
+        .arg("-d")
+        .arg(&content)
+        .arg(&template))?;
     let image = File::options().write(true).open(device)?;
     image.write_all_at(&INCOMPLETE, 0)?;
     image.sync_all()?;
