@@ -1,6 +1,7 @@
 //! Keeps one user from taking the server from the others. Measures the CPU time of each request and of each chunk of
 //! its response, and delays or rejects work as the [`ledger`] decides. Never limits other servers.
 
+mod cpu_time;
 mod ledger;
 
 use std::future::poll_fn;
@@ -13,11 +14,11 @@ use axum::body::{Body, Bytes, HttpBody};
 use axum::extract::Request;
 use axum::response::Response;
 use hyper::body::Frame;
-use rustix::time::{ClockId, clock_gettime};
 use tokio::sync::Semaphore;
 use tokio::time::{Sleep, sleep};
 
 use self::ledger::{Class, Flow, Ledger, Rejection};
+use super::socket::UpgradedBody;
 use crate::http::handler::Handler;
 use crate::http::query::Query;
 use crate::http::response::{overloaded, status};
@@ -86,19 +87,15 @@ impl Fairness {
         }
         let mut handling = open.fairness.handler.handle(request);
         let response = poll_fn(|context| open.measure(|| handling.as_mut().poll(context))).await;
+        if let Some(events) = response.extensions().get::<UpgradedBody>() {
+            events.wrap(|body| open.paced(body));
+            return response;
+        }
         match response.body().size_hint().exact() {
             Some(bytes) => open.add_bytes(bytes),
             // Backups and the like have their own limits.
             None if open.flow.class == Class::Other => {}
-            None => {
-                return response.map(|body| {
-                    Body::new(PacedBody {
-                        body,
-                        open,
-                        pause: None,
-                    })
-                });
-            }
+            None => return response.map(|body| open.paced(body)),
         }
         response
     }
@@ -158,14 +155,19 @@ struct OpenRequest {
 }
 
 impl OpenRequest {
-    /// Uses the thread's CPU clock, so that a busy machine or a slow webhook costs the user nothing.
+    /// Counts CPU time, so that the user does not pay for a busy machine or a slow webhook.
     fn measure<T>(&mut self, work: impl FnOnce() -> T) -> T {
-        let clock =
-            || Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default();
-        let before = clock();
-        let result = work();
-        self.cost += clock().saturating_sub(before);
+        let (result, cost) = cpu_time::measure(work);
+        self.cost += cost;
         result
+    }
+
+    fn paced(self, body: Body) -> Body {
+        Body::new(PacedBody {
+            body,
+            open: self,
+            pause: None,
+        })
     }
 
     fn add_bytes(&mut self, bytes: u64) {

@@ -1,6 +1,7 @@
 //! HTTP connection upgrades. Also serves watches and logs over WebSocket, as Java clients and browsers read them.
 
 use std::io;
+use std::sync::{Arc, Mutex};
 
 use axum::body::Body;
 use axum::response::Response;
@@ -23,6 +24,7 @@ use super::request::{Call, Verb};
 use super::session::{UNNAMED, negotiate};
 use crate::api::listener::UpgradeTasks;
 use crate::http::response::{Refused, refuse};
+use crate::util::lock;
 
 /// The default port for an Origin or Host header that has none.
 const HTTPS: u16 = 443;
@@ -32,6 +34,21 @@ const BASE64: &str = "base64.binary.k8s.io";
 
 /// Encodes a part of a response body as WebSocket frames.
 type Frames = fn(&[u8]) -> Vec<u8>;
+
+/// A response extension with the events of a WebSocket watch. Middleware may wrap them until the response is sent.
+#[derive(Clone)]
+pub(super) struct UpgradedBody(Arc<Mutex<Body>>);
+
+impl UpgradedBody {
+    pub(super) fn wrap(&self, wrapper: impl FnOnce(Body) -> Body) {
+        let wrapped = wrapper(self.take());
+        *lock(&self.0) = wrapped;
+    }
+
+    fn take(&self) -> Body {
+        std::mem::take(&mut lock(&self.0))
+    }
+}
 
 /// A client's request to switch the connection to another protocol.
 pub(super) struct Upgrade {
@@ -127,8 +144,10 @@ impl Upgrade {
             return Ok(plain);
         }
         if !is_log {
-            let answer = self.response();
-            self.start(|stream| run_session(Server.open(stream), plain.into_body(), texts));
+            let mut answer = self.response();
+            let events = UpgradedBody(Arc::new(Mutex::new(plain.into_body())));
+            answer.extensions_mut().insert(events.clone());
+            self.start(move |stream| run_session(Server.open(stream), events.take(), texts));
             return Ok(answer);
         }
         let (upgrade, protocol, answer) =

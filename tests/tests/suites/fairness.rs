@@ -4,9 +4,12 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use skiff_tests::api::{Api, Call};
+use skiff_tests::backend::WEBSOCKET_KEY;
+use skiff_tests::cluster::Cluster;
 use skiff_tests::flood::{self, CONFIG_MAPS, Flood, Kind};
 use skiff_tests::simulated::{SimulatedCluster, nodes_changed, revision};
 use skiff_tests::wait;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 #[test]
 fn a_flood_gets_429_and_pods_still_start() {
@@ -44,4 +47,39 @@ fn a_flood_gets_429_and_pods_still_start() {
         });
     }
     assert_eq!(nodes_changed(&api, joined), 0);
+}
+
+#[test]
+fn a_websocket_watch_counts_until_it_is_closed() {
+    let cluster = Cluster::server();
+    let (user, path) = (cluster.editor("java"), format!("{CONFIG_MAPS}?watch=true"));
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let websocket = || {
+        runtime.block_on(async {
+        let mut stream = user.dial(&["http/1.1"]).await.unwrap();
+        let request = format!(
+            "GET {path} HTTP/1.1\r\nHost: skiff\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\
+             Sec-WebSocket-Key: {WEBSOCKET_KEY}\r\nSec-WebSocket-Version: 13\r\n\r\n"
+        );
+        stream.write_all(request.as_bytes()).await.unwrap();
+        let mut status = [0; 12];
+        stream.read_exact(&mut status).await.unwrap();
+        (&status == b"HTTP/1.1 101").then_some(stream).ok_or(String::from_utf8_lossy(&status).into_owned())
+    })
+    };
+    let open = websocket().unwrap();
+    let flood = Flood::start(&user, Kind::Watches);
+    let served = || flood.counts.served.load(Ordering::Relaxed);
+    let wait_for = |count| {
+        wait::until("the watches are open", Duration::from_secs(120), || {
+            (served() >= count)
+                .then_some(())
+                .ok_or(format!("{:?}", flood.counts))
+        })
+    };
+    wait_for(2047);
+    assert_eq!(websocket().unwrap_err(), "HTTP/1.1 429");
+    assert_eq!(served(), 2047);
+    drop(open);
+    wait_for(2048);
 }
