@@ -56,16 +56,18 @@ fn a_websocket_watch_counts_until_it_is_closed() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let websocket = || {
         runtime.block_on(async {
-        let mut stream = user.dial(&["http/1.1"]).await.unwrap();
-        let request = format!(
-            "GET {path} HTTP/1.1\r\nHost: skiff\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\
-             Sec-WebSocket-Key: {WEBSOCKET_KEY}\r\nSec-WebSocket-Version: 13\r\n\r\n"
-        );
-        stream.write_all(request.as_bytes()).await.unwrap();
-        let mut status = [0; 12];
-        stream.read_exact(&mut status).await.unwrap();
-        (&status == b"HTTP/1.1 101").then_some(stream).ok_or(String::from_utf8_lossy(&status).into_owned())
-    })
+            let mut stream = user.dial(&["http/1.1"]).await.unwrap();
+            let request = format!(
+                "GET {path} HTTP/1.1\r\nHost: skiff\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\
+                 Sec-WebSocket-Key: {WEBSOCKET_KEY}\r\nSec-WebSocket-Version: 13\r\n\r\n"
+            );
+            stream.write_all(request.as_bytes()).await.unwrap();
+            let mut status = [0; 12];
+            stream.read_exact(&mut status).await.unwrap();
+            (&status == b"HTTP/1.1 101")
+                .then_some(stream)
+                .ok_or(String::from_utf8_lossy(&status).into_owned())
+        })
     };
     let open = websocket().unwrap();
     let flood = Flood::start(&user, Kind::Watches);
