@@ -182,3 +182,30 @@ apiVersion: example.test/v1
 kind: Boat
 metadata: {name: dinghy, namespace: old}
 spec: {length: 2.5, crew: [ann]}
+---
+apiVersion: v1
+kind: PodTemplate
+metadata: {name: template, namespace: old}
+template: {spec: {containers: [{name: main, image: app}]}}
+---
+apiVersion: node.k8s.io/v1
+kind: RuntimeClass
+metadata: {name: old}
+handler: runc
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata: {name: named}
+spec:
+  matchConstraints: {resourceRules: [{apiGroups: [example.test], apiVersions: [v1], operations: [CREATE], resources: [boats]}]}
+  validations: [{expression: "object.metadata.name != 'wreck'"}]
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata: {name: named}
+spec: {policyName: named, validationActions: [Deny]}
+---
+apiVersion: apiregistration.k8s.io/v1
+kind: APIService
+metadata: {name: v1.absent.example.test}
+spec: {group: absent.example.test, version: v1, groupPriorityMinimum: 10, versionPriority: 10, insecureSkipTLSVerify: true, service: {name: absent, namespace: old}}

@@ -10,27 +10,26 @@ use serde_json::Value;
 
 use crate::api::{Api, Identity};
 use crate::docker::{DockerCli, INSTANCE_LABEL, NODE_LABEL};
-use crate::hosts::Hosts;
 use crate::process::Process;
 use crate::skiff::{self, CommandOutput};
-use crate::slowdisk::SlowDisk;
 use crate::wait;
 
 pub mod copies;
+mod environment;
 mod network;
 mod resolvers;
 mod servers;
 mod shortcuts;
 
-pub(crate) use network::SERVICES;
-pub use network::{free_address, free_range};
+use environment::ServerEnvironment;
+pub use network::{SERVICES, free_address, free_range};
 pub use servers::{JoinedServer, members};
 
 /// The timeout for a server to start on a loaded machine. The half-second startup goal is checked by the benchmarks
 /// instead.
-pub const UP_MAX: Duration = Duration::from_secs(20);
+pub const UP_MAX: Duration = Duration::from_secs(60);
 /// The timeout for anything that involves starting containers on two shared cores.
-pub const PODS_MAX: Duration = Duration::from_secs(60);
+pub const PODS_MAX: Duration = Duration::from_secs(120);
 
 /// A test cluster: its server and agent processes, and their data directories.
 pub struct Cluster {
@@ -54,40 +53,6 @@ pub struct Cluster {
     environment: ServerEnvironment,
     // Dropped last, because it holds the data of all processes.
     temp_dir: tempfile::TempDir,
-}
-
-/// The environment in which a cluster's servers run.
-enum ServerEnvironment {
-    /// This machine, with its normal disk.
-    Here,
-    /// A separate simulated host for each server.
-    Hosts(Hosts),
-    /// This machine, with a simulated slow disk.
-    SlowDisk(SlowDisk),
-}
-
-impl ServerEnvironment {
-    /// A listen address for server `number`.
-    fn address(&self, number: usize) -> String {
-        match self {
-            Self::Here | Self::SlowDisk(_) => free_address(),
-            Self::Hosts(hosts) => format!("{}:6443", hosts.address(number)),
-        }
-    }
-
-    /// The `skiff` command for server `number`, without arguments.
-    fn command(&self, number: usize) -> Command {
-        let binary = skiff::binary();
-        match self {
-            Self::Here => Command::new(binary),
-            Self::Hosts(hosts) => hosts.command(number, &binary),
-            Self::SlowDisk(disk) => {
-                let mut command = Command::new(binary);
-                command.envs(disk.env());
-                command
-            }
-        }
-    }
 }
 
 impl Cluster {
@@ -115,14 +80,6 @@ impl Cluster {
             &[],
             ServerEnvironment::Here,
         )
-    }
-
-    /// Starts one server on the data directory of an existing cluster, which already has its address ranges.
-    #[must_use]
-    pub fn server_on_stored(data: &Path) -> Self {
-        // Remove the old kubeconfig, which has the previous address. The harness waits for a new one.
-        fs::remove_file(data.join("admin.kubeconfig")).unwrap_or_default();
-        Self::server_in(data)
     }
 
     /// Starts `skiff dev` with this many nodes, and waits until they are ready.
@@ -165,7 +122,9 @@ impl Cluster {
         if !more.contains(&"--pod-cidr") {
             args.extend(["--pod-cidr".to_owned(), pods.clone()]);
         }
-        args.extend(["--service-cidr", SERVICES].map(str::to_owned));
+        if !more.contains(&"--service-cidr") {
+            args.extend(["--service-cidr".to_owned(), environment.service_range()]);
+        }
         args.extend(more.iter().map(|arg| (*arg).to_owned()));
         let server = Process::start("server", environment.command(0).args(&args), folder.path());
         let mut cluster = Self {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 
@@ -29,6 +29,17 @@ pub struct JoinedServer {
 }
 
 impl Cluster {
+    /// Starts one server on the data directory of an existing cluster, which already has its address ranges.
+    #[must_use]
+    pub fn server_on_stored(data: &Path) -> Self {
+        // Remove the old kubeconfig, which has the previous address. The harness waits for a new one.
+        fs::remove_file(data.join("admin.kubeconfig")).unwrap_or_default();
+        let folder = tempfile::tempdir().expect("a temporary directory");
+        // The journal must not expire, however old the directory is.
+        let flags = ["--journal-max-age", "36500d"];
+        Self::start("server", data, folder, &flags, ServerEnvironment::Here)
+    }
+
     /// Starts `count` voting servers and no nodes.
     #[must_use]
     pub fn servers(count: usize) -> Self {

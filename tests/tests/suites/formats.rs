@@ -1,5 +1,5 @@
-//! Tests that data directories, cluster backups and volume archives from released versions open without data loss.
-//! `tests/formats/make.sh` generated the files with those versions.
+//! Tests that what released versions have stored opens without data loss: data directories, journals, backups and
+//! volumes. `tests/formats/make.sh` generated the files with those versions.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -8,7 +8,7 @@ use std::path::Path;
 use std::process::Command;
 
 use serde_json::{Value, json};
-use skiff_tests::cluster::{Cluster, UP_MAX, items, text};
+use skiff_tests::cluster::{Cluster, UP_MAX, free_address, items, text};
 use skiff_tests::given::{self, BUSYBOX};
 use skiff_tests::skiff::{binary, root, run};
 use tempfile::TempDir;
@@ -21,6 +21,33 @@ fn format_2_opens_whole() {
 #[test]
 fn format_8_opens_whole() {
     opens_whole(8);
+}
+
+#[test]
+fn format_11_opens_whole() {
+    opens_whole(11);
+}
+
+#[test]
+fn a_journal_of_format_11_is_listed_and_undone() {
+    let folder = unpack(11);
+    let cluster = Cluster::server_on_stored(&folder.path().join("restored"));
+    let listed = cluster.skiff("history -o json").ok();
+    let listed: Value = serde_json::from_str(&listed).expect("JSON");
+    let expected = read_json(&folder, "history.json");
+    assert_eq!(listed, expected);
+    // The last command deleted this ConfigMap, so only the journal has its content.
+    let last = &expected["items"][0]["id"];
+    cluster.skiff(&format!("undo {last} --yes")).ok();
+    let path = "/api/v1/namespaces/old/configmaps/deleted";
+    let before = read_json(&folder, "backup.json");
+    let before = items(&before).find(|one| one["metadata"]["name"] == "deleted");
+    assert_eq!(cluster.api().get(path)["data"], before.unwrap()["data"]);
+}
+
+fn read_json(folder: &TempDir, name: &str) -> Value {
+    let bytes = fs::read(folder.path().join(name)).expect("a file of the release");
+    serde_json::from_slice(&bytes).expect("JSON")
 }
 
 fn unpack(format: u16) -> TempDir {
@@ -42,8 +69,7 @@ fn opens_whole(format: u16) {
         ("from-backup", "backup.json"),
     ] {
         println!("format {format}: {data}");
-        let expected = fs::read(folder.path().join(expected)).expect("the objects");
-        let expected: Value = serde_json::from_slice(&expected).expect("JSON");
+        let expected = read_json(&folder, expected);
         let mut cluster = Cluster::server_on_stored(&folder.path().join(data));
         assert_has_all(&cluster, &expected);
         let deleted = cluster.skiff("get configmap deleted --namespace old");
@@ -101,7 +127,9 @@ fn assert_has_all(cluster: &Cluster, expected: &Value) {
         if name == "skiff-servers" || name == "kubernetes" && old["kind"] != "Service" {
             continue;
         }
-        let new = api.get(&path);
+        let mut new = api.get(&path);
+        remove_built_in_taints(&mut old);
+        remove_built_in_taints(&mut new);
         // An aggregated role joins the rules of other roles, so its old rules move when one of those gains a rule.
         if old["aggregationRule"].is_object() {
             let rules = old.as_object_mut().expect("an object").remove("rules");
@@ -111,6 +139,13 @@ fn assert_has_all(cluster: &Cluster, expected: &Value) {
             }
         }
         assert_contains(&new, &old, &path);
+    }
+}
+
+/// A controller sets these taints from a node's conditions.
+fn remove_built_in_taints(object: &mut Value) {
+    if let Some(Value::Array(taints)) = object.pointer_mut("/spec/taints") {
+        taints.retain(|taint| !text(&taint["key"]).starts_with("node.kubernetes.io/"));
     }
 }
 
@@ -131,41 +166,97 @@ fn assert_contains(new: &Value, old: &Value, path: &str) {
 }
 
 #[test]
-fn a_volume_archive_of_format_8_is_restored_whole() {
-    let folder = unpack(8);
+fn volume_archives_are_restored_whole() {
     let cluster = Cluster::with_agents(1);
-    cluster.docker.busybox_image(BUSYBOX);
-    let claim = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "data"},
-        "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}});
-    let (api, namespace) = (cluster.api(), "/api/v1/namespaces/default");
-    api.create(&format!("{namespace}/persistentvolumeclaims"), &claim);
-    let (archive, node) = (folder.path().join("volume.tar"), &cluster.prefix);
-    let restore = format!("--from {} --node {node}-1", archive.display());
-    cluster
-        .skiff(&format!("volume restore data {restore}"))
-        .ok();
+    for format in [8, 11] {
+        let folder = unpack(format);
+        let claim = format!("data-{format}");
+        cluster.apply(&[given::claim(&claim, "local", "1Mi")]);
+        let archive = folder.path().join("volume.tar");
+        let from = format!("--from {} --node {}-1", archive.display(), cluster.prefix);
+        cluster
+            .skiff(&format!("volume restore {claim} {from}"))
+            .ok();
+        assert_is_whole(&cluster, &claim);
+    }
+}
 
-    let mut pod = given::pod("reader", given::FOREVER);
-    pod["spec"]["volumes"] = json!([{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}]);
+#[test]
+fn a_repository_of_format_11_is_verified_and_restored_whole() {
+    let folder = unpack(11);
+    let cluster = Cluster::with_agents(1);
+    let node = format!("{}-1", cluster.prefix);
+    let repositories = cluster.temp_dir().join(&node).join("repositories");
+    fs::create_dir_all(&repositories).unwrap();
+    fs::rename(folder.path().join("repository"), repositories.join("old")).unwrap();
+    let password = cluster.file("password", "throwaway");
+    let from = format!("--from node/{node}/old --password-file {password}");
+    cluster.skiff(&format!("backup verify {from}")).ok();
+    cluster
+        .skiff(&format!("backup restore pvc/data {from}"))
+        .ok();
+    assert_is_whole(&cluster, "data");
+}
+
+/// The objects are created again in a new cluster, because the old nodes' certificates expire.
+#[test]
+fn both_copies_of_a_replicated_volume_of_format_11_open_whole() {
+    const NODES: [&str; 2] = ["node-1", "node-2"];
+    let folder = unpack(11);
+    let mut cluster = Cluster::server();
+    let mut objects = Vec::from_iter(items(&read_json(&folder, "mirrored.json")).cloned());
+    for object in &mut objects {
+        let meta = &object["metadata"];
+        object["metadata"] = json!({"name": meta["name"], "annotations": meta["annotations"]});
+        if let Some(claim) = object.pointer_mut("/spec/claimRef") {
+            *claim = json!({"namespace": "default", "name": "mirrored"});
+        }
+    }
+    objects.reverse();
+    cluster.apply(&objects);
+    for node in NODES {
+        fs::rename(folder.path().join(node), cluster.temp_dir().join(node)).unwrap();
+        let address = free_address();
+        let (_, port) = address.rsplit_once(':').unwrap();
+        cluster.add_agent_with(node, &["--replication-port", port]);
+    }
+    cluster.wait_for_nodes(NODES.len());
+    for cordoned in NODES {
+        cluster.skiff(&format!("cordon {cordoned}")).ok();
+        assert_is_whole(&cluster, "mirrored");
+        cluster.skiff("delete pod mirrored").ok();
+        cluster.skiff(&format!("uncordon {cordoned}")).ok();
+    }
+}
+
+/// Asserts that a pod sees in a claim what `writer.yaml` wrote. The pod has the claim's name.
+fn assert_is_whole(cluster: &Cluster, claim: &str) {
+    cluster.docker.busybox_image(BUSYBOX);
+    let mut pod = given::pod(claim, given::FOREVER);
+    pod["spec"]["volumes"] = json!([{"name": "v", "persistentVolumeClaim": {"claimName": claim}}]);
     pod["spec"]["containers"][0]["volumeMounts"] = json!([{"name": "v", "mountPath": "/data"}]);
-    api.create(&format!("{namespace}/pods"), &pod);
-    let pod = cluster.wait_for_pods("default", "app=reader", 1).remove(0);
+    cluster
+        .api()
+        .create("/api/v1/namespaces/default/pods", &pod);
+    let pod = cluster
+        .wait_for_pods("default", &format!("app={claim}"), 1)
+        .remove(0);
     let container = cluster.containers_of(&pod).remove(0);
     let source = r#"{{range .Mounts}}{{if eq .Destination "/data"}}{{.Source}}{{end}}{{end}}"#;
     let data = cluster.docker.inspect(&container, source);
     let data = Path::new(&data);
 
-    let read = |name: &str| fs::read_to_string(data.join(name)).unwrap();
+    let read = |name: &str| fs::read_to_string(data.join(name)).expect("a file");
     let numbers: Vec<String> = (1..=20_000).map(|number| format!("{number}\n")).collect();
     assert_eq!(read("numbers"), numbers.concat());
-    let meta = fs::metadata(data.join("numbers")).unwrap();
+    let meta = fs::metadata(data.join("numbers")).expect("a file");
     assert_eq!(
         (meta.uid(), meta.gid(), meta.mode() & 0o777),
         (70, 71, 0o640)
     );
     assert_eq!(read("a b/ü.txt"), "hello\n");
     assert_eq!(
-        fs::read_link(data.join("link")).unwrap(),
+        fs::read_link(data.join("link")).expect("a link"),
         Path::new("a b/ü.txt")
     );
     assert!(data.join("empty").is_dir());

@@ -15,7 +15,7 @@ const SERVICES: &str = "/api/v1/namespaces/default/services";
 const SLICES: &str = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices";
 
 /// Timeout for one controller pass and its write, on a loaded machine.
-const RECONCILE_MAX: Duration = Duration::from_secs(10);
+const RECONCILE_MAX: Duration = Duration::from_secs(60);
 
 /// The number of concurrent writers. Each creates `EACH` Services.
 const WRITERS: usize = 8;
@@ -64,7 +64,7 @@ fn services_that_are_created_together_share_nothing() {
         .find_map(|service| service.pointer("/spec/ports/0/nodePort"));
     let mut greedy = service("greedy", "NodePort");
     greedy["spec"]["ports"][0]["nodePort"] = taken.unwrap().clone();
-    greedy["spec"]["clusterIP"] = "10.43.0.1".into();
+    greedy["spec"]["clusterIP"] = all[0]["spec"]["clusterIP"].clone();
     let refused = api.send(&Call::post(SERVICES, &greedy));
     assert_eq!(refused.status, 422, "{}", refused.text());
     let message = refused.message();
@@ -88,7 +88,7 @@ fn services_that_are_created_together_share_nothing() {
 
 #[test]
 fn the_api_service_is_there_from_the_start() {
-    let cluster = Cluster::server();
+    let cluster = Cluster::server_with(&["--service-cidr", "10.43.0.0/16"]);
     let api = cluster.api();
     let service = api.get(&format!("{SERVICES}/kubernetes"));
     assert_eq!(service["spec"]["clusterIP"], "10.43.0.1");

@@ -406,7 +406,7 @@ mod tests {
 
     /// The kinds that each released format added, starting with format 1. Append a row when a format is released, and
     /// never change one: servers of that release cannot read any other kind.
-    const RELEASED: [&str; 9] = [
+    const RELEASED: [&str; 11] = [
         "ConfigMap Deployment Event Lease Namespace Node Pod ReplicaSet Secret ServiceAccount",
         "EndpointSlice Endpoints Ingress IngressClass NetworkPolicy Service",
         "",
@@ -419,6 +419,8 @@ mod tests {
          StatefulSet StorageClass",
         "APIService CSIDriver CSINode CSIStorageCapacity PodTemplate RuntimeClass \
          ValidatingAdmissionPolicy ValidatingAdmissionPolicyBinding VolumeAttachment VolumeAttributesClass",
+        "",
+        "",
     ];
 
     fn command() -> Command {

@@ -1,12 +1,13 @@
-//! Upgrades a live cluster of three servers and three nodes from the last release, one process at a time, during
+//! Upgrades a live cluster of three servers and three nodes from a released version, one process at a time, during
 //! continuous writes. No acknowledged write may be lost, no container may restart, and the old CLI must keep working.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use serde_json::json;
 use skiff_tests::api::Call;
 use skiff_tests::clients::installed;
-use skiff_tests::cluster::{Cluster, PODS_MAX, UP_MAX};
+use skiff_tests::cluster::{Cluster, PODS_MAX, UP_MAX, text};
 use skiff_tests::dockerd::Version;
 use skiff_tests::hosts::Hosts;
 use skiff_tests::skiff::with_binary;
@@ -17,45 +18,105 @@ use skiff_tests::{given, wait};
 const HOSTS: usize = 3;
 const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/default/deployments";
 
+/// Appends one number after another to a file, and prints each once it is synced.
+const COUNTER: &str = "n=$(busybox wc -l </data/log || echo 0); \
+    while :; do n=$((n+1)); echo $n >>/data/log && busybox sync /data/log /data || exit 1; echo $n; busybox usleep 20000; done";
+
 #[test]
-fn a_live_cluster_is_upgraded_from_the_last_release() {
-    let previous = installed("previous/skiff");
-    let mut world = with_binary(&previous, old_cluster);
-    let containers = running(&world);
+fn a_live_cluster_is_upgraded_from_format_8() {
+    let previous = installed("release-8/skiff");
+    // That release's pod network does not work on Docker 28.
+    let mut world = with_binary(&previous, || old_cluster(Version::V26));
+    upgrade(&mut world, &previous, |_| {});
+}
+
+#[test]
+fn a_live_cluster_is_upgraded_from_format_11_while_a_replicated_volume_takes_writes() {
+    let previous = installed("release-11/skiff");
+    let mut world = with_binary(&previous, || old_cluster(Version::from_env()));
+    let counter = given::stateful_set("db", COUNTER, "replicated", "64Mi");
+    world.cluster.apply(&[counter]);
+    let before = world
+        .cluster
+        .wait_for_pods("default", "app=db", 1)
+        .remove(0);
+    wait_until_in_sync(&world.cluster);
+    upgrade(&mut world, &previous, |cluster| {
+        wait_for_a_write(cluster);
+        wait_until_in_sync(cluster);
+    });
+
+    // The other copy was written by both versions, and must have every acknowledged number.
+    let cluster = &world.cluster;
+    let acknowledged = wait_for_a_write(cluster);
+    let node = text(&before["spec"]["nodeName"]);
+    cluster.skiff(&format!("cordon {node}")).ok();
+    cluster.skiff("delete pod db-0").ok();
+    let after = cluster.wait_for_pods("default", "app=db", 1).remove(0);
+    assert_ne!(after["spec"]["nodeName"], node);
+    let stored = cluster.skiff("exec db-0 -- cat /data/log").ok();
+    let expected: String = (1..=acknowledged).map(|n| format!("{n}\n")).collect();
+    assert!(stored.starts_with(&expected), "{acknowledged}: {stored}");
+}
+
+/// Waits until the counter advances, and returns it.
+fn wait_for_a_write(cluster: &Cluster) -> u64 {
+    let mut first = None;
+    wait::until("the volume takes a write", PODS_MAX, || {
+        let last = cluster.skiff("logs db-0 --tail 1").result()?;
+        let count: u64 = last.trim().parse().map_err(|_| last.clone())?;
+        (count > *first.get_or_insert(count))
+            .then_some(count)
+            .ok_or(last)
+    })
+}
+
+fn wait_until_in_sync(cluster: &Cluster) {
+    wait::until("both copies are in sync", PODS_MAX, || {
+        let listed = cluster.skiff("volume ls").result()?;
+        listed.contains("in sync").then_some(()).ok_or(listed)
+    });
+}
+
+/// Upgrades each process, and calls `check` after each.
+fn upgrade(world: &mut World, previous: &Path, check: impl Fn(&Cluster)) {
+    let containers = running(world);
     let servers: Vec<_> = (0..HOSTS).map(|at| world.cluster.identity_of(at)).collect();
     let writers = Writers::start_with_failover(&servers, 2, "upgrade");
-    assert_works(&world, &writers);
+    assert_works(world, &writers);
 
     let leader = world.cluster.leader();
     for server in (0..HOSTS).filter(|at| *at != leader).chain([leader]) {
         assert!(world.cluster.process(server).terminate(UP_MAX).success());
         world.cluster.start_server_again(server);
         world.cluster.wait_for_server(server);
-        assert_works(&world, &writers);
+        assert_works(world, &writers);
+        check(&world.cluster);
     }
     for node in 0..HOSTS {
         world.cluster.agent(&format!("n{node}")).terminate(UP_MAX);
         world.start_agent(node, &[]);
         world.cluster.wait_for_nodes(HOSTS);
-        assert_works(&world, &writers);
+        assert_works(world, &writers);
+        check(&world.cluster);
     }
 
     world.cluster.wait_until_all_agree(&writers.stop());
-    with_binary(&previous, || {
+    with_binary(previous, || {
         world
             .cluster
             .skiff("scale deployment/web --replicas 6")
             .ok()
     });
     world.cluster.wait_for_pods("default", "app=web", 6);
-    assert!(running(&world).is_superset(&containers));
+    assert!(running(world).is_superset(&containers));
     let pod = world.pod("default", "p0");
-    assert_eq!(pod.shell("cat /data/word").unwrap().trim(), "kept");
+    assert_eq!(pod.shell("cat /data/word").expect("a read").trim(), "kept");
 }
 
 #[test]
-fn the_last_release_opens_the_data_until_the_upgrade_is_confirmed() {
-    let previous = installed("previous/skiff");
+fn format_8_opens_the_data_until_the_upgrade_is_confirmed() {
+    let previous = installed("release-8/skiff");
     let mut cluster = with_binary(&previous, Cluster::server);
     // The record that `skiff upgrade` writes before it restarts a server.
     let record = json!({"metadata": {"name": "skiff-upgrade"}, "data": {"pending": r#"{"build":"new","format":8}"#}});
@@ -93,12 +154,11 @@ fn the_last_release_opens_the_data_until_the_upgrade_is_confirmed() {
     });
 }
 
-/// Starts a cluster on the last release, with a Deployment and one pod per node behind the Service `echo`. The first
+/// Starts a cluster on a released version, with a Deployment and one pod per node behind the Service `echo`. The first
 /// pod has data on a PersistentVolumeClaim.
-fn old_cluster() -> World {
+fn old_cluster(docker: Version) -> World {
     let cluster = Cluster::servers_on(Hosts::new(HOSTS));
-    // Use Docker 26, because the last release's pod network does not work on Docker 28.
-    let mut world = World::with_daemons(cluster, &[Version::V26; HOSTS]);
+    let mut world = World::with_daemons(cluster, &[docker; HOSTS]);
     (0..HOSTS).for_each(|node| world.start_agent(node, &[]));
     world.cluster.wait_for_nodes(HOSTS);
     let (api, core) = (world.cluster.api(), "/api/v1/namespaces/default");

@@ -26,7 +26,8 @@ pub(super) struct Servers {
 impl Servers {
     pub(super) fn start() -> Self {
         const CLASSES: &str = "/apis/storage.k8s.io/v1/storageclasses";
-        let (kubernetes, skiff) = (KubeApiserver::start(), Cluster::server());
+        let kubernetes = KubeApiserver::start();
+        let skiff = Cluster::server_with(&["--service-cidr", skiff_tests::cluster::SERVICES]);
         let mut clients = [kubernetes.kubeconfig(), skiff.kubeconfig()]
             .map(|path| Client::new(Identity::of(&path)));
         clients[0].may_disconnect = true;
