@@ -1,5 +1,6 @@
 //! `skiff backup` with real PostgreSQL and MinIO, judged by restic. `namespace` covers the details of a restore.
 
+mod copy;
 mod data_path;
 mod namespace;
 

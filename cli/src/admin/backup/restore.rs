@@ -4,6 +4,7 @@
 mod choose;
 mod execute;
 mod fill;
+mod isolate;
 mod plan;
 mod rewrite;
 
@@ -113,6 +114,22 @@ impl Nodes {
     }
 }
 
+/// Refuses to overwrite anything outside the namespace of `--namespace`, unless `--as` names the target.
+fn check_target(
+    cluster: &Cluster,
+    args: &BackupRestoreArgs,
+    scope: &Scope,
+) -> Result<(), CliError> {
+    let namespace = &cluster.namespace;
+    let is_limited = cluster.namespace_named && args.new_name.is_none();
+    if args.overwrite && is_limited && !scope.stays_in(namespace) {
+        return Err(CliError::Usage(format!(
+            "this restore would overwrite objects outside namespace {namespace}; leave out --namespace, or name the target with --as"
+        )));
+    }
+    Ok(())
+}
+
 pub(super) async fn run(
     cluster: &Cluster,
     args: &BackupRestoreArgs,
@@ -121,6 +138,7 @@ pub(super) async fn run(
     let (client, namespace) = (&cluster.client, cluster.scope(false).unwrap_or_default());
     let scope = &Scope::parse(args.what.as_deref(), args.new_name.as_deref(), namespace)
         .map_err(CliError::Usage)?;
+    check_target(cluster, args, scope)?;
     let repository = &Repository::of(cluster, &args.source).await?;
     let nodes = &Nodes::read(client, &args.map_node).await?;
     let catalog: Catalog = repository

@@ -67,6 +67,15 @@ impl Scope {
         }
     }
 
+    /// Whether the restore writes to no namespace but this one.
+    pub(super) fn stays_in(&self, namespace: &str) -> bool {
+        match self {
+            Self::All => false,
+            Self::Namespace { to, .. } => to == namespace,
+            Self::Claim { to, .. } => *to.namespace == *namespace,
+        }
+    }
+
     pub(super) fn is_in(&self, backup: &Backup) -> bool {
         backup.objects.is_some()
             && match self {

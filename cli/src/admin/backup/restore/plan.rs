@@ -15,6 +15,7 @@ use skiff_control_plane::backup::scheduled::policy::catalog::{Backup, Coverage, 
 use skiff_control_plane::backup::scheduled::policy::contents::{AWAITING_DATA, is_managed};
 
 use super::choose::{self, Scope, claim_name};
+use super::isolate;
 use super::rewrite::{self, remove};
 
 /// The order in which objects are created.
@@ -150,6 +151,27 @@ fn needs(key: &Key, object: &Value) -> Vec<Key> {
     all
 }
 
+/// The object to create under the key `new`; `None` if a copy of a namespace must not have it.
+fn object_to_create(
+    old: &Key,
+    new: &Key,
+    original: &Value,
+    warnings: &mut Vec<String>,
+) -> Option<Value> {
+    let mut object = rewrite::for_creation(old, new, original);
+    if old.namespace == new.namespace {
+        return Some(object);
+    }
+    if let Some(reason) = isolate::reason_to_omit(old, original) {
+        warnings.push(format!("{} is left out, because {reason}", label(old)));
+        return None;
+    }
+    for warning in isolate::separate(old, new, original, &mut object) {
+        warnings.push(format!("{} {warning}", label(new)));
+    }
+    Some(object)
+}
+
 impl<'a> Inputs<'a> {
     pub(super) fn plan(&self) -> Plan<'a> {
         let mut plan = Plan::default();
@@ -167,15 +189,10 @@ impl<'a> Inputs<'a> {
             {
                 continue;
             }
-            if old.kind == Kind::Ingress && self.scope.is_renamed() {
-                plan.warnings.push(format!(
-                    "{} is left out, because its copy would compete for the same hosts",
-                    label(old)
-                ));
-                continue;
-            }
             let key = self.rename(old);
-            let object = rewrite::for_creation(old, &key, original);
+            let Some(object) = object_to_create(old, &key, original, &mut plan.warnings) else {
+                continue;
+            };
             let mut item = Item {
                 stage: stage(&key),
                 key,

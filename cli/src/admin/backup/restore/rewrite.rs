@@ -24,7 +24,11 @@ pub(super) fn remove(value: &mut Value, pointer: &str, fields: &[&str]) -> bool 
     map.is_some_and(|map| fields.iter().filter_map(|field| map.remove(*field)).count() > 0)
 }
 
-fn each<'a>(value: &'a mut Value, pointer: &str) -> impl Iterator<Item = &'a mut Value> + use<'a> {
+/// The elements of the list at `pointer`.
+pub(super) fn each<'a>(
+    value: &'a mut Value,
+    pointer: &str,
+) -> impl Iterator<Item = &'a mut Value> + use<'a> {
     value
         .pointer_mut(pointer)
         .and_then(Value::as_array_mut)

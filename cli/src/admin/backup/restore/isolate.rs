@@ -1,0 +1,261 @@
+//! Keeps a namespace that is restored under another name from acting on its original. No I/O.
+
+#![expect(
+    clippy::indexing_slicing,
+    reason = "JSON indexing: a missing field reads as null and is created on write"
+)]
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::{Value, json};
+use skiff_api::json::{self, at, items, text};
+use skiff_api::{Key, Kind};
+
+use super::rewrite::{self, each, remove};
+
+/// The start of the names of the Secrets or ConfigMaps in which Helm records a release.
+const HELM_RECORD: &str = "sh.helm.release.v1.";
+/// The annotation by which Helm recognises the objects of a release.
+const HELM_NAMESPACE: &str = "/metadata/annotations/meta.helm.sh~1release-namespace";
+/// A label that no node has. A DaemonSet has no replica count, so it is stopped by selecting this label.
+const NO_NODE: &str = "skiff.io/stopped-copy";
+/// Directories with the sockets of the node's daemons. A read-only mount does not prevent connections to a socket.
+const SOCKET_DIRECTORIES: [&str; 4] = ["", "/run", "/var", "/var/run"];
+
+/// Something outside the namespace, through which a pod could change what the original uses.
+#[derive(Debug, thiserror::Error)]
+enum Shared<'a> {
+    #[error("it could write to the host path {0}")]
+    HostPath(&'a str),
+    #[error("it could write to the NFS share {server}:{path}")]
+    Nfs { server: &'a str, path: &'a str },
+    #[error("it uses the network of its node")]
+    HostNetwork,
+}
+
+/// Why the copy must not have an object, if that is so.
+pub(super) fn reason_to_omit(key: &Key, original: &Value) -> Option<String> {
+    match key.kind {
+        Kind::Ingress => Some("its copy would compete for the same hosts".to_owned()),
+        Kind::Secret | Kind::ConfigMap if key.name.starts_with(HELM_RECORD) => Some(format!(
+            "Helm would use it to change the objects in namespace {}",
+            key.namespace
+        )),
+        // A pod cannot be stopped.
+        Kind::Pod => {
+            shared(at(original, "/spec")).map(|cause| format!("{cause}, like the original"))
+        }
+        _ => None,
+    }
+}
+
+/// Changes the copy of an object so that it leaves the original alone. Returns a warning for each change, and for what
+/// cannot be changed. Each warning continues a sentence that starts with the object.
+pub(super) fn separate(old: &Key, new: &Key, original: &Value, copy: &mut Value) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if let Some(namespace) = copy.pointer_mut(HELM_NAMESPACE)
+        && *namespace == *old.namespace
+    {
+        *namespace = json!(new.namespace);
+    }
+    if let Some(spec) = rewrite::pod_spec(old.kind)
+        && !rewrite::is_finished_job(old.kind, original)
+    {
+        if let Some(cause) = shared(at(original, spec)) {
+            let setting = stop(old.kind, copy);
+            warnings.push(format!(
+                "is left stopped, because {cause}, like the original; change that, and then {setting}"
+            ));
+        } else if copy.pointer_mut(spec).is_some_and(remove_host_ports) {
+            warnings.push("has no host ports, because it would compete for them".to_owned());
+        }
+    }
+    if names_a_service(old, copy) {
+        warnings.push(format!(
+            "names a Service in namespace {}, so the copy may connect to the original",
+            old.namespace
+        ));
+    }
+    warnings
+}
+
+/// The first thing that a pod spec would share with the original.
+fn shared(spec: &Value) -> Option<Shared<'_>> {
+    let volume = items(spec, "/volumes")
+        .iter()
+        .find_map(|volume| shared_volume(spec, volume));
+    volume.or_else(|| json::flag(spec, "/hostNetwork").then_some(Shared::HostNetwork))
+}
+
+fn shared_volume<'a>(spec: &Value, volume: &'a Value) -> Option<Shared<'a>> {
+    let containers = items(spec, "/containers")
+        .iter()
+        .chain(items(spec, "/initContainers"));
+    let is_writable = containers
+        .flat_map(|container| items(container, "/volumeMounts"))
+        .any(|mount| mount["name"] == volume["name"] && !json::flag(mount, "/readOnly"));
+    if volume["hostPath"].is_object() {
+        let path = text(volume, "/hostPath/path");
+        let has_socket = text(volume, "/hostPath/type") == "Socket"
+            || path.ends_with(".sock")
+            || SOCKET_DIRECTORIES.contains(&path.trim_end_matches('/'));
+        return (is_writable || has_socket).then_some(Shared::HostPath(path));
+    }
+    let is_shared =
+        volume["nfs"].is_object() && is_writable && !json::flag(volume, "/nfs/readOnly");
+    is_shared.then(|| Shared::Nfs {
+        server: text(volume, "/nfs/server"),
+        path: text(volume, "/nfs/path"),
+    })
+}
+
+/// Makes a workload run no pod. Returns what the user does to start it.
+fn stop(kind: Kind, workload: &mut Value) -> String {
+    match kind {
+        Kind::Job | Kind::CronJob => {
+            workload["spec"]["suspend"] = json!(true);
+            "set spec.suspend to false".to_owned()
+        }
+        Kind::DaemonSet => {
+            let spec = &mut workload["spec"]["template"]["spec"];
+            if !spec["nodeSelector"].is_object() {
+                spec["nodeSelector"] = json!({});
+            }
+            spec["nodeSelector"][NO_NODE] = json!("true");
+            format!("remove {NO_NODE} from its nodeSelector")
+        }
+        // An autoscaler leaves a workload at zero unless it scaled it there itself.
+        _ => {
+            workload["spec"]["replicas"] = json!(0);
+            "scale it up".to_owned()
+        }
+    }
+}
+
+/// Returns whether the pod spec had a host port.
+fn remove_host_ports(spec: &mut Value) -> bool {
+    let mut had_one = false;
+    for list in ["/containers", "/initContainers"] {
+        for port in each(spec, list).flat_map(|container| each(container, "/ports")) {
+            had_one |= remove(port, "", &["hostPort", "hostIP"]);
+        }
+    }
+    had_one
+}
+
+/// Whether an object's settings have the full DNS name of a Service in the original's namespace.
+fn names_a_service(old: &Key, object: &Value) -> bool {
+    let suffix = format!(".{}.svc", old.namespace);
+    if old.kind == Kind::Secret {
+        return json::entries(object, "/data")
+            .filter_map(|(_, value)| STANDARD.decode(value.as_str()?).ok())
+            .any(|value| String::from_utf8_lossy(&value).contains(&suffix));
+    }
+    let settings = json!([object["spec"], object["data"]]).to_string();
+    settings.contains(&suffix)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn key(kind: Kind, namespace: &str) -> Key {
+        Key::new(kind, namespace, "app")
+    }
+
+    fn mounting(mut volume: Value, is_read_only: bool) -> Value {
+        volume["name"] = json!("v");
+        json!({"volumes": [volume], "containers": [{"name": "main"}],
+            "initContainers": [{"volumeMounts": [{"name": "v", "readOnly": is_read_only}]}]})
+    }
+
+    fn copy_of(kind: Kind, original: &Value) -> (Value, String) {
+        let mut copy = original.clone();
+        let warnings = separate(&key(kind, "prod"), &key(kind, "copy"), original, &mut copy);
+        (copy, warnings.join("; "))
+    }
+
+    #[test]
+    fn what_a_pod_could_change_outside_its_namespace_is_shared() {
+        let host = |path| json!({"hostPath": {"path": path}});
+        let nfs =
+            |is_read_only| json!({"nfs": {"server": "a", "path": "/b", "readOnly": is_read_only}});
+        let cases = [
+            ("a host path", mounting(host("/srv"), false), true),
+            ("a read-only one", mounting(host("/srv"), true), false),
+            ("a socket", mounting(host("/run/docker.sock"), true), true),
+            ("its directory", mounting(host("/var/run/"), true), true),
+            ("the root", mounting(host("/"), true), true),
+            ("NFS", mounting(nfs(false), false), true),
+            ("read-only NFS", mounting(nfs(true), false), false),
+            ("emptyDir", mounting(json!({"emptyDir": {}}), false), false),
+            ("the node's network", json!({"hostNetwork": true}), true),
+        ];
+        for (name, spec, expected) in cases {
+            assert_eq!(shared(&spec).is_some(), expected, "{name}");
+            let omitted = reason_to_omit(&key(Kind::Pod, "prod"), &json!({"spec": spec}));
+            assert_eq!(omitted.is_some(), expected, "{name}");
+        }
+    }
+
+    #[test]
+    fn each_kind_of_workload_is_stopped() {
+        let spec = mounting(json!({"hostPath": {"path": "/srv"}}), false);
+        let workload = json!({"spec": {"template": {"spec": spec}}});
+        let cron_job = json!({"spec": {"jobTemplate": workload}});
+        let selector = "/spec/template/spec/nodeSelector";
+        let cases = [
+            (Kind::Deployment, &workload, "/spec/replicas", json!(0)),
+            (Kind::StatefulSet, &workload, "/spec/replicas", json!(0)),
+            (Kind::ReplicaSet, &workload, "/spec/replicas", json!(0)),
+            (Kind::Job, &workload, "/spec/suspend", json!(true)),
+            (Kind::CronJob, &cron_job, "/spec/suspend", json!(true)),
+            (
+                Kind::DaemonSet,
+                &workload,
+                selector,
+                json!({NO_NODE: "true"}),
+            ),
+        ];
+        for (kind, original, pointer, expected) in cases {
+            let (copy, warning) = copy_of(kind, original);
+            assert_eq!(at(&copy, pointer), &expected, "{kind}");
+            assert!(warning.contains("host path /srv"), "{kind}: {warning}");
+        }
+    }
+
+    #[test]
+    fn a_copy_gives_up_host_ports_and_belongs_to_its_own_release() {
+        let pod = |namespace, port| {
+            json!({"metadata": {"annotations": {"meta.helm.sh/release-namespace": namespace}},
+                "spec": {"containers": [{"ports": [port]}]}})
+        };
+        let original = pod("prod", json!({"containerPort": 80, "hostPort": 80}));
+        let (copy, warning) = copy_of(Kind::Pod, &original);
+        assert_eq!(copy, pod("copy", json!({"containerPort": 80})));
+        assert!(warning.contains("no host ports"), "{warning}");
+    }
+
+    #[test]
+    fn references_to_the_original_s_services_are_reported() {
+        let url = "postgres://db.prod.svc.cluster.local/shop";
+        let cases = [
+            (Kind::ConfigMap, url.to_owned(), true),
+            (Kind::Secret, STANDARD.encode(url), true),
+            (Kind::ConfigMap, "db.preprod.svc".to_owned(), false),
+        ];
+        for (kind, value, expected) in cases {
+            let (_, warning) = copy_of(kind, &json!({"data": {"url": value}}));
+            assert_eq!(warning.contains("may connect"), expected, "{kind} {value}");
+        }
+    }
+
+    #[test]
+    fn helm_s_records_are_omitted_with_either_storage_driver() {
+        for kind in [Kind::Secret, Kind::ConfigMap] {
+            let record = Key::new(kind, "prod", "sh.helm.release.v1.shop.v3");
+            assert!(reason_to_omit(&record, &json!({})).is_some(), "{kind}");
+            assert_eq!(reason_to_omit(&key(kind, "prod"), &json!({})), None);
+        }
+    }
+}
