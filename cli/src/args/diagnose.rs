@@ -70,10 +70,10 @@ pub(crate) struct HistoryArgs {
 /// Arguments of `skiff undo`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct UndoCommandArgs {
-    /// A command's ID or one of its revisions, from `skiff history` [default: your last command]
+    /// A command's ID or one of its revisions, from `skiff history` [default: your last command, or your last in --namespace]
     #[arg(value_name = "ID")]
     pub id: Option<u64>,
-    /// Do not ask for confirmation
+    /// Do not ask for confirmation; deleting a claim also needs the ID
     #[arg(short, long)]
     pub yes: bool,
     /// Only show the plan

@@ -3,10 +3,12 @@
 use std::time::{Duration, Instant};
 
 use http::Method;
-use skiff_api::protocol;
+use skiff_api::finding::Reference;
+use skiff_api::{Kind, protocol};
 use skiff_client::{ClientError, Request};
+use skiff_engine::journal::Verb;
 use skiff_engine::journal::undo::STILL_DELETING;
-use skiff_engine::plan::Plan;
+use skiff_engine::plan::{ObjectChange, Plan};
 
 use super::history::needs_upgrade;
 use crate::args::UndoCommandArgs;
@@ -28,9 +30,58 @@ fn awaits_deletion(error: &ClientError) -> bool {
     })
 }
 
+/// Refuses a plan that does more than the command line can have meant.
+fn check_plan(
+    plan: &Plan,
+    id: u64,
+    namespace: Option<&str>,
+    args: &UndoCommandArgs,
+) -> Result<(), CliError> {
+    let mut objects = plan.changes.iter().map(|change| &change.object);
+    if let Some(namespace) = namespace
+        && let Some(object) = objects.find(|object| is_elsewhere(object, namespace))
+    {
+        return Err(CliError::Usage(format!(
+            "nothing was undone: command {id} also changed {object}, outside namespace {namespace}; to undo all of it, run `skiff undo {id}` without --namespace"
+        )));
+    }
+    // Nobody has seen which command is the last one: after a failed apply, it is the one before.
+    let is_unseen = args.yes && args.id.is_none();
+    if is_unseen && let Some(change) = plan.changes.iter().find(|one| may_delete_data(plan, one)) {
+        return Err(CliError::Usage(format!(
+            "nothing was undone: undoing command {id} deletes {}, which --yes confirms only with an ID; run `skiff undo {id} --yes`",
+            change.object
+        )));
+    }
+    Ok(())
+}
+
+/// Whether an object is another namespace, or lies in one.
+fn is_elsewhere(object: &Reference, namespace: &str) -> bool {
+    match object.namespace.as_str() {
+        "" => is_a(object, Kind::Namespace) && object.name != namespace,
+        other => other != namespace,
+    }
+}
+
+/// An unfinished forecast may lack the claims that are deleted with another object.
+fn may_delete_data(plan: &Plan, change: &ObjectChange) -> bool {
+    let holds_data = [Kind::PersistentVolumeClaim, Kind::PersistentVolume]
+        .into_iter()
+        .any(|kind| is_a(&change.object, kind));
+    change.action == Verb::Delete && (holds_data || !plan.settled)
+}
+
+fn is_a(object: &Reference, kind: Kind) -> bool {
+    object.kind == kind.to_string()
+}
+
 pub(crate) async fn run(cluster: &Cluster, args: &UndoCommandArgs) -> Result<(), CliError> {
+    let namespace = cluster.namespace_named.then_some(&*cluster.namespace);
     let request = |id: Option<u64>| {
-        Request::new(Method::POST, protocol::UNDO).query_opt("id", id.map(|id| id.to_string()))
+        Request::new(Method::POST, protocol::UNDO)
+            .query_opt("id", id.map(|id| id.to_string()))
+            .query_opt("namespace", namespace)
     };
     let (began, mut notice) = (
         Instant::now(),
@@ -63,6 +114,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &UndoCommandArgs) -> Result<(),
             "this command left nothing to take back; to undo an earlier one, give its ID from `skiff history`",
         ));
     };
+    check_plan(&plan, id, namespace, args)?;
     if args.dry_run {
         return Ok(());
     }

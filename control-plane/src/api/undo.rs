@@ -11,6 +11,7 @@ use skiff_api::json::text;
 use skiff_api::{Key, Reason, Revision, Status};
 use skiff_engine::admit::ownership::Writer;
 use skiff_engine::admit::{DeleteOptions, Propagation};
+use skiff_engine::journal::Recorded;
 use skiff_engine::journal::undo::{Inverse, Step, reattach_data, recreated};
 use skiff_engine::plan::{Plan, Scenario};
 use skiff_engine::write::Operation;
@@ -29,7 +30,8 @@ use crate::util::stamper;
 /// How often an undo starts again because a controller has written one of its objects meanwhile.
 const TRIES: usize = 16;
 
-/// Undoes the command in the parameter `id`, or the user's last. With `dryRun`, only forecasts that.
+/// Undoes the command in the parameter `id`, or the user's last in the parameter `namespace`.
+/// With `dryRun`, only forecasts that.
 pub(super) async fn handle(
     Shared(api): Shared<Arc<Api>>,
     Extension(who): Extension<Identity>,
@@ -43,10 +45,8 @@ pub(super) async fn handle(
     if !api.store.journal().is_enabled() || !api.store.records_authors() {
         return Err(bad_request("undo needs a journal: --journal-max-size must not be 0, and an upgrade must be confirmed first").into());
     }
-    let command = Arc::new(
-        api.analyze(&api.viewer(&who).await?, move |past| past.command(id))
-            .await??,
-    );
+    let namespace = query.get("namespace").unwrap_or_default().to_owned();
+    let command = Arc::new(find_command(&api, &who, id, namespace).await?);
     let view = command.view();
     if view.undone {
         return Err(refuse(
@@ -89,6 +89,20 @@ pub(super) async fn handle(
         "the objects keep changing; nothing was undone, try again",
     )
     .into())
+}
+
+async fn find_command(
+    api: &Api,
+    who: &Identity,
+    id: Option<Revision>,
+    namespace: String,
+) -> Result<Recorded, Failure> {
+    let viewer = api.viewer(who).await?;
+    let found = api.analyze(&viewer, move |past| match id {
+        Some(id) => past.command(id),
+        None => past.last_command(&namespace),
+    });
+    Ok(found.await??)
 }
 
 /// Takes all steps in the sandbox, and returns their result as one write.

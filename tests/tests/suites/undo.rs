@@ -248,6 +248,41 @@ fn an_undo_is_atomic_and_survives_a_leader_change_and_a_damaged_journal_stops_no
 }
 
 #[test]
+fn an_undo_keeps_to_its_namespace_and_deletes_no_claim_unseen() {
+    let cluster = Cluster::server();
+    let exists = |what: &str| cluster.skiff(&format!("get {what}")).code == 0;
+    cluster.apply(&within("b", Vec::new()));
+    cluster.apply(&within("b", vec![secret("b")]));
+    cluster.apply(&within("a", vec![given::claim("data", "local", "1Gi")]));
+    let id = last_id(&cluster);
+
+    cluster.skiff("undo -n b --yes").ok();
+    assert!(exists("pvc/data -n a") && !exists("secret/db -n b"));
+    says(&cluster.skiff("undo -n c --yes"), 1, &["in namespace c"]);
+    let elsewhere = cluster.skiff(&format!("undo {id} -n b --yes"));
+    says(&elsewhere, 1, &["outside namespace b"]);
+    for line in ["undo --yes", "undo -n a --yes"] {
+        says(&cluster.skiff(line), 1, &[&format!("undo {id} --yes")]);
+    }
+    assert!(exists("pvc/data -n a"));
+    cluster.skiff(&format!("undo {id} -n a --yes")).ok();
+    wait::until("the claim is gone", PODS_MAX, || {
+        (!exists("pvc/data -n a"))
+            .then_some(())
+            .ok_or_else(String::new)
+    });
+
+    let both = ["b", "c"].map(|namespace| within(namespace, vec![secret("both")]));
+    cluster.apply(&both.concat());
+    says(
+        &cluster.skiff("undo -n b --yes"),
+        1,
+        &["outside namespace b"],
+    );
+    assert!(exists("secret/db -n b") && exists("secret/db -n c"));
+}
+
+#[test]
 fn a_definition_returns_with_its_objects_and_their_dependents() {
     let cluster = Cluster::server();
     let spec = json!({"group": "a.example", "scope": "Namespaced", "names": {"kind": "Cog", "plural": "cogs"},

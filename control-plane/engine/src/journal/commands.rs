@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use skiff_api::finding::Reference;
-use skiff_api::{Key, Millis, Reason, Revision, Status};
+use skiff_api::{Key, Kind, Millis, Reason, Revision, Status};
 
 use super::{Entry, Past};
 use crate::Author;
@@ -83,6 +83,13 @@ impl Recorded {
     }
 }
 
+/// Whether a key is that of a namespace or of an object in it. An empty namespace stands for all.
+fn is_in(key: &Key, namespace: &str) -> bool {
+    namespace.is_empty()
+        || *key.namespace == *namespace
+        || (key.kind == Kind::Namespace && *key.name == *namespace)
+}
+
 impl Past<'_> {
     /// The newest commands with wanted entries, newest first. Only those entries are included.
     fn group(&self, mut is_wanted: impl FnMut(&Entry<'_>, &Author<&str>) -> bool) -> Vec<Recorded> {
@@ -158,35 +165,40 @@ impl Past<'_> {
     pub fn commands(&self, namespace: &str) -> Vec<CommandView> {
         let is_admin = self.viewer.is_admin();
         let found = self.group(|entry, author| {
-            let is_namespace = || {
-                entry.name == namespace
-                    && entry
-                        .key()
-                        .is_some_and(|key| key.kind == skiff_api::Kind::Namespace)
-            };
-            (namespace.is_empty() || entry.namespace == namespace || is_namespace())
-                && (is_admin
-                    || entry
-                        .key()
-                        .is_some_and(|key| self.may_see(author.user, &key, entry.at)))
+            entry.key().is_some_and(|key| {
+                is_in(&key, namespace) && (is_admin || self.may_see(author.user, &key, entry.at))
+            })
         });
         found.iter().map(Recorded::view).collect()
     }
 
-    /// The command that wrote a revision, or else the user's last command that is neither an undo nor undone.
+    /// The user's last command that wrote in a namespace, and is neither an undo nor undone. An empty namespace stands
+    /// for all.
+    ///
+    /// # Errors
+    /// 404 if there is none.
+    pub fn last_command(&self, namespace: &str) -> Result<Recorded, Status> {
+        let user = &*self.viewer.user;
+        let own = self.group(|_, author| author.user == user && author.undoes == 0);
+        let found = own
+            .into_iter()
+            .find(|one| !one.is_undone && one.writes.values().any(|key| is_in(key, namespace)));
+        found.ok_or_else(|| {
+            let why = match namespace {
+                "" => format!("the journal has no command of {user} to undo"),
+                _ => format!(
+                    "the journal has no recent command of {user} to undo in namespace {namespace}"
+                ),
+            };
+            Status::failure(Reason::NotFound, why)
+        })
+    }
+
+    /// The command that wrote a revision.
     ///
     /// # Errors
     /// 404 if there is none, or the user may not see all of it.
-    pub fn command(&self, revision: Option<Revision>) -> Result<Recorded, Status> {
-        let user = &*self.viewer.user;
-        let Some(revision) = revision else {
-            let own = self.group(|_, author| author.user == user && author.undoes == 0);
-            let why = format!("the journal has no command of {user} to undo");
-            return own
-                .into_iter()
-                .find(|one| !one.is_undone)
-                .ok_or_else(|| Status::failure(Reason::NotFound, why));
-        };
+    pub fn command(&self, revision: Revision) -> Result<Recorded, Status> {
         let mut wanted: Option<Author> = None;
         self.scan(|entry| {
             if entry.revision == revision {
@@ -204,8 +216,7 @@ impl Past<'_> {
         let found = found.filter(|one| {
             // A create also writes the namespace's quota.
             let may_see = |key| self.may_see(&one.author.user, key, one.began);
-            let is_quota =
-                |key: &Key| key.kind == skiff_api::Kind::ResourceQuota && self.viewer.may_get(key);
+            let is_quota = |key: &Key| key.kind == Kind::ResourceQuota && self.viewer.may_get(key);
             one.writes.values().any(may_see)
                 && one.writes.values().all(|key| may_see(key) || is_quota(key))
         });
