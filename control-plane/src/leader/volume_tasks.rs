@@ -7,6 +7,7 @@ use std::mem::{Discriminant, discriminant};
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, FutureExt as _};
+use skiff_api::volume::trailer::Discarded;
 use skiff_api::volume::{self, Purpose, Step};
 use skiff_api::{Key, Kind, Object, json};
 use skiff_engine::controllers::storage::copies;
@@ -36,6 +37,8 @@ const PAUSE_FACTOR: u32 = 20;
 const RETRY: Duration = Duration::from_secs(10);
 /// Retry delay after a failed backup.
 const BACKUP_RETRY: Duration = Duration::from_secs(300);
+/// Retry delay after a discarded backup. Each attempt may pause the pods for the whole limit, and uploads all data.
+const DISCARDED_RETRY: Duration = Duration::from_secs(3600);
 /// Maximum number of nodes that run tasks of one kind concurrently.
 const NODES_MAX: usize = 8;
 
@@ -121,12 +124,19 @@ async fn work(transfer: Transfer, jobs: Vec<Job>) -> Vec<(Job, Instant)> {
             }
             (Err(error), VolumeTask::Backup(_, claim, _)) => {
                 warn(&transfer.store, claim, "BackupFailed", &error.to_string()).await;
-                BACKUP_RETRY
+                backup_retry(&error)
             }
         };
         delays.push((job, Instant::now() + delay));
     }
     delays
+}
+
+fn backup_retry(error: &io::Error) -> Duration {
+    match error.get_ref().is_some_and(|cause| cause.is::<Discarded>()) {
+        true => DISCARDED_RETRY,
+        false => BACKUP_RETRY,
+    }
 }
 
 /// The delay until a volume is measured again.

@@ -3,6 +3,7 @@
 use std::fs::{self, File};
 use std::path::PathBuf;
 use std::process::Command;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use serde_json::json;
@@ -25,63 +26,34 @@ const SLOW: u64 = 500_000;
 const REPLY_TIMEOUT: Duration = Duration::from_secs(35);
 
 #[test]
-fn slow_transfers_with_faults_finish_and_defects_are_reported() {
-    let (world, minio) = (world(2), Minio::start());
+fn an_incomplete_backup_never_replaces_a_complete_object() {
+    let (world, minio) = (world(1), Minio::start());
     let cluster = &world.cluster;
-    let [source, _, _] = ["source", "target", "log"].map(|claim| fill(cluster, claim, SIZE));
+    let good = fill(cluster, "log", SIZE);
     let log = file_of(cluster, "log");
-    let proxy = connect(cluster, &minio, move |request| match &*request.path {
-        "/locked/slow-up" => (upload_fault(request), Some(SLOW)),
-        "/locked/slow-down" if request.call == "get" => (download_fault(request), Some(SLOW)),
-        "/plain/interrupted" if request.call == "part 2" => (Fault::None, Some(SLOW)),
-        "/plain/denied" if request.call == "part 2" => (Fault::Error(403, "AccessDenied"), None),
-        "/plain/shrunk" if request.call == "part 1" => {
-            // Shrink the file now, when the node has read little more than the first part.
+    let uploads = AtomicUsize::new(0);
+    let _proxy = connect(cluster, &minio, move |request| {
+        if request.call == "part 1" && uploads.fetch_add(1, Ordering::Relaxed) > 0 {
             shrink(&log);
-            (Fault::None, None)
         }
-        _ => (Fault::None, None),
+        (Fault::None, None)
     });
-    cluster
-        .skiff("volume backup source --to s3://locked/slow-down")
-        .ok();
-    std::thread::scope(|scope| {
-        scope.spawn(|| slowly(cluster, "volume backup source --to s3://locked/slow-up"));
-        scope.spawn(|| {
-            slowly(
-                cluster,
-                "volume restore target --from s3://locked/slow-down",
-            )
-        });
-        unfinished_uploads_are_aborted(cluster, &minio, &proxy);
-        a_shrunk_file_is_reported(cluster);
-        a_shrunk_file_is_reported_on_a_node(cluster);
-        an_incomplete_copy_is_reported(cluster);
-    });
-    assert_eq!(checksum(cluster, "target"), source);
-    let resumed = proxy.seen("/locked/slow-down", "get").pop().expect("a GET");
-    assert!(resumed.headers.contains_key("range") && resumed.headers.contains_key("if-match"));
+    let backup = "volume backup log --to s3://plain/log";
+    cluster.skiff(backup).ok();
+    let refused = cluster.skiff(backup).refused();
+    assert!(refused.contains("previous backup is kept"), "{refused}");
 
-    cluster
-        .skiff("volume restore target --from s3://locked/slow-up")
-        .ok();
-    assert_eq!(checksum(cluster, "target"), source);
-    let head = minio.request("/locked/slow-up", &["--head"]).to_lowercase();
-    assert!(
-        head.contains("x-amz-object-lock-mode: compliance"),
-        "{head}"
-    );
-    // Check that `Content-MD5` is sent. AWS requires it, but MinIO only verifies it if it is present.
-    let parts = proxy.seen("/locked/slow-up", "part");
-    assert!(
-        parts
-            .iter()
-            .all(|part| part.headers.contains_key("content-md5"))
-    );
-    assert!(
-        parts[1].at - parts[0].at >= Duration::from_secs(2),
-        "Retry-After"
-    );
+    refill(&file_of(cluster, "log"));
+    let schedule = json!({"skiff.io/backup-to": "s3://plain/log", "skiff.io/backup-every": "24h",
+        "skiff.io/last-backup-at": null});
+    annotate(cluster, "log", &schedule);
+    wait::until("the scheduled backup fails", PODS_MAX, || {
+        let events = cluster.skiff("get events").ok();
+        let is_it = |line: &str| line.contains("BackupFailed") && line.contains("is kept");
+        events.lines().any(is_it).then_some(()).ok_or(events)
+    });
+    cluster.skiff("volume restore log").ok();
+    assert_eq!(checksum(cluster, "log"), good);
 }
 
 fn upload_fault(request: &Request) -> Fault {
@@ -296,6 +268,68 @@ mod full {
         println!(
             "backup: {up:?}, {} parts, {retried} retries; restore: {down:?}, {gets} requests",
             parts.len() - retried
+        );
+    }
+
+    #[test]
+    fn slow_transfers_with_faults_finish_and_defects_are_reported() {
+        let (world, minio) = (world(2), Minio::start());
+        let cluster = &world.cluster;
+        let [source, _, _] = ["source", "target", "log"].map(|claim| fill(cluster, claim, SIZE));
+        let log = file_of(cluster, "log");
+        let proxy = connect(cluster, &minio, move |request| match &*request.path {
+            "/locked/slow-up" => (upload_fault(request), Some(SLOW)),
+            "/locked/slow-down" if request.call == "get" => (download_fault(request), Some(SLOW)),
+            "/plain/interrupted" if request.call == "part 2" => (Fault::None, Some(SLOW)),
+            "/plain/denied" if request.call == "part 2" => {
+                (Fault::Error(403, "AccessDenied"), None)
+            }
+            "/plain/shrunk" if request.call == "part 1" => {
+                // Shrink the file now, when the node has read little more than the first part.
+                shrink(&log);
+                (Fault::None, None)
+            }
+            _ => (Fault::None, None),
+        });
+        cluster
+            .skiff("volume backup source --to s3://locked/slow-down")
+            .ok();
+        std::thread::scope(|scope| {
+            scope.spawn(|| slowly(cluster, "volume backup source --to s3://locked/slow-up"));
+            scope.spawn(|| {
+                slowly(
+                    cluster,
+                    "volume restore target --from s3://locked/slow-down",
+                )
+            });
+            unfinished_uploads_are_aborted(cluster, &minio, &proxy);
+            a_shrunk_file_is_reported(cluster);
+            a_shrunk_file_is_reported_on_a_node(cluster);
+            an_incomplete_copy_is_reported(cluster);
+        });
+        assert_eq!(checksum(cluster, "target"), source);
+        let resumed = proxy.seen("/locked/slow-down", "get").pop().expect("a GET");
+        assert!(resumed.headers.contains_key("range") && resumed.headers.contains_key("if-match"));
+
+        cluster
+            .skiff("volume restore target --from s3://locked/slow-up")
+            .ok();
+        assert_eq!(checksum(cluster, "target"), source);
+        let head = minio.request("/locked/slow-up", &["--head"]).to_lowercase();
+        assert!(
+            head.contains("x-amz-object-lock-mode: compliance"),
+            "{head}"
+        );
+        // Check that `Content-MD5` is sent. AWS requires it, but MinIO only verifies it if it is present.
+        let parts = proxy.seen("/locked/slow-up", "part");
+        assert!(
+            parts
+                .iter()
+                .all(|part| part.headers.contains_key("content-md5"))
+        );
+        assert!(
+            parts[1].at - parts[0].at >= Duration::from_secs(2),
+            "Retry-After"
         );
     }
 }

@@ -97,6 +97,11 @@ fn a_backup_is_point_in_time_and_its_pause_always_ends() {
             said.err
         );
     }
+    let good = fs::read(&file).expect("the backup");
+    limit_pause(&world.cluster, "1ms");
+    let refused = world.cluster.skiff(&backup).refused();
+    assert!(refused.contains("previous backup is kept"), "{refused}");
+    assert!(fs::read(&file).expect("the backup") == good);
     let unpacked = tempfile::tempdir().expect("a directory");
     skiff::run(
         Command::new("tar")

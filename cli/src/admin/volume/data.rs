@@ -1,7 +1,7 @@
 //! Transfers volume archives. Data passes through this machine only if the source or destination is a local file.
 
 use std::fs::File;
-use std::io::{self, Write as _};
+use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::Path;
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use http::Method;
 use serde_json::Value;
 use skiff_api::json::{at, text};
 use skiff_api::protocol;
-use skiff_api::volume::trailer::Trailer;
+use skiff_api::volume::trailer::{self, Discarded, Trailer};
 use skiff_client::{Client, ClientError, Request};
 use tokio::time::timeout;
 
@@ -110,7 +110,7 @@ async fn unless_stalled<T>(
 }
 
 /// Downloads an archive of about `size` bytes. The file is renamed to `path` only after
-/// it is complete and synced.
+/// it is complete and synced, and never replaces a sound backup with one that has a warning.
 pub(super) async fn download(
     client: &Client,
     from: &str,
@@ -132,6 +132,11 @@ pub(super) async fn download(
     if !trailer.is_whole() {
         return Err(failed(io::Error::other("the archive is truncated")));
     }
+    if let Some(warning) = trailer.warning()
+        && has_sound_backup(path).map_err(CliError::file("read", path))?
+    {
+        return Err(CliError::Failed(Discarded { warning }.to_string()));
+    }
     file.as_file().sync_all().map_err(failed)?;
     file.persist(path).map_err(|error| failed(error.error))?;
     File::open(directory_of(path))
@@ -142,4 +147,21 @@ pub(super) async fn download(
         warning: trailer.warning(),
         paused_millis: trailer.paused_millis(),
     })
+}
+
+fn has_sound_backup(path: &Path) -> io::Result<bool> {
+    let mut file = match File::open(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
+        opened => opened?,
+    };
+    let start = file
+        .metadata()?
+        .len()
+        .saturating_sub(trailer::LENGTH as u64);
+    file.seek(SeekFrom::Start(start))?;
+    let mut end = Vec::new();
+    file.read_to_end(&mut end)?;
+    let mut trailer = Trailer::default();
+    trailer.push(&end);
+    Ok(trailer.is_sound())
 }

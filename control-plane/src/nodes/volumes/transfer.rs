@@ -14,7 +14,7 @@ use http::Response;
 use serde::Serialize;
 use serde_json::Value;
 use skiff_api::json::{self, annotation, text};
-use skiff_api::volume::trailer::Trailer;
+use skiff_api::volume::trailer::{self, Discarded, Trailer};
 use skiff_api::volume::{MAX_PAUSE, TAKEN, claim_ref};
 use skiff_api::{Key, Kind, Millis, Status};
 use skiff_engine::controllers::storage::tasks::DataLocation;
@@ -138,6 +138,9 @@ impl Transfer {
             Some(name) => self.import(name, archive.boxed(), progress).await?,
             None => {
                 let object = self.object(location, progress)?;
+                // An error at the end of the stream aborts the upload, which leaves the previous object in place.
+                let verdict = protect_previous(Arc::clone(&object), Arc::clone(&trailer));
+                let archive = archive.chain(stream::once(verdict));
                 object.put(archive.boxed(), source.size).await?;
                 None
             }
@@ -214,6 +217,25 @@ impl Transfer {
         })?;
         Ok((volume, data))
     }
+}
+
+/// Fails with [`Discarded`] if the archive that has just been read has a warning, and the object holds a sound backup.
+/// Otherwise returns an empty chunk.
+async fn protect_previous(object: Arc<S3Object>, new: Arc<Mutex<Trailer>>) -> io::Result<Bytes> {
+    let Some(warning) = lock(&new).warning() else {
+        return Ok(Bytes::new());
+    };
+    let end = object.last_bytes(trailer::LENGTH).await.map_err(|error| {
+        io::Error::other(format!(
+            "the backup is incomplete: {warning}. It was discarded, because the previous backup cannot be checked: {error}"
+        ))
+    })?;
+    let mut previous = Trailer::default();
+    previous.push(&end);
+    if previous.is_sound() {
+        return Err(io::Error::other(Discarded { warning }));
+    }
+    Ok(Bytes::new())
 }
 
 pub(crate) fn bucket_settings(store: &Store) -> Settings {

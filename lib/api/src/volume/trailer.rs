@@ -16,7 +16,7 @@ const BLOCK: usize = 512;
 /// The offset of the user name in a tar header.
 const USER_NAME_AT: usize = 265;
 /// The length of the trailer: the comment, the root directory's entry and two blocks of zeros.
-const LENGTH: usize = 4 * BLOCK;
+pub const LENGTH: usize = 4 * BLOCK;
 
 /// The last bytes of an archive that is being streamed.
 #[derive(Clone, Debug, Default)]
@@ -34,6 +34,12 @@ impl Trailer {
     #[must_use]
     pub fn is_whole(&self) -> bool {
         self.0.ends_with(&[0; 2 * BLOCK])
+    }
+
+    /// Whether the archive is whole and has no warning. An archive with a warning must not replace such a backup.
+    #[must_use]
+    pub fn is_sound(&self) -> bool {
+        self.is_whole() && self.warning().is_none()
     }
 
     /// For how long containers were paused; `None` unless the archive is known to be from one point in time.
@@ -56,4 +62,14 @@ impl Trailer {
         let (warning, _) = comment.split_once(" comment=")?.1.split_once('\n')?;
         Some(warning.replace(char::is_control, " "))
     }
+}
+
+/// The error of a backup that was discarded, because it has a warning and would have replaced a sound one.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error(
+    "the backup is incomplete: {warning}. It was discarded, and the previous backup is kept; stop the pods that write to the volume, or back up under another name"
+)]
+pub struct Discarded {
+    /// The warning of the discarded archive.
+    pub warning: String,
 }
