@@ -39,7 +39,7 @@ pub(crate) fn bench(args: &[String]) -> Done {
     run(cargo("build --quiet --package skiff --profile").arg(profile))?;
     // Build all binaries: the load generator is separate from the benchmark runner.
     run(&mut cargo(
-        "build --quiet --release --package skiff-tests --bins",
+        "build --quiet --release --package skiff-bench --package skiff-tests --bins",
     ))?;
     // The scheduler benchmark is an example program of the `engine` crate.
     let mut build = cargo("build --quiet --release --package skiff-engine");

@@ -1,7 +1,7 @@
 //! `check` and `fix`: static checks to run before the tests. `check` never modifies files.
 
 use crate::shell::{self, Done, cargo, command, run};
-use crate::tools;
+use crate::{build, tools};
 
 /// Shell scripts that are older than the `shellcheck` rule. Do not add to this list.
 const UNCHECKED_SCRIPTS: [&str; 10] = [
@@ -22,6 +22,7 @@ const UNCHECKED_SCRIPTS: [&str; 10] = [
 /// # Errors
 /// The failure of the first tool that fails.
 pub(crate) fn check() -> Done {
+    tools::provide(tools::Need::Compiler)?;
     run(&mut cargo("fmt --all --check"))?;
     shellcheck()?;
     javascript()?;
@@ -33,8 +34,7 @@ pub(crate) fn check() -> Done {
     } else {
         shell::say("skipped: cargo deny (not installed: cargo install cargo-deny)");
     }
-    // `--workspace` unifies features, so the other tests can reuse this build of the dependencies.
-    run(&mut cargo("test --quiet --workspace --test tidy"))
+    run(cargo("test --quiet --test tidy").args(build::PACKAGES))
 }
 
 fn shellcheck() -> Done {

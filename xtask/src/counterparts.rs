@@ -2,15 +2,20 @@
 //! server, a registry and a firewall. Packages are only unpacked, so the machine's own programs and services are not
 //! changed.
 
-use crate::clients::install;
-use crate::shell::{self, Done, Failure};
+use std::process::Command;
+
+use crate::clients::{self, CONDA, install};
+use crate::shell::{self, Done};
 use crate::tools;
 
 /// Shell code that defines the function `unpack SUITE PACKAGE…`.
 const UNPACK: &str = include_str!("unpack.sh");
 
-/// The commit of the last release.
-const PREVIOUS: &str = "5d3b3d4";
+/// The version of nextest that is installed where there is none.
+const NEXTEST: &str = "0.9.100";
+
+/// The releases that the full run upgrades from: each one's storage format and commit.
+const RELEASES: [(u16, &str); 2] = [(8, "5d3b3d4"), (11, "6ef8b6d0")];
 
 /// Installs dockerd and containerd from a Debian suite into `docker-NAME/bin`. Both use the machine's own runc, because
 /// the suite's runc would need a newer libc.
@@ -41,9 +46,16 @@ pub(crate) fn prometheus() -> Done {
     install("prometheus", &script)
 }
 
-/// Installs `docker-compose/bin/docker-compose` from conda-forge.
+/// Installs `docker-compose/bin/docker-compose` from conda-forge, or else Debian's older one.
 pub(crate) fn docker_compose() -> Done {
-    conda_forge("docker-compose", "docker-compose=5.5.1")
+    let script = format!(
+        "{CONDA}{UNPACK} conda docker-compose=5.5.1 && exit
+        unpack sid docker-compose
+        mkdir bin
+        find root -type f -name docker-compose -perm -u+x -exec cp {{}} bin/ ';'
+        bin/docker-compose version"
+    );
+    clients::install_from_conda("docker-compose", &script)
 }
 
 /// Installs `registry/bin/docker-registry`.
@@ -107,29 +119,43 @@ pub(crate) fn opentofu() -> Done {
     conda_forge("opentofu", "opentofu terraform-provider-kubernetes")
 }
 
-/// Installs conda-forge packages, with their programs in `NAME/bin`.
-fn conda_forge(name: &str, packages: &str) -> Done {
-    if !tools::on_path("micromamba") {
-        let why =
-            format!("{name} comes from conda-forge: install `micromamba` and put it on the PATH");
-        return Err(Failure::Missing(why));
+/// Installs nextest into `nextest/bin`, unless cargo already finds it. Without conda-forge, it is built from source.
+pub(crate) fn nextest() -> Done {
+    if shell::works(&mut shell::cargo("nextest --version")) {
+        return Ok(());
     }
-    let script = format!(
-        r#"micromamba create -qy -p "$PWD/env" -c conda-forge {packages}
-        ln -s env/bin"#
-    );
-    install(name, &script)
+    let from_source = format!("cargo install --quiet --locked --root . cargo-nextest@{NEXTEST}");
+    let script = format!("{CONDA} conda cargo-nextest={NEXTEST} || {from_source}");
+    clients::install_from_conda("nextest", &script)
 }
 
-/// Builds the last release from this repository's history as `previous/skiff`.
-pub(crate) fn previous_skiff() -> Done {
-    let script = format!(
-        r#"git -C {:?} archive --prefix source/ {PREVIOUS} >source.tar
-        tar -xf source.tar
-        (cd source && CARGO_PROFILE_DEV_DEBUG=false cargo build --quiet --locked --target-dir target)
-        mv source/target/debug/skiff .
-        rm -r source source.tar"#,
-        shell::root()
-    );
-    install("previous", &script)
+/// The command that runs nextest, after [`nextest`].
+pub(crate) fn nextest_command() -> Command {
+    let installed = shell::target_dir().join("clients/nextest/bin/cargo-nextest");
+    if installed.exists() {
+        return shell::cargo_tool(&installed, "nextest");
+    }
+    shell::cargo("nextest")
+}
+
+/// Installs conda-forge packages, with their programs in `NAME/bin`.
+fn conda_forge(name: &str, packages: &str) -> Done {
+    clients::install_from_conda(name, &format!("{CONDA} conda {packages}"))
+}
+
+/// Builds each release from this repository's history as `release-FORMAT/skiff`.
+pub(crate) fn releases() -> Done {
+    for (format, commit) in RELEASES {
+        let script = format!(
+            r#"git -C {:?} archive --prefix source/ {commit} >source.tar
+            tar -xf source.tar
+            export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false
+            (cd source && cargo build --quiet --locked --target-dir target)
+            mv source/target/debug/skiff .
+            rm -r source source.tar"#,
+            shell::root()
+        );
+        install(&format!("release-{format}"), &script)?;
+    }
+    Ok(())
 }

@@ -21,8 +21,9 @@ use cluster::Cluster;
 use load::Load;
 use options::Options;
 
-use crate::shell::{Done, say};
+use crate::shell::{Done, Failure, say};
 use crate::tools::{self, Need};
+use crate::{build, phases};
 
 const NODES: [&str; 3] = ["demo-1", "demo-2", "demo-3"];
 /// The namespace in the shop's manifests.
@@ -45,11 +46,8 @@ pub(crate) fn demo(args: &[String]) -> Done {
         options::DemoAction::Show(options) => options,
         options::DemoAction::Stop => return cluster::stop_previous(),
     };
-    tools::provide(Need::Docker)?;
-    tools::provide(Need::Network)?;
-    title("Building skiff, and the shop's image from one static binary");
-    tools::build_skiff()?;
-    tools::provide(Need::Shop)?;
+    title("Checking this machine, and installing what is missing");
+    check_machine()?;
     if servers > 1 || is_spark {
         tools::provide(Need::Kubectl)?;
     }
@@ -58,6 +56,9 @@ pub(crate) fn demo(args: &[String]) -> Done {
     } else {
         database::prepare()?;
     }
+    title("Building the shop's image and Skiff; the first build takes several minutes");
+    tools::provide(Need::Shop)?;
+    phases::timed("build", build::skiff)?;
     cluster::stop_previous()?;
 
     title(&match servers {
@@ -75,6 +76,18 @@ pub(crate) fn demo(args: &[String]) -> Done {
     title("Cleaning up");
     let cleaned = cluster.stop();
     shown.and(cleaned)
+}
+
+/// Checks for root and Docker, and says what can be tried without them.
+fn check_machine() -> Done {
+    let provided = [Need::Network, Need::Docker]
+        .into_iter()
+        .try_for_each(tools::provide);
+    provided.map_err(|why| {
+        let instead = build::without_docker();
+        Failure::Missing(format!("the demo cannot run: {why}.\n{instead}"))
+    })?;
+    tools::provide(Need::Compiler)
 }
 
 fn start_nodes(cluster: &mut Cluster) -> Done {

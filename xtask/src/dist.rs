@@ -9,8 +9,16 @@ use crate::tools;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// The newest glibc that the binary may need: that of Ubuntu 22.04. Debian 12 has 2.36.
-const GLIBC_MAX: (u32, u32) = (2, 35);
+/// The supported systems and their glibc, oldest first.
+const SYSTEMS: [(&str, Glibc); 4] = [
+    ("Ubuntu 22.04", (2, 35)),
+    ("Debian 12", (2, 36)),
+    ("Ubuntu 24.04", (2, 39)),
+    ("Debian 13", (2, 41)),
+];
+
+/// A major and a minor version.
+type Glibc = (u32, u32);
 
 /// Each shell, and where it looks for completions below a prefix such as `/usr`.
 const COMPLETIONS: [(&str, &str); 3] = [
@@ -23,12 +31,13 @@ const COMPLETIONS: [(&str, &str); 3] = [
 /// into that directory instead.
 ///
 /// # Errors
-/// If a tool fails, or if the binary needs a newer glibc than the supported distributions have.
+/// If a tool fails.
 pub(crate) fn dist(args: &[String]) -> Done {
     tools::installed("readelf", "binutils")?;
     tools::installed("dpkg-deb", "dpkg")?;
     let (binary, out) = match args {
         [] => {
+            tools::provide(tools::Need::Compiler)?;
             run(&mut cargo("build --locked --profile dist"))?;
             let built = shell::target_dir().join("dist");
             (built.join("skiff"), built.join("packages"))
@@ -39,28 +48,43 @@ pub(crate) fn dist(args: &[String]) -> Done {
             return Err(Failure::Usage(usage.to_owned()));
         }
     };
-    let glibc = required_glibc(&binary)?;
+    let versions = read(Command::new("readelf").arg("--version-info").arg(&binary))?;
+    let needed = newest_glibc(&versions).unwrap_or(SYSTEMS[0].1);
+    let glibc = format!("{}.{}", needed.0, needed.1);
     let stage = out.join(format!(".stage-{}", std::process::id()));
     let packed = fill(&stage.join("usr"), &binary).and_then(|()| pack(&stage, &out, &glibc));
     let removed = fs::remove_dir_all(&stage).map_err(failed(&stage));
-    packed.and(removed)
+    packed.and(removed)?;
+    shell::say(&format!(
+        "The packages need glibc {glibc}. {}",
+        runs_on(needed)
+    ));
+    Ok(())
 }
 
-/// The glibc version that the binary needs, if the supported distributions have it.
-fn required_glibc(binary: &Path) -> Done<String> {
-    let versions = read(Command::new("readelf").arg("--version-info").arg(binary))?;
-    let (major, minor) = newest_glibc(&versions).unwrap_or(GLIBC_MAX);
-    if (major, minor) > GLIBC_MAX {
-        return Err(Failure::Missing(format!(
-            "the binary needs glibc {major}.{minor}, so it would not run on Ubuntu 22.04: \
-             build it on Debian 12 or Ubuntu 22.04"
-        )));
+/// Says on which systems a binary runs that needs this glibc.
+fn runs_on(needed: Glibc) -> String {
+    let names = |has_it: bool| {
+        let systems = SYSTEMS
+            .iter()
+            .filter(|(_, glibc)| (*glibc >= needed) == has_it);
+        Vec::from_iter(systems.map(|(name, _)| *name)).join(", ")
+    };
+    let mut sentences = Vec::new();
+    if !names(true).is_empty() {
+        sentences.push(format!("They run on {} and later.", names(true)));
     }
-    Ok(format!("{major}.{minor}"))
+    if !names(false).is_empty() {
+        sentences.push(format!(
+            "WARNING: they do not run on {}; for those, build on Debian 12 or Ubuntu 22.04.",
+            names(false)
+        ));
+    }
+    sentences.join(" ")
 }
 
 /// The newest `GLIBC_x.y` in the output of `readelf`.
-fn newest_glibc(versions: &str) -> Option<(u32, u32)> {
+fn newest_glibc(versions: &str) -> Option<Glibc> {
     let parse = |after: &str| {
         let mut numbers = after.split(|c: char| !c.is_ascii_digit());
         Some((numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?))
@@ -165,6 +189,15 @@ fn failed(path: &Path) -> impl FnOnce(std::io::Error) -> Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_systems_follow_from_the_glibc() {
+        let all = "They run on Ubuntu 22.04, Debian 12, Ubuntu 24.04, Debian 13 and later.";
+        assert_eq!(runs_on((2, 34)), all);
+        let newer = "They run on Ubuntu 24.04, Debian 13 and later. WARNING: they do not run on Ubuntu 22.04, Debian 12;";
+        assert!(runs_on((2, 39)).starts_with(newer));
+        assert!(runs_on((3, 0)).starts_with("WARNING"));
+    }
 
     #[test]
     fn the_newest_glibc_is_compared_by_number() {

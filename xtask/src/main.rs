@@ -2,6 +2,7 @@
 //! that it builds quickly.
 
 mod bench;
+mod build;
 mod check;
 mod clients;
 mod counterparts;
@@ -10,6 +11,7 @@ mod dist;
 mod hot;
 mod image;
 mod phases;
+mod prerequisites;
 mod runner;
 mod schema;
 mod shell;
@@ -17,6 +19,7 @@ mod sim;
 mod suites;
 mod table;
 mod test;
+mod times;
 mod tools;
 
 use std::process::ExitCode;
@@ -34,6 +37,7 @@ usage: cargo xtask COMMAND
   test [--full] [ARGS…]
                    test every feature; --full adds old clients, Java, emulated machines, most
                    seeds and older versions of Docker; ARGS go to the test runner
+  build            build target/debug/skiff, as the demo and the tests do
   check            check formatting, lints, dependency rules and tidy rules; changes no files
   fix              apply the automatic fixes of clippy and rustfmt
   bench [NAME]…    boot, memory, api, api3, roles, pods, rollout, outage, services, gateway, failover,
@@ -72,6 +76,7 @@ fn run(args: &[String]) -> Done {
     };
     match command {
         "bench" => bench::bench(rest),
+        "build" => build::skiff(),
         "check" => phases::timed("check", check::check),
         "clients" => test::install_all(),
         "demo" => demo::demo(rest),

@@ -1,9 +1,8 @@
-//! Runs a selection of the tests with nextest, or with cargo's own runner where nextest is not installed.
+//! Runs a selection of the tests with nextest, and prints the slowest.
 
-use std::process::Command;
-
-use crate::shell::{self, Done, cargo, run};
-use crate::suites::{BINARIES, is_full_only};
+use crate::shell::{self, Done, run};
+use crate::suites::BINARIES;
+use crate::{build, counterparts, times};
 
 /// Which tests to run.
 pub(crate) struct Selection {
@@ -18,57 +17,23 @@ pub(crate) struct Selection {
 impl Selection {
     /// Runs the tests; `args` go to the runner.
     pub(crate) fn run(&self, args: &[String]) -> Done {
-        if !shell::works(&mut cargo("nextest --version")) {
-            return self.run_with_cargo(args);
+        let profile = if shell::on_ci() { "ci" } else { "default" };
+        let mut nextest = counterparts::nextest_command();
+        nextest.args(["run", "--tests", "--profile", profile]);
+        nextest.args(build::PACKAGES);
+        nextest.args(with_filter(&filter(&self.suites, &self.excluded), args));
+        nextest.env("CARGO_TERM_COLOR", "never");
+        nextest.env("SKIFF_BIN", build::binary());
+        nextest.envs(self.docker.map(|docker| ("SKIFF_TEST_DOCKER", docker)));
+        if !self.excluded.contains(&"full") {
+            nextest.env("SKIFF_TEST_OLD_KUBECTL", "1");
         }
-        let mut nextest = self.cargo("nextest run");
-        if shell::on_ci() {
-            nextest.args(["--profile", "ci"]);
-        }
-        run(nextest.args(with_filter(&filter(&self.suites, &self.excluded), args)))
-    }
-
-    /// Runs the tests with `cargo test`. As with nextest, each end-to-end test gets its own process, because a test
-    /// keeps its IP ranges reserved until its process exits.
-    fn run_with_cargo(&self, args: &[String]) -> Done {
-        let suites = || self.cargo("test --test=suites");
-        let list = shell::read(suites().args(args).args(["--", "--list"]))?;
-        let tests = list.lines().filter_map(|line| line.strip_suffix(": test"));
-        let mut outcome = Ok(());
-        if self.suites.is_empty() {
-            let mut others = self.cargo("test --tests");
-            for ((binary, _), package) in BINARIES {
-                if self.excluded.contains(&binary) {
-                    // Cargo can exclude packages, but not test binaries.
-                    others.args(["--exclude", package]);
-                }
-            }
-            others.args(args).args(["--no-fail-fast", "--"]);
-            others.args(tests.clone().map(|test| format!("--skip={test}")));
-            outcome = run(&mut others);
-        }
-        for test in tests.filter(|test| self.has(test)) {
-            outcome = outcome.and(run(suites().args(["--quiet", "--", "--exact", test])));
-        }
+        // The path is set in `.config/nextest.toml`. A report of an earlier run must not be taken for this one's.
+        let report = shell::root().join(format!("target/nextest/{profile}/times.xml"));
+        std::fs::remove_file(&report).unwrap_or_default();
+        let outcome = run(&mut nextest);
+        times::print_slowest(&report);
         outcome
-    }
-
-    /// Whether an end-to-end test is selected.
-    fn has(&self, test: &str) -> bool {
-        let is_in = |suite: &&str| match *suite {
-            "full" => is_full_only(test),
-            suite => test.starts_with(&format!("{suite}::")),
-        };
-        (self.suites.is_empty() || self.suites.iter().any(is_in))
-            && !self.excluded.iter().any(is_in)
-    }
-
-    fn cargo(&self, args: &str) -> Command {
-        let mut cargo = cargo(args);
-        cargo.arg("--workspace").env("CARGO_TERM_COLOR", "never");
-        cargo.env("SKIFF_BIN", shell::target_dir().join("debug/skiff"));
-        cargo.envs(self.docker.map(|docker| ("SKIFF_TEST_DOCKER", docker)));
-        cargo
     }
 }
 
@@ -77,7 +42,7 @@ fn filter(suites: &[&str], excluded: &[&str]) -> String {
     let any = |names: &[&str]| {
         let each = names.iter().map(|name| match *name {
             "full" => "test(/(^|::)full::/)".to_owned(),
-            name if BINARIES.iter().any(|((binary, _), _)| *binary == name) => {
+            name if BINARIES.iter().any(|(binary, _)| *binary == name) => {
                 format!("binary(={name})")
             }
             name => format!("(binary(=suites) and test(/^{name}::/))"),
@@ -124,23 +89,6 @@ mod tests {
         ] {
             let args: Vec<String> = line.split(' ').map(str::to_owned).collect();
             assert_eq!(with_filter("F", &args).join(" "), expected);
-        }
-    }
-
-    #[test]
-    fn without_nextest_the_same_suites_are_selected() {
-        let selection = Selection {
-            suites: vec!["services", "clients"],
-            excluded: vec!["full"],
-            docker: None,
-        };
-        for (test, expected) in [
-            ("services::a", true),
-            ("network_services::a", false),
-            ("clients::full::a", false),
-            ("clients::disk_full", true),
-        ] {
-            assert_eq!(selection.has(test), expected, "{test}");
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::{Child, Command, Stdio};
 
 /// The result of an xtask step.
 pub(crate) type Done<T = ()> = Result<T, Failure>;
@@ -84,17 +84,50 @@ pub(crate) fn say(line: &str) {
 /// # Errors
 /// [`Failure::Start`] or [`Failure::Exit`].
 pub(crate) fn run(command: &mut Command) -> Done {
+    start(command)?.wait()
+}
+
+/// Like [`run`], but does not wait.
+///
+/// # Errors
+/// [`Failure::Start`].
+pub(crate) fn start(command: &mut Command) -> Done<Running> {
     let line = shown(command);
     say(&format!("$ {line}"));
-    let status = command.status().map_err(Failure::start(&line))?;
-    if status.success() {
-        return Ok(());
+    let child = command.spawn().map_err(Failure::start(&line))?;
+    Ok(Running { line, child })
+}
+
+/// A command that has been started. Dropping it kills the process.
+pub(crate) struct Running {
+    line: String,
+    child: Child,
+}
+
+impl Running {
+    /// Waits for the command to end.
+    ///
+    /// # Errors
+    /// [`Failure::Exit`] if it fails.
+    pub(crate) fn wait(mut self) -> Done {
+        let status = self.child.wait().map_err(Failure::start(&self.line))?;
+        if status.success() {
+            return Ok(());
+        }
+        Err(Failure::Exit {
+            command: self.line.clone(),
+            status,
+            said: String::new(),
+        })
     }
-    Err(Failure::Exit {
-        command: line,
-        status,
-        said: String::new(),
-    })
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        // Both calls do nothing if the process has been waited for.
+        self.child.kill().unwrap_or_default();
+        self.child.wait().unwrap_or_default();
+    }
 }
 
 /// Runs a command without showing it and returns its trimmed standard output.
@@ -144,8 +177,13 @@ pub(crate) fn command<const N: usize>(program: &str, args: [&str; N]) -> Command
 /// Builds a command for the cargo that started xtask, running in the repository root. `args` is split at spaces.
 pub(crate) fn cargo(args: &str) -> Command {
     let cargo = std::env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned());
-    let mut cargo = command(&cargo, []);
-    cargo.args(args.split(' '));
+    cargo_tool(Path::new(&cargo), args)
+}
+
+/// Like [`cargo`], for a program that runs cargo.
+pub(crate) fn cargo_tool(program: &Path, args: &str) -> Command {
+    let mut cargo = Command::new(program);
+    cargo.args(args.split(' ')).current_dir(root());
     // Remove the `CARGO_PKG_*` and `CARGO_MANIFEST_*` variables that `cargo run` set for xtask. Build scripts watch
     // these variables, so passing them on would cause a rebuild at the next plain `cargo` run.
     for (name, _) in std::env::vars_os() {

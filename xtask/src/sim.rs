@@ -1,7 +1,7 @@
 //! `sim`: builds the release binary and simulates 1000 small clusters with it.
 
-use crate::shell::{Done, Failure, command, run};
-use crate::tools;
+use crate::shell::{self, Done, Failure, cargo, command, run};
+use crate::tools::{self, Need};
 
 /// Default number of seeds.
 const SEEDS: u64 = 1000;
@@ -28,8 +28,10 @@ pub(crate) fn sim(args: &[String]) -> Done {
         let number = args.next().and_then(|text| text.parse().ok());
         *target = number.ok_or_else(|| Failure::Usage(format!("{arg} needs a number")))?;
     }
-    tools::build_skiff()?;
-    let (end, binary) = (from.saturating_add(seeds), tools::skiff_binary());
+    tools::provide(Need::Compiler)?;
+    run(&mut cargo("build --release --package skiff"))?;
+    let end = from.saturating_add(seeds);
+    let binary = shell::target_dir().join("release/skiff");
     let simulate = |range: std::ops::Range<u64>| {
         command(
             &binary.to_string_lossy(),

@@ -29,17 +29,17 @@ pub(crate) const SUITES: &[Suite] = &[
     ("faults_server", &[Mounts]),
     ("fencing", &[Nodes]),
     ("first_steps", &[Docker]),
-    ("formats", &[Docker, Busybox]),
+    ("formats", &[Docker, Busybox, Mounts]),
     ("full::differential", &[KubeApiserver]),
     ("full::guest", &[Nodes, Clients, Guest, WireguardGo]),
     ("full::java", &[Docker, Busybox, Network, Clients, Fabric8]),
-    ("full::upgrade", &[Nodes, Docker26, Previous]),
+    ("full::upgrade", &[Nodes, Docker26, Mounts, Releases]),
     ("gateway", &[Docker, Kubectl, Pebble]),
     ("gateway_agent", &[Docker, Kubectl, Curl]),
     ("harness", &[Docker, Busybox, Kubectl, Mounts, SecondDocker]),
     ("hosts_address", &[Nodes, Clients, Kubectl]),
     ("hosts_address::full", &[Machines]),
-    ("hosts_backups", &[Nodes, Mounts, Shop, Curl, S3, Restic, Postgres]),
+    ("hosts_backups", &[Nodes, Mounts, Shop, Curl, S3, Restic, Postgres, Clients]),
     ("hosts_docker", &[Nodes, Shop, Ufw, Registry]),
     ("hosts_docker::full", &[Docker26]),
     ("hosts_failover", &[Nodes, PowerCuts]),
@@ -90,12 +90,12 @@ pub(crate) const SUITES: &[Suite] = &[
     ("workloads", &[Nodes, Clients]),
 ];
 
-/// Test binaries that are not part of the end-to-end suites but also have prerequisites, each with its package.
-pub(crate) const BINARIES: [(Suite, &str); 4] = [
-    (("skiff_repository", &[Restic]), "skiff-repository"),
-    (("docker_runtime", &[Docker, Busybox]), "skiff-node-agent"),
-    (("rules", &[Hosts]), "skiff-network"),
-    (("volume_process", &[Mounts]), "skiff-replication"),
+/// Test binaries that are not part of the end-to-end suites but also have prerequisites.
+pub(crate) const BINARIES: [Suite; 4] = [
+    ("skiff_repository", &[Restic]),
+    ("docker_runtime", &[Docker, Busybox]),
+    ("rules", &[Hosts]),
+    ("volume_process", &[Mounts]),
 ];
 
 /// Whether a suite runs only with `--full`.

@@ -1,12 +1,14 @@
-//! `test`: builds once, installs the suites' prerequisites, runs every suite that can run on this machine, and reports
-//! what was skipped and why. On CI, a skipped suite is an error.
+//! `test`: checks this machine, builds once while it installs the suites' prerequisites, and runs every suite that can
+//! run here. A run that skipped a suite fails, and its last line says so.
 
-use std::collections::BTreeMap;
+use std::fmt::Write as _;
 
+use crate::build;
 use crate::phases::timed;
+use crate::prerequisites::{Prerequisites, Skipped};
 use crate::runner::Selection;
-use crate::shell::{self, Done, Failure, cargo, run};
-use crate::suites::{BINARIES, SUITES, Suite, is_full_only};
+use crate::shell::{self, Done, Failure};
+use crate::suites::{SUITES, Suite};
 use crate::tools::{self, Need};
 
 /// Flag that adds the slow tests and also runs the multi-host suites on older Docker versions.
@@ -14,78 +16,87 @@ const FULL: &str = "--full";
 /// The older Docker versions for `--full`. `system` is the machine's own, 20.10 on Debian 12.
 const OLDER_DOCKERS: [&str; 2] = ["26", "system"];
 
-/// The suites that cannot run here, each with its first missing prerequisite.
-type Skipped = BTreeMap<&'static str, String>;
-
 /// Runs the tests. Arguments other than `--full` are passed to the test runner.
 ///
 /// # Errors
-/// If the build or a test fails, or if a suite cannot run on CI.
+/// If the build or a test fails, or if a suite cannot run.
 pub(crate) fn test(args: &[String]) -> Done {
     let is_full = args.iter().any(|arg| arg == FULL);
     let args: Vec<String> = args.iter().filter(|arg| *arg != FULL).cloned().collect();
-    // Build and install in parallel: the build is CPU-bound and the installation is network-bound.
-    let (skipped, built) = std::thread::scope(|scope| {
-        let building = scope.spawn(|| timed("build", build));
-        (timed("install", || install(is_full)), building.join())
-    });
-    built.unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
-    let skipped = skipped?;
-    if !skipped.is_empty() && shell::on_ci() {
-        return Err(Failure::Missing(report(&skipped)));
-    }
+    let mut prerequisites = Prerequisites::new(is_full);
+    tools::provide(Need::Compiler)?;
+    announce(&prerequisites.check_machine()?)?;
+    tools::provide(Need::Nextest)?;
+    let skipped = timed("build", || build_and_install(&mut prerequisites))?;
     let outcome = run_all(is_full, &skipped, &args);
     if !skipped.is_empty() {
         shell::say(&report(&skipped));
     }
-    outcome
+    shell::say(&conclude(outcome, skipped.len(), prerequisites.suites())?);
+    Ok(())
 }
 
 /// Installs everything that the full run needs.
 pub(crate) fn install_all() -> Done {
-    let skipped = install(true)?;
+    tools::provide(Need::Nextest)?;
+    let skipped = Prerequisites::new(true).install()?;
     if skipped.is_empty() {
         return Ok(());
     }
     Err(Failure::Missing(report(&skipped)))
 }
 
-/// Builds all tests, and with them the `skiff` binary that the suites and the simulator's tests run.
-fn build() -> Done {
-    run(cargo("test --quiet --no-run").args(["--workspace", "--tests"]))
-}
-
-fn install(is_full: bool) -> Done<Skipped> {
-    let mut verdicts: BTreeMap<Need, Option<String>> = BTreeMap::new();
-    let mut skipped = Skipped::new();
-    let binaries = BINARIES.map(|(suite, _)| suite);
-    let suites = SUITES.iter().chain(&binaries);
-    for (name, needs) in suites.filter(|(name, _)| is_full || !is_full_only(name)) {
-        let older = (is_full && needs.contains(&Need::Nodes)).then_some(&Need::Docker26);
-        for need in needs.iter().chain(older) {
-            if !verdicts.contains_key(need) {
-                let verdict = match tools::provide(*need) {
-                    Ok(()) => None,
-                    Err(Failure::Missing(why)) => Some(why),
-                    Err(failure) => return Err(failure),
-                };
-                verdicts.insert(*need, verdict);
-            }
-            if let Some(Some(why)) = verdicts.get(need) {
-                skipped.insert(name, why.clone());
-                break;
-            }
-        }
-    }
+/// Does both at once: the build needs the processors, and the installation mostly the network.
+fn build_and_install(prerequisites: &mut Prerequisites) -> Done<Skipped> {
+    let building = shell::start(&mut build::tests())?;
+    let skipped = timed("install", || prerequisites.install())?;
+    announce(&skipped)?;
+    building.wait()?;
     Ok(skipped)
 }
 
+/// Says early what will be skipped. On CI, that ends the run.
+fn announce(skipped: &Skipped) -> Done {
+    if skipped.is_empty() {
+        return Ok(());
+    }
+    if shell::on_ci() {
+        return Err(Failure::Missing(report(skipped)));
+    }
+    shell::say(&report(skipped));
+    if !tools::is_root() || tools::provide(Need::Docker).is_err() {
+        shell::say(&build::without_docker());
+    }
+    Ok(())
+}
+
+/// Lists the skipped suites, grouped by their cause.
 fn report(skipped: &Skipped) -> String {
-    let lines = skipped
-        .iter()
-        .map(|(suite, why)| format!("\n  {suite}: {why}"));
-    let lines: String = lines.collect();
-    format!("WARNING: {} SUITE(S) NOT RUN:{lines}", skipped.len())
+    let mut causes = Vec::from_iter(skipped.values());
+    causes.sort();
+    causes.dedup();
+    let mut text = format!("WARNING: {} suites cannot run here.", skipped.len());
+    for cause in causes {
+        let suites = skipped.iter().filter(|(_, why)| *why == cause);
+        let suites = Vec::from_iter(suites.map(|(suite, _)| *suite)).join(", ");
+        write!(text, "\n- {cause}\n  skipped: {suites}").unwrap_or_default();
+    }
+    text
+}
+
+/// The last line of a run, which is an error unless every suite ran and passed.
+fn conclude(outcome: Done, skipped: usize, suites: usize) -> Done<String> {
+    let count = format!("{skipped} of {suites} suites were skipped");
+    match outcome {
+        Ok(()) if skipped == 0 => Ok(format!("PASSED: {count}")),
+        Ok(()) => Err(Failure::Missing(format!(
+            "INCOMPLETE: the tests that ran passed, but {count}"
+        ))),
+        Err(failure) => {
+            shell::say(&failure.to_string());
+            Err(Failure::Broken(format!("FAILED: see above; {count}")))
+        }
+    }
 }
 
 /// Runs all test phases, even after a failure, and returns the first failure.
@@ -99,6 +110,8 @@ fn run_all(is_full: bool, skipped: &Skipped, args: &[String]) -> Done {
     };
     let mut outcome = timed("tests", || all.run(args));
     if is_full && args.is_empty() {
+        let benchmarks = || shell::run(&mut shell::cargo("test --workspace --bin bench"));
+        outcome = outcome.and(timed("unit tests of the benchmarks", benchmarks));
         let on_nodes = |(name, needs): &Suite| needs.contains(&Need::Nodes).then_some(*name);
         let mut again = Selection {
             suites: SUITES.iter().filter_map(on_nodes).collect(),
@@ -113,4 +126,35 @@ fn run_all(is_full: bool, skipped: &Skipped, args: &[String]) -> Done {
         }
     }
     outcome
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_run_without_failures_and_skipped_suites_passes() {
+        let failed = || Err(Failure::Broken("a test failed".to_owned()));
+        let cases = [
+            (Ok(()), 0, Ok("PASSED: 0 of 9")),
+            (Ok(()), 2, Err("passed, but 2 of 9")),
+            (failed(), 0, Err("FAILED: see above; 0 of 9")),
+            (failed(), 2, Err("FAILED: see above; 2 of 9")),
+        ];
+        for (outcome, skipped, expected) in cases {
+            match (conclude(outcome, skipped, 9), expected) {
+                (Ok(line), Ok(words)) => assert!(line.contains(words), "{line}"),
+                (Err(line), Err(words)) => assert!(line.to_string().contains(words), "{line}"),
+                (line, _) => panic!("{line:?} instead of {expected:?}"),
+            }
+        }
+    }
+
+    #[test]
+    fn suites_are_grouped_by_their_cause() {
+        let causes = [("a", "no root"), ("b", "no Docker"), ("c", "no root")];
+        let text = report(&causes.map(|(suite, why)| (suite, why.to_owned())).into());
+        assert!(text.contains("3 suites"), "{text}");
+        assert!(text.ends_with("- no root\n  skipped: a, c"), "{text}");
+    }
 }

@@ -5,22 +5,30 @@ use std::fs::File;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::shell::{self, Done, Failure, cargo, command, run};
+use crate::shell::{self, Done, Failure, command, run};
 use crate::{clients, counterparts, image};
 
 /// How long a newly started Docker daemon may take to respond.
 const DOCKER_START_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// Whether this process has run `apt-get update`.
+static ARE_LISTS_UPDATED: AtomicBool = AtomicBool::new(false);
+
 /// A prerequisite of a test suite or an xtask command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Need {
+    /// A C compiler, which also links.
+    Compiler,
+    /// nextest, the test runner.
+    Nextest,
     /// A running Docker daemon.
     Docker,
     /// The demo shop's images.
     Shop,
-    /// A real `kubectl`.
+    /// A real `kubectl`: the system's, or else that of [`Need::Clients`].
     Kubectl,
     /// Pinned versions of kubectl, Helm and the Python clients.
     Clients,
@@ -84,8 +92,8 @@ pub(crate) enum Need {
     Ufw,
     /// `wireguard-go`, and `wg` to inspect devices.
     WireguardGo,
-    /// The previous release of Skiff, to upgrade from.
-    Previous,
+    /// Released versions of Skiff, to upgrade from.
+    Releases,
     /// nginx, as a benchmark baseline.
     Nginx,
     /// `HAProxy`, as a benchmark baseline.
@@ -98,9 +106,11 @@ pub(crate) enum Need {
 /// [`Failure::Missing`] with instructions for the user, or another failure if the installation fails.
 pub(crate) fn provide(need: Need) -> Done {
     match need {
+        Need::Compiler => installed("cc", "build-essential"),
+        Need::Nextest => counterparts::nextest(),
         Need::Docker => docker(),
         Need::Shop => image::shop(),
-        Need::Kubectl => installed("kubectl", "kubernetes-client"),
+        Need::Kubectl => installed("kubectl", "kubernetes-client").or_else(|_| clients::common()),
         Need::Clients => clients::common(),
         Need::OldKubectl => clients::with(clients::OLD_KUBECTL),
         Need::OldHelm => clients::with(clients::OLD_HELM),
@@ -134,20 +144,10 @@ pub(crate) fn provide(need: Need) -> Done {
         Need::PowerCuts => mounts().and_then(|()| installed("xfs_io", "xfsprogs")),
         Need::Ufw => counterparts::ufw(),
         Need::WireguardGo => counterparts::wireguard_go(),
-        Need::Previous => counterparts::previous_skiff(),
+        Need::Releases => counterparts::releases(),
         Need::Nginx => installed("nginx", "nginx-light"),
         Need::Haproxy => installed("haproxy", "haproxy"),
     }
-}
-
-/// The release binary, for the demo and for long simulations.
-pub(crate) fn skiff_binary() -> PathBuf {
-    shell::target_dir().join("release/skiff")
-}
-
-/// Builds [`skiff_binary`].
-pub(crate) fn build_skiff() -> Done {
-    run(cargo("build --quiet --release").args(["--package", "skiff"]))
 }
 
 fn docker() -> Done {
@@ -266,16 +266,21 @@ pub(crate) fn install(program: &str, package: &str) -> Done {
             "`{program}` is not installed: on Debian, run `sudo apt-get install {package}`"
         )));
     }
-    let mut update = command("apt-get", ["update", "--quiet"]);
-    run(update.stdout(Stdio::null()))?;
-    let mut install = command(
-        "apt-get",
-        ["install", "--yes", "--quiet", "--no-install-recommends"],
-    );
-    run(install
-        .arg(package)
-        .env("DEBIAN_FRONTEND", "noninteractive")
-        .stdout(Stdio::null()))
+    if !ARE_LISTS_UPDATED.swap(true, Ordering::Relaxed) {
+        // One unreachable source fails the update, but the package may come from another.
+        if let Err(failure) = apt_get(&["update"]) {
+            shell::say(&failure.to_string());
+        }
+    }
+    apt_get(&["install", "--no-install-recommends", package]).map_err(|failure| {
+        Failure::Missing(format!("`{program}` could not be installed: {failure}"))
+    })
+}
+
+fn apt_get(args: &[&str]) -> Done {
+    let mut apt = command("apt-get", ["--yes", "--quiet"]);
+    apt.args(args).env("DEBIAN_FRONTEND", "noninteractive");
+    run(apt.stdout(Stdio::null()))
 }
 
 pub(crate) fn on_path(program: &str) -> bool {
@@ -294,6 +299,6 @@ fn root(what: &str) -> Done {
     Err(Failure::Missing(format!("{what} requires root")))
 }
 
-fn is_root() -> bool {
+pub(crate) fn is_root() -> bool {
     shell::read(Command::new("id").arg("-u")).is_ok_and(|uid| uid == "0")
 }

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use super::{NODES, network, request, volumes};
 use crate::shell::{self, Done, Failure, command, read, run, say};
 use crate::table::Table;
-use crate::tools;
+use crate::{build, clients};
 
 /// Timeout for each step of the demo. On two cores, most take a few seconds.
 const STEP_TIMEOUT: Duration = Duration::from_secs(120);
@@ -40,7 +40,7 @@ impl Cluster {
     pub(super) fn start(servers: usize) -> Done<Self> {
         let folder = demo_dir();
         fs::create_dir_all(&folder).map_err(Failure::file(&folder))?;
-        let skiff = tools::skiff_binary();
+        let skiff = build::binary();
         let mut cluster = Self {
             skiff,
             demo_dir: folder,
@@ -169,7 +169,7 @@ impl Cluster {
 
     /// Runs a `kubectl` command and shows it with its output.
     pub(super) fn show_kubectl(&self, args: &[&str]) -> Done {
-        let mut kubectl = command("kubectl", []);
+        let mut kubectl = clients::kubectl();
         run(kubectl
             .args(args)
             .env("KUBECONFIG", self.kubeconfig(self.active_server)))

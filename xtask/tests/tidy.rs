@@ -1,5 +1,11 @@
 //! Checks of project rules that no lint enforces. The limits here may be lowered but never raised.
 
+#![expect(
+    clippy::expect_used,
+    clippy::panic,
+    reason = "the helpers of a test fail it"
+)]
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -73,7 +79,7 @@ fn tests_wait_for_facts_and_never_sleep() {
     assert_none(
         asleep
             .map(|file| file.name.clone())
-            .filter(|name| name != "tests/tests/tidy.rs"),
+            .filter(|name| name != "xtask/tests/tidy.rs"),
     );
 }
 
@@ -406,7 +412,7 @@ fn read(path: &Path) -> String {
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
         .parent()
-        .expect("tests/ is in the repository")
+        .expect("xtask/ is in the repository")
 }
 
 fn assert_none(found: impl IntoIterator<Item = String>) {
