@@ -47,7 +47,7 @@ fn check_plan(
     }
     // Nobody has seen which command is the last one: after a failed apply, it is the one before.
     let is_unseen = args.yes && args.id.is_none();
-    if is_unseen && let Some(change) = plan.changes.iter().find(|one| may_delete_data(plan, one)) {
+    if is_unseen && let Some(change) = plan.changes.iter().find(|one| may_delete_claim(plan, one)) {
         return Err(CliError::Usage(format!(
             "nothing was undone: undoing command {id} deletes {}, which --yes confirms only with an ID; run `skiff undo {id} --yes`",
             change.object
@@ -64,12 +64,12 @@ fn is_elsewhere(object: &Reference, namespace: &str) -> bool {
     }
 }
 
-/// An unfinished forecast may lack the claims that are deleted with another object.
-fn may_delete_data(plan: &Plan, change: &ObjectChange) -> bool {
-    let holds_data = [Kind::PersistentVolumeClaim, Kind::PersistentVolume]
-        .into_iter()
-        .any(|kind| is_a(&change.object, kind));
-    change.action == Verb::Delete && (holds_data || !plan.settled)
+/// An unfinished forecast may lack the claims that are deleted with a namespace or a StatefulSet.
+fn may_delete_claim(plan: &Plan, change: &ObjectChange) -> bool {
+    let is = |kind| is_a(&change.object, kind);
+    let may_own_claims = is(Kind::Namespace) || is(Kind::StatefulSet);
+    change.action == Verb::Delete
+        && (is(Kind::PersistentVolumeClaim) || (may_own_claims && !plan.settled))
 }
 
 fn is_a(object: &Reference, kind: Kind) -> bool {
