@@ -69,6 +69,9 @@ fn a_copy_does_not_write_to_the_original_s_host_path() {
         &given::deployment("zeta", 1, given::FOREVER),
     )
     .ok();
+    let external = json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "external"},
+        "spec": {"externalIPs": ["192.0.2.50"], "ports": [{"port": 80}]}});
+    apply(cluster, "prod", &external).ok();
     cluster.wait_for_pods("prod", "app=writer", 1);
     let warnings = copy_to_staging(cluster);
 

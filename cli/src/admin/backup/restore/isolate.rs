@@ -5,6 +5,8 @@
     reason = "JSON indexing: a missing field reads as null and is created on write"
 )]
 
+use std::path::Path;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
@@ -20,7 +22,9 @@ const HELM_NAMESPACE: &str = "/metadata/annotations/meta.helm.sh~1release-namesp
 /// A label that no node has. A DaemonSet has no replica count, so it is stopped by selecting this label.
 const NO_NODE: &str = "skiff.io/stopped-copy";
 /// Directories with the sockets of the node's daemons. A read-only mount does not prevent connections to a socket.
-const SOCKET_DIRECTORIES: [&str; 4] = ["", "/run", "/var", "/var/run"];
+const SOCKET_DIRECTORIES: [&str; 2] = ["/run", "/var/run"];
+/// The fields of a pod that give it a namespace of its node.
+const HOST_NAMESPACES: [&str; 3] = ["hostNetwork", "hostPID", "hostIPC"];
 
 /// Something outside the namespace, through which a pod could change what the original uses.
 #[derive(Debug, thiserror::Error)]
@@ -29,8 +33,10 @@ enum Shared<'a> {
     HostPath(&'a str),
     #[error("it could write to the NFS share {server}:{path}")]
     Nfs { server: &'a str, path: &'a str },
-    #[error("it uses the network of its node")]
-    HostNetwork,
+    #[error("it could connect to a socket at the host path {0}")]
+    Socket(&'a str),
+    #[error("it has {0}")]
+    HostNamespace(&'a str),
 }
 
 /// Why the copy must not have an object, if that is so.
@@ -38,7 +44,7 @@ pub(super) fn reason_to_omit(key: &Key, original: &Value) -> Option<String> {
     match key.kind {
         Kind::Ingress => Some("its copy would compete for the same hosts".to_owned()),
         Kind::Secret | Kind::ConfigMap if key.name.starts_with(HELM_RECORD) => Some(format!(
-            "Helm would use it to change the objects in namespace {}",
+            "Helm would use it to change the objects in namespace {}; `helm upgrade --install` adopts the copies, but brings back the chart's host paths and host ports",
             key.namespace
         )),
         // A pod cannot be stopped.
@@ -84,7 +90,10 @@ fn shared(spec: &Value) -> Option<Shared<'_>> {
     let volume = items(spec, "/volumes")
         .iter()
         .find_map(|volume| shared_volume(spec, volume));
-    volume.or_else(|| json::flag(spec, "/hostNetwork").then_some(Shared::HostNetwork))
+    let namespace = HOST_NAMESPACES
+        .into_iter()
+        .find(|field| spec[*field] == true);
+    volume.or(namespace.map(Shared::HostNamespace))
 }
 
 fn shared_volume<'a>(spec: &Value, volume: &'a Value) -> Option<Shared<'a>> {
@@ -96,10 +105,10 @@ fn shared_volume<'a>(spec: &Value, volume: &'a Value) -> Option<Shared<'a>> {
         .any(|mount| mount["name"] == volume["name"] && !json::flag(mount, "/readOnly"));
     if volume["hostPath"].is_object() {
         let path = text(volume, "/hostPath/path");
-        let has_socket = text(volume, "/hostPath/type") == "Socket"
-            || path.ends_with(".sock")
-            || SOCKET_DIRECTORIES.contains(&path.trim_end_matches('/'));
-        return (is_writable || has_socket).then_some(Shared::HostPath(path));
+        if text(volume, "/hostPath/type") == "Socket" || may_have_socket(path) {
+            return Some(Shared::Socket(path));
+        }
+        return is_writable.then_some(Shared::HostPath(path));
     }
     let is_shared =
         volume["nfs"].is_object() && is_writable && !json::flag(volume, "/nfs/readOnly");
@@ -107,6 +116,13 @@ fn shared_volume<'a>(spec: &Value, volume: &'a Value) -> Option<Shared<'a>> {
         server: text(volume, "/nfs/server"),
         path: text(volume, "/nfs/path"),
     })
+}
+
+fn may_have_socket(path: &str) -> bool {
+    let overlaps = |directory| {
+        Path::new(path).starts_with(directory) || Path::new(directory).starts_with(path)
+    };
+    path.ends_with(".sock") || SOCKET_DIRECTORIES.into_iter().any(overlaps)
 }
 
 /// Makes a workload run no pod. Returns what the user does to start it.
@@ -143,16 +159,26 @@ fn remove_host_ports(spec: &mut Value) -> bool {
     had_one
 }
 
-/// Whether an object's settings have the full DNS name of a Service in the original's namespace.
+/// Whether an object's settings have the DNS name of a Service in the original's namespace.
 fn names_a_service(old: &Key, object: &Value) -> bool {
-    let suffix = format!(".{}.svc", old.namespace);
     if old.kind == Kind::Secret {
         return json::entries(object, "/data")
             .filter_map(|(_, value)| STANDARD.decode(value.as_str()?).ok())
-            .any(|value| String::from_utf8_lossy(&value).contains(&suffix));
+            .any(|value| has_name_in(&String::from_utf8_lossy(&value), &old.namespace));
     }
     let settings = json!([object["spec"], object["data"]]).to_string();
-    settings.contains(&suffix)
+    has_name_in(&settings, &old.namespace)
+}
+
+/// Whether a text has a name of the form `SERVICE.NAMESPACE` or `SERVICE.NAMESPACE.svc…`.
+fn has_name_in(text: &str, namespace: &str) -> bool {
+    let is_of_name = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
+    text.split(|c| !is_of_name(c)).any(|name| {
+        let labels = Vec::from_iter(name.split('.'));
+        let is_short =
+            matches!(labels[..], [service, last] if !service.is_empty() && last == namespace);
+        is_short || labels.windows(2).any(|pair| pair == [namespace, "svc"])
+    })
 }
 
 #[cfg(test)]
@@ -185,6 +211,8 @@ mod tests {
             ("a read-only one", mounting(host("/srv"), true), false),
             ("a socket", mounting(host("/run/docker.sock"), true), true),
             ("its directory", mounting(host("/var/run/"), true), true),
+            ("one below", mounting(host("/run/mysqld"), true), true),
+            ("the node's processes", json!({"hostPID": true}), true),
             ("the root", mounting(host("/"), true), true),
             ("NFS", mounting(nfs(false), false), true),
             ("read-only NFS", mounting(nfs(true), false), false),
@@ -242,6 +270,8 @@ mod tests {
         let cases = [
             (Kind::ConfigMap, url.to_owned(), true),
             (Kind::Secret, STANDARD.encode(url), true),
+            (Kind::ConfigMap, "http://db.prod:80".to_owned(), true),
+            (Kind::ConfigMap, "db.prod.example.com".to_owned(), false),
             (Kind::ConfigMap, "db.preprod.svc".to_owned(), false),
         ];
         for (kind, value, expected) in cases {

@@ -117,6 +117,10 @@ pub(super) fn for_creation(old: &Key, new: &Key, original: &Value) -> Value {
         Kind::Service if old != new => {
             release(&mut object, "clusterIP nodePort");
             remove(&mut object, "/spec", &["loadBalancerIP", "externalIPs"]);
+            // Only a Service that is reachable from outside may have this field.
+            if original["spec"]["type"] == "ClusterIP" {
+                remove(&mut object, "/spec", &["externalTrafficPolicy"]);
+            }
         }
         Kind::RoleBinding => {
             for subject in
