@@ -42,7 +42,7 @@ fn check_plan(
         && let Some(object) = objects.find(|object| is_elsewhere(object, namespace))
     {
         return Err(CliError::Usage(format!(
-            "nothing was undone: command {id} also changed {object}, outside namespace {namespace}; to undo all of it, run `skiff undo {id}` without --namespace"
+            "nothing was undone: command {id} changed {object}, outside namespace {namespace}; to undo all of it, run `skiff undo {id}` without --namespace"
         )));
     }
     // Nobody has seen which command is the last one: after a failed apply, it is the one before.
@@ -56,12 +56,10 @@ fn check_plan(
     Ok(())
 }
 
-/// Whether an object is another namespace, or lies in one.
+/// Whether an object lies outside a namespace. A PersistentVolume does not, because it follows its claim.
 fn is_elsewhere(object: &Reference, namespace: &str) -> bool {
-    match object.namespace.as_str() {
-        "" => is_a(object, Kind::Namespace) && object.name != namespace,
-        other => other != namespace,
-    }
+    let is_the_namespace = is_a(object, Kind::Namespace) && object.name == namespace;
+    !(object.namespace == namespace || is_the_namespace || is_a(object, Kind::PersistentVolume))
 }
 
 /// An unfinished forecast may lack the claims that are deleted with a namespace or a StatefulSet.

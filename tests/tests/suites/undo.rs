@@ -156,7 +156,7 @@ fn undo_random_sequences(seeds: std::ops::Range<u64>) {
 
 #[test]
 fn any_sequence_of_commands_undone_in_reverse_restores_every_spec() {
-    undo_random_sequences(0..6);
+    undo_random_sequences(0..2);
 }
 
 #[test]
@@ -280,6 +280,19 @@ fn an_undo_keeps_to_its_namespace_and_deletes_no_claim_unseen() {
         &["outside namespace b"],
     );
     assert!(exists("secret/db -n b") && exists("secret/db -n c"));
+    let role = object(
+        "rbac.authorization.k8s.io/v1",
+        "ClusterRole",
+        "r",
+        "rules",
+        json!([]),
+    );
+    cluster.apply(&[within("b", vec![secret("role")]), vec![role]].concat());
+    says(
+        &cluster.skiff("undo -n b --yes"),
+        1,
+        &["changed ClusterRole r"],
+    );
 }
 
 #[test]
@@ -505,6 +518,6 @@ fn plans_change_nothing_and_a_deleted_namespace_returns_with_its_rows() {
 mod full {
     #[test]
     fn many_more_sequences_are_restored() {
-        super::undo_random_sequences(6..60);
+        super::undo_random_sequences(2..60);
     }
 }
