@@ -1,5 +1,5 @@
 """Drives the Python clients, and prints rows of docs/compatibility.md."""
-import asyncio, socket
+import asyncio, socket, sys
 import kr8s.objects, kubernetes, kubernetes_asyncio, lightkube, lightkube.generic_resource
 from lightkube.resources.core_v1 import Pod
 
@@ -59,7 +59,7 @@ row("kr8s: watch", lambda: next(kr8s.watch("nodes"))[1].name, "node-1")
 row("kr8s: log", lambda: list(talker.logs()), ["ahoy"])
 row("kr8s: exec", lambda: talker.exec(["echo"]).stdout, b"\n")
 def forward():
-    with talker.portforward(80, local_port="auto") as port:
+    with talker.portforward(80, local_port=int(sys.argv[1])) as port:
         return page(socket.create_connection(("127.0.0.1", port), 60))
 row("kr8s: port-forward", forward, True)
 row("kr8s: scale", lambda: web.scale(1) or web.replicas, 1)

@@ -41,6 +41,6 @@ pub(crate) fn without_docker() -> String {
   {skiff} server --data-dir /tmp/skiff --listen 127.0.0.1:6443 &
   export KUBECONFIG=/tmp/skiff/admin.kubeconfig
   kubectl apply -f manifests/shop    # or {skiff} apply; pods stay Pending without a node
-  {skiff} sim --seed 1    # a whole cluster with crashes and partitions, in one thread"
+  {skiff} sim --seed 1 --nodes 5 --seconds 60    # a whole cluster with crashes and partitions"
     )
 }

@@ -17,14 +17,14 @@ const PORTS: Range<u16> = 20000..30000;
 /// The Service CIDR of clusters whose nodes have their own hosts.
 pub const SERVICES: &str = "10.43.0.0/16";
 
-/// Reserves a Service CIDR between 10.100.0.0 and 10.127.255.255. The nftables tables of all agents on this machine see
+/// Reserves a Service CIDR between 10.48.0.0 and 10.63.255.255. The nftables tables of all agents on this machine see
 /// each other's packets, so their clusters must not share one.
 pub(super) fn free_service_range() -> String {
     const PER_OCTET: u16 = 16;
-    let number = claim::first("services", claim::rotated(0..28 * PER_OCTET));
+    let number = claim::first("services", claim::rotated(0..16 * PER_OCTET));
     format!(
         "10.{}.{}.0/20",
-        100 + number / PER_OCTET,
+        48 + number / PER_OCTET,
         number % PER_OCTET * 16
     )
 }

@@ -16,8 +16,12 @@ fn helm_4() {
 
 #[test]
 fn python_libraries() {
-    let line = "kubectl apply -f web.yaml -f harbour/crds >&2 && python libraries.py";
-    let rows = shell(&cluster(), "python", line).ok();
+    // kr8s would choose a port that another test's connection may be using.
+    let address = skiff_tests::cluster::free_address();
+    let (_, port) = address.rsplit_once(':').unwrap();
+    let line =
+        format!("kubectl apply -f web.yaml -f harbour/crds >&2 && python libraries.py {port}");
+    let rows = shell(&cluster(), "python", &line).ok();
     assert_section("Python", &Vec::from_iter(rows.lines().map(str::to_owned)));
 }
 

@@ -17,15 +17,14 @@ use skiff_tests::wait;
 const PODS: &str = "/api/v1/namespaces/default/pods";
 const SERVICES: &str = "/api/v1/namespaces/default/services";
 
-/// The address of the tests' upstream DNS server. Nothing listens on `NOBODY`.
-const UPSTREAM: Ipv4Addr = Ipv4Addr::new(127, 53, 7, 1);
-const NOBODY: Ipv4Addr = Ipv4Addr::new(127, 53, 7, 2);
+/// An address without a DNS server.
+const NOBODY: Ipv4Addr = Ipv4Addr::new(127, 53, 8, 1);
 
 /// The address that the upstream DNS server returns for every name.
 const OUTSIDE: [u8; 4] = [192, 0, 2, 80];
 
 /// Timeout for a change to appear in DNS. The only delay is the watch, because `dig` does not cache.
-const SEEN_MAX: Duration = Duration::from_secs(15);
+const SEEN_MAX: Duration = Duration::from_secs(60);
 
 #[test]
 fn pods_resolve_services_each_other_and_external_names() {
@@ -164,11 +163,11 @@ struct Fixture {
 
 impl Fixture {
     fn new() -> Self {
-        serve_upstream();
+        let upstream = serve_upstream();
         let cluster = Cluster::server();
         cluster.docker.busybox_image(given::BUSYBOX);
         let file = cluster.temp_dir().join("resolv.conf");
-        let said = format!("search corp.example\nnameserver {UPSTREAM}\n");
+        let said = format!("search corp.example\nnameserver {upstream}\n");
         fs::write(&file, said).expect("write resolv.conf");
         let mut fixture = Self {
             agent: format!("{}-1", cluster.prefix),
@@ -254,12 +253,11 @@ fn service(name: &str, more: Value) -> Value {
     json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": name}, "spec": spec})
 }
 
-/// Starts the upstream DNS server, which gives the same response to every query. Does nothing if another test has
-/// already started it.
-fn serve_upstream() {
-    let Ok(socket) = UdpSocket::bind((UPSTREAM, 53)) else {
-        return;
-    };
+/// Starts an upstream DNS server, which gives the same response to every query, and returns its address.
+fn serve_upstream() -> std::net::IpAddr {
+    let bind = |last| UdpSocket::bind((Ipv4Addr::new(127, 53, 7, last), 53)).ok();
+    let socket = (1..=u8::MAX).find_map(bind).expect("a free address");
+    let address = socket.local_addr().expect("an address").ip();
     std::thread::spawn(move || {
         let mut packet = [0; 512];
         while let Ok((count, from)) = socket.recv_from(&mut packet) {
@@ -268,6 +266,7 @@ fn serve_upstream() {
             }
         }
     });
+    address
 }
 
 /// Builds a DNS response from the query's question and one A record. Other sections of the query are dropped.

@@ -14,14 +14,17 @@ use skiff_tests::skiff::binary;
 use skiff_tests::writers::{self, CONFIG_MAPS, Writers};
 use skiff_tests::{given, wait};
 
-const KILLS: u64 = 100;
 const WRITERS: usize = 8;
 
 #[test]
-fn a_hundred_kills_in_the_middle_of_writes_lose_nothing_and_leave_nothing_half() {
+fn kills_in_the_middle_of_writes_lose_nothing_and_leave_nothing_half() {
+    kill_during_writes(12);
+}
+
+fn kill_during_writes(kills: u64) {
     let mut cluster = Cluster::server();
     let mut all = BTreeSet::new();
-    for round in 0..KILLS {
+    for round in 0..kills {
         let label = format!("r{round}");
         let writers = Writers::start(&Identity::of(&cluster.kubeconfig()), WRITERS, &label);
         wait::closely("the server is busy", UP_MAX, || {
@@ -40,9 +43,9 @@ fn a_hundred_kills_in_the_middle_of_writes_lose_nothing_and_leave_nothing_half()
     }
     let list = cluster.api().get(CONFIG_MAPS);
     writers::check(&list, &all).unwrap_or_else(|why| panic!("after all kills: {why}"));
-    println!("{} acknowledged writes in {KILLS} lives", all.len());
+    println!("{} acknowledged writes in {kills} lives", all.len());
     assert!(
-        all.len() > 1000,
+        all.len() as u64 > 10 * kills,
         "the kills struck a busy server: {}",
         all.len()
     );
@@ -218,4 +221,13 @@ fn newest_log(cluster: &Cluster) -> PathBuf {
         .collect();
     used.sort();
     used.pop().expect("a segment that is in use")
+}
+
+mod full {
+    use super::*;
+
+    #[test]
+    fn a_hundred_kills_in_the_middle_of_writes_lose_nothing_and_leave_nothing_half() {
+        kill_during_writes(100);
+    }
 }

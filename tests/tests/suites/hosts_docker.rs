@@ -191,74 +191,6 @@ fn network_is_available(world: &World, node: usize) {
     });
 }
 
-#[test]
-fn pods_run_from_the_containerd_image_store() {
-    let mut world = World::with_daemons(Cluster::server_on(Hosts::new(1)), &[Version::Newest]);
-    let (docker, registry) = (world.docker(0), Registry::on(world.hosts(), 0));
-    // Build two images that share a layer, which is uncompressed in the archive and compressed in the registry. Docker
-    // does not download the shared layer again, and versions before 29.1.2 then report the second image as empty.
-    let archive = world
-        .cluster
-        .temp_dir()
-        .join("base.tar")
-        .display()
-        .to_string();
-    docker.invoke(&["save", "--output", &archive, BUSYBOX]).ok();
-    docker.invoke(&["create", "--name", "base", BUSYBOX]).ok();
-    docker
-        .invoke(&["commit", "--change", "USER 1234", "base", "derived"])
-        .ok();
-    docker.invoke(&["rm", "base"]).ok();
-    let image = registry.push(&docker, "derived", "derived:1");
-    // Use a separate containerd namespace, in case this Docker daemon shares the machine's containerd.
-    let config =
-        json!({"features": {"containerd-snapshotter": true}, "containerd-namespace": "skiff-test"});
-    world.dockerd(0).configure(&config.to_string());
-    world.dockerd(0).restart_as(Version::Newest);
-    let driver = docker
-        .invoke(&["info", "--format", "{{.DriverStatus}}"])
-        .ok();
-    assert!(driver.contains("io.containerd.snapshotter"), "{driver}");
-    world.start_agent(0, &[]);
-    world.cluster.wait_for_nodes(1);
-    world.cluster.skiff(&format!("image load {archive}")).ok();
-
-    let secret = registry.secret("login", "", PASSWORD);
-    world
-        .cluster
-        .api()
-        .create("/api/v1/namespaces/default/secrets", &secret);
-    let mut pulled = given::pod("pulled", FOREVER);
-    pulled["spec"]["imagePullSecrets"] = json!([{"name": "login"}]);
-    pulled["spec"]["securityContext"] = json!({"runAsNonRoot": true, "runAsGroup": 7});
-    pulled["spec"]["containers"][0]["image"] = json!(image);
-    world.create_pod("default", 0, pulled);
-    let mut loaded = given::pod("loaded", FOREVER);
-    loaded["spec"]["volumes"] = json!([{"name": "dev", "hostPath": {"path": "/dev"}}]);
-    loaded["spec"]["containers"][0]["volumeMounts"] = json!([
-        {"name": "dev", "mountPath": "/plain", "readOnly": true, "recursiveReadOnly": "Disabled"},
-        {"name": "dev", "mountPath": "/recursive", "readOnly": true, "recursiveReadOnly": "Enabled"},
-    ]);
-    world.create_pod("default", 0, loaded);
-
-    let ids = world.pod("default", "pulled").shell("id -u; id -g");
-    assert_eq!(ids.as_deref(), Ok("1234\n7\n"), "the image's user");
-    let mounts = world.pod("default", "loaded").shell("cat /proc/mounts");
-    let mounts = mounts.expect("the pod's mounts");
-    let mode = |path: &str| {
-        let line = mounts
-            .lines()
-            .rfind(|line| line.split(' ').nth(1) == Some(path));
-        line.and_then(|line| line.split(' ').nth(3)?.get(..2))
-    };
-    let modes = ["/plain", "/plain/shm", "/recursive/shm"].map(mode);
-    assert_eq!(modes, ["ro", "rw", "ro"].map(Some), "{mounts}");
-    let names = docker
-        .invoke(&["ps", "--all", "--format", "{{.Names}}"])
-        .ok();
-    assert!(!names.contains("inspection"), "{names}");
-}
-
 mod full {
     use super::*;
 
@@ -340,5 +272,72 @@ mod full {
             );
         }
         (0..2).for_each(|node| network_is_available(world, node));
+    }
+
+    #[test]
+    fn pods_run_from_the_containerd_image_store() {
+        let mut world = World::with_daemons(Cluster::server_on(Hosts::new(1)), &[Version::Newest]);
+        let (docker, registry) = (world.docker(0), Registry::on(world.hosts(), 0));
+        // Build two images that share a layer, which is uncompressed in the archive and compressed in the registry. Docker
+        // does not download the shared layer again, and versions before 29.1.2 then report the second image as empty.
+        let archive = world
+            .cluster
+            .temp_dir()
+            .join("base.tar")
+            .display()
+            .to_string();
+        docker.invoke(&["save", "--output", &archive, BUSYBOX]).ok();
+        docker.invoke(&["create", "--name", "base", BUSYBOX]).ok();
+        docker
+            .invoke(&["commit", "--change", "USER 1234", "base", "derived"])
+            .ok();
+        docker.invoke(&["rm", "base"]).ok();
+        let image = registry.push(&docker, "derived", "derived:1");
+        // Use a separate containerd namespace, in case this Docker daemon shares the machine's containerd.
+        let config = json!({"features": {"containerd-snapshotter": true}, "containerd-namespace": "skiff-test"});
+        world.dockerd(0).configure(&config.to_string());
+        world.dockerd(0).restart_as(Version::Newest);
+        let driver = docker
+            .invoke(&["info", "--format", "{{.DriverStatus}}"])
+            .ok();
+        assert!(driver.contains("io.containerd.snapshotter"), "{driver}");
+        world.start_agent(0, &[]);
+        world.cluster.wait_for_nodes(1);
+        world.cluster.skiff(&format!("image load {archive}")).ok();
+
+        let secret = registry.secret("login", "", PASSWORD);
+        world
+            .cluster
+            .api()
+            .create("/api/v1/namespaces/default/secrets", &secret);
+        let mut pulled = given::pod("pulled", FOREVER);
+        pulled["spec"]["imagePullSecrets"] = json!([{"name": "login"}]);
+        pulled["spec"]["securityContext"] = json!({"runAsNonRoot": true, "runAsGroup": 7});
+        pulled["spec"]["containers"][0]["image"] = json!(image);
+        world.create_pod("default", 0, pulled);
+        let mut loaded = given::pod("loaded", FOREVER);
+        loaded["spec"]["volumes"] = json!([{"name": "dev", "hostPath": {"path": "/dev"}}]);
+        loaded["spec"]["containers"][0]["volumeMounts"] = json!([
+            {"name": "dev", "mountPath": "/plain", "readOnly": true, "recursiveReadOnly": "Disabled"},
+            {"name": "dev", "mountPath": "/recursive", "readOnly": true, "recursiveReadOnly": "Enabled"},
+        ]);
+        world.create_pod("default", 0, loaded);
+
+        let ids = world.pod("default", "pulled").shell("id -u; id -g");
+        assert_eq!(ids.as_deref(), Ok("1234\n7\n"), "the image's user");
+        let mounts = world.pod("default", "loaded").shell("cat /proc/mounts");
+        let mounts = mounts.expect("the pod's mounts");
+        let mode = |path: &str| {
+            let line = mounts
+                .lines()
+                .rfind(|line| line.split(' ').nth(1) == Some(path));
+            line.and_then(|line| line.split(' ').nth(3)?.get(..2))
+        };
+        let modes = ["/plain", "/plain/shm", "/recursive/shm"].map(mode);
+        assert_eq!(modes, ["ro", "rw", "ro"].map(Some), "{mounts}");
+        let names = docker
+            .invoke(&["ps", "--all", "--format", "{{.Names}}"])
+            .ok();
+        assert!(!names.contains("inspection"), "{names}");
     }
 }

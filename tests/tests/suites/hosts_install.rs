@@ -79,56 +79,6 @@ fn three_commands_make_a_cluster_that_serves_the_shop() {
     }
 }
 
-#[test]
-fn a_refused_install_changes_nothing_and_an_interrupted_one_can_be_repeated() {
-    let machines = Machines::boot(Hosts::new(1));
-    machines.download_skiff(0);
-    machines.shell(0, "mv skiff /opt/program").ok();
-    refusals(&machines);
-
-    // Killed after the settings are written, and again while the server starts.
-    let install = "/opt/program install server";
-    for file in ["/etc/skiff/server.yaml", "/var/lib/skiff"] {
-        let script = format!(
-            "{install} --name first --label disk=ssd & \
-             timeout 120 sh -c 'until [ -e {file} ]; do sleep 0.01; done'; kill -9 $!; wait"
-        );
-        machines.shell(0, &script).ok();
-    }
-    machines.shell(0, install).ok();
-    let node = "skiff get nodes -o name -l disk=ssd";
-    assert_eq!(machines.shell(0, node).ok().trim(), "node/first");
-
-    let pids = machines.shell(0, PIDS).ok();
-    machines.shell(0, "skiff install server").ok();
-    assert_eq!(machines.shell(0, PIDS).ok(), pids, "nothing is restarted");
-
-    let edit = "echo '# mine' >>/etc/skiff/agent.yaml; skiff install server --restart-grace 1m";
-    machines.shell(0, edit).ok();
-    let after = machines.shell(0, PIDS).ok();
-    assert_eq!(after.lines().next(), pids.lines().next(), "the server");
-    assert_ne!(after, pids, "the agent is restarted");
-    let file = machines.shell(0, "cat /etc/skiff/agent.yaml").ok();
-    for kept in ["# mine", "disk=ssd", "restart-grace: 1m"] {
-        assert!(file.contains(kept), "{file}");
-    }
-
-    let broken = "skiff install server --audit-policy-file missing.yaml";
-    let said = machines.shell(0, broken).refused();
-    assert!(said.contains("/root/missing.yaml"), "{said}");
-    assert!(said.contains("previous settings"), "{said}");
-    machines.shell(0, node).ok();
-
-    let volume = "mkdir -p /var/lib/skiff-volumes/default/data";
-    machines.shell(0, volume).ok();
-    let again = format!("skiff uninstall; test ! -e /usr/local/lib/skiff; {install}; {node}");
-    let found = machines.shell(0, &again).ok();
-    assert!(found.ends_with("node/first\n"), "{found}");
-    let purge =
-        "test -d /var/lib/skiff-volumes; skiff uninstall --purge >&2; find /var/lib -name 'skiff*'";
-    assert_eq!(machines.shell(0, purge).ok(), "");
-}
-
 /// Each case has a script that causes the problem, the command, a script that repairs it, and the message.
 fn refusals(machines: &Machines) {
     let install = "/opt/program install server";
@@ -399,5 +349,54 @@ mod full {
                 .shell(0, "curl -sSf -m 5 http://127.0.0.1/")
                 .result()
         });
+    }
+
+    #[test]
+    fn a_refused_install_changes_nothing_and_an_interrupted_one_can_be_repeated() {
+        let machines = Machines::boot(Hosts::new(1));
+        machines.download_skiff(0);
+        machines.shell(0, "mv skiff /opt/program").ok();
+        refusals(&machines);
+
+        // Killed after the settings are written, and again while the server starts.
+        let install = "/opt/program install server";
+        for file in ["/etc/skiff/server.yaml", "/var/lib/skiff"] {
+            let script = format!(
+                "{install} --name first --label disk=ssd & \
+                 timeout 120 sh -c 'until [ -e {file} ]; do sleep 0.01; done'; kill -9 $!; wait"
+            );
+            machines.shell(0, &script).ok();
+        }
+        machines.shell(0, install).ok();
+        let node = "skiff get nodes -o name -l disk=ssd";
+        assert_eq!(machines.shell(0, node).ok().trim(), "node/first");
+
+        let pids = machines.shell(0, PIDS).ok();
+        machines.shell(0, "skiff install server").ok();
+        assert_eq!(machines.shell(0, PIDS).ok(), pids, "nothing is restarted");
+
+        let edit = "echo '# mine' >>/etc/skiff/agent.yaml; skiff install server --restart-grace 1m";
+        machines.shell(0, edit).ok();
+        let after = machines.shell(0, PIDS).ok();
+        assert_eq!(after.lines().next(), pids.lines().next(), "the server");
+        assert_ne!(after, pids, "the agent is restarted");
+        let file = machines.shell(0, "cat /etc/skiff/agent.yaml").ok();
+        for kept in ["# mine", "disk=ssd", "restart-grace: 1m"] {
+            assert!(file.contains(kept), "{file}");
+        }
+
+        let broken = "skiff install server --audit-policy-file missing.yaml";
+        let said = machines.shell(0, broken).refused();
+        assert!(said.contains("/root/missing.yaml"), "{said}");
+        assert!(said.contains("previous settings"), "{said}");
+        machines.shell(0, node).ok();
+
+        let volume = "mkdir -p /var/lib/skiff-volumes/default/data";
+        machines.shell(0, volume).ok();
+        let again = format!("skiff uninstall; test ! -e /usr/local/lib/skiff; {install}; {node}");
+        let found = machines.shell(0, &again).ok();
+        assert!(found.ends_with("node/first\n"), "{found}");
+        let purge = "test -d /var/lib/skiff-volumes; skiff uninstall --purge >&2; find /var/lib -name 'skiff*'";
+        assert_eq!(machines.shell(0, purge).ok(), "");
     }
 }

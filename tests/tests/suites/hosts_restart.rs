@@ -126,36 +126,6 @@ fn servers_find_each_other_when_all_addresses_change() {
     api.create(CONFIG_MAPS, &given::config_map("new", "a", "b"));
 }
 
-#[test]
-fn a_dead_host_is_replaced_under_its_name_and_address() {
-    let mut site = Site::install(3);
-    let remove = "skiff node remove m2 --server-role";
-    let said = site.machines.shell(0, &format!("{remove} --yes")).refused();
-    assert!(said.contains("its server is running"), "{said}");
-
-    site.machines.power_off(2);
-    let said = wait::until("the host counts as dead", SOON, || {
-        site.machines.shell(0, remove).result()
-    });
-    assert!(said.contains("server/m2 would be removed"), "{said}");
-    let said = site.shell(0, &format!("{remove} --yes"));
-    assert!(
-        said.starts_with("server/m2 removed\nnode/m2 removed"),
-        "{said}"
-    );
-    let said = site.machines.shell(0, &format!("{remove} --yes")).refused();
-    assert!(said.contains("no node and no server"), "{said}");
-
-    site.machines.wipe(2);
-    site.machines.power_on(2);
-    let addresses = [0, 1, 2].map(|number| site.machines.hosts().address(number));
-    let add = format!("skiff node add root@{} --server-role", addresses[2]);
-    site.shell(0, &add);
-    site.wait_until_healthy(&addresses);
-    let traffic = Traffic::new().gateway(&format!("{}:80", addresses[2]), HOST);
-    traffic.assert_no_failure("on the new host");
-}
-
 mod full {
     use super::*;
 
@@ -182,6 +152,36 @@ mod full {
             site.shell(number, &script);
         }
         site.wait_until_healthy(&moved);
+    }
+
+    #[test]
+    fn a_dead_host_is_replaced_under_its_name_and_address() {
+        let mut site = Site::install(3);
+        let remove = "skiff node remove m2 --server-role";
+        let said = site.machines.shell(0, &format!("{remove} --yes")).refused();
+        assert!(said.contains("its server is running"), "{said}");
+
+        site.machines.power_off(2);
+        let said = wait::until("the host counts as dead", SOON, || {
+            site.machines.shell(0, remove).result()
+        });
+        assert!(said.contains("server/m2 would be removed"), "{said}");
+        let said = site.shell(0, &format!("{remove} --yes"));
+        assert!(
+            said.starts_with("server/m2 removed\nnode/m2 removed"),
+            "{said}"
+        );
+        let said = site.machines.shell(0, &format!("{remove} --yes")).refused();
+        assert!(said.contains("no node and no server"), "{said}");
+
+        site.machines.wipe(2);
+        site.machines.power_on(2);
+        let addresses = [0, 1, 2].map(|number| site.machines.hosts().address(number));
+        let add = format!("skiff node add root@{} --server-role", addresses[2]);
+        site.shell(0, &add);
+        site.wait_until_healthy(&addresses);
+        let traffic = Traffic::new().gateway(&format!("{}:80", addresses[2]), HOST);
+        traffic.assert_no_failure("on the new host");
     }
 }
 

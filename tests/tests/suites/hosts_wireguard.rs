@@ -306,65 +306,6 @@ fn assert_an_agent_restart_loses_no_packet(site: &mut Site) {
     assert_eq!(identity(&site.net), before);
 }
 
-#[test]
-fn a_new_cluster_beside_ufw_reports_faults_and_leaves_nothing_behind() {
-    let hosts = Hosts::with_far(2, 1);
-    let _firewall = Ufw::enable(&hosts, 0, &["6443/tcp"]);
-    let mut net = WireguardWorld::new(hosts, 2, &[FLAG]);
-    let world = &net.world;
-    let is_installed = ["/usr/bin", "/usr/local/bin"]
-        .iter()
-        .any(|dir| Path::new(dir).join("wireguard-go").exists());
-    if !net.is_in_kernel() && !is_installed {
-        let remedy = ["WireGuardUnavailable", "apt-get install wireguard-go"];
-        wait_for_condition(world, 0, "NetworkUnavailable", &remedy);
-    }
-    let fault = format!(
-        "nft table ip fault {{ chain sent {{ type filter hook output priority 0; udp dport {} drop; }}; }}",
-        wireguard::PORT
-    );
-    let _nothing = world.hosts().run_on(1, &fault);
-    net.install_wireguard_go();
-    wait_until_ready(world);
-    let remedy = ["WireGuardBlocked", "on n1", "Allow 51871/udp"];
-    wait_for_condition(world, 0, "NetworkDegraded", &remedy);
-    let _nothing = world.hosts().run_on(1, "nft delete table ip fault");
-
-    let pods = world.pods();
-    let mtu = pods[0].shell("cat /sys/class/net/eth0/mtu");
-    assert_eq!(mtu.as_deref().map(str::trim), Ok("1420"));
-    wait_until_seen_as_itself(world, &pods[1], &pods[0]);
-    assert_full_size_packets_pass(world, &pods[1], &pods[0]);
-    let rules = world.hosts().run_on(0, "iptables -S INPUT");
-    assert!(rules.contains("--dport 51871"), "{rules}");
-    let key = world.cluster.temp_dir().join("n1/wireguard.key");
-    let mode = fs::metadata(key).expect("the key").permissions().mode();
-    assert_eq!(mode & 0o777, 0o600);
-    // The check includes packets of the pods' MTU.
-    wait_for_condition(world, 0, "NetworkDegraded", &[r#""status":"False""#]);
-
-    // The agent of a removed node exits. It has a token, so it joins again at its next start.
-    let stolen = public_key(world, 1);
-    world.cluster.skiff("delete node n1").ok();
-    net.world.cluster.agent("n1").ended(LIMIT);
-    net.start_agent(1, &[FLAG]);
-    let world = &net.world;
-    wait::until("the node has a new key", LIMIT, || {
-        let node = world.cluster.skiff("get node n1 -o json").result()?;
-        let is_new = node.contains("wireguard-key") && !node.contains(&stolen);
-        is_new.then_some(()).ok_or(node)
-    });
-    world.create_pod("default", 1, echo("later"));
-    wait_until_seen_as_itself(world, &world.pod("default", "later"), &pods[0]);
-
-    let device = net.device(0).expect("a device");
-    for name in ["n0", "n1"] {
-        net.world.cluster.agent(name).kill();
-    }
-    clean(&net.world);
-    wait_until_removed(&net.world, 0, &device);
-}
-
 /// Waits until a request from one pod reaches another without source NAT.
 fn wait_until_seen_as_itself(world: &World, from: &Pod, to: &Pod) {
     let url = format!("http://{}:{PORT}/cgi-bin/who", to.address);
@@ -384,4 +325,67 @@ fn clean(world: &World) {
         command.args(["node", "clean", "--yes", "--all", "--instance", instance]);
         run(command.envs(world.docker(0).host.map(|host| ("SKIFF_DOCKER_HOST", host)))).result()
     });
+}
+
+mod full {
+    use super::*;
+
+    #[test]
+    fn a_new_cluster_beside_ufw_reports_faults_and_leaves_nothing_behind() {
+        let hosts = Hosts::with_far(2, 1);
+        let _firewall = Ufw::enable(&hosts, 0, &["6443/tcp"]);
+        let mut net = WireguardWorld::new(hosts, 2, &[FLAG]);
+        let world = &net.world;
+        let is_installed = ["/usr/bin", "/usr/local/bin"]
+            .iter()
+            .any(|dir| Path::new(dir).join("wireguard-go").exists());
+        if !net.is_in_kernel() && !is_installed {
+            let remedy = ["WireGuardUnavailable", "apt-get install wireguard-go"];
+            wait_for_condition(world, 0, "NetworkUnavailable", &remedy);
+        }
+        let fault = format!(
+            "nft table ip fault {{ chain sent {{ type filter hook output priority 0; udp dport {} drop; }}; }}",
+            wireguard::PORT
+        );
+        let _nothing = world.hosts().run_on(1, &fault);
+        net.install_wireguard_go();
+        wait_until_ready(world);
+        let remedy = ["WireGuardBlocked", "on n1", "Allow 51871/udp"];
+        wait_for_condition(world, 0, "NetworkDegraded", &remedy);
+        let _nothing = world.hosts().run_on(1, "nft delete table ip fault");
+
+        let pods = world.pods();
+        let mtu = pods[0].shell("cat /sys/class/net/eth0/mtu");
+        assert_eq!(mtu.as_deref().map(str::trim), Ok("1420"));
+        wait_until_seen_as_itself(world, &pods[1], &pods[0]);
+        assert_full_size_packets_pass(world, &pods[1], &pods[0]);
+        let rules = world.hosts().run_on(0, "iptables -S INPUT");
+        assert!(rules.contains("--dport 51871"), "{rules}");
+        let key = world.cluster.temp_dir().join("n1/wireguard.key");
+        let mode = fs::metadata(key).expect("the key").permissions().mode();
+        assert_eq!(mode & 0o777, 0o600);
+        // The check includes packets of the pods' MTU.
+        wait_for_condition(world, 0, "NetworkDegraded", &[r#""status":"False""#]);
+
+        // The agent of a removed node exits. It has a token, so it joins again at its next start.
+        let stolen = public_key(world, 1);
+        world.cluster.skiff("delete node n1").ok();
+        net.world.cluster.agent("n1").ended(LIMIT);
+        net.start_agent(1, &[FLAG]);
+        let world = &net.world;
+        wait::until("the node has a new key", LIMIT, || {
+            let node = world.cluster.skiff("get node n1 -o json").result()?;
+            let is_new = node.contains("wireguard-key") && !node.contains(&stolen);
+            is_new.then_some(()).ok_or(node)
+        });
+        world.create_pod("default", 1, echo("later"));
+        wait_until_seen_as_itself(world, &world.pod("default", "later"), &pods[0]);
+
+        let device = net.device(0).expect("a device");
+        for name in ["n0", "n1"] {
+            net.world.cluster.agent(name).kill();
+        }
+        clean(&net.world);
+        wait_until_removed(&net.world, 0, &device);
+    }
 }

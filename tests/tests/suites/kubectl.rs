@@ -10,8 +10,6 @@ use skiff_tests::kubectl::Kubectl;
 use skiff_tests::process::Process;
 use skiff_tests::wait;
 
-/// From this minor version on, kubectl sends the bodies of its `create TYPE` commands as protobuf.
-const PROTOBUF_BODIES_SINCE: u32 = 32;
 /// From this version on, `kubectl events` and `wait --for=jsonpath` exist.
 const EVENTS_SINCE: u32 = 26;
 
@@ -400,7 +398,7 @@ fn kubectl_drains_a_node() {
 fn fresh() -> Vec<(std::rc::Rc<Cluster>, Kubectl, String)> {
     let cluster = std::rc::Rc::new(Cluster::dev(3));
     cluster.docker.busybox_image(BUSYBOX);
-    let kubectls = chosen(Kubectl::all(&cluster.kubeconfig()));
+    let kubectls = Kubectl::selected(&cluster.kubeconfig());
     kubectls
         .into_iter()
         .map(|kubectl| {
@@ -409,22 +407,5 @@ fn fresh() -> Vec<(std::rc::Rc<Cluster>, Kubectl, String)> {
             cluster.api().create("/api/v1/namespaces", &namespace);
             (std::rc::Rc::clone(&cluster), kubectl, ns)
         })
-        .collect()
-}
-
-/// Selects three kubectl versions: the oldest, the newest, and the last whose `create TYPE` commands send JSON.
-fn chosen(all: Vec<Kubectl>) -> Vec<Kubectl> {
-    let last_json = all
-        .iter()
-        .map(|one| one.minor)
-        .filter(|minor| *minor < PROTOBUF_BODIES_SINCE)
-        .max();
-    let ends = [
-        all.first().map(|one| one.minor),
-        last_json,
-        all.last().map(|one| one.minor),
-    ];
-    all.into_iter()
-        .filter(|one| ends.contains(&Some(one.minor)))
         .collect()
 }

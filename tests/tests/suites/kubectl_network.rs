@@ -7,9 +7,6 @@ use skiff_tests::given::{BUSYBOX, FOREVER};
 use skiff_tests::kubectl::Kubectl;
 use skiff_tests::{given, wait};
 
-/// From this minor version on, kubectl sends the bodies of its `create TYPE` commands as protobuf.
-const PROTOBUF_BODIES_SINCE: u32 = 32;
-
 const WAYS_IN: &str = r"
 apiVersion: v1
 kind: Service
@@ -60,7 +57,7 @@ fn squeezed(text: &str) -> String {
 fn kubectl_knows_the_kinds_of_the_network() {
     let cluster = Cluster::dev(1);
     cluster.docker.busybox_image(BUSYBOX);
-    for kubectl in chosen(Kubectl::all(&cluster.kubeconfig())) {
+    for kubectl in Kubectl::selected(&cluster.kubeconfig()) {
         let ns = format!("v{}", kubectl.minor);
         cluster
             .api()
@@ -239,18 +236,4 @@ fn creates(kubectl: &Kubectl, ns: &str) {
 
 fn json_of(kubectl: &Kubectl, line: &str) -> Value {
     serde_json::from_str(&kubectl.run(line).ok()).expect("kubectl prints JSON")
-}
-
-/// Selects three kubectl versions: the oldest, the newest, and the last whose `create TYPE` commands send JSON.
-fn chosen(all: Vec<Kubectl>) -> Vec<Kubectl> {
-    let minors: Vec<u32> = all.iter().map(|one| one.minor).collect();
-    let last_json = minors
-        .iter()
-        .copied()
-        .filter(|minor| *minor < PROTOBUF_BODIES_SINCE)
-        .max();
-    let ends = [minors.first().copied(), last_json, minors.last().copied()];
-    all.into_iter()
-        .filter(|one| ends.contains(&Some(one.minor)))
-        .collect()
 }

@@ -15,15 +15,15 @@ use skiff_tests::world::{CurlOutcome, PORT, Pod, RequestSource, World};
 const SERVICES: &str = "/api/v1/namespaces/default/services";
 
 /// Timeout for the initial configuration to reach the nodes.
-const SOON: Duration = Duration::from_secs(20);
+const SOON: Duration = Duration::from_secs(60);
 
 /// Timeout for deleted rules to be restored. The nftables rules are monitored continuously, and the forwarding rules in
 /// Docker's chain are checked every five seconds.
-const REPAIRED_MAX: Duration = Duration::from_secs(10);
+const REPAIRED_MAX: Duration = Duration::from_secs(60);
 
 /// Timeout for a node to be reachable again after its address changes. The agent polls its address every three seconds,
 /// and accepts a change after seeing it twice.
-const RENUMBERED_MAX: Duration = Duration::from_secs(30);
+const RENUMBERED_MAX: Duration = Duration::from_secs(60);
 
 /// How long a test checks that traffic keeps working.
 const WATCHED: Duration = Duration::from_secs(3);

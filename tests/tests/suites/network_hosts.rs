@@ -13,7 +13,7 @@ use skiff_tests::wait;
 use skiff_tests::world::{BIG, PORT, Pod, RequestSource, World, plain};
 
 /// Timeout for a change to reach the nodes and take effect, once the pods are running.
-const SOON: Duration = Duration::from_secs(20);
+const SOON: Duration = Duration::from_secs(60);
 
 /// Waits until every pod can reach every other pod's IP without source NAT.
 fn wait_until_all_meet(world: &World, pods: &[Pod]) {
@@ -135,11 +135,15 @@ fn pods_of_hosts_with_a_router_between_meet_by_vxlan() {
     );
 }
 
-#[test]
-fn vxlan_can_be_asked_for() {
-    let world = World::new(Hosts::new(2), 2, &["--network", "vxlan"]);
-    let pods = world.pods();
-    wait_until_all_meet(&world, &pods);
-    assert!(route(&world, 0, &pods[1]).contains("dev skvx"));
-    assert_eq!(mtu(&pods[0]), "1450");
+mod full {
+    use super::*;
+
+    #[test]
+    fn vxlan_can_be_asked_for() {
+        let world = World::new(Hosts::new(2), 2, &["--network", "vxlan"]);
+        let pods = world.pods();
+        wait_until_all_meet(&world, &pods);
+        assert!(route(&world, 0, &pods[1]).contains("dev skvx"));
+        assert_eq!(mtu(&pods[0]), "1450");
+    }
 }

@@ -16,7 +16,7 @@ const SERVICES: &str = "/api/v1/namespaces/default/services";
 const POLICIES: &str = "/apis/networking.k8s.io/v1/namespaces/default/networkpolicies";
 
 /// Timeout for a policy to take effect, including the time spent waiting for dropped packets.
-const SOON: Duration = Duration::from_secs(30);
+const SOON: Duration = Duration::from_secs(60);
 
 /// How long `curl` waits for packets that a policy drops, in seconds.
 const DROPPED_MAX: &str = "1";

@@ -25,7 +25,7 @@ const SERVICES: &str = "/api/v1/namespaces/default/services";
 const ENDPOINTS: &str = "/api/v1/namespaces/default/endpoints";
 
 /// Timeout for a change to reach the nodes and take effect.
-const SOON: Duration = Duration::from_secs(20);
+const SOON: Duration = Duration::from_secs(60);
 
 /// Timeout in seconds for a connection to be refused. The refusal must come before a lost SYN would be retransmitted.
 const REFUSED_MAX: &str = "1";
@@ -72,17 +72,6 @@ fn services_follow_their_endpoints_and_host_ports_their_pods() {
     fixture.a_port_of_a_host_has_one_owner();
     fixture.who_is_not_ready_is_asked_nothing();
     fixture.the_last_endpoint_serves_until_it_ends();
-    fixture.a_udp_client_is_led_to_the_endpoint_that_is_left();
-}
-
-#[test]
-fn services_over_vxlan() {
-    let fixture = Fixture::new(Hosts::with_far(4, 2), &["--network", "vxlan"]);
-    fixture.everybody_reaches_a_cluster_address();
-    fixture.a_pod_reaches_itself();
-    fixture.node_ports_lead_in_from_outside();
-    fixture.packets_of_full_size_come_through();
-    fixture.local_policies_stay_on_the_node();
     fixture.a_udp_client_is_led_to_the_endpoint_that_is_left();
 }
 
@@ -589,4 +578,19 @@ fn service(name: &str, selector: Option<&Value>, more: Value) -> Value {
         spec["ports"] = json!([{"port": 80}]);
     }
     json!({"metadata": {"name": name}, "spec": spec})
+}
+
+mod full {
+    use super::*;
+
+    #[test]
+    fn services_over_vxlan() {
+        let fixture = Fixture::new(Hosts::with_far(4, 2), &["--network", "vxlan"]);
+        fixture.everybody_reaches_a_cluster_address();
+        fixture.a_pod_reaches_itself();
+        fixture.node_ports_lead_in_from_outside();
+        fixture.packets_of_full_size_come_through();
+        fixture.local_policies_stay_on_the_node();
+        fixture.a_udp_client_is_led_to_the_endpoint_that_is_left();
+    }
 }

@@ -248,7 +248,7 @@ fn dev_detaches_replicated_volumes_and_keeps_their_data() {
         });
     };
     shows(&cluster, "exec db-0 -- cat /data/starts", "x");
-    shows(&cluster, "get pv -o json", "InSync");
+    shows(&cluster, "volume ls", "in sync");
     assert_eq!(found(), (2, 1));
     assert!(cluster.server.terminate(RECOVERY_MAX).success());
     assert_eq!(found(), (0, 0));

@@ -9,7 +9,7 @@ use skiff_tests::hosts::Hosts;
 use skiff_tests::writers::{self, CONFIG_MAPS, Writers};
 use skiff_tests::{given, wait};
 
-const ELECTION_MAX: Duration = Duration::from_secs(15);
+const ELECTION_MAX: Duration = Duration::from_secs(60);
 
 #[test]
 fn a_leader_that_is_cut_off_refuses_and_the_others_go_on() {

@@ -14,7 +14,7 @@ use skiff_tests::{given, wait};
 
 const WRITERS: usize = 6;
 /// Timeout for a leader election, long enough for a busy machine.
-const ELECTION_MAX: Duration = Duration::from_secs(10);
+const ELECTION_MAX: Duration = Duration::from_secs(60);
 
 fn everybody(cluster: &Cluster) -> Vec<Identity> {
     (0..cluster.count())

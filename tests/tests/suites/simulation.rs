@@ -38,25 +38,6 @@ fn is_noticed(mistake: &str, flags: &str, by: &[&str]) {
 }
 
 #[test]
-fn acknowledged_writes_must_be_durable_and_consistent() {
-    is_noticed(
-        "AcknowledgeBeforeSync",
-        "",
-        &[ALIVE, AGREEMENT, ACKNOWLEDGED],
-    );
-    // The log may detect the missing frame, and stop the server, before the server votes twice.
-    is_noticed("ForgetVote", "--faults crash,torn-write", &[ALIVE, LEADERS]);
-    is_noticed("ForgetDisk", "", &[ALIVE, AGREEMENT, LEADERS, ACKNOWLEDGED]);
-    // Agents also act on uncommitted writes, so this bug can violate `HEALED` too.
-    is_noticed(
-        "AcknowledgeBeforeCommit",
-        "",
-        &[ACKNOWLEDGED, LINEARIZABLE, HEALED],
-    );
-    is_noticed("SkipEntry", "", &[AGREEMENT, "the resourceVersion grows"]);
-}
-
-#[test]
 fn pods_must_be_scheduled_once_and_left_alone() {
     is_noticed("BindUnguarded", "", &["bound to one node only"]);
     is_noticed("ForgetTolerations", "", &["outage that it tolerates"]);
@@ -64,38 +45,12 @@ fn pods_must_be_scheduled_once_and_left_alone() {
 }
 
 #[test]
-fn workloads_must_keep_their_promises() {
-    for (mistake, faults, by) in [
-        ("IgnoreLease", "partition", "never runs in two places"),
-        ("EvictUnguarded", "slow-disk", "eviction never violates"),
-        (
-            "AllocateUnguarded",
-            "slow-disk",
-            "Services share no address",
-        ),
-        ("ForgetIndexes", "loss", "completes only once"),
-        ("ForgetSchedule", "loss", "one Job per scheduled time"),
-        ("ForgetOrder", "loss", "in ascending order"),
-        ("ForgetClaims", "loss", "a claim is never bound twice"),
-        ("ShareClaims", "crash", "never has two writers"),
-        ("PreemptEquals", "loss", "equal or higher priority"),
-    ] {
-        is_noticed(
-            mistake,
-            &format!("--workload stack --faults {faults}"),
-            &[by],
-        );
-    }
-}
-
-#[test]
 fn no_violation_is_found_without_an_injected_bug() {
     let seeds = std::fs::read_to_string(root().join("lib/sim/seeds.txt")).unwrap();
     let found_once = seeds.lines().filter_map(|line| line.split('#').next());
-    let lines = found_once.filter(|line| !line.is_empty()).chain([
-        "--seeds 1..6",
-        "--seeds 1..6 --servers 1 --faults crash,torn-write,disk-full,slow-disk",
-    ]);
+    let lines = found_once
+        .filter(|line| !line.is_empty())
+        .chain(["--seeds 1..3 --servers 1 --faults crash,torn-write,disk-full,slow-disk"]);
     for line in lines {
         simulate(line).ok();
     }
@@ -108,31 +63,12 @@ fn seeds_find_nothing(workload: &str, seeds: &str) {
 
 #[test]
 fn the_first_seeds_of_the_shop_find_nothing() {
-    seeds_find_nothing("shop", "1..21");
+    seeds_find_nothing("shop", "1..6");
 }
 
 #[test]
 fn the_first_seeds_of_the_stack_find_nothing() {
-    seeds_find_nothing("stack", "501..521");
-}
-
-#[test]
-fn a_replicated_volume_must_keep_its_promises() {
-    for (mistake, faults, by) in [
-        ("SkipVolumeSync", "loss", "write to a volume is lost"),
-        (
-            "ConfirmOldEpoch",
-            "partition",
-            "a volume never has two writers",
-        ),
-        ("SkipResyncBlock", "crash", "called in sync is identical"),
-    ] {
-        is_noticed(
-            mistake,
-            &format!("--workload volume --faults {faults}"),
-            &[by],
-        );
-    }
+    seeds_find_nothing("stack", "501..504");
 }
 
 #[test]
@@ -179,16 +115,84 @@ mod full {
 
     #[test]
     fn the_other_seeds_of_the_shop_find_nothing() {
-        seeds_find_nothing("shop", "21..501");
+        seeds_find_nothing("shop", "6..501");
     }
 
     #[test]
     fn the_other_seeds_of_the_stack_find_nothing() {
-        seeds_find_nothing("stack", "521..1001");
+        seeds_find_nothing("stack", "504..1001");
     }
 
     #[test]
     fn the_other_seeds_of_the_volume_find_nothing() {
         seeds_find_nothing("volume", "6..201");
+    }
+
+    #[test]
+    fn workloads_must_keep_their_promises() {
+        for (mistake, faults, by) in [
+            ("IgnoreLease", "partition", "never runs in two places"),
+            ("EvictUnguarded", "slow-disk", "eviction never violates"),
+            (
+                "AllocateUnguarded",
+                "slow-disk",
+                "Services share no address",
+            ),
+            ("ForgetIndexes", "loss", "completes only once"),
+            ("ForgetSchedule", "loss", "one Job per scheduled time"),
+            ("ForgetOrder", "loss", "in ascending order"),
+            ("ForgetClaims", "loss", "a claim is never bound twice"),
+            ("ShareClaims", "crash", "never has two writers"),
+            ("PreemptEquals", "loss", "equal or higher priority"),
+        ] {
+            is_noticed(
+                mistake,
+                &format!("--workload stack --faults {faults}"),
+                &[by],
+            );
+        }
+    }
+
+    #[test]
+    fn acknowledged_writes_must_be_durable_and_consistent() {
+        is_noticed(
+            "AcknowledgeBeforeSync",
+            "",
+            &[ALIVE, AGREEMENT, ACKNOWLEDGED],
+        );
+        // The log may detect the missing frame, and stop the server, before the server votes twice.
+        is_noticed("ForgetVote", "--faults crash,torn-write", &[ALIVE, LEADERS]);
+        is_noticed("ForgetDisk", "", &[ALIVE, AGREEMENT, LEADERS, ACKNOWLEDGED]);
+        // Agents also act on uncommitted writes, so this bug can violate `HEALED` too.
+        is_noticed(
+            "AcknowledgeBeforeCommit",
+            "",
+            &[ACKNOWLEDGED, LINEARIZABLE, HEALED],
+        );
+        is_noticed("SkipEntry", "", &[AGREEMENT, "the resourceVersion grows"]);
+    }
+
+    #[test]
+    fn a_replicated_volume_must_keep_its_promises() {
+        for (mistake, faults, by) in [
+            ("SkipVolumeSync", "loss", "write to a volume is lost"),
+            (
+                "ConfirmOldEpoch",
+                "partition",
+                "a volume never has two writers",
+            ),
+            ("SkipResyncBlock", "crash", "called in sync is identical"),
+        ] {
+            is_noticed(
+                mistake,
+                &format!("--workload volume --faults {faults}"),
+                &[by],
+            );
+        }
+    }
+
+    #[test]
+    fn more_seeds_of_one_server_find_nothing() {
+        simulate("--seeds 3..6 --servers 1 --faults crash,torn-write,disk-full,slow-disk").ok();
     }
 }

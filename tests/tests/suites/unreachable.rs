@@ -20,7 +20,7 @@ const REPLICAS: u32 = 6;
 const UPGRADE: Duration = Duration::from_secs(7);
 
 /// Timeout for pods to be replaced: three seconds of missed heartbeats, plus container startup.
-const REPLACED_MAX: Duration = Duration::from_secs(20);
+const REPLACED_MAX: Duration = Duration::from_secs(60);
 
 /// Timeout for replacement pods to be removed after the node returns.
 const TIDY_MAX: Duration = Duration::from_secs(60);

@@ -7,11 +7,24 @@ use skiff_tests::world::World;
 
 #[test]
 fn a_whole_stack_runs_on_three_hosts() {
+    all_rows_work(&["table"]);
+}
+
+fn all_rows_work(tables: &[&str]) {
     let world = World::new(Hosts::new(3), 3, &[]);
-    let mut rows = ["table", "fields", "placement", "storage"]
+    let rows = tables
+        .iter()
         .map(|name| format!("workloads/{name}.txt"))
-        .map(|table| run_table(&world.cluster, "kubectl-1.37", &table))
-        .concat();
-    rows.retain(|row| !row.ends_with("| works"));
+        .flat_map(|table| run_table(&world.cluster, "kubectl-1.37", &table));
+    let rows = Vec::from_iter(rows.filter(|row| !row.ends_with("| works")));
     assert!(rows.is_empty(), "{}", rows.join("\n"));
+}
+
+mod full {
+    use super::*;
+
+    #[test]
+    fn the_other_fields_of_workloads_placement_and_storage_work() {
+        all_rows_work(&["fields", "placement", "storage"]);
+    }
 }

@@ -260,9 +260,13 @@ fn populated(seed: u64, rng: &mut Rng) -> World {
 }
 
 #[test]
-fn plans_come_true_in_200_random_scenarios() {
-    let results = Vec::from_iter((0..200).map(compare));
-    // About one seed in a hundred beyond these can end in several ways, as docs/plan.md says. If a change to the
+fn plans_come_true_in_random_scenarios() {
+    plans_come_true(30);
+}
+
+fn plans_come_true(scenarios: u64) {
+    let results = Vec::from_iter((0..scenarios).map(compare));
+    // About one seed in a hundred beyond 200 can end in several ways, as docs/plan.md says. If a change to the
     // simulator's timing makes one fail here, first check whether it is such a scenario.
     let wrong = Vec::from_iter(results.iter().filter(|one| one.is_err()));
     assert!(wrong.is_empty(), "{wrong:#?}");
@@ -272,7 +276,7 @@ fn plans_come_true_in_200_random_scenarios() {
             .flatten()
             .filter(|(pending, _)| *pending > 0)
             .count()
-            > 20
+            > results.len() / 10
     );
     assert!(
         results
@@ -280,6 +284,15 @@ fn plans_come_true_in_200_random_scenarios() {
             .flatten()
             .filter(|(_, preempted)| *preempted > 0)
             .count()
-            > 10
+            > results.len() / 20
     );
+}
+
+mod full {
+    use super::*;
+
+    #[test]
+    fn plans_come_true_in_200_random_scenarios() {
+        plans_come_true(200);
+    }
 }

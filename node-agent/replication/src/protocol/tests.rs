@@ -199,7 +199,7 @@ fn schedules_find_nothing(seeds: std::ops::Range<u64>) {
 
 #[test]
 fn random_schedules_keep_the_invariants_and_heal() {
-    schedules_find_nothing(0..2000);
+    schedules_find_nothing(0..500);
 }
 
 #[test]
@@ -235,6 +235,6 @@ mod full {
     fn many_more_schedules_keep_the_invariants_and_heal() {
         let count = std::env::var("SKIFF_REPLICATION_SCHEDULES")
             .map_or(20_000, |count| count.parse().unwrap());
-        super::schedules_find_nothing(2000..2000 + count);
+        super::schedules_find_nothing(500..2000 + count);
     }
 }

@@ -118,55 +118,6 @@ fn inject_faults(cluster: &Cluster, minio: &Minio) -> Arc<(AtomicBool, AtomicUsi
     state
 }
 
-#[test]
-fn faults_between_a_volume_and_its_repository_leave_nothing_behind() {
-    // Before the hosts, so that their mount namespaces have it.
-    let disk = Disk::new(800);
-    let (minio, (mut world, dir)) = (Minio::start(), one_volume());
-    let server = world.cluster.process(0).pid();
-    let cluster = &world.cluster;
-    write_random(&dir.join("rows"), 2 << 20);
-    schedule(cluster, &minio);
-    let state = inject_faults(cluster, &minio);
-    let interrupt = |uploads, action: &dyn Fn()| {
-        let said = std::thread::scope(|scope| {
-            let now = scope.spawn(|| cluster.skiff("backup now"));
-            wait::until("a pack is being retried", PODS_MAX, || {
-                (state.1.load(SeqCst) == uploads)
-                    .then_some(())
-                    .ok_or_else(String::new)
-            });
-            action();
-            now.join().unwrap()
-        });
-        wait::until("the worker and its lock are gone", PODS_MAX, || {
-            let locks = minio.request("/plain?prefix=shop%2Flocks", &[]);
-            (worker_of(server).is_none() && !locks.contains("<Key>"))
-                .then_some(())
-                .ok_or(locks)
-        });
-        assert_ne!(said.code, 0, "{said:?}");
-        said.out + &said.err
-    };
-    interrupt(1, &|| {
-        drop(cluster.skiff("backup schedule main --remove").ok())
-    });
-    cluster
-        .skiff(&format!(
-            "backup schedule main --to {REPOSITORY} --max-pause 2m --suspend"
-        ))
-        .ok();
-    let said = interrupt(2, &|| {
-        kill_process(worker_of(server).unwrap(), Signal::KILL).unwrap();
-        state.0.store(false, SeqCst);
-    });
-    assert!(said.contains("the backup worker failed"), "{said}");
-    cluster.skiff("backup now").ok();
-    check_bucket(cluster, &minio);
-    assert_restores(cluster, &dir, "from-bucket");
-    a_full_disk_fails_only_the_new_backup(cluster, &dir, &disk);
-}
-
 fn a_full_disk_fails_only_the_new_backup(cluster: &Cluster, dir: &Path, disk: &Disk) {
     symlink(disk.path(), cluster.temp_dir().join("n0/repositories")).expect("link the disk");
     cluster.skiff("backup schedule main --to node/n0").ok();
@@ -353,5 +304,54 @@ mod full {
                 .expect("run restic")
                 .success()
         );
+    }
+
+    #[test]
+    fn faults_between_a_volume_and_its_repository_leave_nothing_behind() {
+        // Before the hosts, so that their mount namespaces have it.
+        let disk = Disk::new(800);
+        let (minio, (mut world, dir)) = (Minio::start(), one_volume());
+        let server = world.cluster.process(0).pid();
+        let cluster = &world.cluster;
+        write_random(&dir.join("rows"), 2 << 20);
+        schedule(cluster, &minio);
+        let state = inject_faults(cluster, &minio);
+        let interrupt = |uploads, action: &dyn Fn()| {
+            let said = std::thread::scope(|scope| {
+                let now = scope.spawn(|| cluster.skiff("backup now"));
+                wait::until("a pack is being retried", PODS_MAX, || {
+                    (state.1.load(SeqCst) == uploads)
+                        .then_some(())
+                        .ok_or_else(String::new)
+                });
+                action();
+                now.join().unwrap()
+            });
+            wait::until("the worker and its lock are gone", PODS_MAX, || {
+                let locks = minio.request("/plain?prefix=shop%2Flocks", &[]);
+                (worker_of(server).is_none() && !locks.contains("<Key>"))
+                    .then_some(())
+                    .ok_or(locks)
+            });
+            assert_ne!(said.code, 0, "{said:?}");
+            said.out + &said.err
+        };
+        interrupt(1, &|| {
+            drop(cluster.skiff("backup schedule main --remove").ok())
+        });
+        cluster
+            .skiff(&format!(
+                "backup schedule main --to {REPOSITORY} --max-pause 2m --suspend"
+            ))
+            .ok();
+        let said = interrupt(2, &|| {
+            kill_process(worker_of(server).unwrap(), Signal::KILL).unwrap();
+            state.0.store(false, SeqCst);
+        });
+        assert!(said.contains("the backup worker failed"), "{said}");
+        cluster.skiff("backup now").ok();
+        check_bucket(cluster, &minio);
+        assert_restores(cluster, &dir, "from-bucket");
+        a_full_disk_fails_only_the_new_backup(cluster, &dir, &disk);
     }
 }
