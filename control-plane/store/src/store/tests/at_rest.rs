@@ -31,9 +31,11 @@ fn traces() -> Vec<Vec<u8>> {
 }
 
 fn files(dir: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(dir)
-        .unwrap()
-        .map(|entry| entry.unwrap().path());
+    let entries = match fs::read_dir(dir) {
+        // A running store may have just deleted this checkpoint.
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Vec::new(),
+        entries => entries.unwrap().map(|entry| entry.unwrap().path()),
+    };
     entries
         .flat_map(|path| {
             if path.is_dir() {
