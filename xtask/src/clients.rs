@@ -110,7 +110,14 @@ pub(crate) fn install(name: &str, script: &str) -> Done {
     }
     shell::say(&format!("installing {}", dir.display()));
     let script = format!(r#"rm -rf "$0"; mkdir -p "$0"; cd "$0"; {script}"#);
-    shell::read(command("sh", ["-ec", &script]).arg(&dir))
-        .map_err(|why| Failure::Missing(format!("{name} could not be installed: {why}")))?;
+    shell::read(command("sh", ["-ec", &script]).arg(&dir)).map_err(|failure| {
+        // The command line is the whole script, which would hide the cause.
+        let why = if let Failure::Exit { said, .. } = failure {
+            said
+        } else {
+            failure.to_string()
+        };
+        Failure::Missing(format!("{name} could not be installed: {why}"))
+    })?;
     fs::write(&stamp, recipe).map_err(Failure::file(&stamp))
 }
