@@ -27,13 +27,21 @@ const WARNED: [(&str, &str); 4] = [
     ("name ", "does not resolve"),
 ];
 
+/// The projects that Docker Compose 2 refuses or reads differently. Debian has that version, and Skiff follows version 5.
+const NEWER_THAN_COMPOSE_2: [&str; 3] = ["commands", "include-with-override", "scalars"];
+
 #[test]
 fn projects_mean_the_same_as_in_docker_compose() {
     let cluster = Cluster::server();
     let given = std::env::var_os("SKIFF_COMPOSE_PROJECTS").map(PathBuf::from);
-    let projects = given
+    let mut projects = given
         .as_deref()
         .map_or_else(|| unpack(cluster.temp_dir()), find);
+    let mut compose = Command::new(installed("docker-compose/bin/docker-compose"));
+    let version = run(compose.args(["version", "--short"])).ok();
+    if version.starts_with("2.") {
+        projects.retain(|dir| !NEWER_THAN_COMPOSE_2.iter().any(|name| dir.ends_with(name)));
+    }
     let (mut problems, mut compared, mut services) = (Vec::new(), 0, 0);
     for dir in &projects {
         let theirs = invoke(
