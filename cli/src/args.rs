@@ -324,17 +324,7 @@ pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
     if let Ok(seconds) = text.parse() {
         return Ok(Duration::from_secs(seconds));
     }
-    // Go has no unit for days, so convert each number of days to hours.
-    let in_hours = text.split_inclusive(char::is_alphabetic).map(|part| {
-        let days = part
-            .strip_suffix('d')
-            .and_then(|days| days.parse::<u32>().ok());
-        days.map_or_else(
-            || part.to_owned(),
-            |days| format!("{}h", u64::from(days) * 24),
-        )
-    });
-    skiff_api::duration::parse_go(&in_hours.collect::<String>()).ok_or_else(wrong)
+    skiff_api::duration::parse_with_days(text).ok_or_else(wrong)
 }
 
 #[cfg(test)]

@@ -61,6 +61,10 @@ pub(crate) async fn run(connection: &Connection, command: VolumeCommand) -> Resu
                 .convert(node.as_deref())
                 .await
         }
+        VolumeCommand::Scrub { claim, keep } => {
+            let claim = Claim::read(cluster, &claim).await?;
+            claim.scrub(keep.as_deref()).await
+        }
         VolumeCommand::Promote { claim, node, yes } => {
             Claim::read(cluster, &claim)
                 .await?

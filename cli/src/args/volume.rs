@@ -63,6 +63,14 @@ pub(crate) enum VolumeCommand {
         #[arg(long)]
         node: Option<String>,
     },
+    /// Read all copies of a replicated claim, and repair damaged data from a copy that is proven right
+    Scrub {
+        /// Name of the PersistentVolumeClaim
+        claim: String,
+        /// Where no copy is proven right, accept this node's data and overwrite the others
+        #[arg(long, value_name = "NODE")]
+        keep: Option<String>,
+    },
     /// Serve a replicated claim from a stale copy, and lose the writes that it lacks
     Promote {
         /// Name of the PersistentVolumeClaim

@@ -8,7 +8,7 @@ use axum::body::to_bytes;
 use bytes::Bytes;
 use futures_util::stream;
 use skiff_api::Kind;
-use skiff_api::volume::replication::{Assignment, Report};
+use skiff_api::volume::replication::{Instruction, Report};
 use skiff_engine::controllers::storage::replication::{self, Observations, Plan};
 use skiff_engine::controllers::storage::tasks::DataLocation;
 use skiff_engine::{Outcome, State, policy::replicated};
@@ -44,7 +44,7 @@ enum Answer {
 
 /// The task that polls one node.
 struct Poller {
-    assignments: watch::Sender<Vec<Assignment>>,
+    assignments: watch::Sender<Vec<Instruction>>,
     answered: Option<Instant>,
     free_bytes: Option<u64>,
     task: AbortOnDropHandle<()>,
@@ -169,7 +169,7 @@ impl Session {
         replication::reconcile(state, &self.seen, &mut stamper())
     }
 
-    fn deliver(&mut self, all: BTreeMap<String, Vec<Assignment>>) {
+    fn deliver(&mut self, all: BTreeMap<String, Vec<Instruction>>) {
         // A poller ends only if it panics, and is then replaced.
         self.pollers
             .retain(|node, poller| all.contains_key(node) && !poller.task.is_finished());
@@ -207,7 +207,7 @@ impl Session {
 async fn poll(
     nodes: &Nodes,
     node: &str,
-    mut assignments: watch::Receiver<Vec<Assignment>>,
+    mut assignments: watch::Receiver<Vec<Instruction>>,
     answers: &mpsc::Sender<(String, Answer)>,
 ) {
     loop {
@@ -232,7 +232,7 @@ async fn poll(
 async fn exchange(
     nodes: &Nodes,
     node: &str,
-    assignments: &[Assignment],
+    assignments: &[Instruction],
 ) -> Option<BTreeMap<String, Report>> {
     let body = stream::iter([Ok(Bytes::from(serde_json::to_vec(assignments).ok()?))]);
     let response = nodes.post(node, "/replication", body).await.ok()?;

@@ -17,6 +17,21 @@ pub fn parse(text: &str) -> Result<Duration, String> {
         .ok_or_else(|| "must be a duration like 500ms, 30s, 5m or 1h30m, at most 24h".to_owned())
 }
 
+/// Like [`parse_go`], with `d` for days, as in `7d` or `1d12h`.
+#[must_use]
+pub fn parse_with_days(text: &str) -> Option<Duration> {
+    let in_hours = text.split_inclusive(char::is_alphabetic).map(|part| {
+        let days = part
+            .strip_suffix('d')
+            .and_then(|days| days.parse::<u32>().ok());
+        days.map_or_else(
+            || part.to_owned(),
+            |days| format!("{}h", u64::from(days) * 24),
+        )
+    });
+    parse_go(&in_hours.collect::<String>())
+}
+
 /// Parses the syntax of Go's `time.ParseDuration`, such as `1h30m` or `1.5s`. A negative duration counts as zero.
 #[must_use]
 pub fn parse_go(text: &str) -> Option<Duration> {

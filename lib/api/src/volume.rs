@@ -4,6 +4,7 @@ pub mod health;
 pub mod inventory;
 pub mod replicated;
 pub mod replication;
+pub mod scrub;
 pub mod trailer;
 
 use std::time::Duration;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use raft::eraftpb;
 use serde_json::Value;
 use skiff_api::fence::Grant;
-use skiff_api::volume::replication::{Assignment, Report};
+use skiff_api::volume::replication::{Instruction, Report};
 use skiff_api::{Key, Kind, Object, Revision};
 use skiff_engine::Change;
 use skiff_store::snapshot::StateAt;
@@ -71,7 +71,7 @@ pub enum Message {
 #[derive(Clone, Debug)]
 pub enum Replication {
     /// The leader's poll.
-    Assign(Vec<Assignment>),
+    Assign(Vec<Instruction>),
     /// The agent's answer, by image.
     Reports(BTreeMap<String, Report>),
     /// Deletes the node's image.

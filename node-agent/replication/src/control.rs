@@ -8,6 +8,7 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 use skiff_api::volume::replication::{Assignment, Report};
+use skiff_api::volume::scrub::ScrubRequest;
 use tokio::io::{AsyncWrite, AsyncWriteExt as _};
 
 /// The socket for [`Desired`] and [`Status`].
@@ -29,6 +30,8 @@ pub(crate) struct Desired {
     pub(crate) build: String,
     /// `None` keeps the stored one.
     pub(crate) assignment: Option<Assignment>,
+    /// The scrub that belongs to the assignment.
+    pub(crate) scrub: Option<ScrubRequest>,
     /// `None` leaves the volume as it is.
     pub(crate) open: Option<bool>,
     /// The id of the snapshot to hold.

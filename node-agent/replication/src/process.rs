@@ -5,6 +5,7 @@ mod fuse;
 mod image;
 mod link;
 mod probe;
+mod read;
 mod record;
 mod snapshot;
 mod tls;
@@ -22,7 +23,7 @@ use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::time::{Instant, sleep};
 
-use self::image::Image;
+use self::image::{Files, Image};
 use self::record::{Record, RecordFile};
 use self::volume::Volume;
 use crate::control::{
@@ -114,7 +115,7 @@ struct Process {
 
 struct LocalCopy {
     volume: Volume,
-    image: Arc<File>,
+    files: Arc<Files>,
     record: Record,
     record_file: Arc<RecordFile>,
     /// Created on first use, since a secondary rarely needs it.
@@ -176,10 +177,11 @@ impl Process {
 
 impl LocalCopy {
     fn start(dir: &Path, desired: &Desired) -> io::Result<Self> {
-        let image = Image::open(&dir.join("image"))?;
+        let data = image::open_synced(&dir.join("image"))?;
+        let size_bytes = data.metadata()?.len();
         let (record_file, stored) = RecordFile::open(&dir.join("record"))?;
-        let record = match stored {
-            Some(record) if record.describes(&desired.node, image.size_bytes()) => record,
+        let mut record = match stored {
+            Some(record) if record.describes(&desired.node, size_bytes) => record,
             // The image is new, was deleted or truncated, or has lost its record. With a new id it is not in sync.
             stored => {
                 let assignment = stored
@@ -190,14 +192,17 @@ impl LocalCopy {
                 Record {
                     image: ImageId(rand::random()),
                     assignment,
+                    has_map: false,
                 }
             }
         };
+        let image = Image::new(data, dir, record.has_map)?;
+        record.has_map = image.has_map();
         // Also a record that was read may be only in the page cache.
         record_file.save(&record)?;
         let mut directories = dir.ancestors().take(3).filter(|dir| dir.exists());
         directories.try_for_each(|dir| File::open(dir)?.sync_all())?;
-        let file = Arc::clone(&image.file);
+        let files = Arc::clone(&image.files);
         let (run, placement) = (RunId(rand::random()), record.assignment.placement.clone());
         let replica = Replica::new(
             &desired.node,
@@ -213,7 +218,7 @@ impl LocalCopy {
         tokio::spawn(probe::watch(dir.join("record"), volume.clone()));
         Ok(Self {
             volume,
-            image: file,
+            files,
             record,
             record_file: Arc::new(record_file),
             mount: None,
@@ -244,6 +249,9 @@ impl LocalCopy {
             }
             core.credentials.update(&desired.key, assignment);
             core.replica.assign(assignment.placement.clone());
+            if desired.assignment.is_some() {
+                core.replica.scrub(desired.scrub.as_ref());
+            }
             if let Some(wants_open) = desired.open {
                 core.replica.want_open(wants_open && self.mount.is_some());
             }
@@ -269,8 +277,8 @@ impl LocalCopy {
             tracing::info!(volume = assignment.name, placement = ?new, "the placement has changed");
             let file = Arc::clone(&self.record_file);
             let record = Record {
-                image: self.record.image,
                 assignment: assignment.clone(),
+                ..self.record
             };
             self.record = blocking(move || file.save(&record).map(|()| record)).await?;
         }
@@ -283,9 +291,11 @@ impl LocalCopy {
         for wanted in [assignment.placement.size_bytes, assignment.reserve_bytes] {
             let reserved = self.volume.with(|core| core.replica.disk().size_bytes);
             if wanted > reserved {
-                let file = Arc::clone(&self.image);
+                let files = Arc::clone(&self.files);
                 let synced = blocking(move || {
-                    image::reserve(&file, reserved, wanted).map(|()| file.sync_all())
+                    files
+                        .reserve(reserved, wanted)
+                        .map(|()| files.data.sync_all())
                 })
                 .await?;
                 self.volume.with(|core| match synced {

@@ -14,7 +14,7 @@ use std::time::Duration;
 use std::{fmt, fs, io};
 
 use skiff_api::volume::is_directory_name;
-use skiff_api::volume::replication::{Assignment, Report};
+use skiff_api::volume::replication::{Instruction, Report};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -113,10 +113,12 @@ impl Supervisor {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn supervise(&self, name: &str, assignment: Option<Assignment>) {
+    fn supervise(&self, name: &str, instruction: Option<Instruction>) {
         if !is_directory_name(name) {
             return;
         }
+        let scrub = instruction.as_ref().and_then(|one| one.scrub.clone());
+        let assignment = instruction.map(|one| one.assignment);
         let mut state = self.state();
         if state.listener.is_empty() {
             let problem = state.listen_problem.clone();
@@ -146,16 +148,19 @@ impl Supervisor {
             }
         });
         entry.desired.send_if_modified(|desired| {
-            std::mem::replace(&mut desired.assignment, assignment) != desired.assignment
+            let is_changed = desired.assignment != assignment || desired.scrub != scrub;
+            desired.assignment = assignment;
+            desired.scrub = scrub;
+            is_changed
         });
     }
 
     /// Serves the leader's long poll: passes on the assignments, and returns a report for each copy as soon as one has
     /// changed, or after a second. Cancel-safe.
-    pub async fn exchange(&self, assignments: Vec<Assignment>) -> BTreeMap<String, Report> {
+    pub async fn exchange(&self, instructions: Vec<Instruction>) -> BTreeMap<String, Report> {
         let mut changes = self.changes();
-        for assignment in assignments {
-            self.supervise(&assignment.name.clone(), Some(assignment));
+        for instruction in instructions {
+            self.supervise(&instruction.assignment.name.clone(), Some(instruction));
         }
         let is_reported = || {
             let state = self.state();

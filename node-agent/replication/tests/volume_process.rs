@@ -79,7 +79,7 @@ impl Node {
                     reserve_bytes: 2 * SIZE,
                     peers,
                 };
-                let reports = polled.exchange(vec![assignment]).await;
+                let reports = polled.exchange(vec![assignment.into()]).await;
                 REPORTED.notify_one();
                 raft.send_if_modified(|now| {
                     now.after_report(name, &reports["v"])
@@ -205,6 +205,7 @@ fn a_volume_survives_the_loss_of_either_copy() {
         assert_eq!(first_byte(&File::open(&snapshot.file).unwrap()), 1);
         drop(snapshot);
 
+        damage_both(&a, &b, &file).await;
         let file = upgrade(&mut a, &mut b, &raft, file).await;
         lose_the_secondary(&a, &b, &raft, &file).await;
 
@@ -229,6 +230,45 @@ fn a_volume_survives_the_loss_of_either_copy() {
         })
         .await;
     });
+}
+
+/// A read repairs its copy, a partial write hides no damage, and data that no copy has is an error.
+async fn damage_both(a: &Node, b: &Node, file: &File) {
+    const AT: u64 = 5 << 20;
+    let damage = |node: &Node| {
+        let image = File::options()
+            .write(true)
+            .open(node.path("image"))
+            .unwrap();
+        image.write_all_at(b"damage", AT + 2000).unwrap();
+    };
+    let read = |file: &File| {
+        let mut page = vec![0; 4096];
+        tokio::task::block_in_place(|| file.read_exact_at(&mut page, AT)).map(|()| page)
+    };
+    damage(a);
+    assert_eq!(read(file).unwrap(), [1; 4096]);
+    damage(a);
+    file.write_all_at(&[9; 512], AT).unwrap();
+    let expected = [[9; 512].as_slice(), &[1; 3584]].concat();
+    assert_eq!(read(file).unwrap(), expected);
+    file.sync_data().unwrap();
+
+    damage(b);
+    let snapshot = b.supervisor().snapshot("v").await.unwrap();
+    assert_eq!(
+        read(&File::open(&snapshot.file).unwrap()).unwrap(),
+        expected
+    );
+    drop(snapshot);
+
+    damage(a);
+    damage(b);
+    read(file).unwrap_err();
+    let damaged_bytes = || a.report().scrub.map(|scrub| scrub.damaged_bytes);
+    until("the damage is reported", || damaged_bytes() == Some(4096)).await;
+    file.write_all_at(&expected, AT).unwrap();
+    until("a write has ended it", || damaged_bytes() == Some(0)).await;
 }
 
 async fn lose_the_secondary(a: &Node, b: &Node, raft: &watch::Sender<Placement>, file: &File) {

@@ -1,5 +1,6 @@
 //! Takes one claim on three hosts through the commands for replicated volumes, and checks its data after each.
 
+mod damage;
 mod full;
 
 use serde_json::json;
@@ -8,12 +9,13 @@ use skiff_tests::storage_hosts::{Copies, HOSTS, RECOVERY_MAX, StorageHosts};
 use skiff_tests::{given, wait};
 
 #[test]
-fn a_claim_is_converted_moved_expanded_rebuilt_promoted_and_trashed() {
+fn a_claim_is_converted_repaired_moved_expanded_rebuilt_promoted_and_trashed() {
     let mut site = Site(StorageHosts::start(None));
     site.apply("64Mi", 1);
     site.append("a", "a");
-    let converted = site.convert();
-    let moved = site.move_the_secondary(&converted);
+    site.convert();
+    site.repair_damage();
+    let moved = site.move_the_secondary(&site.0.wait_until_in_sync("data"));
     site.rebuild(&moved);
     site.promote_a_stale_copy();
     site.restore_and_expand();
@@ -91,7 +93,7 @@ impl Site {
         skiff_tests::cluster::copies::signal(&self.0.data_dir(host), rustix::process::Signal::KILL);
     }
 
-    fn convert(&self) -> Copies {
+    fn convert(&self) {
         self.refuses("volume convert data", "pod db-0 uses the claim");
         self.apply("64Mi", 0);
         assert!(
@@ -101,7 +103,7 @@ impl Site {
         self.refuses("volume convert data", "already replicated");
         self.apply("64Mi", 1);
         self.append("b", "ab");
-        self.0.wait_until_in_sync("data")
+        self.0.wait_until_in_sync("data");
     }
 
     fn move_the_secondary(&self, before: &Copies) -> Copies {

@@ -1,11 +1,11 @@
-//! `skiff volume convert`, `promote`, and `move` for replicated claims. The leader builds the copies, so that continues
-//! if a command is interrupted.
+//! `skiff volume convert`, `promote`, `scrub`, and `move` for replicated claims. The cluster does the work, so that
+//! continues if a command is interrupted.
 
 use std::time::Duration;
 
 use serde_json::{Value, json};
 use skiff_api::volume::replicated::{CopyState, Health, Operation, Record};
-use skiff_api::{protocol, volume};
+use skiff_api::{protocol, quantity, volume};
 use tokio::time::{Instant, sleep};
 
 use super::{Claim, volume_key};
@@ -13,7 +13,7 @@ use crate::output::error::CliError;
 use crate::output::print;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// A command stops waiting after this long without a running rebuild.
+/// A command stops waiting after this long without a running rebuild or scrub.
 const STALL_MAX: Duration = Duration::from_secs(90);
 
 /// The nodes that hold a volume of either class, the primary first.
@@ -24,6 +24,20 @@ pub(super) fn nodes(volume: &Value) -> Option<String> {
 
 fn node_name(argument: &str) -> String {
     argument.strip_prefix("node/").unwrap_or(argument).into()
+}
+
+fn size(bytes: u64) -> String {
+    quantity::format_bytes(bytes.try_into().unwrap_or(i64::MAX))
+}
+
+/// What a rebuild is doing, if one is running.
+fn rebuild_progress(record: &Record) -> Option<String> {
+    Some(format!("Building the copy: {}%", record.percent()?))
+}
+
+fn scrub_progress(record: &Record) -> Option<String> {
+    let can_run = record.health != Health::Unavailable && record.unchecked().next().is_none();
+    can_run.then(|| format!("Checking the copies: {}%", record.scrub.percent))
 }
 
 impl Claim<'_> {
@@ -83,6 +97,29 @@ impl Claim<'_> {
         print::line(&format!("{} is served from node {node}", self.key.name))
     }
 
+    pub(super) async fn scrub(&self, keep: Option<&str>) -> Result<(), CliError> {
+        let keep = keep.map(node_name);
+        self.operate(Operation::Scrub { keep }).await?;
+        let is_done = |record: &Record| record.scrub.request.is_none();
+        let record = self.follow(is_done, scrub_progress).await?;
+        for (node, bytes) in &record.scrub.repaired_bytes {
+            print::line(&format!("Repaired {} on {node}", size(*bytes)))?;
+        }
+        if let Some(problem) = &record.problem {
+            print::warning(problem);
+        }
+        let name = &self.key.name;
+        if record.scrub.damaged_bytes > 0 {
+            return Err(CliError::Failed(format!(
+                "no copy can repair {} of {name}; `skiff why pvc/{name} -n {}` shows what to do",
+                size(record.scrub.damaged_bytes),
+                self.key.namespace
+            )));
+        }
+        let nodes = Vec::from_iter(record.healthy()).join(" and ");
+        print::line(&format!("{name} is intact on {nodes}"))
+    }
+
     async fn operate(&self, operation: Operation) -> Result<String, CliError> {
         self.post(protocol::VOLUME_REPLICATION, json!(operation))
             .await
@@ -93,18 +130,26 @@ impl Claim<'_> {
             .ok_or_else(|| CliError::Failed(format!("claim {} is not replicated", self.key.name)))
     }
 
-    /// Shows the volume's progress until `is_done`.
     async fn wait(&self, is_done: impl Fn(&Record) -> bool) -> Result<Record, CliError> {
+        self.follow(is_done, rebuild_progress).await
+    }
+
+    /// Shows the volume's `progress` until `is_done`.
+    async fn follow(
+        &self,
+        is_done: impl Fn(&Record) -> bool,
+        progress: fn(&Record) -> Option<String>,
+    ) -> Result<Record, CliError> {
         let (key, mut shown, mut active) = (volume_key(self.volume_name()?), None, Instant::now());
         loop {
             let record = self.record(&self.client.get(&key).await?)?;
             if is_done(&record) {
                 return Ok(record);
             }
-            if let Some(percent) = record.percent() {
+            if let Some(line) = progress(&record) {
                 active = Instant::now();
-                if shown.replace(percent) != Some(percent) {
-                    print::note(&format!("Building the copy: {percent}%"));
+                if shown.as_ref() != Some(&line) {
+                    print::note(shown.insert(line));
                 }
             } else if active.elapsed() > STALL_MAX {
                 return Err(self.failure("there is no progress, but the cluster keeps trying"));

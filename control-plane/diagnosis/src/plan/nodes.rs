@@ -109,6 +109,7 @@ impl Simulation<'_> {
                 report.image = record.placement.in_sync_image(node).or(Some(ImageId(0)));
                 report.run = record.placement.writer.or(Some(RunId(0)));
                 report.proposal = built.map(|peer| Proposal::MarkInSync(peer.into(), ImageId(0)));
+                report.has_checksums = record.unchecked().all(|other| other != node);
                 report.reserved_bytes = record.placement.size_bytes;
                 if let Some((node, image)) = seen.nodes.get_mut(node).zip(replicated::image(&value))
                 {

@@ -133,7 +133,12 @@ impl Classifier<'_> {
         }
         self.checked(format!("It is running and ready on {node}."));
         let mut found = pod.claims();
-        found.retain(|one| matches!(one.cause, Cause::VolumeFull | Cause::VolumeUnavailable));
+        found.retain(|one| {
+            matches!(
+                one.cause,
+                Cause::VolumeFull | Cause::VolumeUnavailable | Cause::VolumeDamaged
+            )
+        });
         found.extend(pod.impaired_containers());
         found
     }
@@ -211,11 +216,12 @@ impl Pod<'_> {
 
     /// The problems of its claims that keep a pod from starting.
     fn blocking_claims(&self) -> Vec<Problem> {
-        const HARMLESS: [Cause; 6] = [
+        const HARMLESS: [Cause; 7] = [
             Cause::DataAmbiguous,
             Cause::VolumeFull,
             Cause::VolumeDegraded,
             Cause::VolumeRebuilding,
+            Cause::VolumeUnchecked,
             Cause::BackupFailed,
             Cause::BackupOverdue,
         ];

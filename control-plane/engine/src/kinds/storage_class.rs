@@ -44,6 +44,7 @@ fn default(class: &mut Value) {
 
 fn validate(class: &At<'_, '_>, errors: &mut Errors) {
     super::volume::validate_annotations(class, errors);
+    crate::policy::replicated::validate_settings(class, errors);
     errors.check_required(&class.field("provisioner"), |name| {
         names::qualified(&name.to_ascii_lowercase())
     });

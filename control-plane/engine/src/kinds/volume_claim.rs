@@ -65,6 +65,7 @@ pub(super) fn validate(claim: &At<'_, '_>, errors: &mut Errors) {
     if let (true, Err(why)) = (delay.exists(), duration::parse(delay.text())) {
         errors.invalid(&delay, &why);
     }
+    replicated::validate_settings(claim, errors);
     pod::selector_problems(&spec.field("selector"), errors);
     for source in [spec.field("dataSource"), spec.field("dataSourceRef")] {
         errors.forbidden_if_set(

@@ -9,11 +9,14 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use skiff_api::json::{annotation, texts};
-use skiff_api::volume::replicated::{self, DRIVER, PORT_ANNOTATION, RECORD, Record};
+use skiff_api::volume::replicated::{
+    self, DEFAULT_COPIES, DRIVER, PORT_ANNOTATION, RECORD, Record,
+};
 use skiff_api::volume::replication::Placement;
 use skiff_api::{Key, Kind, Object, Phase, duration, volume};
 
 use crate::object::edit::{child, entry};
+use crate::object::field::{At, Errors};
 use crate::object::references::mentions;
 use crate::policy::volume::{LOCAL, bound_volume, claims_of, class_of};
 use crate::{Draft, Stamper, State, Write};
@@ -28,6 +31,12 @@ pub const CONVERTED: &str = "skiff.io/replicated";
 pub(crate) const REBUILD_AFTER: &str = "skiff.io/rebuild-after";
 /// How long a copy may be away before another node gets one. A reboot takes less, and needs only a resync.
 const REBUILD_DELAY: Duration = Duration::from_secs(300);
+/// Annotation of a claim or its class: the number of copies.
+const COPIES: &str = "skiff.io/copies";
+/// Annotation of a claim or its class that overrides [`SCRUB_INTERVAL`]. `0` turns periodic scrubs off.
+const SCRUB_EVERY: &str = "skiff.io/scrub-every";
+/// The time between two periodic scrubs.
+const SCRUB_INTERVAL: Duration = Duration::from_secs(7 * 24 * 3600);
 /// The smallest image, which leaves room beside the file system's journal.
 const BYTES_MIN: u64 = 64 << 20;
 /// What a node without the replication port lacks.
@@ -71,6 +80,46 @@ pub(crate) fn image_bytes(claim: &Value) -> u64 {
 
 pub(crate) fn rebuild_delay(claim: &Value) -> Duration {
     duration::parse(annotation(claim, REBUILD_AFTER)).unwrap_or(REBUILD_DELAY)
+}
+
+fn parse_copies(text: &str) -> Option<usize> {
+    text.parse().ok().filter(|count| (2..=3).contains(count))
+}
+
+fn parse_interval(text: &str) -> Option<Duration> {
+    duration::parse_with_days(text).filter(|_| !text.starts_with('-'))
+}
+
+/// The value of an annotation of the claim, or else of its class.
+fn setting<T>(state: &State, claim: &Value, name: &str, parse: fn(&str) -> Option<T>) -> Option<T> {
+    parse(annotation(claim, name)).or_else(|| parse(annotation(&class_of(state, claim)?, name)))
+}
+
+pub(crate) fn wanted_copies(state: &State, claim: &Value) -> usize {
+    setting(state, claim, COPIES, parse_copies).unwrap_or(DEFAULT_COPIES)
+}
+
+/// `None` if periodic scrubs are turned off.
+pub(crate) fn scrub_interval(state: &State, claim: &Value) -> Option<Duration> {
+    let interval = setting(state, claim, SCRUB_EVERY, parse_interval).unwrap_or(SCRUB_INTERVAL);
+    Some(interval).filter(|interval| !interval.is_zero())
+}
+
+/// Checks the annotations that both claims and classes may have.
+pub(crate) fn validate_settings(object: &At<'_, '_>, errors: &mut Errors) {
+    let metadata = object.field("metadata");
+    let annotations = metadata.field("annotations");
+    let copies = annotations.key(COPIES);
+    if copies.exists() && parse_copies(copies.text()).is_none() {
+        errors.invalid(&copies, "must be 2 or 3");
+    }
+    let interval = annotations.key(SCRUB_EVERY);
+    if interval.exists() && parse_interval(interval.text()).is_none() {
+        errors.invalid(
+            &interval,
+            "must be a duration like 12h or 7d, or 0 for no periodic scrubs",
+        );
+    }
 }
 
 /// A node's replication port, if it can hold copies.

@@ -130,6 +130,13 @@ fn replication(page: &mut Page, state: &State) {
             &labels,
             record.healthy().count(),
         );
+        let help = "The data of which no copy is proven right.";
+        page.add(
+            "skiff_volume_damaged_bytes",
+            help,
+            &labels,
+            record.scrub.damaged_bytes,
+        );
         if let Some(percent) = record
             .percent()
             .and_then(|percent| u8::try_from(percent).ok())

@@ -44,10 +44,14 @@ pub enum Cause {
     ImageRecordDamaged,
     /// No copy of a replicated volume can serve it.
     VolumeUnavailable,
-    /// A replicated volume has only one usable copy.
+    /// A replicated volume has too few usable copies.
     VolumeDegraded,
-    /// A second copy of a replicated volume is being built.
+    /// A missing copy of a replicated volume is being built.
     VolumeRebuilding,
+    /// No copy of some data of a replicated volume is proven right.
+    VolumeDamaged,
+    /// A copy of a replicated volume keeps no checksums.
+    VolumeUnchecked,
     /// A volume holds nearly as much as its capacity, or more.
     VolumeFilling,
     /// The kernel has made a volume's file system read-only.
@@ -302,6 +306,8 @@ impl Cause {
             Self::VolumeUnavailable => "Volume unavailable",
             Self::VolumeDegraded => "Volume degraded",
             Self::VolumeRebuilding => "Volume rebuilding",
+            Self::VolumeDamaged => "Volume damaged",
+            Self::VolumeUnchecked => "Volume without checksums",
             Self::VolumeFilling => "Volume filling up",
             Self::VolumeReadOnly => "Volume read-only",
             Self::DataAmbiguous => "Two versions of the data",

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::replication::{ImageId, Placement};
+use super::scrub::ScrubStatus;
 use crate::json::{annotation, text};
 
 /// The provisioner and CSI driver name of replicated volumes.
@@ -15,6 +16,8 @@ pub const DRIVER: &str = "replicated.skiff.io";
 pub const RECORD: &str = "skiff.io/replication";
 /// Node annotation: the replication port. Only nodes that can hold copies have it.
 pub const PORT_ANNOTATION: &str = "skiff.io/replication-port";
+/// The number of copies of a volume, unless its claim or class asks for another.
+pub const DEFAULT_COPIES: usize = 2;
 
 /// The name of a replicated volume's image on its nodes; `None` for other volumes.
 #[must_use]
@@ -49,19 +52,29 @@ pub struct Record {
     /// The node whose copy an administrator has asked to promote. The leader's next pass does that or drops the request.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub promoting: Option<String>,
+    /// The number of working copies that the volume should have.
+    #[serde(default = "default_copies")]
+    pub wanted_copies: usize,
+    /// The checks of its data.
+    #[serde(default)]
+    pub scrub: ScrubStatus,
     /// When the leader last wrote the record, in milliseconds since the Unix epoch.
     pub updated_millis: i64,
+}
+
+const fn default_copies() -> usize {
+    DEFAULT_COPIES
 }
 
 /// How well a volume is protected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Health {
-    /// Two copies hold every acknowledged write.
+    /// The wanted number of copies hold every acknowledged write.
     InSync,
-    /// A second copy is being created or brought up to date.
+    /// A missing copy is being created or brought up to date.
     Rebuilding,
-    /// Only one copy is usable.
+    /// Fewer copies are usable than the volume should have.
     Degraded,
     /// The primary cannot serve the volume.
     Unavailable,
@@ -88,6 +101,9 @@ pub struct CopyStatus {
     /// A resync has begun to overwrite the stale copy, so it may mix old and new blocks.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_partial: bool,
+    /// Its volume process keeps no checksums, so damage is not noticed.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_unchecked: bool,
     /// The cause of `state`, as a node reported it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
@@ -137,6 +153,11 @@ pub enum Operation {
         /// The version of the placement for which the administrator has accepted the loss.
         version: u64,
     },
+    /// Reads all copies, and repairs damage.
+    Scrub {
+        /// The node whose data is accepted wherever no copy is proven right.
+        keep: Option<String>,
+    },
 }
 
 impl Record {
@@ -152,6 +173,8 @@ impl Record {
             moving_to: None,
             moving_from: None,
             promoting: None,
+            wanted_copies: DEFAULT_COPIES,
+            scrub: ScrubStatus::new(),
             updated_millis: 0,
         }
     }
@@ -182,6 +205,12 @@ impl Record {
             .filter(|node| self.state(node) == CopyState::InSync)
     }
 
+    /// The nodes whose copies keep no checksums.
+    pub fn unchecked(&self) -> impl Iterator<Item = &str> {
+        let copies = self.copies.iter().filter(|(_, copy)| copy.is_unchecked);
+        copies.map(|(node, _)| node.as_str())
+    }
+
     /// The progress of the most advanced rebuild.
     #[must_use]
     pub fn percent(&self) -> Option<u64> {
@@ -193,6 +222,7 @@ impl Record {
     pub fn summary(&self) -> String {
         let percent = self.percent().unwrap_or(0);
         match (self.health, &self.moving_to) {
+            (Health::InSync, _) if self.scrub.damaged_bytes > 0 => "damaged".into(),
             (Health::InSync, None) => "in sync".into(),
             (Health::InSync, Some(node)) => format!("in sync, moving to {node} {percent}%"),
             (Health::Rebuilding, _) => format!("rebuilding {percent}%"),

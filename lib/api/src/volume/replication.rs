@@ -6,12 +6,14 @@ use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 
+use super::scrub::{ScrubReport, ScrubRequest};
+
 /// The subdirectory of an agent's data directory that holds the images of replicated volumes.
 pub const FOLDER: &str = "replicated";
 /// The default TCP port on which nodes accept replication traffic.
 pub const PORT: u16 = 6445;
-/// The most copies of a volume: two, and a third during a move or a rebuild.
-pub const MAX_COPIES: usize = 3;
+/// The most copies of a volume: three, and another during a move or a rebuild.
+pub const MAX_COPIES: usize = 4;
 
 /// Identifies one image file. A node that lost its disk creates an image with another id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,6 +71,27 @@ pub struct Assignment {
     pub peers: BTreeMap<String, Peer>,
 }
 
+/// An assignment as the leader sends it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Instruction {
+    /// What the node stores.
+    #[serde(flatten)]
+    pub assignment: Assignment,
+    /// The scrub that the primary should run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scrub: Option<ScrubRequest>,
+}
+
+impl From<Assignment> for Instruction {
+    fn from(assignment: Assignment) -> Self {
+        Self {
+            assignment,
+            scrub: None,
+        }
+    }
+}
+
 /// How to reach and authenticate another node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -100,6 +123,10 @@ pub struct Report {
     pub problem: Option<String>,
     /// From the primary: its connections to the other copies.
     pub links: BTreeMap<String, LinkReport>,
+    /// Whether the copy keeps checksums of its data.
+    pub has_checksums: bool,
+    /// From a primary with checksums: what its checks have found.
+    pub scrub: Option<ScrubReport>,
 }
 
 /// The primary's view of another copy.

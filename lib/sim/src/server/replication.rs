@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use skiff_api::volume::replicated::Operation;
-use skiff_api::volume::replication::{Assignment, Report};
+use skiff_api::volume::replication::{Instruction, Report};
 use skiff_control_plane::leader::HEALTH_INTERVAL;
 use skiff_engine::controllers::storage::replication::{Observations, Plan, operations, reconcile};
 use skiff_engine::{Stamper, State, Write};
@@ -28,7 +28,7 @@ const MOVES_PER_MILLE: u64 = 15;
 pub(super) struct ReplicationLoop {
     seen: Observations,
     answered: BTreeMap<String, Time>,
-    sent: BTreeMap<usize, (Time, Vec<Assignment>)>,
+    sent: BTreeMap<usize, (Time, Vec<Instruction>)>,
     due: Time,
     writing: Option<WriteTicket>,
     reading: Option<Ticket<u64>>,

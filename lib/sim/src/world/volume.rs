@@ -119,9 +119,10 @@ impl ClusterVolume {
                 for one in assignments {
                     self.volume.assign(
                         node,
-                        &scaled_down(&one.placement),
-                        one.reserve_bytes / SCALE,
+                        &scaled_down(&one.assignment.placement),
+                        one.assignment.reserve_bytes / SCALE,
                     );
+                    self.volume.scrub(node, one.scrub.as_ref());
                 }
                 self.answer(context, node, from);
             }

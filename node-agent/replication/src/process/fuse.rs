@@ -6,15 +6,18 @@ use std::fs::{self, File};
 use std::io;
 use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
 use fuser::{Errno, FileAttr, FileHandle, FileType, INodeNo, LockOwner, OpenFlags, Request};
 use rustix::mount::{self, FsMountFlags, FsOpenFlags, MountAttrFlags};
 
+use super::read::{Read, Reader};
+use super::snapshot;
 use super::volume::{Core, Reply, Volume};
 use crate::control::Opened;
-use crate::protocol::{Disk as _, MAX_WRITE_BYTES, fits};
+use crate::protocol::{Integrity, MAX_WRITE_BYTES, fits};
 
 /// A file's name is this prefix and its id in hex. `losetup --list` shows it.
 const PREFIX: &str = "skiff-volume-";
@@ -49,7 +52,10 @@ impl Mount {
             FsMountFlags::FSMOUNT_CLOEXEC,
             MountAttrFlags::MOUNT_ATTR_NOATIME,
         )?;
-        let files = Files(volume.clone());
+        let files = Files {
+            reader: Reader::new(volume.clone()),
+            volume: volume.clone(),
+        };
         let session = fuser::Session::from_fd(
             files,
             device.into(),
@@ -89,12 +95,9 @@ impl Mount {
     }
 }
 
-struct Files(Volume);
-
-/// The size of a file that is still valid.
-fn size_of(core: &mut Core, id: u64) -> Option<u64> {
-    let open = (core.opened == Some(id)).then(|| core.replica.placement().size_bytes);
-    open.or_else(|| core.snapshot(id).map(|snapshot| snapshot.size_bytes))
+struct Files {
+    volume: Volume,
+    reader: Arc<Reader>,
 }
 
 fn attributes(ino: INodeNo, size: u64) -> FileAttr {
@@ -122,22 +125,22 @@ fn attributes(ino: INodeNo, size: u64) -> FileAttr {
     }
 }
 
-fn read(core: &mut Core, id: u64, offset: u64, length: u32) -> Option<Vec<u8>> {
-    let left = size_of(core, id)?.saturating_sub(offset);
-    let mut data = vec![0; usize::try_from(left.min(length.into())).ok()?];
-    let outcome = match core.snapshot(id) {
-        Some(snapshot) => snapshot.read(offset, &mut data),
-        None => core
-            .replica
-            .disk()
-            .read(offset, &mut data)
-            .inspect_err(|error| core.replica.fail(error)),
-    };
-    outcome.ok().map(|()| data)
+fn write_snapshot(core: &mut Core, id: u64, offset: u64, data: &[u8]) -> Option<()> {
+    let size_bytes = core.snapshot(id)?.size_bytes;
+    fits(offset, data.len(), size_bytes).then_some(())?;
+    for chunk in snapshot::chunks_of(offset, data.len()) {
+        // After a crash, this recomputes the checksums against which the snapshot verifies what it preserves.
+        core.replica.read(chunk, 1, Integrity::Damaged).ok()?;
+    }
+    core.snapshot(id)?.write(offset, data).ok()
 }
 
 impl fuser::Filesystem for Files {
     fn init(&mut self, _: &Request, config: &mut fuser::KernelConfig) -> io::Result<()> {
+        // With this, the loop device has up to 16 requests in flight. Without it, they only take longer.
+        config
+            .add_capabilities(fuser::InitFlags::FUSE_ASYNC_DIO)
+            .ok();
         let limited = config.set_max_write(MAX_WRITE_BYTES);
         limited
             .map(drop)
@@ -149,7 +152,7 @@ impl fuser::Filesystem for Files {
             let id = u64::from_str_radix(name.to_str()?.strip_prefix(PREFIX)?, 16).ok()?;
             Some(attributes(
                 INodeNo(id),
-                self.0.with(|core| size_of(core, id))?,
+                self.volume.with(|core| core.size_of(id))?,
             ))
         };
         match find() {
@@ -160,8 +163,9 @@ impl fuser::Filesystem for Files {
 
     fn getattr(&self, _: &Request, ino: INodeNo, _: Option<FileHandle>, reply: fuser::ReplyAttr) {
         // A file that is no longer valid keeps a size. An empty one would read as zeros through the page cache.
-        let size = self.0.with(|core| {
-            size_of(core, ino.0).unwrap_or_else(|| core.replica.placement().size_bytes)
+        let size = self.volume.with(|core| {
+            core.size_of(ino.0)
+                .unwrap_or_else(|| core.replica.placement().size_bytes)
         });
         reply.attr(&Duration::ZERO, &attributes(ino, size));
     }
@@ -184,10 +188,8 @@ impl fuser::Filesystem for Files {
         _: Option<LockOwner>,
         reply: fuser::ReplyData,
     ) {
-        match self.0.with(|core| read(core, ino.0, offset, length)) {
-            Some(data) => reply.data(&data),
-            None => reply.error(Errno::EIO),
-        }
+        let id = ino.0;
+        self.reader.answer(Read { id, offset, length }, reply);
     }
 
     fn write(
@@ -203,15 +205,12 @@ impl fuser::Filesystem for Files {
         reply: fuser::ReplyWrite,
     ) {
         let length = u32::try_from(data.len()).unwrap_or(u32::MAX);
-        self.0.with(|core| {
+        self.volume.with(|core| {
             if core.opened == Some(ino.0) {
                 let request = core.request(Reply::Write(reply, length));
                 core.replica
                     .write(request, offset, Bytes::copy_from_slice(data));
-            } else if let Some(snapshot) = core.snapshot(ino.0)
-                && fits(offset, data.len(), snapshot.size_bytes)
-                && snapshot.write(offset, data).is_ok()
-            {
+            } else if write_snapshot(core, ino.0, offset, data).is_some() {
                 reply.written(length);
             } else {
                 reply.error(Errno::EIO);
@@ -220,7 +219,7 @@ impl fuser::Filesystem for Files {
     }
 
     fn fsync(&self, _: &Request, ino: INodeNo, _: FileHandle, _: bool, reply: fuser::ReplyEmpty) {
-        self.0.with(|core| {
+        self.volume.with(|core| {
             if core.opened == Some(ino.0) {
                 let request = core.request(Reply::Flush(reply));
                 core.replica.flush(request);

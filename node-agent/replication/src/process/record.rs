@@ -9,7 +9,7 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 use skiff_api::volume::replication::{Assignment, ImageId};
 
-/// Enough for three nodes with the longest names.
+/// Enough for four nodes with the longest names.
 const SLOT_BYTES: usize = 4096;
 const SLOTS: [u64; 2] = [0, SLOT_BYTES as u64];
 
@@ -17,6 +17,9 @@ const SLOTS: [u64; 2] = [0, SLOT_BYTES as u64];
 pub(super) struct Record {
     pub(super) image: ImageId,
     pub(super) assignment: Assignment,
+    /// Whether the extent map has seen every write. A release without maps drops this field before its first write.
+    #[serde(default)]
+    pub(super) has_map: bool,
 }
 
 impl Record {
@@ -81,6 +84,7 @@ mod tests {
         let path = dir.path().join("record");
         let record = |id| Record {
             image: ImageId(id),
+            has_map: true,
             assignment: Assignment {
                 name: "v".into(),
                 placement: Placement::new("a", 1),

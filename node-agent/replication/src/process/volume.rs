@@ -13,7 +13,7 @@ use super::image::Image;
 use super::link::{self, Link};
 use super::snapshot::Snapshot;
 use super::tls::Credentials;
-use crate::protocol::{Action, LinkId, Replica, RequestId, TICK};
+use crate::protocol::{Action, Area, LinkId, Replica, RequestId, TICK};
 
 /// A FUSE request that waits for the state machine.
 pub(super) enum Reply {
@@ -29,7 +29,8 @@ pub(super) struct Core {
     pub(super) opened: Option<u64>,
     replies: BTreeMap<RequestId, Reply>,
     requests: u64,
-    syncs: mpsc::Sender<()>,
+    syncs: mpsc::Sender<&'static [Area]>,
+    intent_syncs: mpsc::Sender<&'static [Area]>,
     runtime: Handle,
 }
 
@@ -37,10 +38,10 @@ pub(super) struct Core {
 pub(super) struct Volume(Arc<Mutex<Core>>);
 
 impl Volume {
-    /// Starts the thread that syncs and the task that ticks.
-    pub(super) fn start(mut replica: Replica<Image>) -> io::Result<Self> {
-        let file = Arc::clone(&replica.disk().file);
-        let (syncs, requested) = mpsc::channel();
+    /// Starts the threads that sync and the task that ticks.
+    pub(super) fn start(replica: Replica<Image>) -> io::Result<Self> {
+        let (syncs, requested_syncs) = mpsc::channel();
+        let (intent_syncs, requested_intent_syncs) = mpsc::channel();
         let volume = Self(Arc::new(Mutex::new(Core {
             replica,
             credentials: Credentials::default(),
@@ -49,20 +50,12 @@ impl Volume {
             replies: BTreeMap::new(),
             requests: 0,
             syncs,
+            intent_syncs,
             runtime: Handle::current(),
         })));
-        let (syncing, ticking) = (volume.clone(), volume.clone());
-        std::thread::Builder::new()
-            .name("fsync".into())
-            .spawn(move || {
-                for () in requested {
-                    let outcome = file.sync_data();
-                    syncing.with(|core| match outcome {
-                        Ok(()) => core.replica.synced(),
-                        Err(error) => core.replica.fail(&error),
-                    });
-                }
-            })?;
+        volume.start_syncing(requested_syncs, Replica::synced)?;
+        volume.start_syncing(requested_intent_syncs, Replica::marked)?;
+        let ticking = volume.clone();
         tokio::spawn(async move {
             loop {
                 tokio::time::sleep(TICK).await;
@@ -70,6 +63,26 @@ impl Volume {
             }
         });
         Ok(volume)
+    }
+
+    fn start_syncing(
+        &self,
+        requests: mpsc::Receiver<&'static [Area]>,
+        done: fn(&mut Replica<Image>),
+    ) -> io::Result<()> {
+        let files = self.with(|core| Arc::clone(&core.replica.disk().files));
+        let volume = self.clone();
+        let thread = std::thread::Builder::new().name("fsync".into());
+        thread.spawn(move || {
+            for areas in requests {
+                let outcome = files.sync(areas);
+                volume.with(|core| match outcome {
+                    Ok(()) => done(&mut core.replica),
+                    Err(error) => core.replica.fail(&error),
+                });
+            }
+        })?;
+        Ok(())
     }
 
     /// Runs `work`, and then the actions that result from it.
@@ -104,7 +117,8 @@ impl Volume {
                 }
             }
             Action::Disconnect(id) => drop(core.links.remove(&id)),
-            Action::Sync => drop(core.syncs.send(())),
+            Action::Sync(areas) => drop(core.syncs.send(areas)),
+            Action::SyncIntents => drop(core.intent_syncs.send(&[Area::Intents])),
             Action::Complete(request) => match core.replies.remove(&request) {
                 Some(Reply::Write(reply, length)) => reply.written(length),
                 Some(Reply::Flush(reply)) => reply.ok(),
@@ -124,6 +138,12 @@ impl Core {
         self.requests += 1;
         self.replies.insert(RequestId(self.requests), reply);
         RequestId(self.requests)
+    }
+
+    /// The size of a FUSE file that is still valid.
+    pub(super) fn size_of(&mut self, id: u64) -> Option<u64> {
+        let open = (self.opened == Some(id)).then(|| self.replica.placement().size_bytes);
+        open.or_else(|| self.snapshot(id).map(|snapshot| snapshot.size_bytes))
     }
 
     pub(super) fn snapshot(&mut self, id: u64) -> Option<&mut Snapshot> {
@@ -148,7 +168,12 @@ impl Core {
             if !is_in_sync {
                 return Err(io::Error::other("the copy on this node is not in sync"));
             }
-            image.snapshot = Some(Snapshot::new(id, Arc::clone(&image.file), size_bytes, dir)?);
+            image.snapshot = Some(Snapshot::new(
+                id,
+                Arc::clone(&image.files),
+                size_bytes,
+                dir,
+            )?);
         }
         Ok(())
     }

@@ -1,8 +1,11 @@
 //! The messages between two copies, and their encoding: a 32-bit length, a tag and big-endian fields. Volume processes
-//! of different releases talk to each other, so the encoding must never change.
+//! of different releases talk to each other, so the encoding must never change. The messages after [`Message::Ping`]
+//! are sent only if the greetings have shown that both copies have an extent map.
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 use skiff_api::volume::replication::ImageId;
+
+use super::Checksum;
 
 /// The longest reason of a refusal that is kept.
 const MAX_REASON_BYTES: usize = 256;
@@ -12,9 +15,13 @@ const MAX_REASON_BYTES: usize = 256;
 #[expect(missing_docs, reason = "each variant describes its fields")]
 pub enum Message {
     /// The primary's first message, with the epoch and version of its placement.
-    Hello { epoch: u64, version: u64 },
-    /// Accepts the primary, and names the copy's image.
-    Welcome(ImageId),
+    Hello {
+        epoch: u64,
+        version: u64,
+        has_map: bool,
+    },
+    /// Accepts the primary, names the copy's image, and says whether both have a map.
+    Welcome { image: ImageId, has_maps: bool },
     /// Refuses the primary, with the reason.
     Refuse(String),
     /// Data to write.
@@ -29,15 +36,59 @@ pub enum Message {
         length: u32,
         hashes: Bytes,
     },
-    /// Answers the oldest open comparison, with a bit for each block that differs.
+    /// Answers the oldest open comparison, with a bit for each hash that differs.
     Differences(u128),
     /// Shows that the sender is reachable.
     Ping,
+    /// Like [`Message::Compare`], with a hash for the checksums of each extent.
+    Summary {
+        offset: u64,
+        length: u32,
+        hashes: Bytes,
+    },
+    /// Asks to read an extent. Has the stored and the actual checksum of each of the primary's pages.
+    Check { offset: u64, evidence: Bytes },
+    /// A page that may be wrong, with its stored checksum: in a resync, or in the answer to a check.
+    Page {
+        offset: u64,
+        expected: Checksum,
+        data: Bytes,
+    },
+    /// Ends the answer to a check, which has each page that differs.
+    Checked,
+    /// The copies of the page at this offset differ, and none is proven right.
+    Dispute(u64),
+    /// Asks the primary to check the extent at this offset, because a read has met damage there.
+    Suspect(u64),
+}
+
+/// A flag at the end of a greeting. Releases without extent maps neither send nor read it.
+const fn flag(is_set: bool) -> &'static [u8] {
+    if is_set { &[1] } else { &[] }
 }
 
 impl Message {
     /// The longest encoded message, without its length.
     pub const MAX_BYTES: u32 = super::MAX_WRITE_BYTES + 16;
+
+    /// The data or hashes that the message carries.
+    pub(super) fn payload(&self) -> &[u8] {
+        match self {
+            Self::Write { data, .. } | Self::Page { data, .. } => data,
+            Self::Compare { hashes, .. } | Self::Summary { hashes, .. } => hashes,
+            Self::Check { evidence, .. } => evidence,
+            Self::Hello { .. }
+            | Self::Welcome { .. }
+            | Self::Refuse(_)
+            | Self::Flush(_)
+            | Self::Flushed(_)
+            | Self::Differences(_)
+            | Self::Ping
+            | Self::Checked
+            | Self::Dispute(_)
+            | Self::Suspect(_) => &[],
+        }
+    }
 
     /// Appends the message with its length.
     pub fn encode(&self, to: &mut Vec<u8>) {
@@ -48,10 +99,15 @@ impl Message {
             fields.iter().for_each(|field| to.put_slice(field));
         };
         match self {
-            Self::Hello { epoch, version } => {
-                put(1, &[&epoch.to_be_bytes(), &version.to_be_bytes()])
-            }
-            Self::Welcome(image) => put(2, &[&image.0.to_be_bytes()]),
+            Self::Hello {
+                epoch,
+                version,
+                has_map,
+            } => put(
+                1,
+                &[&epoch.to_be_bytes(), &version.to_be_bytes(), flag(*has_map)],
+            ),
+            Self::Welcome { image, has_maps } => put(2, &[&image.0.to_be_bytes(), flag(*has_maps)]),
             Self::Refuse(reason) => put(3, &[reason.as_bytes()]),
             Self::Write { offset, data } => put(4, &[&offset.to_be_bytes(), data]),
             Self::Flush(position) => put(5, &[&position.to_be_bytes()]),
@@ -63,6 +119,23 @@ impl Message {
             } => put(7, &[&offset.to_be_bytes(), &length.to_be_bytes(), hashes]),
             Self::Differences(blocks) => put(8, &[&blocks.to_be_bytes()]),
             Self::Ping => put(9, &[]),
+            Self::Summary {
+                offset,
+                length,
+                hashes,
+            } => put(10, &[&offset.to_be_bytes(), &length.to_be_bytes(), hashes]),
+            Self::Check { offset, evidence } => put(11, &[&offset.to_be_bytes(), evidence]),
+            Self::Page {
+                offset,
+                expected,
+                data,
+            } => put(
+                12,
+                &[&offset.to_be_bytes(), &expected.0.to_be_bytes(), data],
+            ),
+            Self::Checked => put(13, &[]),
+            Self::Dispute(offset) => put(14, &[&offset.to_be_bytes()]),
+            Self::Suspect(offset) => put(15, &[&offset.to_be_bytes()]),
         }
     }
 
@@ -73,8 +146,12 @@ impl Message {
             1 => Self::Hello {
                 epoch: from.try_get_u64().ok()?,
                 version: from.try_get_u64().ok()?,
+                has_map: from.starts_with(flag(true)),
             },
-            2 => Self::Welcome(ImageId(from.try_get_u64().ok()?)),
+            2 => Self::Welcome {
+                image: ImageId(from.try_get_u64().ok()?),
+                has_maps: from.starts_with(flag(true)),
+            },
             3 => {
                 from.truncate(MAX_REASON_BYTES);
                 Self::Refuse(String::from_utf8_lossy(&from).replace(char::is_control, " "))
@@ -92,6 +169,23 @@ impl Message {
             },
             8 => Self::Differences(from.try_get_u128().ok()?),
             9 => Self::Ping,
+            10 => Self::Summary {
+                offset: from.try_get_u64().ok()?,
+                length: from.try_get_u32().ok()?,
+                hashes: from,
+            },
+            11 => Self::Check {
+                offset: from.try_get_u64().ok()?,
+                evidence: from,
+            },
+            12 => Self::Page {
+                offset: from.try_get_u64().ok()?,
+                expected: Checksum(from.try_get_u64().ok()?),
+                data: from,
+            },
+            13 => Self::Checked,
+            14 => Self::Dispute(from.try_get_u64().ok()?),
+            15 => Self::Suspect(from.try_get_u64().ok()?),
             _ => return None,
         })
     }
@@ -109,10 +203,17 @@ mod tests {
                 Message::Hello {
                     epoch: 1,
                     version: 2,
+                    has_map: false,
                 },
                 "000000110100000000000000010000000000000002",
             ),
-            (Message::Welcome(ImageId(3)), "00000009020000000000000003"),
+            (
+                Message::Welcome {
+                    image: ImageId(3),
+                    has_maps: false,
+                },
+                "00000009020000000000000003",
+            ),
             (Message::Refuse("ab".into()), "00000003036162"),
             (
                 Message::Write {
@@ -137,6 +238,58 @@ mod tests {
             ),
             (Message::Ping, "0000000109"),
         ];
+        assert_encodings(rows);
+    }
+
+    #[test]
+    fn so_is_that_of_the_messages_for_extent_maps() {
+        let data = || Bytes::from_static(b"ab");
+        assert_encodings([
+            (
+                Message::Hello {
+                    epoch: 1,
+                    version: 2,
+                    has_map: true,
+                },
+                "00000012010000000000000001000000000000000201",
+            ),
+            (
+                Message::Welcome {
+                    image: ImageId(3),
+                    has_maps: true,
+                },
+                "0000000a02000000000000000301",
+            ),
+            (
+                Message::Summary {
+                    offset: 7,
+                    length: 8,
+                    hashes: data(),
+                },
+                "0000000f0a0000000000000007000000086162",
+            ),
+            (
+                Message::Check {
+                    offset: 4,
+                    evidence: data(),
+                },
+                "0000000b0b00000000000000046162",
+            ),
+            (
+                Message::Page {
+                    offset: 4,
+                    expected: Checksum(5),
+                    data: data(),
+                },
+                "000000130c000000000000000400000000000000056162",
+            ),
+            (Message::Checked, "000000010d"),
+            (Message::Dispute(5), "000000090e0000000000000005"),
+            (Message::Suspect(6), "000000090f0000000000000006"),
+        ]);
+    }
+
+    fn assert_encodings(rows: impl IntoIterator<Item = (Message, &'static str)>) {
         for (message, expected) in rows {
             let mut encoded = Vec::new();
             message.encode(&mut encoded);

@@ -7,8 +7,9 @@ use std::io;
 use bytes::Bytes;
 use skiff_api::volume::replication::{ImageId, LinkReport, Placement, Proposal};
 
-use super::resync::{Range, Resync};
-use super::{Action, Disk, LinkId, Message, STALLED_TICKS, Shared, UNREACHABLE_TICKS};
+use super::map::Pages;
+use super::resync::{Range, Resync, Unit};
+use super::{Action, Disk, Integrity, LinkId, Message, STALLED_TICKS, Shared, UNREACHABLE_TICKS};
 
 /// Ticks between attempts to connect to an unreachable copy. Before that, every tick makes one.
 const RETRY_TICKS: u32 = 4;
@@ -50,6 +51,8 @@ pub(super) struct Peer {
     phase: Phase,
     pub(super) link: Option<LinkId>,
     is_welcomed: bool,
+    /// Whether both copies have an extent map.
+    has_maps: bool,
     /// The unsynced writes: position, offset and data.
     log: VecDeque<(u64, u64, Bytes)>,
     pub(super) log_bytes: usize,
@@ -78,6 +81,18 @@ impl Peer {
     /// Whether a flush up to `position` must still wait for this copy.
     pub(super) const fn holds_up(&self, position: u64) -> bool {
         self.is_required() && self.flushed < position
+    }
+
+    /// The link over which this copy takes part in checks.
+    pub(super) fn checked_link(&self) -> Option<LinkId> {
+        let is_in_sync = matches!(self.phase, Phase::InSync(_));
+        self.link
+            .filter(|_| is_in_sync && self.is_welcomed && self.has_maps)
+    }
+
+    /// Whether the copy is in sync but not connected. It soon returns, or becomes stale.
+    pub(super) const fn is_reconnecting(&self) -> bool {
+        matches!(self.phase, Phase::InSync(_)) && !self.is_welcomed
     }
 
     /// Follows a newer placement, which records `in_sync` for this copy.
@@ -153,7 +168,12 @@ impl Peer {
         }
     }
 
-    pub(super) fn tick<D>(&mut self, node: &str, placement: &Placement, shared: &mut Shared<D>) {
+    pub(super) fn tick(
+        &mut self,
+        node: &str,
+        placement: &Placement,
+        shared: &mut Shared<impl Disk>,
+    ) {
         self.silent_ticks = self.silent_ticks.saturating_add(1);
         self.link_ticks += 1;
         if self.requested > self.flushed || matches!(self.phase, Phase::Resyncing(..)) {
@@ -165,7 +185,15 @@ impl Peer {
                 self.link_ticks = 0;
                 let Placement { epoch, version, .. } = *placement;
                 shared.push(Action::Connect(link, node.into()));
-                shared.send(link, Message::Hello { epoch, version });
+                let has_map = shared.map.disk.has_map();
+                shared.send(
+                    link,
+                    Message::Hello {
+                        epoch,
+                        version,
+                        has_map,
+                    },
+                );
             }
         } else if self.link_ticks >= UNREACHABLE_TICKS {
             self.disconnect("the node does not answer on its replication port", shared);
@@ -184,7 +212,10 @@ impl Peer {
         shared: &mut Shared<impl Disk>,
     ) -> io::Result<()> {
         match (self.is_welcomed, message) {
-            (false, Message::Welcome(image)) => self.welcome(image, size_bytes, shared),
+            (false, Message::Welcome { image, has_maps }) => {
+                self.has_maps = has_maps && shared.map.disk.has_map();
+                self.welcome(image, size_bytes, shared);
+            }
             (_, Message::Refuse(reason)) => self.disconnect(&reason, shared),
             (true, Message::Flushed(position)) if position <= self.requested => {
                 if position > self.flushed {
@@ -223,7 +254,7 @@ impl Peer {
             }
             Phase::Stale | Phase::Resyncing(..) | Phase::Verified(..) => {
                 self.resync_sent_bytes = 0;
-                self.phase = Phase::Resyncing(image, Resync::new(size_bytes));
+                self.phase = Phase::Resyncing(image, Resync::new(size_bytes, self.has_maps));
             }
         }
     }
@@ -235,7 +266,10 @@ impl Peer {
         positions: &mut Positions,
         shared: &mut Shared<impl Disk>,
     ) -> io::Result<()> {
-        let range = self.resync().and_then(|resync| resync.answered(blocks));
+        let sizes = shared.sizes;
+        let range = self
+            .resync()
+            .and_then(|resync| resync.answered(blocks, sizes));
         let Some(range) = range.filter(|range| blocks == 0 || !range.is_repaired) else {
             self.disconnect(
                 "the copy still differs after its repair; check the node's disk",
@@ -244,14 +278,22 @@ impl Peer {
             return Ok(());
         };
         self.stalled_ticks = 0;
-        if blocks == 0 {
+        if blocks == 0 || range.unit == Unit::Extent {
             return Ok(());
         }
-        for (offset, length) in range.blocks(blocks, shared.sizes) {
-            let mut data = vec![0; length];
-            shared.disk.read(offset, &mut data)?;
+        for (offset, length) in range.parts(blocks, sizes) {
+            let (data, integrity) = shared.map.read(offset, length)?;
             self.resync_sent_bytes += length as u64;
-            self.write(positions.next(), offset, data.into(), shared);
+            if integrity == Integrity::Intact {
+                self.write(positions.next(), offset, data.into(), shared);
+            } else if self.has_maps {
+                let pages = shared.map.examine(offset, length)?;
+                self.send_doubtful(offset, &pages, positions, shared);
+            } else {
+                let why = "the primary's copy is damaged, and this one has no checksums; see `skiff status`";
+                self.disconnect(why, shared);
+                return Ok(());
+            }
             self.repairs.push_back(positions.latest);
         }
         self.compare(
@@ -261,6 +303,35 @@ impl Peer {
             },
             shared,
         )
+    }
+
+    /// Sends a block that is not intact. The copy keeps those of its own pages that may be better.
+    fn send_doubtful<D>(
+        &mut self,
+        offset: u64,
+        block: &Pages,
+        positions: &mut Positions,
+        shared: &mut Shared<D>,
+    ) {
+        let pages = shared.sizes.pages_of(offset, &block.data);
+        for ((offset, page), found) in pages.zip(&block.evidence) {
+            let position = positions.next();
+            let data = Bytes::copy_from_slice(page);
+            if found.integrity() == Integrity::Intact {
+                self.write(position, offset, data, shared);
+            } else {
+                let expected = found.expected;
+                self.unrequested_bytes += data.len();
+                self.send(
+                    Message::Page {
+                        offset,
+                        expected,
+                        data,
+                    },
+                    shared,
+                );
+            }
+        }
     }
 
     const fn resync(&mut self) -> Option<&mut Resync> {
@@ -273,8 +344,8 @@ impl Peer {
 
     fn compare(&mut self, range: Range, shared: &mut Shared<impl Disk>) -> io::Result<()> {
         if let Some(resync) = self.resync() {
-            let (message, size) = resync.compare(range, shared)?;
-            self.resync_sent_bytes += size as u64;
+            let message = resync.compare(range, shared)?;
+            self.resync_sent_bytes += message.payload().len() as u64;
             self.send(message, shared);
         }
         Ok(())

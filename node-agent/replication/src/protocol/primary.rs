@@ -8,18 +8,20 @@ use bytes::Bytes;
 use skiff_api::volume::replication::{Placement, Proposal};
 
 use super::peer::{Peer, Positions};
+use super::scrub::{Copies, Scrub};
 use super::{Action, Disk, LinkId, Message, RequestId, Shared};
 
 #[derive(Debug)]
 pub(super) struct Primary {
     pub(super) peers: BTreeMap<String, Peer>,
+    pub(super) scrub: Scrub,
     positions: Positions,
     size_bytes: u64,
     /// The position of the pod's latest write.
     written: u64,
     /// The position that the running sync covers.
     syncing: Option<u64>,
-    /// Writes that wait for room in a log.
+    /// Writes that wait for room in a log, or for a write-intent mark.
     writes: VecDeque<(RequestId, u64, Bytes)>,
     flushes: VecDeque<(RequestId, u64)>,
     /// [`Proposal::Close`] may commit at any time, so nothing may be written until a newer placement arrives.
@@ -28,9 +30,10 @@ pub(super) struct Primary {
 
 impl Primary {
     /// Position 1 stands for what this copy received as a secondary, and may not have synced.
-    pub(super) const fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self {
             peers: BTreeMap::new(),
+            scrub: Scrub::default(),
             positions: Positions {
                 latest: 1,
                 wanted: 1,
@@ -95,9 +98,14 @@ impl Primary {
         shared: &mut Shared<impl Disk>,
     ) -> io::Result<()> {
         let peer = self.peers.values_mut().find(|peer| peer.link == Some(link));
-        peer.map_or(Ok(()), |peer| {
-            peer.receive(message, self.size_bytes, &mut self.positions, shared)
-        })
+        let Some(peer) = peer else {
+            return Ok(());
+        };
+        let is_for_scrub = shared.map.disk.has_map()
+            && self.scrub.receive(link, &message, self.size_bytes, shared);
+        // To the stream, a message for the scrub only shows that the copy is reachable.
+        let message = if is_for_scrub { Message::Ping } else { message };
+        peer.receive(message, self.size_bytes, &mut self.positions, shared)
     }
 
     fn is_durable(&self, position: u64) -> bool {
@@ -108,6 +116,7 @@ impl Primary {
     /// Does everything that has become possible.
     pub(super) fn advance(
         &mut self,
+        node: &str,
         wants_close: bool,
         shared: &mut Shared<impl Disk>,
     ) -> io::Result<()> {
@@ -116,8 +125,10 @@ impl Primary {
             .values()
             .all(|peer| peer.log_bytes < shared.sizes.log_bytes)
             && let Some((request, offset, data)) = self.writes.front().cloned()
+            && shared.map.prepare(offset, data.len())?
         {
-            shared.disk.write(offset, &data)?;
+            shared.map.write(offset, &data)?;
+            self.scrub.written(offset, data.len(), shared.sizes);
             self.writes.pop_front();
             self.written = self.positions.next();
             for peer in self.peers.values_mut() {
@@ -127,6 +138,15 @@ impl Primary {
         }
         for peer in self.peers.values_mut() {
             peer.advance(&mut self.positions, shared)?;
+        }
+        if shared.map.disk.has_map() && !self.is_closing {
+            self.scrub.advance(&mut Copies {
+                node,
+                size_bytes: self.size_bytes,
+                peers: &mut self.peers,
+                positions: &mut self.positions,
+                shared,
+            })?;
         }
         if wants_close && self.writes.is_empty() {
             self.positions.wanted = self.positions.wanted.max(self.written);

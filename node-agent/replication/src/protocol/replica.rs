@@ -6,22 +6,33 @@ use std::io;
 
 use bytes::Bytes;
 use skiff_api::volume::replication::{ImageId, Placement, Proposal, Report, RunId};
+use skiff_api::volume::scrub::ScrubRequest;
 
+use super::map::MappedDisk;
 use super::primary::Primary;
 use super::secondary::Secondary;
 use super::{
-    Action, Disk, LinkId, MAX_WRITE_BYTES, Message, RequestId, STALLED_TICKS, Shared, Sizes,
-    UNREACHABLE_TICKS, fits,
+    Action, Disk, Integrity, LinkId, MAX_WRITE_BYTES, Message, RequestId, STALLED_TICKS, Shared,
+    Sizes, UNREACHABLE_TICKS, fits,
 };
 
 #[derive(Debug)]
 enum Role {
     /// Waits for a primary to connect, or for a placement that lets it be one.
     Waiting,
-    Primary(Primary),
+    Primary(Box<Primary>),
     Secondary(Secondary),
     /// The disk has failed, for this reason. Its cache can no longer be trusted, so only a new run may use it.
     Failed(String),
+}
+
+/// Why a read has returned no data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReadError {
+    /// The data is damaged, and another copy may repair it. Try again soon.
+    Repairing,
+    /// No copy can repair the data, the range is invalid, or the disk has failed.
+    Failed,
 }
 
 /// The state machine of one copy. After each call, perform all actions from [`Replica::next_action`].
@@ -47,11 +58,12 @@ impl<D: Disk> Replica<D> {
         sizes: Sizes,
     ) -> Self {
         let shared = Shared {
-            disk,
+            map: MappedDisk::new(disk, sizes),
             sizes,
             actions: VecDeque::new(),
             links: 0,
             sync_ticks: None,
+            marking_ticks: None,
         };
         let mut replica = Self {
             node: node.into(),
@@ -71,9 +83,9 @@ impl<D: Disk> Replica<D> {
         self.shared.actions.pop_front()
     }
 
-    /// The image, for reading and growing it.
+    /// The image, for growing it and for snapshots.
     pub const fn disk(&mut self) -> &mut D {
-        &mut self.shared.disk
+        &mut self.shared.map.disk
     }
 
     /// The newest placement.
@@ -100,7 +112,7 @@ impl<D: Disk> Replica<D> {
                 .writer
                 .is_none_or(|writer| writer == self.run);
         match (matches!(self.role, Role::Primary(_)), may_lead) {
-            (false, true) => self.set_role(Role::Primary(Primary::new())),
+            (false, true) => self.set_role(Role::Primary(Primary::new().into())),
             (true, false) => self.set_role(Role::Waiting),
             _ => {}
         }
@@ -128,15 +140,25 @@ impl<D: Disk> Replica<D> {
 
     fn advance(&mut self) {
         let wants_close = self.is_writer() && !self.wants_open;
-        match &mut self.role {
-            Role::Primary(primary) => {
-                if let Err(error) = primary.advance(wants_close, &mut self.shared) {
-                    self.fail(&error);
-                }
-            }
+        let outcome = match &mut self.role {
+            Role::Primary(primary) => primary.advance(&self.node, wants_close, &mut self.shared),
             Role::Secondary(secondary) => secondary.advance(&mut self.shared),
-            Role::Waiting | Role::Failed(_) => {}
+            Role::Waiting => Ok(()),
+            Role::Failed(_) => return,
+        };
+        match outcome {
+            Ok(()) => self.shared.sync_map(),
+            Err(error) => self.fail(&error),
         }
+    }
+
+    /// Uses the map unless the disk has failed, and fails the copy on an error.
+    fn with_map<T>(&mut self, work: impl FnOnce(&mut MappedDisk<D>) -> io::Result<T>) -> Option<T> {
+        if matches!(self.role, Role::Failed(_)) {
+            return None;
+        }
+        let outcome = work(&mut self.shared.map);
+        outcome.inspect_err(|error| self.fail(error)).ok()
     }
 
     fn is_writer(&self) -> bool {
@@ -161,10 +183,53 @@ impl<D: Disk> Replica<D> {
         self.advance();
     }
 
+    /// Reads data that is at least as good as `worst`. Damage is repaired in the background.
+    ///
+    /// # Errors
+    /// Whether to try again.
+    pub fn read(
+        &mut self,
+        offset: u64,
+        length: usize,
+        worst: Integrity,
+    ) -> Result<Vec<u8>, ReadError> {
+        if !fits(offset, length, self.shared.map.disk.size_bytes()) {
+            return Err(ReadError::Failed);
+        }
+        let read = self.with_map(|map| map.read(offset, length));
+        let (data, integrity) = read.ok_or(ReadError::Failed)?;
+        if integrity == Integrity::Intact {
+            return Ok(data);
+        }
+        let is_beyond_repair = matches!(&self.role, Role::Primary(primary)
+            if primary.scrub.is_beyond_repair(offset, length, &primary.peers));
+        if is_beyond_repair {
+            let extent = self.shared.sizes.extent_at(offset);
+            self.shared.map.suspects.remove(&extent);
+        }
+        self.advance();
+        match (integrity <= worst, is_beyond_repair) {
+            (true, _) => Ok(data),
+            (false, true) => Err(ReadError::Failed),
+            (false, false) => Err(ReadError::Repairing),
+        }
+    }
+
+    /// Starts or stops a scrub, if this copy is the primary.
+    pub fn scrub(&mut self, request: Option<&ScrubRequest>) {
+        if let Role::Primary(primary) = &mut self.role {
+            primary.scrub.request(request);
+        }
+    }
+
     /// Writes at most [`MAX_WRITE_BYTES`].
     pub fn write(&mut self, request: RequestId, offset: u64, data: Bytes) {
         let is_valid = data.len() <= MAX_WRITE_BYTES as usize
             && fits(offset, data.len(), self.placement.size_bytes);
+        if is_valid {
+            // One sync then covers the marks of all writes that are waiting.
+            self.with_map(|map| map.prepare(offset, data.len()));
+        }
         match (is_valid && self.is_open(), &mut self.role) {
             (true, Role::Primary(primary)) => primary.write(request, offset, data),
             _ => self.shared.push(Action::Fail(request)),
@@ -184,11 +249,19 @@ impl<D: Disk> Replica<D> {
     /// Reports that an [`Action::Sync`] has succeeded.
     pub fn synced(&mut self) {
         self.shared.sync_ticks = None;
+        self.with_map(MappedDisk::end_sync);
         match &mut self.role {
             Role::Primary(primary) => primary.synced(),
             Role::Secondary(secondary) => secondary.synced(&mut self.shared),
             Role::Waiting | Role::Failed(_) => {}
         }
+        self.advance();
+    }
+
+    /// Reports that an [`Action::SyncIntents`] has succeeded.
+    pub fn marked(&mut self) {
+        self.shared.marking_ticks = None;
+        self.shared.map.end_marking();
         self.advance();
     }
 
@@ -199,14 +272,17 @@ impl<D: Disk> Replica<D> {
             self.shared.send(link, Message::Refuse(reason));
             self.shared.push(Action::Disconnect(link));
         } else {
-            self.set_role(Role::Secondary(Secondary::new(link)));
-            self.shared.send(link, Message::Welcome(self.image));
+            let has_maps = matches!(first, Message::Hello { has_map: true, .. })
+                && self.shared.map.disk.has_map();
+            self.set_role(Role::Secondary(Secondary::new(link, has_maps)));
+            let image = self.image;
+            self.shared.send(link, Message::Welcome { image, has_maps });
         }
         link
     }
 
     fn refusal(&self, node: &str, first: &Message) -> Option<&str> {
-        let Message::Hello { epoch, version } = *first else {
+        let Message::Hello { epoch, version, .. } = *first else {
             return Some("the first message is not a greeting");
         };
         if let Role::Failed(reason) = &self.role {
@@ -219,7 +295,7 @@ impl<D: Disk> Replica<D> {
             || node == self.node
         {
             Some("the volume has a newer primary")
-        } else if self.shared.disk.size_bytes() < self.placement.size_bytes {
+        } else if self.shared.map.disk.size_bytes() < self.placement.size_bytes {
             Some("the node has no space for the volume")
         } else {
             None
@@ -264,9 +340,14 @@ impl<D: Disk> Replica<D> {
 
     /// Lets one [`super::TICK`] pass.
     pub fn tick(&mut self) {
-        self.shared.sync_ticks = self.shared.sync_ticks.map(|ticks| ticks.saturating_add(1));
+        let running = [&mut self.shared.sync_ticks, &mut self.shared.marking_ticks];
+        for ticks in running.into_iter().flatten() {
+            *ticks = ticks.saturating_add(1);
+        }
+        self.with_map(MappedDisk::tick);
         match &mut self.role {
             Role::Primary(primary) => {
+                primary.scrub.tick(self.shared.sizes);
                 for (node, peer) in &mut primary.peers {
                     peer.tick(node, &self.placement, &mut self.shared);
                 }
@@ -287,17 +368,22 @@ impl<D: Disk> Replica<D> {
         report.placement = Some(self.placement.clone());
         report.image = Some(self.image);
         report.run = Some(self.run);
-        report.reserved_bytes = self.shared.disk.size_bytes();
+        report.reserved_bytes = self.shared.map.disk.size_bytes();
+        report.has_checksums = self.shared.map.disk.has_map();
         report.is_failed = report.reserved_bytes < self.placement.size_bytes;
         let open = (self.wants_open && !self.is_writer()).then_some(Proposal::Open);
         match &self.role {
             Role::Primary(primary) => {
                 // The leader fails over if it can. Otherwise writes go on waiting.
-                if self.shared.sync_ticks >= Some(2 * STALLED_TICKS) {
+                if self.shared.sync_ticks.max(self.shared.marking_ticks) >= Some(2 * STALLED_TICKS)
+                {
                     report.is_failed = true;
                     report.problem = Some("the disk has not completed a sync for a minute".into());
                 }
                 report.proposal = open.or_else(|| primary.proposal(self.is_writer()));
+                report.scrub = report
+                    .has_checksums
+                    .then(|| primary.scrub.report(self.shared.sizes));
                 for (node, peer) in &primary.peers {
                     report
                         .links

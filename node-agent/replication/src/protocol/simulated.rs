@@ -6,6 +6,7 @@
 )]
 
 mod checks;
+mod damage;
 mod disk;
 mod faults;
 mod network;
@@ -16,10 +17,11 @@ use std::io;
 use std::time::Duration;
 
 use skiff_api::volume::replication::{ImageId, Placement, Report, RunId};
+use skiff_api::volume::scrub::ScrubRequest;
 
-use super::{Action, LinkId, Replica, Sizes, TICK};
+use super::{Action, Area, LinkId, Replica, Sizes, TICK};
 use checks::Checks;
-pub use checks::{Coverage, DURABLE, IDENTICAL, ONE_WRITER};
+pub use checks::{Coverage, DURABLE, IDENTICAL, ONE_WRITER, PRESERVED, VERIFIED};
 use disk::Image;
 pub use disk::SECTOR_BYTES;
 pub use faults::Bug;
@@ -30,8 +32,10 @@ use pod::Mount;
 /// Small enough that logs fill up, and that a resync of a few dozen sectors has several ranges.
 const SIZES: Sizes = Sizes {
     block_bytes: 2 * SECTOR_BYTES,
-    range_blocks: 4,
+    extent_blocks: 2,
     log_bytes: 16 * SECTOR_BYTES,
+    extents_per_tick: 2,
+    sweep_ticks: 2,
 };
 
 /// The SplitMix64 generator, whose sequence does not depend on a library's version.
@@ -69,8 +73,10 @@ enum Event {
 enum Task {
     Tick,
     Pod,
-    /// A sync ends, which began when this many sector writes were unsynced.
-    Synced(usize),
+    /// A sync ends, which began when this many writes of data and of checksums were unsynced.
+    Synced(usize, usize),
+    /// The same for the marks.
+    Marked(usize),
 }
 
 #[derive(Debug, Default)]
@@ -106,6 +112,8 @@ pub struct Volume {
     latency_millis: usize,
     /// Whether pods write as fast as they can, without flushing.
     pub(super) is_bulk_load: bool,
+    /// Whether every image gets an extent map. Otherwise some are like those of an older release.
+    pub(super) has_all_maps: bool,
     /// The images that a fault has destroyed.
     wiped: BTreeSet<u64>,
     checks: Checks,
@@ -119,6 +127,7 @@ impl Volume {
             now: Duration::ZERO,
             latency_millis: rng.pick(&[1, 10, 30]),
             is_bulk_load: false,
+            has_all_maps: true,
             rng,
             bug,
             events: BTreeMap::new(),
@@ -157,7 +166,9 @@ impl Volume {
         }
         let has_room = !self.has(node, Fault::FullDisk);
         if has_room && self.nodes[node].stored.is_none() {
-            self.nodes[node].stored = Some((Image::new(ImageId(self.new_id())), placement.clone()));
+            let has_map = self.has_all_maps || self.rng.below(2) == 0;
+            let image = Image::new(ImageId(self.new_id()), has_map);
+            self.nodes[node].stored = Some((image, placement.clone()));
             self.after(Duration::ZERO, Event::Start(node));
         }
         let Some((image, stored)) = &mut self.nodes[node].stored else {
@@ -170,6 +181,13 @@ impl Volume {
             stored.clone_from(placement);
         }
         self.call(node, |replica| replica.assign(placement.clone()));
+    }
+
+    /// Delivers the scrub that belongs to an assignment.
+    pub fn scrub(&mut self, node: usize, request: Option<&ScrubRequest>) {
+        if !self.is_silent(node) {
+            self.call(node, |replica| replica.scrub(request));
+        }
     }
 
     /// What the node's agent reports; `None` if it holds no image.
@@ -209,11 +227,19 @@ impl Volume {
         self.events.insert((self.now + delay, id), event);
     }
 
+    fn after_sync(&mut self, event: Event) {
+        let delay = self.rng.millis(&[1, 10, 10, 200]);
+        self.after(delay, event);
+    }
+
     fn start(&mut self, node: usize) {
         if self.is_silent(node) {
             return self.after(TICK, Event::Start(node));
         }
         let run = RunId(self.new_id());
+        if let (Some((image, _)), None) = (&self.nodes[node].stored, &self.nodes[node].process) {
+            self.open_image(image);
+        }
         if let Node {
             name,
             stored: Some((image, placement)),
@@ -257,18 +283,34 @@ impl Volume {
                 let pause = self.run_pod(node);
                 self.after(pause, again);
             }
-            Task::Synced(_) if self.has(node, Fault::StalledDisk) => self.after(TICK, again),
-            Task::Synced(_) if self.has(node, Fault::FailingDisk) => {
+            Task::Synced(..) | Task::Marked(_) if self.has(node, Fault::StalledDisk) => {
+                self.after(TICK, again)
+            }
+            Task::Synced(..) | Task::Marked(_) if self.has(node, Fault::FailingDisk) => {
                 self.call(node, |replica| {
                     replica.fail(&io::Error::other("sync failed"))
                 });
                 self.lose_cache(node);
             }
-            Task::Synced(count) => {
+            Task::Marked(count) => {
+                let count = if self.bug == Some(Bug::SkipIntentSync) {
+                    0
+                } else {
+                    count
+                };
+                self.call(node, |replica| {
+                    replica.disk().files().intents.sync(count);
+                    replica.marked();
+                });
+            }
+            Task::Synced(data, checksums) => {
                 let is_skipped = self.bug == Some(Bug::SkipSync);
                 self.call(node, |replica| {
                     if !is_skipped || replica.is_open() {
-                        replica.disk().sync(count);
+                        let mut files = replica.disk().files();
+                        files.data.sync(data);
+                        files.checksums.sync(checksums);
+                        files.has_changed |= data > 0;
                     }
                     replica.synced();
                 });
@@ -283,9 +325,11 @@ impl Volume {
             return;
         };
         let image = process.replica.disk().clone();
-        image.sectors().is_failing = is_failing;
+        image.files().is_failing = is_failing;
         call(&mut process.replica);
-        let mut has_changed = std::mem::take(&mut image.sectors().has_changed);
+        let mut has_changed = std::mem::take(&mut image.files().has_changed);
+        self.checks
+            .inspect_writes(&self.nodes[node].name, &mut image.files());
         while let Some(action) = process.replica.next_action() {
             match action {
                 Action::Connect(link, to) => {
@@ -299,10 +343,17 @@ impl Volume {
                         self.send(socket, None);
                     }
                 }
-                Action::Sync => {
-                    let task = Task::Synced(image.sectors().unsynced.len());
-                    let delay = self.rng.millis(&[1, 10, 10, 200]);
-                    self.after(delay, Event::Process(node, process.run, task));
+                Action::Sync(areas) => {
+                    let unsynced = |area| match areas.contains(&area) {
+                        true => image.files().of(area).unsynced.len(),
+                        false => 0,
+                    };
+                    let task = Task::Synced(unsynced(Area::Data), unsynced(Area::Checksums));
+                    self.after_sync(Event::Process(node, process.run, task));
+                }
+                Action::SyncIntents => {
+                    let task = Task::Marked(image.files().intents.unsynced.len());
+                    self.after_sync(Event::Process(node, process.run, task));
                 }
                 Action::Complete(request) => {
                     if let Some(mount) = &mut process.mount {

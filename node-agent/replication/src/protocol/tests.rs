@@ -1,12 +1,17 @@
 //! Runs the protocol through random schedules. The placement is one register, and the leader makes any transition that
 //! [`Placement`] allows, from reports of any age. Safety must never depend on the leader's judgement.
 
+mod scrubs;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use skiff_api::volume::replication::{Placement, Report};
+use skiff_api::volume::scrub::ScrubStatus;
 
-use super::simulated::{Bug, Coverage, DURABLE, IDENTICAL, ONE_WRITER, Rng, SECTOR_BYTES, Volume};
+use super::simulated::{
+    Bug, Coverage, DURABLE, IDENTICAL, ONE_WRITER, PRESERVED, Rng, SECTOR_BYTES, VERIFIED, Volume,
+};
 
 const NODES: [&str; 4] = ["a", "b", "c", "d"];
 const SECTOR: u64 = SECTOR_BYTES as u64;
@@ -25,6 +30,7 @@ struct Schedule {
     volume: Volume,
     placement: Placement,
     reserve_bytes: u64,
+    scrub: ScrubStatus,
     reports: [Report; NODES.len()],
     /// Until when each node cannot reach the leader.
     cut_until: [Duration; NODES.len()],
@@ -37,6 +43,7 @@ impl Schedule {
         let mut rng = Rng(!seed);
         let placement = Placement::new("a", rng.pick(&[3, 16, 29]) * SECTOR);
         let mut volume = Volume::new(seed, NODES.map(String::from).into_iter(), bug);
+        volume.has_all_maps = rng.below(6) > 0;
         volume.commit(&placement);
         (0..NODES.len()).for_each(|node| volume.want_open(node, true));
         Self {
@@ -45,6 +52,7 @@ impl Schedule {
             volume,
             reserve_bytes: placement.size_bytes,
             placement,
+            scrub: ScrubStatus::default(),
             reports: Default::default(),
             cut_until: Default::default(),
             in_flight: BTreeMap::new(),
@@ -56,6 +64,9 @@ impl Schedule {
         if let Some(next) = next {
             self.trace.push((self.now, format!("{next:?}")));
             self.volume.commit(&next);
+            if next.in_sync().count() > self.placement.in_sync().count() {
+                self.scrub.restart(None, 0);
+            }
             self.placement = next;
         }
     }
@@ -71,7 +82,8 @@ impl Schedule {
             self.volume.run_until(*next.key());
             match next.remove() {
                 (node, Delivery::Assignment(placement, bytes)) => {
-                    self.volume.assign(node, &placement, bytes)
+                    self.volume.assign(node, &placement, bytes);
+                    self.volume.scrub(node, self.scrub.request.as_ref());
                 }
                 (node, Delivery::Report(report)) => {
                     self.commit(self.placement.after_report(NODES[node], &report));
@@ -106,6 +118,7 @@ impl Schedule {
             15..25 => self.commit(placement.add_copy(name)),
             25..40 => self.volume.want_open(node, self.rng.below(3) > 0),
             40..42 => self.cut_until[node] = self.now + self.rng.millis(&[8000]),
+            48 => self.scrub.restart(None, 0),
             42 => self.reserve_bytes += SECTOR,
             43..48 => {
                 let reserved = |name: &str| {
@@ -135,6 +148,7 @@ impl Schedule {
             self.volume.violation().cloned().map_or(Ok(()), Err)?;
         }
         self.volume.end_faults();
+        self.scrub.restart(None, 0);
         self.cut_until = Default::default();
         (0..NODES.len()).for_each(|node| self.volume.want_open(node, true));
         let mut last_problem = (self.now, String::new());
@@ -151,7 +165,11 @@ impl Schedule {
             self.volume.violation().cloned().map_or(Ok(()), Err)?;
             if self.volume.intact().count() < self.placement.copies.len() {
                 last_problem = (self.now, "a copy is stale".into());
-            } else if let Some(why) = self.volume.why_not_healed() {
+            } else if let Some(why) = self
+                .volume
+                .why_not_healed()
+                .or_else(|| self.volume.repairable_damage())
+            {
                 last_problem = (self.now, why);
             }
             if last_problem.0 > length + HEALS_WITHIN {
@@ -191,6 +209,7 @@ fn schedules_find_nothing(seeds: std::ops::Range<u64>) {
             30,
         ),
         ("expansions", reached(|run| run.expansions), 30),
+        ("repairs", reached(|run| run.repairs), 30),
     ] {
         println!("{count} of {} schedules reached {name}", runs.len());
         assert!(count * 100 >= runs.len() * least_percent, "too few {name}");
@@ -208,6 +227,8 @@ fn each_invariant_catches_its_planted_bug() {
         (Bug::SkipSync, DURABLE),
         (Bug::ConfirmOldEpoch, ONE_WRITER),
         (Bug::SkipBlock, IDENTICAL),
+        (Bug::TrustPrimary, PRESERVED),
+        (Bug::SkipIntentSync, VERIFIED),
     ] {
         let mut found = (0..200).filter_map(|seed| Schedule::new(seed, Some(bug)).run().err());
         assert!(found.any(|(violated, _)| violated == invariant), "{bug:?}");

@@ -1,13 +1,8 @@
 //! Replicated volumes that half work: damaged, full, or on a dead disk.
 
-use std::os::unix::fs::FileExt as _;
-use std::process::Command;
-
-use skiff_tests::skiff::run;
-
 use super::*;
 
-fn start(disk_mb: Option<u64>) -> Site {
+pub(super) fn start(disk_mb: Option<u64>) -> Site {
     let site = Site(StorageHosts::start(disk_mb));
     site.apply("64Mi", 1);
     site.append("a", "a");
@@ -19,18 +14,15 @@ fn start(disk_mb: Option<u64>) -> Site {
 fn a_read_only_volume_fails_over_and_an_idle_copy_on_a_dead_disk_is_rebuilt() {
     let site = start(Some(512));
     site.skiff("exec db-0 -- busybox mkdir -p /data/old/kept");
+    let block = site.block_of("/data/old");
+    let before = block.volume.clone();
+    site.skiff("volume scrub data");
     site.apply("64Mi", 0);
     site.0.check_closed("data");
+    // Only damage that no checksum shows reaches the file system.
+    site.damage(before.primary, &block, &[0xff; 48]);
+    site.forget_checksums(before.primary, &block);
     site.apply("64Mi", 1);
-    let before = site.0.wait_until_in_sync("data");
-    let image = site.0.image(before.primary, &before);
-    let block = run(Command::new("debugfs")
-        .args(["-c", "-R", "bmap /data/old 0"])
-        .arg(&image))
-    .ok();
-    let offset = block.trim().parse::<u64>().unwrap() * 4096;
-    let image = std::fs::File::options().write(true).open(image).unwrap();
-    image.write_all_at(&[0xff; 16], offset + 32).unwrap();
     site.shows("exec db-0 -- busybox ls /data/old", "kept");
     assert_ne!(site.0.wait_until_in_sync("data").primary, before.primary);
     site.shows("get events", "its file system is damaged");

@@ -1,44 +1,103 @@
-//! Findings about replicated volumes, from the health that the replication controller has recorded.
+//! Findings about replicated volumes, from what the replication controller has recorded.
 
-use skiff_api::Millis;
 use skiff_api::finding::{Cause, Finding, Severity};
-use skiff_api::volume::replicated::Health;
+use skiff_api::volume::replicated::{Health, Record};
+use skiff_api::{Key, Millis, quantity};
 use skiff_engine::State;
+use skiff_engine::policy::backup::points;
 use skiff_engine::policy::replicated;
 use skiff_engine::policy::volume::bound_claim;
 
 use crate::problem::warning;
-use crate::text::command;
+use crate::text::{command, listed};
 
 pub(super) fn find(state: &State) -> Vec<Finding> {
-    let found = replicated::volumes(state).filter_map(|(_, volume, record)| {
-        let claim = bound_claim(state, &volume)?.key();
-        let repair = "Bring the node back, or free disk space or add a node for another copy";
-        let (cause, severity, remedy) = match record.health {
-            Health::Unavailable if record.placement.is_new() && !record.is_unconfirmed => (Cause::VolumeUnavailable, Severity::Critical,
-"The volume has no data yet. If no node has room for it, delete the claim and create a smaller one"),
-Health::Unavailable => (
-                Cause::VolumeUnavailable,
-                Severity::Critical,
-                "Bring back a node with an in-sync copy",
-            ),
-            Health::Degraded => (Cause::VolumeDegraded, Severity::Warning, repair),
-            Health::Rebuilding => (
-                Cause::VolumeRebuilding,
-                Severity::Info,
-                "Keep the primary's node running until it ends",
-            ),
-            Health::InSync | _ => return None,
-        };
-        let problem = record.problem.as_deref().unwrap_or_default();
-        let evidence = format!("The volume is {}. {problem}", record.summary());
-        let remedy = format!("{remedy}: {}", command("describe", claim));
-        let since = record.copies.values().map(|copy| copy.since_millis).max();
-        Some(Finding {
-            severity,
-            since: since.map(|since| Millis(since).rfc3339()),
-            ..warning(cause, claim.into(), &evidence, remedy)
-        })
-    });
-    found.collect()
+    let mut found = Vec::new();
+    for (_, volume, record) in replicated::volumes(state) {
+        if let Some(claim) = bound_claim(state, &volume) {
+            found.extend(damage(state, claim.key(), &record));
+            found.extend(redundancy(claim.key(), &record));
+            found.extend(unchecked(claim.key(), &record));
+        }
+    }
+    found
+}
+
+fn redundancy(claim: &Key, record: &Record) -> Option<Finding> {
+    let (cause, severity, remedy) = match record.health {
+        Health::Unavailable if record.placement.is_new() && !record.is_unconfirmed => (
+            Cause::VolumeUnavailable,
+            Severity::Critical,
+            "The volume has no data yet. If no node has room for it, delete the claim and create a smaller one",
+        ),
+        Health::Unavailable => (
+            Cause::VolumeUnavailable,
+            Severity::Critical,
+            "Bring back a node with an in-sync copy",
+        ),
+        Health::Degraded => (
+            Cause::VolumeDegraded,
+            Severity::Warning,
+            "Bring the node back, or free disk space or add a node for another copy",
+        ),
+        Health::Rebuilding => (
+            Cause::VolumeRebuilding,
+            Severity::Info,
+            "Keep the primary's node running until it ends",
+        ),
+        Health::InSync | _ => return None,
+    };
+    let problem = record.problem.as_deref().unwrap_or_default();
+    let evidence = format!("The volume is {}. {problem}", record.summary());
+    let remedy = format!("{remedy}: {}", command("describe", claim));
+    let since = record.copies.values().map(|copy| copy.since_millis).max();
+    Some(Finding {
+        severity,
+        since: since.map(|since| Millis(since).rfc3339()),
+        ..warning(cause, claim.into(), &evidence, remedy)
+    })
+}
+
+fn damage(state: &State, claim: &Key, record: &Record) -> Option<Finding> {
+    let bytes = i64::try_from(record.scrub.damaged_bytes).unwrap_or(i64::MAX);
+    if bytes == 0 {
+        return None;
+    }
+    let evidence = format!(
+        "{} of the volume is damaged, or differs between its copies, and no copy is proven right. \
+         Reads of it may fail, and so may backups. The copies on {} are kept as they are.",
+        quantity::format_bytes(bytes),
+        listed(record.nodes()),
+    );
+    let remedy = format!(
+        "Bring back any copy that is away. To accept one copy's data as it is, run \
+         `skiff volume scrub {} --keep NODE -n {}`. Otherwise, {}.",
+        claim.name,
+        claim.namespace,
+        points::advice(state, claim),
+    );
+    Some(Finding {
+        severity: Severity::Critical,
+        ..warning(Cause::VolumeDamaged, claim.into(), &evidence, remedy)
+    })
+}
+
+fn unchecked(claim: &Key, record: &Record) -> Option<Finding> {
+    record.unchecked().next()?;
+    let evidence = format!(
+        "The volume keeps no checksums on {}, so damage there is not noticed. Its process is from before an \
+         upgrade, or started on a full disk.",
+        listed(record.unchecked()),
+    );
+    let remedy = "Upgrade those nodes, and stop the claim's pods for a few seconds. After a full disk, free space and \
+                  reboot the node.";
+    Some(Finding {
+        severity: Severity::Info,
+        ..warning(
+            Cause::VolumeUnchecked,
+            claim.into(),
+            &evidence,
+            remedy.into(),
+        )
+    })
 }

@@ -7,6 +7,7 @@ pub mod operations;
 mod pods;
 mod primary;
 mod redundancy;
+mod scrub;
 mod status;
 #[cfg(test)]
 mod tests;
@@ -15,8 +16,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde_json::Value;
-use skiff_api::volume::replicated::{self, Record};
-use skiff_api::volume::replication::{Assignment, Placement, Report};
+use skiff_api::volume::replicated::{self, Health, Record};
+use skiff_api::volume::replication::{Assignment, Instruction, Placement, Report};
 use skiff_api::{Millis, Object};
 
 use self::nodes::Nodes;
@@ -59,7 +60,7 @@ pub struct Plan {
     /// Guarded writes, independent of each other.
     pub writes: Vec<Write>,
     /// What to send to each node. A node with an empty list is only asked for its report.
-    pub assignments: BTreeMap<String, Vec<Assignment>>,
+    pub assignments: BTreeMap<String, Vec<Instruction>>,
     /// The images to delete, as node and name. Valid only if the state came from a linearizable read.
     pub removals: BTreeSet<(String, String)>,
 }
@@ -101,6 +102,7 @@ pub fn reconcile(state: &State, seen: &Observations, stamper: &mut Stamper) -> P
             plan.assignments.entry(node.into()).or_default();
         }
     }
+    let mut is_cluster_idle = !all.iter().any(|(.., record)| is_scrubbing(record));
     for (object, value, stored) in &all {
         let claim = bound_claim(state, value);
         let users = claim.iter().flat_map(|one| active_users(state, one.key()));
@@ -122,16 +124,25 @@ pub fn reconcile(state: &State, seen: &Observations, stamper: &mut Stamper) -> P
             volume.delete_images(&mut plan);
             continue;
         }
+        volume.follow_scrub(is_cluster_idle);
         volume.reconcile(&nodes, &mut plan, stamper);
+        is_cluster_idle &= !is_scrubbing(&volume.record);
         nodes.count(value, volume.placement());
         plan.writes.extend(volume.write(stored, stamper));
     }
     // An assignment would create a deleted image again.
     plan.removals.retain(|(node, image)| {
         let mut assigned = plan.assignments.get(node).into_iter().flatten();
-        assigned.all(|one| one.name != *image)
+        assigned.all(|one| one.assignment.name != *image)
     });
     plan
+}
+
+/// Whether a scrub is requested, and can run.
+fn is_scrubbing(record: &Record) -> bool {
+    record.scrub.request.is_some()
+        && record.health != Health::Unavailable
+        && record.unchecked().next().is_none()
 }
 
 impl<'a> Volume<'a> {
@@ -140,6 +151,7 @@ impl<'a> Volume<'a> {
         self.adopt_newer_placement();
         self.observe(nodes);
         self.promote_by_request();
+        self.follow_wanted_copies();
         if self.record.is_unconfirmed {
             self.confirm();
         } else if !self.awaits_upgrade() && self.placement().version == committed {
@@ -157,6 +169,7 @@ impl<'a> Volume<'a> {
                 .or_else(|| self.grow(reserve_bytes))
                 .or_else(|| self.adjust_copies(nodes));
             if let Some(next) = next {
+                self.scrub_after_resync(&next);
                 self.record.placement = next;
             }
         }
@@ -240,12 +253,14 @@ impl<'a> Volume<'a> {
             let others = self.record.nodes().filter(|other| *other != node);
             let peers = others.filter_map(|other| Some((other.to_owned(), nodes.peer(other)?)));
             if let Some(assignments) = plan.assignments.get_mut(node) {
-                assignments.push(Assignment {
+                let mut instruction = Instruction::from(Assignment {
                     name: self.image.into(),
                     placement: self.placement().clone(),
                     reserve_bytes,
                     peers: peers.collect(),
                 });
+                instruction.scrub.clone_from(&self.record.scrub.request);
+                assignments.push(instruction);
             }
         }
     }
@@ -258,14 +273,16 @@ impl<'a> Volume<'a> {
                 && known.epoch < self.placement().epoch
                 && known.primary == node
                 && let Some(assignments) = plan.assignments.get_mut(node)
-                && assignments.iter().all(|one| one.name != self.image)
+                && assignments
+                    .iter()
+                    .all(|one| one.assignment.name != self.image)
             {
-                assignments.push(Assignment {
+                assignments.push(Instruction::from(Assignment {
                     name: self.image.into(),
                     placement: self.placement().clone(),
                     reserve_bytes: known.size_bytes,
                     peers: BTreeMap::new(),
-                });
+                }));
             }
         }
     }

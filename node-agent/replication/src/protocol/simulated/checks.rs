@@ -7,7 +7,7 @@ use std::time::Duration;
 use skiff_api::volume::replication::Placement;
 
 use super::Volume;
-use super::disk::{Image, Sectors, to_sectors};
+use super::disk::{Files, Image, Sectors, to_sectors, undamaged};
 
 /// Every in-sync copy would keep every acknowledged write if it lost power now.
 pub const DURABLE: &str = "no acknowledged write to a volume is lost";
@@ -15,6 +15,10 @@ pub const DURABLE: &str = "no acknowledged write to a volume is lost";
 pub const ONE_WRITER: &str = "a volume never has two writers";
 /// In-sync copies differ only in the current writer's unacknowledged writes.
 pub const IDENTICAL: &str = "a copy that is called in sync is identical";
+/// No write to a disk puts a damaged value where the right one was.
+pub const PRESERVED: &str = "a repair or a resync never replaces right data with wrong data";
+/// A pod reads what it wrote. A read fails only if the primary's disk has damaged that data.
+pub const VERIFIED: &str = "a read returns the right data, or fails because of damage";
 
 /// A sector's value is its writer's epoch above this bit and a counter below, so that later writes are greater.
 const EPOCH_SHIFT: u32 = 32;
@@ -36,6 +40,10 @@ pub struct Coverage {
     pub resync_faults: u64,
     /// Increases of the size.
     pub expansions: u64,
+    /// Sectors that were damaged.
+    pub damages: u64,
+    /// Damaged sectors that got their right value back.
+    pub repairs: u64,
 }
 
 impl fmt::Display for Coverage {
@@ -47,11 +55,13 @@ impl fmt::Display for Coverage {
             resyncs,
             resync_faults,
             expansions,
+            damages,
+            repairs,
         } = self;
         write!(
             f,
             "{flushes} flushes, {failovers} failovers, {handovers} handovers, {resyncs} resyncs, \
-             {resync_faults} faults during resyncs, {expansions} expansions"
+             {resync_faults} faults during resyncs, {expansions} expansions, {repairs} of {damages} damaged sectors repaired"
         )
     }
 }
@@ -62,8 +72,8 @@ type Violation = (&'static str, String);
 pub(super) struct Checks {
     pub(super) committed: Option<Placement>,
     pub(super) coverage: Coverage,
-    /// The sector of each value, by its counter.
-    targets: Vec<usize>,
+    /// Each value and its sector, by its counter.
+    targets: Vec<(u64, usize)>,
     /// The greatest value that was written to each sector.
     written: Vec<u64>,
     /// The greatest value that was acknowledged for each sector.
@@ -80,9 +90,23 @@ impl Checks {
 
     pub(super) fn new_value(&mut self, epoch: u64, sector: usize) -> u64 {
         let value = epoch << EPOCH_SHIFT | self.targets.len() as u64;
-        self.targets.push(sector);
+        self.targets.push((value, sector));
         self.written[sector] = self.written[sector].max(value);
         value
+    }
+
+    /// All values that a sector has had.
+    pub(super) fn values_of(&self, sector: usize) -> impl Iterator<Item = u64> {
+        let written = self.targets.iter().filter(move |(_, at)| *at == sector);
+        written.map(|(value, _)| *value).chain([0])
+    }
+
+    /// Takes what a disk has observed of the latest writes.
+    pub(super) fn inspect_writes(&mut self, node: &str, files: &mut Files) {
+        self.coverage.repairs += std::mem::take(&mut files.repairs);
+        if let Some(sector) = files.spoiled.take() {
+            self.fail(PRESERVED, format!("sector {sector} was right on {node}"));
+        }
     }
 
     pub(super) fn open(&mut self, version: u64, contents: &[u64]) {
@@ -92,7 +116,8 @@ impl Checks {
         self.opened = (version, contents.into());
         for (sector, &value) in contents.iter().enumerate() {
             let counter = usize::try_from(value % (1 << EPOCH_SHIFT)).unwrap_or(0);
-            if value < self.acknowledged[sector] || (value != 0 && self.targets[counter] != sector)
+            if value < self.acknowledged[sector]
+                || (value != 0 && self.targets[counter].1 != sector)
             {
                 self.fail(DURABLE, self.lost("a new pod", sector, value));
             }
@@ -131,7 +156,7 @@ impl Checks {
             .copied()
             .enumerate()
             .chain(sectors.unsynced.iter().copied());
-        let lost = possible.find(|(sector, value)| *value < self.acknowledged[*sector]);
+        let lost = possible.find(|(sector, value)| undamaged(*value) < self.acknowledged[*sector]);
         lost.map_or(Ok(()), |(sector, value)| {
             Err((DURABLE, self.lost(node, sector, value)))
         })
@@ -146,6 +171,7 @@ impl Checks {
         for ((one, ours), (other, theirs)) in copies.iter().zip(copies.iter().skip(1)) {
             let (ours, theirs) = (ours.sectors(), theirs.sectors());
             let pairs = layer(&ours).iter().zip(layer(&theirs));
+            let pairs = pairs.map(|(ours, theirs)| (undamaged(*ours), undamaged(*theirs)));
             for (sector, (ours, theirs)) in pairs.enumerate().filter(|(_, (a, b))| a != b) {
                 let written = self.written[sector];
                 let is_in_flight = placement.writer.is_some()

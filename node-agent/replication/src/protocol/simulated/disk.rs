@@ -1,26 +1,53 @@
-//! An image with a write cache. Each sector holds one number, and is never written in part.
+//! The files of a copy, each with a write cache. A sector holds one number, and is never written in part. Damage sets
+//! bits of that number which no writer uses, so the checks can still tell what a damaged sector should hold.
 
 use std::cell::{RefCell, RefMut};
+use std::collections::BTreeSet;
 use std::io;
 use std::rc::Rc;
 
 use skiff_api::volume::replication::ImageId;
 
-use super::Rng;
-use crate::protocol::Disk;
+use super::{Rng, SIZES};
+use crate::protocol::{Area, Disk, UNMARKED, to_usize};
 
-/// The size of a simulated sector. Sizes of volumes are multiples of it.
+/// The size of a simulated sector, which is also a page. Sizes of volumes are multiples of it.
 pub const SECTOR_BYTES: usize = size_of::<u64>();
+pub(super) const EXTENT_SECTORS: usize = SIZES.extent_bytes() / SECTOR_BYTES;
+/// The lowest bit that damage sets.
+pub(super) const DAMAGE_SHIFT: u32 = 56;
 
 pub(super) fn to_sectors(bytes: u64) -> usize {
-    usize::try_from(bytes).unwrap_or(usize::MAX) / SECTOR_BYTES
+    to_usize(bytes) / SECTOR_BYTES
+}
+
+/// The value of a sector without its damage.
+pub(super) const fn undamaged(value: u64) -> u64 {
+    value % (1 << DAMAGE_SHIFT)
 }
 
 /// A handle to an image, which outlives the processes that use it.
 #[derive(Clone, Debug)]
 pub(super) struct Image {
     pub(super) id: ImageId,
-    sectors: Rc<RefCell<Sectors>>,
+    has_map: bool,
+    files: Rc<RefCell<Files>>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Files {
+    pub(super) data: Sectors,
+    pub(super) checksums: Sectors,
+    /// One number for each byte.
+    pub(super) intents: Sectors,
+    /// The sectors whose checksums the running process has yet to recompute.
+    pub(super) unproven: BTreeSet<usize>,
+    /// A sector in which a write has replaced the right value by a damaged one.
+    pub(super) spoiled: Option<usize>,
+    /// The writes that have replaced a damaged value by the right one.
+    pub(super) repairs: u64,
+    pub(super) is_failing: bool,
+    pub(super) has_changed: bool,
 }
 
 #[derive(Debug, Default)]
@@ -29,48 +56,112 @@ pub(super) struct Sectors {
     pub(super) durable: Vec<u64>,
     /// Sectors and their values, in the order of writing.
     pub(super) unsynced: Vec<(usize, u64)>,
-    pub(super) is_failing: bool,
-    pub(super) has_changed: bool,
 }
 
-impl Image {
-    pub(super) fn new(id: ImageId) -> Self {
-        Self {
-            id,
-            sectors: Rc::default(),
-        }
+impl Sectors {
+    fn grow(&mut self, count: usize, value: u64) {
+        let count = count.max(self.cached.len());
+        self.cached.resize(count, value);
+        self.durable.resize(count, value);
     }
 
-    pub(super) fn sectors(&self) -> RefMut<'_, Sectors> {
-        self.sectors.borrow_mut()
-    }
-
-    pub(super) fn reserve(&self, bytes: u64) {
-        let mut sectors = self.sectors();
-        let count = to_sectors(bytes).max(sectors.cached.len());
-        sectors.cached.resize(count, 0);
-        sectors.durable.resize(count, 0);
-    }
-
-    /// Makes the oldest `count` sector writes durable.
-    pub(super) fn sync(&self, count: usize) {
-        let sectors = &mut *self.sectors();
-        for (sector, value) in sectors.unsynced.drain(..count) {
-            sectors.durable[sector] = value;
-            sectors.has_changed = true;
+    /// Makes the oldest `count` sector writes durable, unless the failure of another sync has dropped them.
+    pub(super) fn sync(&mut self, count: usize) {
+        let count = count.min(self.unsynced.len());
+        for (sector, value) in self.unsynced.drain(..count) {
+            self.durable[sector] = value;
         }
     }
 
     /// Keeps an arbitrary subset of the unsynced sector writes.
-    pub(super) fn lose_cache(&self, rng: &mut Rng) {
-        let sectors = &mut *self.sectors();
+    fn lose_cache(&mut self, rng: &mut Rng) {
         let kept_quarters = rng.below(5);
-        for (sector, value) in sectors.unsynced.drain(..) {
+        for (sector, value) in self.unsynced.drain(..) {
             if rng.below(4) < kept_quarters {
-                sectors.durable[sector] = value;
+                self.durable[sector] = value;
             }
         }
-        sectors.cached.clone_from(&sectors.durable);
+        self.cached.clone_from(&self.durable);
+    }
+
+    /// Changes a sector wherever it has its current value, without a write.
+    pub(super) fn replace(&mut self, sector: usize, new: u64) {
+        let old = std::mem::replace(&mut self.cached[sector], new);
+        let unsynced = self.unsynced.iter_mut().filter(|(at, _)| *at == sector);
+        let values = unsynced.map(|(_, value)| value);
+        for value in values.chain([&mut self.durable[sector]]) {
+            if *value == old {
+                *value = new;
+            }
+        }
+    }
+}
+
+impl Files {
+    pub(super) const fn of(&mut self, area: Area) -> &mut Sectors {
+        match area {
+            Area::Data => &mut self.data,
+            Area::Checksums => &mut self.checksums,
+            Area::Intents => &mut self.intents,
+        }
+    }
+
+    fn observe_write(&mut self, area: Area, sector: usize, new: u64) {
+        match area {
+            Area::Data => {
+                let old = self.data.cached[sector];
+                if new != old && undamaged(new) == old {
+                    self.spoiled = Some(sector);
+                }
+                self.repairs += u64::from(new != old && undamaged(old) == new);
+                self.has_changed = true;
+            }
+            Area::Checksums => drop(self.unproven.remove(&sector)),
+            Area::Intents => {}
+        }
+    }
+}
+
+impl Image {
+    pub(super) fn new(id: ImageId, has_map: bool) -> Self {
+        Self {
+            id,
+            has_map,
+            files: Rc::default(),
+        }
+    }
+
+    pub(super) fn files(&self) -> RefMut<'_, Files> {
+        self.files.borrow_mut()
+    }
+
+    pub(super) fn sectors(&self) -> RefMut<'_, Sectors> {
+        RefMut::map(self.files(), |files| &mut files.data)
+    }
+
+    pub(super) fn reserve(&self, bytes: u64) {
+        let mut files = self.files();
+        let count = to_sectors(bytes);
+        files.data.grow(count, 0);
+        files.checksums.grow(count, 0);
+        files
+            .intents
+            .grow(count.div_ceil(EXTENT_SECTORS), UNMARKED.into());
+    }
+
+    /// Each file loses its own subset of the unsynced writes.
+    pub(super) fn lose_cache(&self, rng: &mut Rng) {
+        for area in [Area::Data, Area::Checksums, Area::Intents] {
+            self.files().of(area).lose_cache(rng);
+        }
+    }
+}
+
+/// The bytes that one number of a file stands for.
+const fn width(area: Area) -> usize {
+    match area {
+        Area::Data | Area::Checksums => SECTOR_BYTES,
+        Area::Intents => 1,
     }
 }
 
@@ -79,31 +170,35 @@ impl Disk for Image {
         (self.sectors().cached.len() * SECTOR_BYTES) as u64
     }
 
-    fn read(&mut self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
-        let sectors = self.sectors();
-        if sectors.is_failing {
+    fn has_map(&self) -> bool {
+        self.has_map
+    }
+
+    fn read(&mut self, area: Area, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
+        let mut files = self.files();
+        if files.is_failing {
             return Err(io::Error::other("read failed"));
         }
-        for (bytes, sector) in buffer
-            .as_chunks_mut()
-            .0
-            .iter_mut()
-            .zip(to_sectors(offset)..)
-        {
-            *bytes = sectors.cached[sector].to_be_bytes();
+        let width = width(area);
+        for (bytes, sector) in buffer.chunks_mut(width).zip(to_usize(offset) / width..) {
+            let value = files.of(area).cached[sector].to_be_bytes();
+            bytes.copy_from_slice(&value[SECTOR_BYTES - width..]);
         }
         Ok(())
     }
 
     /// A failing disk writes the first sector only.
-    fn write(&mut self, offset: u64, data: &[u8]) -> io::Result<()> {
-        let mut sectors = self.sectors();
-        sectors.has_changed = true;
-        for (bytes, sector) in data.as_chunks().0.iter().zip(to_sectors(offset)..) {
-            let value = u64::from_be_bytes(*bytes);
-            sectors.cached[sector] = value;
-            sectors.unsynced.push((sector, value));
-            if sectors.is_failing {
+    fn write(&mut self, area: Area, offset: u64, data: &[u8]) -> io::Result<()> {
+        let mut files = self.files();
+        let width = width(area);
+        for (bytes, sector) in data.chunks(width).zip(to_usize(offset) / width..) {
+            let value = bytes
+                .iter()
+                .fold(0, |value, byte| value << 8 | u64::from(*byte));
+            files.observe_write(area, sector, value);
+            files.of(area).cached[sector] = value;
+            files.of(area).unsynced.push((sector, value));
+            if files.is_failing {
                 return Err(io::Error::other("write failed"));
             }
         }
@@ -115,4 +210,8 @@ impl Disk for Image {
         // Some file systems report no holes.
         self.id.0.is_multiple_of(2) && self.sectors().cached[range].iter().all(|value| *value == 0)
     }
+
+    fn evict(&self, _: u64, _: u64) {}
+
+    fn reload(&self, _: u64, _: u64) {}
 }

@@ -1,5 +1,4 @@
-//! The faults of volume processes, their disks and their connections, and the bugs that test the invariants. A disk
-//! never returns wrong data without an error.
+//! The faults of volume processes, their disks and their connections, and the bugs that test the invariants.
 
 use std::time::Duration;
 
@@ -14,6 +13,10 @@ pub enum Bug {
     ConfirmOldEpoch,
     /// A resync overlooks the first block of each range.
     SkipBlock,
+    /// A resync sends damaged pages like any others.
+    TrustPrimary,
+    /// A write-intent mark counts as durable without a sync.
+    SkipIntentSync,
 }
 
 /// A fault of one node.
@@ -26,6 +29,8 @@ pub(super) enum Fault {
     FailingDisk,
     StalledDisk,
     FullDisk,
+    DamagedSector,
+    LostMap,
     BrokenConnections,
     /// Nothing reaches that node. The other direction still works.
     CutTo(usize),
@@ -43,7 +48,7 @@ impl Volume {
         let next = at + 1 + self.rng.below(holders.len() - 1);
         let (node, other) = (holders[at], holders[next % holders.len()]);
         self.checks.coverage.resync_faults += u64::from(self.is_resyncing());
-        let faults = match self.rng.below(16) {
+        let faults = match self.rng.below(17) {
             0 | 1 => vec![(node, Fault::Killed)],
             2 | 3 => vec![(node, Fault::Frozen)],
             4 | 5 => vec![(node, Fault::PowerLoss)],
@@ -57,12 +62,19 @@ impl Volume {
             10 => vec![(node, Fault::FullDisk)],
             11 => vec![(node, Fault::CutTo(other))],
             12 => vec![(node, Fault::CutTo(other)), (other, Fault::CutTo(node))],
+            13 => vec![(node, Fault::LostMap)],
             _ => vec![(node, Fault::BrokenConnections)],
         };
+        // Damage comes with other faults, so that resyncs and recoveries meet it.
+        let damaged = (self.rng.below(2) == 0).then(|| self.rng.pick(&holders));
+        let faults = damaged
+            .map(|node| (node, Fault::DamagedSector))
+            .into_iter()
+            .chain(faults);
         let length = self
             .rng
             .millis(&[100, 500, 2000, 2000, 6000, 6000, 12_000, 45_000]);
-        let described = faults.into_iter().map(|(node, fault)| {
+        let described = faults.map(|(node, fault)| {
             self.inject(node, fault, length);
             format!("{fault:?} on {}", self.nodes[node].name)
         });
@@ -88,6 +100,11 @@ impl Volume {
                         .map(|(image, _)| image.id.0),
                 );
                 self.remove(node);
+            }
+            Fault::DamagedSector => self.damage(node),
+            Fault::LostMap => {
+                self.kill(node);
+                self.discard_map(node);
             }
             Fault::BrokenConnections => self.break_connections(node),
             Fault::Frozen

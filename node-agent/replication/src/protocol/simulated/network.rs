@@ -80,6 +80,15 @@ impl Volume {
         {
             *blocks &= !1;
         }
+        if let (Some(Bug::TrustPrimary), Some(Message::Page { offset, data, .. })) =
+            (self.bug, &message)
+            && socket % 2 == 1
+        {
+            message = Some(Message::Write {
+                offset: *offset,
+                data: data.clone(),
+            });
+        }
         if let Some(answer) = self.answer_old_epoch(from, node, message.as_ref()) {
             return self.send(socket, Some(answer));
         }
@@ -114,7 +123,10 @@ impl Volume {
         let (_, theirs) = self.nodes[from].stored.as_ref()?;
         match message {
             _ if theirs.epoch >= ours.epoch => None,
-            Some(Message::Hello { .. }) => Some(Message::Welcome(image.id)),
+            Some(Message::Hello { .. }) => Some(Message::Welcome {
+                image: image.id,
+                has_maps: false,
+            }),
             Some(Message::Flush(position)) => Some(Message::Flushed(*position)),
             Some(Message::Write { .. } | Message::Ping) => Some(Message::Ping),
             _ => None,

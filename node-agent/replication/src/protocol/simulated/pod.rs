@@ -1,18 +1,20 @@
-//! A pod that writes and flushes at random, with several requests in flight. It knows only what a file system would:
+//! A pod that reads, writes and flushes at random, with several requests in flight. It knows only what a file system would:
 //! what it has read, and which requests have completed.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::checks::{Checks, DURABLE};
-use super::disk::{SECTOR_BYTES, to_sectors};
-use super::{Process, Volume};
-use crate::protocol::RequestId;
+use super::checks::{Checks, DURABLE, VERIFIED};
+use super::disk::{SECTOR_BYTES, to_sectors, undamaged};
+use super::{Fault, Process, Rng, Volume};
+use crate::protocol::{Integrity, RequestId, to_usize};
 
 /// The most requests in flight.
 const QUEUE_DEPTH: usize = 6;
 /// The most sectors in one write.
 const WRITE_SECTORS: usize = 5;
+/// How long writes stay in one part of the volume, so that the other parts lose their marks.
+const FOCUS: Duration = Duration::from_secs(4);
 
 /// The volume from one opening until it is closed or fails.
 #[derive(Debug)]
@@ -58,12 +60,13 @@ impl Process {
         }
         let placement = self.replica.placement();
         let (version, count) = (placement.version, to_sectors(placement.size_bytes));
-        let read = &self.replica.disk().sectors().cached[..count];
+        let cached = &self.replica.disk().sectors().cached[..count];
+        let read = Vec::from_iter(cached.iter().copied().map(undamaged));
         let mount = self.mount.get_or_insert_with(|| {
-            checks.open(version, read);
+            checks.open(version, &read);
             Mount {
                 version,
-                contents: read.into(),
+                contents: read.clone(),
                 requests: BTreeMap::new(),
                 has_flushed: false,
             }
@@ -78,9 +81,50 @@ impl Process {
     }
 }
 
+/// Every third period, writes go anywhere.
+fn first_sector(now: Duration, count: usize, rng: &mut Rng) -> usize {
+    let period = to_usize(now.as_secs() / FOCUS.as_secs());
+    let spread = if period.is_multiple_of(3) { count } else { 3 };
+    (period * 7 + rng.below(spread)) % count
+}
+
 impl Volume {
-    /// Makes the pod's next request, and returns the pause after it.
+    /// Reads a sector, if the node's pod has the volume.
+    fn read_sector(&mut self, node: usize) {
+        let is_failing = self.has(node, Fault::FailingDisk);
+        let process = self.nodes[node].process.as_mut().filter(|_| !is_failing);
+        let Some(Process {
+            replica,
+            mount: Some(mount),
+            ..
+        }) = process
+        else {
+            return;
+        };
+        let sector = self.rng.below(mount.contents.len());
+        let expected = mount.contents[sector];
+        let is_damaged = replica.disk().sectors().cached[sector] != expected;
+        let mut is_right = false;
+        self.call(node, |replica| {
+            let offset = (sector * SECTOR_BYTES) as u64;
+            let read = replica.read(offset, SECTOR_BYTES, Integrity::Intact);
+            is_right = read.map_or(is_damaged, |data| data == expected.to_be_bytes());
+        });
+        if !is_right {
+            let details = format!("sector {sector} should be {expected:x}; damaged: {is_damaged}");
+            self.checks.fail(VERIFIED, details);
+        }
+    }
+
+    /// Makes the pod's next requests, and returns the pause after them.
     pub(super) fn run_pod(&mut self, node: usize) -> Duration {
+        if self.rng.below(4) == 0 {
+            self.read_sector(node);
+        }
+        self.write_or_flush(node)
+    }
+
+    fn write_or_flush(&mut self, node: usize) -> Duration {
         let (id, wants_open) = (RequestId(self.new_id()), self.nodes[node].wants_open);
         // Unmounting waits for the requests in flight, but does not flush.
         let process = self.nodes[node].process.as_mut().filter(|process| {
@@ -110,7 +154,7 @@ impl Volume {
                 .insert(id, (self.now, Request::Flush(mount.contents.clone())));
             self.call(node, |replica| replica.flush(id));
         } else {
-            let first = self.rng.below(mount.contents.len());
+            let first = first_sector(self.now, mount.contents.len(), &mut self.rng);
             let sectors = (first..mount.contents.len()).take(1 + self.rng.below(WRITE_SECTORS));
             let epoch = replica.placement().epoch;
             let values: Vec<u64> = sectors

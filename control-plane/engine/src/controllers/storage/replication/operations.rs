@@ -1,7 +1,7 @@
 //! Checks an administrator's request for a replicated volume, and records it for the controller.
 
 use skiff_api::Key;
-use skiff_api::volume::replicated::{Health, Operation, Record};
+use skiff_api::volume::replicated::{CopyState, Health, Operation, Record};
 
 use crate::controllers::storage::copies;
 use crate::policy::replicated::{INCAPABLE, port, store};
@@ -43,10 +43,38 @@ pub fn decide(
             record.promoting = Some(node.clone());
             record.promotion_loss(node).map(|_| record)
         }
+        (Operation::Scrub { keep }, Some(mut record)) => {
+            check_scrub(&record, keep.as_deref())?;
+            record.scrub.restart(keep.clone(), stamper.at().0);
+            Ok(record)
+        }
         _ => Err("this server does not support the operation".into()),
     }?;
     store(&mut draft.value, &record);
     Ok(draft.write().unwrap_or_else(|| Write::unchanged(volume)))
+}
+
+fn check_scrub(record: &Record, keep: Option<&str>) -> Result<(), String> {
+    if record.health == Health::Unavailable {
+        let problem = record.problem.as_deref().unwrap_or_default();
+        return Err(format!("the volume is unavailable. {problem}"));
+    }
+    if let Some(node) = record.unchecked().next() {
+        return Err(format!(
+            "the copy on {node} has no checksums yet; `skiff status` says how it gets them"
+        ));
+    }
+    let Some(node) = keep else {
+        return Ok(());
+    };
+    match record.copies.get(node) {
+        Some(copy) if copy.state != CopyState::InSync => Err(format!("the copy on {node} {copy}")),
+        Some(_) if record.scrub.damaged_bytes == 0 => {
+            Err("no damage is known; run the command without --keep first".into())
+        }
+        Some(_) => Ok(()),
+        None => Err(format!("node {node} has no copy of the volume")),
+    }
 }
 
 fn begin_move(

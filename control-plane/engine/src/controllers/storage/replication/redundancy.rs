@@ -1,11 +1,11 @@
-//! Adds and removes copies, so that each volume has two working ones. A copy that holds data is removed only after its
+//! Adds and removes copies, so that each volume has the wanted number of working ones. A copy that holds data is removed only after its
 //! replacement is in sync, or when its node has left the cluster, and never while the primary cannot serve.
 
 use std::cmp::Reverse;
 use std::time::Duration;
 
 use skiff_api::volume::replicated::CopyState;
-use skiff_api::volume::replication::{MAX_COPIES, Placement};
+use skiff_api::volume::replication::Placement;
 use skiff_api::{Effect, Kind, Object, Toleration, json};
 
 use super::Volume;
@@ -15,8 +15,6 @@ use crate::policy::node_affinity::Affinity;
 use crate::policy::replicated::{INCAPABLE, rebuild_delay};
 use crate::policy::volume::{claims_of, class_of, find_node};
 
-/// The number of working copies that a volume should have.
-pub(super) const COPIES: usize = 2;
 /// A node gets a new copy only if it has answered within this time. Nodes without copies are asked every ten seconds.
 const CANDIDATE_AGE_MAX: Duration = Duration::from_secs(30);
 /// A replacement that has failed too is kept this long before the next one, so that attempts cannot flood the log.
@@ -26,7 +24,7 @@ const LISTED_MAX: usize = 3;
 const ZONE: &str = "topology.kubernetes.io/zone";
 
 impl Volume<'_> {
-    /// The next step towards two working copies on the right nodes.
+    /// The next step towards enough working copies on the right nodes.
     pub(super) fn adjust_copies(&mut self, nodes: &Nodes<'_>) -> Option<Placement> {
         if !self.is_served() && !self.placement().is_new() {
             return None;
@@ -53,7 +51,7 @@ impl Volume<'_> {
             .nodes()
             .filter(|node| self.is_viable(node))
             .count()
-            < COPIES
+            < self.record.wanted_copies
         {
             let node = self.choose(nodes)?;
             return self.add(&node);
@@ -76,7 +74,9 @@ impl Volume<'_> {
         let failure = match self.record.copies.get(to) {
             Some(copy) if !self.is_viable(to) => Some(format!("the copy there {copy}")),
             Some(copy) if copy.state != CopyState::InSync => return None,
-            Some(_) if self.placement().copies.len() > COPIES => return self.remove_surplus(nodes),
+            Some(_) if self.placement().copies.len() > self.record.wanted_copies => {
+                return self.remove_surplus(nodes);
+            }
             Some(_) => None,
             None => match self.refusal(nodes, to) {
                 None => return self.add(to),
@@ -104,7 +104,7 @@ impl Volume<'_> {
         if self.seen.nodes.get(node)?.images.contains_key(self.image) {
             return None;
         }
-        if self.placement().copies.len() >= MAX_COPIES {
+        if self.placement().copies.len() > self.record.wanted_copies {
             let value = |node: &&str| {
                 let stale_since = self.record.copies.get(*node).map(|copy| &copy.stale_since);
                 let is_in_sync = self.placement().in_sync_image(node).is_some();
@@ -119,10 +119,10 @@ impl Volume<'_> {
         self.placement().add_copy(node)
     }
 
-    /// Removes a third copy, if the other two are in sync.
+    /// Removes a copy beyond the wanted number, if the others are in sync.
     fn remove_surplus(&mut self, nodes: &Nodes<'_>) -> Option<Placement> {
         let record = &self.record;
-        record.nodes().nth(COPIES)?;
+        record.nodes().nth(record.wanted_copies)?;
         let claims = self.pod().map(claims_of).unwrap_or_default();
         let value = |node: &&str| {
             (
@@ -136,7 +136,13 @@ impl Volume<'_> {
         };
         let surplus = record.nodes().min_by_key(value)?;
         let kept = || record.nodes().filter(|node| *node != surplus);
-        if record.placement.is_new() || !kept().all(|node| self.serving(node).is_some()) {
+        let serving = kept().filter(|node| self.serving(node).is_some());
+        if record.placement.is_new() || serving.count() < record.wanted_copies {
+            return None;
+        }
+        if record.scrub.damaged_bytes > 0 {
+            let obstacle = format!("The copy on {surplus} is kept while the volume is damaged.");
+            self.obstacles.push(obstacle);
             return None;
         }
         if self.is_used_on(surplus) {

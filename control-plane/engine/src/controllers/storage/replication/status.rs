@@ -9,7 +9,6 @@ use skiff_api::{Effect, Millis, Object, UNREACHABLE};
 
 use super::Volume;
 use super::nodes::Nodes;
-use super::redundancy::COPIES;
 use crate::State;
 use crate::policy::backup::points;
 use crate::policy::replicated::{INCAPABLE, rebuild_delay};
@@ -18,7 +17,7 @@ use crate::policy::volume::find_node;
 /// How long a new copy may take to start and connect before that counts as a problem.
 const CREATION_MAX: Duration = Duration::from_secs(20);
 /// Progress is recorded in steps of this many percent, because each step is a write.
-const PERCENT_STEP: u64 = 5;
+pub(super) const PERCENT_STEP: u64 = 5;
 /// The most characters that are kept of a node's message.
 const PROBLEM_MAX: usize = 200;
 
@@ -84,6 +83,10 @@ impl<'a> Volume<'a> {
         let is_rebuilding = state == CopyState::Rebuilding;
         status.percent = is_rebuilding.then_some(percent - percent % PERCENT_STEP);
         status.is_partial = !is_in_sync && (status.is_partial || is_rebuilding);
+        let running = self
+            .report(node)
+            .filter(|report| report.placement.is_some());
+        status.is_unchecked = running.map_or(status.is_unchecked, |report| !report.has_checksums);
         let reported = self.report(node).and_then(|report| report.image);
         let kept = status
             .image
@@ -149,13 +152,13 @@ impl<'a> Volume<'a> {
                 CopyState::Creating | CopyState::Rebuilding
             )
         };
-        let is_choosing = record.copies.len() < COPIES
+        let is_choosing = record.copies.len() < record.wanted_copies
             && self.obstacles.is_empty()
             && self.now.since(self.object.meta().created) < CREATION_MAX;
         record.health = if is_held || record.state(&record.placement.primary) > CopyState::Creating
         {
             Health::Unavailable
-        } else if record.healthy().count() >= COPIES {
+        } else if record.healthy().count() >= record.wanted_copies {
             Health::InSync
         } else if is_choosing || record.nodes().any(is_building) {
             Health::Rebuilding
@@ -189,10 +192,11 @@ impl<'a> Volume<'a> {
         if record.health == Health::Unavailable && (has_no_data || record.is_unconfirmed) {
             sentences.extend(self.last_resort());
         } else if record.health == Health::Degraded {
-            sentences.insert(
-                0,
-                format!("Only the copy on {} is usable.", record.placement.primary),
-            );
+            let usable = match Vec::from_iter(record.healthy()).as_slice() {
+                [one, other] => format!("Only the copies on {one} and {other} are usable."),
+                _ => format!("Only the copy on {} is usable.", record.placement.primary),
+            };
+            sentences.insert(0, usable);
             let awaited = record
                 .copies
                 .iter()

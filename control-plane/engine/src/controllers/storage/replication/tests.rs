@@ -1,6 +1,7 @@
 //! Tests of failover, rebuilds and the placement of pods.
 
 mod commands;
+mod scrubs;
 mod site;
 
 use serde_json::json;

@@ -6,7 +6,8 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use skiff_api::json::text;
 use skiff_api::volume::replicated::{Operation, PORT_ANNOTATION, Record, image};
-use skiff_api::volume::replication::{Assignment, ImageId, Proposal, Report, RunId};
+use skiff_api::volume::replication::{ImageId, Instruction, Proposal, Report, RunId};
+use skiff_api::volume::scrub::ScrubReport;
 use skiff_api::{Key, Kind, Object};
 
 use crate::controllers::storage::replication::{NodeReport, Observations, operations, reconcile};
@@ -29,6 +30,10 @@ pub(super) struct Site {
     pub(super) without_docker: BTreeSet<&'static str>,
     /// Resyncs stop half-way.
     pub(super) is_slow: bool,
+    /// What scrubs find and cannot repair.
+    pub(super) damaged_bytes: u64,
+    /// The ids of the scrubs that have run.
+    pub(super) scrubs: BTreeSet<u64>,
     images: u64,
 }
 
@@ -63,6 +68,8 @@ impl Site {
             off: BTreeSet::new(),
             without_docker: BTreeSet::new(),
             is_slow: false,
+            damaged_bytes: 0,
+            scrubs: BTreeSet::new(),
             images: 0,
         }
     }
@@ -231,7 +238,19 @@ impl Site {
         }
     }
 
-    fn answer(&mut self, node: &str, assignment: &Assignment) {
+    fn scrub(&mut self, instruction: &Instruction, mut report: ScrubReport) -> ScrubReport {
+        if let Some(request) = &instruction.scrub {
+            self.scrubs.insert(request.id);
+            self.damaged_bytes *= u64::from(request.keep.is_none());
+            report.id = Some(request.id);
+            report.is_complete = !self.is_slow;
+            report.damaged_bytes = self.damaged_bytes;
+        }
+        report
+    }
+
+    fn answer(&mut self, node: &str, instruction: &Instruction) {
+        let assignment = &instruction.assignment;
         let (name, placement) = (&assignment.name, &assignment.placement);
         let mut report: Report = self.node(node).images.remove(name).unwrap_or_default();
         self.images += 1;
@@ -245,6 +264,9 @@ impl Site {
         );
         report.placement = Some(placement.clone());
         report.reserved_bytes = assignment.reserve_bytes;
+        report.has_checksums = true;
+        let scrub = report.scrub.take().unwrap_or_default();
+        report.scrub = (placement.primary == node).then(|| self.scrub(instruction, scrub));
         (report.proposal, report.links) = (None, BTreeMap::new());
         let peers = placement
             .copies
