@@ -23,6 +23,7 @@ mod pods;
 mod relay;
 mod report;
 mod restore;
+mod resync;
 mod roles;
 mod rollout;
 mod scale;
@@ -52,7 +53,7 @@ struct Bench {
     measure: Measure,
 }
 
-const BENCHES: [Bench; 28] = [
+const BENCHES: [Bench; 29] = [
     bench("boot", |_| boot::rows()),
     bench("memory", |_| memory::rows()),
     bench("roles", |_| roles::rows()),
@@ -91,7 +92,16 @@ const BENCHES: [Bench; 28] = [
     bench("services", |_| services::rows()),
     bench("network", |options| network::rows(options.rounds)),
     bench("streams", |options| streams::rows(options.megabytes)),
-    bench("volume", |options| volume::rows(options.rounds)),
+    Bench {
+        name: "volume-writes",
+        with: Some("volume"),
+        measure: |options| volume::rows(options.rounds),
+    },
+    Bench {
+        name: "volume-resync",
+        with: Some("volume"),
+        measure: |options| resync::rows(options.rounds, options.binary.as_deref()),
+    },
     bench("gateway", |options| gateway::rows(options.rounds)),
     bench("restore", |options| restore::rows(options.rounds)),
     bench("failover", |options| failover::rows(options.kills)),
@@ -123,7 +133,7 @@ const fn bench(name: &'static str, measure: Measure) -> Bench {
 
 fn main() -> ExitCode {
     let mut names = BENCHES.map(|bench| bench.name).to_vec();
-    names.push("versus");
+    names.extend(["versus", "volume"]);
     let options = match Options::parse(std::env::args().skip(1), &names) {
         Ok(options) => options,
         Err(why) => {

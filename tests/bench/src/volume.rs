@@ -1,8 +1,6 @@
-//! Compares the class `replicated` with `local` in alternating rounds, and measures the volume process and a resync.
+//! Compares the class `replicated` with `local` in alternating rounds, also during a scrub.
 //! Both copies share this machine's disk and processors.
 
-use std::fs::{self, File};
-use std::io::Read as _;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::time::Instant;
@@ -25,8 +23,10 @@ const SYNCS: u64 = 300;
 
 /// Runs the benchmark and returns its result rows.
 pub(crate) fn rows(rounds: u32) -> Vec<Row> {
-    let mut hosts = StorageHosts::start(None);
-    let remote = CLASSES.map(|class| hosts.start_postgres(class, class, SCALE));
+    let hosts = StorageHosts::start(None);
+    for class in CLASSES {
+        drop(hosts.start_postgres(class, class, SCALE));
+    }
     let clients =
         CLASSES.map(|class| Client::in_pod(&hosts.world.cluster, "default", &format!("{class}-0")));
     let volume = hosts.wait_until_in_sync(CLAIM);
@@ -36,10 +36,13 @@ pub(crate) fn rows(rounds: u32) -> Vec<Row> {
         hosts.mount_point(&volume).expect("a mount").join("data"),
     ];
     let (mut rates, mut latencies) = ([vec![], vec![]], [vec![], vec![]]);
-    for class in (0..rounds).flat_map(|_| [0, 1]) {
-        rates[class].push(clients[class].pgbench(CLIENTS, SECONDS).expect("pgbench"));
-        clients[class].sql("checkpoint").expect("a checkpoint");
-        latencies[class].push(sync_millis(&dirs[class]));
+    let mut scrubbed = Vec::new();
+    for _ in 0..rounds {
+        for class in [0, 1] {
+            rates[class].push(pgbench(&clients[class]));
+            latencies[class].push(sync_millis(&dirs[class]));
+        }
+        scrubbed.push(during_scrubs(&hosts, || pgbench(&clients[1])));
     }
     assert_eq!(
         hosts.wait_until_in_sync(CLAIM),
@@ -55,24 +58,38 @@ pub(crate) fn rows(rounds: u32) -> Vec<Row> {
             &latencies[at],
         ));
     }
-    let ratios = Vec::from_iter(
-        rates[1]
-            .iter()
-            .zip(&rates[0])
-            .map(|(replicated, local)| replicated / local),
-    );
-    rows.push(Row::new("pgbench, replicated to local", "x", &ratios).at_least(0.5));
-    let before = peak_mb(&hosts);
-    rows.extend(resync(&mut hosts, &remote[1][volume.primary]));
-    rows.push(
-        Row::new(
-            "volume process, peak memory",
-            "MB",
-            &[before.max(peak_mb(&hosts))],
-        )
-        .at_most(32.0),
-    );
+    let relative = ratios(&rates[1], &rates[0]);
+    rows.push(Row::new("pgbench, replicated to local", "x", &relative).at_least(0.65));
+    let relative = ratios(&scrubbed, &rates[1]);
+    rows.push(Row::new("pgbench, during a scrub to without", "x", &relative).at_least(0.9));
+    rows.push(Row::new("volume process, peak memory", "MB", &[peak_mb(&hosts)]).at_most(32.0));
     rows
+}
+
+fn ratios(ours: &[f64], theirs: &[f64]) -> Vec<f64> {
+    let pairs = ours.iter().zip(theirs);
+    pairs.map(|(ours, theirs)| ours / theirs).collect()
+}
+
+fn pgbench(client: &Client) -> f64 {
+    let rate = client.pgbench(CLIENTS, SECONDS).expect("pgbench");
+    client.sql("checkpoint").expect("a checkpoint");
+    rate
+}
+
+/// Runs `work` while one scrub follows another.
+fn during_scrubs(hosts: &StorageHosts, work: impl FnOnce() -> f64 + Send) -> f64 {
+    std::thread::scope(|scope| {
+        let working = scope.spawn(work);
+        while !working.is_finished() {
+            hosts
+                .world
+                .cluster
+                .skiff(&format!("volume scrub {CLAIM}"))
+                .ok();
+        }
+        working.join().expect("pgbench")
+    })
 }
 
 fn peak_mb(hosts: &StorageHosts) -> f64 {
@@ -95,62 +112,4 @@ fn sync_millis(dir: &Path) -> f64 {
         file.sync_data().expect("fdatasync");
     }
     began.elapsed().as_secs_f64() * 1000.0 / count(SYNCS)
-}
-
-/// Runs pgbench while the secondary is off, and counts all that its host receives until it is in sync again.
-fn resync(hosts: &mut StorageHosts, client: &Client) -> [Row; 3] {
-    let volume = hosts.wait_until_in_sync(CLAIM);
-    let secondary = volume.secondaries[0];
-    hosts.power_off(&[secondary]);
-    client.pgbench(CLIENTS, 10).expect("pgbench");
-    client.sql("checkpoint").expect("a checkpoint");
-    hosts.wait_for_copies(CLAIM, "the copy is stale", |now| now.secondaries.is_empty());
-    let changed = differing_bytes(
-        &hosts.image(volume.primary, &volume),
-        &hosts.image(secondary, &volume),
-    );
-    let received = |hosts: &StorageHosts| -> u64 {
-        let table = hosts.world.hosts().run_on(secondary, "cat /proc/net/dev");
-        let bytes = table
-            .split_whitespace()
-            .skip_while(|word| *word != "eth0:")
-            .nth(1);
-        bytes
-            .and_then(|bytes| bytes.parse().ok())
-            .expect("a counter")
-    };
-    let (before, began) = (received(hosts), Instant::now());
-    hosts.power_on(secondary);
-    assert_eq!(hosts.wait_until_in_sync(CLAIM).secondaries, [secondary]);
-    [
-        Row::new(
-            "resync of 1 GiB: from boot",
-            "s",
-            &[began.elapsed().as_secs_f64()],
-        ),
-        Row::new(
-            "resync: changed blocks of 4 KiB",
-            "MB",
-            &[count(changed) / 1e6],
-        ),
-        Row::new(
-            "resync: received",
-            "MB",
-            &[count(received(hosts) - before) / 1e6],
-        ),
-    ]
-}
-
-fn differing_bytes(one: &Path, other: &Path) -> u64 {
-    let blocks = fs::metadata(one).expect("an image").len() / 4096;
-    let images = [one, other].map(|path| File::open(path).expect("open an image"));
-    let next = |mut image: &File| {
-        let mut block = [0; 4096];
-        image.read_exact(&mut block).expect("read an image");
-        block
-    };
-    (0..blocks)
-        .filter(|_| next(&images[0]) != next(&images[1]))
-        .map(|_| 4096)
-        .sum()
 }
