@@ -19,12 +19,12 @@ use crate::skiff::{self, run};
 use crate::wait;
 
 /// The image that [`import_image`] creates.
-pub const IMAGE: &str = "skiff-test-postgres:1";
+pub const IMAGE: &str = "skiff-test-postgres:2";
 /// The time limit for `initdb` or a crash recovery on a loaded machine.
 pub const UP_MAX: Duration = Duration::from_secs(240);
 
-const FILES: &str = "bin/postgres bin/initdb bin/psql bin/pgbench bin/pg_amcheck bin/pg_test_fsync \
-    lib/plpgsql.so lib/amcheck.so lib/dict_snowball.so";
+const FILES: &str = "bin/postgres bin/initdb bin/psql bin/pgbench bin/pg_amcheck bin/pg_checksums \
+    bin/pg_test_fsync lib/plpgsql.so lib/amcheck.so lib/dict_snowball.so";
 /// The WAL is limited, so that a claim of 256 MiB is enough for pgbench's scale 1.
 const START: &str = "set -e; if [ ! -d /data/pg ]; then rm -rf /data/new; \
     initdb --no-sync --data-checksums --wal-segsize=4 --auth=trust /data/new; \

@@ -2,6 +2,7 @@
 //! judge what a client and a neighbour outside the cluster see. No fault reaches beyond the test's own machines.
 
 mod checks;
+mod claims;
 mod faults;
 mod lab;
 mod plant;
@@ -135,5 +136,7 @@ fn campaign(lab: &mut Lab, options: &Options) -> Result<usize, Violation> {
         Round::run(lab, &load, number, &plan)?;
     }
     Invariant::Heals.check(lab.has_good_backups())?;
+    drop(load);
+    Invariant::Safe.check(lab.has_good_checksums())?;
     Ok(faults)
 }

@@ -133,13 +133,18 @@ impl Lab {
         self.copies().map(drop)
     }
 
-    /// The machines of the volume's primary, of its secondary, and the third one.
-    pub(super) fn copies(&self) -> Result<[usize; 3], String> {
+    pub(super) fn copies_of(&self, claim: &str) -> Result<Copies, String> {
         let volumes = self.query("get pv")?;
         let record = items(&volumes)
+            .filter(|one| one["spec"]["claimRef"]["name"] == claim)
             .find_map(|one| one["metadata"]["annotations"]["skiff.io/replication"].as_str());
-        let copies = Copies::read(String::new(), record.unwrap_or_default())
-            .ok_or("no replicated volume")?;
+        Copies::read(String::new(), record.unwrap_or_default())
+            .ok_or(format!("claim {claim} has no replicated volume"))
+    }
+
+    /// The machines of the volume's primary, of its secondary, and the third one.
+    pub(super) fn copies(&self) -> Result<[usize; 3], String> {
+        let copies = self.copies_of("data-db-0")?;
         match copies.secondaries[..] {
             [secondary] => Ok([copies.primary, secondary, 3 - copies.primary - secondary]),
             _ => Err(format!("the volume is not in sync: {copies:?}")),

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::claims::{self, FILES, IDLE};
 use super::lab::Lab;
 use crate::ufw::Ufw;
 use crate::wait;
@@ -48,6 +49,8 @@ pub(super) enum Property {
     Evicts,
     /// The CronJob must run again afterwards.
     ShiftsTime,
+    /// Before the round, the machine gets this StatefulSet with a replicated claim, which must keep its data.
+    Claim(&'static str),
 }
 
 #[derive(Clone, Copy)]
@@ -67,7 +70,7 @@ impl Step {
 }
 
 use Layer::{Docker, Machine, Network, Resources, Skiff};
-use Property::{Evicts, Graceful, Hooked, Lasting, ShiftsTime, Spares};
+use Property::{Claim, Evicts, Graceful, Hooked, Lasting, ShiftsTime, Spares};
 use Step::{Call, Script};
 
 const PRUNE_IMAGES: &str =
@@ -112,9 +115,13 @@ pub(super) const FAULTS: &[Fault] = &[
         "DiskFilling", &[Lasting, Spares]),
     row("inodes-used-by-pod", Resources, Script("fill_from_pod worker inode_filler /scratch"), FREE_DISK, "DiskFilling", &[Evicts, Spares]),
     row("inodes-used-by-host", Resources, Script("fill_from_host inode_filler"), FREE_DISK, "DiskFilling", &[Lasting, Spares]),
+    row("inodes-used-in-volume", Resources, Call(claims::use_up_inodes), Call(claims::free_inodes), "VolumeFilling",
+        &[Lasting, Spares, Claim(FILES)]),
     row("disk-slow", Resources, Script("limit_iops 50"), Script("limit_iops none"), "DiskFailing QuorumAtRisk VolumeDegraded", &[Spares]),
     row("disk-read-only", Machine, Call(|lab, at| lab.machines.data_disk(at).abort()), Call(power_cycle), "DiskFailing", &[Lasting]),
     row("disk-io-errors", Machine, Call(|lab, at| lab.machines.data_disk(at).power_off()), Call(power_cycle), "DiskFailing", &[Lasting]),
+    row("disk-dead-under-idle-volume", Machine, Call(|lab, at| lab.machines.data_disk(at).power_off()), Call(power_cycle), "DiskFailing",
+        &[Lasting, Claim(IDLE)]),
     row("disk-hung", Machine, Call(|lab, at| lab.machines.data_disk(at).freeze()), Call(|lab, at| lab.machines.data_disk(at).thaw()),
         "DiskFailing", &[Lasting, Spares]),
     row("memory-exhausted", Resources, Script("limit_memory 1200M; sleep 3; in_pod worker 'sh /soak/hog.sh'"),

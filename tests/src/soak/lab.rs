@@ -146,10 +146,8 @@ impl Lab {
     pub(super) fn start_job(&self, name: &str, machine: usize) {
         let script = "trap 'exit 1' TERM; echo >/soak/runs/$0/$(cat /proc/sys/kernel/random/uuid)
             while [ -e /soak/job ]; do sleep 1; done";
-        let on_machine = json!({"key": "kubernetes.io/hostname", "operator": "In", "values": [format!("m{machine}")]});
-        let preferred = json!([{"weight": 100, "preference": {"matchExpressions": [on_machine]}}]);
         let spec = json!({"restartPolicy": "Never", "volumes": [{"name": "soak", "hostPath": {"path": "/soak"}}],
-            "affinity": {"nodeAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": preferred}},
+            "affinity": preference_for(machine),
             "containers": [{"name": "once", "image": given::BUSYBOX,
                 "command": ["sh", "-c", script, name], "volumeMounts": [{"name": "soak", "mountPath": "/soak"}]}]});
         self.on_all(&format!("mkdir -p /soak/runs/{name}; touch /soak/job"));
@@ -257,6 +255,13 @@ impl Lab {
         .expect("write a log");
         self.note(&format!("the logs are in {}", directory.display()));
     }
+}
+
+/// The affinity of a pod that runs on this machine if it can.
+pub(super) fn preference_for(machine: usize) -> Value {
+    let on_machine = json!({"key": "kubernetes.io/hostname", "operator": "In", "values": [format!("m{machine}")]});
+    let preferred = json!([{"weight": 100, "preference": {"matchExpressions": [on_machine]}}]);
+    json!({"nodeAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": preferred}})
 }
 
 impl Drop for Lab {

@@ -7,6 +7,7 @@ use serde_json::Value;
 use super::Invariant::{Closed, Heals, Honest, Safe};
 use super::Violation;
 use super::checks::{Check, require};
+use super::claims::{FILES, IDLE};
 use super::faults::{Fault, Property};
 use super::lab::{Lab, MACHINES, SETUP_MAX};
 use super::schedule::Plan;
@@ -77,6 +78,12 @@ impl<'a> Round<'a> {
             .lab
             .start_job(&round.job, pruned.map_or(first, |(_, machine)| *machine));
         round.lab.note(&format!("round {number}: {plan}"));
+        for (name, machine) in round.claims() {
+            round.lab.add_claim(name, machine);
+            if name == IDLE {
+                round.lab.stop_idle_pod();
+            }
+        }
         for (fault, machine) in &round.faults {
             fault.inject.run(round.lab, *machine);
             round
@@ -89,6 +96,16 @@ impl<'a> Round<'a> {
         }
         round.lab.note("  lifted");
         round.recover()
+    }
+
+    /// The StatefulSets that exist only in this round, with their machines.
+    fn claims(&self) -> impl Iterator<Item = (&'static str, usize)> {
+        [IDLE, FILES].into_iter().filter_map(|name| {
+            let mut faults = self.faults.iter();
+            let (_, machine) =
+                faults.find(|(fault, _)| fault.properties.contains(&Property::Claim(name)))?;
+            Some((name, *machine))
+        })
     }
 
     fn any_has(&self, property: Property) -> bool {
@@ -153,15 +170,15 @@ impl<'a> Round<'a> {
         }
         Closed.check(self.lab.is_closed(&text(&self.slow["status"]["podIP"])))?;
         let must_serve = self.faults.len() == 1;
-        let evicted = self.has_evicted();
+        let reacted = self.has_evicted().and_then(|()| self.has_rebuilt());
         if must_serve && is_outage {
             Heals.check(serves.clone().map_err(|why| format!("no failover: {why}")))?;
         }
         if age > LIMIT {
-            Heals.check(evicted.clone())?;
+            Heals.check(reacted.clone())?;
         }
         let is_explained = course.is_named || (serves.is_ok() && !is_lasting);
-        Ok(is_explained && evicted.is_ok() && (serves.is_ok() || !must_serve))
+        Ok(is_explained && reacted.is_ok() && (serves.is_ok() || !must_serve))
     }
 
     /// The cause in `status` that describes one of the faults.
@@ -199,6 +216,13 @@ impl<'a> Round<'a> {
         )
     }
 
+    fn has_rebuilt(&self) -> Check {
+        if !self.alone_has(Property::Claim(IDLE)) {
+            return Ok(());
+        }
+        self.lab.has_rebuilt_idle_copy(self.faults[0].1)
+    }
+
     fn recover(&self) -> Result<(), Violation> {
         let lab = &*self.lab;
         let lifted = Instant::now();
@@ -215,6 +239,10 @@ impl<'a> Round<'a> {
         // A Job that the fault has failed is a true finding.
         lab.insist(&format!("skiff delete job {} --ignore-not-found", self.job));
         Safe.check(self.is_safe())?;
+        for (name, _) in self.claims() {
+            Safe.check(within(LIMIT, || lab.has_kept_claim(name)))?;
+            lab.remove_claim(name);
+        }
         Closed.check(lab.is_closed(&text(&self.slow["status"]["podIP"])))?;
         Closed.check(
             MACHINES
