@@ -2,6 +2,9 @@
 //! Requires root, iproute2 and nftables.
 
 #[cfg(test)]
+#[path = "rules/changes.rs"]
+mod changes;
+#[cfg(test)]
 #[path = "rules/edge.rs"]
 mod edge;
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use super::text::{
-    EGRESS, GONE, HAIRPIN, INGRESS, NODE_PORTS, NODES, REFUSAL, SERVICES, STAMP, UNSERVED,
+    EGRESS, GONE, HAIRPIN, INGRESS, NODE_PORTS, NODES, REFUSAL, RETRY, SERVICES, STAMP, UNSERVED,
     UNSERVED_NODE_PORTS,
 };
 use super::{NodeView, edge};
@@ -140,6 +140,9 @@ fn rejection(node: &NodeView) -> Vec<Chain> {
                 "reject with icmp port-unreachable".to_owned(),
             ],
         ),
+        // A packet that is in the NAT chain during a transaction can meet old chains and new map elements. It is not
+        // translated if the transaction replaces the table, or gives its Service another chain.
+        (RETRY, None, vec!["ct state new drop".to_owned()]),
         (
             "untranslated",
             None,

@@ -9,7 +9,9 @@ use std::time::Duration;
 use super::NodeView;
 use super::base::{DNS_PORT, mark};
 use super::table::Fragment;
-use super::text::{self, HAIRPIN, NODE_PORTS, REFUSAL, SERVICES, UNSERVED, UNSERVED_NODE_PORTS};
+use super::text::{
+    self, HAIRPIN, NODE_PORTS, REFUSAL, RETRY, SERVICES, UNSERVED, UNSERVED_NODE_PORTS,
+};
 use crate::catalog::{Backend, Catalog, Port, Reach, Service};
 
 /// Maximum clients in an endpoint's session affinity set. Further clients get no affinity until entries expire.
@@ -115,7 +117,8 @@ impl PortBuilder<'_> {
                 pieces.element(UNSERVED, key, self.without_endpoint());
             } else {
                 let chain = self.chain(if local_only { "loc" } else { "all" });
-                pieces.element(SERVICES, key, format!("goto {chain}"));
+                pieces.element(SERVICES, key.clone(), format!("goto {chain}"));
+                pieces.element(UNSERVED, key, format!("jump {RETRY}"));
             }
         }
     }
@@ -200,7 +203,7 @@ impl PortBuilder<'_> {
             }
             let rules = match self.service.affinity {
                 Some(time) => self.affinity_rules(time, targets, pieces),
-                None => vec![self.choose(targets)],
+                None => self.choose(targets),
             };
             pieces.chains.insert(self.chain(kind), rules);
             for (address, _) in targets {
@@ -212,17 +215,26 @@ impl PortBuilder<'_> {
         }
     }
 
-    /// The DNAT rule that picks one of `targets` at random.
-    fn choose(&self, targets: &[Target]) -> String {
+    /// The DNAT rules that pick one of `targets` at random.
+    ///
+    /// A packet keeps the rules with which it has started, but a transaction that replaces them empties their map at
+    /// once. The last rule needs no map, and takes such a packet.
+    fn choose(&self, targets: &[Target]) -> Vec<String> {
         let protocol = self.port.protocol.as_str();
-        if let [(address, port)] = targets {
-            return format!("meta l4proto {protocol} dnat to {address}:{port}");
+        let mut rules = Vec::new();
+        if targets.len() > 1 {
+            let map = text::numbered(targets, |(address, port)| format!("{address} . {port}"));
+            rules.push(format!(
+                "meta l4proto {protocol} dnat ip addr . port to numgen random mod {} map {map}",
+                targets.len()
+            ));
         }
-        let map = text::numbered(targets, |(address, port)| format!("{address} . {port}"));
-        format!(
-            "meta l4proto {protocol} dnat ip addr . port to numgen random mod {} map {map}",
-            targets.len()
-        )
+        let first = targets.first();
+        rules
+            .extend(first.map(|(address, port)| {
+                format!("meta l4proto {protocol} dnat to {address}:{port}")
+            }));
+        rules
     }
 
     /// The session affinity rules: send a known client to its previous endpoint; otherwise pick one at random and
@@ -245,7 +257,7 @@ impl PortBuilder<'_> {
             );
             // Use two rules, so that DNAT still happens if the set is full and the update fails.
             let remember = format!("update @{set} {{ ip saddr }}");
-            let chain = vec![remember, self.choose(&[*target])];
+            let chain = [vec![remember], self.choose(&[*target])].concat();
             rules.push(format!("ip saddr @{set} goto {}", end(target)));
             pieces.sets.insert(set, of);
             pieces.chains.insert(end(target), chain);
@@ -253,6 +265,8 @@ impl PortBuilder<'_> {
         let count = targets.len();
         let map = text::numbered(targets, |target| format!("goto {}", end(target)));
         rules.push(format!("numgen random mod {count} vmap {map}"));
+        // For the same packets as the last rule of `choose`.
+        rules.extend(targets.first().map(|first| format!("goto {}", end(first))));
         rules
     }
 }

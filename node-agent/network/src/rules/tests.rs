@@ -141,7 +141,7 @@ proptest! {
 }
 
 #[test]
-fn one_endpoint_more_is_one_rule() {
+fn one_endpoint_more_changes_one_chain() {
     let said = |endpoints: &[u8]| Said {
         number: 9,
         endpoints: endpoints.to_vec(),
@@ -157,7 +157,8 @@ fn one_endpoint_more_is_one_rule() {
     let text = transaction("n1", &diff(&with(&[2]), &with(&[2, 3])));
     let expected = "flush chain ip skiff-n1 all/d/s9/tcp/80\n\
          add rule ip skiff-n1 all/d/s9/tcp/80 meta l4proto tcp dnat ip addr . port \
-         to numgen random mod 2 map { 0 : 10.42.0.2 . 8080, 1 : 10.42.1.3 . 8080 }\n";
+         to numgen random mod 2 map { 0 : 10.42.0.2 . 8080, 1 : 10.42.1.3 . 8080 }\n\
+         add rule ip skiff-n1 all/d/s9/tcp/80 meta l4proto tcp dnat to 10.42.0.2:8080\n";
     assert_eq!(text, expected);
     let text = transaction("n1", &diff(&with(&[2]), &with(&[])));
     let expected = "delete element ip skiff-n1 hairpin { 10.42.0.2 . 10.42.0.2 }\n";
@@ -166,6 +167,7 @@ fn one_endpoint_more_is_one_rule() {
         "another service needs it still: {text}"
     );
     let expected = "delete element ip skiff-n1 services { 10.43.0.9 . tcp . 80 }\n\
+         delete element ip skiff-n1 unserved { 10.43.0.9 . tcp . 80 }\n\
          add element ip skiff-n1 unserved { 10.43.0.9 . tcp . 80 : goto refusal }\n\
          flush chain ip skiff-n1 all/d/s9/tcp/80\n\
          delete chain ip skiff-n1 all/d/s9/tcp/80\n";
@@ -190,6 +192,7 @@ fn a_local_policy_has_a_chain_for_clients_outside() {
     let expected = "add chain all/d/s9/tcp/80\nadd chain ext/d/s9/tcp/80\nadd chain loc/d/s9/tcp/80\n\
         add rule all/d/s9/tcp/80 meta l4proto tcp dnat ip addr . port to numgen random mod 2 map \
         { 0 : 10.42.0.2 . 8080, 1 : 10.42.1.3 . 8080 }\n\
+        add rule all/d/s9/tcp/80 meta l4proto tcp dnat to 10.42.0.2:8080\n\
         add rule ext/d/s9/tcp/80 ip saddr 10.42.0.0/24 goto all/d/s9/tcp/80\n\
         add rule ext/d/s9/tcp/80 ip saddr 10.42.0.0/16 meta mark set meta mark | 0x00100000 \
         goto all/d/s9/tcp/80\n\
@@ -199,7 +202,8 @@ fn a_local_policy_has_a_chain_for_clients_outside() {
         add rule loc/d/s9/tcp/80 meta l4proto tcp dnat to 10.42.0.2:8080\n\
         add element hairpin { 10.42.0.2 . 10.42.0.2 }\n\
         add element node-ports { tcp . 30009 : goto ext/d/s9/tcp/80 }\n\
-        add element services { 10.43.0.9 . tcp . 80 : goto all/d/s9/tcp/80 }\n";
+        add element services { 10.43.0.9 . tcp . 80 : goto all/d/s9/tcp/80 }\n\
+        add element unserved { 10.43.0.9 . tcp . 80 : jump retry }\n";
     assert_eq!(text, expected);
 }
 
@@ -218,10 +222,12 @@ fn affinity_has_a_set_for_each_endpoint() {
         goto end/d/s9/tcp/80/10.42.1.3/8080\n\
         add rule all/d/s9/tcp/80 numgen random mod 1 vmap \
         { 0 : goto end/d/s9/tcp/80/10.42.1.3/8080 }\n\
+        add rule all/d/s9/tcp/80 goto end/d/s9/tcp/80/10.42.1.3/8080\n\
         add rule end/d/s9/tcp/80/10.42.1.3/8080 update \
         @kept/10/d/s9/tcp/80/10.42.1.3/8080 { ip saddr }\n\
         add rule end/d/s9/tcp/80/10.42.1.3/8080 meta l4proto tcp dnat to 10.42.1.3:8080\n\
-        add element services { 10.43.0.9 . tcp . 80 : goto all/d/s9/tcp/80 }\n";
+        add element services { 10.43.0.9 . tcp . 80 : goto all/d/s9/tcp/80 }\n\
+        add element unserved { 10.43.0.9 . tcp . 80 : jump retry }\n";
     assert_eq!(text, expected);
 }
 

@@ -8,7 +8,7 @@ use super::table::{Change, Table, diff};
 pub(super) const SERVICES: &str = "services";
 /// Verdict map for node ports, keyed by protocol and port.
 pub(super) const NODE_PORTS: &str = "node-ports";
-/// Verdict map that rejects or drops service traffic for which no table found an endpoint.
+/// Verdict map that rejects or drops service traffic that no table has translated.
 pub(super) const UNSERVED: &str = "unserved";
 /// Verdict map that rejects or drops node port traffic for which no table found an endpoint.
 pub(super) const UNSERVED_NODE_PORTS: &str = "unserved-node-ports";
@@ -24,6 +24,8 @@ pub(super) const EGRESS: &str = "egress";
 pub(super) const INGRESS: &str = "ingress";
 /// The chain that rejects a packet with a TCP reset or an ICMP error.
 pub(super) const REFUSAL: &str = "refusal";
+/// The chain that drops a connection's first packet, so that the client sends it again.
+pub(super) const RETRY: &str = "retry";
 /// The set that holds the ID ([`Stamp`]) of the agent's last nftables transaction. The ID distinguishes the agent's own
 /// changes from those of other programs.
 pub(super) const STAMP: &str = "stamp";
