@@ -112,6 +112,7 @@ pub(super) fn report(fork: &Fork, run: &Simulation<'_>, viewer: &Viewer) -> Plan
     let mut plan = report.plan;
     let copies = run
         .copy_changes()
+        .chain(run.awaited_copies())
         .filter(|(claim, _)| viewer.may_get(claim));
     plan.data
         .extend(copies.map(|(claim, sentence)| remark(&claim, sentence)));

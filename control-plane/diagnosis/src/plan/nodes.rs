@@ -8,7 +8,7 @@ use skiff_api::{Key, Kind, Object};
 use skiff_engine::admit::{budget, deletion};
 use skiff_engine::controllers::storage::replication::{self, NodeReport, Observations};
 use skiff_engine::controllers::{Heartbeats, UNREACHABLE_AFTER, controller_key, node_health};
-use skiff_engine::policy::replicated::{record_of, volumes};
+use skiff_engine::policy::replicated::{last_copy, record_of, volumes};
 
 use super::simulation::Simulation;
 
@@ -84,6 +84,19 @@ impl Simulation<'_> {
                 None => format!("Its data is copied to {}. A pod that needs it there waits for the copy.", added?),
             };
             Some((claim, sentence))
+        })
+    }
+
+    /// The claims for which a drain waits, each with a sentence about that. In the forecast, a resync takes no time.
+    pub(super) fn awaited_copies(&self) -> impl Iterator<Item = (Key, String)> {
+        self.scenario.drain.iter().flat_map(move |node| {
+            let sentence = format!(
+                "Its only in-sync copy is on {node}, so the drain waits until another one is in sync."
+            );
+            self.base
+                .pods_on(node)
+                .filter(|pod| controller_key(pod, Kind::DaemonSet).is_none())
+                .filter_map(move |pod| Some((last_copy(self.base, pod)?, sentence.clone())))
         })
     }
 

@@ -317,6 +317,26 @@ fn a_plan_forecasts_moved_and_lost_copies() {
 }
 
 #[test]
+fn a_plan_says_that_a_drain_waits_for_the_last_in_sync_copy() {
+    for (second, waits) in [(CopyState::InSync, false), (CopyState::Rebuilding, true)] {
+        let mut world = World::new();
+        add_database(&mut world, "replicated");
+        change_record(&mut world, |record| {
+            let image = (second == CopyState::InSync).then_some(ImageId(0));
+            record.placement.copies.insert("n2".into(), image);
+            record.copies.entry("n2".into()).or_default().state = second;
+        });
+        let drain = Scenario {
+            drain: vec!["n1".into()],
+            ..Scenario::default()
+        };
+        let cordon = json!({"spec": {"unschedulable": true}});
+        let plan = world.plan(&world.with(Kind::Node, "n1", cordon), &drain);
+        assert_eq!(text(&plan).contains("the drain waits"), waits, "{plan:?}");
+    }
+}
+
+#[test]
 fn the_health_of_a_replicated_volume_is_a_finding() {
     let mut world = World::new();
     add_database(&mut world, "replicated");

@@ -162,7 +162,8 @@ pub(crate) fn add_restore_margin(volume: &mut Value) {
 }
 
 /// A claim of the pod whose only in-sync copy is on the pod's node, although another node could have one.
-pub(crate) fn last_copy(state: &State, pod: &Object) -> Option<Key> {
+#[must_use]
+pub fn last_copy(state: &State, pod: &Object) -> Option<Key> {
     let view = pod
         .pod()
         .filter(|view| view.phase == Phase::Running && pod.meta().deletion.is_none())?;
