@@ -212,6 +212,9 @@ async fn restore(
         Some(repository) => restore.read_backup(repository).await?,
         None => restore.read_live().await?,
     };
+    if let Some(drill) = clone.filter(|clone| clone.purpose == clone::Purpose::Drill) {
+        clone::check_complete(&source.backup, &drill.args.original)?;
+    }
     let mut warnings = Vec::new();
     if let Some(clone) = clone
         && let Some(Value::Array(objects)) = source.list.get_mut("items")

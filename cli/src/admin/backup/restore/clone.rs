@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 use skiff_api::{Key, Kind, json};
 use skiff_client::{Client, Request};
+use skiff_engine::policy::backup::catalog::{Backup, Coverage};
 use skiff_engine::policy::network::{CONFIG_NAME, CONFIG_NAMESPACE, Settings};
 
 use super::confine::Confinement;
@@ -99,6 +100,18 @@ async fn check_names(client: &Client, args: &CloneArgs) -> Result<(), CliError> 
         ))),
         None => Ok(()),
     }
+}
+
+/// Refuses a drill of a backup that lacks a claim. A restore would take that claim from an earlier backup.
+pub(super) fn check_complete(backup: &Backup, namespace: &str) -> Result<(), CliError> {
+    let is_own = |claim: &&str| claim.split('/').next() == Some(namespace);
+    let Some(claim) = backup.claims_that_are(Coverage::Missing).find(is_own) else {
+        return Ok(());
+    };
+    Err(CliError::Failed(format!(
+        "backup {} is partial: it lacks claim {claim}, which failed or is still being saved; see `skiff backup list`",
+        backup.id
+    )))
 }
 
 impl Restore<'_> {
