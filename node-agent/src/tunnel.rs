@@ -95,6 +95,8 @@ pub struct Tunnel {
     pub kept_logs: crate::sync::logs::KeptLogs,
     /// The node's volumes.
     pub volumes: crate::volumes::Volumes,
+    /// The volume whose export failed last, and the error, which a stream that has begun cannot carry.
+    pub failed_export: watch::Sender<Option<(String, String)>>,
     /// Measures CPU and memory usage.
     pub meter: Meter,
     /// The current pods and their containers.

@@ -115,6 +115,7 @@ impl Agent {
         self.start_log_tasks(&shown);
         let servers_changed = Arc::new(Notify::new());
         let tunnel = Arc::new(Tunnel {
+            failed_export: watch::Sender::new(None),
             fence: Arc::clone(&self.fence),
             addresses: Some(Arc::clone(&self.addresses)),
             meter: Default::default(),

@@ -24,6 +24,8 @@ use crate::runtime::{RuntimeError, Step};
 pub(super) const CHUNK_BYTES: usize = 64 << 10;
 /// Number of chunks buffered for sending.
 pub(super) const CHUNKS_MAX: usize = 4;
+/// The characters of an error that are kept, because a server accepts only a short response.
+const MESSAGE_MAX: usize = 800;
 
 impl Tunnel {
     /// Responds once the archive's first chunk is ready. The stream ends with an error unless the whole volume was read.
@@ -35,10 +37,13 @@ impl Tunnel {
     ) -> io::Result<TunnelResponse> {
         let (this, (sender, mut pieces)) = (Arc::clone(self), mpsc::channel(CHUNKS_MAX));
         let packing = tokio::task::spawn_blocking(move || {
+            this.take_export_failure(&name);
             let packed = this.write_archive(&name, pause_max, &sender);
-            packed.inspect_err(
-                |error| tracing::warn!(volume = name, %error, "cannot export a volume"),
-            )
+            packed.inspect_err(|error| {
+                tracing::warn!(volume = name, %error, "cannot export a volume");
+                let message = format!("{:.MESSAGE_MAX$}", error.to_string());
+                this.failed_export.send_replace(Some((name, message)));
+            })
         });
         let Some(first) = pieces.recv().await else {
             return packing.await?.and(Err(io::ErrorKind::UnexpectedEof.into()));
@@ -53,6 +58,14 @@ impl Tunnel {
                 message: error.to_string(),
             });
         Ok(TunnelResponse::new(StreamBody::new(frames).boxed_unsync()))
+    }
+
+    /// Why the volume's last export has failed, unless that of another volume has failed since.
+    pub(super) fn take_export_failure(&self, name: &str) -> Option<String> {
+        let mut taken = None;
+        self.failed_export
+            .send_modify(|last| taken = last.take_if(|(volume, _)| volume == name));
+        taken.map(|(_, message)| message)
     }
 
     fn write_archive(

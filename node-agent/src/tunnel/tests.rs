@@ -77,6 +77,7 @@ async fn agent_of(
         instance: String::new(),
     };
     let tunnel = Arc::new(Tunnel {
+        failed_export: watch::Sender::new(None),
         fence: Arc::default(),
         volumes: crate::volumes::Volumes::new("/nowhere".as_ref()),
         addresses: None,

@@ -32,6 +32,9 @@ impl Tunnel {
                 let pause_max = Duration::from_millis(pause_millis.parse().unwrap_or(0));
                 self.export((*name).into(), pause_max).await
             }
+            ("POST", ["volumes", name, "export-failure"]) => Ok(json_response(
+                json!({"message": self.take_export_failure(name)}).to_string(),
+            )),
             ("POST", ["volumes"]) => self.inventory(request.into_body()).await,
             ("POST", ["volumes", name, operation]) if is_directory_name(name) => {
                 self.act((*name).into(), operation, request.into_body())

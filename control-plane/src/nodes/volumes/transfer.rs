@@ -35,6 +35,8 @@ const IMPORT_IDLE_TIMEOUT: Duration = Duration::from_secs(900);
 const WALK_TIMEOUT: Duration = Duration::from_secs(3600);
 /// Timeout for a node's temporary copy of a volume, which may hold terabytes.
 const STAGE_TIMEOUT: Duration = Duration::from_secs(12 * 3600);
+/// Timeout for asking a node why its archive has broken off. The node itself may have failed.
+const EXPLANATION_TIMEOUT: Duration = Duration::from_secs(5);
 /// The default of [`MAX_PAUSE`]. Most clients of a database wait this long.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 /// Size limit for an agent's response, which holds a number or a time.
@@ -76,20 +78,43 @@ impl Transfer {
         let Some(name) = location.strip_prefix("pv/") else {
             return Ok(self.object(location, progress)?.get().await?.0);
         };
-        let DataLocation { node, path } = self.source(name).await?;
-        let export = format!("{path}/export/{}", self.pause_max(name).as_millis());
+        let data = self.source(name).await?;
+        let archive = self.export(&data, self.pause_max(name)).await?;
+        let this = self.clone();
+        let explain = move |error| this.clone().export_failure(data.clone(), error);
+        Ok(archive.or_else(explain).boxed())
+    }
+
+    /// Replaces the error of an archive that has broken off with its cause, if the node knows one.
+    async fn export_failure(self, data: DataLocation, error: io::Error) -> io::Result<Bytes> {
+        let asking = self.call_agent(&data, "export-failure", stream::empty().boxed());
+        let reply = timeout(EXPLANATION_TIMEOUT, asking).await;
+        let reply = reply.ok().and_then(Result::ok).unwrap_or_default();
+        Err(match text(&reply, "/message") {
+            "" => error,
+            cause => io::Error::other(format!(
+                "node {} cannot read the volume: {}",
+                data.node,
+                cause.replace(char::is_control, " ")
+            )),
+        })
+    }
+
+    async fn export(&self, data: &DataLocation, pause_max: Duration) -> io::Result<Archive> {
+        let DataLocation { node, path } = data;
+        let export = format!("{path}/export/{}", pause_max.as_millis());
         // The node responds when it has made a temporary copy of the volume.
         let answer = timeout(
             STAGE_TIMEOUT,
-            self.nodes.post(&node, &export, stream::empty()),
+            self.nodes.post(node, &export, stream::empty()),
         )
         .await?;
-        match accepted(&node, answer).await {
+        match accepted(node, answer).await {
             // An older agent can only read the files while they are in use.
             Err(error) if error.to_string() == format!("node {node}: unsupported") => {}
             answer => return answer.map(archive),
         }
-        accepted(&node, self.nodes.get(&node, Caller::Server, &path).await)
+        accepted(node, self.nodes.get(node, Caller::Server, path).await)
             .await
             .map(archive)
     }

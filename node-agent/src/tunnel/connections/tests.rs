@@ -107,6 +107,7 @@ async fn rig(ends: usize, given: usize) -> (Rig, Vec<End>) {
     let clock = || skiff_api::Millis(1000);
     let runtime: Arc<dyn Runtime> = Arc::new(SimRuntime::new("n1", info, Images::All, clock));
     let tunnel = Arc::new(Tunnel {
+        failed_export: watch::Sender::new(None),
         fence: Arc::default(),
         volumes: crate::volumes::Volumes::new("/nowhere".as_ref()),
         addresses: None,

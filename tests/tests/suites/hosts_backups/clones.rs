@@ -221,6 +221,30 @@ mod full {
     }
 
     #[test]
+    fn an_unreadable_volume_fails_a_clone_with_its_cause_and_a_drill_too() {
+        let world = production();
+        let cluster = &world.cluster;
+        start_server(cluster, "prod");
+        schedule_on_node(cluster);
+        cluster.skiff("backup now").ok();
+        // The directories are read after the archive's first megabytes have been sent.
+        let script = format!(
+            "busybox dd if=/dev/urandom of=/data/a bs=1M count=8 && busybox mkdir -p /data/{}",
+            "z/".repeat(220)
+        );
+        in_server(cluster, "prod", &script).ok();
+        let said = cluster.skiff("clone prod trial");
+        assert!(said.err.contains("nested"), "{said:?}");
+        refuses(said, "node n0 cannot read the volume");
+
+        refuses(cluster.skiff("backup now"), "prod/data-files-0");
+        refuses(
+            cluster.skiff("backup drill prod"),
+            "is partial: it lacks claim prod/data-files-0",
+        );
+    }
+
+    #[test]
     fn a_new_leader_repeats_an_interrupted_drill() {
         const CLONE: &str = "scheduled-drill-prod";
         let mut world = World::without_nodes(Cluster::servers_on(Hosts::new(3)), 1);
