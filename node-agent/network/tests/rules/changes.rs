@@ -10,7 +10,7 @@ use skiff_network::rules::{Policies, Table, diff, replace_table, table, transact
 use crate::world::{NODE, World};
 use crate::{CLUSTER_IP, cart};
 
-/// Without the rules that these tests are for, about every fourth transaction refuses a connection.
+/// Up to every fourth one meets a packet in the NAT chain, and far fewer on a machine without a free processor.
 const TRANSACTIONS: usize = 40;
 /// A dropped first packet is not worth waiting for.
 const CONNECT_MAX: Duration = Duration::from_millis(20);
