@@ -44,6 +44,23 @@ use crate::pod::refs::Refs;
 use crate::runtime::MountNamespace;
 use empty_dir::{is_memory, memory_dir};
 
+/// A fault in a claim's data, which a restore would cure. It names no command, because only servers know the backups.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Unusable {
+    #[error("the volume's directory is not on this node")]
+    Missing,
+    #[error("{0} is not a directory, so the volume is damaged")]
+    NoDataDirectory(PathBuf),
+    #[error("{failure}; if this persists, try `e2fsck {device}` on this node")]
+    NotRepaired { failure: io::Error, device: PathBuf },
+}
+
+impl Unusable {
+    pub(crate) fn is(error: &io::Error) -> bool {
+        error.get_ref().is_some_and(|cause| cause.is::<Self>())
+    }
+}
+
 /// Why a volume could not be prepared or mounted.
 #[derive(Debug, thiserror::Error)]
 pub enum VolumeError {

@@ -14,6 +14,7 @@ use skiff_engine::admit::ownership::Writer;
 use skiff_engine::admit::{DeleteOptions, Propagation};
 use skiff_engine::journal::Recorded;
 use skiff_engine::journal::undo::{Inverse, RETURN_PROGRAM, Step, reattach_data, recreated};
+use skiff_engine::policy::backup::points;
 use skiff_engine::write::Operation;
 use skiff_engine::{Author, Fork, Outcome, Write};
 
@@ -27,6 +28,9 @@ use crate::http::response::{Refused, bad_request, ok, refuse};
 use crate::identity::audit::Entry;
 use crate::identity::auth::Identity;
 use crate::util::stamper;
+
+/// The claims whose restore commands fit into one message.
+const ADVISED_CLAIMS_MAX: usize = 3;
 
 /// How often an undo starts again because a controller has written one of its objects meanwhile.
 const TRIES: usize = 16;
@@ -171,13 +175,29 @@ async fn admit(
         .as_ref()
         .is_some_and(|write| write.size() > Write::BYTES_MAX)
     {
-        let why = format!(
-            "the undo exceeds the {} MB of one atomic write; restore the objects with `skiff get --at`, and their data with `skiff volume restore`",
-            Write::BYTES_MAX >> 20
-        );
-        return Err(refuse(Reason::RequestEntityTooLarge, why).into());
+        return Err(refuse(Reason::RequestEntityTooLarge, too_large(&fork, inverse)).into());
     }
     Ok((fork, write))
+}
+
+/// Says how to get back by hand what does not fit into one write.
+fn too_large(fork: &Fork, inverse: &Inverse) -> String {
+    let keys = inverse.steps.iter().map(|(key, _)| key);
+    let mut claims =
+        keys.filter(|key| key.kind == Kind::PersistentVolumeClaim && fork.base.get(key).is_none());
+    let advice = |claim| points::advice(&fork.base, claim);
+    let mut steps = Vec::from_iter(claims.by_ref().take(ADVISED_CLAIMS_MAX).map(advice));
+    steps.extend(
+        claims
+            .next()
+            .map(|_| "do the same for the other claims in `skiff volume ls -A`".to_owned()),
+    );
+    steps.push("restore the objects with `skiff get --at`".to_owned());
+    format!(
+        "the undo exceeds the {} MB of one atomic write; {}",
+        Write::BYTES_MAX >> 20,
+        steps.join("; ")
+    )
 }
 
 /// Returns whether the write was applied.

@@ -30,6 +30,11 @@ pub enum Fault {
         /// The volume's name in the pod.
         volume: String,
     },
+    /// The data of a claim is missing on the node, or damaged.
+    DataUnusable {
+        /// The volume's name in the pod.
+        volume: String,
+    },
     /// A probe has failed.
     Probe(ProbeKind, ProbeFault),
     /// The container is restarted because of a probe.

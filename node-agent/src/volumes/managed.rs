@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use skiff_api::volume::FOLDER;
 
-use super::remove_all;
+use super::{Unusable, remove_all};
 use crate::runtime::{Disk, MountNamespace};
 
 /// The managed volumes of a node. Callers must validate volume names.
@@ -42,11 +42,10 @@ impl ManagedVolumes {
 
     /// The directory of a volume; an error if it does not exist.
     pub(crate) fn existing(&self, name: &str) -> io::Result<PathBuf> {
-        let why = "the volume's directory is not on this node; restore it from a backup with `skiff volume restore`";
         let dir = self.dir(name);
         dir.try_exists()?
             .then_some(dir)
-            .ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, why))
+            .ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, Unusable::Missing))
     }
 
     /// Creates an empty volume unless it exists.

@@ -22,6 +22,7 @@ use tokio::time::{Instant, sleep, timeout};
 use self::device::Device;
 pub use self::device::missing_prerequisite;
 pub(super) use self::transfer::TemporaryMount;
+use super::Unusable;
 use crate::host::ignore_not_found;
 use crate::runtime::MountNamespace;
 
@@ -296,9 +297,9 @@ impl Attachment {
                 let device = self
                     .unmounted
                     .insert(kept.map_or_else(|| Device::attach(&opened.file), Ok)?);
-                prepare(device, scratch).map_err(|error| {
-                    let path = device.path.display();
-                    io::Error::other(format!("{error}; if this persists, run `e2fsck {path}` on this node, or restore a backup"))
+                prepare(device, scratch).map_err(|failure| {
+                    let device = device.path.clone();
+                    io::Error::other(Unusable::NotRepaired { failure, device })
                 })?;
                 space.enter(|| device.mount(&self.mount_point, "rw"))?;
                 tracing::info!(volume = self.name, device = %device.path.display(), "mounted a replicated volume");

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use skiff_api::volume::replicated::{CopyState, Health, Operation, Record};
-use skiff_api::{protocol, quantity, volume};
+use skiff_api::{Key, protocol, quantity, volume};
 use tokio::time::{Instant, sleep};
 
 use super::{Claim, volume_key};
@@ -73,7 +73,12 @@ impl Claim<'_> {
 
     pub(super) async fn promote(&self, node: &str, is_confirmed: bool) -> Result<(), CliError> {
         let (node, record) = (node_name(node), self.record(&self.volume)?);
-        let loss = record.promotion_loss(&node).map_err(CliError::Failed)?;
+        let loss = record.promotion_loss(&node).map_err(|why| {
+            let Key {
+                name, namespace, ..
+            } = &self.key;
+            CliError::Failed(format!("{why}; see `skiff why pvc/{name} -n {namespace}`"))
+        })?;
         let holders = record.copies.keys().map(String::as_str);
         let others: Vec<_> = holders.filter(|other| *other != node).collect();
         print::line(&format!(

@@ -3,10 +3,12 @@
 use std::time::Duration;
 
 use serde_json::Value;
+use skiff_api::fault::Fault;
 use skiff_api::finding::Cause;
 use skiff_api::json::{self, text, texts};
 use skiff_api::{Key, Kind, Object, quantity, volume};
 use skiff_engine::object::references::mentions;
+use skiff_engine::policy::backup::points;
 use skiff_engine::policy::volume::{bound_claim, claims_of};
 
 use super::{Classifier, holds};
@@ -65,7 +67,7 @@ impl<'a> Classifier<'a> {
             ("Bound", "NodeNotReady" | "NodeGone" | "DataMissing" | "DataSuperseded")
             | ("Lost", _) => {
                 let summary = format!("The data of claim {} is not available.", key.name);
-                let restore = skiff_engine::policy::backup::points::advice(self.state, key);
+                let restore = points::advice(self.state, key);
                 let advice = match reason {
                     "DataSuperseded" => format!("When all nodes are up, {restore}."),
                     _ => {
@@ -79,10 +81,13 @@ impl<'a> Classifier<'a> {
                         .fix(advice),
                 );
             }
-            ("Bound", _) => self.checked(format!(
-                "It is bound to {}. {message}",
-                text(&value, "/spec/volumeName")
-            )),
+            ("Bound", _) => match self.unusable_data(key) {
+                Some(problem) => found.insert(0, problem),
+                None => self.checked(format!(
+                    "It is bound to {}. {message}",
+                    text(&value, "/spec/volumeName")
+                )),
+            },
             (_, "") => found.extend(self.waiting_claim(claim)),
             _ => {
                 let is_early =
@@ -91,6 +96,32 @@ impl<'a> Classifier<'a> {
             }
         }
         found
+    }
+
+    /// The missing or damaged data that a node has met while it was starting a pod of the claim.
+    fn unusable_data(&self, key: &Key) -> Option<Problem> {
+        // A survey reports the pod.
+        let users = (self.purpose == super::Purpose::Question).then(|| self.users_of(key))?;
+        let is_waiting = |pod: &&Object| pod.pod().is_some_and(|view| !view.ready);
+        let event = users.into_iter().filter(is_waiting).find_map(|pod| {
+            let latest = self.events(pod).into_iter().next()?;
+            let Fault::DataUnusable { volume: name } = Fault::of(&latest)? else {
+                return None;
+            };
+            let pod = pod.to_value();
+            let volumes = json::items(&pod, "/spec/volumes");
+            let failed = volumes.iter().find(|one| text(one, "/name") == name)?;
+            (volume::claim_name(&pod, failed)? == *key.name).then_some(latest)
+        })?;
+        let summary = format!("The data of claim {} is missing or damaged.", key.name);
+        let restore = points::advice(self.state, key);
+        Some(
+            Problem::new(Cause::VolumeUnavailable, key, "", summary)
+                .seen(text(&event, "/message"))
+                .fix(format!(
+                    "If it cannot be repaired, stop the claim's pods and {restore}."
+                )),
+        )
     }
 
     /// A claim that is bound when its first pod is scheduled.

@@ -388,7 +388,9 @@ impl Pod<'_> {
     }
 
     fn failed_mount(&self, event: &Value) -> Problem {
-        let volume = if let Some(Fault::Mount { volume }) = Fault::of(event) {
+        let volume = if let Some(Fault::Mount { volume } | Fault::DataUnusable { volume }) =
+            Fault::of(event)
+        {
             named(&self.value, "/spec/volumes", &volume)
         } else {
             None

@@ -10,6 +10,7 @@ use super::filter::Snapshot;
 use super::node::{Node, Slot};
 use super::verdict::Unfit;
 use crate::State;
+use crate::policy::backup::points;
 use crate::policy::node_affinity::Affinity;
 use crate::policy::replicated;
 use crate::policy::volume::SELECTED_NODE;
@@ -121,9 +122,11 @@ impl Volumes {
         let affinity = Affinity::of_volume(&volume);
         let admits = |(_, node): (Slot, &Node)| affinity.admits(&node.name, &node.labels);
         if affinity != Affinity::default() && !cluster.nodes().any(admits) {
+            let restore = skiff_api::volume::directory(&volume)
+                .map(|_| format!(", or {}", points::advice(state, &claim.key)))
+                .unwrap_or_default();
             return Err(format!(
-                "is bound to volume {name:?}, whose node no longer exists ({}): rejoin the node, or \
-                     restore the volume on another node",
+                "is bound to volume {name:?}, whose node no longer exists ({}): rejoin the node{restore}",
                 affinity.named()
             ));
         }

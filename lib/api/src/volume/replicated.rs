@@ -254,9 +254,7 @@ impl Record {
                 "If the volume was written while this copy was disconnected, those writes will be lost.".into()
             }
             None => {
-                return Err(format!(
-                    "the copy on {node} was never complete; restore the claim from a backup"
-                ));
+                return Err(format!("the copy on {node} was never complete"));
             }
         };
         let is_partial = copy.is_partial || (copy.state == CopyState::Stale && self.is_unconfirmed);

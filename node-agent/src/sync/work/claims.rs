@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 use super::{ActionError, PodServices, on_disk};
 use crate::pod::DesiredPod;
 use crate::pod::transient::FailureKind;
-use crate::volumes::{ResolvedVolume, claim_name};
+use crate::volumes::{ResolvedVolume, Unusable, claim_name};
 
 /// How long to wait for a claim before reporting an error. A new claim is bound shortly after its pod is scheduled.
 const BINDING_WAIT: Duration = Duration::from_secs(3);
@@ -41,7 +41,11 @@ impl PodServices {
             self.mount_replicated(pod, volume, &claimed).await?;
             let space = self.runtime.mount_space().await?;
             let (volumes, of, one) = owned();
-            on_disk(move || volumes.attach(&of, &one, &claimed, &space)).await?;
+            let attached = on_disk(move || volumes.attach(&of, &one, &claimed, &space)).await;
+            if let Err(ActionError::Failed(_, Some(Fault::DataUnusable { .. }), why)) = &attached {
+                return Err(unusable(pod, volume, why));
+            }
+            attached?;
         }
         Ok(())
     }
@@ -79,7 +83,10 @@ impl PodServices {
         let Some(name) = claimed.replicated() else {
             return Ok(true);
         };
-        let failed = |error| not_mounted(volume, error);
+        let failed = |error| match Unusable::is(&error) {
+            true => unusable(pod, volume, &format!("volume {:?}: {error}", volume.name)),
+            false => not_mounted(volume, error),
+        };
         let space = self.runtime.mount_space().await?;
         let replicated = self.volumes.replicated().map_err(failed)?;
         replicated
@@ -148,6 +155,15 @@ impl PodServices {
         let found = found.map_err(|error| Chain(&error).to_string())?;
         found.ok_or_else(|| format!("{} {:?} not found", key.kind.info().name, key.name))
     }
+}
+
+fn unusable(pod: &DesiredPod, volume: &Volume, why: &str) -> ActionError {
+    let claim = claim_name(pod, volume).unwrap_or_default();
+    let namespace = &pod.pod.namespace;
+    let message = format!("{why}; `skiff why pvc/{claim} -n {namespace}` shows how to restore it");
+    let volume = volume.name.clone();
+    let fault = Fault::DataUnusable { volume };
+    ActionError::Failed(FailureKind::Volume, Some(fault), message)
 }
 
 fn not_mounted(volume: &Volume, why: impl std::fmt::Display) -> ActionError {

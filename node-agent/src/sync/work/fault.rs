@@ -6,7 +6,7 @@ use crate::pod::DesiredPod;
 use crate::pod::container_config::SecurityError;
 use crate::pod::env::EnvError;
 use crate::pod::transient::FailureKind;
-use crate::volumes::{ContentError, VolumeError};
+use crate::volumes::{ContentError, Unusable, VolumeError};
 
 /// The code of a failed step: that of its error, or else the step's general one.
 pub(super) fn of_step(
@@ -61,6 +61,11 @@ pub(super) fn of_volume(error: &VolumeError) -> Option<Fault> {
             source: ContentError::Missing { name, .. } | ContentError::NoKey { name, .. },
             ..
         } => Some(Fault::ConfigMissing { name: name.clone() }),
+        VolumeError::Disk { volume, source, .. } if Unusable::is(source) => {
+            Some(Fault::DataUnusable {
+                volume: volume.clone(),
+            })
+        }
         VolumeError::Content { volume, .. }
         | VolumeError::Disk { volume, .. }
         | VolumeError::HostPath { volume, .. }

@@ -11,6 +11,7 @@ use rustix::thread::{CapabilitySet, capabilities};
 
 use super::device::{command, quote, run};
 use crate::host::ignore_not_found;
+use crate::volumes::Unusable;
 
 /// The directory that pods see. The file system's root has `lost+found`, which stops programs such as `initdb`.
 pub(super) const DATA: &str = "data";
@@ -100,10 +101,7 @@ pub(super) fn data_dir(mount_point: &Path) -> io::Result<PathBuf> {
     match fs::symlink_metadata(&dir) {
         Ok(found) if found.is_dir() => Ok(dir),
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        Ok(_) | Err(_) => Err(io::Error::other(format!(
-            "{} is not a directory, so the volume is damaged; restore it from a backup",
-            dir.display()
-        ))),
+        Ok(_) | Err(_) => Err(io::Error::other(Unusable::NoDataDirectory(dir))),
     }
 }
 

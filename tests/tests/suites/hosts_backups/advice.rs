@@ -59,6 +59,11 @@ mod full {
         cluster.skiff("scale statefulset/db --replicas 1").ok();
         expect(cluster, "single");
 
+        save_newest(cluster, "mounted");
+        fs::remove_dir_all(live_directory(cluster, "n1")).unwrap();
+        follow_the_pods_event(cluster, "is not on this node");
+        expect(cluster, "mounted");
+
         write(cluster, "deleted");
         stop(cluster);
         cluster.skiff("delete pvc data-db-0").ok();
@@ -101,6 +106,7 @@ mod full {
             ("described", "local", "describe pvc described"),
             ("single", "replicated", "node remove n1"),
             ("removed", "local", "node remove n1 --yes"),
+            ("pending", "local", "get pod -l app=pending -o json"),
         ];
         let mut world = World::without_nodes(Cluster::server_on(Hosts::new(2)), 2);
         start(&mut world, "local");
@@ -132,6 +138,79 @@ mod full {
                 "newest",
             );
         }
+    }
+
+    #[test]
+    fn a_damaged_file_system_leads_to_the_newest_backup() {
+        let mut world = World::without_nodes(Cluster::server_on(Hosts::new(2)), 2);
+        start(&mut world, "replicated");
+        let cluster = &world.cluster;
+        // The newest file, the damage in the words of `debugfs`, and the Event.
+        for (name, damage, words) in [
+            ("unlinked", "unlink /data", "is not a directory"),
+            ("unchecked", "zap_block -p 255 0", "try `e2fsck /dev/loop"),
+        ] {
+            save_newest(cluster, name);
+            let image = closed_image(cluster, "n1");
+            run(Command::new("debugfs").args(["-wR", damage]).arg(image)).ok();
+            follow_the_pods_event(cluster, words);
+            expect(cluster, name);
+        }
+    }
+
+    fn closed_image(cluster: &Cluster, node: &str) -> std::path::PathBuf {
+        let volume = field(cluster, "pvc/data-db-0", ".spec.volumeName");
+        let handle = wait::until("the volume is closed", PODS_MAX, || {
+            let volume = parsed(cluster, &format!("get pv {volume}"));
+            let record = text(&volume["metadata"]["annotations"]["skiff.io/replication"]);
+            let parsed: Value = serde_json::from_str(&record).expect("a record");
+            let is_closed = parsed["placement"]["writer"].is_null();
+            is_closed
+                .then(|| text(&volume["spec"]["csi"]["volumeHandle"]))
+                .ok_or(record)
+        });
+        let path = format!("{node}/replicated/{handle}/image");
+        cluster.temp_dir().join(path)
+    }
+
+    /// Takes a backup without the file `name` and a newer one with it, and stops the pod.
+    fn save_newest(cluster: &Cluster, name: &str) {
+        cluster.skiff("volume backup data-db-0 --to node/n0").ok();
+        write(cluster, name);
+        wait::pause(std::time::Duration::from_secs(1));
+        cluster.skiff("backup now").ok();
+        stop(cluster);
+    }
+
+    /// Starts the pod, runs the command in its Event, and then the restore that this command advises.
+    fn follow_the_pods_event(cluster: &Cluster, words: &str) {
+        cluster.skiff("scale statefulset/db --replicas 1").ok();
+        let question = printed(cluster, "get events -o json", "why pvc/", words);
+        let restore = printed(cluster, &question, "volume restore ", "for the backup of");
+        stop(cluster);
+        cluster.skiff(&restore).ok();
+        cluster.skiff("scale statefulset/db --replicas 1").ok();
+    }
+
+    #[test]
+    fn an_undo_that_is_too_large_leads_to_the_deleted_data() {
+        let mut world = World::without_nodes(Cluster::server_on(Hosts::new(2)), 2);
+        start(&mut world, "local");
+        let cluster = &world.cluster;
+        cluster.skiff("backup now").ok();
+        write(cluster, "deleted");
+        stop(cluster);
+        let value = "x".repeat(1_000_000);
+        for number in 0..6 {
+            let config = given::config_map(&format!("large-{number}"), "key", &value);
+            let path = "/api/v1/namespaces/default/configmaps";
+            cluster.api().create(path, &config);
+        }
+        cluster.skiff("delete configmap,pvc --all").ok();
+        shows(cluster, "volume ls", "deleted");
+        follow(cluster, "undo --yes", "data-db-0", "the undo exceeds");
+        cluster.skiff("scale statefulset/db --replicas 1").ok();
+        expect(cluster, "deleted");
     }
 
     fn deployment(name: &str) -> Value {
@@ -234,17 +313,31 @@ fn follow_advice(cluster: &Cluster, words: &str) {
 
 /// Waits until the command `question` says these words, and runs the restore that it prints for the claim.
 fn follow(cluster: &Cluster, question: &str, claim: &str, words: &str) {
-    let start = format!("skiff volume restore {claim} ");
-    let command = wait::until("a restore is advised", 3 * PODS_MAX, || {
-        let said = cluster.skiff(question).out;
-        let said = Vec::from_iter(said.split_whitespace()).join(" ");
-        let command = said.split('`').find(|part| part.starts_with(&start));
+    let start = format!("volume restore {claim} ");
+    cluster
+        .skiff(&printed(cluster, question, &start, words))
+        .ok();
+}
+
+/// Waits until the command `question` says these words, and returns the command that it prints with this start.
+fn printed(cluster: &Cluster, question: &str, start: &str, words: &str) -> String {
+    wait::until("a command is advised", 3 * PODS_MAX, || {
+        let said = cluster.skiff(question);
+        let said = Vec::from_iter(
+            said.out
+                .split_whitespace()
+                .chain(said.err.split_whitespace()),
+        )
+        .join(" ");
+        let mut commands = said
+            .split('`')
+            .filter_map(|part| part.strip_prefix("skiff "));
+        let command = commands.find(|command| command.starts_with(start));
         command
             .filter(|_| said.contains(words))
             .map(str::to_owned)
             .ok_or(said.clone())
-    });
-    cluster.skiff(command.trim_start_matches("skiff ")).ok();
+    })
 }
 
 fn live_directory(cluster: &Cluster, node: &str) -> std::path::PathBuf {
