@@ -6,7 +6,6 @@ use std::fs::{self, File};
 use std::io;
 use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
@@ -97,7 +96,7 @@ impl Mount {
 
 struct Files {
     volume: Volume,
-    reader: Arc<Reader>,
+    reader: Reader,
 }
 
 fn attributes(ino: INodeNo, size: u64) -> FileAttr {

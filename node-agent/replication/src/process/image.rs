@@ -137,6 +137,14 @@ pub(super) fn check_space(file: &File, bytes: u64) -> io::Result<()> {
     Err(io::Error::new(io::ErrorKind::StorageFull, why))
 }
 
+/// The offsets of a range's first and last byte.
+fn ends(offset: u64, length: u32) -> [u64; 2] {
+    [
+        offset,
+        offset.saturating_add(length.saturating_sub(1).into()),
+    ]
+}
+
 impl Files {
     pub(super) const fn has_map(&self) -> bool {
         self.map.is_some()
@@ -179,8 +187,7 @@ impl Files {
 
     /// Whether reading a range is unlikely to wait for the disk.
     pub(super) fn is_cached(&self, offset: u64, length: u32) -> bool {
-        let last = offset.saturating_add(length.saturating_sub(1).into());
-        [offset, last].into_iter().all(|at| {
+        ends(offset, length).into_iter().all(|at| {
             let mut byte = [0];
             let buffers = &mut [IoSliceMut::new(&mut byte)];
             rustix::io::preadv2(&self.data, buffers, at, ReadWriteFlags::NOWAIT).is_ok()
@@ -189,8 +196,11 @@ impl Files {
 
     /// Brings a range and its checksums into the cache. The real read reports any error.
     pub(super) fn preload(&self, offset: u64, length: u32) {
-        let mut buffer = vec![0; length as usize];
-        self.data.read_at(&mut buffer, offset).ok();
+        let whole = NonZeroU64::new(length.into());
+        rustix::fs::fadvise(&self.data, offset, whole, Advice::WillNeed).ok();
+        for at in ends(offset, length) {
+            self.data.read_at(&mut [0], at).ok();
+        }
         if let Some(map) = &self.map {
             let at = Sizes::REAL.checksum_offset(offset);
             map.checksums.read_at(&mut [0], at).ok();

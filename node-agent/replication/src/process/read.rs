@@ -32,35 +32,31 @@ pub(super) struct Reader {
 }
 
 impl Reader {
-    pub(super) fn new(volume: Volume) -> Arc<Self> {
-        Arc::new(Self {
+    pub(super) fn new(volume: Volume) -> Self {
+        Self {
             files: volume.with(|core| Arc::clone(&core.replica.disk().files)),
             runtime: Handle::current(),
             volume,
-        })
-    }
-
-    /// The kernel limits the reads in flight, and with them the threads that wait for the disk.
-    pub(super) fn answer(self: &Arc<Self>, read: Read, reply: ReplyData) {
-        if self.files.is_cached(read.offset, read.length) {
-            return self.answer_cached(read, reply);
         }
-        let reader = Arc::clone(self);
-        self.runtime.spawn_blocking(move || {
-            reader.files.preload(read.offset, read.length);
-            reader.answer_cached(read, reply);
-        });
     }
 
-    fn answer_cached(&self, read: Read, reply: ReplyData) {
-        match self.volume.with(|core| read.attempt(core)) {
-            Ok(data) => reply.data(&data),
-            Err(ReadError::Failed) => reply.error(Errno::EIO),
-            Err(ReadError::Repairing) => {
-                let volume = self.volume.clone();
-                self.runtime.spawn(read.await_repair(volume, reply));
+    pub(super) fn answer(&self, read: Read, reply: ReplyData) {
+        if self.files.is_cached(read.offset, read.length)
+            && let Ok(data) = self.volume.with(|core| read.attempt(core))
+        {
+            return reply.data(&data);
+        }
+        let files = Arc::clone(&self.files);
+        let volume = self.volume.clone();
+        self.runtime.spawn(async move {
+            // The kernel limits the reads in flight, and with them the threads that wait for the disk.
+            let preload = move || files.preload(read.offset, read.length);
+            tokio::task::spawn_blocking(preload).await.ok();
+            match read.persist(&volume).await {
+                Some(data) => reply.data(&data),
+                None => reply.error(Errno::EIO),
             }
-        }
+        });
     }
 }
 
@@ -106,22 +102,17 @@ impl Read {
         }
     }
 
-    async fn await_repair(self, volume: Volume, reply: ReplyData) {
+    /// Repeats the read while its data may be repaired.
+    async fn persist(self, volume: &Volume) -> Option<Vec<u8>> {
         let deadline = Instant::now() + REPAIR_TIMEOUT;
         let mut pause = FIRST_PAUSE;
-        while Instant::now() < deadline {
-            sleep(pause).await;
-            pause = TICK.min(2 * pause);
+        loop {
             match volume.with(|core| self.attempt(core)) {
-                Ok(data) => return reply.data(&data),
-                Err(ReadError::Failed) => break,
-                Err(ReadError::Repairing) => {}
+                Ok(data) => return Some(data),
+                Err(ReadError::Repairing) if Instant::now() < deadline => sleep(pause).await,
+                Err(ReadError::Repairing | ReadError::Failed) => return None,
             }
+            pause = TICK.min(2 * pause);
         }
-        tracing::warn!(
-            offset = self.offset,
-            "a read has met damage that no copy could repair"
-        );
-        reply.error(Errno::EIO);
     }
 }

@@ -109,7 +109,11 @@ impl Volume {
                     .spawn(link::connect(id, node, queue, self.clone()));
             }
             Action::Send(id, message) => {
-                if core.links.get(&id).is_some_and(|link| !link.send(message)) {
+                if core
+                    .links
+                    .get_mut(&id)
+                    .is_some_and(|link| !link.send(message))
+                {
                     // Nothing may follow a message that was dropped.
                     core.links.remove(&id);
                     core.replica

@@ -11,6 +11,8 @@ use super::{Area, Disk, Sizes, to_usize};
 
 /// The most extents without data that one tick passes over. Each costs two system calls.
 pub(super) const HOLES_PER_TICK: usize = 1024;
+/// The blocks of an extent that are in memory at once. Each thread's allocator would keep a buffer for a whole one.
+const PART_BLOCKS: usize = 4;
 
 /// Without a map, which a full disk can prevent, it passes data through and calls it intact.
 #[derive(Debug)]
@@ -63,6 +65,13 @@ impl<D: Disk> MappedDisk<D> {
         (start, to_usize(end.min(self.disk.size_bytes()) - start))
     }
 
+    /// The offset and length of each part in which an extent is read.
+    fn parts(&self, offset: u64, length: usize) -> impl Iterator<Item = (u64, usize)> + use<D> {
+        let part_bytes = PART_BLOCKS * self.sizes.block_bytes;
+        let starts = (0..length).step_by(part_bytes);
+        starts.map(move |start| (offset + start as u64, part_bytes.min(length - start)))
+    }
+
     fn stored(&mut self, offset: u64, length: usize) -> io::Result<Vec<Checksum>> {
         let count = length.div_ceil(self.sizes.page_bytes());
         let mut bytes = vec![0; count * CHECKSUM_BYTES];
@@ -99,13 +108,18 @@ impl<D: Disk> MappedDisk<D> {
         let (offset, length) = self.pages((extent * extent_bytes) as u64, extent_bytes);
         let stored = self.stored(offset, length)?;
         let has_data = !self.disk.is_hole(offset, length as u64);
-        let mut data = vec![0; if has_data { length } else { 0 }];
-        self.disk.read(Area::Data, offset, &mut data)?;
-        let mut pages = data.chunks(self.sizes.page_bytes());
-        let checksums = stored.into_iter().map(|old| {
-            let actual = pages.next().map(Checksum::of).unwrap_or_default();
-            if old.is_flagged() { old } else { actual }
-        });
+        let mut actual = Vec::new();
+        if has_data {
+            self.disk.reload(offset, length as u64);
+            for (offset, length) in self.parts(offset, length) {
+                let mut data = vec![0; length];
+                self.disk.read(Area::Data, offset, &mut data)?;
+                actual.extend(data.chunks(self.sizes.page_bytes()).map(Checksum::of));
+            }
+        }
+        actual.resize(stored.len(), Checksum::default());
+        let pairs = stored.into_iter().zip(actual);
+        let checksums = pairs.map(|(old, actual)| if old.is_flagged() { old } else { actual });
         self.store(offset, checksums.collect())?;
         self.intents.recomputed(extent);
         Ok(has_data)
@@ -127,8 +141,8 @@ impl<D: Disk> MappedDisk<D> {
         Ok(Pages { data, evidence })
     }
 
-    /// Like [`Self::examine`], but from the disk itself and not from its cache.
-    pub(super) fn examine_uncached(&mut self, offset: u64, length: usize) -> io::Result<Pages> {
+    /// Examines an extent on the disk itself, and not in its cache.
+    pub(super) fn scan(&mut self, offset: u64, length: usize) -> io::Result<Vec<Evidence>> {
         let extent_bytes = self.sizes.extent_bytes() as u64;
         let end = offset + extent_bytes * (self.sizes.extents_per_tick as u64 + 1);
         let start = match self.reloaded.contains(&offset) {
@@ -139,9 +153,12 @@ impl<D: Disk> MappedDisk<D> {
             self.disk.reload(ahead, extent_bytes);
         }
         self.reloaded = offset + extent_bytes..end.max(start);
-        let pages = self.examine(offset, length)?;
+        let mut evidence = Vec::new();
+        for (offset, length) in self.parts(offset, length) {
+            evidence.extend(self.examine(offset, length)?.evidence);
+        }
         self.disk.evict(offset, length as u64);
-        Ok(pages)
+        Ok(evidence)
     }
 
     /// Whether nothing was ever written to a range.

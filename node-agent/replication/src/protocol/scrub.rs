@@ -290,7 +290,7 @@ impl Check {
         copies: &mut Copies<'_, impl Disk>,
     ) -> io::Result<Self> {
         let length = copies.extent_length(offset);
-        let own = copies.shared.map.examine_uncached(offset, length)?.evidence;
+        let own = copies.shared.map.scan(offset, length)?;
         let pairs = own.iter().flat_map(|one| [one.expected, one.actual]);
         let evidence = Bytes::from(Checksum::encode(pairs));
         let mut answers = BTreeMap::new();

@@ -4,8 +4,6 @@
 use std::collections::VecDeque;
 use std::io;
 
-use bytes::Bytes;
-
 use super::checksum::{CHECKSUM_BYTES, Checksum};
 use super::resync::{self, Unit};
 use super::{Disk, LinkId, Message, Shared, fits};
@@ -155,14 +153,15 @@ impl Secondary {
         let theirs = Checksum::decode(evidence);
         let theirs = theirs.as_chunks::<2>().0;
         let length = theirs.len() * shared.sizes.page_bytes();
-        let own = shared.map.examine_uncached(offset, length)?;
-        let pages = shared.sizes.pages_of(offset, &own.data);
-        for (((offset, page), ours), theirs) in pages.zip(own.evidence).zip(theirs) {
+        let own = shared.map.scan(offset, length)?;
+        let page_bytes = shared.sizes.page_bytes();
+        let offsets = (offset..).step_by(page_bytes);
+        for ((offset, ours), theirs) in offsets.zip(own).zip(theirs) {
             if [ours.expected, ours.actual] != *theirs {
                 let page = Message::Page {
                     offset,
                     expected: ours.expected,
-                    data: Bytes::copy_from_slice(page),
+                    data: shared.map.examine(offset, page_bytes)?.data.into(),
                 };
                 shared.send(self.link, page);
             }
