@@ -3,6 +3,7 @@
 
 mod checks;
 mod claims;
+mod damage;
 mod faults;
 mod lab;
 mod plant;

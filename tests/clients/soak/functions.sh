@@ -133,3 +133,31 @@ damage_image_copies() {
 unmount_containers() {
   awk '$2 ~ "^/var/lib/docker/" {print $2}' /proc/mounts | xargs -r umount --lazy
 }
+
+# Overwrites some bytes of a table of PostgreSQL in this machine's image. Their extent has no write-intent mark,
+# because damage there would look like a write if the round also crashed the volume process.
+damage_block() {
+  for copy in /var/lib/skiff-agent/replicated/*; do
+    for block in $(debugfs -c -R "blocks /data/$DAMAGED_TABLE" "$copy/image" 2>/dev/null | xargs -rn1 | shuf); do
+      if [ "$(od -An -tu1 -j $((block / 256)) -N1 "$copy/intents")" -eq 1 ]; then
+        printf skiff-damage | dd of="$copy/image" bs=1 seek=$((block * 4096 + 2000)) conv=notrunc,fsync status=none
+        return
+      fi
+    done
+  done
+  return 1
+}
+
+# The catalog pg_proc of the database that the client uses.
+DAMAGED_TABLE=pg/base/5/1255
+
+# Reads that table past all caches, if the volume is mounted here, and fails on an error or on damaged data.
+read_damaged_table() {
+  for file in /run/skiff-volumes-*/*/data/"$DAMAGED_TABLE"; do
+    if [ -e "$file" ]; then
+      dd if="$file" of=/run/table iflag=direct bs=64k status=none && ! grep -qaz skiff-damage /run/table || return 1
+    fi
+  done
+}
+
+has_damaged_block() { grep -qsaz skiff-damage /var/lib/skiff-agent/replicated/*/image; }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::claims::{self, FILES, IDLE};
+use super::damage;
 use super::lab::Lab;
 use crate::ufw::Ufw;
 use crate::wait;
@@ -49,6 +50,8 @@ pub(super) enum Property {
     Evicts,
     /// The CronJob must run again afterwards.
     ShiftsTime,
+    /// It damages a block of PostgreSQL's volume, which must be repaired and never read.
+    Damages,
     /// Before the round, the machine gets this StatefulSet with a replicated claim, which must keep its data.
     Claim(&'static str),
 }
@@ -70,7 +73,7 @@ impl Step {
 }
 
 use Layer::{Docker, Machine, Network, Resources, Skiff};
-use Property::{Claim, Evicts, Graceful, Hooked, Lasting, ShiftsTime, Spares};
+use Property::{Claim, Damages, Evicts, Graceful, Hooked, Lasting, ShiftsTime, Spares};
 use Step::{Call, Script};
 
 const PRUNE_IMAGES: &str =
@@ -117,6 +120,8 @@ pub(super) const FAULTS: &[Fault] = &[
     row("inodes-used-by-host", Resources, Script("fill_from_host inode_filler"), FREE_DISK, "DiskFilling", &[Lasting, Spares]),
     row("inodes-used-in-volume", Resources, Call(claims::use_up_inodes), Call(claims::free_inodes), "VolumeFilling",
         &[Lasting, Spares, Claim(FILES)]),
+    row("block-damaged-on-primary", Resources, Call(damage::on_primary), NOTHING, "", &[Damages, Spares]),
+    row("block-damaged-on-secondary", Resources, Call(damage::on_secondary), NOTHING, "", &[Damages, Spares]),
     row("disk-slow", Resources, Script("limit_iops 50"), Script("limit_iops none"), "DiskFailing QuorumAtRisk VolumeDegraded", &[Spares]),
     row("disk-read-only", Machine, Call(|lab, at| lab.machines.data_disk(at).abort()), Call(power_cycle), "DiskFailing", &[Lasting]),
     row("disk-io-errors", Machine, Call(|lab, at| lab.machines.data_disk(at).power_off()), Call(power_cycle), "DiskFailing", &[Lasting]),

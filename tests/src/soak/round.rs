@@ -239,6 +239,10 @@ impl<'a> Round<'a> {
         // A Job that the fault has failed is a true finding.
         lab.insist(&format!("skiff delete job {} --ignore-not-found", self.job));
         Safe.check(self.is_safe())?;
+        if self.any_has(Property::Damages) {
+            Safe.check(lab.hides_damage())?;
+            Safe.check(within(LIMIT, || lab.repairs_damage()))?;
+        }
         for (name, _) in self.claims() {
             Safe.check(within(LIMIT, || lab.has_kept_claim(name)))?;
             lab.remove_claim(name);
