@@ -79,6 +79,7 @@ pub fn status(inputs: &StatusInputs<'_>) -> PodStatus {
     let node_ip = node_ip.or_else(|| old.host_ip.clone());
     let pod_ip = pod_ip(inputs).or_else(|| old.pod_ip.clone());
     PodStatus {
+        observed_generation: inputs.pod.wire.metadata.generation,
         phase: Some(phase.into()),
         reason: cause.reason,
         message: cause.message,

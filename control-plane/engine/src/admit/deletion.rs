@@ -71,7 +71,8 @@ pub(crate) fn disrupted(deletion: Write, reason: &str, message: &str, now: Milli
         reason,
         message,
     };
-    condition::set(&mut pod.value["status"], &target, now);
+    let generation = object.meta().generation;
+    condition::set_observed(&mut pod.value["status"], &target, generation, now);
     Write::Put {
         expect,
         object: pod.object(),

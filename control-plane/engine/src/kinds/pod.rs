@@ -109,8 +109,9 @@ fn first_status(pod: &Value) -> Value {
 }
 
 /// Completes a pod that a controller built from a template: applies the pod-only defaults, its LimitRanges,
-/// PriorityClass, RuntimeClass and ServiceAccount, and sets the initial status.
+/// PriorityClass, RuntimeClass and ServiceAccount, and sets the initial generation and status.
 pub fn complete(state: &State, namespace: &str, value: &mut Value) {
+    entry(value, "metadata").insert("generation".into(), 1.into());
     default(value);
     limits::complete(state, namespace, value);
     service_account::complete(state, namespace, value);
@@ -139,7 +140,9 @@ fn validate_status(object: &At<'_, '_>, errors: &mut Errors) {
     errors.check_unless_empty(&status.field("nominatedNodeName"), names::dns_subdomain);
     for condition in status.field("conditions").each() {
         errors.check(&condition.field("type"), names::qualified);
+        errors.non_negative(&condition.field("observedGeneration"));
     }
+    errors.non_negative(&status.field("observedGeneration"));
     let statuses = status.field("containerStatuses");
     for container in statuses.each() {
         errors.non_negative(&container.field("restartCount"));

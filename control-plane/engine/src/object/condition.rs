@@ -59,6 +59,19 @@ pub fn set(status: &mut Value, condition: &Condition<'_>, now: Millis) {
     }
 }
 
+/// Like [`set`], and records the `generation` of the object that the condition describes, unless it has none.
+pub(crate) fn set_observed(
+    status: &mut Value,
+    condition: &Condition<'_>,
+    generation: i64,
+    now: Millis,
+) {
+    set(status, condition, now);
+    if let Some(entry) = find_mut(status, condition.kind).filter(|_| generation > 0) {
+        entry["observedGeneration"] = generation.into();
+    }
+}
+
 /// Like [`find`], but returns a mutable reference.
 pub(crate) fn find_mut<'a>(status: &'a mut Value, kind: &str) -> Option<&'a mut Value> {
     let conditions = status.get_mut("conditions")?.as_array_mut()?;

@@ -16,7 +16,9 @@ pub(crate) fn fail_if_unfit(state: &State, uncommitted: &[Object], pod: &mut Val
     let Some((reason, why)) = misfit(state, uncommitted, pod) else {
         return false;
     };
+    let generation = pod.pointer("/metadata/generation").cloned();
     let status = entry(pod, "status");
+    status.extend(generation.map(|generation| ("observedGeneration".to_owned(), generation)));
     status.insert("phase".into(), "Failed".into());
     status.insert("reason".into(), reason.into());
     status.insert("message".into(), format!("Pod was rejected: {why}").into());

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::Value;
-use skiff_api::json::text;
+use skiff_api::json::{int, text};
 use skiff_api::{Millis, Object};
 
 use super::NAME;
@@ -59,7 +59,7 @@ pub(super) fn bind(
         message: "",
     };
     let bound = pod.bound_to(node, |status| {
-        condition::set(status, &scheduled, stamper.at())
+        condition::set_observed(status, &scheduled, pod.meta().generation, stamper.at())
     })?;
     let key = pod.key();
     let message = format!(
@@ -89,8 +89,9 @@ pub(super) fn refuse(
 ) -> Vec<Write> {
     const NOMINATED: &str = "nominatedNodeName";
     let mut value = pod.to_value();
+    let generation = pod.meta().generation;
     if value["status"][NOMINATED].as_str() == nominated
-        && is_reported(&value["status"], why, stamper.at())
+        && is_reported(&value["status"], why, generation, stamper.at())
     {
         return Vec::new();
     }
@@ -104,7 +105,12 @@ pub(super) fn refuse(
         reason: "Unschedulable",
         message: why,
     };
-    condition::set(&mut value["status"], &unschedulable, stamper.at());
+    condition::set_observed(
+        &mut value["status"],
+        &unschedulable,
+        generation,
+        stamper.at(),
+    );
     if let Some(stored) = condition::find_mut(&mut value["status"], SCHEDULED) {
         stored[REPORTED_AT] = stamper.at().rfc3339().into();
     }
@@ -118,8 +124,8 @@ pub(super) fn refuse(
     ]
 }
 
-/// Whether the status already has this message, or recently got one that differs only in its numbers.
-fn is_reported(status: &Value, why: &str, now: Millis) -> bool {
+/// Whether the status already has this message for this generation, or recently got one that differs only in its numbers.
+fn is_reported(status: &Value, why: &str, generation: i64, now: Millis) -> bool {
     fn words(text: &str) -> Vec<&str> {
         let mut words: Vec<_> = text
             .split(|c: char| !c.is_alphabetic())
@@ -131,7 +137,8 @@ fn is_reported(status: &Value, why: &str, now: Millis) -> bool {
     condition::find(status, SCHEDULED).is_some_and(|known| {
         let previous = text(known, "/message");
         let age = now.since(condition::time(known, REPORTED_AT).unwrap_or_default());
-        previous == why || (age < REPORT_INTERVAL && words(previous) == words(why))
+        int(known, "/observedGeneration") == generation
+            && (previous == why || (age < REPORT_INTERVAL && words(previous) == words(why)))
     })
 }
 

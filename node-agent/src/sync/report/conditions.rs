@@ -1,6 +1,5 @@
 //! Computes the pod conditions that the agent owns. Other conditions are read for readiness gates but never changed.
 
-use skiff_api::Millis;
 use skiff_api::k8s_openapi::api::core::v1::{PodCondition, PodSpec};
 
 use super::{StatusInputs, time};
@@ -45,7 +44,7 @@ pub(super) fn conditions(
     });
     let lasting = permanent(&inputs.pod.spec(), progress, &conditions);
     for wanted in lasting.into_iter().chain(temporary) {
-        set(&mut conditions, wanted, inputs.now);
+        set(&mut conditions, wanted, inputs);
     }
     conditions
 }
@@ -139,28 +138,24 @@ fn closed_gates(spec: &PodSpec, known: &[PodCondition]) -> Vec<String> {
 }
 
 /// Sets a condition. `lastTransitionTime` changes only when the status does.
-fn set(conditions: &mut Vec<PodCondition>, wanted: DesiredPodCondition, now: Millis) {
-    let reason = Some(wanted.reason.to_owned()).filter(|reason| !reason.is_empty());
-    let message = Some(wanted.message).filter(|message| !message.is_empty());
+fn set(conditions: &mut Vec<PodCondition>, wanted: DesiredPodCondition, inputs: &StatusInputs<'_>) {
     let status = if wanted.holds { "True" } else { "False" };
-    let known = conditions.iter_mut().find(|one| one.type_ == wanted.kind);
-    match known {
+    let mut new = PodCondition {
+        type_: wanted.kind.into(),
+        status: status.into(),
         // Overwrite the reason too: the servers may have set one while this node was unreachable.
-        Some(condition) if condition.status == status => {
-            (condition.reason, condition.message) = (reason, message);
-        }
-        Some(condition) => {
-            condition.status = status.into();
-            (condition.reason, condition.message) = (reason, message);
-            condition.last_transition_time = Some(time(now));
-        }
-        None => conditions.push(PodCondition {
-            type_: wanted.kind.into(),
-            status: status.into(),
-            reason,
-            message,
-            last_transition_time: Some(time(now)),
-            ..PodCondition::default()
-        }),
+        reason: Some(wanted.reason.to_owned()).filter(|reason| !reason.is_empty()),
+        message: Some(wanted.message).filter(|message| !message.is_empty()),
+        observed_generation: inputs.pod.wire.metadata.generation,
+        last_transition_time: Some(time(inputs.now)),
+        last_probe_time: None,
+    };
+    let Some(known) = conditions.iter_mut().find(|one| one.type_ == wanted.kind) else {
+        return conditions.push(new);
+    };
+    new.last_probe_time = known.last_probe_time.take();
+    if known.status == status {
+        new.last_transition_time = known.last_transition_time.take();
     }
+    *known = new;
 }

@@ -65,7 +65,13 @@ fn set_resources(inputs: &StatusInputs<'_>, part: &ContainerSummary, status: &mu
 /// Whether a container has not yet received its new resources.
 pub(super) fn is_being_resized(inputs: &StatusInputs<'_>, part: &ContainerSummary) -> bool {
     let latest = inputs.observed.latest(&part.name);
-    latest.is_some_and(|latest| resize::due(inputs.pod, part, latest).is_some())
+    latest.is_some_and(|latest| {
+        // A new memory request changes no setting, but its `resizePolicy` may still ask for a restart.
+        let awaits_restart = part.is_resized
+            && matches!(latest.state, ContainerState::Running { .. })
+            && latest.spec_hash != part.hash;
+        awaits_restart || resize::due(inputs.pod, part, latest).is_some()
+    })
 }
 
 fn one(inputs: &StatusInputs<'_>, part: &ContainerSummary) -> ContainerReport {

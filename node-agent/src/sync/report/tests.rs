@@ -661,6 +661,12 @@ fn a_resize_is_shown_until_the_container_has_what_it_asks_for() {
         cpu_quota_micros: Some(100_000),
         ..crate::runtime::Resources::default()
     });
+    assert_eq!(
+        shown(&pod, &observed, &Failures::default()),
+        r#""500m" of "1" "PodResizeInProgress" null null"#,
+        "a restart is due"
+    );
+    observed.containers.get_mut("a").expect("there")[0].spec_hash = pod.parts[0].hash.clone();
     assert_eq!(shown(&pod, &observed, &failures), r#""1" of "1" "#);
     pod.pending = Some(crate::pod::resize::PendingResize {
         reason: "Deferred",
@@ -670,4 +676,23 @@ fn a_resize_is_shown_until_the_container_has_what_it_asks_for() {
         shown(&pod, &observed, &failures),
         r#""1" of "1" "PodResizePending" "Deferred" "no room""#
     );
+}
+
+#[test]
+fn the_status_and_the_agents_conditions_name_the_observed_generation() {
+    let foreign = json!({"type": "a.test/Checked", "status": "True", "observedGeneration": 1});
+    let spec = json!({"containers": [{"name": "a"}]});
+    let mut pod = pod(spec, json!({"conditions": [foreign]}));
+    for generation in [2, 3] {
+        pod.wire.metadata.generation = Some(generation);
+        let status = reported(&pod, &observed("sb0 a0+"), &Failures::default());
+        assert_eq!(
+            patch("u", &status)["status"]["observedGeneration"],
+            generation
+        );
+        let conditions = status.conditions.iter().flatten();
+        let seen = Vec::from_iter(conditions.filter_map(|one| one.observed_generation));
+        assert_eq!(seen, [1, generation, generation, generation, generation]);
+        pod.wire.status = Some(status);
+    }
 }

@@ -101,3 +101,9 @@ fn the_next_pod_has_defaults_and_may_mount_a_claim_template() {
         "1"
     );
 }
+
+#[test]
+fn a_controllers_pod_counts_generations() {
+    let (world, _) = crate::controllers::world::with(Kind::ReplicaSet, json!({}));
+    assert_eq!(world.active()[0].meta().generation, 1);
+}
