@@ -1,7 +1,7 @@
 //! PodDisruptionBudgets: decides whether a pod may be evicted.
 //!
-//! Pods are counted from the cluster state; a budget's status is informational only. Each eviction also writes to the
-//! pod's budgets, atomically. Two evictions decided on the same state therefore conflict instead of both succeeding.
+//! Pods are counted from the cluster state; of a budget's status, only `disruptedPods` is read. Each eviction also writes
+//! to the pod's budgets, atomically. Two evictions decided on the same state therefore conflict instead of both succeeding.
 #![expect(
     clippy::indexing_slicing,
     reason = "JSON indexing: a missing field reads as null and is created on write"
@@ -26,16 +26,22 @@ pub(crate) struct Budget {
     frees_unhealthy: bool,
     /// Number of pods that should exist.
     pub(crate) expected: i64,
-    /// Number of pods that are ready and not being deleted.
+    /// Number of pods that are ready, and neither being deleted nor disrupted.
     pub(crate) healthy: i64,
     /// Minimum number of healthy pods.
     pub(crate) needed: i64,
+    /// The pods in `status.disruptedPods` whose deletion has not begun, each with the time of its entry.
+    pub(crate) disrupted: BTreeMap<Arc<str>, Millis>,
     evicted: Vec<Arc<str>>,
 }
 
 impl Budget {
-    /// Counts the pods of a PodDisruptionBudget.
-    pub(crate) fn read(state: &State, object: &Object) -> Self {
+    /// Counts the pods of a PodDisruptionBudget. `has_expired` says which entries of `disruptedPods` to ignore.
+    pub(crate) fn read(
+        state: &State,
+        object: &Object,
+        has_expired: impl Fn(Millis) -> bool,
+    ) -> Self {
         let value = object.to_value();
         let spec = &value["spec"];
         let selector = selector(spec);
@@ -49,13 +55,22 @@ impl Budget {
             (Value::Null, most) => (expected - scaled(most, expected, Round::Up)).max(0),
             (least, _) => scaled(least, expected, Round::Up),
         };
+        let disruption = |pod: &&Object| {
+            let name = &pod.key().name;
+            let at = Millis::parse(value["status"]["disruptedPods"][&**name].as_str()?)?;
+            // An earlier entry is about a predecessor of the same name.
+            let is_pending = pod.meta().deletion.is_none() && pod.meta().created <= at;
+            (is_pending && !has_expired(at)).then(|| (name.clone(), at))
+        };
+        let disrupted: BTreeMap<_, _> = pods.iter().filter_map(disruption).collect();
         Self {
             object: object.clone(),
             selector,
             frees_unhealthy: spec["unhealthyPodEvictionPolicy"] == "AlwaysAllow",
             expected,
-            healthy: pods.iter().map(|pod| i64::from(is_healthy(pod))).sum(),
+            healthy: pods.iter().map(|pod| weight(pod, &disrupted)).sum(),
             needed,
+            disrupted,
             evicted: Vec::new(),
         }
     }
@@ -83,6 +98,11 @@ fn selects(selector: Option<&LabelSelector>, pod: &Object) -> bool {
 
 fn is_healthy(pod: &Object) -> bool {
     pod.meta().deletion.is_none() && pod.pod().is_some_and(|view| view.ready)
+}
+
+/// What a pod adds to the number of healthy pods.
+fn weight(pod: &Object, disrupted: &BTreeMap<Arc<str>, Millis>) -> i64 {
+    (is_healthy(pod) && !disrupted.contains_key(&pod.key().name)).into()
 }
 
 /// The total desired replicas of the workloads that own these pods. A pod without such a workload counts as one.
@@ -174,7 +194,9 @@ impl<'a> Budgets<'a> {
     pub(crate) fn load(&mut self, namespace: &Arc<str>) -> &mut [Budget] {
         self.read.entry(namespace.clone()).or_insert_with(|| {
             let all = self.state.list(Kind::PodDisruptionBudget, Some(namespace));
-            all.map(|budget| Budget::read(self.state, budget)).collect()
+            // The controller removes expired entries.
+            all.map(|budget| Budget::read(self.state, budget, |_| false))
+                .collect()
         })
     }
 
@@ -200,7 +222,7 @@ impl<'a> Budgets<'a> {
             });
         }
         for budget in own {
-            budget.healthy -= i64::from(is_healthy(pod));
+            budget.healthy -= weight(pod, &budget.disrupted);
             budget.evicted.push(pod.key().name.clone());
         }
         Ok(())
@@ -267,5 +289,31 @@ mod tests {
             }
             assert_eq!(world.active().len(), 5 - allowed, "{spec}");
         }
+    }
+
+    #[test]
+    fn a_disrupted_pod_is_not_healthy_until_its_entry_expires() {
+        let (mut world, key) = with(Kind::PodDisruptionBudget, json!({"minAvailable": 2}));
+        world
+            .admit(Kind::Deployment, json!({"replicas": 3}))
+            .unwrap();
+        world.run_agent();
+        let pods = world.active();
+        let [first, second, third] = [0, 1, 2].map(|index| &*pods[index].key().name);
+        let now = world.now.rfc3339();
+        let before_creation = Millis(world.now.0 - 1000).rfc3339();
+        let entries = json!({first: now, second: before_creation, third: "2999-01-01T00:00:00Z", "gone": now});
+        world.patch(&key, json!({"status": {"disruptedPods": entries}}));
+        world.wait(119);
+        let status = world.value(&key)["status"].take();
+        assert_eq!(status["disruptedPods"], json!({first: now}));
+        assert_eq!(status["currentHealthy"], 2);
+        assert_eq!(status["disruptionsAllowed"], 0);
+        assert!(Budgets::new(&world.state).reserve(&pods[1]).is_err());
+        assert_eq!(world.settle(), Some(Millis(world.now.0 + 1000)));
+
+        world.wait(1);
+        assert_eq!(world.value(&key)["status"]["disruptedPods"], Value::Null);
+        assert_eq!(Budgets::new(&world.state).reserve(&pods[1]), Ok(()));
     }
 }

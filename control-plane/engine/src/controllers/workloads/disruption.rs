@@ -1,13 +1,19 @@
 //! The disruption controller: reports in a PodDisruptionBudget's status how many evictions it allows. The evictions
 //! themselves are checked by the `budget` module.
 
+use std::time::Duration;
+
 use serde_json::json;
 use skiff_api::{Key, Kind};
 
 use crate::admit::budget::Budget;
 use crate::controllers::{Controller, Reconciliation, all, keys_of};
 use crate::object::condition::{self, Condition};
+use crate::object::timestamp;
 use crate::{Change, Draft, Stamper, State};
+
+/// How long a pod in `disruptedPods` counts as disrupted although its deletion has not begun, as in Kubernetes.
+const DELETION_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(crate) const CONTROLLER: Controller = Controller {
     name: "disruption",
@@ -32,7 +38,10 @@ fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation 
     let Some(object) = state.get(key) else {
         return result;
     };
-    let (budget, draft) = (Budget::read(state, object), Draft::of(object));
+    let now = stamper.at();
+    let has_expired = |at| !timestamp::is_recent(at, DELETION_TIMEOUT, now);
+    let budget = Budget::read(state, object, has_expired);
+    let draft = Draft::of(object);
     let allowed = (budget.healthy - budget.needed).max(0);
     let mut report = json!({
         "conditions": draft.value["status"]["conditions"],
@@ -42,6 +51,10 @@ fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation 
         "expectedPods": budget.expected,
         "observedGeneration": object.meta().generation,
     });
+    for (pod, at) in &budget.disrupted {
+        report["disruptedPods"][&**pod] = at.rfc3339().into();
+        result.requeue(at.after(DELETION_TIMEOUT));
+    }
     let (status, reason) = if allowed > 0 {
         ("True", "SufficientPods")
     } else {
@@ -57,10 +70,12 @@ fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation 
         reason,
         message,
     };
-    condition::set(&mut report, &disruption_allowed, stamper.at());
-    if let Some(set) = condition::find_mut(&mut report, disruption_allowed.kind) {
-        set["observedGeneration"] = object.meta().generation.into();
-    }
+    condition::set_observed(
+        &mut report,
+        &disruption_allowed,
+        object.meta().generation,
+        now,
+    );
     result.change(draft.with("status", report));
     result
 }
