@@ -53,6 +53,8 @@ SPECIAL = {
     "apiextensions.v1.JSONSchemaProps": "any",
     "apiextensions.v1.CustomResourceSubresourceStatus": "any",
 }
+# Lists that get a default if they are absent, but not if they are empty.
+NIL_IS_DEFAULTED = {"[]HPAScalingPolicy"}
 STRUCT = re.compile(r"^type (\w+) struct \{\n(.*?)^\}", re.M | re.S)
 NAMED = re.compile(r"^type (\w+) =? ?([\[\]\w.]+)$", re.M)
 FIELD = re.compile(r"^\t(?:(\w+) +)?(\S+) +`(.*)`")
@@ -134,7 +136,7 @@ class Types:
         marks = []
         if "+required" in comments or "omitempty" not in options and "+optional" not in comments:
             marks.append("required")
-        if go != bare and part is None:
+        if go != bare and part is None or go in NIL_IS_DEFAULTED:
             marks.append("pointer")
         if default := re.search(r'\+default="(\S+)"', comments):
             marks.append(f"default={default[1]}")

@@ -26,6 +26,15 @@ pub(super) static RULES: Rules = Rules {
         )
     },
     validate,
+    warn: |set, found| {
+        workload::warn(set, found);
+        let spec = set.field("spec");
+        let strategy = spec.field("updateStrategy");
+        let rolling = strategy.field("rollingUpdate");
+        if rolling.exists() && strategy.field("type").text() == "OnDelete" {
+            found.add(&rolling, "has no effect with the type OnDelete");
+        }
+    },
     columns: &[
         NAME,
         Column::number_at("Desired", "/status/desiredNumberScheduled"),

@@ -193,10 +193,31 @@ fn validate_update(old: &At<'_, '_>, new: &At<'_, '_>, errors: &mut Errors) {
     let is_elastic = spec.field("completionMode").text() == "Indexed"
         && spec.field("completions").int() == spec.field("parallelism").int();
     fixed.extend((!is_elastic).then_some("completions"));
-    // The template of a suspended Job without active pods may change: queue managers use this to choose where the Job
-    // runs.
     let is_held = old.field("spec").field("suspend").is_true()
-        && !old.field("status").field("active").exists();
+        && old.field("status").field("active").int().unwrap_or(0) == 0;
     fixed.extend((!is_held).then_some("template"));
     workload::immutable(old, new, &fixed, errors);
+    let template = spec.field("template");
+    if is_held && fixed_part(&old.field("spec").field("template")) != fixed_part(&template) {
+        errors.invalid(&template, HELD_TEMPLATE);
+    }
+}
+
+const HELD_TEMPLATE: &str = "field is immutable; while a Job is suspended, only the labels, annotations, nodeSelector, \
+    node affinity, tolerations, schedulingGates and container resources of its pods may change";
+
+/// What cannot change in the template of a suspended Job without active pods. Queue managers change the rest to choose
+/// where the Job runs, and at what size.
+fn fixed_part(template: &At<'_, '_>) -> Value {
+    let mut template = template.value().cloned().unwrap_or_default();
+    entry(&mut template, "metadata").retain(|name, _| name != "labels" && name != "annotations");
+    let spec = entry(&mut template, "spec");
+    child(spec, "affinity").remove("nodeAffinity");
+    for name in ["nodeSelector", "tolerations", "schedulingGates"] {
+        spec.remove(name);
+    }
+    for list in ["initContainers", "containers"] {
+        each(spec, list).for_each(|container| drop(container.remove("resources")));
+    }
+    template
 }

@@ -68,11 +68,14 @@ fn validate(range: &At<'_, '_>, errors: &mut Errors) {
         }
         for (list, _) in item.entries() {
             let amounts = item.field(list);
-            for (name, _) in amounts.entries().filter(|(name, _)| *name != "storage") {
-                pod::check_resource_name(&amounts.key(name), name, errors);
+            for (name, _) in amounts.entries() {
+                if name != "storage" || of.text() != "PersistentVolumeClaim" {
+                    pod::check_resource_name(&amounts.key(name), name, errors);
+                }
             }
         }
         validate_amounts(&item, errors);
+        validate_ratios(&item, errors);
     }
 }
 
@@ -90,10 +93,40 @@ fn validate_amounts(item: &At<'_, '_>, errors: &mut Errors) {
             }
         }
     }
+    let limits = item.field("default");
+    let requests = item.field("defaultRequest");
+    for (name, _) in requests.entries() {
+        let request = requests.key(name);
+        let limit = limits.key(name);
+        let is_exclusive = name.contains('/') || name.starts_with("hugepages-");
+        if is_exclusive && limit.exists() && thousandths(&limit) != thousandths(&request) {
+            let why = format!(
+                "default value {} must equal to defaultRequest value {} in {name}",
+                limit.text(),
+                request.text()
+            );
+            errors.invalid(&request, &why);
+        }
+    }
+}
+
+fn validate_ratios(item: &At<'_, '_>, errors: &mut Errors) {
     let ratios = item.field("maxLimitRequestRatio");
-    for ratio in ratios.entries().map(|(name, _)| ratios.key(name)) {
-        if thousandths(&ratio) < Some(1000) {
+    for (name, _) in ratios.entries() {
+        let ratio = ratios.key(name);
+        let [min, max, most] = ["min", "max", "maxLimitRequestRatio"]
+            .map(|list| thousandths(&item.field(list).key(name)).map(i128::from));
+        if most < Some(1000) {
             errors.invalid(&ratio, &format!("ratio {} is less than 1", ratio.text()));
+        } else if let (Some(min @ 1..), Some(max), Some(most)) = (min, max, most)
+            && most * min > max * 1000
+        {
+            let widest = max as f64 / min as f64;
+            let why = format!(
+                "ratio {} is greater than max/min = {widest:.6}",
+                ratio.text()
+            );
+            errors.invalid(&ratio, &why);
         }
     }
 }
@@ -127,6 +160,22 @@ mod tests {
             ),
             (json!([{"type": "Pod"}, {"type": "Pod"}]), "Duplicate"),
             (json!([{"type": "Node"}]), "Unsupported"),
+            (
+                json!([{"type": "Container", "max": {"storage": "1Gi"}}]),
+                "max[storage]: Invalid value: \"storage\": must be a standard resource for containers",
+            ),
+            (
+                json!([{"type": "PersistentVolumeClaim", "max": {"storage": "1Gi"}}]),
+                r#""max":{"storage":"1Gi"}"#,
+            ),
+            (
+                json!([{"type": "Pod", "min": cpu("1"), "max": cpu("2"), "maxLimitRequestRatio": cpu("3")}]),
+                "greater than max/min = 2.000000",
+            ),
+            (
+                json!([{"type": "Container", "default": {"a.test/b": "2"}, "defaultRequest": {"a.test/b": "1"}}]),
+                "must equal to defaultRequest value 1",
+            ),
         ];
         for (limits, expected) in cases {
             let (mut range, mut errors) = (json!({"spec": {"limits": limits}}), Errors::default());

@@ -123,7 +123,11 @@ fn validate(set: &At<'_, '_>, errors: &mut Errors) {
     workload::short_name(set, errors);
     let (strategy, service) = (spec.field("updateStrategy"), spec.field("serviceName"));
     workload::strategy(&strategy, "OnDelete", errors);
-    errors.non_negative(&strategy.field("rollingUpdate").field("partition"));
+    let rolling = strategy.field("rollingUpdate");
+    if rolling.exists() && strategy.field("type").text() == "OnDelete" {
+        errors.invalid(&rolling, "only allowed for updateStrategy 'RollingUpdate'");
+    }
+    errors.non_negative(&rolling.field("partition"));
     errors.non_negative(&spec.field("ordinals").field("start"));
     errors.one_of_if_set(
         &spec.field("podManagementPolicy"),

@@ -62,6 +62,12 @@ fn prune(
     unknown: &mut Vec<String>,
 ) {
     let keeps_all = is_set(schema, PRESERVES) || is_set(schema, "additionalProperties");
+    if is_resource
+        && !matches!(path, ValuePath::Root)
+        && let Some(metadata) = value.get_mut("metadata")
+    {
+        prune_embedded_metadata(metadata, path, unknown);
+    }
     match value {
         Value::Object(fields) => fields.retain(|name, value| {
             let path = ValuePath::Field(&path, name);
@@ -87,6 +93,15 @@ fn prune(
             }
         }
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
+    }
+}
+
+/// Prunes the `metadata` of the embedded resource at `path`. Leaves one with a wrong type for validation to report.
+fn prune_embedded_metadata(metadata: &mut Value, path: ValuePath<'_>, unknown: &mut Vec<String>) {
+    let mut pruned = metadata.clone();
+    if let Some(Ok(found)) = kubernetes("meta.v1.ObjectMeta").map(|of| of.conform(&mut pruned)) {
+        unknown.extend(found.iter().map(|field| format!("{path}.metadata.{field}")));
+        *metadata = pruned;
     }
 }
 
@@ -225,5 +240,14 @@ mod tests {
                 assert_eq!(value, expected);
             }
         }
+    }
+
+    #[test]
+    fn the_metadata_of_an_embedded_resource_is_pruned() {
+        let with = |metadata| json!({"spec": {"template": {"metadata": metadata}}});
+        let mut value = with(json!({"name": "a", "lables": {"a": "b"}}));
+        let unknown = structure().prune(&mut value).unwrap();
+        assert_eq!(unknown, ["spec.template.metadata.lables"]);
+        assert_eq!(value, with(json!({"name": "a"})));
     }
 }

@@ -111,3 +111,23 @@ fn a_new_default_leaves_an_unchanged_pod_spec_alone() {
         );
     }
 }
+
+#[test]
+fn a_rule_refuses_new_objects_but_leaves_stored_ones_updatable() {
+    let range = json!({"metadata": {"name": "a"}, "spec": {"limits": [{"type": "Container"}]}});
+    let autoscaler = json!({"metadata": {"name": "a"}, "spec": {"maxReplicas": 2,
+        "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "a"}}});
+    let on_delete = json!({"type": "OnDelete", "rollingUpdate": {"partition": 1}});
+    #[rustfmt::skip]
+    let cases = [
+        (Kind::LimitRange, range, "/spec/limits/0/max", json!({"storage": "1Gi"}), "standard resource for containers"),
+        (Kind::StatefulSet, deployment(), "/spec/updateStrategy", on_delete, "only allowed for updateStrategy"),
+        (Kind::HorizontalPodAutoscaler, autoscaler, "/spec/behavior/scaleUp/policies", json!([]), "policies: Required"),
+    ];
+    for (kind, valid, path, value, words) in cases {
+        let found = causes(created(kind, set(valid.clone(), path, value.clone())));
+        assert!(found.contains(words), "{found}");
+        let old = older(kind, valid, path, value);
+        updated(&old, set(old.to_value(), "/metadata/labels/a", "b".into())).unwrap();
+    }
+}

@@ -280,3 +280,26 @@ fn app_armor_annotations_are_immutable() {
         assert!(found.contains(expected), "{before} to {after}: {found}");
     }
 }
+
+#[test]
+fn a_suspended_job_may_change_only_where_its_pods_run_and_their_size() {
+    let mut template = pod();
+    template["spec"]["restartPolicy"] = "Never".into();
+    let job = json!({"metadata": {"name": "a"}, "spec": {"suspend": true, "template": template}});
+    let old = stored(Kind::Job, job);
+    let term = json!({"matchExpressions": [{"key": "a", "operator": "Exists"}]});
+    let preferred = json!({"preferredDuringSchedulingIgnoredDuringExecution": [{"weight": 1, "preference": term}]});
+    for (path, value, is_admitted) in [
+        ("metadata/labels/a", json!("b"), true),
+        ("spec/nodeSelector/a", json!("b"), true),
+        ("spec/affinity/nodeAffinity", preferred, true),
+        ("spec/tolerations/0/operator", json!("Exists"), true),
+        ("spec/containers/0/resources/requests/cpu", json!("1"), true),
+        ("spec/containers/0/image", json!("web:2"), false),
+        ("spec/containers/0/args", json!(["a"]), false),
+        ("spec/serviceAccountName", json!("other"), false),
+    ] {
+        let new = set(old.to_value(), &format!("/spec/template/{path}"), value);
+        assert_eq!(updated(&old, new).is_ok(), is_admitted, "{path}");
+    }
+}

@@ -1,5 +1,5 @@
-//! Warnings for duplicate environment variables and ports in a pod. Duplicates are accepted, but a client that merges
-//! lists by key, such as `kubectl apply`, may later drop both entries.
+//! Warnings for duplicate entries in a pod's lists. Duplicates are accepted, but a client that merges lists by key, such
+//! as `kubectl apply`, may later drop both entries. Of two files with one path, a volume holds only one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,7 @@ use crate::object::field::At;
 /// The container lists, in the order in which Kubernetes checks them.
 const CONTAINERS: [&str; 2] = ["initContainers", "containers"];
 
-/// Warns about duplicate variables and ports in a pod's spec.
+/// Warns about duplicates in a pod's spec.
 pub(super) fn find(spec: &At<'_, '_>, found: &mut Warnings) {
     for list in CONTAINERS {
         for container in spec.field(list).each() {
@@ -17,6 +17,55 @@ pub(super) fn find(spec: &At<'_, '_>, found: &mut Warnings) {
         }
     }
     ports(spec, found);
+    for (list, key) in [("imagePullSecrets", "name"), ("hostAliases", "ip")] {
+        let mut seen = BTreeSet::new();
+        for item in spec.field(list).each() {
+            let field = item.field(key);
+            if !seen.insert(field.text()) {
+                found.add(&field, &format!("duplicate {key} {:?}", field.text()));
+            }
+        }
+    }
+    for volume in spec.field("volumes").each() {
+        files(&volume, found);
+    }
+}
+
+/// Warns about files of a volume that have the same path, or of which one would be the other's directory.
+fn files(volume: &At<'_, '_>, found: &mut Warnings) {
+    let mut paths = Vec::new();
+    for source in volume
+        .field("projected")
+        .field("sources")
+        .each()
+        .chain([*volume])
+    {
+        for kind in ["configMap", "secret", "downwardAPI"] {
+            let source = source.field(kind);
+            paths.extend(
+                source
+                    .field("items")
+                    .each()
+                    .map(|item| item.field("path").text()),
+            );
+        }
+        paths.push(source.field("serviceAccountToken").field("path").text());
+    }
+    paths
+        .iter_mut()
+        .for_each(|path| *path = path.trim_end_matches('/'));
+    paths.retain(|path| !path.is_empty());
+    // In this order, the files below a path follow it directly.
+    paths.sort_by(|a, b| a.split('/').cmp(b.split('/')));
+    for (outer, inner) in paths.iter().zip(paths.iter().skip(1)) {
+        let rest = inner.strip_prefix(outer);
+        if rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/')) {
+            found.add(
+                volume,
+                &format!("overlapping paths: {inner:?} with {outer:?}"),
+            );
+        }
+    }
 }
 
 /// Warns about variables that shadow an earlier one of the same name, unless they extend it via `$(NAME)`.
@@ -129,6 +178,41 @@ mod tests {
         ];
         for (field, value, expected) in cases {
             let pod = json!({"spec": {"containers": [{"name": "c", field: value}]}});
+            assert_eq!(warnings(Kind::Pod, &pod).join("\n"), expected, "{pod}");
+        }
+    }
+
+    #[test]
+    fn overlapping_files_and_repeated_keys_are_reported() {
+        let items = |paths: &[&str]| json!({"items": Vec::from_iter(paths.iter().map(|path| json!({"path": path})))});
+        let projected =
+            json!({"sources": [{"serviceAccountToken": {"path": "a"}}, {"secret": items(&["a"])}]});
+        let same = r#"spec.volumes[0]: overlapping paths: "a" with "a""#;
+        let cases = [
+            (
+                "volumes",
+                json!([{"configMap": items(&["a", "b", "a"])}]),
+                same,
+            ),
+            ("volumes", json!([{"projected": projected}]), same),
+            (
+                "volumes",
+                json!([{"secret": items(&["a/b", "a.b", "a"])}]),
+                r#"spec.volumes[0]: overlapping paths: "a/b" with "a""#,
+            ),
+            (
+                "volumes",
+                json!([{"downwardAPI": items(&["a", "ab", "b/a"])}]),
+                "",
+            ),
+            (
+                "imagePullSecrets",
+                json!([{"name": "a"}, {"name": "a"}]),
+                r#"spec.imagePullSecrets[1].name: duplicate name "a""#,
+            ),
+        ];
+        for (field, value, expected) in cases {
+            let pod = json!({"spec": {field: value}});
             assert_eq!(warnings(Kind::Pod, &pod).join("\n"), expected, "{pod}");
         }
     }

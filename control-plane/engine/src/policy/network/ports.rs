@@ -49,7 +49,7 @@ pub(super) fn allocate(
         };
         causes.push(Cause {
             reason: "FieldValueInvalid".into(),
-            message: format!("Invalid value: {asked}: {why}"),
+            message: format!("Invalid value: {}: {why}", port["nodePort"]),
             field: format!("spec.ports[{index}].nodePort"),
         });
     }
@@ -102,9 +102,9 @@ pub(super) fn allocate_health_check(
 
 /// The port's `nodePort`, if it is set.
 fn asked(port: &Value) -> Option<u16> {
-    let number = port["nodePort"].as_u64().filter(|number| *number != 0)?;
-    // Saturate, so that an oversized number is rejected as out of range instead of being treated as unset.
-    Some(u16::try_from(number).unwrap_or(u16::MAX))
+    let number = port["nodePort"].as_i64().filter(|number| *number != 0)?;
+    // No range contains 0, so a number that is no port is rejected as out of range instead of being treated as unset.
+    Some(u16::try_from(number).unwrap_or(0))
 }
 
 /// The node ports assigned to this Service so far, as (node port, protocol, Service port).

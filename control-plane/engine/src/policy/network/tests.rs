@@ -123,6 +123,11 @@ fn requested_addresses_and_ports_are_validated() {
     for (name, spec, expected) in cases {
         assert_eq!(gets(&state, &spec), expected, "{name}");
     }
+    for number in [300_080, -1] {
+        let refusal = gets(&state, &port(number));
+        let expected = format!("Invalid value: {number}: provided port is not in the valid range");
+        assert!(refusal.contains(&expected), "{refusal}");
+    }
 }
 
 #[test]
