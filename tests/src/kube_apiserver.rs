@@ -147,8 +147,9 @@ fn start_server(dir: &Path, address: &str, etcd_url: &str) -> Process {
         "--service-account-signing-key-file=server.key",
         "--authorization-mode=RBAC",
         "--allow-privileged",
-        // Skiff supports image volumes, which this version drops by default.
-        "--feature-gates=ImageVolume=true",
+        // Skiff supports these features, which this version has off by default.
+        "--feature-gates=ImageVolume=true,MutatingAdmissionPolicy=true",
+        "--runtime-config=admissionregistration.k8s.io/v1beta1=true",
     ]);
     Process::start("kube-apiserver", &mut command, dir)
 }

@@ -21,6 +21,7 @@ apps.v1.ControllerRevision apps.v1.DaemonSet apps.v1.StatefulSet batch.v1.CronJo
 core.v1.ReplicationController core.v1.ResourceQuota policy.v1.PodDisruptionBudget scheduling.v1beta1.PodGroup
 core.v1.PersistentVolume core.v1.PersistentVolumeClaim storage.v1.StorageClass
 autoscaling.v1.HorizontalPodAutoscaler autoscaling.v2.HorizontalPodAutoscaler
+admissionregistration.v1.MutatingAdmissionPolicy admissionregistration.v1.MutatingAdmissionPolicyBinding
 admissionregistration.v1.ValidatingAdmissionPolicy admissionregistration.v1.ValidatingAdmissionPolicyBinding
 apiregistration.v1.APIService core.v1.PodTemplate node.v1.RuntimeClass
 storage.v1.CSIDriver storage.v1.CSINode storage.v1.CSIStorageCapacity storage.v1.VolumeAttachment

@@ -12,6 +12,7 @@ mod budget;
 mod check;
 mod compare;
 mod eval;
+mod json;
 mod library;
 mod parse;
 mod pattern;
@@ -61,6 +62,8 @@ pub(crate) struct Declarations<'a> {
     pub(crate) inputs: &'a [(&'a str, Type)],
     /// The fields of `variables` in an admission policy.
     pub(crate) variables: &'a [(&'a str, Type)],
+    /// Whether the expression may build the objects of a mutation: `Object{…}` and `JSONPatch{…}`.
+    pub(crate) has_patch_types: bool,
 }
 
 /// A compiled expression.

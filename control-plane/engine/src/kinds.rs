@@ -71,9 +71,10 @@ pub use signing_request::{CLIENT_SIGNER, has_verdict};
 pub use warnings::warnings;
 
 pub(crate) use admission_policy::Programs;
+pub(crate) use admission_policy::mutating::PatchType;
 pub(crate) use definition::CLEANUP;
 pub(crate) use event::validate_events_v1;
-pub(crate) use expressions::Conditions;
+pub(crate) use expressions::{ConditionError, Conditions};
 pub(crate) use pod::{
     default_template as default_pod_spec, limits, validate_additions, validate_resize,
 };
@@ -190,6 +191,8 @@ pub(crate) fn rules(kind: Kind) -> &'static Rules {
         Kind::MutatingWebhookConfiguration | Kind::ValidatingWebhookConfiguration => {
             &webhooks::RULES
         }
+        Kind::MutatingAdmissionPolicy => &admission_policy::mutating::RULES,
+        Kind::MutatingAdmissionPolicyBinding => &admission_policy::mutating::BINDING_RULES,
         Kind::ValidatingAdmissionPolicy => &admission_policy::RULES,
         Kind::ValidatingAdmissionPolicyBinding => &admission_policy::BINDING_RULES,
         kind if kind.is_custom() => &custom::RULES,

@@ -33,7 +33,7 @@ pub struct State {
     placed: OrdSet<(Arc<str>, Key)>,
     /// The admission webhook configurations, indexed because every write looks them up.
     webhooks: OrdSet<Key>,
-    /// The ValidatingAdmissionPolicyBindings, indexed for the same reason.
+    /// The bindings of admission policies, indexed for the same reason.
     policy_bindings: OrdMap<Key, Object>,
     /// The pods that run under a fencing lease.
     fenced: OrdSet<Key>,
@@ -167,7 +167,7 @@ impl State {
         self.webhooks.iter().filter_map(|key| self.objects.get(key))
     }
 
-    /// The ValidatingAdmissionPolicyBindings, by name.
+    /// The bindings of admission policies, by kind and name.
     pub(crate) fn policy_bindings(&self) -> impl Iterator<Item = &Object> {
         self.policy_bindings.values()
     }
@@ -202,7 +202,7 @@ impl State {
         if let View::Webhooks(_) = object.view() {
             self.webhooks.insert(object.key().clone());
         }
-        if object.kind() == Kind::ValidatingAdmissionPolicyBinding {
+        if bound_policy_kind(object.kind()).is_some() {
             self.policy_bindings
                 .insert(object.key().clone(), object.clone());
         }
@@ -230,12 +230,21 @@ impl State {
         if let View::Webhooks(_) = object.view() {
             self.webhooks.remove(object.key());
         }
-        if object.kind() == Kind::ValidatingAdmissionPolicyBinding {
+        if bound_policy_kind(object.kind()).is_some() {
             self.policy_bindings.remove(object.key());
         }
         if Policy::has(object.kind()) {
             Arc::make_mut(&mut self.policy).remove(object);
         }
+    }
+}
+
+/// The kind of admission policy that a binding of this kind names; `None` for other kinds.
+pub(crate) fn bound_policy_kind(binding: Kind) -> Option<Kind> {
+    match binding {
+        Kind::MutatingAdmissionPolicyBinding => Some(Kind::MutatingAdmissionPolicy),
+        Kind::ValidatingAdmissionPolicyBinding => Some(Kind::ValidatingAdmissionPolicy),
+        _ => None,
     }
 }
 

@@ -1,8 +1,8 @@
 //! The write path for all API requests: turns a client's request into a [`Write`] with a revision precondition, or
 //! refuses it.
 //!
-//! The order is Kubernetes': mutating webhooks, defaults, field ownership, validation, authorization of the change
-//! (with the RBAC escalation check), admission policies, validating webhooks, then Service addresses and quota.
+//! The order is Kubernetes': mutating policies and webhooks, defaults, field ownership, validation, authorization of the
+//! change (with the RBAC escalation check), validating policies and webhooks, then Service addresses and quota.
 //!
 //! This module performs no I/O. [`begin`] returns a [`Step`] when webhooks must be called. [`Admitted::finish`] takes a
 //! fresh state as an argument, so that the caller can first take the lock for address and quota allocation.
@@ -21,7 +21,7 @@ use skiff_api::{Key, Object, Reason, Resource, Status, Subresource};
 
 pub use self::admitted::{Admitted, Decision};
 pub use self::update::{applies_scale, view};
-pub use self::webhooks::{Phase, WebhookCall, apply_policies};
+pub use self::webhooks::{Phase, WebhookCall, apply_mutating_policies, apply_policies};
 use crate::admit::ownership::Writer;
 use crate::admit::{self, DeleteOptions};
 use crate::policy::escalation::escalation;

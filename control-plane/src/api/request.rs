@@ -264,6 +264,7 @@ impl Call {
         let (key, old) = (self.key()?, &serde_json::Value::Null);
         let attempt = self.attempt(operation, Some(&key), dry_run);
         let review = self.api.webhooks.review(state, attempt);
+        skiff_engine::write::apply_mutating_policies(state, self, &attempt, body)?;
         if let Some(review) = &review {
             self.warn(review.mutate(old, body).await?);
         }

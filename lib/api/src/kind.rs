@@ -212,6 +212,10 @@ kinds! {
         "mutatingwebhookconfiguration", [], Cluster, ["api-extensions"], [];
     ValidatingWebhookConfiguration, 6, "admissionregistration.k8s.io", "validatingwebhookconfigurations",
         "validatingwebhookconfiguration", [], Cluster, ["api-extensions"], [];
+    MutatingAdmissionPolicy, 12, "admissionregistration.k8s.io", "mutatingadmissionpolicies",
+        "mutatingadmissionpolicy", [], Cluster, ["api-extensions"], [];
+    MutatingAdmissionPolicyBinding, 12, "admissionregistration.k8s.io", "mutatingadmissionpolicybindings",
+        "mutatingadmissionpolicybinding", [], Cluster, ["api-extensions"], [];
     ValidatingAdmissionPolicy, 9, "admissionregistration.k8s.io", "validatingadmissionpolicies",
         "validatingadmissionpolicy", [], Cluster, ["api-extensions"], [Status];
     ValidatingAdmissionPolicyBinding, 9, "admissionregistration.k8s.io", "validatingadmissionpolicybindings",

@@ -43,6 +43,28 @@ spec:
   paramRef: {name: settings, parameterNotFoundAction: Deny}
   matchResources: {namespaceSelector: {matchLabels: {team: a}}}
 ---
+apiVersion: admissionregistration.k8s.io/v1
+kind: MutatingAdmissionPolicy
+metadata: {name: few}
+spec:
+  failurePolicy: Ignore
+  reinvocationPolicy: IfNeeded
+  paramKind: {apiVersion: v1, kind: ConfigMap}
+  matchConstraints: {resourceRules: [{apiGroups: [absent.test], apiVersions: [v1], operations: [CREATE], resources: [things]}]}
+  matchConditions: [{name: many, expression: object.spec.count > 5}]
+  variables: [{name: count, expression: object.spec.count}]
+  mutations:
+  - {patchType: ApplyConfiguration, applyConfiguration: {expression: "Object{spec: Object.spec{count: 5}}"}}
+  - {patchType: JSONPatch, jsonPatch: {expression: "[JSONPatch{op: 'add', path: '/spec/was', value: variables.count}]"}}
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: MutatingAdmissionPolicyBinding
+metadata: {name: few}
+spec:
+  policyName: few
+  paramRef: {name: settings, parameterNotFoundAction: Deny}
+  matchResources: {resourceRules: [{apiGroups: [absent.test], apiVersions: [v1], operations: [CREATE], resources: [things]}]}
+---
 apiVersion: apiregistration.k8s.io/v1
 kind: APIService
 metadata: {name: v1.extension.test}

@@ -22,6 +22,7 @@ use skiff_api::schema::Type;
 use skiff_api::{Millis, Resource, Subresource};
 
 pub use apply::{Apply, apply};
+pub(super) use merge::{Unmergeable, extended};
 
 use entries::{Entry, Manager, Operation};
 use fields::Fields;

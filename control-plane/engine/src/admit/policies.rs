@@ -1,30 +1,72 @@
-//! Applies ValidatingAdmissionPolicies to a request. A policy has no effect without a binding.
+//! Applies admission policies to a request: `mutation` changes its object, and `validation` judges it. This module has
+//! what both share. A policy has no effect without a binding.
 
 mod matching;
+mod mutation;
 mod params;
 mod report;
-
-use std::collections::BTreeMap;
-use std::sync::Arc;
+mod validation;
 
 use serde_json::Value;
-use skiff_api::json::{items, text};
-use skiff_api::{Key, Kind, Object, Status};
+use skiff_api::{Key, Kind, Object, Resource};
 
-use super::webhook::Attempt;
+use super::ownership::Unmergeable;
+use super::webhook::{Attempt, Malformed};
 use crate::State;
-use crate::cel::{self, Budget, Busy, Error, Evaluator, Val, excerpt};
-use crate::kinds::Programs;
+use crate::cel::{self, Budget, Busy, Error, excerpt};
+use crate::kinds::{ConditionError, Programs};
 use crate::object::field::{At, Errors};
-use matching::{Bound, Parsed};
+use crate::object::patch::PatchError;
+use matching::Bound;
+use params::ParamsError;
 
+pub(crate) use mutation::Reinvocation;
 pub(crate) use params::authorize_params;
-use report::Report;
+
+/// Why a policy has no result. Its `failurePolicy` decides what happens then.
+#[derive(Clone, Debug, thiserror::Error)]
+enum Failure {
+    /// The first validation error of the stored policy.
+    #[error("{0}")]
+    Compile(String),
+    #[error(
+        "a policy cannot call the webhook that converts {sent} to {wanted}: add {sent} to its rules"
+    )]
+    Conversion { sent: String, wanted: String },
+    #[error("failed to configure binding: {0}")]
+    Params(ParamsError),
+    #[error("{}", Error::OverBudget)]
+    OverBudget,
+    #[error(transparent)]
+    Condition(ConditionError),
+    #[error("expression '{expression}' resulted in error: {why}")]
+    Expression { expression: String, why: Error },
+    #[error("JSON Patch: {0}")]
+    Patch(PatchError),
+    #[error("invalid ApplyConfiguration: {0}")]
+    Merge(Unmergeable),
+    #[error("the mutated object is invalid: {0}")]
+    Malformed(Malformed),
+    #[error("the mutated object has the unknown field {0:?}")]
+    UnknownField(String),
+}
+
+impl Failure {
+    fn of_expression(expression: &str, why: Error) -> Self {
+        let expression = excerpt(expression).to_owned();
+        Self::Expression { expression, why }
+    }
+}
 
 impl Attempt<'_> {
     /// Whether the rules of a bound policy match the request.
     pub(crate) fn has_policies(&self, state: &State) -> bool {
         matching::bound(self, state).next().is_some()
+    }
+
+    /// Whether the rules of a bound mutating policy match the request.
+    pub(crate) fn has_mutating_policies(&self, state: &State) -> bool {
+        matching::bound(self, state).any(|bound| bound.is_mutating)
     }
 
     /// Whether the rules and selectors of a bound policy match a new object.
@@ -33,198 +75,107 @@ impl Attempt<'_> {
             .any(|bound| bound.selects(self, state, &Value::Null, &new.to_value()))
     }
 
-    /// Evaluates all matching policies. `user` returns the sender's full `UserInfo`, or null.
-    pub(crate) fn evaluate_policies(
-        &self,
-        state: &State,
-        user: impl Fn() -> Value,
-        old: &Value,
-        new: &Value,
-    ) -> Result<Report, Status> {
-        let name = if self.name.is_empty() {
-            skiff_api::json::name(new)
-        } else {
-            self.name
+    /// The same request, with the name that a new object has in its body.
+    fn named<'n>(&'n self, new: &'n Value) -> Attempt<'n> {
+        let name = match self.name {
+            "" => skiff_api::json::name(new),
+            name => name,
         };
-        let attempt = Attempt { name, ..*self };
-        let all: Vec<Bound<'_>> = matching::bound(&attempt, state)
-            .filter(|one| one.selects(&attempt, state, old, new))
-            .collect();
-        if all.is_empty() {
-            return Ok(Report::default());
-        }
-        let programs = all
-            .iter()
-            .map(|one| programs(&one.policy))
-            .collect::<Result<Vec<_>, _>>()?;
-        let mut requests = BTreeMap::new();
-        for one in &all {
-            requests.entry(one.of.api_version()).or_insert_with(|| {
-                let mut request = attempt.request(&one.of, "", old, new);
-                if let (Some(short), full @ Value::Object(_)) =
-                    (request.get_mut("userInfo"), user())
-                {
-                    *short = full;
-                }
-                request
-            });
-        }
-        let namespace = state.get(&Key::cluster(Kind::Namespace, self.namespace));
-        let namespace = namespace.map(Object::to_value).unwrap_or_default();
-        Ok(cel::metered(|budget| {
-            let mut report = Report::default();
-            for (bound, programs) in all.iter().zip(&programs) {
-                let request = requests
-                    .get(&bound.of.api_version())
-                    .unwrap_or(&Value::Null);
-                let mut run = Run {
-                    attempt,
-                    state,
-                    bound,
-                    budget,
-                    report: &mut report,
-                };
-                let done = programs
-                    .as_ref()
-                    .map_err(Clone::clone)
-                    .and_then(|programs| run.for_each_param(programs, request, &namespace));
-                if let Err(why) = done {
-                    run.error(&why, 0);
-                }
-            }
-            report
-        })?)
+        Attempt { name, ..*self }
     }
 }
 
-/// Compiles a policy on first use. Concurrent requests may each do so; none waits for another.
-fn programs(policy: &Arc<Parsed>) -> Result<&Result<Programs, String>, Busy> {
-    if let Some(known) = policy.programs.get() {
-        return Ok(known);
-    }
-    let compiled = cel::metered(|budget| {
-        let mut errors = Errors::default();
-        let programs = Programs::compile(&At::root(&policy.spec), budget, &mut errors);
-        errors.lines().next().map_or(Ok(programs), Err)
-    })?;
-    Ok(policy.programs.get_or_init(|| compiled))
-}
-
-/// The evaluation of one binding.
-struct Run<'a> {
+/// A request, with all that policies see of it except the new object.
+struct Context<'a> {
     attempt: Attempt<'a>,
     state: &'a State,
-    bound: &'a Bound<'a>,
-    budget: &'a Budget,
-    report: &'a mut Report,
+    /// The sender's full `UserInfo`, or null.
+    user: Value,
+    namespace: Value,
+    old: &'a Value,
 }
 
-impl Run<'_> {
+impl<'a> Context<'a> {
+    fn new(attempt: Attempt<'a>, state: &'a State, user: Value, old: &'a Value) -> Self {
+        let namespace = state.get(&Key::cluster(Kind::Namespace, attempt.namespace));
+        Self {
+            attempt,
+            state,
+            user,
+            namespace: namespace.map(Object::to_value).unwrap_or_default(),
+            old,
+        }
+    }
+
+    /// The `AdmissionRequest`, with the objects in a policy's version.
+    fn request(&self, version: &Resource, new: &Value) -> Value {
+        let mut request = self.attempt.request(version, "", self.old, new);
+        if let Some(short) = request
+            .get_mut("userInfo")
+            .filter(|_| self.user.is_object())
+        {
+            short.clone_from(&self.user);
+        }
+        request
+    }
+
+    /// Calls `evaluate` with each object that a binding passes as `params`, or once with null.
     fn for_each_param(
-        &mut self,
-        programs: &Programs,
-        request: &Value,
-        namespace: &Value,
-    ) -> Result<(), String> {
-        let attempt = self.attempt;
-        let (sent, wanted) = (attempt.of.version(), self.bound.of.version());
-        if sent != wanted && attempt.of.conversion().is_some() && attempt.is_of_own_kind() {
-            return Err(format!(
-                "a policy cannot call the webhook that converts {sent} to {wanted}: add {sent} to its rules"
-            ));
+        &self,
+        bound: &Bound<'_>,
+        budget: &Budget,
+        mut evaluate: impl FnMut(&Value) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        let attempt = &self.attempt;
+        let is_converted = attempt.of.version() != bound.of.version() && attempt.is_of_own_kind();
+        if is_converted && attempt.of.conversion().is_some() {
+            return Err(Failure::Conversion {
+                sent: attempt.of.version().to_owned(),
+                wanted: bound.of.version().to_owned(),
+            });
         }
-        let all = params::find(self.state, self.bound, attempt.namespace);
-        for params in all.map_err(|why| format!("failed to configure binding: {why}"))? {
-            self.budget.spend(
-                100 + params
-                    .as_ref()
-                    .map_or(0, |(_, object)| object.body().len() / 2),
-            );
-            if self.budget.is_spent() {
-                return Err(Error::OverBudget.to_string());
-            }
-            let params = params
-                .map(|(of, object)| of.read(object))
-                .unwrap_or_default();
-            let inputs = attempt.inputs(self.state, request, namespace, &params);
-            let mut evaluator = Evaluator::new(&inputs, &programs.variables, self.budget);
-            match programs.conditions.hold(&mut evaluator) {
-                Ok(true) => self.validate(programs, &mut evaluator)?,
-                Ok(false) => {}
-                Err(why) => self.error(&why, 0),
-            }
+        for params in params::find(self.state, bound, attempt.namespace).map_err(Failure::Params)? {
+            let bytes = params.as_ref().map_or(0, |(_, object)| object.body().len());
+            charge(budget, 100 + bytes / 2)?;
+            evaluate(
+                &params
+                    .map(|(of, object)| of.read(object))
+                    .unwrap_or_default(),
+            )?;
         }
         Ok(())
     }
+}
 
-    /// Fails only at the cost limit, which ends the binding's evaluation.
-    fn validate<'p>(
-        &mut self,
-        programs: &'p Programs,
-        evaluator: &mut Evaluator<'_, 'p>,
-    ) -> Result<(), String> {
-        let spec = &self.bound.policy.spec;
-        for (index, (one, (program, message))) in items(spec, "/validations")
-            .iter()
-            .zip(&programs.validations)
-            .enumerate()
-        {
-            let source = text(one, "/expression");
-            match evaluator.is_true(program) {
-                Ok(true) => {}
-                Ok(false) => {
-                    let message = evaluator.message(message.as_ref()).unwrap_or_else(|| {
-                        match excerpt(text(one, "/message")).trim() {
-                            "" => format!("failed expression: {}", excerpt(source).trim()),
-                            fixed => fixed.to_owned(),
-                        }
-                    });
-                    self.violation(&message, text(one, "/reason"), index);
-                }
-                Err(why) => self.expression_error(source, &why, index)?,
-            }
-        }
-        for (one, program) in items(spec, "/auditAnnotations")
-            .iter()
-            .zip(&programs.annotations)
-        {
-            let why = match evaluator.value(program) {
-                Ok(Val::Null) => continue,
-                Ok(Val::Str(value)) => {
-                    self.budget.spend(report::COST);
-                    self.report.annotate(
-                        format!("{}/{}", self.bound.policy_name(), text(one, "/key")),
-                        excerpt(&value).trim(),
-                    );
-                    continue;
-                }
-                Ok(_) => Error::Failed("the result must be a string or null".into()),
-                Err(why) => why,
-            };
-            self.expression_error(text(one, "/valueExpression"), &why, 0)?;
-        }
-        Ok(())
+/// Counts work that is done between expressions.
+fn charge(budget: &Budget, units: usize) -> Result<(), Failure> {
+    budget.spend(units);
+    if budget.is_spent() {
+        return Err(Failure::OverBudget);
     }
+    Ok(())
+}
 
-    fn expression_error(&mut self, source: &str, why: &Error, index: usize) -> Result<(), String> {
-        let message = format!("expression '{}' resulted in error: {why}", excerpt(source));
-        if *why == Error::OverBudget {
-            return Err(message);
-        }
-        self.error(&message, index);
-        Ok(())
-    }
+/// A binding with the expressions of its policy.
+type Compiled<'a> = (&'a Bound<'a>, &'a Result<Programs, Failure>);
 
-    fn error(&mut self, why: &str, index: usize) {
-        self.budget.spend(report::COST);
-        if text(&self.bound.policy.spec, "/failurePolicy") != "Ignore" {
-            self.violation(why, "", index);
+/// Compiles each policy on first use. Concurrent requests may each do so; none waits for another.
+fn compile<'a>(all: &'a [Bound<'a>]) -> Result<Vec<Compiled<'a>>, Busy> {
+    let compile = |bound: &'a Bound<'a>| {
+        let policy = &bound.policy;
+        if let Some(known) = policy.programs.get() {
+            return Ok((bound, known));
         }
-    }
-
-    fn violation(&mut self, message: &str, reason: &str, index: usize) {
-        self.budget.spend(report::COST);
-        self.report
-            .add(&self.attempt, self.bound, message, reason, index);
-    }
+        let compiled = cel::metered(|budget| {
+            let mut errors = Errors::default();
+            let programs = Programs::compile(&At::root(&policy.spec), budget, &mut errors);
+            errors
+                .lines()
+                .next()
+                .map(Failure::Compile)
+                .map_or(Ok(programs), Err)
+        })?;
+        Ok((bound, policy.programs.get_or_init(|| compiled)))
+    };
+    all.iter().map(compile).collect()
 }

@@ -11,6 +11,7 @@ use skiff_api::{Key, Kind, LabelSelector, Labels, Object, Resource, Subresource,
 
 use crate::State;
 
+pub(super) use verdict::Malformed;
 pub use verdict::Verdict;
 
 /// The operation of an admission request.

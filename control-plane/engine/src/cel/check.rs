@@ -3,7 +3,7 @@
 mod macros;
 
 use ::cel::common::ast::{
-    CallExpr, EntryExpr, Expr, IdedExpr, ListExpr, LiteralValue, MapExpr, operators,
+    CallExpr, EntryExpr, Expr, IdedExpr, ListExpr, LiteralValue, MapExpr, StructExpr, operators,
 };
 
 use super::pattern::Pattern;
@@ -64,7 +64,7 @@ impl<'a> Checker<'a> {
             Expr::List(list) => self.list(list),
             Expr::Map(map) => self.map(map),
             Expr::Comprehension(expanded) => self.standard_macro(expanded),
-            Expr::Struct(object) => Err(undeclared(&object.type_name)),
+            Expr::Struct(object) => self.object(object),
             Expr::Unspecified => Err(failed("incomplete expression")),
         }?;
         self.depth -= 1;
@@ -107,7 +107,7 @@ impl<'a> Checker<'a> {
     }
 
     fn select(&mut self, operand: &'a IdedExpr, field: &str, access: Access) -> Result<Typed> {
-        let undefined = || failed(format!("undefined field '{}'", excerpt(field)));
+        let undefined = || undefined_field(field);
         let whole = self.qualified(operand, field).unwrap_or_default();
         if whole.strip_prefix("variables.") == Some(field) {
             self.budget.charge(self.declared.variables.len())?;
@@ -283,6 +283,41 @@ impl<'a> Checker<'a> {
             Type::map(keys.unwrap_or(Type::Dyn), values.unwrap_or(Type::Dyn)),
         ))
     }
+
+    /// An object is built as a map. The fields of an `Object` are checked when it is merged, because a policy may match
+    /// several kinds.
+    fn object(&mut self, object: &'a StructExpr) -> Result<Typed> {
+        let of = match object.type_name.trim_start_matches('.') {
+            name if !self.declared.has_patch_types => return Err(undeclared(name)),
+            "Object" => Type::OBJECT,
+            "JSONPatch" => Type::JSON_PATCH,
+            name if name.starts_with("Object.") => Type::map(Type::String, Type::Dyn),
+            name => return Err(undeclared(name)),
+        };
+        let mut entries = Vec::new();
+        for entry in &object.entries {
+            let EntryExpr::StructField(entry) = &entry.expr else {
+                return Err(failed("expected a field"));
+            };
+            let name = unescape(&entry.field);
+            let mut found = None;
+            let value = self.element(&entry.value, entry.optional, &mut found)?;
+            let wanted = match name.as_str() {
+                _ if of != Type::JSON_PATCH => Type::Dyn,
+                "op" | "path" | "from" => Type::String,
+                "value" => Type::Dyn,
+                _ => return Err(undefined_field(&name)),
+            };
+            if let Some(found) = found.filter(|found| wanted.common(found).is_none()) {
+                return Err(failed(format!(
+                    "expected type of field '{name}' is '{wanted}' but provided type is '{found}'"
+                )));
+            }
+            let key = Node::Literal(LiteralValue::String(name.into()));
+            entries.push((key, value, entry.optional));
+        }
+        Ok((Node::Map(entries), of))
+    }
 }
 
 fn find<'a>(
@@ -356,6 +391,10 @@ fn unescape(mut rest: &str) -> String {
 
 fn undeclared(name: &str) -> Error {
     failed(format!("undeclared reference to '{}'", excerpt(name)))
+}
+
+fn undefined_field(name: &str) -> Error {
+    failed(format!("undefined field '{}'", excerpt(name)))
 }
 
 fn mismatch(function: &str, args: &[Type]) -> Error {

@@ -19,6 +19,7 @@ fn run(source: &str) -> Result<bool> {
     let declared = Declarations {
         inputs: &[("self", of.clone())],
         variables: &[],
+        has_patch_types: false,
     };
     let result = metered(|budget| {
         let program = Program::compile(source, declared, &Type::Bool, budget)?;
@@ -46,6 +47,7 @@ fn errors_name_their_cause() {
             "true || self.set.all(x, x.nope())",
             "undeclared reference to 'nope'",
         ),
+        ("Object{} == Object{}", "undeclared reference to 'Object'"),
         ("other == 1", "undeclared reference to 'other'"),
         ("self.n == 'a'", "no matching overload for '_==_'"),
         ("self.n", "must evaluate to bool"),

@@ -39,6 +39,11 @@ pub(crate) enum ListType {
 }
 
 impl Type {
+    /// The apply configuration of a mutation.
+    pub(crate) const OBJECT: Self = Self::Opaque("Object");
+    /// One operation of a mutation's JSON patch.
+    pub(crate) const JSON_PATCH: Self = Self::Opaque("JSONPatch");
+
     pub(crate) fn list(item: Self) -> Self {
         Self::List(item.into(), ListType::Atomic)
     }

@@ -1,11 +1,14 @@
-//! ValidatingAdmissionPolicies and their bindings: defaults, validation and compilation. `crate::admit::policies`
-//! applies them to requests.
+//! Admission policies and their bindings: defaults, validation and compilation. `mutating` has what only mutating
+//! policies need. `crate::admit::policies` applies both kinds to requests.
+
+pub(super) mod mutating;
 
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 use skiff_api::json::{at, len, text};
 
+use self::mutating::PatchType;
 use super::column::{AGE, Column, NAME};
 use super::expressions::{Conditions, check_message, compile, compile_if_set, request_inputs};
 use super::warnings::Warnings;
@@ -18,15 +21,12 @@ use crate::object::names;
 const RULE_LISTS: [&str; 2] = ["resourceRules", "excludeResourceRules"];
 
 pub(super) static RULES: Rules = Rules {
-    default: |policy| {
-        let spec = entry(policy, "spec");
-        fill(spec, "failurePolicy", "Fail");
-        spec.get_mut("matchConstraints")
-            .into_iter()
-            .for_each(default_matching);
-    },
+    default,
     first_status: |_| Some(json!({})),
-    validate,
+    validate: |policy, errors| {
+        validate_policy(policy, errors);
+        validate_validations(&policy.field("spec"), errors);
+    },
     warn,
     counts_generations: true,
     columns: &[
@@ -34,25 +34,34 @@ pub(super) static RULES: Rules = Rules {
         Column::number("Validations", |policy, _| {
             len(policy, "/spec/validations").into()
         }),
-        Column::text("ParamKind", |policy, _| {
-            match at(policy, "/spec/paramKind") {
-                kind if kind.is_null() => "<unset>".into(),
-                kind => format!("{}/{}", text(kind, "/apiVersion"), text(kind, "/kind")).into(),
-            }
-        }),
+        PARAM_KIND,
         AGE,
     ],
     ..PLAIN
 };
 
+const PARAM_KIND: Column = Column::text("ParamKind", |policy, _| {
+    match at(policy, "/spec/paramKind") {
+        kind if kind.is_null() => "<unset>".into(),
+        kind => format!("{}/{}", text(kind, "/apiVersion"), text(kind, "/kind")).into(),
+    }
+});
+
 pub(super) static BINDING_RULES: Rules = Rules {
+    validate: |binding, errors| {
+        validate_binding(binding, errors);
+        validate_actions(&binding.field("spec").field("validationActions"), errors);
+    },
+    ..BINDING
+};
+
+const BINDING: Rules = Rules {
     default: |binding| {
         entry(binding, "spec")
             .get_mut("matchResources")
             .into_iter()
             .for_each(default_matching)
     },
-    validate: validate_binding,
     counts_generations: true,
     columns: &[
         NAME,
@@ -71,6 +80,14 @@ pub(super) static BINDING_RULES: Rules = Rules {
     ..PLAIN
 };
 
+fn default(policy: &mut Value) {
+    let spec = entry(policy, "spec");
+    fill(spec, "failurePolicy", "Fail");
+    spec.get_mut("matchConstraints")
+        .into_iter()
+        .for_each(default_matching);
+}
+
 fn default_matching(matching: &mut Value) {
     for list in RULE_LISTS {
         webhooks::each(matching, list).for_each(|rule| fill(map(rule), "scope", "*"));
@@ -81,7 +98,7 @@ fn default_matching(matching: &mut Value) {
     fill(matching, "objectSelector", json!({}));
 }
 
-fn validate(policy: &At<'_, '_>, errors: &mut Errors) {
+fn validate_policy(policy: &At<'_, '_>, errors: &mut Errors) {
     let spec = policy.field("spec");
     errors.one_of(&spec.field("failurePolicy"), &["Fail", "Ignore"]);
     let params = spec.field("paramKind");
@@ -103,7 +120,27 @@ fn validate(policy: &At<'_, '_>, errors: &mut Errors) {
     if matching.field("resourceRules").len() == 0 {
         errors.required(&matching.field("resourceRules"), "");
     }
-    let (validations, annotations) = (spec.field("validations"), spec.field("auditAnnotations"));
+    let mut seen = BTreeSet::new();
+    for one in spec.field("variables").each() {
+        let name = one.field("name");
+        errors.unique(&name, &mut seen);
+        let is_letter = |letter: char| letter.is_ascii_alphabetic() || letter == '_';
+        if !name.text().starts_with(is_letter)
+            || name
+                .text()
+                .contains(|next: char| !is_letter(next) && !next.is_ascii_digit())
+        {
+            errors.invalid(&name, "name is not a valid CEL identifier");
+        }
+    }
+    with_budget(errors, |budget, errors| {
+        drop(Programs::compile(&spec, budget, errors))
+    });
+}
+
+fn validate_validations(spec: &At<'_, '_>, errors: &mut Errors) {
+    let validations = spec.field("validations");
+    let annotations = spec.field("auditAnnotations");
     if validations.len() + annotations.len() == 0 {
         errors.required(
             &validations,
@@ -124,22 +161,6 @@ fn validate(policy: &At<'_, '_>, errors: &mut Errors) {
         });
         errors.unique(&one.field("key"), &mut keys);
     }
-    let mut seen = BTreeSet::new();
-    for one in spec.field("variables").each() {
-        let name = one.field("name");
-        errors.unique(&name, &mut seen);
-        let is_letter = |letter: char| letter.is_ascii_alphabetic() || letter == '_';
-        if !name.text().starts_with(is_letter)
-            || name
-                .text()
-                .contains(|next: char| !is_letter(next) && !next.is_ascii_digit())
-        {
-            errors.invalid(&name, "name is not a valid CEL identifier");
-        }
-    }
-    with_budget(errors, |budget, errors| {
-        drop(Programs::compile(&spec, budget, errors))
-    });
 }
 
 fn validate_matching(matching: &At<'_, '_>, errors: &mut Errors) {
@@ -162,16 +183,6 @@ fn validate_binding(binding: &At<'_, '_>, errors: &mut Errors) {
     let spec = binding.field("spec");
     errors.check_required(&spec.field("policyName"), names::dns_subdomain);
     validate_matching(&spec.field("matchResources"), errors);
-    let (actions, mut seen) = (spec.field("validationActions"), BTreeSet::new());
-    for action in actions.each() {
-        errors.one_of(&action, &["Audit", "Deny", "Warn"]);
-        errors.unique(&action, &mut seen);
-    }
-    if seen.is_empty() {
-        errors.required(&actions, "at least one validation action is required");
-    } else if seen.contains("Deny") && seen.contains("Warn") {
-        errors.invalid(&actions, "must not contain both Deny and Warn");
-    }
     let params = spec.field("paramRef");
     if params.exists() {
         let (name, selector) = (params.field("name"), params.field("selector"));
@@ -181,6 +192,19 @@ fn validate_binding(binding: &At<'_, '_>, errors: &mut Errors) {
         errors.check_unless_empty(&name, names::path_segment);
         pod::selector_problems(&selector, errors);
         errors.one_of(&params.field("parameterNotFoundAction"), &["Allow", "Deny"]);
+    }
+}
+
+fn validate_actions(actions: &At<'_, '_>, errors: &mut Errors) {
+    let mut seen = BTreeSet::new();
+    for action in actions.each() {
+        errors.one_of(&action, &["Audit", "Deny", "Warn"]);
+        errors.unique(&action, &mut seen);
+    }
+    if seen.is_empty() {
+        errors.required(actions, "at least one validation action is required");
+    } else if seen.contains("Deny") && seen.contains("Warn") {
+        errors.invalid(actions, "must not contain both Deny and Warn");
     }
 }
 
@@ -206,37 +230,34 @@ pub(crate) struct Programs {
     /// Each with its `messageExpression`.
     pub(crate) validations: Vec<(Program, Option<Program>)>,
     pub(crate) annotations: Vec<Program>,
+    pub(crate) mutations: Vec<(PatchType, Program)>,
 }
 
 impl Programs {
     /// The result is incomplete if any error is reported.
     pub(crate) fn compile(spec: &At<'_, '_>, budget: &Budget, errors: &mut Errors) -> Self {
         let has_params = spec.field("paramKind").exists();
-        let inputs = &request_inputs(has_params);
-        let (mut types, mut variables) = (Vec::new(), Vec::new());
+        let without_variables = Declarations {
+            inputs: &request_inputs(has_params),
+            variables: &[],
+            has_patch_types: false,
+        };
+        let mut types = Vec::new();
+        let mut variables = Vec::new();
         for one in spec.field("variables").each() {
             let declared = Declarations {
-                inputs,
                 variables: &types,
+                ..without_variables
             };
-            let program = compile(
-                &one.field("expression"),
-                declared,
-                &Type::Dyn,
-                budget,
-                errors,
-            );
-            types.push((
-                one.field("name").text(),
-                program
-                    .as_ref()
-                    .map_or(Type::Dyn, |program| program.result.clone()),
-            ));
+            let source = one.field("expression");
+            let program = compile(&source, declared, &Type::Dyn, budget, errors);
+            let of = program.as_ref().map(|program| program.result.clone());
+            types.push((one.field("name").text(), of.unwrap_or(Type::Dyn)));
             variables.extend(program);
         }
         let declared = Declarations {
-            inputs,
             variables: &types,
+            ..without_variables
         };
         let (mut validations, mut annotations) = (Vec::new(), Vec::new());
         for one in spec.field("validations").each() {
@@ -264,6 +285,7 @@ impl Programs {
             variables,
             validations,
             annotations,
+            mutations: mutating::compile_mutations(spec, declared, budget, errors),
         }
     }
 }

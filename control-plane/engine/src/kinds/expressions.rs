@@ -109,6 +109,14 @@ pub(super) fn request_inputs(has_params: bool) -> Vec<(&'static str, Type)> {
     inputs
 }
 
+/// A match condition has no value.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("match condition '{name}' resulted in error: {why}")]
+pub(crate) struct ConditionError {
+    name: String,
+    why: Error,
+}
+
 /// The `matchConditions` of a webhook or policy that compile, with their names.
 pub(crate) struct Conditions(Vec<(String, Program)>);
 
@@ -128,6 +136,7 @@ impl Conditions {
         let declared = Declarations {
             inputs: &request_inputs(has_params),
             variables: &[],
+            has_patch_types: false,
         };
         let mut seen = BTreeSet::new();
         let compiled = all.each().filter_map(|one| {
@@ -153,15 +162,20 @@ impl Conditions {
     }
 
     /// Whether all are true. A false condition overrides the errors of the others.
-    pub(crate) fn hold<'a>(&'a self, evaluator: &mut Evaluator<'_, 'a>) -> Result<bool, String> {
+    pub(crate) fn hold<'a>(
+        &'a self,
+        evaluator: &mut Evaluator<'_, 'a>,
+    ) -> Result<bool, ConditionError> {
         let mut result = Ok(true);
         for (name, program) in &self.0 {
             match evaluator.is_true(program) {
                 Ok(true) => {}
                 Ok(false) => return Ok(false),
                 Err(why) => {
-                    result = Err(format!("match condition '{name}' resulted in error: {why}"));
-                    if why == Error::OverBudget {
+                    let is_final = why == Error::OverBudget;
+                    let name = name.clone();
+                    result = Err(ConditionError { name, why });
+                    if is_final {
                         break;
                     }
                 }

@@ -36,6 +36,9 @@ pub enum PatchError {
     /// The patch cannot be applied to this object: 422.
     #[error("{0}")]
     DoesNotApply(String),
+    /// The `test` operation at this path is false: 422.
+    #[error("testing value {0} failed: test failed")]
+    TestFailed(String),
     /// The patch exceeds a limit on work or result size: 413.
     #[error("{0}")]
     TooLarge(String),
@@ -88,7 +91,7 @@ impl From<PatchError> for Status {
     fn from(err: PatchError) -> Self {
         let reason = match err {
             PatchError::Malformed(_) => Reason::BadRequest,
-            PatchError::DoesNotApply(_) => Reason::Invalid,
+            PatchError::DoesNotApply(_) | PatchError::TestFailed(_) => Reason::Invalid,
             PatchError::TooLarge(_) => Reason::RequestEntityTooLarge,
         };
         Self::failure(reason, err.to_string())

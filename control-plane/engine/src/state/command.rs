@@ -11,7 +11,7 @@ use super::author::Author;
 ///
 /// Formats 3, 4, 10 and 11 add no kinds. Since format 3, servers record which public key owns a node name; since format 4,
 /// they support CA rotation; since format 10, replicated volumes; since format 11, commands name their [`Author`].
-pub const FORMAT: u16 = 11;
+pub const FORMAT: u16 = 12;
 
 /// The first format that supports write groups.
 const GROUPS_SINCE: u16 = 6;

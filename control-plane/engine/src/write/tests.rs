@@ -120,17 +120,23 @@ fn webhooks_are_steps_for_the_caller_and_are_never_skipped() {
 
 #[test]
 fn a_policy_may_use_only_parameters_that_its_author_can_read() {
-    let (world, kind) = (World::new(1), Kind::ValidatingAdmissionPolicyBinding);
-    let of = kind.into();
-    let request = request(&world, &of, &Unprivileged);
-    let refusal = |params: Value| {
-        let spec = json!({"policyName": "p", "validationActions": ["Deny"], "paramRef": params});
-        let create = Operation::Create("", object(kind, "b", json!({"spec": spec})));
-        begin(&request, create).err().map(|status| status.code)
-    };
-    assert_eq!(refusal(Value::Null), None);
-    assert_eq!(
-        refusal(json!({"name": "s", "parameterNotFoundAction": "Deny"})),
-        Some(403)
-    );
+    let world = World::new(1);
+    for kind in [
+        Kind::MutatingAdmissionPolicyBinding,
+        Kind::ValidatingAdmissionPolicyBinding,
+    ] {
+        let of = kind.into();
+        let request = request(&world, &of, &Unprivileged);
+        let refusal = |params: Value| {
+            let spec =
+                json!({"policyName": "p", "validationActions": ["Deny"], "paramRef": params});
+            let create = Operation::Create("", object(kind, "b", json!({"spec": spec})));
+            begin(&request, create).err().map(|status| status.code)
+        };
+        assert_eq!(refusal(Value::Null), None);
+        assert_eq!(
+            refusal(json!({"name": "s", "parameterNotFoundAction": "Deny"})),
+            Some(403)
+        );
+    }
 }

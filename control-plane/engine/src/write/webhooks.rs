@@ -5,6 +5,7 @@ use skiff_api::Status;
 
 use super::{Request, Requester, Step};
 use crate::State;
+use crate::admit::policies::Reinvocation;
 use crate::admit::webhook::{Attempt, Operation};
 
 /// Which webhooks to call.
@@ -32,6 +33,7 @@ pub struct WebhookCall<'a> {
     /// The new object, which mutating webhooks change in place; null for a delete.
     pub new: Value,
     request: &'a Request<'a>,
+    reinvocation: Reinvocation,
     next: Continuation<'a>,
 }
 
@@ -46,10 +48,36 @@ impl<'a> WebhookCall<'a> {
     ///
     /// # Errors
     /// The refusal of a later step.
-    pub fn resume(self, warnings: Vec<String>) -> Result<Step<'a>, Status> {
-        self.request.requester.warn(warnings);
+    pub fn resume(mut self, warnings: Vec<String>) -> Result<Step<'a>, Status> {
+        let Request {
+            state, requester, ..
+        } = self.request;
+        requester.warn(warnings);
+        let user = || requester.user_info();
+        self.attempt.reinvoke_policies(
+            state,
+            user,
+            &self.old,
+            &mut self.new,
+            &self.reinvocation,
+        )?;
         (self.next)(self.new)
     }
+}
+
+/// Applies the MutatingAdmissionPolicies that match a request whose body is not stored, such as an eviction.
+///
+/// # Errors
+/// The first failure of a policy with `failurePolicy: Fail`; 429 if the server is overloaded.
+pub fn apply_mutating_policies(
+    state: &State,
+    requester: &dyn Requester,
+    attempt: &Attempt<'_>,
+    body: &mut Value,
+) -> Result<(), Status> {
+    let user = || requester.user_info();
+    let reinvocation = attempt.mutate_by_policies(state, user, &Value::Null, body)?;
+    attempt.reinvoke_policies(state, user, &Value::Null, body, &reinvocation)
 }
 
 /// Applies the ValidatingAdmissionPolicies that match a request. [`super::begin`] does so itself; call this for a request
@@ -107,41 +135,48 @@ impl<'a> Reviewed<'a> {
         })
     }
 
-    /// Applies policies in a validating phase. Then asks the caller to call webhooks, and to continue with `next`.
+    /// Applies the policies of a phase. Then asks the caller to call webhooks, and to continue with `next`.
     pub(super) fn call(
         self,
         phase: Phase,
         old: Value,
-        new: Value,
+        mut new: Value,
         next: impl FnOnce(Value) -> Result<Step<'a>, Status> + Send + 'a,
     ) -> Result<Step<'a>, Status> {
-        if phase != Phase::Mutate {
-            apply_policies(
-                self.request.state,
-                self.request.requester,
-                &self.attempt,
-                &old,
-                &new,
-            )?;
-        }
-        if !self.has_webhooks {
-            return next(new);
-        }
-        Ok(Step::Webhooks(Box::new(WebhookCall {
+        let Request {
+            state, requester, ..
+        } = *self.request;
+        let reinvocation = match phase {
+            Phase::Mutate => {
+                let user = || requester.user_info();
+                self.attempt
+                    .mutate_by_policies(state, user, &old, &mut new)?
+            }
+            Phase::Validate | Phase::Both => {
+                apply_policies(state, requester, &self.attempt, &old, &new)?;
+                Reinvocation::default()
+            }
+        };
+        let call = WebhookCall {
             phase,
             attempt: self.attempt,
             old,
             new,
             request: self.request,
+            reinvocation,
             next: Box::new(next),
-        })))
+        };
+        if self.has_webhooks {
+            Ok(Step::Webhooks(Box::new(call)))
+        } else {
+            call.resume(Vec::new())
+        }
     }
 
-    /// Whether the rules of a mutating webhook match.
+    /// Whether the rules of a mutating webhook or policy match.
     pub(super) fn may_mutate(self) -> bool {
-        self.attempt
-            .matches(self.request.state)
-            .iter()
-            .any(|one| one.is_mutating)
+        let state = self.request.state;
+        let webhooks = self.attempt.matches(state);
+        webhooks.iter().any(|one| one.is_mutating) || self.attempt.has_mutating_policies(state)
     }
 }

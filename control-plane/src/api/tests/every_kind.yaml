@@ -42,6 +42,10 @@ items:
   spec: {maxReplicas: 2, scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: a}}
 - {<<: *admission, kind: MutatingWebhookConfiguration, webhooks: *hooks}
 - {<<: *admission, kind: ValidatingWebhookConfiguration, webhooks: *hooks}
+- <<: *admission
+  kind: MutatingAdmissionPolicy
+  spec: {matchConstraints: {resourceRules: *rules}, reinvocationPolicy: Never, mutations: [{patchType: JSONPatch, jsonPatch: {expression: "[]"}}]}
+- {<<: *admission, kind: MutatingAdmissionPolicyBinding, spec: {policyName: a}}
 - {<<: *admission, kind: ValidatingAdmissionPolicy, spec: {matchConstraints: {resourceRules: *rules}, validations: [{expression: "true"}]}}
 - {<<: *admission, kind: ValidatingAdmissionPolicyBinding, spec: {policyName: a, validationActions: [Deny]}}
 - apiVersion: apiextensions.k8s.io/v1

@@ -1,4 +1,4 @@
-//! Tests of ValidatingAdmissionPolicies.
+//! Tests of admission policies.
 
 use super::*;
 
@@ -141,4 +141,88 @@ async fn an_expression_that_does_not_compile_is_refused() {
         )
         .await
         .is(422);
+}
+
+/// Creates and binds a mutating policy for all writes of a resource.
+async fn mutate(server: &Server, name: &str, resource: &str, expression: &str) {
+    const GROUP: &str = "/apis/admissionregistration.k8s.io/v1";
+    let mutation = json!({"patchType": "ApplyConfiguration", "applyConfiguration": {"expression": expression}});
+    let policy = json!({"matchConstraints": {"resourceRules": [rule("*", resource)]},
+        "reinvocationPolicy": "Never", "mutations": [mutation]});
+    for (plural, spec) in [
+        ("policies", policy),
+        ("policybindings", json!({"policyName": name})),
+    ] {
+        let object = json!({"metadata": {"name": name}, "spec": spec});
+        server
+            .post(&format!("{GROUP}/mutatingadmission{plural}"), object)
+            .await
+            .is(201);
+    }
+}
+
+#[tokio::test]
+async fn a_mutating_policy_changes_creates_updates_and_scales() {
+    let server = Server::new().await;
+    let replicas = |count| format!("Object{{spec: Object.spec{{replicas: {count}}}}}");
+    mutate(&server, "whole", "deployments", &replicas(7)).await;
+    mutate(&server, "scale", "deployments/scale", &replicas(9)).await;
+    let created = server.post(DEPLOYMENTS, deployment("a")).await.is(201);
+    assert_eq!(created["spec"]["replicas"], 7);
+    let path = format!("{DEPLOYMENTS}/a");
+    for (path, expected) in [(format!("{path}/scale"), 9), (path.clone(), 7)] {
+        let patch = json!({"spec": {"replicas": 1}});
+        let patched = server.patch(&path, "merge-patch", patch).await.is(200);
+        assert_eq!(patched["spec"]["replicas"], expected, "{path}");
+    }
+
+    mutate(
+        &server,
+        "broken",
+        "*/*",
+        &replicas(1).replace('1', "object.typo"),
+    )
+    .await;
+    server
+        .post(PODS, pod("a"))
+        .await
+        .fails(403, "no such key: typo");
+    let eviction =
+        json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "a"}});
+    server
+        .post(&format!("{PODS}/a/eviction"), eviction)
+        .await
+        .fails(403, "no such key: typo");
+    server.delete(&path, Value::Null).await.is(200);
+}
+
+#[tokio::test]
+async fn a_mutating_policy_merges_by_the_schema_of_a_custom_resource() {
+    let server = Server::new().await;
+    let item = json!({"type": "object", "required": ["name"],
+        "properties": {"name": {"type": "string"}, "size": {"type": "integer", "default": 3}}});
+    let sails = json!({"type": "array", "items": item, "x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["name"]});
+    let schema = json!({"type": "object", "properties": {"sails": sails}});
+    let definition = json!({"metadata": {"name": "sloops.mutation.test"},
+        "spec": {"group": "mutation.test", "scope": "Cluster", "names": {"plural": "sloops", "kind": "Sloop"},
+            "versions": [{"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": schema}}]}});
+    let definitions = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
+    server.post(definitions, definition).await.is(201);
+    mutate(
+        &server,
+        "jib",
+        "sloops",
+        "Object{sails: [Object.sails{name: 'jib'}]}",
+    )
+    .await;
+    let sloop = json!({"apiVersion": "mutation.test/v1", "kind": "Sloop", "metadata": {"name": "a"},
+        "sails": [{"name": "main", "size": 9}]});
+    let created = server
+        .post("/apis/mutation.test/v1/sloops", sloop)
+        .await
+        .is(201);
+    assert_eq!(
+        created["sails"],
+        json!([{"name": "main", "size": 9}, {"name": "jib", "size": 3}])
+    );
 }

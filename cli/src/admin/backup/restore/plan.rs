@@ -40,6 +40,7 @@ fn stage(key: &Key) -> Stage {
         Kind::Namespace => Stage::Namespace,
         Kind::PersistentVolumeClaim => Stage::Claim,
         Kind::ResourceQuota
+        | Kind::MutatingAdmissionPolicyBinding
         | Kind::ValidatingAdmissionPolicyBinding
         | Kind::APIService
         | Kind::MutatingWebhookConfiguration

@@ -7,7 +7,7 @@ use serde_json::Value;
 use skiff_api::schema::{Node, Type};
 
 use super::fields::{Fields, Step};
-use super::walk::{Part, item_step, parts};
+use super::walk::{Part, ambiguity, item_step, parts};
 
 /// Top-level fields that are never pruned, even if everything applied inside them is dropped.
 const NEVER_PRUNED: [&str; 3] = ["metadata", "spec", "status"];
@@ -37,6 +37,44 @@ pub(super) fn merged(old: Value, config: &Value, of: Type<'_>) -> Value {
         Value::Array(items) => Value::Array(merged_items(items, &claims, of)),
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => config.clone(),
     }
+}
+
+/// Why the apply configuration of an admission policy is not merged.
+#[derive(Clone, Debug, thiserror::Error)]
+pub(in crate::admit) enum Unmergeable {
+    #[error("{0}")]
+    Ambiguous(String),
+    #[error("may not mutate atomic arrays, maps or structs: {0}")]
+    Atomic(String),
+}
+
+/// Like [`merged`], but refuses to replace a whole list, map or struct: that would drop what the configuration omits.
+pub(in crate::admit) fn extended(
+    old: Value,
+    config: &Value,
+    of: Type<'_>,
+) -> Result<Value, Unmergeable> {
+    if let Some(why) = ambiguity(config, of) {
+        return Err(Unmergeable::Ambiguous(why));
+    }
+    match replaced(&old, config, of) {
+        Some(path) => Err(Unmergeable::Atomic(path)),
+        None => Ok(merged(old, config, of)),
+    }
+}
+
+/// The path of a list, map or struct whose content a merge would replace.
+fn replaced(old: &Value, config: &Value, of: Type<'_>) -> Option<String> {
+    let Some((claims, existing)) = parts(config, of).zip(parts(old, of)) else {
+        let has_content = old.as_array().is_some_and(|items| !items.is_empty())
+            || old.as_object().is_some_and(|fields| !fields.is_empty());
+        return (has_content && old != config).then(String::new);
+    };
+    let existing = BTreeMap::from_iter(existing.iter().map(|part| (&part.step, part.value)));
+    claims.iter().find_map(|part| {
+        let below = replaced(existing.get(&part.step)?, part.value, part.of)?;
+        Some(format!("{}{below}", part.step))
+    })
 }
 
 fn joined(old: Option<Value>, part: &Part<'_, '_>) -> Value {

@@ -8,9 +8,11 @@ use skiff_api::json::{at, items, text};
 use skiff_api::webhook::rule_covers;
 use skiff_api::{Key, Kind, LabelSelector, Object, Resource};
 
+use super::Failure;
 use crate::State;
-use crate::admit::webhook::Attempt;
+use crate::admit::webhook::{Attempt, Operation};
 use crate::kinds::Programs;
+use crate::state::bound_policy_kind;
 
 /// A policy or a binding, cached with its object.
 pub(super) struct Parsed {
@@ -19,7 +21,7 @@ pub(super) struct Parsed {
     matching: Value,
     /// For namespaces and for objects.
     selectors: [LabelSelector; 2],
-    pub(super) programs: OnceLock<Result<Programs, String>>,
+    pub(super) programs: OnceLock<Result<Programs, Failure>>,
 }
 
 impl Parsed {
@@ -73,6 +75,7 @@ impl Parsed {
 /// A binding and its policy.
 pub(super) struct Bound<'a> {
     pub(super) name: &'a str,
+    pub(super) is_mutating: bool,
     pub(super) binding: Arc<Parsed>,
     pub(super) policy: Arc<Parsed>,
     /// The version in which the policy sees objects.
@@ -82,6 +85,10 @@ pub(super) struct Bound<'a> {
 impl Bound<'_> {
     pub(super) fn policy_name(&self) -> &str {
         text(&self.binding.spec, "/policyName")
+    }
+
+    pub(super) fn ignores_failures(&self) -> bool {
+        text(&self.policy.spec, "/failurePolicy") == "Ignore"
     }
 
     pub(super) fn selects(
@@ -97,29 +104,37 @@ impl Bound<'_> {
     }
 }
 
+/// Whether the kind is an admission policy or a binding of one.
+pub(super) fn is_policy_or_binding(kind: Kind) -> bool {
+    matches!(
+        kind,
+        Kind::MutatingAdmissionPolicy | Kind::ValidatingAdmissionPolicy
+    ) || bound_policy_kind(kind).is_some()
+}
+
 /// The bindings whose rules, and whose policy's rules, match the request. Policies and bindings themselves are exempt,
 /// so that an administrator can always remove one.
 pub(super) fn bound<'s>(
     attempt: &Attempt<'_>,
     state: &'s State,
 ) -> impl Iterator<Item = Bound<'s>> {
-    let is_exempt = matches!(
-        attempt.of.kind(),
-        Kind::ValidatingAdmissionPolicy | Kind::ValidatingAdmissionPolicyBinding
-    );
+    let is_exempt = is_policy_or_binding(attempt.of.kind());
     state
         .policy_bindings()
         .filter(move |_| !is_exempt)
         .filter_map(move |object| {
+            let kind = bound_policy_kind(object.kind())?;
+            let is_mutating = kind == Kind::MutatingAdmissionPolicy;
+            if is_mutating && attempt.operation == Operation::Delete {
+                return None;
+            }
             let binding = Parsed::of(object, "/matchResources");
             binding.version_for(attempt)?;
-            let policy = state.get(&Key::cluster(
-                Kind::ValidatingAdmissionPolicy,
-                text(&binding.spec, "/policyName"),
-            ))?;
+            let policy = state.get(&Key::cluster(kind, text(&binding.spec, "/policyName")))?;
             let policy = Parsed::of(policy, "/matchConstraints");
             Some(Bound {
                 name: &object.key().name,
+                is_mutating,
                 of: policy.version_for(attempt)?,
                 binding,
                 policy,

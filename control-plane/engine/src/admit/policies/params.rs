@@ -2,11 +2,29 @@
 
 use serde_json::Value;
 use skiff_api::json::{at, text};
-use skiff_api::{Key, Kind, LabelSelector, Object, Resource, Scope, Status};
+use skiff_api::{Key, LabelSelector, Object, Resource, Scope, Status};
 
-use super::matching::Bound;
+use super::matching::{Bound, is_policy_or_binding};
 use crate::State;
 use crate::rbac::{Action, Subject};
+use crate::state::bound_policy_kind;
+
+/// Why a binding has no parameters for a request.
+#[derive(Clone, Debug, thiserror::Error)]
+pub(super) enum ParamsError {
+    #[error("failed to find resource referenced by paramKind: {0}")]
+    UnknownKind(Value),
+    #[error("paramRef.namespace must not be provided for a cluster-scoped `paramKind`")]
+    NeedlessNamespace,
+    #[error(
+        "cannot use namespaced paramRef in policy binding that matches cluster-scoped resources"
+    )]
+    NoNamespace,
+    #[error("{0}")]
+    Selector(String),
+    #[error("no params found for policy binding with `Deny` parameterNotFoundAction")]
+    NotFound,
+}
 
 fn resource(state: &State, kind: &Value) -> Option<Resource> {
     state.resources().find(|of| {
@@ -20,24 +38,28 @@ pub(super) fn find<'s>(
     state: &'s State,
     bound: &Bound<'_>,
     namespace: &str,
-) -> Result<Vec<Option<(Resource, &'s Object)>>, String> {
+) -> Result<Vec<Option<(Resource, &'s Object)>>, ParamsError> {
     let (Some(kind), Some(reference)) = (
         bound.policy.spec.get("paramKind"),
         bound.binding.spec.get("paramRef"),
     ) else {
         return Ok(vec![None]);
     };
-    let of = resource(state, kind)
-        .ok_or_else(|| format!("failed to find resource referenced by paramKind: {kind}"))?;
-    let namespace = match (of.kind().info().scope, text(reference, "/namespace"), namespace) {
+    let of = resource(state, kind).ok_or_else(|| ParamsError::UnknownKind(kind.clone()))?;
+    let namespace = match (
+        of.kind().info().scope,
+        text(reference, "/namespace"),
+        namespace,
+    ) {
         (Scope::Cluster, "", _) => "",
-        (Scope::Cluster, ..) => return Err("paramRef.namespace must not be provided for a cluster-scoped `paramKind`".into()),
-        (Scope::Namespaced, "", "") => return Err("cannot use namespaced paramRef in policy binding that matches cluster-scoped resources".into()),
+        (Scope::Cluster, ..) => return Err(ParamsError::NeedlessNamespace),
+        (Scope::Namespaced, "", "") => return Err(ParamsError::NoNamespace),
         (Scope::Namespaced, "", namespace) | (Scope::Namespaced, namespace, _) => namespace,
     };
     let found: Vec<&Object> = match reference.get("selector") {
         Some(selector) => {
-            let selector = LabelSelector::from_json(selector).map_err(|why| why.to_string())?;
+            let selector = LabelSelector::from_json(selector)
+                .map_err(|why| ParamsError::Selector(why.to_string()))?;
             state
                 .list(of.kind(), Some(namespace))
                 .filter(|one| selector.matches(&one.meta().labels))
@@ -49,9 +71,7 @@ pub(super) fn find<'s>(
             .collect(),
     };
     if found.is_empty() && text(reference, "/parameterNotFoundAction") != "Allow" {
-        return Err(
-            "no params found for policy binding with `Deny` parameterNotFoundAction".into(),
-        );
+        return Err(ParamsError::NotFound);
     }
     Ok(found
         .into_iter()
@@ -66,10 +86,7 @@ pub(crate) fn authorize_params(
     old: Option<&Object>,
     new: &Object,
 ) -> Result<(), Status> {
-    if !matches!(
-        new.kind(),
-        Kind::ValidatingAdmissionPolicy | Kind::ValidatingAdmissionPolicyBinding
-    ) {
+    if !is_policy_or_binding(new.kind()) {
         return Ok(());
     }
     let fields = |object: &Object| {
@@ -83,7 +100,7 @@ pub(crate) fn authorize_params(
     }
     if let Some(policy) = policy
         .as_str()
-        .and_then(|name| state.get(&Key::cluster(Kind::ValidatingAdmissionPolicy, name)))
+        .and_then(|name| state.get(&Key::cluster(bound_policy_kind(new.kind())?, name)))
     {
         [kind, ..] = fields(policy);
     }

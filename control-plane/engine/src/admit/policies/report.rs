@@ -81,7 +81,7 @@ impl Report {
     }
 }
 
-fn denial(attempt: &Attempt<'_>, message: String, reason: &str) -> Status {
+pub(super) fn denial(attempt: &Attempt<'_>, message: String, reason: &str) -> Status {
     let reason = match reason {
         "Forbidden" => Reason::Forbidden,
         "RequestEntityTooLarge" => Reason::RequestEntityTooLarge,

@@ -5,8 +5,8 @@ use base64::engine::general_purpose::STANDARD;
 use serde::Deserialize as _;
 use serde_json::Value;
 use skiff_api::json::{at, flag, int, items, text};
-use skiff_api::schema::Type;
-use skiff_api::{Details, Reason, Status};
+use skiff_api::schema::{self, Type, WrongType};
+use skiff_api::{Details, Reason, Resource, Status};
 
 use super::{Attempt, Match};
 use crate::object::patch::{self, Dialect};
@@ -100,25 +100,59 @@ impl Attempt<'_> {
             patch.into(),
         );
         let mut patched = patched.map_err(|err| wrong(err.to_string()))?;
-        if !object.is_object() || !patched.is_object() {
-            return Err(wrong(
-                "the original or the patched value is not an object".into(),
-            ));
-        }
-        if self.is_of_own_kind() {
-            let conformed = match by.of.custom() {
-                Some(custom) => custom.structure.prune(&mut patched),
-                None => by.of.schema().conform(&mut patched),
-            };
-            conformed.map_err(|err| wrong(err.to_string()))?;
-            by.of.convert(&mut patched, &self.of.internal());
-            let schema = self.of.kind().schema();
-            if let Some(defect) = schema.new_defect(object, &schema.defects(&patched)) {
-                return Err(wrong(defect.message.clone()));
-            }
-        }
+        self.conform_mutated(&by.of, object, &mut patched)
+            .map_err(|err| wrong(err.to_string()))?;
         Ok(patched)
     }
+
+    /// The schema of the request's body in a version.
+    pub(in crate::admit) fn body_schema<'r>(&self, version: &'r Resource) -> Type<'r> {
+        if self.is_of_own_kind() {
+            return version.schema();
+        }
+        let known = match version.body_kind(self.part) {
+            ("", version, kind) => schema::of(version, kind),
+            (group, version, kind) => schema::of(&format!("{group}/{version}"), kind),
+        };
+        known.unwrap_or_else(Type::any)
+    }
+
+    /// Checks what a webhook or a policy has made of `object` in its `version`, and converts that to the version used
+    /// for admission. Returns the unknown fields that it has dropped.
+    pub(in crate::admit) fn conform_mutated(
+        &self,
+        version: &Resource,
+        object: &Value,
+        mutated: &mut Value,
+    ) -> Result<Vec<String>, Malformed> {
+        if !object.is_object() || !mutated.is_object() {
+            return Err(Malformed::NotAnObject);
+        }
+        let unknown = match version.custom().filter(|_| self.is_of_own_kind()) {
+            Some(custom) => custom.structure.prune(mutated),
+            None => self.body_schema(version).conform(mutated),
+        };
+        let unknown = unknown.map_err(Malformed::WrongType)?;
+        if self.is_of_own_kind() {
+            version.convert(mutated, &self.of.internal());
+            let schema = self.of.kind().schema();
+            if let Some(defect) = schema.new_defect(object, &schema.defects(mutated)) {
+                return Err(Malformed::Defect(defect.message.clone()));
+            }
+        }
+        Ok(unknown)
+    }
+}
+
+/// Why a mutated object is not an object of its kind.
+#[derive(Clone, Debug, thiserror::Error)]
+pub(in crate::admit) enum Malformed {
+    #[error("the original or the patched value is not an object")]
+    NotAnObject,
+    #[error(transparent)]
+    WrongType(WrongType),
+    #[error("{0}")]
+    Defect(String),
 }
 
 fn internal(why: &str) -> Status {

@@ -10,7 +10,7 @@ pub(super) const SIGNATURES: &str = "
     .findAll .split: string string int -> [string]
     .charAt .substring: string int -> string
     .substring: string int int -> string
-    .lowerAscii .upperAscii .trim strings.quote: string -> string
+    .lowerAscii .upperAscii .trim strings.quote jsonpatch.escapeKey: string -> string
     .replace: string string string -> string
     .replace: string string string int -> string";
 
@@ -30,6 +30,7 @@ pub(super) fn call<'a>(name: &str, args: &[Val<'a>], budget: &Budget) -> Result<
         ("upperAscii", []) => Val::text(text.to_ascii_uppercase()),
         ("trim", []) => Val::text(text.trim()),
         ("strings.quote", []) => Val::text(quote(text)),
+        ("jsonpatch.escapeKey", []) => Val::text(text.replace('~', "~0").replace('/', "~1")),
         ("reverse", []) => Val::text(text.chars().rev().collect::<String>()),
         ("charAt", [Val::Int(index)]) => {
             Val::text(cut(text, *index)?.1.chars().take(1).collect::<String>())

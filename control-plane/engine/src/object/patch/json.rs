@@ -145,10 +145,7 @@ impl Document {
             Operation::Test { path, value } => match self.find(&path) {
                 Some(found) if same(found, &value) => Ok(()),
                 None if value.is_null() => Ok(()),
-                Some(_) | None => Err(PatchError::DoesNotApply(format!(
-                    "testing value {} failed: test failed",
-                    path.text
-                ))),
+                Some(_) | None => Err(PatchError::TestFailed(path.text)),
             },
         }
     }

@@ -14,6 +14,10 @@ use super::manifests::Manifest;
 /// How often a change is repeated because a controller wrote the object first.
 const CONFLICTS_MAX: usize = 5;
 
+/// The reference serves mutating admission policies only in [`BETA`], with the same fields.
+const STABLE: &str = "admissionregistration.k8s.io/v1";
+const BETA: &str = "admissionregistration.k8s.io/v1beta1";
+
 /// The responses of Kubernetes and of Skiff, in this order.
 pub(super) type Responses = [ApiResponse; 2];
 
@@ -30,7 +34,7 @@ impl Servers {
         let skiff = Cluster::server_with(&["--service-cidr", skiff_tests::cluster::SERVICES]);
         let mut clients = [kubernetes.kubeconfig(), skiff.kubeconfig()]
             .map(|path| Client::new(Identity::of(&path)));
-        clients[0].may_disconnect = true;
+        clients[0].is_reference = true;
         // Skiff starts with a default StorageClass.
         let mut class = clients[1].wait_for(&format!("{CLASSES}/local"), |_| true);
         class["metadata"]["resourceVersion"] = Value::Null;
@@ -68,7 +72,10 @@ impl Servers {
             let response = client.runtime.block_on(async {
                 let mut connection = client.identity.connect().await?;
                 connection.accept = "application/json;as=Table;v=v1;g=meta.k8s.io";
-                connection.send(&Call::get(path)).await
+                let call = Call::get(path);
+                connection
+                    .send(&client.in_beta(&call).unwrap_or(call))
+                    .await
             });
             let response = response.expect(path);
             let table = response.json();
@@ -138,7 +145,9 @@ impl Servers {
 
     /// The path at which Kubernetes creates such an object.
     pub(super) fn collection(&mut self, object: &Value, namespace: &str) -> Option<String> {
-        let (prefix, resources) = self.clients[0].resources(object["apiVersion"].as_str()?);
+        let is_beta = text(&object["kind"]).starts_with("MutatingAdmissionPolicy");
+        let client = &mut self.clients[usize::from(is_beta)];
+        let (prefix, resources) = client.resources(object["apiVersion"].as_str()?);
         let resource = resources.iter().find(|one| one["kind"] == object["kind"])?;
         let plural = text(&resource["name"]);
         Some(match resource["namespaced"] == true {
@@ -177,8 +186,8 @@ struct Client {
     identity: Identity,
     runtime: Runtime,
     connection: Option<Connection>,
-    /// Whether a closed connection counts as a refusal. kube-apiserver's handler panics on some invalid objects.
-    may_disconnect: bool,
+    /// Whether the server is kube-apiserver.
+    is_reference: bool,
     /// The path and content of the object that was last read for a change.
     cached: (String, Value),
 }
@@ -193,12 +202,35 @@ impl Client {
             identity,
             runtime,
             connection: None,
-            may_disconnect: false,
+            is_reference: false,
             cached: Default::default(),
         }
     }
 
+    /// The request in [`BETA`], if this server needs that.
+    fn in_beta(&self, call: &Call) -> Option<Call> {
+        let is_needed = self.is_reference && call.path.contains("/v1/mutatingadmissionpolic");
+        is_needed.then(|| Call {
+            path: call.path.replace(STABLE, BETA),
+            body: String::from_utf8_lossy(&call.body)
+                .replace(STABLE, BETA)
+                .into(),
+            ..call.clone()
+        })
+    }
+
     fn send(&mut self, call: &Call) -> ApiResponse {
+        let Some(translated) = self.in_beta(call) else {
+            return self.exchange(call);
+        };
+        let response = self.exchange(&translated);
+        ApiResponse {
+            body: response.text().replace(BETA, STABLE).into(),
+            ..response
+        }
+    }
+
+    fn exchange(&mut self, call: &Call) -> ApiResponse {
         let response = self.runtime.block_on(async {
             if let Some(connection) = &mut self.connection
                 && let Ok(response) = connection.send(call).await
@@ -211,7 +243,8 @@ impl Client {
                 .await
         });
         response.unwrap_or_else(|why: String| {
-            let is_refusal = self.may_disconnect && why.starts_with("connection closed");
+            // kube-apiserver's handler panics on some invalid objects.
+            let is_refusal = self.is_reference && why.starts_with("connection closed");
             assert!(is_refusal, "{} {}: {why}", call.method, call.path);
             ApiResponse {
                 status: 500,

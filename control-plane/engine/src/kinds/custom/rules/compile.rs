@@ -142,6 +142,7 @@ impl Compiler<'_> {
         let declared = Declarations {
             inputs: &[("self", of.clone()), ("oldSelf", old)],
             variables: &[],
+            has_patch_types: false,
         };
         let program = compile(&source, declared, &Type::Bool, self.budget, self.errors)?;
         let is_transition = program.uses(1);
