@@ -15,9 +15,11 @@
   - "only Skiff refuses EndpointSlice ports[*].port: * must be between 1 and 65535, inclusive"
   - "only Skiff refuses PersistentVolume spec.*.path: * must be an absolute path*"
   - "only Skiff refuses HorizontalPodAutoscaler spec.metrics[*].resource.name: Unsupported value*"
-- text: The node mounts a pod's ServiceAccount token. The stored pod has a `kube-api-access` volume only if a mutating webhook matches it.
+- text: A pod's token volume is always named `kube-api-access-skiff`, and its token asks for a year. An update may omit the volume.
   lines:
-  - 'stored Pod .spec.*: Kubernetes {*"name":"kube-api-access-*}, Skiff null'
+  - 'stored Pod .spec.*.name: Kubernetes "kube-api-access-*", Skiff "kube-api-access-skiff"'
+  - "stored Pod .spec.*.serviceAccountToken.expirationSeconds: Kubernetes 3607, *"
+  - only Kubernetes refuses Pod spec*kube-api-access-*
 - text: >-
     A claim with a `volumeName` does not get the default StorageClass, so that it can bind. The legacy class annotation
     is copied to `storageClassName`.

@@ -20,4 +20,5 @@ pub mod refused;
 pub mod replicated;
 pub(crate) mod runtime_class;
 pub mod service_account;
+pub mod token_volume;
 pub mod volume;

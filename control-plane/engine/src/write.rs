@@ -12,7 +12,6 @@ mod create;
 mod delete;
 #[cfg(test)]
 mod tests;
-mod token_volume;
 mod update;
 mod webhooks;
 

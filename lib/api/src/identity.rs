@@ -5,17 +5,19 @@ pub const ROOT_CA: &str = "kube-root-ca.crt";
 
 /// Where containers find their ServiceAccount's token.
 pub const TOKEN_PATH: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
+/// The name of the token volume in a stored pod. Add-ons recognise it by Kubernetes' prefix, `kube-api-access-`.
+pub const TOKEN_VOLUME: &str = "kube-api-access-skiff";
 /// Lifetime of the default token. Long, as in Kubernetes, because some programs read the token only once. The token
 /// always expires with its pod.
 const TOKEN_SECONDS: i64 = 365 * 24 * 3600;
 
-/// The projected volume with `token`, `ca.crt` and `namespace`.
+/// The projected volume with `token`, `ca.crt` and `namespace`, including its defaults.
 #[must_use]
 pub fn token_volume(name: &str) -> serde_json::Value {
-    serde_json::json!({"name": name, "projected": {"sources": [
+    serde_json::json!({"name": name, "projected": {"defaultMode": 0o644, "sources": [
         {"serviceAccountToken": {"path": "token", "expirationSeconds": TOKEN_SECONDS}},
         {"configMap": {"name": ROOT_CA, "items": [{"key": "ca.crt", "path": "ca.crt"}]}},
-        {"downwardAPI": {"items": [{"path": "namespace", "fieldRef": {"fieldPath": "metadata.namespace"}}]}},
+        {"downwardAPI": {"items": [{"path": "namespace", "fieldRef": {"apiVersion": "v1", "fieldPath": "metadata.namespace"}}]}},
     ]}})
 }
 

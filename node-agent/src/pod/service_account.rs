@@ -47,14 +47,13 @@ pub(crate) fn wanted(pod: &DesiredPod) -> Vec<TokenSpec> {
         .collect()
 }
 
-/// Adds the volume with `token`, `ca.crt` and `namespace`, unless `automountServiceAccountToken` is false.
+/// Gives `token`, `ca.crt` and `namespace` to the containers that were stored without them, unless
+/// `automountServiceAccountToken` is false. Older servers store no token volume.
 pub(crate) fn automount(spec: &mut PodSpec) {
     if spec.automount_service_account_token == Some(false) {
         return;
     }
-    spec.volumes
-        .get_or_insert_default()
-        .extend(serde_json::from_value(token_volume(VOLUME)).ok());
+    let mut is_mounted = false;
     let inits = spec.init_containers.iter_mut().flatten();
     for container in inits.chain(&mut spec.containers) {
         let mounts = container.volume_mounts.get_or_insert_default();
@@ -67,6 +66,33 @@ pub(crate) fn automount(spec: &mut PodSpec) {
                 mount_path: TOKEN_PATH.into(),
                 ..VolumeMount::default()
             });
+            is_mounted = true;
+        }
+    }
+    if is_mounted {
+        spec.volumes
+            .get_or_insert_default()
+            .extend(serde_json::from_value(token_volume(VOLUME)).ok());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+    use skiff_api::identity::TOKEN_VOLUME;
+
+    use super::*;
+
+    #[test]
+    fn a_pod_has_one_token_volume_whether_or_not_it_was_stored_with_it() {
+        let mount = json!({"name": TOKEN_VOLUME, "mountPath": TOKEN_PATH});
+        let with = json!({"containers": [{"name": "a", "volumeMounts": [mount]}], "volumes": [token_volume(TOKEN_VOLUME)]});
+        let without = json!({"containers": [{"name": "a"}]});
+        for (stored, expected) in [(with, TOKEN_VOLUME), (without, VOLUME)] {
+            let mut spec: PodSpec = serde_json::from_value(stored).unwrap();
+            automount(&mut spec);
+            let names = Vec::from_iter(spec.volumes.iter().flatten().map(|volume| &volume.name));
+            assert_eq!(names, [expected]);
         }
     }
 }

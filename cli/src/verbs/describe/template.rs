@@ -190,7 +190,11 @@ pub(super) fn volumes(spec: &Value, level: usize, sheet: &mut Sheet) {
         for (kind, detail) in json::entries(volume, "").filter(|(key, _)| *key != "name") {
             sheet.field(level + 2, "Type", kind);
             for (key, value) in json::entries(detail, "") {
-                sheet.field(level + 2, key, &shown(value));
+                let sources = json::items(value, "").iter().filter(|_| key == "sources");
+                let kinds =
+                    sources.flat_map(|source| json::entries(source, "").map(|(kind, _)| kind));
+                let kinds = Vec::from_iter(kinds).join(", ");
+                sheet.field(level + 2, key, non_empty_or(&kinds, &shown(value)));
             }
         }
     }

@@ -16,6 +16,7 @@ use skiff_api::finding::Cause;
 use skiff_api::json::{at, items, text};
 use skiff_api::{Key, Kind, Object, Phase};
 use skiff_engine::object::owners;
+use skiff_engine::policy::token_volume;
 use skiff_engine::policy::volume::{claims_of, is_ready};
 
 pub(super) use self::symptoms::{are_siblings, workload_of};
@@ -51,7 +52,9 @@ impl Classifier<'_> {
     }
 
     /// `value` is the pod, or the pod that the workload `object` would create.
-    pub(super) fn open_as<'p>(&'p self, object: &'p Object, value: Value) -> Pod<'p> {
+    pub(super) fn open_as<'p>(&'p self, object: &'p Object, mut value: Value) -> Pod<'p> {
+        // No rule may blame or edit a volume that the user has not written.
+        token_volume::remove(&mut value);
         let source = self
             .get(owners::top(self.state, object).key())
             .unwrap_or(object);

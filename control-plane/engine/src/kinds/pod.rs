@@ -32,7 +32,7 @@ use crate::State;
 use crate::object::edit::{entry, map};
 use crate::object::field::{At, Errors};
 use crate::object::names;
-use crate::policy::{priority, runtime_class, service_account};
+use crate::policy::{priority, runtime_class, service_account, token_volume};
 
 pub(crate) use defaults::template as default_template;
 pub(super) use defaults::volume_sources as default_volume_source;
@@ -57,6 +57,7 @@ pub(super) static RULES: Rules = Rules {
     keep: |old, new| {
         priority::keep(old, new);
         runtime_class::keep(old, new);
+        token_volume::keep(old, new);
     },
     validate: spec::pod,
     validate_update: update::validate_update,

@@ -2,10 +2,11 @@
 //! considered.
 
 use serde_json::Value;
+use skiff_api::identity::TOKEN_VOLUME;
 use skiff_api::{Kind, Object, json};
 
 /// JSON pointers to all fields of a pod or template that reference a ConfigMap or a Secret, excluding
-/// `imagePullSecrets`.
+/// `imagePullSecrets` and the token volume, whose ConfigMap the cluster provides.
 pub fn config_references(pod: &Value) -> Vec<(Kind, String)> {
     let each =
         |list: String| (0..json::len(pod, &list)).map(move |index| format!("{list}/{index}"));
@@ -14,7 +15,9 @@ pub fn config_references(pod: &Value) -> Vec<(Kind, String)> {
         (Kind::ConfigMap, "configMap", "name"),
         (Kind::Secret, "secret", "secretName"),
     ] {
-        for volume in each("/spec/volumes".into()) {
+        let is_written =
+            |volume: &String| json::text(json::at(pod, volume), "/name") != TOKEN_VOLUME;
+        for volume in each("/spec/volumes".into()).filter(is_written) {
             found.push((kind, format!("{volume}/{word}/{name}")));
             let sources = each(format!("{volume}/projected/sources"));
             found.extend(sources.map(|at| (kind, format!("{at}/{word}/name"))));

@@ -60,12 +60,10 @@ pub(crate) fn refusal(state: &State, namespace: &str, pod: &Value) -> Option<Str
     })
 }
 
-/// Copies the ServiceAccount's settings into a new pod, unless the pod sets its own.
+/// Copies the ServiceAccount's settings into a new pod, unless the pod sets its own, and adds the token volume.
 pub(crate) fn complete(state: &State, namespace: &str, pod: &mut Value) {
-    let Some(account) = find(state, namespace, name(pod)) else {
-        return;
-    };
-    let account = account.to_value();
+    let account = find(state, namespace, name(pod));
+    let account = account.map(Object::to_value).unwrap_or_default();
     if account.get(AUTOMOUNT) == Some(&Value::Bool(false)) {
         fill(entry(pod, "spec"), AUTOMOUNT, false);
     }
@@ -76,6 +74,7 @@ pub(crate) fn complete(state: &State, namespace: &str, pod: &mut Value) {
     {
         spec.insert("imagePullSecrets".into(), secrets.into());
     }
+    super::token_volume::add(pod);
 }
 
 /// The name of the ServiceAccount that a pod runs as.

@@ -7,7 +7,7 @@ use super::webhooks::Reviewed;
 use super::{Admitted, Change, Phase, Request, Step};
 use crate::admit::ownership::Writer;
 use crate::admit::webhook::Operation;
-use crate::policy::defects;
+use crate::policy::{defects, service_account};
 use crate::{Write, admit, kinds};
 
 pub(super) fn create<'a>(
@@ -26,7 +26,8 @@ pub(super) fn create<'a>(
     }
     let reviewed = Reviewed::of(request, Operation::Create, namespace, "");
     if request.of.kind() == Kind::Pod && reviewed.is_some_and(Reviewed::may_mutate) {
-        super::token_volume::add(request.state, namespace, &mut value);
+        // Sidecar injectors copy the token volume's mount.
+        service_account::complete(request.state, namespace, &mut value);
     }
     let is_from_template = request.writer == Writer::Skiff
         && request.of.kind() == Kind::Pod

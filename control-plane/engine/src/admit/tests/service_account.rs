@@ -78,3 +78,77 @@ fn the_deprecated_service_account_field_also_needs_an_account() {
     let refused = create(Kind::Pod, "shop", pod, &request(&shop())).unwrap_err();
     assert_eq!(refused.code, 403);
 }
+
+/// The names of a pod's volumes, and of its first container's mounts.
+fn volumes(pod: &Object) -> [String; 2] {
+    let pod = pod.to_value();
+    ["/spec/volumes", "/spec/containers/0/volumeMounts"].map(|list| {
+        let names = skiff_api::json::items(&pod, list).iter();
+        Vec::from_iter(names.map(|item| text_field(item, "name"))).join(" ")
+    })
+}
+
+fn with_mount(path: &str) -> Value {
+    let pod = set(pod(), "/spec/volumes", json!([{"name": "v"}]));
+    set(
+        pod,
+        "/spec/containers/0/volumeMounts",
+        json!([{"name": "v", "mountPath": path}]),
+    )
+}
+
+#[test]
+fn a_new_pod_has_the_token_volume_unless_it_opts_out() {
+    const AUTOMOUNT: &str = "/spec/automountServiceAccountToken";
+    let token = "kube-api-access-skiff";
+    let private = || set(pod(), "/spec/serviceAccountName", "private".into());
+    let mut state = shop();
+    let account = json!({"apiVersion": "v1", "kind": "ServiceAccount",
+        "metadata": {"namespace": "shop", "name": "private"}, "automountServiceAccountToken": false});
+    state.insert(Object::from_value(account).unwrap());
+    for (name, pod, expected) in [
+        ("a plain pod", pod(), token),
+        (
+            "another volume",
+            with_mount("/v"),
+            "v kube-api-access-skiff",
+        ),
+        ("the path is taken", with_mount("/run/secrets"), "v"),
+        ("the pod opts out", set(pod(), AUTOMOUNT, false.into()), ""),
+        ("the account opts out", private(), ""),
+        (
+            "the pod overrides its account",
+            set(private(), AUTOMOUNT, true.into()),
+            token,
+        ),
+        (
+            "a copy of a pod",
+            stored(Kind::Pod, pod()).to_value(),
+            token,
+        ),
+    ] {
+        let made = create(Kind::Pod, "shop", pod, &request(&state)).unwrap();
+        assert_eq!(volumes(&made), [expected; 2], "{name}");
+    }
+    let (world, _) = crate::controllers::world::with(Kind::ReplicaSet, json!({}));
+    assert_eq!(
+        volumes(&world.active()[0]),
+        [token; 2],
+        "a controller's pod"
+    );
+}
+
+#[test]
+fn an_update_neither_removes_nor_adds_the_token_volume() {
+    let new = stored(Kind::Pod, with_mount("/v"));
+    let mut older = new.to_value();
+    crate::policy::token_volume::remove(&mut older);
+    let older = Object::from_value(older)
+        .unwrap()
+        .with_revision(Revision(7));
+    assert_eq!(volumes(&older), ["v"; 2]);
+    for old in [new, older] {
+        let replaced = updated(&old, with_mount("/v")).unwrap();
+        assert!(replaced.same_content(&old), "{replaced:?}");
+    }
+}
