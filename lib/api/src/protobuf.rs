@@ -2,6 +2,7 @@
 //! Helm, operators and `kubectl create` send this encoding. Field numbers come from the [`schema`]. Unknown fields are
 //! skipped, as in Kubernetes.
 
+mod definition;
 mod wire;
 
 #[cfg(test)]
@@ -12,6 +13,7 @@ use base64::engine::general_purpose::STANDARD;
 use jiff::Timestamp;
 use serde_json::{Map, Value};
 
+use crate::schema::keywords::Shape;
 use crate::schema::{self, Field, Node, Type};
 use wire::{Content, Fields};
 
@@ -55,6 +57,8 @@ enum DecodeFault {
     Text,
     #[error("the time is out of range")]
     Time,
+    #[error("the number is not finite")]
+    NotFinite,
     #[error("invalid embedded JSON: {0}")]
     Json(String),
     #[error("messages are nested deeper than {DEPTH_MAX} levels")]
@@ -69,6 +73,17 @@ struct DecodeLimits {
     levels: usize,
     /// Remaining bytes for field names, counting their quotes, colon and comma.
     names: usize,
+}
+
+impl DecodeLimits {
+    fn descend(&mut self) -> Result<(), DecodeFault> {
+        self.levels = self.levels.checked_sub(1).ok_or(DecodeFault::Depth)?;
+        Ok(())
+    }
+
+    const fn ascend(&mut self) {
+        self.levels += 1;
+    }
 }
 
 /// Decodes a protobuf body into JSON.
@@ -142,14 +157,16 @@ fn message(
     limits: &mut DecodeLimits,
     object: &mut Map<String, Value>,
 ) -> Result<(), Unreadable> {
-    limits.levels = limits.levels.checked_sub(1).ok_or(DecodeFault::Depth)?;
+    limits.descend()?;
     for part in Fields(bytes) {
         let (number, content) = part?;
         let mut fields = of.fields().iter();
         let is_match = |field: &&Field| (field.number.outer, field.number.own) == (outer, number);
         if let Some(field) = fields.clone().find(is_match) {
-            let read = set(object, field, of.at(field.node), content, limits);
-            read.map_err(|fault| fault.within(&field.name))?;
+            let is_kept = field.is_pointer || field.is_required;
+            set(object, &field.name, is_kept, limits, |before, limits| {
+                field_value(of, field, content, before, limits)
+            })?;
         } else if number < 16
             && let Ok(inner) = u8::try_from(u16::from(outer) * 16 + number)
             && fields.any(|field| field.number.outer == inner)
@@ -157,25 +174,25 @@ fn message(
             message(content.bytes()?, of, inner, limits, object)?;
         }
     }
-    limits.levels += 1;
+    limits.ascend();
     Ok(())
 }
 
-/// Decodes one field into `object`. Go always encodes non-pointer fields, so a zero value is treated as absent.
+/// Sets one field of `object` to what `read` makes of its previous value. Go always encodes non-pointer fields, so a
+/// zero value is treated as absent unless `is_kept`.
 fn set(
     object: &mut Map<String, Value>,
-    field: &Field,
-    of: Type<'_>,
-    content: Content<'_>,
+    name: &str,
+    is_kept: bool,
     limits: &mut DecodeLimits,
+    read: impl FnOnce(Option<Value>, &mut DecodeLimits) -> Result<Value, Unreadable>,
 ) -> Result<(), Unreadable> {
-    let before = object.remove(&*field.name);
+    let cost = name.len() + 4;
+    let before = object.remove(name);
     if before.is_none() {
-        let name = field.name.len() + 4;
-        limits.names = limits.names.checked_sub(name).ok_or(DecodeFault::Fields)?;
+        limits.names = limits.names.checked_sub(cost).ok_or(DecodeFault::Fields)?;
     }
-    let value = value(of, content, before, limits)?;
-    let is_kept = field.is_pointer || field.is_required;
+    let value = read(before, limits).map_err(|fault| fault.within(name))?;
     let is_absent = match &value {
         Value::Null => true,
         Value::Bool(value) => !is_kept && !value,
@@ -184,11 +201,29 @@ fn set(
         Value::Array(_) | Value::Object(_) => false,
     };
     if is_absent {
-        limits.names += field.name.len() + 4;
+        limits.names += cost;
     } else {
-        object.insert(field.name.clone().into_owned(), value);
+        object.insert(name.to_owned(), value);
     }
     Ok(())
+}
+
+/// Decodes a field of the type `parent`. Two untyped fields of a CustomResourceDefinition are not wrapped JSON.
+fn field_value(
+    parent: Type<'_>,
+    field: &Field,
+    content: Content<'_>,
+    before: Option<Value>,
+    limits: &mut DecodeLimits,
+) -> Result<Value, Unreadable> {
+    let of = parent.at(field.node);
+    let shape = match (of.node(), &*field.name) {
+        (Node::Any, "openAPIV3Schema") => Shape::Schema,
+        // `subresources.status` is an empty message, whose presence enables the subresource.
+        (Node::Any, "status") => Shape::Details(&[]),
+        _ => return value(of, content, before, limits),
+    };
+    definition::value(shape, content, before, limits)
 }
 
 /// Decodes a field's content. Lists, maps and objects extend the field's previous value, `before`; scalars replace it.
@@ -211,10 +246,7 @@ fn value(
         Node::MicroTime => time(content.bytes()?, |at| format!("{at:.6}"))?,
         Node::Any => embedded(content.bytes()?)?,
         Node::List(item, _) => {
-            let mut items = match before {
-                Some(Value::Array(items)) => items,
-                _ => Vec::new(),
-            };
+            let mut items = items(before);
             items.push(value(of.at(*item), content, None, limits)?);
             Value::Array(items)
         }
@@ -231,6 +263,13 @@ fn value(
     })
 }
 
+fn items(before: Option<Value>) -> Vec<Value> {
+    match before {
+        Some(Value::Array(items)) => items,
+        _ => Vec::new(),
+    }
+}
+
 fn entries(before: Option<Value>) -> Map<String, Value> {
     match before {
         Some(Value::Object(entries)) => entries,
@@ -238,14 +277,13 @@ fn entries(before: Option<Value>) -> Map<String, Value> {
     }
 }
 
-/// Decodes one map entry: a message with a key and a value. A missing key or value is its zero value.
-fn entry(
-    bytes: &[u8],
-    of: Type<'_>,
-    limits: &mut DecodeLimits,
-    entries: &mut Map<String, Value>,
-) -> Result<(), Unreadable> {
-    let (mut key, mut content) = ("", Content::zero(of.node()));
+/// Splits a map entry: a message with a key and a value. A missing key is empty, and a missing value is `zero`.
+fn key_and_value<'b>(
+    bytes: &'b [u8],
+    zero: Content<'b>,
+) -> Result<(&'b str, Content<'b>), DecodeFault> {
+    let mut key = "";
+    let mut content = zero;
     for field in Fields(bytes) {
         match field? {
             (1, found) => key = found.text()?,
@@ -253,6 +291,17 @@ fn entry(
             _ => {}
         }
     }
+    Ok((key, content))
+}
+
+/// Decodes one map entry into `entries`.
+fn entry(
+    bytes: &[u8],
+    of: Type<'_>,
+    limits: &mut DecodeLimits,
+    entries: &mut Map<String, Value>,
+) -> Result<(), Unreadable> {
+    let (key, content) = key_and_value(bytes, Content::zero(of.node()))?;
     let mut read = Value::Array(Vec::new());
     if let Node::List(..) = of.node() {
         // A list that is a map value is wrapped in a message, as field 1.

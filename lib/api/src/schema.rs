@@ -3,7 +3,7 @@
 
 mod conform;
 mod defects;
-mod keywords;
+pub(crate) mod keywords;
 mod openapi;
 
 use std::borrow::Cow;

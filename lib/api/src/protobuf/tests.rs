@@ -408,3 +408,26 @@ fn two_levels_of_messages_are_inlined() {
         expected
     );
 }
+
+#[test]
+fn the_schema_of_a_definition_has_limits() {
+    let decoded = |schema: &[u8]| {
+        let version = parts(7, &[&parts(4, &[&parts(1, &[schema])])]);
+        let spec = parts(2, &[&version]);
+        let kind = "CustomResourceDefinition";
+        decode(&body("apiextensions.k8s.io/v1", kind, &[&spec]))
+    };
+    let nested = |levels| (0..levels).fold(Vec::new(), |inner, _| parts(28, &[&inner]));
+    assert!(decoded(&nested(40)).is_ok());
+    let infinite = [varint(9 << 3 | 1), f64::INFINITY.to_le_bytes().into()].concat();
+    let empty_schemas = parts(25, &[&parts(33, &[])]).repeat(200_000);
+    let cases = [
+        (nested(1000), DecodeFault::Depth),
+        (infinite, DecodeFault::NotFinite),
+        (empty_schemas, DecodeFault::Fields),
+        (number(29, 1), DecodeFault::WireType(0)),
+    ];
+    for (schema, expected) in cases {
+        assert_eq!(decoded(&schema).unwrap_err().fault, expected);
+    }
+}

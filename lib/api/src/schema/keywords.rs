@@ -1,14 +1,18 @@
-//! Type-checks the keywords in the schema of a CustomResourceDefinition against Go's `JSONSchemaProps`. Unknown
-//! keywords are accepted. The schema's meaning is validated during admission.
+//! The keywords in the schema of a CustomResourceDefinition, as in Go's `JSONSchemaProps`, and a check of their types.
+//! Unknown keywords are accepted. The schema's meaning is validated during admission.
 
 use serde_json::Value;
 
 use super::conform::cannot_unmarshal;
 use super::{Defect, ValuePath};
+use Shape::{
+    Any, Boolean, Details, Integer, List, Map, Number, Pointer, Schema, SchemaOrBoolean,
+    SchemaOrList, SchemaOrNames, Text,
+};
 
 /// The expected type of a keyword's value.
 #[derive(Clone, Copy)]
-enum Shape {
+pub(crate) enum Shape {
     Any,
     Text,
     Boolean,
@@ -17,56 +21,85 @@ enum Shape {
     Schema,
     SchemaOrBoolean,
     SchemaOrList,
-    /// A map from names to schemas.
-    Schemas,
-    /// An `externalDocs` object or a CEL validation rule.
-    Details,
+    /// A schema, or a list of field names. It is not checked.
+    SchemaOrNames,
+    /// A map from names to values.
+    Map(&'static Shape),
+    /// An object with these fields.
+    Details(&'static [Keyword]),
     List(&'static Shape),
+    /// A pointer in Go, so that `false` or `""` differs from an absent value.
+    Pointer(&'static Shape),
 }
 
-impl Shape {
-    fn of_keyword(name: &str) -> Self {
-        match name {
-            "id"
-            | "$schema"
-            | "$ref"
-            | "description"
-            | "type"
-            | "format"
-            | "title"
-            | "pattern"
-            | "x-kubernetes-list-type"
-            | "x-kubernetes-map-type" => Self::Text,
-            "exclusiveMaximum"
-            | "exclusiveMinimum"
-            | "uniqueItems"
-            | "nullable"
-            | "x-kubernetes-preserve-unknown-fields"
-            | "x-kubernetes-embedded-resource"
-            | "x-kubernetes-int-or-string" => Self::Boolean,
-            "maxLength" | "minLength" | "maxItems" | "minItems" | "maxProperties"
-            | "minProperties" => Self::Integer,
-            "maximum" | "minimum" | "multipleOf" => Self::Number,
-            "not" => Self::Schema,
-            "additionalProperties" | "additionalItems" => Self::SchemaOrBoolean,
-            "items" => Self::SchemaOrList,
-            "properties" | "patternProperties" | "definitions" => Self::Schemas,
-            "externalDocs" => Self::Details,
-            "enum" => Self::List(&Self::Any),
-            "required" | "x-kubernetes-list-map-keys" => Self::List(&Self::Text),
-            "allOf" | "anyOf" | "oneOf" => Self::List(&Self::Schema),
-            "x-kubernetes-validations" => Self::List(&Self::Details),
-            _ => Self::Any,
-        }
-    }
+/// A name and its type. A table lists them in the order of their protobuf numbers, which start at 1.
+pub(crate) type Keyword = (&'static str, Shape);
 
-    fn of_detail(name: &str) -> Self {
-        match name {
-            "description" | "url" | "rule" | "message" | "messageExpression" | "reason"
-            | "fieldPath" => Self::Text,
-            "optionalOldSelf" => Self::Boolean,
-            _ => Self::Any,
-        }
+/// The fields of a schema.
+pub(crate) const KEYWORDS: &[Keyword] = &[
+    ("id", Text),
+    ("$schema", Text),
+    ("$ref", Pointer(&Text)),
+    ("description", Text),
+    ("type", Text),
+    ("format", Text),
+    ("title", Text),
+    ("default", Any),
+    ("maximum", Number),
+    ("exclusiveMaximum", Boolean),
+    ("minimum", Number),
+    ("exclusiveMinimum", Boolean),
+    ("maxLength", Integer),
+    ("minLength", Integer),
+    ("pattern", Text),
+    ("maxItems", Integer),
+    ("minItems", Integer),
+    ("uniqueItems", Boolean),
+    ("multipleOf", Number),
+    ("enum", List(&Any)),
+    ("maxProperties", Integer),
+    ("minProperties", Integer),
+    ("required", List(&Text)),
+    ("items", SchemaOrList),
+    ("allOf", List(&Schema)),
+    ("oneOf", List(&Schema)),
+    ("anyOf", List(&Schema)),
+    ("not", Schema),
+    ("properties", Map(&Schema)),
+    ("additionalProperties", SchemaOrBoolean),
+    ("patternProperties", Map(&Schema)),
+    ("dependencies", Map(&SchemaOrNames)),
+    ("additionalItems", SchemaOrBoolean),
+    ("definitions", Map(&Schema)),
+    (
+        "externalDocs",
+        Details(&[("description", Text), ("url", Text)]),
+    ),
+    ("example", Any),
+    ("nullable", Boolean),
+    ("x-kubernetes-preserve-unknown-fields", Pointer(&Boolean)),
+    ("x-kubernetes-embedded-resource", Boolean),
+    ("x-kubernetes-int-or-string", Boolean),
+    ("x-kubernetes-list-map-keys", List(&Text)),
+    ("x-kubernetes-list-type", Pointer(&Text)),
+    ("x-kubernetes-map-type", Pointer(&Text)),
+    ("x-kubernetes-validations", List(&Details(RULE))),
+];
+
+/// The fields of a CEL validation rule.
+const RULE: &[Keyword] = &[
+    ("rule", Pointer(&Text)),
+    ("message", Text),
+    ("messageExpression", Text),
+    ("reason", Pointer(&Text)),
+    ("fieldPath", Text),
+    ("optionalOldSelf", Pointer(&Boolean)),
+];
+
+impl Shape {
+    fn of(name: &str, keywords: &[Keyword]) -> Self {
+        let found = keywords.iter().find(|(known, _)| *known == name);
+        found.map_or(Any, |(_, shape)| *shape)
     }
 
     fn go_name(self) -> String {
@@ -78,8 +111,10 @@ impl Shape {
             Self::Number => "float64",
             Self::Schema | Self::SchemaOrList => "v1.JSONSchemaProps",
             Self::SchemaOrBoolean => "v1.JSONSchemaPropsOrBool",
-            Self::Schemas => "map[string]v1.JSONSchemaProps",
-            Self::Details => "struct",
+            Self::SchemaOrNames => "v1.JSONSchemaPropsOrStringArray",
+            Self::Details(_) => "struct",
+            Self::Map(each) => return format!("map[string]{}", each.go_name()),
+            Self::Pointer(target) => return target.go_name(),
             Self::List(item) => return format!("[]{}", item.go_name()),
         };
         name.to_owned()
@@ -87,25 +122,24 @@ impl Shape {
 
     fn check(self, value: &Value, place: ValuePath<'_>, found: &mut Vec<Defect>) {
         match (self, value) {
-            (Self::Any, _)
+            (Self::Any | Self::SchemaOrNames, _)
             | (_, Value::Null)
             | (Self::Text, Value::String(_))
             | (Self::Boolean | Self::SchemaOrBoolean, Value::Bool(_))
             | (Self::Number, Value::Number(_)) => {}
             (Self::Integer, number) if number.is_i64() => {}
-            (Self::Schema | Self::SchemaOrBoolean | Self::SchemaOrList, Value::Object(fields)) => {
+            (Self::Pointer(target), _) => target.check(value, place, found),
+            (Self::Schema | Self::SchemaOrBoolean | Self::SchemaOrList, Value::Object(_)) => {
+                Self::Details(KEYWORDS).check(value, place, found);
+            }
+            (Self::Details(keywords), Value::Object(fields)) => {
                 for (name, value) in fields {
-                    Self::of_keyword(name).check(value, ValuePath::Field(&place, name), found);
+                    Self::of(name, keywords).check(value, ValuePath::Field(&place, name), found);
                 }
             }
-            (Self::Details, Value::Object(fields)) => {
-                for (name, value) in fields {
-                    Self::of_detail(name).check(value, ValuePath::Field(&place, name), found);
-                }
-            }
-            (Self::Schemas, Value::Object(entries)) => {
+            (Self::Map(each), Value::Object(entries)) => {
                 for (name, value) in entries {
-                    Self::Schema.check(value, ValuePath::Key(&place, name), found);
+                    each.check(value, ValuePath::Key(&place, name), found);
                 }
             }
             (Self::SchemaOrList, Value::Array(_)) => {
