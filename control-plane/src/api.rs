@@ -5,7 +5,7 @@
 //! `Store::propose`, and never serves objects to a client without an identity.
 //!
 //! - `listener`, `bodies`, `fairness`, `path`, `options`, `request`: reading requests; `encode`, `table`: responses;
-//! - `filter`, `fields`, `pages`: object selection; `list`, `watching`, `socket`, `read`, `routing`: reads;
+//! - `filter`, `fields`, `pages`: object selection; `list`, `watching`, `socket`, `read`, `routing`, `derived`: reads;
 //! - `create`, `change`, `apply`, `remove`, `pod`, `write`, `webhooks`, `owner`, `preconditions`, `event_limiter`: writes;
 //! - `journal`, `plan`, `undo`: the past, and forecasts; `denials`: what pods were refused;
 //! - `session`, `proxy`: connections to pods; `metrics`, `prometheus`: resource usage and other metrics;
@@ -22,6 +22,7 @@ mod change;
 mod conversion;
 mod create;
 pub(crate) mod denials;
+mod derived;
 mod discovery;
 mod encode;
 pub(crate) mod erase;
@@ -331,6 +332,11 @@ async fn dispatch(call: &Call, body: Body) -> Result<Response, Refused> {
     use skiff_api::Subresource::{
         Approval, Binding, EphemeralContainers, Eviction, Log, Resize, Scale, Status, Token,
     };
+    if let Some(derived) = derived::Derived::of(call.target.kind())
+        && !derived::Derived::VERBS.contains(&call.verb.as_str())
+    {
+        return Err(derived.read_only());
+    }
     match (call.verb, call.target.subresource) {
         (Verb::Get, None | Some(Status | Approval | Resize | EphemeralContainers)) => {
             read::object(call).await

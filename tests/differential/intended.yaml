@@ -1,9 +1,10 @@
 # The intended differences between Skiff and kube-apiserver. docs/compatibility.md is generated from each `text`.
 # `lines` match the last column of the test's report; `*` stands for any text.
 - text: >-
-    CSI objects, block claims and a claim's `dataSource` are refused.
+    CSI and flow control objects, block claims and a claim's `dataSource` are refused.
   lines:
   - only Skiff refuses *Skiff does not run CSI drivers*
+  - only Skiff refuses *Skiff does not use API Priority and Fairness*
   - 'only Skiff refuses *spec.volumeMode: Unsupported value: "Block"*'
   - "only Skiff refuses *spec.dataSource*: Forbidden: not supported*"
 - text: >-

@@ -25,7 +25,8 @@ admissionregistration.v1.MutatingAdmissionPolicy admissionregistration.v1.Mutati
 admissionregistration.v1.ValidatingAdmissionPolicy admissionregistration.v1.ValidatingAdmissionPolicyBinding
 apiregistration.v1.APIService core.v1.PodTemplate node.v1.RuntimeClass
 storage.v1.CSIDriver storage.v1.CSINode storage.v1.CSIStorageCapacity storage.v1.VolumeAttachment
-storage.v1.VolumeAttributesClass
+storage.v1.VolumeAttributesClass flowcontrol.v1.FlowSchema flowcontrol.v1.PriorityLevelConfiguration
+networking.v1.IPAddress networking.v1.ServiceCIDR
 """.split()
 
 HEADER = """\

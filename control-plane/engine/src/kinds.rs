@@ -22,6 +22,7 @@ mod endpoint_slice;
 mod endpoints;
 mod event;
 mod expressions;
+mod flow_control;
 mod ingress;
 mod ingress_class;
 mod job;
@@ -45,6 +46,7 @@ mod runtime_class;
 mod secret;
 mod service;
 mod service_account;
+mod service_range;
 mod signing_request;
 mod stateful_set;
 mod storage_class;
@@ -174,6 +176,9 @@ pub(crate) fn rules(kind: Kind) -> &'static Rules {
         | Kind::CSIStorageCapacity
         | Kind::VolumeAttachment
         | Kind::VolumeAttributesClass => &csi::RULES,
+        Kind::FlowSchema | Kind::PriorityLevelConfiguration => &flow_control::RULES,
+        Kind::IPAddress => &service_range::ADDRESS_RULES,
+        Kind::ServiceCIDR => &service_range::RULES,
         Kind::RuntimeClass => &runtime_class::RULES,
         Kind::PodTemplate => &pod_template::RULES,
         Kind::HorizontalPodAutoscaler => &autoscaler::RULES,

@@ -14,6 +14,7 @@ use skiff_engine::policy::extension::{ExtensionApi, REVIEW_GROUPS};
 
 use super::access::Review;
 use super::aggregation::discovery::Discovered;
+use super::derived::Derived;
 use super::json::set;
 use super::path::{FINALIZE, GroupVersion};
 use super::{Api, metrics};
@@ -40,8 +41,8 @@ const COMMIT: &str = env!("SKIFF_COMMIT");
 
 /// Serves `/`: the list of top-level paths.
 pub(super) fn root(state: &State) -> Response {
-    let fixed =
-        "/api /api/v1 /apis /healthz /livez /metrics /openapi/v2 /openapi/v3 /readyz /version";
+    let fixed = "/.well-known/openid-configuration /api /api/v1 /apis /healthz /livez /metrics /openapi/v2 \
+                 /openapi/v3 /openid/v1/jwks /readyz /version";
     let mut paths: Vec<String> = fixed.split(' ').map(str::to_owned).collect();
     for Group { name, versions } in Groups::named(state).0 {
         paths.push(format!("/apis/{name}"));
@@ -379,6 +380,9 @@ fn add_names(of: &Resource, value: &mut Value) {
 }
 
 fn verbs(kind: Kind) -> Vec<&'static str> {
+    if Derived::of(kind).is_some() {
+        return Derived::VERBS.into();
+    }
     // Namespaces have no `deletecollection`: deleting all of them is never intended.
     let left_out = (kind == Kind::Namespace).then_some("deletecollection");
     VERBS
@@ -412,6 +416,7 @@ fn subresource(of: &Resource, part: Subresource) -> Value {
 
 fn subresource_verbs(of: &Resource, part: Subresource) -> &'static [&'static str] {
     match part {
+        Subresource::Status if Derived::of(of.kind()).is_some() => &["get"],
         Subresource::Status
         | Subresource::Approval
         | Subresource::Scale

@@ -175,13 +175,14 @@ impl Call {
         };
         // A node's rights follow the pods that it has now.
         if self.who.node().is_some()
+            || super::derived::Derived::of(self.target.kind()).is_some()
             || !matches!(
                 self.target.subresource,
                 None | Some(Subresource::Status | Subresource::Scale)
             )
         {
             return Err(bad_request(
-                "at: only users can read the past, and only that of objects",
+                "at: only users can read the past, and only that of stored objects",
             ));
         }
         let [namespace, name] =

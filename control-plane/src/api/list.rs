@@ -43,7 +43,7 @@ pub(super) async fn handle(call: &Call) -> Result<Response, Refused> {
     // A past state is not kept for further pages.
     let limit = options.limit.filter(|_| past.is_none());
     let state = past.unwrap_or(state);
-    let listed = call.api.with_heartbeats(filter.kind(), &state);
+    let listed = call.api.served(filter.kind(), &state);
     let listed = call
         .converted_state(listed, &filter, after.as_ref(), limit)
         .await?;
@@ -111,7 +111,7 @@ pub(super) enum ListFlow {
 
 struct List {
     api: Arc<Api>,
-    /// The snapshot being listed, kept for later pages. Only the copy in `objects` includes the nodes' Leases.
+    /// The snapshot being listed, kept for later pages. Only the copy in `objects` includes unstored objects.
     state: State,
     objects: Objects,
     encoder: Encoder,

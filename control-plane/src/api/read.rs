@@ -47,7 +47,7 @@ pub(super) async fn find(call: &Call) -> Result<Object, Refused> {
     let key = call.key()?;
     let state = call.api.state(freshness_of_get(&call.query)?).await?;
     let state = call.past_state().await?.unwrap_or(state);
-    let state = call.api.with_heartbeats(key.kind, &state);
+    let state = call.api.served(key.kind, &state);
     Ok(call.converted(existing(&state, &key)?).await?)
 }
 

@@ -6,8 +6,10 @@ use std::time::{Duration, Instant};
 use skiff_api::{Key, Kind, Object, Reason, Revision, Status};
 use skiff_engine::State;
 use skiff_store::{ProposeError, ReadError};
+use tokio::time::Instant;
 
 use super::Api;
+use super::derived::Derived;
 use super::options::Freshness;
 use crate::http::response::{RETRY_SECONDS, Refused, overloaded, refuse, retry_after, unavailable};
 
@@ -109,9 +111,12 @@ impl Api {
         }
     }
 
-    /// The state that reads of `kind` see. For Leases it includes node heartbeats, which are served as Leases but never
-    /// stored.
-    pub(super) fn with_heartbeats(&self, kind: Kind, state: &State) -> State {
+    /// The state that reads of `kind` see. It includes what is served but never stored: [`Derived`] objects, and node
+    /// heartbeats as Leases.
+    pub(super) fn served(&self, kind: Kind, state: &State) -> State {
+        if let Some(derived) = Derived::of(kind) {
+            return derived.state(state);
+        }
         if kind != Kind::Lease {
             return state.clone();
         }

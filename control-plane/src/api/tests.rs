@@ -4,6 +4,7 @@ mod about;
 mod addons;
 mod applies;
 mod customs;
+mod derived;
 mod lists;
 mod policies;
 mod protobuf;

@@ -18,6 +18,7 @@ use tokio::time::Instant;
 
 use super::Call;
 use super::conversion::Converter;
+use super::derived::Derived;
 use super::encode::{Encoder, serialize};
 use super::filter::{Filter, Transition};
 use super::list::{ListFlow, Objects};
@@ -57,12 +58,13 @@ pub(super) async fn handle(call: &Call) -> Result<Response, Refused> {
         Start::Everything(freshness) | Start::Marked(freshness) => {
             let state = call.api.state(freshness).await?;
             let revision = state.revision();
-            let state = call.api.with_heartbeats(filter.kind(), &state);
+            let state = call.api.served(filter.kind(), &state);
             let state = call.converted_state(state, &filter, None, None).await?;
             (revision, Some(Objects::new(state, filter.clone(), None)))
         }
     };
-    let watch = match call.api.hub.watch(filter.interest(), from) {
+    let interest = Derived::of(filter.kind()).map_or_else(|| filter.interest(), Derived::sources);
+    let watch = match call.api.hub.watch(interest, from) {
         Ok(watch) => watch,
         Err(expired) => return Ok(refused(&expired.to_string())),
     };
@@ -242,7 +244,16 @@ impl Watching {
             return error(&status, out);
         }
         self.encoder.refresh_now();
-        match self.filter.transition(&change) {
+        let Some(derived) = Derived::of(self.filter.kind()) else {
+            return self.append_event(&change, out);
+        };
+        for change in derived.changes(&change) {
+            self.append_event(&change, out);
+        }
+    }
+
+    fn append_event(&self, change: &Change, out: &mut Vec<u8>) {
+        match self.filter.transition(change) {
             Some(Transition::Added(object)) => event("ADDED", &self.encoder, &object, out),
             Some(Transition::Modified(object)) => event("MODIFIED", &self.encoder, &object, out),
             Some(Transition::Deleted(object)) => event("DELETED", &self.encoder, &object, out),

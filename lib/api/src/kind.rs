@@ -227,9 +227,14 @@ kinds! {
         ["csr"], Cluster, [], [Status, Approval];
     Lease, 1, "coordination.k8s.io", "leases", "lease", [], Namespaced, [], [];
     EndpointSlice, 2, "discovery.k8s.io", "endpointslices", "endpointslice", [], Namespaced, [], [];
+    FlowSchema, 12, "flowcontrol.apiserver.k8s.io", "flowschemas", "flowschema", [], Cluster, [], [Status];
+    PriorityLevelConfiguration, 12, "flowcontrol.apiserver.k8s.io", "prioritylevelconfigurations",
+        "prioritylevelconfiguration", [], Cluster, [], [Status];
     Ingress, 2, "networking.k8s.io", "ingresses", "ingress", ["ing"], Namespaced, [], [Status];
     IngressClass, 2, "networking.k8s.io", "ingressclasses", "ingressclass", [], Cluster, [], [];
     NetworkPolicy, 2, "networking.k8s.io", "networkpolicies", "networkpolicy", ["netpol"], Namespaced, [], [];
+    IPAddress, 12, "networking.k8s.io", "ipaddresses", "ipaddress", ["ip"], Cluster, [], [];
+    ServiceCIDR, 12, "networking.k8s.io", "servicecidrs", "servicecidr", [], Cluster, [], [Status];
     RuntimeClass, 9, "node.k8s.io", "runtimeclasses", "runtimeclass", [], Cluster, [], [];
     PodDisruptionBudget, 8, "policy", "poddisruptionbudgets", "poddisruptionbudget", ["pdb"], Namespaced, [], [Status];
     ClusterRole, 7, "rbac.authorization.k8s.io", "clusterroles", "clusterrole", [], Cluster, [], [];

@@ -113,3 +113,13 @@ spec:
   expirationSeconds: 3600
   usages: [client auth]
   request: LS0tLS1CRUdJTiBDRVJUSUZJQ0FURSBSRVFVRVNULS0tLS0KTUlHTk1FRUNBUUF3RGpFTU1Bb0dBMVVFQXd3RGEybHRNQ293QlFZREsyVndBeUVBMVB0QzdVSms4bjZVY1JEQwo3WGx1MFl2Ym9sM1d1cW5PM2JXU2xpQnBROVdnQURBRkJnTXJaWEFEUVFBODFPY2R3L1d4SjZVNUgwWXJEdm9rCnRDU0lVSWxkY25xS2RaODRVWVVLY0JBT1lHSml3enlrVUNlbTU5bFdQM3oveEVJalF1Vk05cVhSMDRNVG50RUoKLS0tLS1FTkQgQ0VSVElGSUNBVEUgUkVRVUVTVC0tLS0tCg==
+---
+apiVersion: flowcontrol.apiserver.k8s.io/v1
+kind: FlowSchema
+metadata: {name: batch}
+spec: {priorityLevelConfiguration: {name: batch}}
+---
+apiVersion: flowcontrol.apiserver.k8s.io/v1
+kind: PriorityLevelConfiguration
+metadata: {name: batch}
+spec: {type: Limited, limited: {limitResponse: {type: Reject}}}

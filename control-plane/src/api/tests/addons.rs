@@ -186,6 +186,22 @@ async fn csi_kinds_are_empty_and_cannot_be_created() {
 }
 
 #[tokio::test]
+async fn flow_control_kinds_are_empty_and_cannot_be_created() {
+    let server = Server::new().await;
+    for plural in ["flowschemas", "prioritylevelconfigurations"] {
+        let path = format!("/apis/flowcontrol.apiserver.k8s.io/v1/{plural}");
+        server
+            .post(&path, json!({"metadata": {"name": "a"}}))
+            .await
+            .fails(422, "--user-cpu-share");
+        assert_eq!(server.get(&path).await.is(200)["items"], json!([]));
+        let query = "watch=true&sendInitialEvents=true&allowWatchBookmarks=true&resourceVersionMatch=NotOlderThan";
+        let mut events = watches::Events::begin(&server, &format!("{path}?{query}")).await;
+        assert_eq!(events.told().await, "BOOKMARK -");
+    }
+}
+
+#[tokio::test]
 async fn openapi_v2_is_protobuf_only_on_request() {
     let server = Server::new().await;
     for (accept, expected) in [

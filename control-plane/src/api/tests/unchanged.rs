@@ -68,9 +68,12 @@ async fn a_write_that_changes_nothing_keeps_the_revision() {
     server.apply_every_kind().await;
     server.settle().await;
     let state = server.api.store.state();
-    // Objects of the CSI kinds cannot be created.
-    let is_csi = |kind: &Kind| kind.info().group == "storage.k8s.io" && *kind != Kind::StorageClass;
-    for kind in Kind::all().filter(|kind| !is_csi(kind)) {
+    let can_be_created = |kind: &Kind| match kind.info().group {
+        "storage.k8s.io" => *kind == Kind::StorageClass,
+        "flowcontrol.apiserver.k8s.io" => false,
+        _ => crate::api::derived::Derived::of(*kind).is_none(),
+    };
+    for kind in Kind::all().filter(can_be_created) {
         assert!(
             state.list(kind, None).next().is_some(),
             "every_kind.yaml has no {kind}"

@@ -3,13 +3,13 @@
 use super::*;
 
 /// Reads the events of a watch response one at a time.
-struct Events {
+pub(super) struct Events {
     body: Body,
     lines: Vec<u8>,
 }
 
 impl Events {
-    async fn begin(server: &Server, path: &str) -> Self {
+    pub(super) async fn begin(server: &Server, path: &str) -> Self {
         let response = server.raw(request(Method::GET, path, "")).await;
         assert_eq!(response.status().as_u16(), 200);
         Self {
@@ -32,7 +32,7 @@ impl Events {
     }
 
     /// The next event as `TYPE name`.
-    async fn told(&mut self) -> String {
+    pub(super) async fn told(&mut self) -> String {
         let event = self.next().await.unwrap();
         let name = event["object"]["metadata"]["name"].as_str().unwrap_or("-");
         format!("{} {name}", event["type"].as_str().unwrap())
