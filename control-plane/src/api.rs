@@ -10,7 +10,7 @@
 //! - `journal`, `plan`, `undo`: the past, and forecasts; `denials`: what pods were refused;
 //! - `session`, `proxy`: connections to pods; `metrics`, `prometheus`: resource usage and other metrics;
 //! - `aggregation`, `conversion`, `backend`: extension API servers and conversion webhooks;
-//! - `about`, `discovery`, `openapi`, `access`: health, discovery, schemas and access reviews.
+//! - `about`, `discovery`, `openapi`, `access`, `issuer`: health, discovery, schemas, access reviews and token keys.
 
 mod about;
 pub(crate) mod access;
@@ -31,6 +31,7 @@ pub(crate) mod fairness;
 mod fields;
 mod filter;
 pub(crate) mod ingress;
+mod issuer;
 pub(crate) mod journal;
 mod json;
 mod legacy;

@@ -12,7 +12,7 @@ use skiff_engine::rbac::Action;
 use tokio::time::Instant;
 
 use super::path::Route;
-use super::{Api, access, discovery, metrics, not_allowed, not_found, openapi, prometheus};
+use super::{Api, access, discovery, issuer, metrics, not_allowed, not_found, openapi, prometheus};
 use crate::http::response::{self, Refused};
 use crate::identity::audit::Entry;
 use crate::identity::auth::{AccessRequest, Requester, permit};
@@ -68,6 +68,8 @@ impl Api {
                 Ok(discovery::groups(self, &parts.headers, &state).await)
             }
             (Route::Version, _) => Ok(discovery::version()),
+            (Route::Issuer, _) => Ok(issuer::configuration()),
+            (Route::IssuerKeys, _) => Ok(issuer::keys(&self.authn.authorities())),
             (Route::Review(asked, namespace), Some(who)) => {
                 access::review(self, who, (*asked, namespace), parts, body).await
             }
@@ -145,6 +147,8 @@ fn describe(route: &Route, headers: &http::HeaderMap, state: &State) -> Option<R
         Route::Version
         | Route::Groups
         | Route::Health
+        | Route::Issuer
+        | Route::IssuerKeys
         | Route::Legacy(_)
         | Route::Review(..)
         | Route::Metrics

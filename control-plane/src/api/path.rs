@@ -37,6 +37,10 @@ pub(crate) enum Route {
     OpenApiV3,
     /// One OpenAPI v3 document, such as `/openapi/v3/apis/apps/v1`.
     OpenApiV3Of(GroupVersion),
+    /// `/.well-known/openid-configuration`: describes the issuer of ServiceAccount tokens.
+    Issuer,
+    /// `/openid/v1/jwks`: the keys that verify those tokens.
+    IssuerKeys,
     /// An access or token review, with the path's namespace (empty if it has none).
     Review(Review, String),
     /// `bindings` or `componentstatuses`.
@@ -112,6 +116,8 @@ impl Route {
             [""] => Some(Self::Root),
             ["livez" | "readyz" | "healthz"] => Some(Self::Health),
             ["version"] => Some(Self::Version),
+            [".well-known", "openid-configuration"] => Some(Self::Issuer),
+            ["openid", "v1", "jwks"] => Some(Self::IssuerKeys),
             ["metrics"] => Some(Self::Metrics),
             ["metrics", "state"] => Some(Self::ObjectMetrics),
             ["api", "v1", "nodes", node, "proxy", rest @ ..] => {

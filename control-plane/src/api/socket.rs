@@ -24,6 +24,7 @@ use super::request::{Call, Verb};
 use super::session::{UNNAMED, negotiate};
 use crate::api::listener::UpgradeTasks;
 use crate::http::response::{Refused, refuse};
+use crate::identity::authn::Authentication;
 use crate::util::lock;
 
 /// The default port for an Origin or Host header that has none.
@@ -64,14 +65,17 @@ impl Upgrade {
     /// Extracts the upgrade from a request; `None` for plain HTTP.
     ///
     /// # Errors
-    /// 403 for a cross-origin request. Browsers let any web page open a WebSocket, and would authenticate it with the
-    /// user's client certificate.
+    /// 403 for a cross-origin request without a bearer token. Browsers let any web page open a WebSocket, and would
+    /// authenticate it with the user's client certificate. They never add a token.
     pub(super) fn take(parts: &mut Parts) -> Result<Option<Self>, Refused> {
         let Some(protocol) = parts.headers.get(UPGRADE).cloned() else {
             return Ok(None);
         };
-        if !is_same_site(&parts.headers) {
-            let why = "cross-origin WebSocket requests are not allowed";
+        let caller = parts.extensions.get::<Authentication>();
+        let is_by_token = caller.is_some_and(|caller| caller.shown.is_none());
+        if !is_by_token && !is_same_site(&parts.headers) {
+            let why = "a cross-origin WebSocket request needs a bearer token instead of a client certificate; \
+                       or set the Origin header to the server's URL";
             return Err(refuse(Reason::Forbidden, why));
         }
         let is_websocket = protocol.as_bytes().eq_ignore_ascii_case(b"websocket");

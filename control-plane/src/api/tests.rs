@@ -11,6 +11,7 @@ mod protobuf;
 mod quantities;
 mod requests;
 mod rules;
+mod tokens;
 mod unchanged;
 mod watches;
 mod webhooks;

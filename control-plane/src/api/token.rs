@@ -72,7 +72,7 @@ pub(super) async fn issue(call: &Call, body: Body) -> Result<Response, Refused> 
         audiences: &audiences,
         until: Some(until),
     };
-    let token = claims.sign(call.api.authn.authorities().signing(), now());
+    let token = claims.sign(call.api.authn.authorities().signing(), &state, now());
     let token = token.ok_or_else(|| {
         refuse(
             Reason::InternalError,

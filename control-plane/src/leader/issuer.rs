@@ -126,7 +126,7 @@ fn token_secret(
         audiences: &[account::ISSUER],
         until: None,
     };
-    let token = kept.or_else(|| claims.sign(authorities.signing(), now))?;
+    let token = kept.or_else(|| claims.sign(authorities.signing(), state, now))?;
     let ours = [
         ("token", token),
         ("ca.crt", authorities.bundle()),

@@ -16,10 +16,14 @@ const AGGREGATED: [(&str, Option<&str>); 3] = [
     ("admin", None),
 ];
 /// The default ClusterRoleBindings, as (role, group). Each binding has the same name as its role.
-const BOUND: [(&str, &str); 3] = [
+const BOUND: [(&str, &str); 4] = [
     ("cluster-admin", "system:masters"),
     ("system:basic-user", "system:authenticated"),
     ("system:discovery", "system:authenticated"),
+    (
+        "system:service-account-issuer-discovery",
+        "system:serviceaccounts",
+    ),
 ];
 /// The ServiceAccount in `kube-system` as which autoscalers read metrics from adapters. Adapters' charts bind roles to
 /// this name. The object need not exist.

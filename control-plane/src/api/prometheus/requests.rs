@@ -27,6 +27,7 @@ pub(in crate::api) fn label_route(class: &mut RequestClass, route: &Route) {
         Route::ObjectMetrics => ("", "/metrics/state"),
         Route::NodeProxy(..) => ("nodes", "proxy"),
         Route::OpenApiV2 | Route::OpenApiV3 | Route::OpenApiV3Of(_) => ("", "/openapi"),
+        Route::Issuer | Route::IssuerKeys => ("", "/openid"),
         Route::Root
         | Route::CoreVersions
         | Route::Groups

@@ -45,6 +45,9 @@ pub(super) const PATHS: &[(&str, &str, AllowedCallers)] = &[
     ("GET", "/version", Everybody),
     ("GET", "/", Admins),
     ("GET", "/metrics", Admins),
+    // A built-in role also grants these two to ServiceAccounts.
+    ("GET", "/.well-known/openid-configuration", Admins),
+    ("GET", "/openid/v1/jwks", Admins),
     ("GET", "/api", Authenticated),
     ("GET", "/api/*", Authenticated),
     ("GET", "/apis", Authenticated),

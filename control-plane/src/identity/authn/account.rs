@@ -3,11 +3,13 @@
 use serde_json::{Value, json};
 use skiff_api::json::text;
 use skiff_api::{Key, Kind, Millis, Object};
+use skiff_engine::State;
 
 use super::Credential;
 use super::jwt::{self, Jwt, PublicKey};
 use crate::identity::auth::Identity;
 use crate::identity::pki::{Authorities, Ca};
+use crate::util::stamper;
 
 /// The token issuer, which is also the default audience.
 pub(crate) const ISSUER: &str = "https://kubernetes.default.svc.cluster.local";
@@ -25,8 +27,8 @@ pub(crate) struct Claims<'a> {
 }
 
 impl Claims<'_> {
-    /// Signs the token; `None` if the CA's key is not a P-256 key.
-    pub(crate) fn sign(&self, ca: &Ca, now: Millis) -> Option<String> {
+    /// Signs the token; `None` if the CA's key is not a P-256 key. `state` has the node of a bound pod.
+    pub(crate) fn sign(&self, ca: &Ca, state: &State, now: Millis) -> Option<String> {
         let Key {
             namespace, name, ..
         } = self.account.key();
@@ -34,7 +36,11 @@ impl Claims<'_> {
             let reference = json!({"name": object.key().name, "uid": object.meta().uid.as_str()});
             (object.kind().info().singular, reference)
         });
-        let private: Value = objects.chain([("namespace", json!(namespace))]).collect();
+        let node = self.bound.and_then(|pod| node_of(pod, state));
+        let private: Value = objects
+            .chain(node.map(|node| ("node", node)))
+            .chain([("namespace", json!(namespace))])
+            .collect();
         let seconds = |at: Millis| json!(at.0 / 1000);
         let claims = [
             ("iss", json!(ISSUER)),
@@ -42,14 +48,24 @@ impl Claims<'_> {
             ("aud", json!(self.audiences)),
             ("iat", seconds(now)),
             ("nbf", seconds(now)),
+            ("jti", json!(stamper().uid().as_str())),
             ("kubernetes.io", private),
         ];
         let claims = claims
             .into_iter()
             .chain(self.until.map(|until| ("exp", seconds(until))));
-        let header = json!({"alg": "ES256", "kid": ca.hash().get(..16)});
+        let header = json!({"alg": "ES256", "kid": ca.key_id()});
         jwt::sign(&header, &claims.collect(), |message| ca.sign_token(message))
     }
+}
+
+/// The claim that names the node of a scheduled pod. It has no UID if the Node does not exist.
+fn node_of(pod: &Object, state: &State) -> Option<Value> {
+    let name: &str = pod.pod()?.node.as_deref()?;
+    Some(match state.get(&Key::cluster(Kind::Node, name)) {
+        Some(node) => json!({"name": name, "uid": node.meta().uid.as_str()}),
+        None => json!({"name": name}),
+    })
 }
 
 /// The identity of a ServiceAccount.
@@ -75,20 +91,28 @@ pub(crate) fn verify(jwt: &Jwt<'_>, authorities: &Authorities) -> Result<Credent
         let pointer = format!("/kubernetes.io/{}/{field}", kind.info().singular);
         text(&jwt.claims, &pointer)
     };
+    // The first claim is the bound object. A pod's token also names its node, but outlives that Node.
     let kinds = BINDABLE
         .into_iter()
-        .filter(|kind| !claim(*kind, "name").is_empty())
+        .find(|kind| !claim(*kind, "name").is_empty())
+        .into_iter()
         .chain([Kind::ServiceAccount]);
     let bound = kinds.map(|kind| {
         let key = Key::new(kind, namespace, claim(kind, "name"));
         (key, claim(kind, "uid").into())
     });
-    let of_pod = ["name", "uid"]
-        .into_iter()
-        .filter(|field| !claim(Kind::Pod, field).is_empty());
-    let extra = of_pod.map(|field| {
-        let key = format!("authentication.kubernetes.io/pod-{field}");
-        (key, vec![claim(Kind::Pod, field).to_owned()])
+    let id = jwt.text("jti").map(|id| format!("JTI={id}"));
+    let extra = [
+        ("credential-id", id.as_deref().unwrap_or("")),
+        ("pod-name", claim(Kind::Pod, "name")),
+        ("pod-uid", claim(Kind::Pod, "uid")),
+        ("node-name", claim(Kind::Node, "name")),
+        ("node-uid", claim(Kind::Node, "uid")),
+    ];
+    let extra = extra.into_iter().filter(|(_, value)| !value.is_empty());
+    let extra = extra.map(|(name, value)| {
+        let key = format!("authentication.kubernetes.io/{name}");
+        (key, vec![value.to_owned()])
     });
     Ok(Credential {
         identity: identity(namespace, claim(Kind::ServiceAccount, "name")),

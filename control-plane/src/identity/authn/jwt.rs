@@ -5,7 +5,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ring::signature::{
     ECDSA_P256_SHA256_FIXED, RSA_PKCS1_2048_8192_SHA256, RsaPublicKeyComponents, UnparsedPublicKey,
 };
-use serde_json::Value;
+use serde_json::{Value, json};
 use skiff_api::Millis;
 use skiff_api::json::{text, texts};
 
@@ -48,6 +48,16 @@ impl PublicKey {
             _ => None,
         }
     }
+}
+
+/// The JSON Web Key of an uncompressed P-256 point; `None` for any other key.
+pub(crate) fn jwk(id: &str, point: &[u8]) -> Option<Value> {
+    let coordinates: &[u8; 64] = point.strip_prefix(&[4])?.try_into().ok()?;
+    let (x, y) = coordinates.split_at(32);
+    let [x, y] = [x, y].map(|number| URL_SAFE_NO_PAD.encode(number));
+    Some(
+        json!({"use": "sig", "kty": "EC", "kid": id, "crv": "P-256", "alg": "ES256", "x": x, "y": y}),
+    )
 }
 
 /// Whether a bearer token looks like a JWT, which starts with a base64-encoded JSON object. Join tokens start with hex

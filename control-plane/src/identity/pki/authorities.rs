@@ -108,6 +108,12 @@ impl Authorities {
             .filter_map(|(_, der)| certificate::public_key(der))
     }
 
+    /// Like [`Self::public_keys`], each after the id by which a token names it.
+    pub(crate) fn token_keys(&self) -> impl Iterator<Item = (String, Vec<u8>)> {
+        self.trusted()
+            .filter_map(|(_, der)| Some((certificate::key_id(der), certificate::public_key(der)?)))
+    }
+
     /// The trusted CAs, for TLS.
     pub(crate) fn roots(&self) -> Result<RootCertStore, rustls::Error> {
         let mut roots = RootCertStore::empty();

@@ -100,6 +100,11 @@ impl Ca {
         sha256_hex(&self.der)
     }
 
+    /// The id by which a token names this CA's key.
+    pub(crate) fn key_id(&self) -> String {
+        super::certificate::key_id(&self.der)
+    }
+
     /// Signs a token with ES256. Reusing the CA's key for tokens is safe: the signed bytes of a token never parse as a
     /// certificate, so the signature cannot be used to forge one.
     pub(crate) fn sign_token(&self, message: &[u8]) -> Option<Signature> {

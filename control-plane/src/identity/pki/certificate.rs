@@ -86,6 +86,11 @@ pub(super) fn satisfies(pem: &str, predicate: impl FnOnce(&X509Certificate<'_>) 
     x509_parser::parse_x509_certificate(&der).is_ok_and(|(_, cert)| predicate(&cert))
 }
 
+/// The `kid` of the tokens that the CA with this certificate signs.
+pub(super) fn key_id(der: &[u8]) -> String {
+    super::sha256_hex(der).chars().take(16).collect()
+}
+
 /// The public key of a certificate, without its algorithm.
 pub(super) fn public_key(der: &[u8]) -> Option<Vec<u8>> {
     let (_, cert) = x509_parser::parse_x509_certificate(der).ok()?;

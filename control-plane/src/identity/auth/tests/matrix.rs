@@ -425,7 +425,15 @@ async fn untrusted_callers_get_only_what_the_table_lists() {
     let server = Server::start(config).await.unwrap();
     let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "d"},
         "spec": {"finalizers": ["kubernetes"]}, "status": {"phase": "Active"}});
-    let objects = Kind::all().flat_map(|kind| {
+    // No object of these kinds is ever stored.
+    let unstored = [
+        Kind::FlowSchema,
+        Kind::PriorityLevelConfiguration,
+        Kind::IPAddress,
+        Kind::ServiceCIDR,
+    ];
+    let stored = Kind::all().filter(|kind| !unstored.contains(kind));
+    let objects = stored.flat_map(|kind| {
         let owners = owners(kind).into_iter();
         owners.map(move |owner| object(kind, owner))
     });
@@ -483,10 +491,10 @@ async fn accounts(server: &Server, pki: &Pki, rows: &[Row]) {
         audiences: &[account::ISSUER],
         until: None,
     };
-    let token = claims.sign(pki.authorities().signing(), skiff_api::Millis(0));
+    let token = claims.sign(pki.authorities().signing(), &state, skiff_api::Millis(0));
     let mut account = Caller::new(server, pki, None, token).await;
     account
-        .compare(&["anyone", "authenticated", "user"], rows)
+        .compare(&["anyone", "authenticated", "user", "ServiceAccount"], rows)
         .await;
 
     let binding = json!({"metadata": {"name": "viewers"}, "roleRef": {"kind": "ClusterRole", "name": "view"},
@@ -498,7 +506,10 @@ async fn accounts(server: &Server, pki: &Pki, rows: &[Row]) {
         .await
         .unwrap();
     account
-        .compare(&["anyone", "authenticated", "user", "view"], rows)
+        .compare(
+            &["anyone", "authenticated", "user", "ServiceAccount", "view"],
+            rows,
+        )
         .await;
 }
 
