@@ -10,7 +10,7 @@ use skiff_engine::admit::ownership::{self, Apply, Scope};
 use super::json::{at, set};
 use super::request::{Call, Verb};
 use super::{change, create, owner, preconditions};
-use crate::http::body::{self, FieldValidation};
+use crate::http::body;
 use crate::http::negotiate::BodyType;
 use crate::http::response::{Refused, bad_request};
 use crate::util::now;
@@ -72,13 +72,17 @@ fn applied(old: Option<Value>, config: &Value, request: &Apply<'_>) -> Result<Va
 /// Reads and validates the apply configuration in the request body.
 async fn config(call: &Call, body: Body) -> Result<Value, Refused> {
     let bytes = body::read(body).await?;
-    let mut config = create::content(call, body::parse(&bytes, BodyType::Apply)?)?;
+    let (mut config, duplicates) = create::split(body::parse(&bytes, BodyType::Apply)?)?;
     if call.target.subresource == Some(Subresource::Scale) {
         config = config_from_scale(call, &config)?;
     }
     // As in Kubernetes, an unknown field is an error whatever `fieldValidation` says. Dropping a misspelled field
     // would delete the values that the manager applied under the correct name.
-    body::check_part(&call.target.of, &mut config, FieldValidation::Strict)?;
+    let unknown = body::check_part(&call.target.of, &mut config)?;
+    if !unknown.is_empty() {
+        return Err(undeclared(call, &unknown));
+    }
+    create::report_fields(call, &[], &duplicates)?;
     let named = call.target.name.as_deref().unwrap_or("");
     create::expect_name(&config, named)?;
     if config.get("metadata").is_none() {
@@ -88,6 +92,19 @@ async fn config(call: &Call, body: Body) -> Result<Value, Refused> {
         set(metadata, "name", named);
     }
     Ok(config)
+}
+
+/// The error for the unknown fields at `paths`, in the words that Kubernetes has for an apply configuration.
+fn undeclared(call: &Call, paths: &[String]) -> Refused {
+    let of = &call.target.of;
+    let problems = paths.iter();
+    let problems = problems.map(|path| format!(".{path}: field not declared in schema"));
+    bad_request(format!(
+        "failed to create typed patch object ({}, Kind={}): {}",
+        of.api_version(),
+        of.kind(),
+        Vec::from_iter(problems).join("; ")
+    ))
 }
 
 /// Converts an apply configuration for a Scale into one for the scaled object. A Scale has no metadata of its own.

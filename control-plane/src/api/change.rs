@@ -17,7 +17,7 @@ use super::read::written;
 use super::request::{Call, Verb};
 use super::store::existing;
 use super::{apply, create, owner, preconditions};
-use crate::http::body::{self, FieldValidation};
+use crate::http::body;
 use crate::http::negotiate::{self, BodyType};
 use crate::http::response::{self, Refused};
 
@@ -30,8 +30,8 @@ const TRIES: usize = 16;
 /// 400 or 415 for an unreadable body, 404 if the object does not exist, 409 if it has changed since the body's
 /// resourceVersion, and any admission error.
 pub(super) async fn update(call: &Call, body: Body) -> Result<Response, Refused> {
-    let mut value = create::value(call, body).await?;
-    check(call, &mut value)?;
+    let (mut value, duplicates) = create::split(body::object(&call.headers, body).await?)?;
+    check(call, &mut value, &duplicates)?;
     let key = call.key()?;
     let may_create = call.target.subresource.is_none()
         && preconditions::put_creates(key.kind)
@@ -78,7 +78,7 @@ pub(super) async fn patch(call: &Call, body: Body) -> Result<Response, Refused> 
             ));
         }
     };
-    let patch = create::content(call, body::parse(&body::read(body).await?, of)?)?;
+    let (patch, duplicates) = create::split(body::parse(&body::read(body).await?, of)?)?;
     change(call, |mut old| {
         call.target.of.internal().convert(&mut old, &call.target.of);
         let of =
@@ -91,23 +91,22 @@ pub(super) async fn patch(call: &Call, body: Body) -> Result<Response, Refused> 
                 set(&mut value, field, was);
             }
         }
-        check(call, &mut value)?;
+        check(call, &mut value, &duplicates)?;
         Ok(value)
     })
     .await
 }
 
-/// Validates field types and handles unknown fields. A Scale is validated during admission instead.
-fn check(call: &Call, value: &mut Value) -> Result<(), Refused> {
-    let (of, validation) = (&call.target.of, FieldValidation::parse(&call.query)?);
-    call.warn(match call.target.subresource {
+/// Validates field types, and reports unknown fields with the body's `duplicates`. A Scale is validated during
+/// admission instead.
+fn check(call: &Call, value: &mut Value, duplicates: &[String]) -> Result<(), Refused> {
+    let of = &call.target.of;
+    let unknown = match call.target.subresource {
         Some(Subresource::Scale) => Vec::new(),
-        Some(Subresource::Status | Subresource::Approval) => {
-            body::check_part(of, value, validation)?
-        }
-        Some(_) | None => body::check(of, value, validation)?,
-    });
-    Ok(())
+        Some(Subresource::Status | Subresource::Approval) => body::check_part(of, value)?,
+        Some(_) | None => body::check(of, value)?,
+    };
+    create::report_fields(call, &unknown, duplicates)
 }
 
 /// Updates the target object: `wanted` maps its current value to the new one. On the scale subresource, `wanted`

@@ -29,9 +29,9 @@ const TRIES: usize = 8;
 /// # Errors
 /// 400 or 415 for an unreadable body, 409 if the object exists, and any admission error.
 pub(super) async fn handle(call: &Call, body: Body) -> Result<Response, Refused> {
-    let mut value = value(call, body).await?;
-    let validation = FieldValidation::parse(&call.query)?;
-    call.warn(body::check(&call.target.of, &mut value, validation)?);
+    let (mut value, duplicates) = split(body::object(&call.headers, body).await?)?;
+    let unknown = body::check(&call.target.of, &mut value)?;
+    report_fields(call, &unknown, &duplicates)?;
     preconditions::check_post(call, &value)?;
     from_value(call, value).await
 }
@@ -76,12 +76,35 @@ pub(super) async fn value(call: &Call, body: Body) -> Result<Value, Refused> {
 /// # Errors
 /// 400 if the body is empty, or has duplicate keys under `Strict`.
 pub(super) fn content(call: &Call, body: RequestBody) -> Result<Value, Refused> {
+    let (value, duplicates) = split(body)?;
+    report_fields(call, &[], &duplicates)?;
+    Ok(value)
+}
+
+/// The content of a parsed body, and its duplicate keys for [`report_fields`].
+///
+/// # Errors
+/// 400 if the body is empty.
+pub(super) fn split(body: RequestBody) -> Result<(Value, Vec<String>), Refused> {
     if body.value.is_null() {
         return Err(empty());
     }
+    let duplicates = body::duplicates(&body);
+    Ok((body.value, duplicates))
+}
+
+/// Reports unknown fields and duplicate keys together, as `fieldValidation` asks.
+///
+/// # Errors
+/// 400 if there are any under `Strict`.
+pub(super) fn report_fields(
+    call: &Call,
+    unknown: &[String],
+    duplicates: &[String],
+) -> Result<(), Refused> {
     let validation = FieldValidation::parse(&call.query)?;
-    call.warn(validation.report(&call.target.of, "duplicate", &body.duplicates)?);
-    Ok(body.value)
+    call.warn(validation.report(&call.target.of, unknown, duplicates)?);
+    Ok(())
 }
 
 /// Checks that the object's name, if it has one, is the name in the request path.

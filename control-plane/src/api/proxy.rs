@@ -49,13 +49,17 @@ pub(super) async fn response(
     upgrade: Option<Upgrade>,
 ) -> Result<Response, Refused> {
     let slash = uri.path().match_indices('/').nth(PREFIX_SLASHES);
-    let (prefix, path) = slash.map_or((uri.path(), "/"), |(at, _)| uri.path().split_at(at));
-    let options: Value = session::admit(call, json!({"path": path})).await?;
-    let to = proxy::destination(&call.api.store.state(), &call.key()?, rand::random())?;
     let query = uri
         .query()
         .map(|query| format!("?{query}"))
         .unwrap_or_default();
+    if slash.is_none() && upgrade.is_none() && matches!(method, Method::GET | Method::HEAD) {
+        // Without the slash, a page's relative links would point outside the proxy.
+        return moved(&format!("{}/{query}", uri.path()));
+    }
+    let (prefix, path) = slash.map_or((uri.path(), "/"), |(at, _)| uri.path().split_at(at));
+    let options: Value = session::admit(call, json!({"path": path})).await?;
+    let to = proxy::destination(&call.api.store.state(), &call.key()?, rand::random())?;
     let request = Request::builder()
         .method(method)
         .uri(format!("{}{query}", text(&options, "/path")));
@@ -80,6 +84,15 @@ pub(super) async fn response(
         .map_err(unreachable)?;
     let answer = answer.map(|body| Body::from_stream(body.into_data_stream()));
     Ok(links::rewrite(answer, prefix, &to.host))
+}
+
+/// A permanent redirect to `location`.
+fn moved(location: &str) -> Result<Response, Refused> {
+    let response = Response::builder()
+        .status(StatusCode::MOVED_PERMANENTLY)
+        .header(header::LOCATION, location)
+        .body(Body::empty());
+    response.map_err(|err| bad_request(err.to_string()))
 }
 
 /// If the backend switches protocols, copies data between its connection and the client's.

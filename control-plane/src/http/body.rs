@@ -146,21 +146,32 @@ pub(crate) enum FieldValidation {
     Strict,
 }
 
+/// Describes a body's duplicate keys in Kubernetes' words.
+pub(crate) fn duplicates(body: &RequestBody) -> Vec<String> {
+    let paths = body.duplicates.iter();
+    let mut problems: Vec<String> = paths
+        .map(|path| format!("duplicate field \"{path}\""))
+        .collect();
+    if let (Some(first), Some((line, key))) = (problems.first_mut(), &body.first_duplicate) {
+        *first = format!("{first} (line {line}: key {key:?} already set in map)");
+    }
+    problems
+}
+
 impl FieldValidation {
-    /// The warnings about the fields at `paths`, which are `unknown` or `duplicate` as `problem` says.
+    /// The warnings about a body: its `unknown` fields, given by path, and its [`duplicates`].
     ///
     /// # Errors
     /// 400 with `Strict`, if there are any.
     pub(crate) fn report(
         self,
         of: &Resource,
-        problem: &str,
-        paths: &[String],
+        unknown: &[String],
+        duplicates: &[String],
     ) -> Result<Vec<String>, Refused> {
-        let messages = paths
-            .iter()
-            .map(|path| format!("{problem} field \"{path}\""));
-        let messages: Vec<String> = messages.collect();
+        let unknown = unknown.iter();
+        let unknown = unknown.map(|path| format!("unknown field \"{path}\""));
+        let messages: Vec<String> = unknown.chain(duplicates.iter().cloned()).collect();
         match self {
             Self::Strict if !messages.is_empty() => {
                 let why = format!("strict decoding error: {}", messages.join(", "));
@@ -191,36 +202,27 @@ impl FieldValidation {
     }
 }
 
-/// Normalizes a whole object to its kind's schema, drops unknown fields and returns warnings about them. Converts the
-/// object to the [`Resource::internal`] version.
+/// Normalizes a whole object to its kind's schema, drops unknown fields and returns their paths. Converts the object to
+/// the [`Resource::internal`] version.
 ///
 /// # Errors
-/// 400 for a value of the wrong type, and with `Strict` for unknown fields.
-pub(crate) fn check(
-    of: &Resource,
-    value: &mut Value,
-    validation: FieldValidation,
-) -> Result<Vec<String>, Refused> {
-    check_by(Type::conform, of, value, validation)
+/// 400 for a value of the wrong type.
+pub(crate) fn check(of: &Resource, value: &mut Value) -> Result<Vec<String>, Refused> {
+    check_by(Type::conform, of, value)
 }
 
 /// Like [`check`], for a partial object: a status update or an apply configuration.
 ///
 /// # Errors
 /// As for [`check`].
-pub(crate) fn check_part(
-    of: &Resource,
-    value: &mut Value,
-    validation: FieldValidation,
-) -> Result<Vec<String>, Refused> {
-    check_by(Type::conform_part, of, value, validation)
+pub(crate) fn check_part(of: &Resource, value: &mut Value) -> Result<Vec<String>, Refused> {
+    check_by(Type::conform_part, of, value)
 }
 
 fn check_by<'s>(
     conform: fn(Type<'s>, &mut Value) -> Result<Vec<String>, WrongType>,
     of: &'s Resource,
     value: &mut Value,
-    validation: FieldValidation,
 ) -> Result<Vec<String>, Refused> {
     expect_type(of, value)?;
     let unknown = match of.custom() {
@@ -230,7 +232,7 @@ fn check_by<'s>(
     let unknown =
         unknown.map_err(|wrong| Refused::from(cannot_be_handled(of, &wrong.to_string())))?;
     of.convert(value, &of.internal());
-    validation.report(of, "unknown", &unknown)
+    Ok(unknown)
 }
 
 /// Checks that `apiVersion` and `kind` are either absent or match the request path.
@@ -329,7 +331,9 @@ mod tests {
     #[test]
     fn unknown_fields_are_treated_as_asked() {
         let mut dropped = pod();
-        let warnings = check(&Kind::Pod.into(), &mut dropped, FieldValidation::Warn).unwrap();
+        let unknown = check(&Kind::Pod.into(), &mut dropped).unwrap();
+        let report = |how: FieldValidation| how.report(&Kind::Pod.into(), &unknown, &[]);
+        let warnings = report(FieldValidation::Warn).unwrap();
         let expected = [
             "unknown field \"sepc\"",
             "unknown field \"spec.containers[0].imge\"",
@@ -344,11 +348,8 @@ mod tests {
             .unwrap()
             .remove("imge");
         assert_eq!(dropped, clean);
-        assert_eq!(
-            check(&Kind::Pod.into(), &mut pod(), FieldValidation::Ignore).unwrap(),
-            [""; 0]
-        );
-        let strict = check(&Kind::Pod.into(), &mut pod(), FieldValidation::Strict).unwrap_err();
+        assert_eq!(report(FieldValidation::Ignore).unwrap(), [""; 0]);
+        let strict = report(FieldValidation::Strict).unwrap_err();
         assert_eq!(strict.code, 400);
         assert!(
             strict.message.contains("strict decoding error: "),
@@ -366,12 +367,7 @@ mod tests {
     fn a_wrong_type_is_named_with_its_path() {
         let mut deployment = json!({"apiVersion": "apps/v1", "kind": "Deployment",
             "spec": {"replicas": "three", "selector": {}, "template": {}}});
-        let status = check(
-            &Kind::Deployment.into(),
-            &mut deployment,
-            FieldValidation::Warn,
-        )
-        .unwrap_err();
+        let status = check(&Kind::Deployment.into(), &mut deployment).unwrap_err();
         assert_eq!(
             (status.code, status.message.as_str()),
             (

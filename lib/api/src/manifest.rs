@@ -7,6 +7,7 @@
 mod aliases;
 mod anchors;
 mod body;
+mod duplicate;
 mod emit;
 mod encoding;
 mod nesting;

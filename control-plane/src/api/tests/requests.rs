@@ -231,3 +231,37 @@ async fn deleting_a_job_without_a_policy_orphans_its_pods() {
     assert!(answer.warnings().concat().contains("pods are preserved"));
     assert_eq!(answer.is(200)["metadata"]["finalizers"], json!(["orphan"]));
 }
+
+#[tokio::test]
+async fn unknown_fields_and_duplicate_keys_are_reported_together() {
+    let server = Server::new().await;
+    server.post(CONFIG_MAPS, config_map("a")).await.is(201);
+    let body = r#"{"metadata": {"name": "a"}, "dta": {}, "data": {}, "data": {}}"#;
+    let expected = r#"strict decoding error: unknown field "dta", duplicate field "data""#;
+    for (method, name, media) in [
+        (Method::POST, "", "application/json"),
+        (Method::PUT, "/a", "application/json"),
+        (Method::PATCH, "/a", "application/merge-patch+json"),
+    ] {
+        let path = format!("{CONFIG_MAPS}{name}?fieldValidation=Strict");
+        let answer = server.with_header(request(method, &path, body), "content-type", media);
+        answer.await.fails(400, expected);
+    }
+}
+
+#[tokio::test]
+async fn the_proxy_adds_the_trailing_slash() {
+    let server = Server::new().await;
+    for plural in ["pods", "services"] {
+        let path = format!("/api/v1/namespaces/shop/{plural}/web/proxy");
+        for method in [Method::GET, Method::HEAD] {
+            let answer = server
+                .send(request(method, &format!("{path}?a=b"), ""))
+                .await;
+            assert_eq!(answer.code, 301);
+            assert_eq!(answer.headers["location"], format!("{path}/?a=b"));
+        }
+        server.get(&format!("{path}/")).await.is(404);
+        server.post(&path, json!({})).await.is(404);
+    }
+}

@@ -20,12 +20,16 @@ pub struct RequestBody {
     pub value: Value,
     /// The paths of the keys that occur twice.
     pub duplicates: Vec<String>,
+    /// In YAML, the line and the name of the first such key.
+    pub first_duplicate: Option<(usize, String)>,
 }
 
 impl From<Value> for RequestBody {
     fn from(value: Value) -> Self {
-        let duplicates = Vec::new();
-        Self { value, duplicates }
+        Self {
+            value,
+            ..Self::default()
+        }
     }
 }
 
@@ -54,7 +58,11 @@ impl RequestBody {
                 .and_then(super::with_unique_anchors);
             let text = scalars::to_yaml_1_2(unique.as_ref().map_or(bytes, String::as_bytes));
             check_aliases(&text).map_err(|error| error.to_string())?;
-            Self::read(serde_yaml::Deserializer::from_slice(&text), true)
+            let mut body = Self::read(serde_yaml::Deserializer::from_slice(&text), true)?;
+            if !body.duplicates.is_empty() {
+                body.first_duplicate = super::duplicate::first(&text);
+            }
+            Ok::<_, String>(body)
         })?;
         scalars::whole_floats_to_integers(&mut body.value);
         Ok(body)
@@ -70,7 +78,11 @@ impl RequestBody {
         let value = reader
             .deserialize(parser)
             .map_err(|error| error.to_string())?;
-        Ok(Self { value, duplicates })
+        Ok(Self {
+            value,
+            duplicates,
+            first_duplicate: None,
+        })
     }
 }
 
@@ -201,6 +213,9 @@ mod tests {
         let json = RequestBody::from_json(br#"{"a": [{"b": 1, "b": 2}]}"#).unwrap();
         assert_eq!(json.value, json!({"a": [{"b": 2}]}));
         assert_eq!(json.duplicates, ["a[0].b"]);
-        assert_eq!(RequestBody::from_yaml(b"a: [{b: 1, b: 2}]"), Ok(json));
+        let yaml = RequestBody::from_yaml(b"\nb: 0\na:\n- b: 1\n  b: 2\n").unwrap();
+        assert_eq!(yaml.value["a"], json.value["a"]);
+        assert_eq!(yaml.duplicates, json.duplicates);
+        assert_eq!(yaml.first_duplicate, Some((5, "b".to_owned())));
     }
 }
