@@ -2,7 +2,6 @@
 
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::time::Instant;
 
 use axum::body::Body;
 use axum::response::Response;
@@ -11,11 +10,12 @@ use futures_util::{StreamExt as _, stream};
 use http::StatusCode;
 use skiff_api::Key;
 use skiff_engine::State;
+use tokio::time::Instant;
 
 use super::encode::{Encoder, NextPage};
 use super::filter::Filter;
 use super::options::ListOptions;
-use super::pages::Token;
+use super::pages::{self, Page, Token};
 use super::{Api, Call};
 use crate::http::response::{self, Refused};
 
@@ -33,11 +33,14 @@ pub(super) async fn handle(call: &Call) -> Result<Response, Refused> {
     let encoder = call.encoder()?;
     let (state, after) = match &options.page {
         Some(token) => {
-            let latest = call.api.read().await?;
-            let state = call.api.pages.of(token, latest, Instant::now())?;
+            let state = continued(&call.api, token).await?;
             (state, Some(token.last(filter.kind())))
         }
         None => (call.api.state(options.freshness).await?, None),
+    };
+    let page = match &options.page {
+        Some(token) if token.is_at(state.revision()) => Page::Later,
+        Some(_) | None => Page::First,
     };
     let past = call.past_state().await?;
     // A past state is not kept for further pages.
@@ -57,8 +60,24 @@ pub(super) async fn handle(call: &Call) -> Result<Response, Refused> {
         objects,
         encoder,
         left,
+        page,
     };
     Ok(list.into_response())
+}
+
+/// The state in which the list of `token` continues.
+async fn continued(api: &Api, token: &Token) -> Result<State, Refused> {
+    let latest = api.read().await?;
+    let revision = latest.revision();
+    let state = api.pages.of(token, latest, Instant::now());
+    if state.is_err()
+        && token.is_at(revision)
+        && let Err(error) = Box::pin(api.store.propose(vec![pages::advance(revision)])).await
+    {
+        // A follower cannot write. The client can continue all the same.
+        tracing::debug!(%error, "cannot advance the revision after a list has expired");
+    }
+    state
 }
 
 /// A resumable cursor over the objects of a snapshot that match a filter.
@@ -117,6 +136,7 @@ struct List {
     encoder: Encoder,
     /// Number of objects that still fit in this page; `None` if unlimited.
     left: Option<usize>,
+    page: Page,
 }
 
 impl List {
@@ -167,7 +187,7 @@ impl List {
 
     /// Keeps the snapshot for the next page and returns that page's continue token.
     fn next_page(&self) -> Option<NextPage> {
-        self.api.pages.keep(&self.state, Instant::now());
+        self.api.pages.keep(&self.state, self.page, Instant::now());
         let last = self.objects.last.as_ref()?;
         let Objects { state, filter, .. } = &self.objects;
         // The state with converted objects ends soon after this page.

@@ -5,19 +5,20 @@
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use skiff_api::{Key, Kind, Reason, Revision, Status};
-use skiff_engine::State;
+use skiff_engine::{Draft, Expect, State, Write};
+use tokio::time::Instant;
 
 use crate::http::response::{Refused, bad_request};
-use crate::util::lock;
+use crate::util::{lock, stamper};
 
-/// How long a snapshot is kept after its last page was served. Kubernetes' default is also five minutes.
+/// How long a list can be continued after its first page. Kubernetes' default is also five minutes.
 const SNAPSHOT_TTL: Duration = Duration::from_secs(300);
 /// Maximum number of kept snapshots. Each one retains the old versions of all objects changed since.
 const SNAPSHOTS_MAX: usize = 32;
@@ -78,6 +79,11 @@ impl Token {
         Key::new(kind, namespace, name)
     }
 
+    /// Whether the token continues a list at `revision`.
+    pub(crate) fn is_at(&self, revision: Revision) -> bool {
+        u64::try_from(self.revision) == Ok(revision.0)
+    }
+
     /// Encodes the token for the client.
     pub(crate) fn text(&self) -> String {
         URL_SAFE_NO_PAD.encode(serde_json::to_vec(self).unwrap_or_default())
@@ -91,19 +97,35 @@ pub(crate) struct Pages(Mutex<BTreeMap<Revision, Kept>>);
 #[derive(Debug)]
 struct Kept {
     state: State,
-    used: Instant,
+    /// When the latest list at this revision began.
+    since: Instant,
+}
+
+impl Kept {
+    fn has_expired(&self, now: Instant) -> bool {
+        now.saturating_duration_since(self.since) >= SNAPSHOT_TTL
+    }
+}
+
+/// Which page of a list was served.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Page {
+    First,
+    Later,
 }
 
 impl Pages {
-    /// Keeps a snapshot for the following pages.
-    pub(crate) fn keep(&self, state: &State, now: Instant) {
+    /// Keeps a snapshot for the following pages. Only a first page extends its life.
+    pub(crate) fn keep(&self, state: &State, page: Page, now: Instant) {
         let mut kept = lock(&self.0);
-        kept.retain(|_, entry| now.saturating_duration_since(entry.used) < SNAPSHOT_TTL);
-        let entry = Kept {
-            state: state.clone(),
-            used: now,
-        };
-        kept.insert(state.revision(), entry);
+        kept.retain(|_, entry| !entry.has_expired(now));
+        if page == Page::First || !kept.contains_key(&state.revision()) {
+            let entry = Kept {
+                state: state.clone(),
+                since: now,
+            };
+            kept.insert(state.revision(), entry);
+        }
         while kept.len() > SNAPSHOTS_MAX {
             // Evict the oldest revision, which retains the most memory.
             kept.pop_first();
@@ -116,10 +138,8 @@ impl Pages {
             return Some(latest.clone());
         }
         let mut kept = lock(&self.0);
-        kept.retain(|_, entry| now.saturating_duration_since(entry.used) < SNAPSHOT_TTL);
-        let entry = kept.get_mut(&revision)?;
-        entry.used = now;
-        Some(entry.state.clone())
+        kept.retain(|_, entry| !entry.has_expired(now));
+        Some(kept.get(&revision)?.state.clone())
     }
 
     /// The snapshot that `token` refers to.
@@ -130,9 +150,30 @@ impl Pages {
         let Ok(revision) = u64::try_from(token.revision) else {
             return Ok(latest);
         };
-        self.at(Revision(revision), &latest, now)
+        let revision = Revision(revision);
+        // A token also expires if nothing was written since, so that clients see the same on an idle cluster.
+        let kept = lock(&self.0)
+            .get(&revision)
+            .map(|entry| entry.has_expired(now));
+        if kept == Some(true) {
+            lock(&self.0).remove(&revision);
+            return Err(expired(token));
+        }
+        self.at(revision, &latest, now)
             .ok_or_else(|| expired(token))
     }
+}
+
+/// A write that only advances the revision, and conflicts unless that is still `latest`. After a token has expired on
+/// an idle cluster, the list then continues at a newer revision, as it does after a compaction in Kubernetes.
+pub(crate) fn advance(latest: Revision) -> Write {
+    let name = "skiff-expired-list";
+    let create = Draft::new(Kind::Lease, "kube-system", name, &mut stamper()).create();
+    let remove = Write::Delete {
+        expect: Expect::At(Revision(latest.0 + 1)),
+        key: create.key().clone(),
+    };
+    create.and(remove)
 }
 
 fn expired(token: &Token) -> Refused {
@@ -183,7 +224,7 @@ mod tests {
         let begun = Instant::now();
         let later = |seconds| begun + Duration::from_secs(seconds);
         let token = |revision| Token::after(Revision(revision), &Key::cluster(Kind::Node, "n"));
-        pages.keep(&state(5), begun);
+        pages.keep(&state(5), Page::First, begun);
         let found = |revision, at| pages.of(&token(revision), state(9), at);
         assert_eq!(
             found(9, begun).unwrap().revision(),
@@ -191,12 +232,8 @@ mod tests {
             "the latest is at hand"
         );
         assert_eq!(found(5, later(299)).unwrap().revision(), Revision(5));
-        assert_eq!(
-            found(5, later(597)).unwrap().revision(),
-            Revision(5),
-            "it was used meanwhile"
-        );
-        let expired = found(5, later(1000)).unwrap_err();
+        pages.keep(&state(5), Page::Later, later(299));
+        let expired = found(5, later(300)).unwrap_err();
         assert!(expired.is(Reason::Expired));
         let onward = expired.metadata["continue"].as_str().unwrap();
         let onward = Token::parse(onward).unwrap();
@@ -208,11 +245,22 @@ mod tests {
     }
 
     #[test]
+    fn a_new_list_gets_its_own_time_at_a_kept_revision() {
+        let pages = Pages::default();
+        let begun = Instant::now();
+        let later = |seconds| begun + Duration::from_secs(seconds);
+        let token = Token::after(Revision(5), &Key::cluster(Kind::Node, "n"));
+        pages.keep(&state(5), Page::First, begun);
+        pages.keep(&state(5), Page::First, later(299));
+        assert!(pages.of(&token, state(9), later(598)).is_ok());
+    }
+
+    #[test]
     fn the_number_of_kept_states_is_bounded() {
         let pages = Pages::default();
         let now = Instant::now();
         for revision in 0..100 {
-            pages.keep(&state(revision), now);
+            pages.keep(&state(revision), Page::First, now);
         }
         assert_eq!(lock(&pages.0).len(), SNAPSHOTS_MAX);
         assert!(pages.at(Revision(99), &state(200), now).is_some());

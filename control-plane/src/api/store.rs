@@ -1,7 +1,7 @@
 //! The API's interface to the store: reads at the requested freshness, writes, and the mapping of store errors to HTTP
 //! statuses.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use skiff_api::{Key, Kind, Object, Reason, Revision, Status};
 use skiff_engine::State;

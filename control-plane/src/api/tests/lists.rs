@@ -186,3 +186,30 @@ async fn a_long_list_comes_whole() {
         (30, Some(&"c29"))
     );
 }
+
+#[tokio::test]
+async fn a_continue_token_in_use_expires_on_an_idle_cluster() {
+    let server = with_config_maps(3).await;
+    let page = |list: &Value| {
+        let token = list["metadata"]["continue"].as_str().unwrap();
+        format!("{CONFIG_MAPS}?limit=1&continue={token}")
+    };
+    let wait = async |seconds| {
+        tokio::time::pause();
+        tokio::time::advance(std::time::Duration::from_secs(seconds)).await;
+        tokio::time::resume();
+    };
+    let first = server.get(&format!("{CONFIG_MAPS}?limit=1")).await.is(200);
+    wait(160).await;
+    server.get(&page(&first)).await.is(200);
+    wait(160).await;
+    let expired = server.get(&page(&first)).await.fails(410, "too old");
+    let second = server.get(&page(&expired)).await.is(200);
+    let third = server.get(&page(&second)).await.is(200);
+    assert_eq!([names(&second), names(&third)], [["c01"], ["c02"]]);
+    let revision = |list: &Value| list["metadata"]["resourceVersion"].clone();
+    assert_ne!(revision(&second), revision(&first));
+    assert_eq!(revision(&third), revision(&second));
+    let leases = server.get("/apis/coordination.k8s.io/v1/leases").await;
+    assert_eq!(leases.is(200)["items"], json!([]));
+}
