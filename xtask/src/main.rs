@@ -57,7 +57,7 @@ usage: cargo xtask COMMAND
   soak [--seed N] [--minutes N] [--fault NAME]
                    inject random faults into three test machines for 30 minutes, or only the named
                    ones; --list shows all; --plant INVARIANT adds a bug that must be caught
-  schema [VERSION] regenerate lib/api/schema.txt from the Kubernetes sources (1.37)
+  schema [VERSION] regenerate lib/api/schema.txt and the fields' descriptions from the Kubernetes sources (1.37)
   hot              regenerate cli/hot.txt (functions run while idle); use it when `bench memory` grows
   clients          install the clients and servers that the tests need into target/clients
   image            build the demo shop's images skiff/shop:v1 and :v2";

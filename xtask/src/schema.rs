@@ -1,4 +1,5 @@
-//! `cargo xtask schema`: generates `lib/api/schema.txt`, a compact table of Kubernetes' types, from their Go modules.
+//! `cargo xtask schema`: generates `lib/api/schema.txt`, a compact table of Kubernetes' types, from their Go modules,
+//! and the descriptions of those types from the crate k8s-openapi.
 
 use crate::shell::{self, Done, Failure, command};
 
@@ -36,5 +37,9 @@ pub(crate) fn schema(args: &[String]) -> Done {
     }
     let mut print = command("python3", ["xtask/src/schema.py", version]);
     let table = shell::read(print.arg(dir))?;
-    shell::write("lib/api/schema.txt", &table)
+    shell::write("lib/api/schema.txt", &table)?;
+    shell::run(&mut command(
+        "python3",
+        ["xtask/src/descriptions.py", version],
+    ))
 }

@@ -3,6 +3,7 @@
 //! explain` prints the schemas.
 
 mod custom;
+mod descriptions;
 mod types;
 mod v2;
 
@@ -20,7 +21,7 @@ use crate::http::response;
 use types::OpenApiVersion;
 
 /// Cache key in document URLs. It must change whenever the built-in documents may change.
-const HASH: &str = concat!(env!("CARGO_PKG_VERSION"), "-9");
+const HASH: &str = concat!(env!("CARGO_PKG_VERSION"), "-10");
 
 /// The start of the media types of OpenAPI v2 in protobuf.
 const PROTOBUF: &str = "application/com.github.proto-openapi.spec.v2";

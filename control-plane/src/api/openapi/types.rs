@@ -1,10 +1,11 @@
 //! Converts the server's own schema to OpenAPI type definitions, including the `x-kubernetes-…` extensions that clients
-//! need for merging. The definitions are generated for each request and have no descriptions.
+//! need for merging. The definitions are generated for each request.
 
 use serde_json::{Map, Value, json};
 use skiff_api::schema::{Field, ListKind, Merge, Node, Type};
 use skiff_api::{Kind, Resource};
 
+use super::descriptions::{self, Descriptions};
 use crate::api::json::set;
 
 /// The OpenAPI version of a document.
@@ -38,8 +39,17 @@ pub(super) fn definitions(
     edition: OpenApiVersion,
     kinds: impl Iterator<Item = Resource>,
 ) -> Map<String, Value> {
+    descriptions::with(|descriptions| described(edition, descriptions, kinds))
+}
+
+fn described(
+    edition: OpenApiVersion,
+    descriptions: Descriptions<'_>,
+    kinds: impl Iterator<Item = Resource>,
+) -> Map<String, Value> {
     let mut types = Types {
         edition,
+        descriptions,
         found: Map::new(),
     };
     for of in kinds {
@@ -78,12 +88,13 @@ fn full_name(name: &str) -> String {
 }
 
 /// Collects type definitions.
-struct Types {
+struct Types<'t> {
     edition: OpenApiVersion,
+    descriptions: Descriptions<'t>,
     found: Map<String, Value>,
 }
 
-impl Types {
+impl Types<'_> {
     /// Returns a `$ref` to the named type, first adding its definition with `describe` if it is new.
     fn refer(&mut self, name: &str, describe: impl FnOnce(&mut Self) -> Value) -> Value {
         if !self.found.contains_key(name) {
@@ -150,7 +161,9 @@ impl Types {
         }
         let common = Kind::ConfigMap.schema();
         for name in ["apiVersion", "kind", "metadata"] {
-            let described = common.field(name).map(|(_, of)| self.describe(of));
+            let described = common
+                .field(name)
+                .map(|(field, _)| self.field(field, common));
             let fields = whole.as_object_mut().map(|whole| {
                 let fields = whole.entry("properties").or_insert_with(|| json!({}));
                 fields.as_object_mut()
@@ -174,13 +187,16 @@ impl Types {
         } else {
             json!({"type": "object", "properties": properties, "required": required})
         };
+        if let Some(text) = self.descriptions.get(type_name(of)) {
+            set(&mut object, "description", *text);
+        }
         if matches!(of.node(), Node::Object(object) if object.is_atomic) {
             extend(&mut object, "map-type", "atomic");
         }
         object
     }
 
-    /// The schema of a field, with its strategic merge patch extensions.
+    /// The schema of a field, with its description and its strategic merge patch extensions.
     fn field(&mut self, field: &Field, of: Type<'_>) -> Value {
         let mut described = self.describe(of.at(field.node));
         let merges = matches!(field.merge, Merge::Items | Merge::ByKey(_));
@@ -191,18 +207,34 @@ impl Types {
         ];
         let strategies = strategies.into_iter().filter(|(_, applies)| *applies);
         let strategies: Vec<&str> = strategies.map(|(name, _)| name).collect();
-        if strategies.is_empty() {
+        let name = format!("{}.{}", type_name(of), field.name);
+        let text = self.descriptions.get(name.as_str());
+        if strategies.is_empty() && text.is_none() {
             return described;
         }
         if self.edition == OpenApiVersion::V3 && described.get("$ref").is_some() {
             // In v3 a `$ref` may have no sibling keys, so wrap it.
             described = json!({"allOf": [described]});
         }
-        extend(&mut described, "patch-strategy", strategies.join(","));
+        if let Some(text) = text {
+            set(&mut described, "description", *text);
+        }
+        if !strategies.is_empty() {
+            extend(&mut described, "patch-strategy", strategies.join(","));
+        }
         if let Merge::ByKey(key) = &field.merge {
             extend(&mut described, "patch-merge-key", json!(key));
         }
         described
+    }
+}
+
+/// The name of an object type; empty for other types.
+fn type_name(of: Type<'_>) -> &str {
+    if let Node::Object(object) = of.node() {
+        &object.name
+    } else {
+        ""
     }
 }
 
@@ -217,7 +249,8 @@ mod tests {
 
     #[test]
     fn types_carry_what_clients_merge_by() {
-        let types = definitions(OpenApiVersion::V3, [Kind::Deployment.into()].into_iter());
+        let kinds = [Kind::Deployment.into()].into_iter();
+        let types = described(OpenApiVersion::V3, Descriptions::new(), kinds);
         let spec = &types["io.k8s.api.apps.v1.DeploymentSpec"];
         assert_eq!(spec["required"], json!(["selector", "template"]));
         let strategy = "#/components/schemas/io.k8s.api.apps.v1.DeploymentStrategy";
@@ -230,6 +263,28 @@ mod tests {
             "x-kubernetes-patch-strategy": "merge", "x-kubernetes-patch-merge-key": "name"});
         let pod = &types["io.k8s.api.core.v1.PodSpec"];
         assert_eq!(pod["properties"]["containers"], expected);
+    }
+
+    #[test]
+    fn every_kind_and_nearly_every_field_is_described() {
+        let types = definitions(OpenApiVersion::V3, Kind::all().map(Resource::from));
+        let is_kind = |one: &&Value| one.get("x-kubernetes-group-version-kind").is_some();
+        for kind in types.values().filter(is_kind) {
+            assert!(kind["description"].is_string(), "{kind}");
+        }
+        let fields = types
+            .values()
+            .filter_map(|one| one["properties"].as_object());
+        let (with, without): (Vec<_>, Vec<_>) = fields
+            .flatten()
+            .partition(|(_, field)| field["description"].is_string());
+        assert!(without.len() * 50 < with.len(), "{without:?}");
+        let spec = &types["io.k8s.api.apps.v1.DeploymentSpec"]["properties"];
+        for (field, start) in [("replicas", "Number of desired"), ("template", "Template")] {
+            let text = spec[field]["description"].as_str().unwrap();
+            assert!(text.starts_with(start), "{text}");
+        }
+        assert!(spec["template"]["allOf"][0]["$ref"].is_string());
     }
 
     #[test]

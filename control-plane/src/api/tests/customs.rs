@@ -353,3 +353,53 @@ async fn nested_defaulting_is_bounded() {
         .await
         .is(413);
 }
+
+#[tokio::test]
+async fn a_strict_apply_is_refused_in_kubernetes_words() {
+    let server = server().await;
+    let start = "\napiVersion: http.test/v1\nkind: Widget\nmetadata:\n  name: a\n";
+    for (rest, expected) in [
+        (
+            "spec:\n  extra: 1",
+            ".spec.extra: field not declared in schema",
+        ),
+        (
+            "  extra: 1",
+            ".metadata.extra: field not declared in schema",
+        ),
+        (
+            "spec:\n  colour: red\n  colour: blue",
+            "line 8: key \"colour\" already set in map",
+        ),
+    ] {
+        let query = "fieldManager=m&fieldValidation=Strict";
+        let answer = server
+            .apply(&at("a"), query, format!("{start}{rest}"))
+            .await;
+        answer.fails(400, expected);
+    }
+}
+
+#[tokio::test]
+async fn the_common_fields_of_a_custom_resource_are_described() {
+    let server = server().await;
+    let document = server.get("/openapi/v3/apis/http.test/v1").await.is(200);
+    let types = &document["components"]["schemas"];
+    let meta = "io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta";
+    for (name, field, start) in [
+        ("test.http.v1.Widget", "apiVersion", "APIVersion defines"),
+        (
+            "test.http.v1.Widget",
+            "metadata",
+            "Standard object's metadata",
+        ),
+        (
+            meta,
+            "creationTimestamp",
+            "CreationTimestamp is a timestamp",
+        ),
+    ] {
+        let text = types[name]["properties"][field]["description"].as_str();
+        assert!(text.unwrap().starts_with(start), "{text:?}");
+    }
+}
