@@ -129,6 +129,29 @@ pub(crate) fn opentofu() -> Done {
     conda_forge("opentofu", "opentofu terraform-provider-kubernetes")
 }
 
+/// Builds `go/client` from `tests/clients/go`, with Go from conda-forge and the newest client-go that Debian has. The
+/// toolchain and its cache are installed apart from the program, so that a change to the program compiles little.
+pub(crate) fn client_go() -> Done {
+    let libraries = include_str!("../../tests/clients/go/packages.txt").replace('\n', " ");
+    let script = format!("{CONDA}{UNPACK} conda go-nocgo; unpack sid {libraries}");
+    clients::install_from_conda("go-toolchain", &script)?;
+    let sources = [
+        include_str!("../../tests/clients/go/main.go"),
+        include_str!("../../tests/clients/go/operate.go"),
+        include_str!("../../tests/clients/go/record.go"),
+    ];
+    // The script contains the sources, so that a change to them repeats it.
+    let files = sources.iter().enumerate();
+    let files = files.map(|(number, text)| format!("cat >file{number}.go <<'END'\n{text}END\n"));
+    let script = format!(
+        r#"{}tools=$PWD/../go-toolchain
+        export GO111MODULE=off CGO_ENABLED=0 GOPATH="$tools/root/usr/share/gocode" GOCACHE="$tools/cache"
+        "$tools/bin/go" build -gcflags='all=-N -l' -ldflags=-w -o client ."#,
+        String::from_iter(files)
+    );
+    install("go", &script)
+}
+
 /// Installs nextest into `nextest/bin`, unless cargo already finds it. Without conda-forge, it is built from source.
 pub(crate) fn nextest() -> Done {
     if shell::works(&mut shell::cargo("nextest --version")) {

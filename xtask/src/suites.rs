@@ -36,6 +36,7 @@ pub(crate) const SUITES: &[Suite] = &[
     ("first_steps", &[Docker]),
     ("formats", &[Docker, Busybox, Mounts]),
     ("full::differential", &[KubeApiserver]),
+    ("full::go", &[ClientGo]),
     ("full::guest", &[Nodes, Clients, Guest, WireguardGo]),
     ("full::java", &[Docker, Busybox, Network, Clients, Fabric8]),
     ("full::upgrade", &[Nodes, Docker26, Mounts, Releases]),

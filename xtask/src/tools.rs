@@ -38,6 +38,8 @@ pub(crate) enum Need {
     OldHelm,
     /// The Java client, which is large.
     Fabric8,
+    /// A Go program on client-go, which takes minutes to compile.
+    ClientGo,
     /// A QEMU virtual machine with a different kernel.
     Guest,
     /// A static BusyBox, from which test images are built.
@@ -117,6 +119,7 @@ pub(crate) fn provide(need: Need) -> Done {
         Need::OldKubectl => clients::with(clients::OLD_KUBECTL),
         Need::OldHelm => clients::with(clients::OLD_HELM),
         Need::Fabric8 => clients::spark(),
+        Need::ClientGo => counterparts::client_go(),
         Need::Guest => clients::guest(),
         Need::Busybox => busybox(),
         Need::Mounts => mounts(),

@@ -1,6 +1,7 @@
 //! Test suites that are too slow for the merge gate or need large dependencies installed.
 
 mod differential;
+mod go;
 mod guest;
 mod java;
 mod upgrade;

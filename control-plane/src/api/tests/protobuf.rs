@@ -1,5 +1,13 @@
 //! Tests of protobuf request bodies, as typed Go clients send them.
 
+use std::collections::BTreeSet;
+use std::io::Read as _;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use skiff_api::json::text;
+use skiff_api::{Kind, protobuf, schema};
+
 use super::*;
 
 const SECRETS: &str = "/api/v1/namespaces/shop/secrets";
@@ -159,4 +167,71 @@ async fn a_malformed_quantity_is_refused_in_protobuf() {
     )
     .await;
     answer.fails(400, "spec.hard[memory]: \"1GB\" is not a quantity");
+}
+
+#[tokio::test]
+async fn a_definition_from_a_go_client_is_created() {
+    let body = "azhzAAozChdhcGlleHRlbnNpb25zLms4cy5pby92MRIYQ3VzdG9tUmVzb3VyY2VEZWZpbml0aW9uEoQBChoKCmJvYXRzLmEuaW8SABoAIgAq\
+        ADIAOABCABJYCgRhLmlvGhEKBWJvYXRzEgAiBEJvYXQqACIHQ2x1c3RlcjoyCgJ2MRABGAEiJgokCgASACIAKgZvYmplY3QyADoAUABgAHoAkAEA\
+        qAIAuAIAwAIAOABQABoMEggKABIAIgAqACAAGgAiAA==";
+    let server = Server::new().await;
+    let path = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
+    let created = send(&server, Method::POST, path, STANDARD.decode(body).unwrap()).await;
+    let schema = &created.is(201)["spec"]["versions"][0]["schema"];
+    assert_eq!(*schema, json!({"openAPIV3Schema": {"type": "object"}}));
+}
+
+/// Adds the paths at which two values differ to `found`.
+fn differences(path: &str, ours: &Value, go: &Value, found: &mut Vec<String>) {
+    match (ours, go) {
+        (Value::Object(our_fields), Value::Object(go_fields)) => {
+            for name in BTreeSet::from_iter(our_fields.keys().chain(go_fields.keys())) {
+                differences(&format!("{path}.{name}"), &ours[name], &go[name], found);
+            }
+        }
+        (Value::Array(ours), Value::Array(go)) if ours.len() == go.len() => {
+            for (ours, go) in ours.iter().zip(go) {
+                differences(&format!("{path}[]"), ours, go, found);
+            }
+        }
+        // A required string is kept when it is empty. Validation refuses that as it refuses a missing one.
+        _ if ours == go || (ours == "" && go.is_null()) => {}
+        _ => found.push(format!("{path}: {ours}, but {go} in JSON")),
+    }
+}
+
+/// `tests/clients/go/record.go` wrote the objects, with client-go 0.36.
+#[test]
+fn every_field_of_every_kind_is_the_same_in_protobuf_and_json() {
+    let mut lines = String::new();
+    let mut file = flate2::read::GzDecoder::new(&include_bytes!("go_objects.jsonl.gz")[..]);
+    file.read_to_string(&mut lines).unwrap();
+    let mut unseen = BTreeSet::from_iter(Kind::all());
+    let mut found = Vec::new();
+    for line in lines.lines() {
+        let mut line: Value = serde_json::from_str(line).unwrap();
+        let mut go = line["json"].take();
+        let [version, kind] = ["/apiVersion", "/kind"].map(|at| text(&go, at).to_owned());
+        let Some(of) = schema::of(&version, &kind) else {
+            continue;
+        };
+        unseen.retain(|one| Some(*one) != Kind::find(&version, &kind));
+        let body = STANDARD.decode(text(&line, "/protobuf")).unwrap();
+        let mut ours = protobuf::decode(&body).unwrap_or_else(|error| panic!("{kind}: {error}"));
+        // Go prints some zero values that mean the same as no value. Every request is normalized like this.
+        if line["zero"] == true {
+            of.conform(&mut ours).unwrap();
+            of.conform(&mut go).unwrap();
+        }
+        differences(&kind, &ours, &go, &mut found);
+    }
+    let expected = [
+        // Kubernetes 1.37 has removed this field.
+        r#"Pod.status.nodeAllocatableResourceClaimStatuses[].resources: null, but {"key":"83Mi"} in JSON"#,
+        // Both get the default.
+        "Service.spec.ports[].targetPort: null, but 0 in JSON",
+    ];
+    assert_eq!(found, expected);
+    // Debian has no package with the type APIService, and this version of PodGroup is newer than client-go 0.36.
+    assert_eq!(unseen, BTreeSet::from([Kind::APIService, Kind::PodGroup]));
 }
