@@ -92,7 +92,7 @@ fn fields(
     Ok(())
 }
 
-/// Prints a schema's description. Only custom kinds have descriptions.
+/// Prints a schema's description.
 fn describe(schema: &Value) -> Result<(), CliError> {
     let mut lines = text(schema, "/description").lines();
     lines.try_for_each(|line| print::line(&format!("    {line}")))
