@@ -25,7 +25,7 @@ mod expressions;
 mod flow_control;
 mod ingress;
 mod ingress_class;
-mod job;
+pub(crate) mod job;
 mod lease;
 mod limit_range;
 pub(crate) mod metadata;

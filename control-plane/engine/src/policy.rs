@@ -15,6 +15,7 @@ pub mod node_affinity;
 pub mod pod_security;
 pub mod priority;
 pub mod proxy;
+pub mod queue;
 pub mod quota;
 pub mod refused;
 pub mod replicated;

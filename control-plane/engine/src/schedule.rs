@@ -2,7 +2,7 @@
 //!
 //! It filters, scores and binds a whole batch of pods in one command, and reports why for each pod that fits no node.
 //! It owns a pod's `spec.nodeName`, `status.nominatedNodeName` and `PodScheduled` condition, a claim's selected node,
-//! and a PodGroup's status. Ties are broken by name, so results are deterministic.
+//! and a PodGroup's status and place in the queue. Ties are broken by name, so results are deterministic.
 
 #![expect(
     clippy::indexing_slicing,
@@ -18,10 +18,12 @@ mod filter;
 mod gang;
 mod node;
 mod pass;
+mod place;
 mod pool;
 mod preempt;
 mod queue;
 pub(crate) mod rebalance;
+mod reservation;
 mod score;
 mod stopping;
 mod terms;
@@ -33,6 +35,7 @@ mod writes;
 use skiff_api::{Kind, Object};
 
 pub use self::cluster::Cluster;
+pub(crate) use self::reservation::never_fit;
 pub use self::verdict::{Unfit, Verdict, unavailable};
 pub use self::writes::Decisions;
 

@@ -388,11 +388,12 @@ impl PodView {
 /// Hashes the scheduling-related fields of a pod's spec. Pods from one template share the hash, so the scheduler needs
 /// to parse these fields only once for all of them.
 fn constraints(pod: &Value, requests: &Requests, ports: &[HostPort]) -> u64 {
-    const FIELDS: [&str; 9] = [
+    const FIELDS: [&str; 10] = [
         "affinity",
         "nodeSelector",
         "preemptionPolicy",
         "priority",
+        "restartPolicy",
         "schedulerName",
         "schedulingGates",
         "schedulingGroup",

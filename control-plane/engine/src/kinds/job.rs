@@ -14,6 +14,7 @@ use super::{Rules, Warnings, age, pod};
 use crate::object::edit::{child, entry, fill, map};
 use crate::object::field::{At, Errors};
 use crate::object::names;
+use crate::policy::queue::{self, QUEUED, Wait};
 
 pub(super) const UID_LABEL: &str = "batch.kubernetes.io/controller-uid";
 
@@ -39,17 +40,28 @@ pub(super) static RULES: Rules = Rules {
     ..workload::RULES
 };
 
-fn status(job: &Value) -> &'static str {
+pub(crate) fn status(job: &Value) -> String {
     let words = [
         "Complete",
         "Failed",
         "Suspended",
-        "Queued",
+        QUEUED,
         "FailureTarget",
         "SuccessCriteriaMet",
     ];
     let holds = |word: &&str| condition(job, word).is_some_and(|found| found["status"] == "True");
-    words.into_iter().find(holds).unwrap_or("Running")
+    let word = words.into_iter().find(holds).unwrap_or("Running");
+    let Some(wait) = Wait::of(job).filter(|_| word == QUEUED) else {
+        return word.to_owned();
+    };
+    let place = queue::place(job).map_or_else(String::new, |place| format!("#{place} "));
+    match wait {
+        Wait::Quota => format!("{word} ({place}for quota)"),
+        Wait::Nodes => format!("{word} ({place}for nodes)"),
+        Wait::GangIncomplete => format!("{word} (gang is incomplete)"),
+        Wait::GangExceedsQuota => format!("{word} (gang exceeds quota)"),
+        Wait::GangExceedsNodes => format!("{word} (gang exceeds nodes)"),
+    }
 }
 
 fn completions(job: &Value) -> String {

@@ -10,6 +10,7 @@ use skiff_api::{HostPort, Key, Kind, MACHINE_LABEL, Millis, Object, Revision};
 use super::demand::{Demand, Pod, TemplateId};
 use super::node::{Node, Presence, Slot};
 use super::queue::Queue;
+use super::reservation::Gangs;
 use super::stopping::Stopping;
 use crate::{Change, State};
 
@@ -39,6 +40,7 @@ pub struct Cluster {
     /// The number of pods that use each claim on each node.
     claims: BTreeMap<(Key, Slot), i64>,
     pub(super) queue: Queue,
+    pub(super) gangs: Gangs,
     pub(super) stopping: Stopping,
     /// The pods that the last scheduling pass wrote as part of an atomic group of writes. They must be checked against
     /// the state, because a failed group produces no change events.
@@ -251,6 +253,23 @@ impl Cluster {
 
     pub(super) fn templates(&self) -> impl Iterator<Item = &Template> {
         self.templates.values()
+    }
+
+    /// Adds a pod that is not in the state.
+    pub(super) fn add(&mut self, pod: &Object) -> Option<Pod> {
+        self.set_pod(pod.key(), Some(pod));
+        self.pod(pod.key()).cloned()
+    }
+
+    pub(super) fn pod(&self, key: &Key) -> Option<&Pod> {
+        self.pods.get(key).map(|(pod, _)| pod)
+    }
+
+    /// The placed pods that `chosen` accepts.
+    pub(super) fn placed_keys(&self, chosen: impl Fn(&Pod) -> bool) -> impl Iterator<Item = Key> {
+        let placed = self.nodes.iter().flat_map(|node| &node.pods);
+        let placed = placed.filter(move |(pod, _)| chosen(pod));
+        placed.map(|(pod, _)| pod.key().clone())
     }
 
     /// A pod and its node, if it is placed.

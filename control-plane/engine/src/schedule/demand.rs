@@ -70,6 +70,8 @@ pub(super) struct Demand {
     /// Whether the pod uses this scheduler and has no scheduling gates.
     pub(super) is_ours: bool,
     pub(super) may_preempt: bool,
+    /// Whether the pod ends by itself, as a Job's pod does.
+    pub(super) is_batch: bool,
     /// `spec.priority`. Higher priorities are scheduled first.
     pub(super) priority: i64,
     pub(super) amounts: Amounts,
@@ -151,6 +153,7 @@ impl Demand {
             labels: pod.meta().labels.clone(),
             is_ours: is_ours(spec),
             may_preempt: spec["preemptionPolicy"] != "Never",
+            is_batch: matches!(spec["restartPolicy"].as_str(), Some("Never" | "OnFailure")),
             priority: spec["priority"].as_i64().unwrap_or(0),
             amounts: Amounts::of_pod(&view.requests),
             others: view.requests.others,

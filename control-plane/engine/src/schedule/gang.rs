@@ -8,6 +8,7 @@ use super::demand::Demand;
 use super::node::Presence;
 use crate::kinds::pod_group::GROUP_SCHEDULED;
 use crate::object::condition::{self, Condition};
+use crate::policy::queue;
 use crate::{Draft, State, Write};
 
 /// A PodGroup with pending pods.
@@ -15,6 +16,8 @@ pub(super) struct Gang<'a> {
     object: &'a Object,
     /// How many more pods must be placed at once; 0 under the basic policy.
     pub(super) needed: usize,
+    /// Whether some of its pods are bound.
+    pub(super) is_running: bool,
 }
 
 impl<'a> Gang<'a> {
@@ -49,7 +52,12 @@ impl<'a> Gang<'a> {
         Ok(Self {
             object,
             needed: lacking - succeeded.take(lacking).count(),
+            is_running: bound > 0,
         })
+    }
+
+    pub(super) fn key(&self) -> &Key {
+        self.object.key()
     }
 
     /// The message for a gang that cannot be scheduled, ending in `why`.
@@ -64,28 +72,39 @@ impl<'a> Gang<'a> {
     /// The write that marks the PodGroup as scheduled, to be applied atomically with its pods' bindings. It conflicts
     /// if the PodGroup has changed.
     pub(super) fn scheduled(&self, now: Millis) -> Write {
-        self.report("True", "Scheduled", "Enough pods were scheduled.", now)
+        let mut draft = self.report("True", "Scheduled", "Enough pods were scheduled.", now);
+        queue::set_place(&mut draft, None);
+        draft
+            .write()
             .unwrap_or_else(|| Write::unchanged(self.object))
     }
 
-    /// The write that reports why the group is unschedulable, unless its status needs no change.
-    pub(super) fn unschedulable(&self, why: &str, now: Millis) -> Option<Write> {
-        self.report("False", "Unschedulable", why, now)
+    /// The write that reports why the group is unschedulable, and its place among the waiting gangs. `None` if neither
+    /// has changed.
+    pub(super) fn unschedulable(
+        &self,
+        why: &str,
+        place: Option<usize>,
+        now: Millis,
+    ) -> Option<Write> {
+        let mut draft = self.report("False", "Unschedulable", why, now);
+        queue::set_place(&mut draft, place);
+        draft.write()
     }
 
-    fn report(&self, status: &str, reason: &str, message: &str, now: Millis) -> Option<Write> {
+    /// The PodGroup with this condition, unless it has been scheduled before.
+    fn report(&self, status: &str, reason: &str, message: &str, now: Millis) -> Draft {
         let mut draft = Draft::of(self.object);
         let known = condition::find(&draft.value["status"], GROUP_SCHEDULED);
-        if known.is_some_and(|known| known["status"] == "True") {
-            return None;
+        if known.is_none_or(|known| known["status"] != "True") {
+            let wanted = Condition {
+                kind: GROUP_SCHEDULED,
+                status,
+                reason,
+                message,
+            };
+            condition::set(&mut draft.value["status"], &wanted, now);
         }
-        let wanted = Condition {
-            kind: GROUP_SCHEDULED,
-            status,
-            reason,
-            message,
-        };
-        condition::set(&mut draft.value["status"], &wanted, now);
-        draft.write()
+        draft
     }
 }

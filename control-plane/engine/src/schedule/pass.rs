@@ -1,7 +1,8 @@
 //! One scheduling pass over a batch of pending pods, from the highest priority to the lowest.
 //!
 //! A class is a set of pods with the same requirements. A unit is one class, or all classes of a PodGroup. A unit's
-//! pods are placed tentatively, and bound if enough of them fit. Preemption is tried for the rest.
+//! pods are placed tentatively, and bound if enough of them fit. Preemption is tried for the rest, and a
+//! gang that still does not fit joins the queue for a reservation.
 
 mod commit;
 
@@ -9,18 +10,17 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use skiff_api::{Key, Object};
+use skiff_api::Key;
 
-use super::choose::Choice;
 use super::cluster::Cluster;
 use super::demand::Pod;
 use super::filter::{Filter, Snapshot};
 use super::gang::Gang;
 use super::node::{Presence, Slot};
+use super::place::{Assignment, Class, Placement, assignment, place, pods};
 use super::preempt::{Preemption, may_help};
 use super::queue::Queue;
 use super::topology::When;
-use super::verdict::unavailable;
 use super::writes::Decisions;
 use crate::{Stamper, State};
 
@@ -28,21 +28,8 @@ use crate::{Stamper, State};
 /// for victims visits all nodes.
 const VICTIMS_MAX: usize = 64;
 
-/// Pending pods with the same requirements.
-#[derive(Default)]
-struct Class {
-    pods: Vec<Pod>,
-    /// Why the pods fit no node.
-    why: Rc<str>,
-}
-
-/// A pod and the node chosen for it.
-struct Placement {
-    pod: Pod,
-    slot: Slot,
-    /// The pod's claims that still need a selected node.
-    claims: Vec<Object>,
-}
+/// Ends the message of a pod that had to stay out of reserved room.
+const RESERVED: &str = "Freed resources are reserved for a PodGroup that has waited longer.";
 
 /// A pod with resources reserved on a node, and why it cannot be bound yet.
 struct Nomination {
@@ -66,6 +53,10 @@ struct Pass<'a> {
     /// Set when this pass has written the same PodDisruptionBudget twice. The second write is certain to conflict, so
     /// the pass stops scheduling: later decisions would assume that the write succeeded.
     has_conflict: bool,
+    /// Whether the current unit must stay out of the room that is reserved for a gang.
+    is_delayed: bool,
+    /// The cluster after its batch pods have ended; computed on first use.
+    idle: Option<Cluster>,
 }
 
 impl Cluster {
@@ -80,48 +71,32 @@ impl Cluster {
         stamper: &mut Stamper,
     ) -> Option<Decisions> {
         self.confirm(state);
+        let decisions = Decisions {
+            others: self.dequeue_changed_gangs(state),
+            ..Decisions::default()
+        };
         if self.stopping.take_retry(stamper.at()) {
             self.queue.wake_all();
         }
         let batch = self.queue.batch(most);
-        if batch.is_empty() {
+        if batch.is_empty() && decisions.others.is_empty() {
             return None;
         }
-        let mut nominated: Vec<_> = batch
-            .iter()
-            .rev()
-            .filter_map(|pod| self.find(pod.nominated()?).map(|slot| (pod.clone(), slot)))
-            .collect();
+        self.refresh_awaited();
         let mut pass = Pass {
             cluster: self,
             snapshot: Snapshot::new(state),
             stamper,
-            decisions: Decisions::default(),
+            decisions,
             held: Vec::new(),
             selected: BTreeSet::new(),
             victims: 0,
             charged: BTreeSet::new(),
             has_conflict: false,
+            is_delayed: false,
+            idle: None,
         };
-        for unit in units(pass.cluster, batch) {
-            if pass.has_conflict {
-                pods(&unit).for_each(|pod| pass.cluster.queue.add(pod.clone()));
-                continue;
-            }
-            // A nominated pod reserves its node's resources only against other pods of equal or lower priority.
-            let lowest = priority(&unit);
-            while let Some((pod, slot)) = nominated.pop_if(|(pod, _)| pod.demand.priority >= lowest)
-            {
-                pass.cluster.place(&pod, slot, Presence::Nominated);
-            }
-            for pod in pods(&unit).filter(|pod| pod.nominated().is_some()) {
-                pass.cluster.unplace(pod.key());
-            }
-            pass.schedule(unit);
-        }
-        for key in &pass.held {
-            pass.cluster.unplace(key);
-        }
+        pass.run(batch);
         Some(pass.decisions)
     }
 }
@@ -145,26 +120,57 @@ fn units(cluster: &Cluster, batch: Vec<Pod>) -> Vec<Vec<Class>> {
     units
 }
 
-fn pods(unit: &[Class]) -> impl Iterator<Item = &Pod> {
-    unit.iter().flat_map(|class| &class.pods)
-}
-
 /// The priority of a set of pods that are scheduled together: the lowest among them.
 fn priority(unit: &[Class]) -> i64 {
     pods(unit).map(|pod| pod.demand.priority).min().unwrap_or(0)
 }
 
 impl Pass<'_> {
+    fn run(&mut self, batch: Vec<Pod>) {
+        let with_node = |pod: &Pod| Some((pod.clone(), self.cluster.find(pod.nominated()?)?));
+        let mut nominated = Vec::from_iter(batch.iter().rev().filter_map(with_node));
+        for unit in units(self.cluster, batch) {
+            if self.has_conflict {
+                pods(&unit).for_each(|pod| self.cluster.queue.add(pod.clone()));
+                continue;
+            }
+            // A nominated pod reserves its node's resources only against other pods of equal or lower priority.
+            let lowest = priority(&unit);
+            while let Some((pod, slot)) = nominated.pop_if(|(pod, _)| pod.demand.priority >= lowest)
+            {
+                self.cluster.place(&pod, slot, Presence::Nominated);
+            }
+            for pod in pods(&unit).filter(|pod| pod.nominated().is_some()) {
+                self.cluster.unplace(pod.key());
+            }
+            self.schedule(unit);
+        }
+        self.cluster.count_reservation(false);
+        for key in &self.held {
+            self.cluster.unplace(key);
+        }
+    }
+
     fn schedule(&mut self, mut unit: Vec<Class>) {
-        let gang = pods(&unit).next().and_then(|Pod { demand, .. }| {
-            let group = demand.group.as_ref()?;
-            Some(Gang::read(self.cluster, self.snapshot.state, group, demand))
-        });
+        let member = pods(&unit).next().map(|pod| pod.demand.clone());
+        let group = member.as_ref().and_then(|demand| demand.group.as_ref());
+        let state = self.snapshot.state;
+        let gang = group
+            .zip(member.as_ref())
+            .map(|(group, demand)| Gang::read(self.cluster, state, group, demand));
+        // A running gang that has lost a member may be unable to end without a replacement.
+        let is_urgent = matches!(&gang, Some(Ok(gang)) if gang.is_running && gang.needed > 0);
+        self.is_delayed = self.cluster.apply_reservation(&unit, is_urgent);
         match gang {
             Some(Ok(gang)) => self.schedule_gang(unit, &gang),
-            Some(Err(why)) => self.refuse(pods(&unit), &why),
+            Some(Err(why)) => {
+                if let Some(group) = group {
+                    self.cluster.dequeue_gang(group);
+                }
+                self.refuse(pods(&unit), &why);
+            }
             None => {
-                let placed = self.place(&mut unit);
+                let placed = self.place(&mut unit, &Assignment::new());
                 self.bind_each(placed);
                 self.preempt(unit, Vec::new(), 0);
             }
@@ -174,18 +180,23 @@ impl Pass<'_> {
     fn schedule_gang(&mut self, mut unit: Vec<Class>, gang: &Gang<'_>) {
         if pods(&unit).count() < gang.needed {
             let why = gang.waits("but not enough have been created yet");
+            self.cluster.dequeue_gang(gang.key());
             self.report(gang, &why);
             return self.refuse(pods(&unit), &why);
         }
-        let mut placed = self.place(&mut unit);
+        let whole = unit.clone();
+        let reserved = self.cluster.gangs.reserved_for(gang.key()).cloned();
+        let mut placed = self.place(&mut unit, reserved.as_ref().unwrap_or(&Assignment::new()));
         if placed.len() >= gang.needed.max(1) {
+            self.cluster.dequeue_gang(gang.key());
             if gang.needed == 0 {
                 // The PodGroup already has its minimum number of pods, so the pods can be bound individually. Only the
                 // first binding is written atomically with the PodGroup's status.
                 self.bind_each(placed.split_off(1));
             }
             self.bind_together(&placed, Some(gang));
-            return self.preempt(unit, Vec::new(), 0);
+            self.preempt(unit, Vec::new(), 0);
+            return;
         }
         for class in unit.iter_mut().filter(|_| gang.needed > 0) {
             class.why = gang
@@ -196,7 +207,7 @@ impl Pass<'_> {
             .first()
             .map(|class| class.why.clone())
             .unwrap_or_default();
-        self.report(gang, &why);
+        let preferred = reserved.unwrap_or_else(|| assignment(&placed));
         let fitting = placed.into_iter().map(|Placement { pod, slot, .. }| {
             self.cluster.place(&pod, slot, Presence::Nominated);
             Nomination {
@@ -206,70 +217,55 @@ impl Pass<'_> {
             }
         });
         let fitting = fitting.collect();
-        self.preempt(unit, fitting, gang.needed);
+        let is_nominated = self.preempt(unit, fitting, gang.needed);
+        let later = (!is_nominated).then(|| self.nodes_when_idle(&whole, gang, &preferred));
+        match later.flatten() {
+            Some(nodes) => self.cluster.enqueue_gang(gang.key(), &whole, nodes),
+            None => self.cluster.dequeue_gang(gang.key()),
+        }
+        self.report(gang, &why);
+    }
+
+    /// Where a gang's required pods fit once the running batch pods have ended.
+    fn nodes_when_idle(
+        &mut self,
+        unit: &[Class],
+        gang: &Gang<'_>,
+        preferred: &Assignment,
+    ) -> Option<Assignment> {
+        let mut own_view;
+        let idle = if gang.is_running {
+            own_view = self.cluster.when_idle(Some(gang.key()));
+            &mut own_view
+        } else {
+            self.idle
+                .get_or_insert_with(|| self.cluster.when_idle(None))
+        };
+        [preferred, &Assignment::new()]
+            .into_iter()
+            .find_map(|preferred| {
+                let (placed, _) = idle.try_placing(&mut self.snapshot, unit, preferred);
+                placed.get(..gang.needed).map(assignment)
+            })
     }
 
     /// Tentatively places the pods of `unit` that fit on a node, and leaves the others in `unit`.
-    fn place(&mut self, unit: &mut Vec<Class>) -> Vec<Placement> {
-        let mut placed = Vec::new();
-        loop {
-            let (before, classes) = (placed.len(), unit.len());
-            for class in unit.iter_mut() {
-                if let Err(why) = self.place_class(&mut class.pods, &mut placed) {
-                    class.why = why.into();
-                }
-            }
-            unit.retain(|class| !class.pods.is_empty());
-            // Repeat while there is progress: some pods of a PodGroup may have an affinity to members that are placed
-            // after them.
-            if classes == 1 || placed.len() == before {
-                return placed;
-            }
+    fn place(&mut self, unit: &mut Vec<Class>, preferred: &Assignment) -> Vec<Placement> {
+        let placed = place(self.cluster, &mut self.snapshot, unit, preferred);
+        for class in unit.iter_mut().filter(|_| self.is_delayed) {
+            class.why = format!("{} {RESERVED}", class.why).into();
         }
-    }
-
-    /// Moves the pods that fit to `placed`. The error explains why the rest fit no node.
-    fn place_class(
-        &mut self,
-        pods: &mut Vec<Pod>,
-        placed: &mut Vec<Placement>,
-    ) -> Result<(), String> {
-        let Some(demand) = pods.first().map(|pod| pod.demand.clone()) else {
-            return Ok(());
-        };
-        let cluster = &mut *self.cluster;
-        let mut filter = Filter::new(cluster, &mut self.snapshot, &demand, When::Now)?;
-        let claims = std::mem::take(&mut filter.volumes.unselected);
-        let mut stays = |pod: &Pod, slot: Option<Slot>| {
-            placed.extend(slot.map(|slot| Placement {
-                pod: pod.clone(),
-                slot,
-                claims: claims.clone(),
-            }));
-            slot.is_none()
-        };
-        pods.sort_by_key(|pod| pod.nominated().is_none());
-        pods.retain(|pod| {
-            let slot = pod.nominated().and_then(|name| cluster.find(name));
-            let slot = slot.filter(|slot| filter.fits(cluster, *slot));
-            let slot = slot.inspect(|slot| filter.place(cluster, pod, *slot, Presence::Bound));
-            stays(pod, slot)
-        });
-        let mut choice = Choice::begin(cluster, filter);
-        pods.retain(|pod| stays(pod, choice.place(cluster, pod)));
-        if choice.is_waiting {
-            cluster.stopping.request_retry();
-            pods.drain(..).for_each(|pod| cluster.queue.park(pod));
-        }
-        if pods.is_empty() {
-            return Ok(());
-        }
-        Err(unavailable(&choice.filter.verdicts(cluster)))
+        placed
     }
 
     /// Preempts lower-priority pods to make space for the pods in `unit`, but only if at least `needed` of them get a
-    /// node. Reports the pods without a node as unschedulable.
-    fn preempt(&mut self, unit: Vec<Class>, mut nominations: Vec<Nomination>, needed: usize) {
+    /// node. Returns whether they do. Reports the pods without a node as unschedulable.
+    fn preempt(
+        &mut self,
+        unit: Vec<Class>,
+        mut nominations: Vec<Nomination>,
+        needed: usize,
+    ) -> bool {
         let mut preemption = Preemption::new(self.snapshot.state);
         let mut postponed = Vec::new();
         for Class { pods, why } in unit {
@@ -300,10 +296,11 @@ impl Pass<'_> {
                 None => self.refuse(rest, &why),
             }
         }
-        if nominations.len() < needed {
-            self.withdraw(&nominations, &preemption.victims, None);
-        } else {
+        let is_enough = nominations.len() >= needed;
+        if is_enough {
             self.nominate(nominations, preemption);
+        } else {
+            self.withdraw(&nominations, &preemption.victims, None);
         }
         // If this pass evicted nothing, an immediate retry of the postponed pods would get no further, so they wait
         // until the cluster changes.
@@ -315,5 +312,6 @@ impl Pass<'_> {
         for pod in postponed {
             wait(&mut self.cluster.queue, pod);
         }
+        is_enough
     }
 }

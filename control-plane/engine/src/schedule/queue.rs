@@ -8,7 +8,8 @@ use skiff_api::{Key, Millis};
 
 use super::demand::Pod;
 
-type Rank = (Reverse<i64>, Millis, Key);
+/// Smallest first.
+pub(super) type Rank = (Reverse<i64>, Millis, Key);
 type SubQueue = BTreeMap<Rank, Pod>;
 
 /// Each pending pod is in exactly one of these sub-queues, or in the batch of the running pass.
@@ -120,7 +121,7 @@ impl Queue {
     }
 }
 
-fn rank(pod: &Pod) -> Rank {
+pub(super) fn rank(pod: &Pod) -> Rank {
     let created = pod.object.meta().created;
     (Reverse(pod.demand.priority), created, pod.key().clone())
 }

@@ -3,6 +3,7 @@ mod claims;
 mod oracle;
 mod priorities;
 mod rebalancing;
+mod reservations;
 mod room;
 mod world;
 

@@ -7,7 +7,7 @@ use crate::admit::webhook::{Attempt, Operation};
 use crate::{Expect, State, Write};
 
 /// Whether a write creates a pod that the rules and selectors of a webhook or an admission policy match.
-pub(super) fn is_reviewed(state: &State, write: &Write) -> bool {
+pub(crate) fn is_reviewed(state: &State, write: &Write) -> bool {
     let Some(pod) = new_pod(write) else {
         return false;
     };

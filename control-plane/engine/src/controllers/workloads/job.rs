@@ -4,6 +4,7 @@
 //! finalizer's removal are written atomically, so each pod is counted exactly once. The work queue holds Jobs, and pods
 //! whose finalizer no Job will remove.
 
+mod gang;
 mod queue;
 mod run;
 mod tally;
@@ -129,6 +130,7 @@ pub(crate) fn decide(mut job: Workload<'_>, pods: &[&Object]) -> Reconciliation 
     let mut running = pods.to_vec();
     running.retain(|pod| workload::may_run(pod));
     if verdict::record_outcome(&mut job, &tally, &running) {
+        queue::leave(&mut job);
         let mut unneeded = running.clone();
         unneeded.retain(|pod| !(is_tracked(pod) && verdict::has_failed(&job)));
         run::delete_uncounted(&mut job, &unneeded);
@@ -138,8 +140,9 @@ pub(crate) fn decide(mut job: Workload<'_>, pods: &[&Object]) -> Reconciliation 
             verdict::conclude(&mut job);
         }
     } else if is_suspended(&mut job) {
+        queue::leave(&mut job);
         run::delete_uncounted(&mut job, &running);
-    } else if to_count.is_empty() && job.may_change_pods() && queue::admits(&mut job) {
+    } else if to_count.is_empty() && job.may_change_pods() && queue::admits(&mut job, &running) {
         if job.draft.value["status"]["startTime"].is_null() {
             job.report("startTime", Some(job.now().rfc3339()));
         }

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use super::{Nomination, Pass, Placement};
+use super::{Nomination, Pass};
 use crate::Write;
 use crate::schedule::demand::Pod;
 use crate::schedule::gang::Gang;
 use crate::schedule::node::{Presence, Slot};
+use crate::schedule::place::Placement;
 use crate::schedule::preempt::Preemption;
 use crate::schedule::writes;
 
@@ -150,7 +151,8 @@ impl Pass<'_> {
 
     /// Reports in a PodGroup's status why it is unschedulable.
     pub(super) fn report(&mut self, gang: &Gang<'_>, why: &str) {
-        let status_writes = gang.unschedulable(why, self.stamper.at());
+        let place = self.cluster.gangs.place_of(gang.key());
+        let status_writes = gang.unschedulable(why, place, self.stamper.at());
         self.decisions.others.extend(status_writes);
     }
 }

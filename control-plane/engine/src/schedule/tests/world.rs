@@ -9,7 +9,7 @@ pub(super) const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecutio
 pub(super) const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
 
 /// Applies one keyword of a pod description, such as `app=w near=w:zone far=… likes=… shuns=… spread=… even=… prio=5
-/// polite group=g claim=c scratch ready`.
+/// polite batch at=SECOND group=g claim=c scratch ready`.
 pub(super) fn set(pod: &mut Value, key: &str, value: &str) {
     let (app, domain) = value.split_once(':').unwrap_or_default();
     let mut term = json!({"labelSelector": {"matchLabels": {"app": app}}, "topologyKey": domain});
@@ -34,6 +34,10 @@ pub(super) fn set(pod: &mut Value, key: &str, value: &str) {
             push(&mut spec["topologySpreadConstraints"], term);
         }
         "prio" => spec["priority"] = value.parse().unwrap(),
+        "batch" => spec["restartPolicy"] = "Never".into(),
+        "at" => {
+            pod["metadata"]["creationTimestamp"] = format!("2026-01-01T00:00:{value:0>2}Z").into()
+        }
         "polite" => spec["preemptionPolicy"] = "Never".into(),
         "group" => spec["schedulingGroup"]["podGroupName"] = value.into(),
         "claim" => push(

@@ -227,3 +227,128 @@ fn queued_jobs_start_whole_by_priority_and_age() {
         keys.iter().for_each(|pod| world.exit(pod, 0));
     }
 }
+
+/// A namespace with a quota of four pods, on a node with two CPUs.
+fn team(is_queue: bool) -> World {
+    let (mut world, quota) = with(Kind::ResourceQuota, json!({"hard": {"pods": "4"}}));
+    let annotations = json!({"skiff.io/queue": is_queue.to_string()});
+    world.patch(&quota, json!({"metadata": {"annotations": annotations}}));
+    let status = json!({"allocatable": {"cpu": "2", "pods": "110"},
+        "conditions": [{"type": "Ready", "status": "True"}]});
+    world.patch(&Key::cluster(Kind::Node, "n1"), json!({"status": status}));
+    world
+}
+
+fn add_group(world: &mut World, name: &str, least: usize) {
+    let spec = json!({"schedulingPolicy": {"gang": {"minCount": least}}});
+    world.put(
+        json!({"apiVersion": "scheduling.k8s.io/v1beta1", "kind": "PodGroup",
+        "metadata": {"name": name, "namespace": "d"}, "spec": spec}),
+    );
+}
+
+/// Submits a Job a second after the previous one. An empty `group` is none.
+fn submit(world: &mut World, group: &str, pods: usize, cpu: &str) -> Key {
+    world.wait(1);
+    let mut template = template("w", "i");
+    template["spec"]["containers"][0]["resources"] = json!({"requests": {"cpu": cpu}});
+    if !group.is_empty() {
+        template["spec"]["schedulingGroup"] = json!({"podGroupName": group});
+    }
+    let spec = json!({"parallelism": pods, "template": template});
+    world.admit(Kind::Job, spec).unwrap()
+}
+
+fn run_scheduler(world: &mut World) {
+    let mut stamper = world.stamper();
+    let mut cluster = crate::schedule::Cluster::read(&world.state);
+    let writes = crate::controllers::driver::schedule(&mut cluster, &world.state, &mut stamper);
+    world.apply(writes.unwrap_or_default());
+    world.settle();
+}
+
+/// The STATUS column of a Job, and the number of its pods.
+fn shown(world: &World, job: &Key) -> String {
+    let value = world.value(job);
+    let status = crate::kinds::job::status(&value);
+    format!(
+        "{status} {}",
+        skiff_api::json::int(&value, "/status/active")
+    )
+}
+
+#[test]
+fn a_gang_that_cannot_run_has_no_pods_and_blocks_no_other_job() {
+    let rows = [
+        ("too many pods", "g", 5, 5, "100m", "gang exceeds quota"),
+        ("too much CPU", "g", 3, 3, "1", "gang exceeds nodes"),
+        ("too few members", "g", 4, 3, "100m", "gang is incomplete"),
+        ("no PodGroup", "typo", 3, 3, "100m", "gang is incomplete"),
+    ];
+    for is_queue in [true, false] {
+        for (name, group, least, pods, cpu, expected) in rows {
+            let mut world = team(is_queue);
+            add_group(&mut world, "g", least);
+            let gang = submit(&mut world, group, pods, cpu);
+            let next = submit(&mut world, "", 4, "100m");
+            let expected = format!("Queued ({expected}) 0");
+            assert_eq!(shown(&world, &gang), expected, "{name}");
+            assert_eq!(shown(&world, &next), "Running 4", "{name}");
+        }
+    }
+}
+
+#[test]
+fn a_gang_gets_all_of_its_quota_or_none() {
+    for (is_queue, expected) in [(true, "#1 for quota"), (false, "for quota")] {
+        let mut world = team(is_queue);
+        add_group(&mut world, "g", 3);
+        let first = submit(&mut world, "", 2, "100m");
+        let gang = submit(&mut world, "g", 3, "100m");
+        assert_eq!(shown(&world, &gang), format!("Queued ({expected}) 0"));
+        world.patch(&first, json!({"spec": {"parallelism": 1}}));
+        assert_eq!(shown(&world, &gang), "Running 3");
+    }
+}
+
+#[test]
+fn several_jobs_can_form_one_gang() {
+    let mut world = team(true);
+    add_group(&mut world, "g", 3);
+    let master = submit(&mut world, "g", 1, "100m");
+    assert_eq!(shown(&world, &master), "Queued (gang is incomplete) 0");
+    let workers = submit(&mut world, "g", 2, "100m");
+    assert_eq!(shown(&world, &master), "Running 1");
+    assert_eq!(shown(&world, &workers), "Running 2");
+}
+
+#[test]
+fn a_waiting_gang_gives_its_quota_back_when_the_cluster_becomes_too_small() {
+    let mut world = team(true);
+    add_group(&mut world, "g", 2);
+    submit(&mut world, "", 1, "1");
+    run_scheduler(&mut world);
+    let gang = submit(&mut world, "g", 2, "1");
+    let later = [3, 1].map(|pods| submit(&mut world, "", pods, "100m"));
+    run_scheduler(&mut world);
+    assert_eq!(shown(&world, &gang), "Queued (#1 for nodes) 2");
+    assert_eq!(shown(&world, &later[0]), "Queued (#1 for quota) 0");
+    assert_eq!(shown(&world, &later[1]), "Queued (#2 for quota) 0");
+    let smaller = json!({"status": {"allocatable": {"cpu": "1500m"}}});
+    world.patch(&Key::cluster(Kind::Node, "n1"), smaller);
+    assert_eq!(shown(&world, &gang), "Queued (gang exceeds nodes) 0");
+    assert_eq!(shown(&world, &later[0]), "Running 3");
+    assert_eq!(shown(&world, &later[1]), "Queued (#1 for quota) 0");
+}
+
+#[test]
+fn a_job_that_leaves_the_queue_wakes_those_behind_it() {
+    let mut world = team(true);
+    let [_, second, third, fourth] = [4; 4].map(|pods| submit(&mut world, "", pods, "100m"));
+    let change = crate::Change {
+        was: world.state.get(&second).cloned(),
+        now: None,
+        revision: world.state.revision(),
+    };
+    assert_eq!(super::queue::wakes(&world.state, &change), [third, fourth]);
+}
