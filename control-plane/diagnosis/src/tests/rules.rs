@@ -91,6 +91,51 @@ fn pods_that_are_not_placed_or_created_are_explained() {
 }
 
 #[test]
+fn waiting_jobs_are_explained() {
+    let job = |name: &'static str, pods: u8, cpu: &str, more: Value| {
+        let container = json!({"name": "c", "image": "a", "resources": {"requests": {"cpu": cpu}}});
+        let pod = merged(
+            json!({"restartPolicy": "Never", "containers": [container]}),
+            more,
+        );
+        let spec = json!({"parallelism": pods, "template": {"spec": pod}});
+        (Kind::Job, name, json!({"spec": spec}))
+    };
+    let plain = |name, cpu| job(name, 1, cpu, json!({}));
+    let gang = |cpu| {
+        job(
+            "gang",
+            3,
+            cpu,
+            json!({"schedulingGroup": {"podGroupName": "g"}}),
+        )
+    };
+    let group = || {
+        (
+            Kind::PodGroup,
+            "g",
+            json!({"spec": {"schedulingPolicy": {"gang": {"minCount": 3}}}}),
+        )
+    };
+    let quota = |pods: &str| {
+        (
+            Kind::ResourceQuota,
+            "q",
+            json!({"spec": {"hard": {"pods": pods}}}),
+        )
+    };
+    #[rustfmt::skip]
+    check(vec![
+        ("no PodGroup", vec![quota("9"), gang("1")], "Unscheduled"),
+        ("larger than the quota", vec![quota("2"), group(), gang("1")], "QuotaExceeded"),
+        ("larger than the nodes", vec![quota("9"), group(), gang("5")], "Unscheduled"),
+        ("the quota is in use", vec![quota("3"), plain("a", "1"), group(), gang("1")], "JobQueued info"),
+        ("the nodes are in use", vec![plain("a", "1"), group(), gang("4")], "JobQueued info"),
+        ("behind a gang", vec![plain("a", "1"), group(), gang("4"), plain("z", "1")], "JobQueued info"),
+    ]);
+}
+
+#[test]
 fn objects_beside_the_pods_are_explained() {
     let app = || web(json!({}));
     let budget = |app: &str, needed: u8| {

@@ -244,7 +244,7 @@ pub enum Cause {
     AutoscalerCannotScale,
     /// A PodDisruptionBudget allows no eviction.
     EvictionBlocked,
-    /// A Job waits in its namespace's queue.
+    /// A Job waits for its turn: in its namespace's queue, or for room that is reserved for a gang.
     JobQueued,
     /// A Job does not complete, because one of its containers keeps running.
     JobStuck,

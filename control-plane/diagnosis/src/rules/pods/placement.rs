@@ -7,6 +7,7 @@ use skiff_api::json::{self, items, text};
 use skiff_api::{Kind, Object};
 use skiff_engine::object::owners;
 use skiff_engine::policy::node_affinity::Affinity;
+use skiff_engine::policy::queue;
 use skiff_engine::policy::volume::find_node;
 use skiff_engine::schedule::{self, Cluster, Unfit, Verdict};
 use skiff_engine::{Draft, Fork, Write};
@@ -32,8 +33,14 @@ impl Pod<'_> {
         }
         let message = json::condition(&self.value, "PodScheduled")
             .map_or("", |found| text(found, "/message"));
+        if let Some(problem) = self.queued_gang() {
+            return vec![problem.seen(message)];
+        }
         let verdicts = self.verdicts();
         let Some(closest) = verdicts.first().and_then(|one| one.unfit.first()) else {
+            if let Some(problem) = self.behind_gang().filter(|_| !message.is_empty()) {
+                return vec![problem.seen(message)];
+            }
             let is_early =
                 (message.is_empty() || !verdicts.is_empty()) && rules.age(self.object) < PATIENCE;
             let problem = self
@@ -61,6 +68,44 @@ impl Pod<'_> {
                 .seen_all(verdicts.iter().take(shown).map(verdict_line))
                 .seen(totals),
         ]
+    }
+
+    /// A member of a gang that will fit once the running batch pods have ended.
+    fn queued_gang(&self) -> Option<Problem> {
+        let name = text(&self.value, "/spec/schedulingGroup/podGroupName");
+        let group = self.rules.state.get(&self.key_of(Kind::PodGroup, name))?;
+        let place = queue::place(&group.to_value())?;
+        let summary = format!(
+            "Its gang {name} waits for room on the nodes, at place {place} among the waiting gangs. Freed room is reserved for the first."
+        );
+        let problem = Problem::new(Cause::JobQueued, self.source.key(), "", summary);
+        Some(
+            problem
+                .info()
+                .fix("Wait for the running Jobs, or add a node."),
+        )
+    }
+
+    /// A batch pod that would fit, if no room were reserved for a gang.
+    fn behind_gang(&self) -> Option<Problem> {
+        let rules = self.rules;
+        let spec = &self.value["spec"];
+        if spec["restartPolicy"] == "Always" || !spec["schedulingGroup"].is_null() {
+            return None;
+        }
+        let mut groups = rules.state.list(Kind::PodGroup, None);
+        let first = groups.find(|group| queue::place(&group.to_value()) == Some(1))?;
+        let gang = match rules.viewer.may_get(first.key()) {
+            true => format!("the gang {}/{}", first.key().namespace, first.key().name),
+            false => "a gang".to_owned(),
+        };
+        let summary = format!("The free room is reserved for {gang}, which has waited longer.");
+        let problem = Problem::new(Cause::JobQueued, self.source.key(), "", summary);
+        Some(
+            problem
+                .info()
+                .fix("Wait until the gang has run, or add a node."),
+        )
     }
 
     /// The scheduler's verdicts, the closest node first.

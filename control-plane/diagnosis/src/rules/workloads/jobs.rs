@@ -6,7 +6,7 @@ use skiff_api::json::{int, items, text};
 use skiff_api::{Kind, Object, Phase};
 use skiff_engine::object::cron::{Schedule, zone};
 use skiff_engine::object::owners;
-use skiff_engine::object::references::mentions;
+use skiff_engine::policy::queue::{self, Wait};
 
 use crate::problem::{Problem, symptom};
 use crate::rules::pods::{PATIENCE, workload_of};
@@ -19,8 +19,9 @@ impl Classifier<'_> {
             self.checked("It has completed.");
             return Vec::new();
         }
-        if let Some(queued) = holds(value, "Queued", "True") {
-            return vec![self.queued(job).seen(text(queued, "/message"))];
+        if let Some(problem) = Wait::of(value).and_then(|wait| self.waiting_job(job, wait)) {
+            let queued = holds(value, "Queued", "True");
+            return vec![problem.seen(queued.map_or("", |one| text(one, "/message")))];
         }
         let failure = holds(value, "Failed", "True");
         // A Job is expected to retry, so its failed pods count only once none is left that works.
@@ -45,13 +46,36 @@ impl Classifier<'_> {
         found
     }
 
+    /// `None` if the Job has pods, which know more.
+    fn waiting_job(&self, job: &Object, wait: Wait) -> Option<Problem> {
+        let (cause, summary, advice) = match wait {
+            Wait::Nodes => return None,
+            Wait::Quota => return Some(self.queued(job)),
+            Wait::GangIncomplete => (
+                Cause::Unscheduled,
+                "The Job's gang cannot start, because its PodGroup or some of its members are missing.",
+                "Create them, raise the Job's parallelism, or lower the PodGroup's minCount.",
+            ),
+            Wait::GangExceedsQuota => (
+                Cause::QuotaExceeded,
+                "The Job's gang exceeds the namespace's quota, even if no other Job runs.",
+                "Raise the quota, or lower the PodGroup's minCount or the pods' requests.",
+            ),
+            Wait::GangExceedsNodes => (
+                Cause::Unscheduled,
+                "The Job's gang does not fit on the nodes, even if no other Job runs.",
+                "Add a node, or lower the PodGroup's minCount or the pods' requests.",
+            ),
+        };
+        let is_early = wait == Wait::GangIncomplete && self.age(job) < PATIENCE;
+        let problem = Problem::new(cause, job.key(), "", summary).info_if(is_early);
+        Some(problem.fix(advice))
+    }
+
     fn queued(&self, job: &Object) -> Problem {
         let namespace = &job.key().namespace;
-        let quota = self
-            .list(Kind::ResourceQuota, namespace)
-            .into_iter()
-            .find(|one| mentions(one, "skiff.io/queue"));
-        let usage = quota.map(|one| {
+        let quotas = self.list(Kind::ResourceQuota, namespace);
+        let usage = quotas.into_iter().map(|one| {
             let status = &one.to_value()["status"];
             format!(
                 "ResourceQuota {} allows {}, and {} is in use.",
@@ -70,8 +94,11 @@ impl Classifier<'_> {
                 listed(running.map(|one| &one.key().name))
             )
         });
+        let place = queue::place(&job.to_value()).map_or_else(String::new, |place| {
+            format!(" It is at place {place} in its namespace's queue.")
+        });
         let summary = format!(
-            "The Job has waited {} in its namespace's queue, for room in the quota.",
+            "The Job has waited {} for room in the quota.{place}",
             human(self.age(job))
         );
         let problem = Problem::new(Cause::JobQueued, job.key(), "", summary)
