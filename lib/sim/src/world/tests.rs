@@ -1,5 +1,7 @@
 //! Compares plans with what then happens in the simulated cluster, whose agents and network take random times.
 
+mod gangs;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
