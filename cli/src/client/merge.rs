@@ -49,6 +49,21 @@ pub(crate) fn with_last_applied(manifest: &Value, last: &str) -> Value {
     manifest
 }
 
+/// The object that the first apply creates. As in kubectl, it lacks the null fields, which a later apply would remove.
+pub(crate) fn to_create(manifest: &Value) -> Value {
+    fn remove_nulls(value: &mut Value) {
+        if let Value::Object(fields) = value {
+            fields.retain(|_, field| !field.is_null());
+            fields.values_mut().for_each(remove_nulls);
+        } else if let Value::Array(items) = value {
+            items.iter_mut().for_each(remove_nulls);
+        }
+    }
+    let mut object = with_last_applied(manifest, "");
+    remove_nulls(&mut object);
+    object
+}
+
 /// The merge patch (RFC 7386) from one value to another; `None` if they are equal.
 pub(crate) fn diff(from: &Value, to: &Value) -> Option<Value> {
     if from == to {

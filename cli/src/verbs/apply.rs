@@ -109,7 +109,7 @@ async fn attempt_apply(
     let Some(current) = client.get_opt::<Value>(key).await? else {
         if dry_run != DryRun::Client {
             let namespace = Some(&*key.namespace);
-            let desired = merge::with_last_applied(&manifest.value, "");
+            let desired = merge::to_create(&manifest.value);
             let _: Value = client
                 .create(key.kind, namespace, &desired, &options)
                 .await?;

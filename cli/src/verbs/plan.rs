@@ -157,7 +157,7 @@ async fn apply_request(
         return Ok(Some(plan::Request::new(
             "POST",
             path,
-            &merge::with_last_applied(&manifest.value, ""),
+            &merge::to_create(&manifest.value),
         )));
     };
     let patch = patch_for(manifest, &current);

@@ -1,8 +1,7 @@
 //! Parses YAML or JSON manifests into documents, each with its source location. Takes text and never reads files.
 //!
-//! Rejects error-prone YAML: duplicate keys, tags, and numbers that JSON cannot represent. Alias bombs and excessive
-//! nesting produce an error. Scalars follow YAML 1.2, except in fields that cannot hold a string, where YAML 1.1 forms
-//! are accepted too.
+//! Reads YAML as kubectl does, with two differences: a duplicate key is an error, and a field that must be a string may
+//! hold an unquoted `yes` or `0400`. Alias bombs and excessive nesting produce an error.
 
 mod aliases;
 mod anchors;
@@ -11,9 +10,12 @@ mod duplicate;
 mod emit;
 mod encoding;
 mod nesting;
+mod pieces;
 mod read;
 mod scalars;
-mod strict;
+mod slips;
+mod value;
+mod yaml;
 
 use std::fmt;
 use std::sync::Arc;
@@ -27,6 +29,7 @@ pub use emit::{to_yaml, to_yaml_with};
 pub use encoding::to_text;
 pub use nesting::{Costly, check_cost};
 pub use read::{parse, parse_value};
+pub use slips::warnings;
 
 use crate::kind::Kind;
 

@@ -72,8 +72,7 @@ pub(super) fn parse(role: Role, file: &str, text: &str) -> Result<Settings, Conf
         line: index + 1,
         message,
     };
-    let value = manifest::parse_value(file, text);
-    let value = value.map_err(|error| pasted(text).map_or_else(|| error.into(), wrong))?;
+    let value = manifest::parse_value(file, text)?;
     if !value.is_null() && !value.is_object() {
         let message = "expected lines of the form KEY: VALUE, such as data-dir: /var/lib/skiff";
         return Err(wrong((line_of(text, ""), message.to_owned())));
@@ -92,21 +91,6 @@ pub(super) fn parse(role: Role, file: &str, text: &str) -> Result<Settings, Conf
         settings.0.insert(key.clone(), values);
     }
     Ok(settings)
-}
-
-/// The index of the first line with a remnant of copying from a web page, and the remedy.
-fn pasted(text: &str) -> Option<(usize, String)> {
-    text.lines().enumerate().find_map(|(index, line)| {
-        let code = line.split('#').next().unwrap_or_default();
-        let remedy = if code.starts_with("```") {
-            "remove the Markdown fence"
-        } else if code.contains('\u{a0}') {
-            "replace the no-break space with a space"
-        } else {
-            return None;
-        };
-        Some((index, remedy.to_owned()))
-    })
 }
 
 /// The message for an unknown key, with the intended key if only its spelling differs.

@@ -90,3 +90,10 @@ proptest! {
         prop_assert_eq!(apply(&from, &patch), to);
     }
 }
+
+#[test]
+fn the_first_apply_omits_fields_without_a_value() {
+    let manifest = json!({"data": {"a": null, "b": ""}, "list": [null, {"c": null}]});
+    let expected = json!({"data": {"b": ""}, "list": [null, {}]});
+    assert_eq!(to_create(&manifest), expected);
+}

@@ -10,8 +10,8 @@ use serde::de::{
 };
 use serde_json::{Map, Value, json};
 
-/// Maximum size of a file's values with all aliases expanded, in bytes.
-const EXPANDED_MAX: usize = 32 << 20;
+/// The most that aliases may add to a file's values, in bytes.
+const GROWTH_MAX: usize = 32 << 20;
 
 /// The bytes that are counted for each value besides its text.
 const VALUE_BYTES: usize = 32;
@@ -39,7 +39,9 @@ pub(super) fn parse(text: &str) -> Result<Vec<Document>, String> {
     }
     skiff_api::manifest::check_cost(text.as_bytes()).map_err(|why| why.to_string())?;
     let unique = skiff_api::manifest::with_unique_anchors(text);
-    let (text, bytes_left) = (unique.as_deref().unwrap_or(text), &Cell::new(EXPANDED_MAX));
+    let text = unique.as_deref().unwrap_or(text);
+    // Without aliases, a value takes at least two bytes of the file.
+    let bytes_left = &Cell::new(GROWTH_MAX + text.len() / 2 * (VALUE_BYTES + 2));
     let mut documents = Vec::new();
     for document in serde_yaml::Deserializer::from_str(text) {
         let value = Reader { text, bytes_left }.deserialize(document);
@@ -239,6 +241,12 @@ fn date(text: &str) -> Option<Value> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_file_without_aliases_has_no_excessive_aliasing() {
+        let list = format!("a: [{}]", "a,".repeat(GROWTH_MAX / VALUE_BYTES));
+        assert_eq!(parse(&list).unwrap().len(), 1);
+    }
 
     #[test]
     fn hostile_files_end_at_a_limit() {

@@ -3,7 +3,10 @@
 
 use std::fmt;
 
-use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
+use serde::de::{
+    DeserializeSeed, Deserializer, EnumAccess, Error, MapAccess, SeqAccess, VariantAccess as _,
+    Visitor,
+};
 
 /// The number of bytes that alias expansion may add to a document; the same as the request body limit.
 const GROWTH_MAX: usize = 3 << 20;
@@ -43,7 +46,7 @@ impl<'de> Visitor<'de> for &mut Budget {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a plain value without a tag")
+        f.write_str("a YAML value")
     }
 
     fn visit_unit<E: Error>(self) -> Result<(), E> {
@@ -66,12 +69,25 @@ impl<'de> Visitor<'de> for &mut Budget {
         self.spend(0)
     }
 
+    fn visit_i128<E: Error>(self, _: i128) -> Result<(), E> {
+        self.spend(0)
+    }
+
+    fn visit_u128<E: Error>(self, _: u128) -> Result<(), E> {
+        self.spend(0)
+    }
+
     fn visit_f64<E: Error>(self, _: f64) -> Result<(), E> {
         self.spend(0)
     }
 
     fn visit_str<E: Error>(self, text: &str) -> Result<(), E> {
         self.spend(text.len())
+    }
+
+    fn visit_enum<A: EnumAccess<'de>>(self, tagged: A) -> Result<(), A::Error> {
+        let (_, content) = tagged.variant::<String>()?;
+        self.spend(content.newtype_variant::<String>()?.len())
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<(), A::Error> {

@@ -14,8 +14,8 @@ pub fn with_unique_anchors(text: &str) -> Option<String> {
     }
     let mut redefinitions: BTreeMap<&[u8], usize> = BTreeMap::new();
     let (mut unique, mut copied) = (String::new(), 0);
-    for (start, token) in super::nesting::tokens(text.as_bytes()) {
-        let count = match token {
+    for token in super::nesting::tokens(text.as_bytes()) {
+        let count = match token.text {
             [b'&', name @ ..] => *redefinitions
                 .entry(name)
                 .and_modify(|count| *count += 1)
@@ -24,7 +24,7 @@ pub fn with_unique_anchors(text: &str) -> Option<String> {
             _ => 0,
         };
         if count > 0 {
-            let end = start + token.len();
+            let end = token.start + token.text.len();
             unique.extend([text.get(copied..end)?, MARK, &count.to_string()]);
             copied = end;
         }

@@ -46,14 +46,35 @@ pub fn check_cost(text: &[u8]) -> Result<(), Costly> {
     Ok(())
 }
 
-/// The tokens of a YAML text, each with its offset. Quoted and block scalars include their indicators.
-pub(super) fn tokens(text: &[u8]) -> impl Iterator<Item = (usize, &[u8])> {
+/// A token. Quoted and block scalars include their indicators.
+pub(super) struct Token<'a> {
+    pub(super) text: &'a [u8],
+    /// The offset in bytes.
+    pub(super) start: usize,
+    /// Starts at 1.
+    pub(super) line: usize,
+    /// Starts at 0.
+    pub(super) column: usize,
+}
+
+/// The tokens of a YAML text.
+pub(super) fn tokens(text: &[u8]) -> impl Iterator<Item = Token<'_>> {
     let mut scanner = Scanner::new(text);
     std::iter::from_fn(move || {
         scanner.skip_space();
-        let start = scanner.at;
+        let Scanner {
+            at: start,
+            line,
+            column,
+            ..
+        } = scanner;
         scanner.token().then_some(())?;
-        Some((start, text.get(start..scanner.at)?.trim_ascii_end()))
+        Some(Token {
+            text: text.get(start..scanner.at)?.trim_ascii_end(),
+            start,
+            line,
+            column,
+        })
     })
 }
 

@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
-use super::strict::Strict;
-use super::{Costly, Document, ManifestError, Place, check_cost, scalars};
+use super::scalars::{self, Version};
+use super::slips::{self, Slip};
+use super::value::Strict;
+use super::{Costly, Document, ManifestError, Place, check_cost, yaml};
 use crate::json;
-use crate::schema::Type;
 
 /// Parses the objects of a manifest, in order. A `List` is flattened. `file` names the source in errors.
 /// If it ends in `.json`, the text is parsed as JSON.
@@ -24,21 +25,21 @@ pub fn parse(file: &str, text: &str) -> Result<Vec<Document>, ManifestError> {
     let file: Arc<str> = file.into();
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     let mut documents = Vec::new();
-    for (line, mut value) in values(&file, text)? {
+    for (line, mut value) in values(&file, text, Version::Yaml11)? {
         scalars::whole_floats_to_integers(&mut value);
         flatten(&Place::new(&file, line, None), value, &mut documents)?;
     }
     Ok(documents)
 }
 
-/// Parses a text that holds a single value of any type. An empty text gives null.
+/// Parses a text that holds a single value of any type. An empty text gives null. Scalars follow YAML 1.2.
 ///
 /// # Errors
 /// [`ManifestError::Syntax`] if the text is not valid YAML or JSON, or has a second document.
 pub fn parse_value(file: &str, text: &str) -> Result<Value, ManifestError> {
     let file: Arc<str> = file.into();
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-    let mut values = values(&file, text)?.into_iter();
+    let mut values = values(&file, text, Version::Yaml12)?.into_iter();
     let first = values.next().map(|(_, value)| value);
     match values.next() {
         None => Ok(first.unwrap_or_default()),
@@ -50,7 +51,33 @@ pub fn parse_value(file: &str, text: &str) -> Result<Value, ManifestError> {
 }
 
 /// Parses the values in a text, each with its starting line.
-fn values(file: &Arc<str>, text: &str) -> Result<Vec<(usize, Value)>, ManifestError> {
+fn values(
+    file: &Arc<str>,
+    text: &str,
+    version: Version,
+) -> Result<Vec<(usize, Value)>, ManifestError> {
+    // Documents are split by lines, and a lone carriage return ends one too.
+    let has_only_returns = text.contains('\r') && !text.contains('\n');
+    let converted = has_only_returns.then(|| text.replace('\r', "\n"));
+    let text = converted.as_deref().unwrap_or(text);
+    let slip_error = |(line, remedy): Slip| ManifestError::Syntax {
+        place: Place::new(file, line, None),
+        message: remedy.to_owned(),
+    };
+    if let Some(slip) = slips::misleading_space(text) {
+        return Err(slip_error(slip));
+    }
+    parse_values(file, text, version).map_err(|error| {
+        let (ManifestError::Syntax { place, .. } | ManifestError::NoObject { place, .. }) = &error;
+        slips::cause_of_error(text, place.line).map_or(error, slip_error)
+    })
+}
+
+fn parse_values(
+    file: &Arc<str>,
+    text: &str,
+    version: Version,
+) -> Result<Vec<(usize, Value)>, ManifestError> {
     if file.ends_with(".json") {
         return json_values(file, text);
     }
@@ -62,8 +89,11 @@ fn values(file: &Arc<str>, text: &str) -> Result<Vec<(usize, Value)>, ManifestEr
     }
     let mut values = Vec::new();
     for part in split_documents(text) {
-        let mut value = yaml_value(file, &part)?;
-        scalars::coerce(Type::any(), &mut value);
+        let mut value = yaml_value(file, &part, version)?;
+        if version == Version::Yaml11 && scalars::keep_strings(&mut value, None) {
+            let written = yaml_value(file, &part, Version::Yaml12).ok();
+            scalars::keep_strings(&mut value, written.as_ref());
+        }
         if !value.is_null() {
             values.push((part.first_line(), value));
         }
@@ -91,30 +121,25 @@ fn json_values(file: &Arc<str>, text: &str) -> Result<Vec<(usize, Value)>, Manif
     }
 }
 
-fn yaml_value(file: &Arc<str>, part: &Part) -> Result<Value, ManifestError> {
+fn yaml_value(file: &Arc<str>, part: &Part, version: Version) -> Result<Value, ManifestError> {
     check_cost(part.text.as_bytes()).map_err(|costly| {
         let (Costly::Nested { line } | Costly::Directives { line }) = costly;
         let place = Place::new(file, part.skipped + line, None);
         let message = costly.to_string().replace(&format!("line {line}: "), "");
         ManifestError::Syntax { place, message }
     })?;
-    let unique = super::with_unique_anchors(&part.text);
-    let text = unique.as_deref().unwrap_or(&part.text);
-    super::check_aliases(text.as_bytes())
-        .and_then(|()| serde_yaml::from_str::<Strict>(text))
-        .map(|Strict(value)| value)
-        .map_err(|error| {
-            let mut message = error.to_string();
-            let mut place = Place::new(file, part.first_line(), None);
-            if let Some(location) = error.location() {
-                let suffix = format!(" at line {} column {}", location.line(), location.column());
-                message = message.replace(&suffix, "");
-                place.line = part.skipped + location.line();
-                place.column = Some(location.column());
-            }
-            message = shift_lines(&message, part.skipped);
-            ManifestError::Syntax { place, message }
-        })
+    yaml::parse(part.text.as_bytes(), version, None).map_err(|error| {
+        let mut message = error.to_string();
+        let mut place = Place::new(file, part.first_line(), None);
+        if let Some(location) = error.location() {
+            let suffix = format!(" at line {} column {}", location.line(), location.column());
+            message = message.replace(&suffix, "");
+            place.line = part.skipped + location.line();
+            place.column = Some(location.column());
+        }
+        message = shift_lines(&message, part.skipped);
+        ManifestError::Syntax { place, message }
+    })
 }
 
 /// Adds `skipped` to the line numbers in a parser message, which makes them relative to the whole file.
@@ -189,6 +214,16 @@ fn flatten(place: &Place, mut value: Value, out: &mut Vec<Document>) -> Result<(
     }
     let api_version = json::text(&value, "/apiVersion").to_owned();
     let kind = json::text(&value, "/kind").to_owned();
+    let has_key_like = |name: &str| {
+        let mut keys = value.as_object().into_iter().flat_map(|map| map.keys());
+        keys.any(|key| key != name && key.eq_ignore_ascii_case(name))
+    };
+    if api_version.is_empty() && has_key_like("apiVersion") {
+        return Err(no_object("the key apiVersion is written in the wrong case"));
+    }
+    if kind.is_empty() && has_key_like("kind") {
+        return Err(no_object("the key kind is written in the wrong case"));
+    }
     if api_version.is_empty() {
         return Err(no_object("apiVersion is missing"));
     }

@@ -1,49 +1,135 @@
-//! Accepts YAML 1.1 scalars as kubectl does: `0400` is a number and `yes` is true. In a manifest file this applies
-//! only to fields that cannot hold a string, so an environment variable set to `yes` or `0400` keeps that text.
+//! Makes the YAML 1.2 parser read scalars and tags as kubectl does, which follows YAML 1.1: `0400` is a number and `yes`
+//! is true. In a manifest file, a field that must hold a string keeps such a text, where kubectl would fail.
 
 use serde_json::Value;
 
+use crate::json;
 use crate::kind::Kind;
-use crate::schema::{Node, Type};
+use crate::schema::{Node, Type, kubernetes};
 
-/// Converts strings to booleans or integers where the schema requires them. If the schema allows any type, as for whole
-/// documents and `List` items, the value's `apiVersion` and `kind` select the schema.
-pub(super) fn coerce(of: Type<'_>, value: &mut Value) {
-    let own = matches!(of.node(), Node::Any).then(|| own_type(value));
-    let of = own.flatten().unwrap_or(of);
-    match value {
-        Value::String(text) => {
-            if let Some(read) = read(of.node(), text) {
-                *value = read;
-            }
-        }
-        Value::Array(items) => items.iter_mut().for_each(|item| coerce(of.item(), item)),
-        Value::Object(fields) => {
-            for (name, value) in fields {
-                coerce(of.below(name).1, value);
-            }
-        }
-        Value::Null | Value::Bool(_) | Value::Number(_) => {}
-    }
+/// The rules for unquoted scalars.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Version {
+    Yaml11,
+    Yaml12,
 }
 
-/// Rewrites the unquoted booleans and integers of a YAML 1.1 text so that a YAML 1.2 parser reads the same values.
-pub(super) fn to_yaml_1_2(text: &[u8]) -> Vec<u8> {
-    let rewrite = |token: &[u8]| match token.first()? {
-        b'0'..=b'9' | b'+' | b'-' => Some(parse_integer(str::from_utf8(token).ok()?)?.to_string()),
-        _ => Some(parse_bool(str::from_utf8(token).ok()?)?.to_string()),
-    };
-    let (mut out, mut copied, mut is_tagged) = (Vec::with_capacity(text.len()), 0, false);
-    for (start, token) in super::nesting::tokens(text) {
-        if let Some(new) = rewrite(token).filter(|_| !is_tagged) {
-            out.extend(text.get(copied..start).unwrap_or_default());
+/// The tags that select a type other than a string.
+const TYPED_TAGS: [&[u8]; 4] = [b"bool", b"int", b"float", b"null"];
+
+/// Rewrites a text so that the parser reads its scalars by the rules of `version`. As in kubectl, an unknown tag makes a
+/// scalar a string, and means nothing on a list or a map. `!!binary` becomes a tag that the parser passes on.
+pub(super) fn rewrite(text: &[u8], version: Version) -> Vec<u8> {
+    let mut out = Vec::with_capacity(text.len());
+    let mut copied = 0;
+    let mut is_string = false;
+    for token in super::nesting::tokens(text) {
+        let tag = token.text.strip_prefix(b"!").map(|tag| {
+            let verbatim = || tag.strip_prefix(b"<tag:yaml.org,2002:")?.strip_suffix(b">");
+            tag.strip_prefix(b"!").or_else(verbatim).unwrap_or_default()
+        });
+        let new = match tag {
+            Some(b"binary") => Some("!binary".to_owned()),
+            Some(tag) => (!TYPED_TAGS.contains(&tag)).then(|| "!!str".to_owned()),
+            None if is_string || version == Version::Yaml12 => None,
+            None => str::from_utf8(token.text).ok().and_then(in_yaml_1_2),
+        };
+        is_string = (tag.is_some() && new.is_some()) || (is_string && token.text.starts_with(b"&"));
+        if let Some(new) = new {
+            out.extend(text.get(copied..token.start).unwrap_or_default());
             out.extend(new.bytes());
-            copied = start + token.len();
+            copied = token.start + token.text.len();
         }
-        is_tagged = token.starts_with(b"!") || (is_tagged && token.starts_with(b"&"));
     }
     out.extend(text.get(copied..).unwrap_or_default());
     out
+}
+
+/// The YAML 1.2 spelling of a boolean or a number that only YAML 1.1 has.
+fn in_yaml_1_2(text: &str) -> Option<String> {
+    if !text.starts_with(|first: char| first.is_ascii_digit() || "+-.".contains(first)) {
+        return parse_bool(text).map(|value| value.to_string());
+    }
+    if !text.contains('_') && !text.trim_start_matches(['+', '-']).starts_with('0') {
+        return None;
+    }
+    let plain = text.replace('_', "");
+    let digits = plain.strip_prefix(['+', '-']).unwrap_or(&plain);
+    let (radix, rest) = match digits.split_at_checked(2) {
+        Some(("0x" | "0X", rest)) => (16, rest),
+        Some(("0o" | "0O", rest)) => (8, rest),
+        Some(("0b" | "0B", rest)) => (2, rest),
+        _ if digits.starts_with('0') => (8, digits),
+        _ => (10, digits),
+    };
+    if let Ok(number) = u64::from_str_radix(rest, radix)
+        && !rest.starts_with('+')
+    {
+        let sign = if plain.starts_with('-') { "-" } else { "" };
+        return Some(format!("{sign}{number}"));
+    }
+    // This includes `08`, which cannot be octal.
+    let float = plain.parse().ok().filter(|float: &f64| float.is_finite())?;
+    Some(float.to_string())
+}
+
+/// Parses the YAML 1.1 booleans that YAML 1.2 dropped.
+pub(super) fn parse_bool(text: &str) -> Option<bool> {
+    match text {
+        "y" | "Y" | "yes" | "Yes" | "YES" | "on" | "On" | "ON" => Some(true),
+        "n" | "N" | "no" | "No" | "NO" | "off" | "Off" | "OFF" => Some(false),
+        _ => None,
+    }
+}
+
+/// Where a string belongs but a document has a boolean or a number, takes the string from `written`, which is the same
+/// document by the rules of YAML 1.2. Returns whether there is any such field. Of a custom resource, only the metadata has
+/// known types.
+pub(super) fn keep_strings(document: &mut Value, written: Option<&Value>) -> bool {
+    let written_at = |name: &str| written.and_then(|written| written.get(name));
+    let kind = json::text(document, "/kind");
+    if let Some(kind) = Kind::find(json::text(document, "/apiVersion"), kind)
+        && !kind.is_custom()
+    {
+        return keep_strings_of(kind.schema(), document, written);
+    }
+    if kind.ends_with("List")
+        && let Some(Value::Array(items)) = document.get_mut("items")
+    {
+        let mut is_found = false;
+        for (index, item) in items.iter_mut().enumerate() {
+            is_found |= keep_strings(item, written_at("items").and_then(|all| all.get(index)));
+        }
+        return is_found;
+    }
+    let metadata = kubernetes("meta.v1.ObjectMeta").zip(document.get_mut("metadata"));
+    metadata.is_some_and(|(of, metadata)| keep_strings_of(of, metadata, written_at("metadata")))
+}
+
+fn keep_strings_of(of: Type<'_>, value: &mut Value, written: Option<&Value>) -> bool {
+    let mut is_found = false;
+    match value {
+        Value::Bool(_) | Value::Number(_) => {
+            is_found = matches!(of.node(), Node::Text | Node::Bytes);
+            if let Some(text) = written.filter(|written| is_found && written.is_string()) {
+                *value = text.clone();
+            }
+        }
+        Value::Array(items) => {
+            for (index, item) in items.iter_mut().enumerate() {
+                let written = written.and_then(|all| all.get(index));
+                is_found |= keep_strings_of(of.item(), item, written);
+            }
+        }
+        Value::Object(fields) => {
+            for (name, field) in fields {
+                let written = written.and_then(|all| all.get(name));
+                is_found |= keep_strings_of(of.below(name).1, field, written);
+            }
+        }
+        Value::Null | Value::String(_) => {}
+    }
+    is_found
 }
 
 /// Converts numbers such as `2.0` and `1e3` to integers, as Go does when it re-encodes a document as JSON.
@@ -63,64 +149,11 @@ pub(super) fn whole_floats_to_integers(value: &mut Value) {
     }
 }
 
-fn own_type(value: &Value) -> Option<Type<'static>> {
-    let text = |name: &str| value.get(name)?.as_str();
-    Some(Kind::find(text("apiVersion")?, text("kind")?)?.schema())
-}
-
-fn read(node: &Node, text: &str) -> Option<Value> {
-    match node {
-        Node::Boolean => parse_bool(text).map(Value::from),
-        Node::Int32 | Node::Int64 => parse_integer(text).map(Value::from),
-        Node::Text
-        | Node::Bytes
-        | Node::Double
-        | Node::Quantity
-        | Node::IntOrString
-        | Node::Time
-        | Node::MicroTime
-        | Node::Any
-        | Node::List(..)
-        | Node::Map { .. }
-        | Node::Object(_) => None,
-    }
-}
-
-/// Parses the YAML 1.1 booleans that YAML 1.2 dropped.
-fn parse_bool(text: &str) -> Option<bool> {
-    match text {
-        "y" | "Y" | "yes" | "Yes" | "YES" | "on" | "On" | "ON" => Some(true),
-        "n" | "N" | "no" | "No" | "NO" | "off" | "Off" | "OFF" => Some(false),
-        _ => None,
-    }
-}
-
-/// Parses YAML 1.1 integers: those with underscores or a leading zero. Returns `None` for ordinary integers, which
-/// reach this function only if the user quoted them.
-fn parse_integer(text: &str) -> Option<i64> {
-    let plain = text.replace('_', "");
-    let sign = if plain.starts_with('-') { "-" } else { "" };
-    let digits = plain.trim_start_matches(['-', '+']);
-    if plain == text && !digits.starts_with('0') {
-        return None;
-    }
-    let (radix, rest) = match digits.get(..2)? {
-        "0x" | "0X" => (16, digits.get(2..)?),
-        "0o" | "0O" => (8, digits.get(2..)?),
-        "0b" | "0B" => (2, digits.get(2..)?),
-        start if start.starts_with('0') => (8, digits),
-        _ => (10, digits),
-    };
-    let number = i64::from_str_radix(&format!("{sign}{rest}"), radix);
-    // With an 8 or a 9 the number cannot be octal, so read it as decimal.
-    number.or_else(|_| format!("{sign}{digits}").parse()).ok()
-}
-
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
 
-    use crate::manifest::parse;
+    use crate::manifest::{RequestBody, parse};
 
     #[test]
     fn whole_floats_are_integers() {
@@ -129,44 +162,60 @@ mod tests {
         assert_eq!(documents[0].value["spec"], json!([2, 1000, 2.5, "2.0"]));
     }
 
+    /// Each row has YAML, and the JSON that kubectl 1.37 makes of it.
+    const AS_KUBECTL: &str = r#"
+[yes, No, oFF, y, ~, 'no', no way]            => [true, false, "oFF", true, null, "no", "no way"]
+[0400, '0400', 08, 0O17, 0x_1f, -0x1f, -0b11] => [256, "0400", 8, 15, 31, -31, -3]
+[1_000.5, 1__0, _1, 1_, 00, 01.5, 1_e3, 09_9] => [1000.5, 10, "_1", 1, 0, 1.5, 1000, 99]
+[--01, 0x, 0x-1, 1:30, 123e4567, 2001-12-14]  => ["--01", "0x", "0x-1", "1:30", "123e4567", "2001-12-14"]
+[99999999999999999999, -0, 0.5, 0.1.2]        => [1e20, 0, 0.5, "0.1.2"]
+{on: 1, n: 2, 0400: 3, 1.10: 4}               => {"true": 1, "false": 2, "256": 3, "1.1": 4}
+{a: 1, <<: {a: 2, b: 1}, <<: {b: 2, c: 1}, c: 2} => {"a": 2, "b": 2, "c": 2}
+{<<: [{a: 1}, {a: 2}], b: 1}                  => {"a": 1, "b": 1}
+[!vault 12, !x {a: yes}, ! 12, !x &a yes, *a] => ["12", {"a": true}, "12", "yes", "yes"]
+[!!bool yes, !!int 0400, !!str no, !!foo 12]  => [true, 256, "no", "12"]
+[&a !!binary aGk=, *a, !!set {a}]             => ["hi", "hi", {"a": null}]
+"#;
+
     #[test]
-    fn yaml_1_1_scalars_apply_only_to_non_string_fields() {
+    fn custom_resources_and_request_bodies_are_read_as_kubectl_reads_them() {
+        for row in AS_KUBECTL.trim().lines() {
+            let (yaml, expected) = row.split_once("=>").unwrap();
+            let expected: Value = serde_json::from_str(expected).unwrap();
+            let text = format!("apiVersion: example.com/v1\nkind: A\nspec: {yaml}");
+            let documents = parse("a.yaml", &text).unwrap();
+            assert_eq!(documents[0].value["spec"], expected, "{yaml}");
+            let body = RequestBody::from_yaml(text.as_bytes()).unwrap();
+            assert_eq!(body, documents[0].value.clone().into(), "{yaml}");
+        }
+    }
+
+    #[test]
+    fn a_field_that_must_be_a_string_keeps_its_text() {
         let cases = [
-            ("readOnly: yes", json!({"readOnly": true})),
-            ("readOnly: Off", json!({"readOnly": false})),
-            ("readOnly: maybe", json!({"readOnly": "maybe"})),
+            ("optional: yes", json!({"optional": true})),
             ("defaultMode: 0400", json!({"defaultMode": 256})),
-            ("defaultMode: 0o400", json!({"defaultMode": 256})),
-            ("defaultMode: 0x1F", json!({"defaultMode": 31})),
-            ("defaultMode: 0X1f", json!({"defaultMode": 31})),
-            ("defaultMode: 1_000", json!({"defaultMode": 1000})),
-            ("defaultMode: -0_10", json!({"defaultMode": -8})),
-            ("defaultMode: 08", json!({"defaultMode": 8})),
-            ("defaultMode: 0888x", json!({"defaultMode": "0888x"})),
-            ("defaultMode: \"3\"", json!({"defaultMode": "3"})),
+            ("defaultMode: '0400'", json!({"defaultMode": "0400"})),
+            ("secretName: 400", json!({"secretName": 400})),
             ("secretName: 0400", json!({"secretName": "0400"})),
-            ("secretName: yes", json!({"secretName": "yes"})),
+            (
+                "secretName: yes, optional: yes",
+                json!({"secretName": "yes", "optional": true}),
+            ),
         ];
         for (text, expected) in cases {
-            let source = if text.starts_with("readOnly") {
-                "nfs"
-            } else {
-                "secret"
-            };
             let pod = format!(
-                "{{apiVersion: v1, kind: Pod, spec: {{volumes: [{{{source}: {{{text}}}}}]}}}}"
+                "{{apiVersion: v1, kind: Pod, spec: {{volumes: [{{secret: {{{text}}}}}]}}}}"
             );
             let list = format!("apiVersion: v1\nkind: List\nitems:\n- {pod}\n");
             for manifest in [pod, list] {
                 let documents = parse("a.yaml", &manifest).unwrap();
-                let found = &documents[0].value["spec"]["volumes"][0][source];
+                let found = &documents[0].value["spec"]["volumes"][0]["secret"];
                 assert_eq!(*found, expected, "{manifest}");
             }
         }
-        let json = "{\"apiVersion\": \"v1\", \"kind\": \"Pod\", \"spec\": {\"hostPID\": \"yes\"}}";
-        assert_eq!(
-            parse("a.json", json).unwrap()[0].value["spec"]["hostPID"],
-            "yes"
-        );
+        let custom = "{apiVersion: example.com/v1, kind: A, metadata: {labels: {a: no}}}";
+        let documents = parse("a.yaml", custom).unwrap();
+        assert_eq!(documents[0].value["metadata"]["labels"]["a"], "no");
     }
 }

@@ -60,6 +60,12 @@ fn documents_are_found_with_their_positions() {
             "a.yaml:2 Pod -",
         ),
         (
+            "carriage returns alone",
+            "a.yaml",
+            "apiVersion: v1\rkind: Pod\r---\rapiVersion: v1\rkind: Node",
+            "a.yaml:1 Pod -, a.yaml:4 Node -",
+        ),
+        (
             "a mark at the beginning",
             "a.yaml",
             "\u{feff}apiVersion: v1\nkind: Pod",
@@ -147,11 +153,10 @@ fn errors_include_their_position() {
 #[test]
 fn anchors_and_merge_keys_are_followed() {
     let text = "apiVersion: v1\nkind: Pod\nbase: &base {cpu: 1, memory: 2}\n\
-        one: {<<: *base, cpu: 3}\nkeys: {1: a, true: b, yes: c}\nword: yes\n";
+        one: {<<: *base, cpu: 3}\nkeys: {1: a, true: b}\n";
     let value = &parse("a.yaml", text).unwrap()[0].value;
     assert_eq!(value["one"], json!({"cpu": 3, "memory": 2}));
-    assert_eq!(value["keys"], json!({"1": "a", "true": "b", "yes": "c"}));
-    assert_eq!(value["word"], "yes");
+    assert_eq!(value["keys"], json!({"1": "a", "true": "b"}));
 }
 
 #[test]
@@ -202,11 +207,11 @@ version: \"1.20\"
     assert_eq!(to_yaml(&value), expected);
 }
 
-fn any_value() -> impl Strategy<Value = Value> {
+pub(super) fn any_value() -> impl Strategy<Value = Value> {
     let text = prop_oneof![
         any::<String>(),
         "[-+.0-9a-fxeE_:TZ~]{0,8}",
-        "[ a-z:#\\n-]{0,12}",
+        "[ a-z:#\u{a0}\\n-]{0,12}",
         "(yes|NO|On|off|y|null|True|~|<<|=|---|\\.\\.\\.)",
     ];
     let leaf = prop_oneof![
@@ -234,8 +239,9 @@ proptest! {
     #[test]
     fn printed_yaml_round_trips(value in any_value()) {
         let text = to_yaml(&value);
-        let read = serde_yaml::from_str::<strict::Strict>(&text);
-        let strict::Strict(read) = read.map_err(|e| TestCaseError::fail(format!("{e}\n{text}")))?;
+        prop_assert_eq!(slips::misleading_space(&text), None, "{}", text);
+        let read = yaml::parse(text.as_bytes(), scalars::Version::Yaml11, None);
+        let read = read.map_err(|e| TestCaseError::fail(format!("{e}\n{text}")))?;
         prop_assert_eq!(read, value, "{}", text);
     }
 }
