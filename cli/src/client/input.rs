@@ -6,11 +6,12 @@ use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 use skiff_api::manifest::{self, Document, Place};
-use skiff_api::{Key, Kind, Resource, Scope};
+use skiff_api::{Key, Kind, Resource, Scope, Status};
 
 use crate::client::connect::Cluster;
 use crate::client::discover;
 use crate::output::error::CliError;
+use crate::output::print;
 
 /// Maximum size of a manifest file. One object can be 3 MB, and a file can hold many.
 const INPUT_MAX: u64 = 64 << 20;
@@ -98,6 +99,9 @@ fn read_text(name: &str, path: &Path, from: impl Read) -> Result<Vec<Document>, 
             path.display()
         ))
     })?;
+    for warning in manifest::warnings(name, &text) {
+        print::warning(&warning);
+    }
     Ok(manifest::parse(name, &text)?)
 }
 
@@ -124,8 +128,9 @@ fn resolve(cluster: &Cluster, document: Document) -> Result<Manifest, CliError> 
         message,
     };
     let kind = document.known_kind().ok_or_else(|| {
+        let hint = intended_kind(&document.api_version, &document.kind);
         wrong(format!(
-            "no matches for kind {:?} in version {:?}; the server does not serve it",
+            "no matches for kind {:?} in version {:?}; {hint}",
             document.kind, document.api_version
         ))
     })?;
@@ -145,6 +150,25 @@ fn resolve(cluster: &Cluster, document: Document) -> Result<Manifest, CliError> 
     })
 }
 
+/// Advice for an unknown kind: the known one that differs only in its version, its group or its spelling.
+fn intended_kind(api_version: &str, name: &str) -> String {
+    let group = api_version.split_once('/').map_or("", |(group, _)| group);
+    // An operator's kind may have the name of a built-in one.
+    let is_foreign = group.contains('.') && !group.ends_with(".k8s.io");
+    let elsewhere = || Kind::by_alias(name).filter(|_| !is_foreign);
+    let Some(kind) = Kind::by_alias(&format!("{name}.{group}")).or_else(elsewhere) else {
+        return "the server does not serve it".to_owned();
+    };
+    let info = kind.info();
+    let fields = [
+        ("apiVersion", api_version, info.api_version()),
+        ("kind", name, info.name.to_owned()),
+    ];
+    let wrong = fields.iter().filter(|(_, given, known)| given != known);
+    let lines = Vec::from_iter(wrong.map(|(key, _, known)| format!("{key}: {known}")));
+    format!("write {}", lines.join(" and "))
+}
+
 fn namespace(cluster: &Cluster, kind: Kind, document: &Document) -> Result<String, String> {
     match document.namespace() {
         _ if kind.info().scope == Scope::Cluster => Ok(String::new()),
@@ -159,11 +183,30 @@ fn namespace(cluster: &Cluster, kind: Kind, document: &Document) -> Result<Strin
 }
 
 impl Manifest {
-    /// Adds this object's source location to a request error.
+    /// Adds this object's source location to a request error, and corrections for the usual slips.
     pub(crate) fn failed(&self, source: skiff_client::ClientError) -> CliError {
-        CliError::At {
-            place: self.place.clone(),
-            source,
+        let place = self.place.clone();
+        let hints = source.status().map(|status| self.hints(status));
+        match hints.filter(|hints| !hints.is_empty()) {
+            None => CliError::At { place, source },
+            Some(hints) => CliError::Document {
+                place,
+                message: format!("{} ({})", CliError::Client(source), hints.join("; ")),
+            },
+        }
+    }
+
+    fn hints(&self, status: &Status) -> Vec<String> {
+        let mut causes = status.details.iter().flat_map(|details| &details.causes);
+        // Only the server knows the types of a custom resource.
+        if self.key.kind.is_custom() && causes.any(|one| one.reason == "FieldValueTypeInvalid") {
+            let hint =
+                "a string such as 80, yes or 0400 needs quotes; a number or a boolean has none";
+            return vec![hint.to_owned()];
+        }
+        match status.code {
+            400 | 422 => self.key.kind.schema().hints(&self.value),
+            _ => Vec::new(),
         }
     }
 
@@ -183,6 +226,29 @@ impl Manifest {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_unknown_kind_is_answered_with_the_intended_one() {
+        let rows = [
+            ("v1", "Deployment", "write apiVersion: apps/v1"),
+            ("apps/v1", "deployment", "write kind: Deployment"),
+            ("batch/v1beta1", "CronJob", "write apiVersion: batch/v1"),
+            (
+                "V1",
+                "Configmap",
+                "write apiVersion: v1 and kind: ConfigMap",
+            ),
+            (
+                "serving.knative.dev/v1",
+                "Service",
+                "the server does not serve it",
+            ),
+            ("v1", "Boat", "the server does not serve it"),
+        ];
+        for (api_version, kind, expected) in rows {
+            assert_eq!(intended_kind(api_version, kind), expected, "{kind}");
+        }
+    }
 
     #[test]
     fn a_directory_yields_its_manifests_sorted_by_name() {

@@ -3,6 +3,7 @@
 
 mod conform;
 mod defects;
+mod hints;
 pub(crate) mod keywords;
 mod openapi;
 

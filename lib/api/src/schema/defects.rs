@@ -68,7 +68,7 @@ impl Type<'_> {
         defects.iter().find(|defect| !known.contains(defect))
     }
 
-    /// Warnings about sizes in a spec that are valid but probably unintended, such as `memory: 512m`.
+    /// Warnings about amounts in a spec that are valid but probably unintended, such as `memory: 512m` or `cpu: 500`.
     #[must_use]
     pub fn size_warnings(self, object: &Value) -> Vec<String> {
         let mut found = Vec::new();
@@ -78,7 +78,7 @@ impl Type<'_> {
         of.leaves(spec, place, &mut |of, value, place| {
             if let (Node::Quantity, Value::String(text)) = (of.node, value)
                 && let ValuePath::Field(_, name) | ValuePath::Key(_, name) = place
-                && let Some(warning) = size_warning(name, text)
+                && let Some(warning) = size_warning(name, text).or_else(|| cpu_warning(place, text))
             {
                 found.push(format!("{place}: {warning}"));
             }
@@ -150,8 +150,21 @@ fn size_warning(name: &str, text: &str) -> Option<String> {
         (false, 1..100_000) if resource == "memory" => {
             Some(format!("this is only {text} bytes ({hint} Mi or M)"))
         }
+        (false, 1..100_000_000) => Some(format!(
+            "this is only {bytes} bytes; add a unit, as in {bytes}Mi or {bytes}Gi",
+            bytes = thousandths / 1000
+        )),
         (false, _) => None,
     }
+}
+
+/// A warning if a container asks for so many CPUs that it probably means millicores.
+fn cpu_warning(place: ValuePath<'_>, text: &str) -> Option<String> {
+    let ValuePath::Key(ValuePath::Field(_, "requests" | "limits"), "cpu") = place else {
+        return None;
+    };
+    let cores = quantity::millicores(text).ok()? / 1000;
+    (cores >= 100).then(|| format!("this is {cores} whole CPUs; for millicores write {cores}m"))
 }
 
 #[cfg(test)]
@@ -186,6 +199,18 @@ mod tests {
     }
 
     #[test]
+    fn hundreds_of_cpus_for_a_container_get_a_warning() {
+        let resources = json!({"limits": {"cpu": "500"}, "requests": {"cpu": "64"}});
+        let pod = json!({"spec": {"containers": [{"resources": resources}]}});
+        assert_eq!(
+            Kind::Pod.schema().size_warnings(&pod),
+            [
+                "spec.containers[0].resources.limits[cpu]: this is 500 whole CPUs; for millicores write 500m"
+            ]
+        );
+    }
+
+    #[test]
     fn a_size_in_thousandths_gets_a_warning() {
         let cases = [
             ("requests.memory", "512m", Some("write 512Mi or 512M")),
@@ -195,6 +220,8 @@ mod tests {
                 Some("must be an integer"),
             ),
             ("memory", "2", Some("only 2 bytes")),
+            ("memory", "512", Some("add a unit, as in 512Mi")),
+            ("requests.storage", "10", Some("or 10Gi")),
             ("memory", "512Mi", None),
             ("memory", "0", None),
             ("cpu", "512m", None),
