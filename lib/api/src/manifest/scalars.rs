@@ -70,7 +70,7 @@ fn in_yaml_1_2(text: &str) -> Option<String> {
     }
     // This includes `08`, which cannot be octal.
     let float = plain.parse().ok().filter(|float: &f64| float.is_finite())?;
-    Some(float.to_string())
+    Some(format!("{float:?}"))
 }
 
 /// Parses the YAML 1.1 booleans that YAML 1.2 dropped.
