@@ -107,7 +107,11 @@ fn units(cluster: &Cluster, batch: Vec<Pod>) -> Vec<Vec<Class>> {
     let mut units: Vec<Vec<Class>> = Vec::new();
     let (mut classes, mut groups) = (BTreeMap::new(), BTreeMap::new());
     for pod in batch {
-        let (unit, class) = *classes.entry(cluster.class_of(&pod)).or_insert_with(|| {
+        // Identical batch pods must not pass a gang together if only some of them are older.
+        let is_single = pod.demand.is_batch && pod.demand.group.is_none();
+        let turn = is_single.then(|| (groups.len(), cluster.gangs.is_ahead(&pod)));
+        let id = (cluster.class_of(&pod), turn);
+        let (unit, class) = *classes.entry(id).or_insert_with(|| {
             let (group, next) = (pod.demand.group.clone(), units.len());
             let unit = group.map_or(next, |group| *groups.entry(group).or_insert(next));
             units.resize_with(next.max(unit + 1), Vec::new);

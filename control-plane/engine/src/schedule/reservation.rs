@@ -55,6 +55,12 @@ impl Gangs {
         Some(up_to_own.count())
     }
 
+    /// Whether a pod ranks before the gang for which room is reserved.
+    pub(super) fn is_ahead(&self, pod: &Pod) -> bool {
+        let reservation = self.reservation.as_ref();
+        reservation.is_some_and(|first| rank(pod) < first.rank)
+    }
+
     /// The nodes that are reserved for a gang, if it is the first.
     pub(super) fn reserved_for(&self, group: &Key) -> Option<&Assignment> {
         let own = self.reservation.as_ref().filter(|one| one.group == *group);
@@ -146,11 +152,11 @@ impl Cluster {
     /// Counts the reserved room against the nodes if the unit must stay out of it, and returns whether it must.
     /// `is_urgent` lets the unit in.
     pub(super) fn apply_reservation(&mut self, unit: &[Class], is_urgent: bool) -> bool {
+        let goes_first = |pod: &Pod| self.gangs.is_ahead(pod) || pod.nominated().is_some();
+        let is_ahead = is_urgent || pods(unit).any(goes_first);
         let Some(reservation) = &mut self.gangs.reservation else {
             return false;
         };
-        let goes_first = |pod: &Pod| rank(pod) < reservation.rank || pod.nominated().is_some();
-        let is_ahead = is_urgent || pods(unit).any(goes_first);
         if is_ahead {
             let batch = pods(unit).filter(|pod| pod.demand.is_batch);
             reservation

@@ -43,6 +43,13 @@ fn reserved_room_delays_only_younger_batch_work() {
 }
 
 #[test]
+fn a_younger_pod_does_not_pass_with_an_identical_older_one() {
+    let pods = "o cpu=1 batch at=5, p cpu=1 batch at=20";
+    let mut world = world("n1, n2", &format!("x cpu=2 batch on=n1, {GANG}, {pods}"));
+    assert_eq!(world.settle(), "a→? b→? o→n2 p→? x→n1");
+}
+
+#[test]
 fn gangs_run_in_the_order_of_their_age() {
     for batch in [1, 100] {
         let others = "c cpu=3 group=h batch at=5, d cpu=3 group=h batch at=5, p cpu=2 batch at=20";
