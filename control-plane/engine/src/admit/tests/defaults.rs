@@ -33,6 +33,8 @@ fn a_pod_gets_kubernetes_defaults() {
                 "containers": [{"name": "web", "image": "web", "imagePullPolicy": "Always",
                     "terminationMessagePath": "/dev/termination-log",
                     "terminationMessagePolicy": "File",
+                    "volumeMounts": [{"name": "kube-api-access-skiff", "readOnly": true,
+                        "mountPath": "/var/run/secrets/kubernetes.io/serviceaccount"}],
                     "ports": [{"containerPort": 80, "protocol": "TCP"}],
                     "resources": {"limits": {"cpu": "1", "memory": "64Mi"},
                         "requests": {"cpu": "1", "memory": "64Mi"}},
@@ -44,7 +46,8 @@ fn a_pod_gets_kubernetes_defaults() {
                 "volumes": [{"name": "a", "emptyDir": {}},
                     {"name": "b", "configMap": {"name": "c", "defaultMode": 420}},
                     {"name": "d", "secret": {"secretName": "s", "defaultMode": 420}},
-                    {"name": "e", "hostPath": {"path": "/x", "type": ""}}]},
+                    {"name": "e", "hostPath": {"path": "/x", "type": ""}},
+                    skiff_api::identity::token_volume("kube-api-access-skiff")]},
             "status": {"phase": "Pending", "qosClass": "Guaranteed"},
         })
     );

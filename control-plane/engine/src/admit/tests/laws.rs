@@ -67,7 +67,8 @@ proptest! {
     fn defaulting_keeps_every_user_value(spec in specs()) {
         // Normalize the input first, which drops its empty fields.
         let object = received(Kind::Pod, json!({"metadata": {"name": "p"}, "spec": spec}));
-        let kept = stored(Kind::Pod, object.clone()).to_value();
+        let mut kept = stored(Kind::Pod, object.clone()).to_value();
+        crate::policy::token_volume::remove(&mut kept);
         prop_assert!(contains(&kept["spec"], &object["spec"]), "{} lacks some of {}", kept, object);
     }
 
