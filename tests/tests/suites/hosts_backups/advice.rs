@@ -201,13 +201,15 @@ mod full {
         write(cluster, "deleted");
         stop(cluster);
         let value = "x".repeat(1_000_000);
+        let mut delete = "delete pvc/data-db-0".to_owned();
         for number in 0..6 {
             let config = given::config_map(&format!("large-{number}"), "key", &value);
+            delete += &format!(" configmap/large-{number}");
             let path = "/api/v1/namespaces/default/configmaps";
             cluster.api().create(path, &config);
         }
-        cluster.skiff("delete configmap,pvc --all").ok();
-        shows(cluster, "volume ls", "deleted");
+        cluster.skiff(&delete).ok();
+        shows(cluster, "volume ls", "pv/trash-");
         follow(cluster, "undo --yes", "data-db-0", "the undo exceeds");
         cluster.skiff("scale statefulset/db --replicas 1").ok();
         expect(cluster, "deleted");
