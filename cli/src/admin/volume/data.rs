@@ -73,7 +73,12 @@ pub(super) async fn download(
     }
     let mut file = temporary(path, ".skiff-volume-")?;
     let stream = client.stream(request().query("from", from)).await?;
-    progress::download(stream, size, |piece| file.write_all(piece).map_err(failed)).await?;
+    let received =
+        progress::download(stream, size, |piece| file.write_all(piece).map_err(failed)).await;
+    if let Err(CliError::Client(_)) = &received {
+        print::note("The volume may be unreadable; `skiff status` and its node's log say why.");
+    }
+    received?;
     let trailer = trailer_of(file.path()).map_err(failed)?;
     if !trailer.is_whole() {
         return Err(failed(io::Error::other("the archive is truncated")));

@@ -104,11 +104,13 @@ impl Claim<'_> {
 
     pub(super) async fn scrub(&self, keep: Option<&str>) -> Result<(), CliError> {
         let keep = keep.map(node_name);
-        self.operate(Operation::Scrub { keep }).await?;
+        let operation = Operation::Scrub { keep: keep.clone() };
+        self.operate(operation).await?;
         let is_done = |record: &Record| record.scrub.request.is_none();
         let record = self.follow(is_done, scrub_progress).await?;
+        let verb = keep.as_ref().map_or("Repaired", |_| "Rewrote");
         for (node, bytes) in &record.scrub.repaired_bytes {
-            print::line(&format!("Repaired {} on {node}", size(*bytes)))?;
+            print::line(&format!("{verb} {} on {node}", size(*bytes)))?;
         }
         if let Some(problem) = &record.problem {
             print::warning(problem);
@@ -122,7 +124,12 @@ impl Claim<'_> {
             )));
         }
         let nodes = Vec::from_iter(record.healthy()).join(" and ");
-        print::line(&format!("{name} is intact on {nodes}"))
+        print::line(&match keep {
+            Some(node) => format!(
+                "{name} now has the data of {node}, which no checksum has confirmed; have the application check it"
+            ),
+            None => format!("{name} is intact on {nodes}"),
+        })
     }
 
     async fn operate(&self, operation: Operation) -> Result<String, CliError> {

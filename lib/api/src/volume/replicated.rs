@@ -221,13 +221,17 @@ impl Record {
     #[must_use]
     pub fn summary(&self) -> String {
         let percent = self.percent().unwrap_or(0);
-        match (self.health, &self.moving_to) {
-            (Health::InSync, _) if self.scrub.damaged_bytes > 0 => "damaged".into(),
+        let redundancy = match (self.health, &self.moving_to) {
             (Health::InSync, None) => "in sync".into(),
             (Health::InSync, Some(node)) => format!("in sync, moving to {node} {percent}%"),
             (Health::Rebuilding, _) => format!("rebuilding {percent}%"),
             (Health::Degraded, _) => "degraded".into(),
             (Health::Unavailable, _) => "unavailable".into(),
+        };
+        match (self.scrub.damaged_bytes, self.health) {
+            (0, _) => redundancy,
+            (_, Health::InSync) => "damaged".into(),
+            _ => format!("damaged, {redundancy}"),
         }
     }
 

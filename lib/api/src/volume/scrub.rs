@@ -4,6 +4,9 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+/// The most damaged blocks that are named.
+pub const LISTED_BLOCKS_MAX: usize = 8;
+
 /// Asks the primary to read all data on all in-sync copies, and to repair what it can.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
@@ -29,6 +32,8 @@ pub struct ScrubReport {
     pub is_complete: bool,
     /// The data of which no copy is proven right.
     pub damaged_bytes: u64,
+    /// The numbers of its first blocks, as the file system counts them.
+    pub damaged_blocks: Vec<u64>,
     /// The data that was repaired on each node.
     pub repaired_bytes: BTreeMap<String, u64>,
 }
@@ -48,6 +53,9 @@ pub struct ScrubStatus {
     pub ended_millis: Option<i64>,
     /// The data of which no copy is proven right.
     pub damaged_bytes: u64,
+    /// The numbers of its first blocks, as the file system counts them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub damaged_blocks: Vec<u64>,
     /// The data that was repaired on each node since the last request.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub repaired_bytes: BTreeMap<String, u64>,
@@ -56,6 +64,9 @@ pub struct ScrubStatus {
     pub counted_bytes: BTreeMap<String, u64>,
     /// The id of the last request.
     pub last_id: u64,
+    /// A copy is given up when that scrub has ended.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub precedes_removal: bool,
 }
 
 impl ScrubStatus {
@@ -65,9 +76,11 @@ impl ScrubStatus {
             percent: 0,
             ended_millis: None,
             damaged_bytes: 0,
+            damaged_blocks: Vec::new(),
             repaired_bytes: BTreeMap::new(),
             counted_bytes: BTreeMap::new(),
             last_id: 0,
+            precedes_removal: false,
         }
     }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use bytes::Bytes;
-use skiff_api::volume::scrub::{ScrubReport, ScrubRequest};
+use skiff_api::volume::scrub::{LISTED_BLOCKS_MAX, ScrubReport, ScrubRequest};
 
 use super::checksum::{Checksum, Evidence, Integrity, proven};
 use super::map::HOLES_PER_TICK;
@@ -278,6 +278,10 @@ impl Scrub {
         report.checked_bytes = self.checked_bytes;
         report.is_complete = self.is_complete;
         report.damaged_bytes = (self.unresolved.len() * sizes.page_bytes()) as u64;
+        let listed = self.unresolved.iter().take(LISTED_BLOCKS_MAX);
+        report.damaged_blocks = listed
+            .map(|page| page / sizes.page_bytes() as u64)
+            .collect();
         report.repaired_bytes.clone_from(&self.repaired_bytes);
         report
     }

@@ -67,6 +67,13 @@ fn check_scrub(record: &Record, keep: Option<&str>) -> Result<(), String> {
     let Some(node) = keep else {
         return Ok(());
     };
+    let is_away = |state| !matches!(state, CopyState::InSync | CopyState::Failed);
+    if let Some((away, copy)) = record.copies.iter().find(|(_, copy)| is_away(copy.state)) {
+        return Err(format!(
+            "the copy on {away} {copy}, and may have the right data; wait until it is in sync, or run \
+             `skiff node remove {away}` if that node is gone for good"
+        ));
+    }
     match record.copies.get(node) {
         Some(copy) if copy.state != CopyState::InSync => Err(format!("the copy on {node} {copy}")),
         Some(_) if record.scrub.damaged_bytes == 0 => {

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use skiff_api::volume::replicated::CopyState;
-use skiff_api::volume::replication::Placement;
+use skiff_api::volume::replication::{MAX_COPIES, Placement};
 use skiff_api::{Effect, Kind, Object, Toleration, json};
 
 use super::Volume;
@@ -104,7 +104,12 @@ impl Volume<'_> {
         if self.seen.nodes.get(node)?.images.contains_key(self.image) {
             return None;
         }
-        if self.placement().copies.len() > self.record.wanted_copies {
+        // A copy that is away may be the only one on which a damaged page is intact.
+        let most = match self.record.scrub.damaged_bytes {
+            0 => self.record.wanted_copies + 1,
+            _ => MAX_COPIES,
+        };
+        if self.placement().copies.len() >= most {
             let value = |node: &&str| {
                 let stale_since = self.record.copies.get(*node).map(|copy| &copy.stale_since);
                 let is_in_sync = self.placement().in_sync_image(node).is_some();

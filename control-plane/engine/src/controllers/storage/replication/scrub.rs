@@ -5,15 +5,12 @@ use std::time::Duration;
 
 use skiff_api::quantity;
 use skiff_api::volume::replication::Placement;
-use skiff_api::volume::scrub::ScrubReport;
+use skiff_api::volume::scrub::{LISTED_BLOCKS_MAX, ScrubReport};
 
 use super::Volume;
 use super::status::PERCENT_STEP;
 use crate::object::event::Severity;
 use crate::policy::replicated::{scrub_interval, wanted_copies};
-
-/// How long after a scrub the other copies count as intact, so that one may be given up.
-const FRESH: Duration = Duration::from_secs(60);
 
 fn size(bytes: u64) -> String {
     quantity::format_bytes(bytes.try_into().unwrap_or(i64::MAX))
@@ -95,6 +92,8 @@ impl<'a> Volume<'a> {
         let known = self.record.scrub.damaged_bytes;
         if report.is_complete || report.damaged_bytes > known {
             self.record.scrub.damaged_bytes = report.damaged_bytes;
+            let listed = report.damaged_blocks.iter().take(LISTED_BLOCKS_MAX);
+            self.record.scrub.damaged_blocks = listed.copied().collect();
         }
         if known == 0 && report.damaged_bytes > 0 {
             let message = format!(
@@ -117,25 +116,27 @@ impl<'a> Volume<'a> {
         }
     }
 
-    /// Follows the number of copies that the claim asks for. One is given up only after a scrub, because it may be the
-    /// only one on which some page is intact.
+    /// Follows the number of copies that the claim asks for. One is given up only after a new scrub, because it may be
+    /// the only one on which some page is intact.
     pub(super) fn follow_wanted_copies(&mut self) {
         if self.claim.is_none() {
             return;
         }
         let wanted = wanted_copies(self.state, &self.claim_value);
         let gives_up_copy =
-            wanted < self.record.wanted_copies && wanted < self.record.healthy().count();
-        let is_scrubbed = self.record.scrub.request.is_none()
-            && self.since_scrub().is_some_and(|age| age < FRESH);
+            wanted < self.record.wanted_copies && wanted < self.placement().copies.len();
+        let scrub = &self.record.scrub;
+        let is_scrubbed = scrub.precedes_removal && scrub.request.is_none();
         let cannot_scrub = self
             .record
             .unchecked()
             .any(|node| node == self.placement().primary);
         if !gives_up_copy || is_scrubbed || cannot_scrub {
             self.record.wanted_copies = wanted;
-        } else if self.record.scrub.request.is_none() {
+            self.record.scrub.precedes_removal = false;
+        } else if !scrub.precedes_removal {
             self.request_scrub();
+            self.record.scrub.precedes_removal = true;
         }
     }
 }

@@ -62,9 +62,14 @@ fn damage_stays_recorded_across_a_failover_until_a_copy_is_chosen() {
         assert_eq!(site.record("c").scrub.damaged_bytes, 4096);
     }
     assert!(!scrub(&mut site, Some("n1")), "that copy is away");
-    assert!(!scrub(&mut site, Some("n3")), "that node has no copy");
+    assert!(
+        !scrub(&mut site, Some("n2")),
+        "the copy that is away may be intact"
+    );
+    assert_eq!(site.show("c"), "damaged, degraded: n2 n1?");
     site.power_on("n1");
     site.run(10);
+    assert!(!scrub(&mut site, Some("n3")), "that node has no copy");
     assert!(scrub(&mut site, Some("n1")));
     assert_eq!(site.show("c"), "in sync: n2 n1");
 }
@@ -80,8 +85,7 @@ fn a_third_copy_is_built_on_request_and_given_up_only_after_a_clean_scrub() {
     assert_eq!(site.show("c"), "degraded: n1 n2 n3?");
     site.assert_says("Only the copies on n1 and n2 are usable");
     site.power_on("n3");
-    site.run_long();
-    site.run_long();
+    site.run(10);
 
     site.is_slow = true;
     annotate(&mut site, "skiff.io/copies", "2");
@@ -94,6 +98,19 @@ fn a_third_copy_is_built_on_request_and_given_up_only_after_a_clean_scrub() {
     assert!(scrub(&mut site, Some("n3")));
     assert_eq!(site.record("c").summary(), "in sync");
     assert_eq!(site.record("c").nodes().count(), 2);
+}
+
+#[test]
+fn a_copy_that_is_away_is_not_given_up_while_the_others_are_damaged() {
+    let mut site = Site::running();
+    annotate(&mut site, "skiff.io/copies", "3");
+    site.run(10);
+    site.off.insert("n3");
+    site.run(10);
+    site.damaged_bytes = 4096;
+    annotate(&mut site, "skiff.io/copies", "2");
+    site.run_long();
+    assert_eq!(site.show("c"), "damaged: n1 n2 n3?");
 }
 
 #[test]
