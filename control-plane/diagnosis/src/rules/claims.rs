@@ -103,7 +103,7 @@ impl<'a> Classifier<'a> {
         // A survey reports the pod.
         let users = (self.purpose == super::Purpose::Question).then(|| self.users_of(key))?;
         let is_waiting = |pod: &&Object| pod.pod().is_some_and(|view| !view.ready);
-        let event = users.into_iter().filter(is_waiting).find_map(|pod| {
+        users.into_iter().filter(is_waiting).find_map(|pod| {
             let latest = self.events(pod).into_iter().next()?;
             let Fault::DataUnusable { volume: name } = Fault::of(&latest)? else {
                 return None;
@@ -111,17 +111,21 @@ impl<'a> Classifier<'a> {
             let pod = pod.to_value();
             let volumes = json::items(&pod, "/spec/volumes");
             let failed = volumes.iter().find(|one| text(one, "/name") == name)?;
-            (volume::claim_name(&pod, failed)? == *key.name).then_some(latest)
-        })?;
-        let summary = format!("The data of claim {} is missing or damaged.", key.name);
+            (volume::claim_name(&pod, failed)? == *key.name).then(|| {
+                let problem = self.unusable_claim(key, text(&pod, "/spec/nodeName"));
+                problem.seen(text(&latest, "/message"))
+            })
+        })
+    }
+
+    pub(super) fn unusable_claim(&self, key: &Key, node: &str) -> Problem {
+        let summary = format!(
+            "The data of claim {} is missing or damaged on node {node}.",
+            key.name
+        );
         let restore = points::advice(self.state, key);
-        Some(
-            Problem::new(Cause::VolumeUnavailable, key, "", summary)
-                .seen(text(&event, "/message"))
-                .fix(format!(
-                    "If it cannot be repaired, stop the claim's pods and {restore}."
-                )),
-        )
+        let advice = format!("If it cannot be repaired, stop the claim's pods and {restore}.");
+        Problem::new(Cause::VolumeUnavailable, key, "", summary).fix(advice)
     }
 
     /// A claim that is bound when its first pod is scheduled.

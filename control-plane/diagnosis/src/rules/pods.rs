@@ -400,6 +400,14 @@ impl Pod<'_> {
         };
         let pointer = volume.unwrap_or_else(|| "/spec/volumes".to_owned());
         let spec = at(&self.value, &pointer);
+        if let Some(Fault::DataUnusable { .. }) = Fault::of(event)
+            && let Some(claim) = skiff_api::volume::claim_name(&self.value, spec)
+        {
+            let key = self.key_of(Kind::PersistentVolumeClaim, &claim);
+            return self
+                .rules
+                .unusable_claim(&key, text(&self.value, "/spec/nodeName"));
+        }
         let summary = match (spec["name"].as_str(), spec["hostPath"]["path"].as_str()) {
             (_, Some(path)) => format!(
                 "The hostPath {path} cannot be mounted on node {}.",

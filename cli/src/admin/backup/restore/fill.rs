@@ -63,7 +63,9 @@ impl Restore<'_> {
             return Ok(());
         };
         if !text(&live, "/metadata/deletionTimestamp").is_empty() {
-            return refuse("is still being deleted; wait until it is gone, or restore with --as");
+            return refuse(
+                "is still being deleted; wait until it is gone, or use `skiff backup restore --as`",
+            );
         }
         if !is_bound(&live) || self.is_filled(&live) {
             return Ok(());
@@ -89,7 +91,7 @@ impl Restore<'_> {
         };
         pods.items.iter().find(uses).map_or(Ok(()), |pod| {
             refuse(&format!(
-                "is used by pod {}; stop the pod first, or restore a copy with --as",
+                "is used by pod {}; stop the pod first, or restore a copy with `skiff backup restore --as`",
                 json::name(pod)
             ))
         })

@@ -1,7 +1,7 @@
 //! Findings about replicated volumes, from what the replication controller has recorded.
 
 use skiff_api::finding::{Cause, Finding, Severity};
-use skiff_api::volume::replicated::{Health, Record};
+use skiff_api::volume::replicated::{CopyState, Health, Record};
 use skiff_api::{Key, Millis, quantity};
 use skiff_engine::State;
 use skiff_engine::policy::backup::points;
@@ -64,18 +64,22 @@ fn damage(state: &State, claim: &Key, record: &Record) -> Option<Finding> {
         return None;
     }
     let evidence = format!(
-        "{} of the volume is damaged, or differs between its copies, and no copy is proven right. \
+        "{} of the volume is damaged, or differs between its copies, and no copy is proven right (blocks {}). \
          Reads of it may fail, and so may backups. The copies on {} are kept as they are.",
         quantity::format_bytes(bytes),
+        listed(&record.scrub.damaged_blocks),
         listed(record.nodes()),
     );
-    let remedy = format!(
-        "Bring back any copy that is away. To accept one copy's data as it is, run \
-         `skiff volume scrub {} --keep NODE -n {}`. Otherwise, {}.",
-        claim.name,
-        claim.namespace,
-        points::advice(state, claim),
-    );
+    let mut nodes = record.nodes();
+    let first = match nodes.find(|node| record.state(node) != CopyState::InSync) {
+        Some(node) => format!("Bring back the copy on {node}, which may be intact."),
+        None => format!(
+            "To accept one copy's data as it is, run `skiff volume scrub {} --keep NODE -n {}`.",
+            claim.name, claim.namespace
+        ),
+    };
+    let restore = points::advice(state, claim);
+    let remedy = format!("{first} Otherwise, stop the claim's pods and {restore}.");
     Some(Finding {
         severity: Severity::Critical,
         ..warning(Cause::VolumeDamaged, claim.into(), &evidence, remedy)
