@@ -47,7 +47,10 @@ pub(super) struct Running {
 pub(super) fn find(role: Role) -> Result<Option<Running>, CliError> {
     let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
     let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-    let pids: Vec<u32> = pids.filter(|pid| is_hand_started(role, *pid)).collect();
+    let found: Vec<u32> = pids.filter(|pid| is_hand_started(role, *pid)).collect();
+    // Until a child executes its program, it has its parent's command line.
+    let is_own = |pid: &u32| parent(*pid).is_some_and(|parent| !found.contains(&parent));
+    let pids: Vec<u32> = found.iter().copied().filter(is_own).collect();
     match pids.as_slice() {
         [] => Ok(None),
         [pid] => read(role, *pid).map(Some),
@@ -59,6 +62,13 @@ pub(super) fn find(role: Role) -> Result<Option<Running>, CliError> {
 
 fn proc(pid: u32, file: &str) -> PathBuf {
     PathBuf::from(format!("/proc/{pid}/{file}"))
+}
+
+/// `None` if the process has ended.
+fn parent(pid: u32) -> Option<u32> {
+    let status = fs::read_to_string(proc(pid, "status")).ok()?;
+    let field = status.lines().find_map(|line| line.strip_prefix("PPid:"))?;
+    field.trim().parse().ok()
 }
 
 /// The NUL-terminated strings in a file of `/proc/PID`.
