@@ -179,7 +179,9 @@ fn a_torn_end_of_the_log_is_cut_off_and_damage_before_it_stops_the_server() {
         .get(end / 2..end / 2 + 300)
         .expect("some bytes of the log")
         .to_vec();
-    torn.splice(end + 1..end + 1 + tail.len(), tail);
+    // The last frame may end with zeros, and the next one starts a new sector.
+    let next = (end + 1).next_multiple_of(512);
+    torn.splice(next..next + tail.len(), tail);
     fs::write(&log, torn).expect("tear the log");
     cluster.restart_server();
     let kept = writers::check(&cluster.api().get(CONFIG_MAPS), &acknowledged);
