@@ -67,3 +67,14 @@ pub(crate) fn kill_all(folder: &Path) {
             .for_each(|dir| kill(dir));
     }
 }
+
+/// Makes a closed copy compute its checksums from what its image holds now, as after an upgrade.
+pub fn forget_checksums(data_dir: &Path, image: &Path) {
+    let marks = image.with_file_name("intents");
+    fs::remove_file(&marks).expect("delete the write-intent marks");
+    signal(data_dir, Signal::KILL);
+    let limit = crate::storage_hosts::RECOVERY_MAX;
+    crate::wait::until("the volume process restarts", limit, || {
+        marks.exists().then_some(()).ok_or("no marks".to_owned())
+    });
+}

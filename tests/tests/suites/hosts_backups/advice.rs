@@ -152,7 +152,8 @@ mod full {
         ] {
             save_newest(cluster, name);
             let image = closed_image(cluster, "n1");
-            run(Command::new("debugfs").args(["-wR", damage]).arg(image)).ok();
+            run(Command::new("debugfs").args(["-wR", damage]).arg(&image)).ok();
+            skiff_tests::cluster::copies::forget_checksums(&cluster.temp_dir().join("n1"), &image);
             follow_the_pods_event(cluster, words);
             expect(cluster, name);
         }

@@ -69,14 +69,8 @@ impl Site {
         });
     }
 
-    /// Makes a closed copy compute its checksums from what it holds now, as after an upgrade.
     pub(super) fn forget_checksums(&self, host: usize, block: &Block) {
-        let marks = self.0.image(host, &block.volume).with_file_name("intents");
-        std::fs::remove_file(&marks).expect("the marks are deleted");
-        copies::signal(&self.0.data_dir(host), rustix::process::Signal::KILL);
-        wait::until("the process restarts", RECOVERY_MAX, || {
-            marks.exists().then_some(()).ok_or("no marks".to_owned())
-        });
+        copies::forget_checksums(&self.0.data_dir(host), &self.0.image(host, &block.volume));
     }
 
     /// A read, a backup and a scrub each repair a damaged block from the other copy.
