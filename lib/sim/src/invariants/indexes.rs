@@ -62,6 +62,9 @@ impl Indexes {
 impl Job {
     fn counts(&mut self, job: &Object) -> CheckResult {
         let value = job.to_value();
+        if json::text(&value, "/spec/completionMode") != "Indexed" {
+            return Ok(());
+        }
         let (listed, succeeded) = (
             json::text(&value, "/status/completedIndexes"),
             json::int(&value, "/status/succeeded"),

@@ -143,7 +143,8 @@ fn gangs_run_in_time(seed: u64) {
         state.list(Kind::Job, Some("small")).any(has_run_since),
         "seed {seed}"
     );
-    assert!(world.context.checker.violation().is_none(), "seed {seed}");
+    let violation = world.context.checker.violation();
+    assert!(violation.is_none(), "seed {seed}: {violation:?}");
 }
 
 #[test]
