@@ -21,7 +21,7 @@ const HEALED: &str = "the volume heals";
 
 enum Delivery {
     Assignment(Placement, u64),
-    Report(Report),
+    Report(Box<Report>),
 }
 
 struct Schedule {
@@ -87,14 +87,14 @@ impl Schedule {
                 }
                 (node, Delivery::Report(report)) => {
                     self.commit(self.placement.after_report(NODES[node], &report));
-                    self.reports[node] = report;
+                    self.reports[node] = *report;
                 }
             }
         }
         self.volume.run_until(self.now);
         let node = self.rng.below(NODES.len());
         if self.cut_until[node] <= self.now {
-            let report = Delivery::Report(self.volume.report(node).unwrap_or_default());
+            let report = Delivery::Report(self.volume.report(node).unwrap_or_default().into());
             for delivery in [
                 report,
                 Delivery::Assignment(self.placement.clone(), self.reserve_bytes),
