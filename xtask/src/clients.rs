@@ -85,6 +85,12 @@ pub(crate) fn spark() -> Done {
     install("spark", &script)
 }
 
+/// Installs Dask. Requires [`common`] first.
+pub(crate) fn dask() -> Done {
+    let script = format!("{PIP} install --target . dask==2026.11.0 distributed==2026.11.0");
+    install("dask", &script)
+}
+
 /// Installs QEMU and a guest kernel with NFS. The guest VM runs this machine's programs, including systemd.
 pub(crate) fn guest() -> Done {
     if !cfg!(target_arch = "x86_64") {

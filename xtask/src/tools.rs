@@ -36,10 +36,12 @@ pub(crate) enum Need {
     OldKubectl,
     /// [`Need::Clients`] and Helm 3.
     OldHelm,
-    /// The Java client, which is large.
-    Fabric8,
     /// A Go program on client-go, which takes minutes to compile.
     ClientGo,
+    /// Spark with the Java client, which is large.
+    Spark,
+    /// Dask.
+    Dask,
     /// A QEMU virtual machine with a different kernel.
     Guest,
     /// A static BusyBox, from which test images are built.
@@ -118,8 +120,9 @@ pub(crate) fn provide(need: Need) -> Done {
         Need::Clients => clients::common(),
         Need::OldKubectl => clients::with(clients::OLD_KUBECTL),
         Need::OldHelm => clients::with(clients::OLD_HELM),
-        Need::Fabric8 => clients::spark(),
         Need::ClientGo => counterparts::client_go(),
+        Need::Spark => clients::spark(),
+        Need::Dask => clients::dask(),
         Need::Guest => clients::guest(),
         Need::Busybox => busybox(),
         Need::Mounts => mounts(),

@@ -1,5 +1,6 @@
 //! Test suites that are too slow for the merge gate or need large dependencies installed.
 
+mod batch;
 mod differential;
 mod go;
 mod guest;

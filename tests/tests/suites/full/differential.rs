@@ -49,6 +49,8 @@ fn skiff_accepts_and_stores_what_kubernetes_does() {
             .iter()
             .flat_map(|dir| read(Path::new(dir))),
     );
+    // The reference is older than PodGroups.
+    published.retain(|one| one.object["spec"]["template"]["spec"]["schedulingGroup"].is_null());
     published.sort_by_key(|one| !one.is_definition());
     let (mut servers, mut report) = (Servers::start(), Report::new(Intended::read()));
     for (index, seed) in seeds.iter().enumerate() {
