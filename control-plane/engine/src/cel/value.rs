@@ -47,7 +47,8 @@ pub(crate) enum Val<'a> {
     Bytes(Rc<[u8]>),
     /// In nanoseconds.
     Duration(i64),
-    Timestamp(jiff::Timestamp),
+    /// In UTC.
+    Timestamp(jiff::civil::DateTime),
     JsonList(&'a [Value], &'a Type),
     JsonMap(&'a Map<String, Value>, &'a Type),
     List(Rc<Nested<Vec<Val<'a>>>>, &'a Type),
@@ -318,6 +319,9 @@ impl<'a> Val<'a> {
             }
             (_, Self::Int(index)) => self.item((*index).try_into().unwrap_or(usize::MAX), budget),
             (_, Self::Uint(index)) => self.item((*index).try_into().unwrap_or(usize::MAX), budget),
+            (_, Self::Double(index)) if index.fract() == 0.0 => {
+                self.item(format!("{index:.0}").parse().unwrap_or(usize::MAX), budget)
+            }
             _ => Err(no_overload()),
         }
     }

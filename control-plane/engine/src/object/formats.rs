@@ -4,7 +4,9 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use jiff::Timestamp;
+use jiff::SignedDuration;
+use jiff::civil::DateTime;
+use jiff::fmt::temporal::Pieces;
 
 use super::names;
 use super::uri::Uri;
@@ -138,16 +140,24 @@ fn is_hostname(text: &str) -> bool {
         && top.is_none_or(|top| top.len() > 1 && top.chars().all(char::is_alphabetic))
 }
 
-/// Parses an RFC 3339 time.
-pub(crate) fn date_time(text: &str) -> Option<Timestamp> {
+/// Parses an RFC 3339 time into UTC. A `jiff::Timestamp` could not hold 9999-12-31, which often stands for "never".
+pub(crate) fn date_time(text: &str) -> Option<DateTime> {
     let is_full = matches!(
         text.as_bytes().get(10..17),
         Some([b'T' | b't', _, _, b':', _, _, b':'])
     );
-    (is_full && !text.ends_with(']')).then(|| text.parse().ok())?
+    let pieces = Pieces::parse(text)
+        .ok()
+        .filter(|_| is_full && !text.ends_with(']'))?;
+    let offset = SignedDuration::from_secs(pieces.to_numeric_offset()?.seconds().into());
+    pieces
+        .date()
+        .to_datetime(pieces.time()?)
+        .checked_sub(offset)
+        .ok()
 }
 
-pub(crate) fn date(text: &str) -> Option<Timestamp> {
+pub(crate) fn date(text: &str) -> Option<DateTime> {
     date_time(&format!("{text}T00:00:00Z"))
 }
 

@@ -63,7 +63,7 @@ fn whole(value: &Val<'_>) -> Option<i128> {
         Val::Uint(value) => Some((*value).into()),
         Val::Double(value) => value.is_finite().then_some(*value as i128),
         Val::Str(text) => text.parse().ok(),
-        Val::Timestamp(time) => Some(time.as_second().into()),
+        Val::Timestamp(time) => Some(time.duration_since(super::time::EPOCH).as_secs().into()),
         _ => None,
     }
 }
@@ -83,7 +83,7 @@ pub(in crate::cel) fn to_text(value: &Val<'_>) -> Result<String> {
             String::from_utf8(bytes.to_vec()).map_err(|_| failed("invalid UTF-8 in bytes"))?
         }
         Val::Duration(nanos) => format!("{}s", *nanos as f64 / 1e9),
-        Val::Timestamp(time) => time.to_string(),
+        Val::Timestamp(time) => format!("{time}Z"),
         Val::Ip(address) => address.to_string(),
         Val::Cidr(range) => range.to_string(),
         _ => return Err(no_overload()),

@@ -79,7 +79,9 @@ pub(super) fn arithmetic<'a>(name: &str, a: &Val<'a>, b: &Val<'a>) -> Result<Val
             .checked_sub(SignedDuration::from_nanos(*nanos))
             .ok()
             .map(Val::Timestamp),
-        ("_-_", Val::Timestamp(a), Val::Timestamp(b)) => (a.as_nanosecond() - b.as_nanosecond())
+        ("_-_", Val::Timestamp(a), Val::Timestamp(b)) => a
+            .duration_since(*b)
+            .as_nanos()
             .try_into()
             .ok()
             .map(Val::Duration),

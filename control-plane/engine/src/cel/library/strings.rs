@@ -40,6 +40,11 @@ pub(super) fn call<'a>(name: &str, args: &[Val<'a>], budget: &Budget) -> Result<
             Val::text(cut(cut(text, *end)?.0, *start)?.1)
         }
         ("indexOf", [Val::Str(part)]) => index(text, text.find(&**part)),
+        ("indexOf" | "lastIndexOf", [Val::Str(_), Val::Int(start)])
+            if *start > 0 && cut(text, *start).is_err() =>
+        {
+            Val::Int(-1)
+        }
         ("indexOf", [Val::Str(part), Val::Int(start)]) => {
             let (before, after) = cut(text, *start)?;
             index(

@@ -1,6 +1,6 @@
 //! Durations and timestamps.
 
-use jiff::Timestamp;
+use jiff::SignedDuration;
 use jiff::civil::DateTime;
 use jiff::tz::{Offset, TimeZone};
 
@@ -15,6 +15,8 @@ pub(super) const SIGNATURES: &str = "
     .getFullYear .getMonth .getDate .getDayOfMonth .getDayOfWeek .getDayOfYear: timestamp -> int
     .getFullYear .getMonth .getDate .getDayOfMonth .getDayOfWeek .getDayOfYear: timestamp string -> int";
 
+pub(super) const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
+
 /// The cost of parsing a time zone's table.
 const ZONE_COST: usize = 2000;
 
@@ -26,19 +28,26 @@ pub(super) fn call<'a>(name: &str, args: &[Val<'a>], budget: &Budget) -> Result<
         }
         ("duration", [Val::Str(text)]) => formats::go_duration(text).map(Val::Duration),
         ("timestamp", [Val::Str(text)]) => formats::date_time(text).map(Val::Timestamp),
-        ("timestamp", [Val::Int(seconds)]) => {
-            Timestamp::from_second(*seconds).ok().map(Val::Timestamp)
-        }
+        ("timestamp", [Val::Int(seconds)]) => EPOCH
+            .checked_add(SignedDuration::from_secs(*seconds))
+            .ok()
+            .map(Val::Timestamp),
         ("getHours", [Val::Duration(nanos)]) => Some(Val::Int(nanos / 3_600_000_000_000)),
         ("getMinutes", [Val::Duration(nanos)]) => Some(Val::Int(nanos / 60_000_000_000)),
         ("getSeconds", [Val::Duration(nanos)]) => Some(Val::Int(nanos / 1_000_000_000)),
         ("getMilliseconds", [Val::Duration(nanos)]) => Some(Val::Int(nanos / 1_000_000)),
-        (_, [Val::Timestamp(time)]) => part(name, TimeZone::UTC.to_datetime(*time)),
+        (_, [Val::Timestamp(time)]) => part(name, *time),
         (_, [Val::Timestamp(time), Val::Str(place)]) => {
             budget.charge(ZONE_COST)?;
             let zone = zone(place)
                 .ok_or_else(|| failed(format!("unknown time zone {}", excerpt(place))))?;
-            part(name, zone.to_datetime(*time))
+            let instant = TimeZone::UTC
+                .to_timestamp(*time)
+                .unwrap_or(jiff::Timestamp::MAX);
+            let offset = SignedDuration::from_secs(zone.to_offset(instant).seconds().into());
+            time.checked_add(offset)
+                .ok()
+                .and_then(|local| part(name, local))
         }
         _ => return Err(no_overload()),
     };
