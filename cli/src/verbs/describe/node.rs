@@ -1,10 +1,10 @@
 //! `skiff describe` for nodes, including their pods and allocated resources.
 
 use serde_json::Value;
-use skiff_api::{Kind, quantity};
+use skiff_api::{Kind, Requests, quantity};
 use skiff_client::ListOptions;
 
-use super::sheet::{Sheet, shown_at};
+use super::sheet::Sheet;
 use crate::client::connect::Cluster;
 use crate::json;
 use crate::output::age;
@@ -63,49 +63,57 @@ pub(super) fn describe(node: &Value, pods: &[Value], sheet: &mut Sheet) {
     allocation(node, pods, sheet);
 }
 
-/// The sum over the containers of `pods` of one field under `resources`, such as `requests/cpu`.
-fn total(pods: &[Value], field: &str, parse: fn(&str) -> Option<i64>) -> i64 {
-    let pointer = format!("/resources/{field}");
-    let of_pod = |pod| {
-        let containers = json::items(pod, "/spec/containers").iter();
-        let amounts = containers.filter_map(|one| parse(&shown(one.pointer(&pointer)?)));
-        amounts.fold(0, i64::saturating_add)
-    };
-    pods.iter().map(of_pod).fold(0, i64::saturating_add)
+fn amount(amounts: &Value, resource: &str) -> Option<i64> {
+    let text = shown(amounts.get(resource)?);
+    match resource {
+        "cpu" => quantity::millicores(&text).ok(),
+        _ => quantity::units(&text).ok(),
+    }
+}
+
+/// A pod's `requests` or `limits` of a resource, with its init containers, sidecars and overhead.
+fn effective(pod: &Value, part: &str, resource: &str) -> i64 {
+    let spec = json::at(pod, "/spec");
+    let of = |owner: &Value| amount(owner.get("resources")?.get(part)?, resource);
+    let sum = of(spec).unwrap_or_else(|| Requests::peak(spec, |one| of(one).unwrap_or(0)));
+    let overhead =
+        amount(json::at(spec, "/overhead"), resource).filter(|_| sum > 0 || part == "requests");
+    sum.saturating_add(overhead.unwrap_or(0))
+}
+
+/// The requests and the limits of some pods, each with its share of the node.
+fn shares(node: &Value, pods: &[Value], resource: &str) -> [String; 2] {
+    let whole = amount(json::at(node, "/status/allocatable"), resource).unwrap_or(0);
+    ["requests", "limits"].map(|part| {
+        let sum = pods
+            .iter()
+            .map(|pod| effective(pod, part, resource))
+            .fold(0, i64::saturating_add);
+        let text = match resource {
+            "cpu" => quantity::format_millicores(sum),
+            _ => quantity::format_bytes(sum),
+        };
+        format!(
+            "{text} ({}%)",
+            sum.saturating_mul(100).checked_div(whole).unwrap_or(0)
+        )
+    })
 }
 
 fn allocation(node: &Value, pods: &[Value], sheet: &mut Sheet) {
-    let text = |pointer| shown_at(node, pointer);
-    let cpu = quantity::millicores(&text("/status/allocatable/cpu")).unwrap_or(0);
-    let memory = quantity::units(&text("/status/allocatable/memory")).unwrap_or(0);
-    let share = |part: i64, whole: i64| part.saturating_mul(100).checked_div(whole).unwrap_or(0);
-    let show_cpu = |pods: &[Value], field: &str| {
-        let sum = total(pods, field, |text| quantity::millicores(text).ok());
-        format!(
-            "{} ({}%)",
-            quantity::format_millicores(sum),
-            share(sum, cpu)
-        )
-    };
-    let show_memory = |pods: &[Value], field: &str| {
-        let sum = total(pods, field, |text| quantity::units(text).ok());
-        format!("{} ({}%)", quantity::format_bytes(sum), share(sum, memory))
-    };
-
     sheet.heading(0, "Non-terminated Pods");
     let now = age::now();
     let mut rows = Vec::new();
     for pod in pods {
         let one = std::slice::from_ref(pod);
-        rows.push(vec![
-            json::namespace(pod).to_owned(),
-            json::name(pod).to_owned(),
-            show_cpu(one, "requests/cpu"),
-            show_cpu(one, "limits/cpu"),
-            show_memory(one, "requests/memory"),
-            show_memory(one, "limits/memory"),
-            age::since(json::text(pod, "/metadata/creationTimestamp"), now),
-        ]);
+        let mut row = vec![json::namespace(pod).to_owned(), json::name(pod).to_owned()];
+        row.extend(shares(node, one, "cpu"));
+        row.extend(shares(node, one, "memory"));
+        row.push(age::since(
+            json::text(pod, "/metadata/creationTimestamp"),
+            now,
+        ));
+        rows.push(row);
     }
     let headings = [
         "Namespace",
@@ -118,9 +126,29 @@ fn allocation(node: &Value, pods: &[Value], sheet: &mut Sheet) {
     ];
     sheet.table(1, &headings, rows);
     sheet.heading(0, "Allocated resources");
-    let cpu = ["requests/cpu", "limits/cpu"].map(|field| show_cpu(pods, field));
-    let memory = ["requests/memory", "limits/memory"].map(|field| show_memory(pods, field));
-    let row = |name: &str, [requests, limits]: [String; 2]| vec![name.to_owned(), requests, limits];
-    let rows = vec![row("cpu", cpu), row("memory", memory)];
-    sheet.table(1, &["Resource", "Requests", "Limits"], rows);
+    let row = |resource: &str| {
+        Vec::from_iter(
+            [resource.to_owned()]
+                .into_iter()
+                .chain(shares(node, pods, resource)),
+        )
+    };
+    let rows = ["cpu", "memory", "ephemeral-storage"].map(row);
+    sheet.table(1, &["Resource", "Requests", "Limits"], rows.into());
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    #[test]
+    fn init_containers_and_sidecars_count() {
+        let container = |cpu: &str, policy: &str| json!({"restartPolicy": policy, "resources": {"requests": {"cpu": cpu}}});
+        let spec = json!({"initContainers": [container("250m", "Always"), container("500m", "")], "containers": [container("100m", "")]});
+        let node = json!({"status": {"allocatable": {"cpu": "1"}}});
+        assert_eq!(
+            super::shares(&node, &[json!({"spec": spec})], "cpu"),
+            ["750m (75%)", "0 (0%)"]
+        );
+    }
 }
