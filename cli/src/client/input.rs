@@ -153,6 +153,10 @@ fn resolve(cluster: &Cluster, document: Document) -> Result<Manifest, CliError> 
 /// Advice for an unknown kind: the known one that differs only in its version, its group or its spelling.
 fn intended_kind(api_version: &str, name: &str) -> String {
     let group = api_version.split_once('/').map_or("", |(group, _)| group);
+    if group == "resource.k8s.io" {
+        return "Skiff has no dynamic resource allocation; request a device under resources.limits"
+            .to_owned();
+    }
     // An operator's kind may have the name of a built-in one.
     let is_foreign = group.contains('.') && !group.ends_with(".k8s.io");
     let elsewhere = || Kind::by_alias(name).filter(|_| !is_foreign);

@@ -7,6 +7,8 @@ use super::scalars::parse_bool;
 const NO_BREAK_SPACE: char = '\u{a0}';
 const FENCE_REMEDY: &str = "remove the Markdown fence";
 const SPACE_REMEDY: &str = "replace the no-break space with a space";
+const TEMPLATE_REMEDY: &str =
+    "this is a template; render it first, for example with `helm template`";
 const TAB_REMEDY: &str = "replace the tab with spaces; YAML cannot be indented with tabs";
 
 /// A line, starting at 1, and how to correct it.
@@ -47,6 +49,8 @@ pub(super) fn cause_of_error(text: &str, failed: usize) -> Option<Slip> {
     let content = line.trim_start_matches([' ', '-']);
     if content.starts_with("```") {
         Some((failed, FENCE_REMEDY))
+    } else if code.contains(": {{") || content.starts_with("{{") {
+        Some((failed, TEMPLATE_REMEDY))
     } else if content.starts_with('\t') {
         Some((failed, TAB_REMEDY))
     } else {
@@ -89,6 +93,7 @@ mod tests {
             ("a:\n  b: 1\n\tc: 1", "5: replace the tab"),
             ("a: |\n\tb", "4: replace the tab"),
             ("a:\n-\tb: 1", "4: replace the tab"),
+            ("a: {{ .Values.a }}", "3: this is a template"),
             ("a: 1\n```", "4: remove the Markdown fence"),
             (
                 "---\nTry this\n```yaml\na: 1",

@@ -164,7 +164,8 @@ fn cpu_warning(place: ValuePath<'_>, text: &str) -> Option<String> {
         return None;
     };
     let cores = quantity::millicores(text).ok()? / 1000;
-    (cores >= 100).then(|| format!("this is {cores} whole CPUs; for millicores write {cores}m"))
+    let meant = text.trim_end_matches(char::is_alphabetic);
+    (cores >= 100).then(|| format!("this is {cores} whole CPUs; for millicores write {meant}m"))
 }
 
 #[cfg(test)]

@@ -37,6 +37,13 @@ impl Type<'_> {
                     self.item().collect_hints(item, place, found);
                 }
             }
+            (Node::Object(_), Value::String(_))
+                if self.field("name").is_some() && self.field("value").is_some() =>
+            {
+                found.push(format!(
+                    "{place} must be a map: write {{name: NAME, value: \"VALUE\"}}"
+                ));
+            }
             (node, value) => {
                 found.extend(remedy(node, value).map(|hint| format!("{place} {hint}")))
             }
@@ -84,7 +91,7 @@ mod tests {
 
     #[test]
     fn the_usual_slips_get_a_correction() {
-        let container = json!({"name": "a", "command": "ls", "env": [{"name": "A", "value": 80}],
+        let container = json!({"name": "a", "command": "ls", "env": [{"name": "A", "value": 80}, "B=1"],
             "image_pull_policy": "Never", "ports": [{"containerPort": "80"}], "unknown": 1});
         let pod =
             json!({"metadata": {"labels": [{"a": "b"}]}, "spec": {"containers": [container]}});
@@ -94,6 +101,7 @@ mod tests {
                 "metadata.labels must be a map: remove the dashes",
                 "spec.containers[0].command must be a list: begin each item with \"- \"",
                 "spec.containers[0].env[0].value must be a string: put it in quotes",
+                "spec.containers[0].env[1] must be a map: write {name: NAME, value: \"VALUE\"}",
                 "spec.containers[0].image_pull_policy: write imagePullPolicy",
                 "spec.containers[0].ports[0].containerPort must be a number: remove the quotes",
             ]
