@@ -10,6 +10,7 @@
 //! | `retry` | the retry policy (pure): whether, where and when to retry |
 //! | [`request`], `options` | paths, queries and options of the Kubernetes API |
 //! | [`Client`] | get, list, create, replace, patch, delete, raw requests, byte streams |
+//! | [`discovery`] | registers the server's custom kinds |
 //! | [`watch`] | list+watch as a state machine that recovers from server failures |
 //!
 //! A write that may have been applied is never retried, unless the client is configured with [`Writes::Repeatable`].
@@ -18,6 +19,7 @@
 pub mod body;
 mod client;
 pub mod config;
+pub mod discovery;
 mod error;
 #[cfg(test)]
 mod fake;

@@ -96,6 +96,12 @@ struct ContextEntry {
 }
 
 impl Kubeconfig {
+    /// The name of the current context; empty if there is none.
+    #[must_use]
+    pub fn current_context(&self) -> &str {
+        &self.current_context
+    }
+
     /// Reads and merges files. For each name and for `current-context`, the first definition wins.
     ///
     /// # Errors
