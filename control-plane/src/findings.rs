@@ -14,6 +14,7 @@ use crate::cluster::Cluster;
 use crate::leader::LiveReports;
 
 pub(crate) mod alerts;
+mod applications;
 mod certificate;
 mod observe;
 mod requests;
@@ -32,6 +33,8 @@ pub(crate) struct Scanner {
     data_dir: Arc<PathBuf>,
     /// Held while a request is served, so that `skiff status` occupies at most one core.
     turn: Arc<Mutex<()>>,
+    /// The same for the list of applications.
+    listing_turn: Arc<Mutex<()>>,
 }
 
 impl Scanner {
@@ -48,13 +51,16 @@ impl Scanner {
             ingress_check,
             data_dir: Arc::new(data_dir.to_owned()),
             turn: Arc::default(),
+            listing_turn: Arc::default(),
         }
     }
 
-    /// The routes of `skiff status` and `skiff alert`.
+    /// The routes of `skiff status`, `skiff alert` and the UI's overviews.
     pub(crate) fn router(&self) -> Router {
         Router::new()
             .route(protocol::STATUS, get(status::report))
+            .route(protocol::APPLICATIONS, get(applications::list))
+            .route(protocol::NODE_DISKS, get(requests::node_disks))
             .route(protocol::SERVER_DISKS, get(requests::own_disks))
             .route(protocol::SERVER_DENIALS, get(requests::own_denials))
             .route(protocol::ALERTS, get(targets::list).post(targets::add))

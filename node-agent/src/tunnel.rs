@@ -7,6 +7,7 @@ mod admission;
 mod backup;
 mod connect;
 mod connections;
+mod consumers;
 mod export;
 mod facts;
 mod health;

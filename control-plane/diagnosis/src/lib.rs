@@ -4,6 +4,7 @@
 //! Like the engine, this crate performs no I/O and reads no clock. What only a node knows, it asks of an [`Observer`].
 
 pub mod alerts;
+pub mod applications;
 mod edit;
 mod environment;
 pub mod observe;

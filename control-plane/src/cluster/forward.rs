@@ -36,7 +36,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Timeout for the leader's response headers.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Routes whose data exists only in the leader's memory, so even reads are forwarded.
-const LEADER_ONLY_PATHS: [&str; 7] = [
+const LEADER_ONLY_PATHS: [&str; 8] = [
+    protocol::APPLICATIONS,
     protocol::WHY,
     protocol::JOURNAL_COMMANDS,
     protocol::JOURNAL_CHANGES,

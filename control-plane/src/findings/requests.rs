@@ -7,8 +7,8 @@ use axum::response::Response;
 use futures_util::{StreamExt as _, future::join_all};
 use serde::de::DeserializeOwned;
 use skiff_api::finding::{DiskSpace, Disks};
-use skiff_api::observation::NodeHealth;
-use skiff_api::{Object, protocol};
+use skiff_api::observation::{DiskContents, NodeHealth};
+use skiff_api::{Object, Reason, Status, protocol};
 use skiff_diagnosis::observe::{Answer, Contact, Denial, Inquiry, Run};
 use skiff_engine::State;
 use tokio::time::timeout;
@@ -27,9 +27,37 @@ const BYTES_MAX: (usize, usize) = (32 << 10, 256 << 10);
 const LOG_LINES: usize = 30;
 /// Timeout for another server's denials. Those of the remaining servers still count.
 const DENIALS_TIMEOUT: Duration = Duration::from_secs(1);
+/// Timeout for a node's answer about its disks.
+const DISKS_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) async fn own_disks(Shared(scanner): Shared<Scanner>) -> Response {
     ok(&scanner.own_disks())
+}
+
+/// Passes on a node's answer about its disks, after parsing it.
+pub(super) async fn node_disks(
+    Shared(scanner): Shared<Scanner>,
+    RawQuery(query): RawQuery,
+) -> Result<Response, Failure> {
+    let query = Query::parse(query.as_deref())?;
+    let node = query.get("node").unwrap_or_default();
+    let answer = if query.flag("consumers") {
+        let contents = scanner.json::<Option<Vec<DiskContents>>>(node, "/consumers");
+        timeout(DISKS_TIMEOUT, contents)
+            .await
+            .ok()
+            .flatten()
+            .map(|all| ok(&all))
+    } else {
+        let disks = scanner.json::<Disks>(node, "/disks");
+        timeout(DISKS_TIMEOUT, disks)
+            .await
+            .ok()
+            .flatten()
+            .map(|all| ok(&all))
+    };
+    let why = format!("node {node:?} does not answer, or its agent is too old");
+    Ok(answer.ok_or_else(|| Status::failure(Reason::NotFound, why))?)
 }
 
 pub(super) async fn own_denials(

@@ -23,7 +23,7 @@ use crate::identity::auth::Identity;
 /// Maximum number of findings in a report.
 const FINDINGS_MAX: usize = 500;
 /// How long a request waits for earlier ones before it gets 429.
-const TURN_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const TURN_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) async fn report(
     Shared(scanner): Shared<Scanner>,

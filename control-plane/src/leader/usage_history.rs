@@ -9,6 +9,7 @@ use axum::response::Response;
 use axum::{Extension, Router, routing::get};
 use skiff_api::usage::{GROUP, Usage};
 use skiff_api::{Key, Kind, protocol};
+use skiff_diagnosis::applications::{TRAFFIC_WINDOW, Traffic};
 use skiff_engine::controllers::workloads::usage::Measured;
 use skiff_engine::{State, object::owners, rbac::Action};
 use skiff_store::Store;
@@ -36,7 +37,7 @@ type Sample = [u32; 4];
 enum Subject {
     Cluster,
     Gateways,
-    /// A node, a namespace, or a workload.
+    /// The usage of a node, a namespace or a workload, or the traffic of a Service.
     Object(Key),
 }
 
@@ -66,12 +67,11 @@ pub(super) async fn run(store: Store, reports: LiveReports) {
             .into_iter()
             .map(|(subject, (cpu, memory))| (subject, [cpu.div_ceil(1_000_000), memory >> 10, 0]))
             .collect();
-        values.extend(traffic.map(|[requests, errors, micros]| {
-            (
-                Subject::Gateways,
-                [requests, errors, micros / requests.max(1)],
-            )
-        }));
+        for (service, counted) in traffic {
+            let latency = counted.latency_micros / counted.requests.max(1);
+            let subject = service.map_or(Subject::Gateways, Subject::Object);
+            values.insert(subject, [counted.requests, counted.errors, latency]);
+        }
         reports
             .usage
             .add(&state, now().0.unsigned_abs() / 1000, values);
@@ -149,6 +149,19 @@ impl UsageHistory {
                 );
             }
         }
+    }
+
+    /// The requests to a Service at the gateways, in the last five minutes.
+    pub(crate) fn traffic(&self, service: &Key) -> Option<Traffic> {
+        let oldest = now().before(TRAFFIC_WINDOW).0 / 1000;
+        let all = lock(&self.0);
+        let newest = all.get(&Subject::Object(service.clone()))?.iter().rev();
+        let mut sum = Traffic::default();
+        for [_, requests, errors, _] in newest.take_while(|[time, ..]| i64::from(*time) > oldest) {
+            sum.requests += u64::from(*requests);
+            sum.errors += u64::from(*errors);
+        }
+        Some(sum)
     }
 
     pub(crate) fn router(&self, store: Store) -> Router {

@@ -2,13 +2,15 @@
 //! record also reads the answer of an older agent, which has fewer fields.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 
 use serde::{Deserialize, Serialize};
 
-use crate::finding::Disks;
+use crate::finding::{DiskSpace, Disks};
 use crate::gateway::Report;
 use crate::stats::FileSystemStats;
+use crate::volume::inventory::Role;
 
 /// An agent's or a server's response to `GET /disks`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,6 +30,54 @@ pub struct NodeHealth {
     /// Whether its package manager has asked for a reboot.
     #[serde(default, rename = "rebootRequired")]
     pub is_reboot_required: bool,
+}
+
+/// What fills one file system. An agent's response to `GET /consumers` lists these, or is `null` while it measures.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct DiskContents {
+    /// A directory on it.
+    pub path: String,
+    /// Its size.
+    pub space: DiskSpace,
+    /// When it was measured, in RFC 3339.
+    pub measured: String,
+    /// The largest consumers with their bytes, largest first.
+    pub consumers: Vec<(DiskConsumer, u64)>,
+}
+
+/// Something that takes space on a node. Objects are named `NAMESPACE/NAME`.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum DiskConsumer {
+    /// A pod's writable layers, logs and `emptyDir`s.
+    Pod(String),
+    /// The data of a claim, or a copy of it.
+    Data(Role, String),
+    /// The backup repositories on the node.
+    Repositories,
+    /// The node's copies of loaded images.
+    LoadedImages,
+    /// Docker's images. A layer that several share counts for each.
+    Images,
+    /// Everything else.
+    Other,
+}
+
+impl fmt::Display for DiskConsumer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Pod(name) => write!(f, "pod {name}"),
+            Self::Data(Role::Live, claim) => write!(f, "claim {claim}"),
+            Self::Data(Role::Unknown, _) => f.write_str("unknown volume data"),
+            Self::Data(role, claim) if role.is_trash() => write!(f, "the trash of claim {claim}"),
+            Self::Data(_, claim) => write!(f, "copies of claim {claim}"),
+            Self::Repositories => f.write_str("backup repositories"),
+            Self::LoadedImages => f.write_str("copies of loaded images"),
+            Self::Images => f.write_str("Docker's images"),
+            Self::Other => f.write_str("the host's other files"),
+        }
+    }
 }
 
 /// The most containers in [`NodeHealth::limited`].
@@ -89,6 +139,42 @@ pub struct GatewayReport {
     pub report: Report,
     /// At most [`ROUTE_FAILURES_MAX`] records, those with the most failures first.
     pub failures: Vec<RouteFailures>,
+    /// The responses of the current routes to the busiest [`SERVICES_COUNTED_MAX`] Services, by `NAMESPACE/NAME`.
+    pub services: BTreeMap<String, Responses>,
+}
+
+/// The most entries in [`GatewayReport::services`].
+pub const SERVICES_COUNTED_MAX: usize = 1024;
+
+/// Counters of a gateway's responses.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Responses {
+    /// All of them.
+    pub requests: u64,
+    /// Those with a status of 500 or more.
+    pub errors: u64,
+    /// The sum of their latencies.
+    pub latency_micros: u64,
+}
+
+impl Responses {
+    /// Adds further responses.
+    pub const fn add(&mut self, more: Self) {
+        self.requests = self.requests.saturating_add(more.requests);
+        self.errors = self.errors.saturating_add(more.errors);
+        self.latency_micros = self.latency_micros.saturating_add(more.latency_micros);
+    }
+
+    /// The increase since an earlier reading; none if the counters have started again.
+    #[must_use]
+    pub const fn since(self, earlier: Self) -> Self {
+        Self {
+            requests: self.requests.saturating_sub(earlier.requests),
+            errors: self.errors.saturating_sub(earlier.errors),
+            latency_micros: self.latency_micros.saturating_sub(earlier.latency_micros),
+        }
+    }
 }
 
 /// The most records in [`GatewayReport::failures`].

@@ -132,6 +132,10 @@ pub const JOURNAL_CHANGES: &str = "/skiff/v1/journal/changes";
 pub const JOURNAL_TIME: &str = "/skiff/v1/journal/time";
 /// `GET`: the recent resource usage or traffic of an object or the cluster.
 pub const USAGE_HISTORY: &str = "/skiff/v1/usage";
+/// `GET`: the applications that the caller may read, optionally of one `namespace`.
+pub const APPLICATIONS: &str = "/skiff/v1/applications";
+/// `GET ?node=NAME`: how full a node's disks are, or with `consumers=true`, what fills them.
+pub const NODE_DISKS: &str = "/skiff/v1/nodes/disks";
 
 /// An agent's request to join the cluster.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -140,6 +140,7 @@ impl Config {
         GatewayReport {
             report: Report::new(&self.name, self.listen.http, self.listen.https),
             failures: Vec::new(),
+            services: std::collections::BTreeMap::new(),
         }
     }
 }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Instant;
 
-use skiff_api::observation::{ROUTE_FAILURES_MAX, RouteFailures};
+use skiff_api::observation::{ROUTE_FAILURES_MAX, Responses, RouteFailures, SERVICES_COUNTED_MAX};
 use skiff_api::usage::Duties;
 use skiff_network::Catalog;
 
@@ -188,6 +188,27 @@ impl LiveTable {
         failing.sort_by_key(|record| Reverse(record.failures));
         failing.truncate(ROUTE_FAILURES_MAX);
         failing
+    }
+
+    /// The responses of the busiest Services.
+    pub(crate) fn responses(&self) -> BTreeMap<String, Responses> {
+        let mut sums = BTreeMap::<_, Responses>::new();
+        for live in &self.routes {
+            for (version, upstream) in [
+                (Version::Stable, &live.stable),
+                (Version::Canary, &live.canary),
+            ] {
+                let counted = live.stats.of(version).responses();
+                if let Some(upstream) = upstream.as_ref().filter(|_| counted.requests > 0) {
+                    sums.entry(upstream.backend.service.to_string())
+                        .or_default()
+                        .add(counted);
+                }
+            }
+        }
+        let mut busiest = Vec::from_iter(sums);
+        busiest.sort_unstable_by_key(|(_, counted)| Reverse(counted.requests));
+        busiest.into_iter().take(SERVICES_COUNTED_MAX).collect()
     }
 
     /// The statistics of a route's canary, while automatic canary analysis is running. All routes of an Ingress share

@@ -4,6 +4,8 @@ use std::fmt::Write as _;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use skiff_api::observation::Responses;
+
 use crate::route::Route;
 
 /// Upper bounds of the latency histogram, in microseconds.
@@ -119,6 +121,14 @@ impl Counts {
         self.codes
             .last()
             .map_or(0, |code| code.load(Ordering::Relaxed))
+    }
+
+    pub(crate) fn responses(&self) -> Responses {
+        Responses {
+            requests: self.requests(),
+            errors: self.errors(),
+            latency_micros: self.micros.load(Ordering::Relaxed),
+        }
     }
 
     fn write(&self, text: &mut String, label: &str) {

@@ -75,7 +75,12 @@ pub(crate) async fn publish(shared: Arc<Shared>, published: watch::Sender<Arc<Ga
             traffic,
         };
         let failures = shared.live().failures(Instant::now());
-        published.send_replace(Arc::new(GatewayReport { report, failures }));
+        let services = shared.live().responses();
+        published.send_replace(Arc::new(GatewayReport {
+            report,
+            failures,
+            services,
+        }));
         tokio::time::sleep(INTERVAL_MIN).await;
     }
 }

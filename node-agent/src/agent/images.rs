@@ -59,7 +59,11 @@ impl Agent {
         status: watch::Sender<Option<serde_json::Value>>,
     ) -> Arc<Copies> {
         let copies = Arc::new(Copies {
-            store: skiff_image::Store(self.config.data_dir.join("loaded-images")),
+            store: skiff_image::Store(
+                self.config
+                    .data_dir
+                    .join(crate::sync::pressure::disks::LOADED_IMAGES),
+            ),
             runtime: Arc::clone(&self.runtime),
             client: self.client.clone(),
             reclaimer,

@@ -2,6 +2,7 @@
 //! consumers, and evicts a pod only if that pod has caused the shortage.
 
 mod culprit;
+pub(crate) mod disks;
 mod measure;
 
 use std::collections::BTreeMap;
@@ -17,7 +18,8 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
 
 use self::culprit::{Baseline, Gauge};
-use self::measure::{FileSystem, Resource};
+use self::disks::FileSystem;
+use self::measure::Resource;
 use super::actions::EVICTED;
 use super::reconcile::View;
 use super::work::PodServices;

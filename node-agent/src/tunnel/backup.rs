@@ -25,9 +25,7 @@ use super::Tunnel;
 use super::export::{CHUNK_BYTES, CHUNKS_MAX, ChunkWriter};
 use super::router::{TunnelResponse, bad_request};
 use crate::runtime::BlockingArchiveReader;
-
-/// The directory of the node's repositories, in the data directory.
-const REPOSITORIES: &str = "repositories";
+use crate::sync::pressure::disks::REPOSITORIES;
 
 enum Task {
     Read { pause_max: Option<Duration> },

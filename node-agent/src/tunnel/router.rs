@@ -58,6 +58,7 @@ impl Tunnel {
                 ok()
             }
             ("GET", ["disks"]) => Ok(self.health().await),
+            ("GET", ["consumers"]) => Ok(self.consumers().await),
             ("POST", ["addresses"]) => self.assign_addresses(request.into_body()).await,
             ("POST", ["replication"]) => self.exchange_replication(request.into_body()).await,
             ("GET", ["healthz"]) => ok(),

@@ -32,6 +32,7 @@ pub struct Meter {
     /// The recent samples, oldest first.
     samples: Mutex<VecDeque<Sample>>,
     pub(super) oom_kills: Arc<Mutex<OomKills>>,
+    pub(super) consumers: super::consumers::Survey,
     pub(super) health: Arc<super::health::Samples>,
 }
 

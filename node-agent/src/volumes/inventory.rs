@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder};
 use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, symlink};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use skiff_api::finding::DiskSpace;
 use skiff_api::volume::inventory::{Label, Labels, Report, Role};
@@ -21,17 +21,9 @@ impl Volumes {
     pub(crate) fn inventory(&self, labels: &Labels) -> io::Result<Report> {
         let data_dir = self.data_dir().ok_or(io::ErrorKind::NotFound)?;
         let root = data_dir.join(FOLDER);
-        let list = |dir: &Path| -> io::Result<Labels> {
-            let found = names(dir)?
-                .into_iter()
-                .filter(|name| is_directory_name(name) && dir.join(name).is_dir());
-            Ok(found
-                .map(|name| (name.clone(), read(&root, &name)))
-                .collect())
-        };
         let report = Report {
-            directories: list(&root)?,
-            images: list(&data_dir.join(replication::FOLDER))?,
+            directories: list(&root, &root)?,
+            images: list(&root, &data_dir.join(replication::FOLDER))?,
             disk: self.managed.disk().map(|disk| DiskSpace {
                 total_bytes: disk.total_bytes,
                 free_bytes: disk.free_bytes,
@@ -43,6 +35,30 @@ impl Volumes {
         }
         Ok(report)
     }
+
+    /// The directories of all volumes, with their labels.
+    pub(crate) fn labelled_directories(&self) -> Vec<(PathBuf, Label)> {
+        let mut all = Vec::new();
+        let Some(data_dir) = self.data_dir() else {
+            return all;
+        };
+        let root = data_dir.join(FOLDER);
+        for parent in [&root, &data_dir.join(replication::FOLDER)] {
+            let found = list(&root, parent).unwrap_or_default().into_iter();
+            all.extend(found.map(|(name, label)| (parent.join(name), label)));
+        }
+        all
+    }
+}
+
+/// The volumes in `dir`, with their labels from `root`.
+fn list(root: &Path, dir: &Path) -> io::Result<Labels> {
+    let found = names(dir)?
+        .into_iter()
+        .filter(|name| is_directory_name(name) && dir.join(name).is_dir());
+    Ok(found
+        .map(|name| (name.clone(), read(root, &name)))
+        .collect())
 }
 
 fn names(dir: &Path) -> io::Result<Vec<String>> {

@@ -6,12 +6,12 @@ use skiff_engine::journal::{EditView, Verb};
 use skiff_engine::object::references::mentions;
 
 use super::Classifier;
+use crate::applications::HELM_RELEASE as NAME;
 use crate::observe::{Answer, Inquiry};
 use crate::output::is_host_character;
 use crate::problem::Problem;
 use crate::text::command;
 
-const NAME: &str = "meta.helm.sh/release-name";
 const NAMESPACE: &str = "meta.helm.sh/release-namespace";
 
 /// The arguments by which Helm's commands name an object's release.

@@ -121,6 +121,8 @@ pub(super) const PATHS: &[(&str, &str, AllowedCallers)] = &[
     ("GET", protocol::JOURNAL_CHANGES, Users),
     ("GET", protocol::JOURNAL_TIME, Users),
     ("GET", protocol::USAGE_HISTORY, Users),
+    ("GET", protocol::APPLICATIONS, Users),
+    ("GET", protocol::NODE_DISKS, Admins),
     ("GET", protocol::SERVER_HISTORY, Servers),
     ("GET", protocol::LOGS_RECEIPT, Nodes),
     ("GET", protocol::LOGS_DELETED, Users),

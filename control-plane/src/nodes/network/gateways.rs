@@ -16,7 +16,7 @@ use axum::routing::get;
 use axum::{Extension, Router};
 use bytes::Bytes;
 use skiff_api::gateway::{Challenge, Gateway, Heard, Host, Known, PATH, Report, Told};
-use skiff_api::observation::{ROUTE_FAILURES_MAX, RouteFailures};
+use skiff_api::observation::{ROUTE_FAILURES_MAX, Responses, RouteFailures, SERVICES_COUNTED_MAX};
 use skiff_api::usage::{Duties, Traffics};
 use skiff_api::{Key, Kind};
 use skiff_engine::State;
@@ -49,8 +49,18 @@ struct GatewayRegistry {
     duties: Option<Duties>,
     /// Notified when a gateway reports that it is holding a request.
     held: Arc<Notify>,
-    /// The requests, errors and microseconds of latency since [`Gateways::take_totals`].
-    totals: [u64; 3],
+    /// The responses since [`Gateways::take_totals`].
+    totals: Totals,
+}
+
+/// Responses by Service; under `None`, all of them.
+type Totals = BTreeMap<Option<Key>, Responses>;
+
+/// The parts of a report that an older gateway does not send.
+#[derive(Default)]
+struct Details {
+    failures: Vec<RouteFailures>,
+    services: Totals,
 }
 
 #[derive(Debug)]
@@ -61,8 +71,8 @@ struct Last {
     at: Instant,
     /// Number of reports received from this gateway.
     reports: u64,
-    /// The requests, errors and microseconds of latency since the gateway started.
-    totals: [u64; 3],
+    /// The gateway's counters.
+    totals: Totals,
 }
 
 /// Guard that keeps ACME challenges published to the gateways until it is dropped.
@@ -107,25 +117,42 @@ async fn report(
         };
         let named = (host, gateway.name.clone());
         let judged = canaries.take(&named, &report.instance, report.canaries, &state, now);
-        let response =
-            gateways.record_report(named, gateway, report.traffic, route_failures(&body), now);
+        let response = gateways.record_report(
+            named,
+            gateway,
+            report.traffic,
+            Details::read(&body, &state),
+            now,
+        );
         Ok(response::ok(&Told { judged, ..response }))
     };
     take().unwrap_or_else(|refused: Refused| response::status(&refused))
 }
 
-/// The failing routes in a report. An older gateway sends none, and a record that only a newer version can read must
-/// not invalidate the report.
-fn route_failures(body: &[u8]) -> Vec<RouteFailures> {
-    #[derive(Default, serde::Deserialize)]
-    struct Part {
-        failures: Vec<serde_json::Value>,
+impl Details {
+    /// A record that only a newer version can read must not invalidate the report.
+    fn read(body: &[u8], state: &State) -> Self {
+        #[derive(Default, serde::Deserialize)]
+        #[serde(default)]
+        struct Part {
+            failures: Vec<serde_json::Value>,
+            services: BTreeMap<String, Responses>,
+        }
+        let part: Part = serde_json::from_slice(body).unwrap_or_default();
+        let failures = part.failures.into_iter().take(ROUTE_FAILURES_MAX);
+        let services = part.services.into_iter().take(SERVICES_COUNTED_MAX);
+        let existing = services.filter_map(|(name, counted)| {
+            let (namespace, name) = name.split_once('/')?;
+            let service = state.get(&Key::new(Kind::Service, namespace, name))?;
+            Some((Some(service.key().clone()), counted))
+        });
+        Self {
+            failures: failures
+                .filter_map(|record| serde_json::from_value(record).ok())
+                .collect(),
+            services: existing.collect(),
+        }
     }
-    let part: Part = serde_json::from_slice(body).unwrap_or_default();
-    let records = part.failures.into_iter().take(ROUTE_FAILURES_MAX);
-    records
-        .filter_map(|record| serde_json::from_value(record).ok())
-        .collect()
 }
 
 async fn list(Shared((store, gateways, _)): Shared<Parts>) -> Response {
@@ -187,7 +214,7 @@ impl Gateways {
         named: (Host, String),
         gateway: Gateway,
         mut traffic: Traffics,
-        failures: Vec<RouteFailures>,
+        details: Details,
         now: Instant,
     ) -> Told {
         let mut registry = self.lock();
@@ -195,18 +222,14 @@ impl Gateways {
             .0
             .get(skiff_api::usage::ALL_TRAFFIC)
             .map_or(0, |all| all.latency_micros);
-        let totals = [gateway.requests, gateway.errors, latency];
-        let earlier = registry
-            .latest
-            .get(&named)
-            .map_or(totals, |last| last.totals);
-        for (sum, (now, earlier)) in registry
-            .totals
-            .iter_mut()
-            .zip(totals.into_iter().zip(earlier))
-        {
-            *sum = sum.saturating_add(now.saturating_sub(earlier));
-        }
+        let mut totals = details.services;
+        let all = Responses {
+            requests: gateway.requests,
+            errors: gateway.errors,
+            latency_micros: latency,
+        };
+        totals.insert(None, all);
+        registry.count(&named, &totals);
         let duties = registry.duties.as_ref();
         traffic
             .0
@@ -218,7 +241,7 @@ impl Gateways {
         let last = Last {
             gateway,
             traffic,
-            failures,
+            failures: details.failures,
             at: now,
             reports: before + 1,
             totals,
@@ -284,14 +307,24 @@ impl Gateways {
         posted
     }
 
-    /// The requests, errors and microseconds of latency since the last call; `None` without a gateway.
-    pub(crate) fn take_totals(&self) -> Option<[u64; 3]> {
-        let mut registry = self.lock();
-        Some(std::mem::take(&mut registry.totals)).filter(|_| !registry.latest.is_empty())
+    /// The responses since the last call.
+    pub(crate) fn take_totals(&self) -> Totals {
+        std::mem::take(&mut self.lock().totals)
     }
 
     fn lock(&self) -> MutexGuard<'_, GatewayRegistry> {
         lock(&self.0)
+    }
+}
+
+impl GatewayRegistry {
+    /// Adds what a gateway's counters have gained since its last report. Its first report adds nothing.
+    fn count(&mut self, named: &(Host, String), counters: &Totals) {
+        let earlier = self.latest.get(named).map_or(counters, |last| &last.totals);
+        for (subject, now) in counters {
+            let gained = now.since(earlier.get(subject).copied().unwrap_or_default());
+            self.totals.entry(subject.clone()).or_default().add(gained);
+        }
     }
 }
 
@@ -332,7 +365,7 @@ mod tests {
             "successesSince": 0, "last": last, "lastMillisAgo": 500})
         };
         let body = json!({"failures": [record("OfNewerVersion"), record("Connect")]});
-        let failures = route_failures(body.to_string().as_bytes());
+        let details = Details::read(body.to_string().as_bytes(), &State::default());
         let report = Report::new("g", ([127, 0, 0, 1], 80).into(), None);
         let gateways = Gateways::default();
         let now = Instant::now();
@@ -340,7 +373,7 @@ mod tests {
             (Host::Node, "g".into()),
             report.gateway,
             report.traffic,
-            failures,
+            details,
             now,
         );
         let ages = |later| {
@@ -349,6 +382,34 @@ mod tests {
         };
         assert_eq!(ages(Duration::from_secs(2)), [2500]);
         assert!(ages(REPORT_EXPIRY).is_empty());
-        assert_eq!(route_failures(b"{}"), []);
+        assert_eq!(Details::read(b"{}", &State::default()).failures, []);
+    }
+
+    #[test]
+    fn only_the_increase_of_an_existing_service_counts() {
+        let service = json!({"apiVersion": "v1", "kind": "Service", "metadata": {"namespace": "d", "name": "web"}});
+        let service = skiff_api::Object::from_value(service).unwrap();
+        let key = Some(service.key().clone());
+        let state = State::restore(skiff_api::Revision(1), [service]);
+        let gateways = Gateways::default();
+        for (name, requests, expected) in [("first", 50, 0), ("more", 57, 7), ("restarted", 2, 0)] {
+            let counted = json!({"requests": requests});
+            let body = json!({"services": {"d/web": counted, "d/absent": counted}});
+            let details = Details::read(body.to_string().as_bytes(), &state);
+            let report = Report::new("g", ([127, 0, 0, 1], 80).into(), None);
+            gateways.record_report(
+                (Host::Node, "g".into()),
+                report.gateway,
+                report.traffic,
+                details,
+                Instant::now(),
+            );
+            let totals = gateways.take_totals();
+            assert_eq!(
+                (totals.len(), totals[&key].requests),
+                (2, expected),
+                "{name}"
+            );
+        }
     }
 }

@@ -41,7 +41,7 @@ pub fn parse_retention(text: &str) -> Result<Duration, &'static str> {
 }
 
 /// What a volume's data is used for.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum Role {

@@ -2,21 +2,16 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
-use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
 
-use rustix::fs::{Mode, OFlags};
-use rustix::io::Errno;
 use skiff_api::k8s_openapi::api::core::v1::ResourceRequirements;
 use skiff_api::quantity;
 
 use super::HostMonitor;
 use super::culprit::{Consumer, Consumers, Gauge};
+use super::disks::{self, FileSystem};
 use crate::host::{counters, process, stats};
 use crate::pod::DesiredPod;
-use crate::pod::observed::ObservedPod;
-use crate::runtime::{DiskUsage, RuntimeError};
+use crate::runtime::DiskUsage;
 use crate::sync::reconcile::View;
 
 /// Available memory below which it is short. Kubernetes' eviction threshold.
@@ -25,50 +20,6 @@ const MEMORY_FLOOR_BYTES: u64 = 100 << 20;
 const CRITICAL_PRIORITY: i32 = 2_000_000_000;
 /// How many consumers a message names.
 const NAMED_MAX: usize = 3;
-
-/// A file system that the node needs.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct FileSystem {
-    pub(super) path: PathBuf,
-    has_volumes: bool,
-    has_containers: bool,
-}
-
-impl FileSystem {
-    /// The distinct file systems of these directories.
-    pub(super) fn all(data_dir: &Path, of_docker: &[PathBuf]) -> Vec<Self> {
-        let device = |path: &Path| path.metadata().ok().map(|found| found.dev());
-        let of_containers = of_docker.iter().rev().find_map(|path| device(path));
-        let mut all = BTreeMap::new();
-        for path in of_docker.iter().map(PathBuf::as_path).chain([data_dir]) {
-            let own = device(path);
-            let found = Self {
-                path: path.into(),
-                has_volumes: path == data_dir,
-                has_containers: own == of_containers,
-            };
-            all.insert(own, found);
-        }
-        all.into_values().collect()
-    }
-
-    /// Writes and syncs a file without a name. Returns only errors that mean a failed disk, which a full one is not.
-    pub(super) fn write_error(&self) -> Option<io::Error> {
-        let file = rustix::fs::open(
-            &self.path,
-            OFlags::TMPFILE | OFlags::WRONLY | OFlags::CLOEXEC,
-            Mode::empty(),
-        );
-        let error = file
-            .and_then(|file| {
-                rustix::io::write(&file, b"\n").and_then(|_| rustix::fs::fdatasync(&file))
-            })
-            .err()?;
-        [Errno::ROFS, Errno::IO, Errno::UCLEAN, Errno::BADMSG]
-            .contains(&error)
-            .then(|| error.into())
-    }
-}
 
 /// Something that can run out.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -178,8 +129,8 @@ impl HostMonitor {
             let used = match (resource.disk(), view.observed_pods.get(uid)) {
                 (Some(_), None) => continue,
                 (Some(_), _) if view.is_docker_down => return None,
-                (Some(disk), Some(observed)) => self
-                    .disk_usages(disk, pod, observed)
+                (Some(disk), Some(observed)) => disk
+                    .pod_usages(&*self.tools.runtime, &self.tools.volumes, pod, observed)
                     .await?
                     .into_iter()
                     .map(|one| resource.amount(one))
@@ -214,29 +165,6 @@ impl HostMonitor {
         usages
     }
 
-    async fn disk_usages(
-        &self,
-        disk: &FileSystem,
-        pod: &DesiredPod,
-        observed: &ObservedPod,
-    ) -> Option<Vec<DiskUsage>> {
-        let mut all = Vec::new();
-        if disk.has_volumes {
-            all.push(DiskUsage::of(self.tools.volumes.empty_dirs_on_disk(pod)).await);
-        }
-        if disk.has_containers {
-            for container in Vec::from_iter(observed.all()) {
-                match self.tools.runtime.disk_use(&container.id).await {
-                    Err(RuntimeError::Unreachable { .. } | RuntimeError::TimedOut { .. }) => {
-                        return None;
-                    }
-                    usage => all.extend(usage),
-                }
-            }
-        }
-        Some(all)
-    }
-
     /// The message of a shortage, with its largest consumers.
     pub(super) async fn describe(
         &self,
@@ -247,27 +175,26 @@ impl HostMonitor {
     ) -> String {
         let mut users = BTreeMap::new();
         for (uid, pod) in &view.desired.pods {
-            let namespace = &pod.pod.namespace;
             users.insert(
-                format!("pod {namespace}/{}", pod.pod.name),
+                disks::pod_consumer(pod),
                 pods.get(uid).map_or(0, |pod| pod.used),
             );
-            if resource.disk().is_some_and(|disk| disk.has_volumes) {
-                for (directory, claim) in self.tools.volumes.local_claims(pod) {
-                    let usage = DiskUsage::of(vec![directory]).await;
-                    users.insert(format!("claim {namespace}/{claim}"), resource.amount(usage));
-                }
+        }
+        let mut rest = "processes outside pods";
+        if let Some(disk) = resource.disk() {
+            rest = "images and the host's files";
+            for (consumer, usage) in disk.stored(&self.tools.volumes, view).await {
+                *users.entry(consumer).or_default() += resource.amount(usage);
             }
         }
-        let rest = resource.disk().map_or(
-            "processes outside pods",
-            |_| "images, other volumes and the host's files",
-        );
         let rest_used = gauge
             .total
             .saturating_sub(gauge.free)
             .saturating_sub(users.values().sum());
-        let mut users = Vec::from_iter(users.into_iter().chain([(rest.into(), rest_used)]));
+        let named = users
+            .into_iter()
+            .map(|(consumer, used)| (consumer.to_string(), used));
+        let mut users = Vec::from_iter(named.chain([(rest.into(), rest_used)]));
         users.sort_by_key(|(_, used)| Reverse(*used));
         let shares = users
             .iter()

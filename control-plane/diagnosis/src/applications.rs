@@ -1,0 +1,373 @@
+//! Groups objects into applications: a Compose project, a Helm release, what an operator's object controls, or one
+//! workload, each with what selects and feeds it. It names only objects that the user may list, and judges nothing.
+
+mod urls;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use skiff_api::finding::{Count, Reference};
+use skiff_api::gateway::Known;
+use skiff_api::json::{annotation, at, int, items, text};
+use skiff_api::{Key, Kind, Labels, Object};
+use skiff_engine::Viewer;
+use skiff_engine::object::owners::{self, WORKLOADS};
+use skiff_engine::object::references::{config_references, mentions};
+
+pub use self::urls::{Route, routes};
+
+/// The label of a Compose project's objects, with its name.
+pub const COMPOSE_PROJECT: &str = "compose.skiff.io/project";
+/// The annotation of a Helm release's objects, with its name.
+pub(crate) const HELM_RELEASE: &str = "meta.helm.sh/release-name";
+/// The period that [`Traffic`] covers.
+pub const TRAFFIC_WINDOW: Duration = Duration::from_secs(300);
+/// The most workloads that are read. Each is parsed.
+const WORKLOADS_MAX: usize = 5000;
+/// The kinds that belong to a project or release by their mark alone.
+const MARKED_KINDS: [Kind; 3] = [Kind::Service, Kind::Ingress, Kind::PersistentVolumeClaim];
+
+/// The response to a request for the applications. Fields are only ever added.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Applications {
+    /// The applications, by namespace and name.
+    pub items: Vec<Application>,
+    /// Whether some were left out, because there are too many.
+    pub is_cut: bool,
+}
+
+/// One application.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Application {
+    /// Its namespace.
+    pub namespace: String,
+    /// Its name.
+    pub name: String,
+    /// `Compose`, `Helm`, or the kind of the object that it is named after.
+    pub origin: String,
+    /// Its objects, without those that controllers create for them.
+    pub members: BTreeSet<Reference>,
+    /// Where clients outside the cluster reach it.
+    pub routes: Vec<Route>,
+    /// The label `app.kubernetes.io/version` of its first workload that has one.
+    pub version: Option<String>,
+    /// The images of its workloads' containers.
+    pub images: BTreeSet<String>,
+    /// The pods that should be running.
+    pub pods: Count,
+    /// Its requests, if a gateway has counted any.
+    pub traffic: Option<Traffic>,
+}
+
+/// The requests at the gateways within [`TRAFFIC_WINDOW`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Traffic {
+    /// All of them.
+    pub requests: u64,
+    /// Those that got a status of 500 or more.
+    pub errors: u64,
+}
+
+/// An application's name and origin.
+type Identity = (String, String);
+
+/// The applications that a user may read, in one namespace or in all.
+#[must_use]
+pub fn list(
+    viewer: &Viewer,
+    only: Option<&str>,
+    gateways: &[Known],
+    traffic: &dyn Fn(&Key) -> Option<Traffic>,
+) -> Applications {
+    let mut all = Applications::default();
+    let mut room = WORKLOADS_MAX;
+    for namespace in crate::status::namespaces(viewer, only) {
+        let mut group = Grouping {
+            viewer,
+            namespace,
+            applications: BTreeMap::new(),
+            templates: Vec::new(),
+            users: BTreeMap::new(),
+        };
+        let workloads = Vec::from_iter(group.workloads().take(room + 1));
+        all.is_cut |= workloads.len() > room;
+        for workload in workloads.into_iter().take(room) {
+            group.add_workload(workload);
+            room -= 1;
+        }
+        group.add_marked();
+        group.add_services(traffic);
+        group.add_ingresses(gateways);
+        group.add_autoscalers();
+        all.items.extend(group.applications.into_values());
+    }
+    all
+}
+
+/// The JSON pointer of the pod or pod template in a workload.
+#[must_use]
+pub fn template_of(kind: Kind) -> &'static str {
+    match kind {
+        Kind::Pod => "",
+        Kind::CronJob => "/spec/jobTemplate/spec/template",
+        _ => "/spec/template",
+    }
+}
+
+/// How many of a workload's pods are ready. Pods that are meant to end are not counted.
+#[must_use]
+pub fn pod_count(kind: Kind, workload: &Value) -> Count {
+    let read = |pointer: &str| usize::try_from(int(workload, pointer)).unwrap_or(0);
+    let (ready, total) = match kind {
+        Kind::Job | Kind::CronJob => (0, 0),
+        Kind::Pod if text(workload, "/spec/restartPolicy") != "Always" => (0, 0),
+        Kind::Pod => {
+            let ready = skiff_api::json::condition(workload, "Ready");
+            (
+                usize::from(ready.is_some_and(|one| one["status"] == "True")),
+                1,
+            )
+        }
+        Kind::DaemonSet => (
+            read("/status/numberReady"),
+            read("/status/desiredNumberScheduled"),
+        ),
+        _ => (read("/status/readyReplicas"), read("/spec/replicas")),
+    };
+    Count {
+        ready: ready.min(total),
+        total,
+    }
+}
+
+/// The project or release that has marked an object as its own.
+fn mark_of(object: &Object) -> Option<Identity> {
+    if let Some(project) = object.meta().labels.get(COMPOSE_PROJECT) {
+        return Some((project.into(), "Compose".into()));
+    }
+    let value = mentions(object, HELM_RELEASE).then(|| object.to_value())?;
+    let release = Some(annotation(&value, HELM_RELEASE)).filter(|name| !name.is_empty())?;
+    Some((release.into(), "Helm".into()))
+}
+
+/// The identity of the application that begins with this object.
+fn identity_of(object: &Object) -> Identity {
+    let controller = object.meta().controller();
+    let controller = controller.map(|owner| (owner.name.to_string(), owner.kind.to_string()));
+    let own = || {
+        (
+            object.key().name.to_string(),
+            object.kind().info().name.into(),
+        )
+    };
+    mark_of(object).or(controller).unwrap_or_else(own)
+}
+
+/// The applications of one namespace.
+struct Grouping<'a> {
+    viewer: &'a Viewer,
+    namespace: &'a str,
+    applications: BTreeMap<Identity, Application>,
+    /// The name of each workload, the labels of its pods, and its application.
+    templates: Vec<(&'a str, Labels, Identity)>,
+    /// The applications that each object belongs to.
+    users: BTreeMap<Key, BTreeSet<Identity>>,
+}
+
+impl<'a> Grouping<'a> {
+    fn all(&self, kind: Kind) -> impl Iterator<Item = &'a Object> + use<'a> {
+        let may_list = self.viewer.may_list(kind, self.namespace);
+        let state = &self.viewer.state;
+        may_list
+            .then(|| state.list(kind, Some(self.namespace)))
+            .into_iter()
+            .flatten()
+    }
+
+    /// The workloads and pods that no workload controls, except those that have finished.
+    fn workloads(&self) -> impl Iterator<Item = &'a Object> + use<'a> {
+        let state = &self.viewer.state;
+        let lists = WORKLOADS.map(|kind| self.all(kind));
+        let workloads = lists.into_iter().flatten().filter(|one| {
+            let is_done = one.kind() == Kind::Job && mentions(one, r#""type":"Complete""#);
+            !is_done && owners::parent(state, one).is_none()
+        });
+        // This runs for every pod, so it looks nothing up.
+        let pods = self.all(Kind::Pod).filter(|pod| {
+            let owner = pod.meta().controller();
+            owner.is_none_or(|owner| !matches!(&*owner.group, "" | "apps" | "batch"))
+                && pod
+                    .pod()
+                    .is_some_and(|view| view.phase != skiff_api::Phase::Succeeded)
+        });
+        workloads.chain(pods)
+    }
+
+    fn add(&mut self, identity: &Identity, member: &Key) -> &mut Application {
+        self.users
+            .entry(member.clone())
+            .or_default()
+            .insert(identity.clone());
+        let application = self
+            .applications
+            .entry(identity.clone())
+            .or_insert_with(|| Application {
+                namespace: self.namespace.into(),
+                name: identity.0.clone(),
+                origin: identity.1.clone(),
+                ..Application::default()
+            });
+        application.members.insert(member.into());
+        application
+    }
+
+    fn users_of(&self, kind: Kind, name: &str) -> BTreeSet<Identity> {
+        let found = self.users.get(&Key::new(kind, self.namespace, name));
+        found.cloned().unwrap_or_default()
+    }
+
+    fn add_workload(&mut self, workload: &'a Object) {
+        let value = workload.to_value();
+        let identity = identity_of(workload);
+        let template = at(&value, template_of(workload.kind()));
+        let application = self.add(&identity, workload.key());
+        let count = pod_count(workload.kind(), &value);
+        application.pods.ready += count.ready;
+        application.pods.total += count.total;
+        let images = items(template, "/spec/containers")
+            .iter()
+            .map(|one| text(one, "/image"));
+        application.images.extend(images.map(str::to_owned));
+        if application.version.is_none() {
+            application.version = workload
+                .meta()
+                .labels
+                .get("app.kubernetes.io/version")
+                .map(Into::into);
+        }
+        let volumes = items(template, "/spec/volumes").iter();
+        let claims = volumes.map(|one| {
+            (
+                Kind::PersistentVolumeClaim,
+                text(one, "/persistentVolumeClaim/claimName"),
+            )
+        });
+        let configs = config_references(template).into_iter();
+        for (kind, name) in
+            claims.chain(configs.map(|(kind, pointer)| (kind, text(template, &pointer))))
+        {
+            let key = Key::new(kind, self.namespace, name);
+            if self.viewer.state.get(&key).is_some() && self.viewer.may_list(kind, self.namespace) {
+                self.add(&identity, &key);
+            }
+        }
+        for claim in items(&value, "/spec/volumeClaimTemplates") {
+            let prefix = format!("{}-{}-", skiff_api::json::name(claim), workload.key().name);
+            let is_own = |claim: &&Object| {
+                let ordinal = claim.key().name.strip_prefix(&prefix);
+                ordinal.is_some_and(|ordinal| ordinal.parse::<u32>().is_ok())
+            };
+            for claim in self.all(Kind::PersistentVolumeClaim).filter(is_own) {
+                self.add(&identity, claim.key());
+            }
+        }
+        let labels = Labels::from_json(template.pointer("/metadata/labels"));
+        self.templates
+            .push((&workload.key().name, labels, identity));
+    }
+
+    /// A mark alone begins no application: the claims of a project remain after it is removed.
+    fn add_marked(&mut self) {
+        for kind in MARKED_KINDS {
+            for object in self.all(kind) {
+                if let Some(identity) =
+                    mark_of(object).filter(|mark| self.applications.contains_key(mark))
+                {
+                    self.add(&identity, object.key());
+                }
+            }
+        }
+    }
+
+    /// Each Service with the applications whose pods it selects. One that selects none, perhaps by mistake, belongs to
+    /// the workload with its name.
+    fn selections(&self) -> Vec<(&'a Object, Value, BTreeSet<Identity>)> {
+        let mut by_label = BTreeMap::<(&str, &str), Vec<(&Labels, &Identity)>>::new();
+        let mut by_name = BTreeMap::new();
+        for (name, labels, identity) in &self.templates {
+            by_name.insert(*name, identity);
+            for label in labels.iter() {
+                by_label.entry(label).or_default().push((labels, identity));
+            }
+        }
+        let select = |service: &'a Object| {
+            let value = service.to_value();
+            let selector = Labels::from_json(value.pointer("/spec/selector"));
+            let candidates = selector
+                .iter()
+                .map(|label| by_label.get(&label).map_or(&[][..], Vec::as_slice));
+            let fewest = candidates.min_by_key(|all| all.len()).unwrap_or_default();
+            let selected = fewest
+                .iter()
+                .filter(|(labels, _)| labels.contains(&selector));
+            let mut users = self.users_of(Kind::Service, &service.key().name);
+            users.extend(selected.map(|(_, identity)| (*identity).clone()));
+            if users.is_empty() {
+                users.extend(
+                    by_name
+                        .get(&*service.key().name)
+                        .map(|identity| (*identity).clone()),
+                );
+            }
+            (service, value, users)
+        };
+        self.all(Kind::Service).map(select).collect()
+    }
+
+    fn add_services(&mut self, traffic: &dyn Fn(&Key) -> Option<Traffic>) {
+        for (service, value, users) in self.selections() {
+            for identity in users {
+                let application = self.add(&identity, service.key());
+                application.routes.extend(urls::of_balancer(&value));
+                if let Some(more) = traffic(service.key()) {
+                    let sum = application.traffic.get_or_insert_default();
+                    sum.requests += more.requests;
+                    sum.errors += more.errors;
+                }
+            }
+        }
+    }
+
+    /// A route that leads to no application is listed under the name of its Ingress, so that every URL appears.
+    fn add_ingresses(&mut self, gateways: &[Known]) {
+        for ingress in self.all(Kind::Ingress) {
+            for route in routes(&ingress.to_value(), gateways) {
+                let mut users = self.users_of(Kind::Service, &route.service);
+                if users.is_empty() {
+                    users.insert(identity_of(ingress));
+                }
+                for identity in users {
+                    self.add(&identity, ingress.key())
+                        .routes
+                        .push(route.clone());
+                }
+            }
+        }
+    }
+
+    fn add_autoscalers(&mut self) {
+        for autoscaler in self.all(Kind::HorizontalPodAutoscaler) {
+            let value = autoscaler.to_value();
+            let Some(kind) = Kind::by_name(text(&value, "/spec/scaleTargetRef/kind")) else {
+                continue;
+            };
+            for identity in self.users_of(kind, text(&value, "/spec/scaleTargetRef/name")) {
+                self.add(&identity, autoscaler.key());
+            }
+        }
+    }
+}

@@ -1,0 +1,107 @@
+//! The addresses at which clients reach an Ingress or a LoadBalancer Service.
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use skiff_api::gateway::Known;
+use skiff_api::json::{self, at, int, items, text, texts};
+
+/// One way into a Service.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Route {
+    /// A URL, or `ADDRESS:PORT` for another protocol than HTTP. It has `*` where any host matches.
+    pub url: String,
+    /// The name of the Service.
+    pub service: String,
+}
+
+/// The first address in an object's status, as a part of a URL.
+fn address(object: &Value) -> Option<String> {
+    let first = at(object, "/status/loadBalancer/ingress/0");
+    let found = [text(first, "/hostname"), text(first, "/ip")]
+        .into_iter()
+        .find(|one| !one.is_empty())?;
+    Some(if found.contains(':') {
+        format!("[{found}]")
+    } else {
+        found.to_owned()
+    })
+}
+
+fn origin(is_secure: bool, host: &str, port: Option<i64>) -> String {
+    match (is_secure, port) {
+        (true, None | Some(443)) => format!("https://{host}"),
+        (true, Some(port)) => format!("https://{host}:{port}"),
+        (false, None | Some(80)) => format!("http://{host}"),
+        (false, Some(port)) => format!("http://{host}:{port}"),
+    }
+}
+
+/// Whether a host name of a TLS entry, which may have a wildcard, covers a host.
+fn covers(name: &str, host: &str) -> bool {
+    let parent = host.split_once('.').map(|(_, parent)| parent);
+    name == host
+        || name
+            .strip_prefix("*.")
+            .is_some_and(|own| Some(own) == parent)
+}
+
+/// The routes of an Ingress, with the ports of the first gateway.
+#[must_use]
+pub fn routes(ingress: &Value, gateways: &[Known]) -> Vec<Route> {
+    let gateway = gateways.first().map(|known| &known.gateway);
+    let any_host = address(ingress).unwrap_or_else(|| "*".into());
+    let route = |host: &str, path: &str, backend: &Value| {
+        let mut secured = items(ingress, "/spec/tls")
+            .iter()
+            .flat_map(|one| texts(one, "/hosts"));
+        let is_secure = secured.any(|name| covers(name, host));
+        let listener = gateway.and_then(|one| if is_secure { one.https } else { Some(one.http) });
+        let host = if host.is_empty() { &any_host } else { host };
+        let origin = origin(is_secure, host, listener.map(|one| one.port().into()));
+        // Anything else in that place would become a part of the host name.
+        let path = Some(path).filter(|path| path.starts_with('/') && path.len() > 1);
+        Route {
+            url: origin + path.unwrap_or_default(),
+            service: text(backend, "/service/name").into(),
+        }
+    };
+    let mut all = Vec::new();
+    for rule in items(ingress, "/spec/rules") {
+        for path in items(rule, "/http/paths") {
+            all.push(route(
+                text(rule, "/host"),
+                text(path, "/path"),
+                at(path, "/backend"),
+            ));
+        }
+    }
+    all.extend(
+        ingress
+            .pointer("/spec/defaultBackend")
+            .map(|backend| route("", "", backend)),
+    );
+    all
+}
+
+/// The ports of a LoadBalancer Service that has an address.
+pub(super) fn of_balancer(service: &Value) -> Vec<Route> {
+    let Some(host) = address(service) else {
+        return Vec::new();
+    };
+    let route = |port: &Value| {
+        let number = int(port, "/port");
+        let is = |protocol: &str| {
+            text(port, "/name") == protocol || text(port, "/appProtocol") == protocol
+        };
+        let url = match number {
+            _ if number == 443 || is("https") => origin(true, &host, Some(number)),
+            _ if number == 80 || is("http") => origin(false, &host, Some(number)),
+            _ => format!("{host}:{number}"),
+        };
+        Route {
+            url,
+            service: json::name(service).into(),
+        }
+    };
+    items(service, "/spec/ports").iter().map(route).collect()
+}
