@@ -116,16 +116,20 @@ async fn run(cli: Cli) -> Result<(), CliError> {
 /// Runs a kubectl-style command. If a kind is unknown, runs discovery and retries once.
 async fn run_with_discovery(connection: &Connection, command: ApiCommand) -> Result<(), CliError> {
     let cluster = client::connect::connect(connection)?;
-    match dispatch(&cluster, &command).await {
+    match dispatch(connection, &cluster, &command).await {
         // Retrying is safe: every command resolves its kinds before it changes anything.
         Err(CliError::UnknownKind(_)) if client::discover::fetch_kinds(&cluster).await? => {
-            dispatch(&cluster, &command).await
+            dispatch(connection, &cluster, &command).await
         }
         done => done,
     }
 }
 
-async fn dispatch(cluster: &Cluster, command: &ApiCommand) -> Result<(), CliError> {
+async fn dispatch(
+    connection: &Connection,
+    cluster: &Cluster,
+    command: &ApiCommand,
+) -> Result<(), CliError> {
     match command {
         ApiCommand::Apply(args) => verbs::apply::run(cluster, args).await,
         ApiCommand::Create(args) => verbs::create::create(cluster, args).await,
@@ -154,7 +158,7 @@ async fn dispatch(cluster: &Cluster, command: &ApiCommand) -> Result<(), CliErro
         ApiCommand::Why(args) => verbs::why::run(cluster, args).await,
         ApiCommand::Plan(args) => verbs::plan::run(cluster, args).await,
         ApiCommand::Undo(args) => verbs::undo::run(cluster, args).await,
-        ApiCommand::Ui(args) => verbs::ui::run(cluster, args).await,
+        ApiCommand::Ui(args) => verbs::ui::run(connection, cluster, args).await,
         ApiCommand::Wait(args) => verbs::wait::run(cluster, args).await,
         ApiCommand::Label(args) => verbs::annotate::run(cluster, args, Field::Labels).await,
         ApiCommand::Annotate(args) => verbs::annotate::run(cluster, args, Field::Annotations).await,

@@ -159,7 +159,7 @@ fn dependencies_between_crates_only_go_down() {
 
 /// The directories directly in each crate's `src/`, lowest layer first.
 const LAYERS: [(&str, &str); 13] = [
-    ("cli/ui", "widgets pages"),
+    ("cli/ui", "widgets dialogs pages"),
     ("cli", "args output client verbs compose admin daemon"),
     (
         "control-plane",

@@ -83,22 +83,46 @@ fn open(connection: &Connection, mut config: ClientConfig) -> Result<Cluster, Cl
     })
 }
 
-/// Builds the client config from the kubeconfig, overridden by the flags.
-pub(crate) fn config(connection: &Connection) -> Result<ClientConfig, CliError> {
-    let list = env::var_os("KUBECONFIG").filter(|list| !list.is_empty());
-    let files = match (&connection.kubeconfig, &list) {
+fn variable() -> Option<std::ffi::OsString> {
+    env::var_os("KUBECONFIG").filter(|list| !list.is_empty())
+}
+
+fn files(connection: &Connection) -> Vec<PathBuf> {
+    match (&connection.kubeconfig, variable()) {
         (Some(file), _) => vec![file.clone()],
         // Never fall back to the default file, even if no listed file exists: it may point to another cluster.
-        (None, Some(list)) => listed_files(list),
+        (None, Some(list)) => listed_files(&list),
         (None, None) => default_file().into_iter().collect(),
+    }
+}
+
+/// The name of the context in use, if it has one.
+pub(crate) fn context_name(connection: &Connection) -> Option<String> {
+    let current = || {
+        Some(
+            Kubeconfig::read(&files(connection))
+                .ok()?
+                .current_context()
+                .to_owned(),
+        )
     };
+    connection
+        .context
+        .clone()
+        .or_else(current)
+        .filter(|name| !name.is_empty())
+}
+
+/// Builds the client config from the kubeconfig, overridden by the flags.
+pub(crate) fn config(connection: &Connection) -> Result<ClientConfig, CliError> {
+    let files = files(connection);
     let found = Kubeconfig::read(&files)?.client_config(connection.context.as_deref());
     let bare = || ClientConfig::new(Vec::new(), Trust::System);
     let mut config = match found {
         Ok(config) => config,
         Err(_) if files.is_empty() && connection.server.is_empty() => {
             let unconfigured = || unconfigured(Path::new(SERVER_DIR), needs_root());
-            let message = list.as_deref().map_or_else(unconfigured, none_exists);
+            let message = variable().as_deref().map_or_else(unconfigured, none_exists);
             return Err(CliError::Usage(message));
         }
         Err(_) if files.is_empty() => bare(),

@@ -1,14 +1,38 @@
 //! `skiff ui`: serves the web UI until it is stopped, and prints login links.
 
+use std::ffi::OsString;
+
 use skiff_api::{Kind, Reason};
 use skiff_client::{Request, request::collection_path};
+use skiff_ui::{Program, Settings, Ui};
 
-use crate::args::UiArgs;
-use crate::client::connect::Cluster;
+use crate::args::{Connection, UiArgs};
+use crate::client::connect::{Cluster, context_name};
 use crate::output::error::CliError;
 use crate::output::print;
 
-pub(crate) async fn run(cluster: &Cluster, args: &UiArgs) -> Result<(), CliError> {
+/// The context and the servers are fixed, so that a later `kubectl config use-context` cannot redirect a restore.
+fn program(
+    connection: &Connection,
+    cluster: &Cluster,
+    context: Option<&str>,
+) -> Result<Program, CliError> {
+    let servers = Vec::from_iter(cluster.client.servers().iter().map(ToString::to_string));
+    let mut flags = vec![OsString::from(format!("--server={}", servers.join(",")))];
+    flags.extend(context.map(|name| format!("--context={name}").into()));
+    if let Some(file) = &connection.kubeconfig {
+        flags.extend(["--kubeconfig".into(), file.into()]);
+    }
+    let path = std::env::current_exe()
+        .map_err(|error| CliError::process("cannot find the skiff binary", error))?;
+    Ok(Program { path, flags })
+}
+
+pub(crate) async fn run(
+    connection: &Connection,
+    cluster: &Cluster,
+    args: &UiArgs,
+) -> Result<(), CliError> {
     let home = match cluster
         .client
         .bytes(Request::get(collection_path(Kind::Pod, None)).query("limit", "1"))
@@ -18,7 +42,19 @@ pub(crate) async fn run(cluster: &Cluster, args: &UiArgs) -> Result<(), CliError
         Err(error) if !error.is(Reason::Forbidden) => return Err(error.into()),
         Ok(_) | Err(_) => Some(cluster.namespace.clone()),
     };
-    let bound = skiff_ui::Ui::bind(cluster.client.clone(), home, args.port).await;
+    let context = context_name(connection);
+    let server = cluster
+        .client
+        .servers()
+        .first()
+        .map(|server| server.host().to_owned());
+    let settings = Settings {
+        client: cluster.client.clone(),
+        cluster: Vec::from_iter(context.iter().cloned().chain(server)).join(" at "),
+        home,
+        program: program(connection, cluster, context.as_deref())?,
+    };
+    let bound = Ui::bind(settings, args.port).await;
     let ui = bound.map_err(|error| {
         CliError::process(
             format!(

@@ -59,7 +59,7 @@ async function follow() {
     login.hidden = true;
     if (html) morph(app, html);
     setStale(stale);
-    document.title = [...all("main h1").map((heading) => heading.textContent), "Skiff"].join(" · ");
+    document.title = [...all("main h1"), ...all("#identity strong")].map((part) => part.textContent).join(" · ");
   }, signal).catch((/** @type {unknown} */ failure) => failure);
   if (signal.aborted) return;
   if (error instanceof LoggedOut) app.textContent = "";
@@ -82,13 +82,32 @@ async function step(form) {
     dialog.showModal();
   }
   all("#action button[name]").forEach((button) => button.setAttribute("disabled", ""));
+  let isFirst = true;
   await call("action", form, ({ html }) => {
-    dialog.textContent = "";
+    if (isFirst) dialog.textContent = "";
     morph(dialog, html || "");
-    all("#action textarea, #action [type=number], #action [data-close]")[0].focus({ preventScroll: true });
+    if (isFirst) all("#action textarea, #action input:not([type=hidden]), #action [data-close]")[0].focus({ preventScroll: true });
+    isFirst = false;
   }, signal).catch((/** @type {Error} */ error) => {
     if (!signal.aborted) dialog.prepend(`The outcome is unknown: ${error.message}. Check the history before you try again.`);
   });
+}
+
+/**
+ * Saves the logs that the page selects as a file.
+ * @param {HTMLElement} button
+ * @returns {Promise<void>}
+ */
+async function download(button) {
+  button.setAttribute("disabled", "");
+  await call("logs", location.pathname + location.search, ({ file, text }) => {
+    const link = document.createElement("a");
+    link.href = URL.createObjectURL(new Blob([text || ""], { type: "text/plain" }));
+    link.download = file || "";
+    link.click();
+    URL.revokeObjectURL(link.href);
+  }).catch(() => setStale("skiff ui does not answer"));
+  button.removeAttribute("disabled");
 }
 
 /** @type {(theme: string) => void} */
@@ -104,6 +123,7 @@ function switchTheme() {
 /** @returns {void} */
 function navigated() {
   closeTerminal();
+  action.abort();
   dialog.close();
   follow();
 }
@@ -113,12 +133,14 @@ document.addEventListener("click", (event) => {
   if (!(target instanceof HTMLElement) || event.ctrlKey || event.metaKey || event.shiftKey) return;
   const { dataset } = target;
   if (target instanceof HTMLAnchorElement) {
+    if (target.target) return;
     event.preventDefault();
     history.pushState(null, "", target.href);
     scrollTo(0, 0);
     navigated();
   } else if (dataset.action) step(dataset.action);
   else if (dataset.terminal) openTerminal(all("#terminal")[0], dataset.terminal);
+  else if ("download" in dataset) download(target);
   else if ("close" in dataset) [dialog, help].forEach((open) => open.close());
   else if ("help" in dataset) help.showModal();
   else if ("themeSwitch" in dataset) switchTheme();
@@ -134,15 +156,16 @@ document.addEventListener("submit", (event) => {
 });
 
 /**
- * Copies a filter's value into the URL and loads the page for it.
+ * Copies a filter's value into the URL and loads the page for it. The search has a page of its own.
  * @param {Event} event
  */
 function applyFilter({ target }) {
   if (!(target instanceof HTMLInputElement || target instanceof HTMLSelectElement) || !target.dataset.parameter) return;
-  const url = new URL(location.href);
+  const url = new URL(target.dataset.page || location.href, location.href);
   url.searchParams.set(target.dataset.parameter, target.value);
   url.searchParams.delete("page");
-  history.replaceState(null, "", url);
+  if (url.pathname === location.pathname) history.replaceState(null, "", url);
+  else history.pushState(null, "", url);
   stream.abort();
   after(TYPING_MILLIS, follow);
 }
@@ -160,9 +183,12 @@ document.addEventListener("keydown", (event) => {
   else if (key === "?") help.showModal();
   else if (key === "/") {
     event.preventDefault();
-    all("[type=search]").forEach((filter) => filter.focus());
+    all("aside [type=search]").forEach((search) => search.focus());
+  } else if (key === "f") {
+    event.preventDefault();
+    all("main [type=search]").forEach((filter) => filter.focus());
   } else if (key === "j" || key === "k") {
-    const rows = all("tbody a:first-of-type");
+    const rows = all("tbody td:first-child a");
     const next = rows[rows.findIndex((row) => row === target) + (key === "j" ? 1 : -1)];
     if (next) next.focus();
   }

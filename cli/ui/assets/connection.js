@@ -2,7 +2,7 @@
 
 /**
  * One line of a response.
- * @typedef {{html?: string, stale?: string, id?: string, ended?: string}} Message
+ * @typedef {{html?: string, stale?: string, id?: string, ended?: string, file?: string, text?: string}} Message
  */
 
 export class LoggedOut extends Error {}

@@ -1,19 +1,39 @@
 //! The API calls that several pages make.
 
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
+use futures_util::future::try_join_all;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use skiff_api::json::{self, text};
-use skiff_api::{Key, Kind, LabelSelector, Labels, Millis};
-use skiff_client::{Client, ClientError, ListOptions, Request, request::collection_path};
+use skiff_api::{Key, Kind, LabelSelector, Labels, Millis, finding::Reference, protocol};
+use skiff_client::{
+    Client, ClientError, ListOptions, Request, request::collection_path, request::object_path,
+};
+
+use crate::memo::{Memo, Slow};
+use crate::program::Program;
+
+/// How long a slow answer is used before it is fetched again.
+const FRESH_FOR: Duration = Duration::from_secs(3);
 
 /// Asks for the columns of `kubectl get`.
 pub(crate) const TABLE: &str = "application/json;as=Table;v=v1;g=meta.k8s.io,application/json";
 
+/// The most pods or ReplicaSets that are read for one workload.
+pub(crate) const RELATED_MAX: usize = 100;
+/// The most Jobs among which a CronJob's are sought.
+const JOBS_MAX: usize = 1000;
+/// How many runs of a CronJob have their pods shown.
+const RUNS_MAX: usize = 3;
+
 pub(crate) type Fetched<T> = Result<T, ClientError>;
 
-pub(crate) struct Api(pub(crate) Client);
+pub(crate) struct Api {
+    pub(crate) client: Client,
+    pub(crate) program: Program,
+    pub(crate) memo: Memo,
+}
 
 #[derive(serde::Deserialize)]
 pub(crate) struct Items<T> {
@@ -52,6 +72,30 @@ pub(crate) fn pods_of(key: &Key, object: &Value) -> Option<ListOptions> {
     (!selector.is_empty()).then(|| ListOptions::labels(selector))
 }
 
+fn sort_newest_first(objects: &mut [Value]) {
+    objects.sort_by_cached_key(|one| {
+        let created = text(one, "/metadata/creationTimestamp").to_owned();
+        (std::cmp::Reverse(created), json::name(one).to_owned())
+    });
+}
+
+/// The object that a reference names, if its kind is known.
+pub(crate) fn key_of(object: &Reference) -> Option<Key> {
+    let kind = Kind::by_name(&object.kind)
+        .or_else(|| Kind::by_alias(&object.kind).filter(|kind| kind.is_custom()))?;
+    Some(Key::new(kind, &object.namespace, &object.name))
+}
+
+/// The object that `NAMESPACE/NAME` names.
+pub(crate) fn key_named(kind: Kind, name: &str) -> Option<Key> {
+    name.split_once('/')
+        .map(|(namespace, name)| Key::new(kind, namespace, name))
+}
+
+pub(crate) fn status_of(namespace: Option<&str>) -> Request {
+    Request::get(protocol::STATUS).query_opt("namespace", namespace)
+}
+
 pub(crate) fn listing(kind: Kind, namespace: &str, options: &ListOptions) -> Request {
     options.select(Request::get(collection_path(
         kind,
@@ -68,7 +112,7 @@ pub(crate) fn container_names(pod: &Value) -> impl Iterator<Item = &str> {
 
 impl Api {
     pub(crate) async fn get<T: DeserializeOwned>(&self, request: Request) -> Fetched<T> {
-        Box::pin(self.0.json(request)).await
+        Box::pin(self.client.json(request)).await
     }
 
     /// `None` if the API refuses, so that a page leaves out what the user may not see.
@@ -80,6 +124,57 @@ impl Api {
             Err(error) if is_refusal(&error) => Ok(None),
             other => other.map(Some),
         }
+    }
+
+    /// The latest answer to a request that must not hold up the page.
+    pub(crate) async fn slow<T: DeserializeOwned>(&self, request: Request) -> Slow<T> {
+        let client = self.client.clone();
+        let name = request.target();
+        let fetch = Box::pin(async move { client.json(request).await });
+        self.memo.get(name, FRESH_FOR, fetch).await
+    }
+
+    /// The objects among these that exist, and that the user may read.
+    pub(crate) async fn objects(&self, keys: &[Key]) -> Fetched<Vec<(Key, Value)>> {
+        let reads = Vec::from_iter(
+            keys.iter()
+                .map(|key| self.optional(Request::get(object_path(key, None)))),
+        );
+        let found = keys.iter().cloned().zip(try_join_all(reads).await?);
+        Ok(found
+            .filter_map(|(key, object)| Some((key, object?)))
+            .collect())
+    }
+
+    /// The first pods of these objects, newest first.
+    pub(crate) async fn pods(&self, owners: &[(Key, Value)]) -> Fetched<Vec<Value>> {
+        let mut pods = Vec::new();
+        for (key, object) in owners {
+            let mut selectors = Vec::from_iter(pods_of(key, object));
+            if key.kind == Kind::CronJob {
+                let jobs = self.jobs(key, object).await?;
+                let newest = jobs.iter().take(RUNS_MAX);
+                selectors.extend(newest.filter_map(|job| pods_of(&json::key(Kind::Job, job), job)));
+            }
+            for selector in selectors {
+                pods.extend(
+                    self.first(listing(Kind::Pod, &key.namespace, &selector), RELATED_MAX)
+                        .await?,
+                );
+            }
+        }
+        sort_newest_first(&mut pods);
+        pods.dedup_by(|one, other| json::name(one) == json::name(other));
+        Ok(pods)
+    }
+
+    /// The Jobs of a CronJob, newest first.
+    pub(crate) async fn jobs(&self, key: &Key, cron_job: &Value) -> Fetched<Vec<Value>> {
+        let all = listing(Kind::Job, &key.namespace, &ListOptions::default());
+        let mut jobs = self.first(all, JOBS_MAX).await?;
+        jobs.retain(|job| json::controls(cron_job, job));
+        sort_newest_first(&mut jobs);
+        Ok(jobs)
     }
 
     /// The first objects of a list; none if the API refuses.

@@ -1,13 +1,18 @@
 //! The web UI. It listens on loopback and calls the API as the user, so roles and the audit log apply. Pages are
 //! rendered here, with all text escaped, and sent over one stream; `assets/` only puts them into the document.
 
-mod actions;
+mod access;
+mod action;
 mod api;
+mod dialogs;
 mod link;
 mod login;
+mod memo;
 mod pages;
+mod program;
 mod routes;
 mod terminal;
+mod view;
 mod widgets;
 
 use std::io;
@@ -17,8 +22,21 @@ use std::sync::Arc;
 use skiff_client::Client;
 use tokio::net::TcpListener;
 
-pub use self::actions::to_request;
+pub use self::dialogs::to_request;
 pub use self::login::Login;
+pub use self::program::Program;
+
+/// What a UI works with.
+pub struct Settings {
+    /// The user's client.
+    pub client: Client,
+    /// The cluster's name on every page.
+    pub cluster: String,
+    /// The namespace that pages show at first; `None` for all.
+    pub home: Option<String>,
+    /// Runs the commands for backups and volumes.
+    pub program: Program,
+}
 
 /// A UI that listens, but does not serve yet.
 pub struct Ui {
@@ -27,18 +45,23 @@ pub struct Ui {
 }
 
 impl Ui {
-    /// Listens on a loopback port. Pages show the namespace `home` at first, or else all namespaces.
+    /// Listens on a loopback port.
     ///
     /// # Errors
     /// The port is not available.
-    pub async fn bind(client: Client, home: Option<String>, port: u16) -> io::Result<Self> {
+    pub async fn bind(settings: Settings, port: u16) -> io::Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await?;
         let login = Arc::new(Login::new(listener.local_addr()?.port()));
         Ok(Self {
             listener,
             app: Arc::new(routes::App {
-                api: api::Api(client),
-                home,
+                api: api::Api {
+                    client: settings.client,
+                    program: settings.program,
+                    memo: memo::Memo::default(),
+                },
+                cluster: settings.cluster,
+                home: settings.home,
                 login,
                 terminals: terminal::Terminals::default(),
             }),

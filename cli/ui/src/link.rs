@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use maud::{Markup, Render, html};
 use skiff_api::{Key, Kind};
+use skiff_diagnosis::applications::Application;
 use url::form_urlencoded;
 
 /// The value of `ns` that selects all namespaces.
@@ -38,6 +39,19 @@ impl Link {
         link
     }
 
+    pub(crate) fn with_kind(&self, kind: Kind) -> Self {
+        match kind.is_custom() {
+            true => self.with("kind", &kind.info().qualified()),
+            false => self.with("kind", kind.info().plural),
+        }
+    }
+
+    pub(crate) fn parameters(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.parameters
+            .iter()
+            .map(|(name, value)| (name.as_str(), value.as_str()))
+    }
+
     /// Another page, for the same namespace.
     pub(crate) fn to(&self, page: &str) -> Self {
         Self::parse(page).with("ns", self.get("ns"))
@@ -45,9 +59,22 @@ impl Link {
 
     pub(crate) fn to_object(&self, key: &Key) -> Self {
         self.to("object")
-            .with("kind", key.kind.info().plural)
+            .with_kind(key.kind)
             .with("in", &key.namespace)
             .with("name", &key.name)
+    }
+
+    pub(crate) fn to_application(&self, application: &Application) -> Self {
+        self.to("application")
+            .with("of", &application.origin)
+            .with("in", &application.namespace)
+            .with("name", &application.name)
+    }
+
+    pub(crate) fn kind(&self) -> Option<Kind> {
+        Some(self.get("kind"))
+            .filter(|word| !word.is_empty())
+            .and_then(Kind::by_alias)
     }
 
     /// The selected namespace; `None` for all.
@@ -56,12 +83,8 @@ impl Link {
     }
 
     pub(crate) fn key(&self) -> Option<Key> {
-        Some(Key::new(
-            Kind::by_alias(self.get("kind"))?,
-            self.get("in"),
-            self.get("name"),
-        ))
-        .filter(|key| !key.name.is_empty())
+        Some(Key::new(self.kind()?, self.get("in"), self.get("name")))
+            .filter(|key| !key.name.is_empty())
     }
 }
 

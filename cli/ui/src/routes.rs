@@ -13,14 +13,17 @@ use axum::routing::{get, post};
 use futures_util::{Stream, StreamExt as _, stream};
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, StatusCode};
+use maud::Markup;
 use serde_json::{Value, json};
 use skiff_util::Chain;
 
-use crate::api::Api;
+use crate::access::Access;
+use crate::api::{Api, Fetched};
 use crate::link::Link;
 use crate::login::Login;
 use crate::terminal::Terminals;
-use crate::{actions, pages};
+use crate::view::View;
+use crate::{dialogs, pages};
 
 /// The pause between two renderings of a page.
 const REFRESH: Duration = Duration::from_secs(1);
@@ -28,6 +31,8 @@ const REFRESH: Duration = Duration::from_secs(1);
 const REFRESH_MAX: Duration = Duration::from_secs(5);
 /// After this time a page counts as stale. It is still awaited, so that the client can fail over to another server.
 const STALE_AFTER: Duration = Duration::from_secs(4);
+/// How long a page keeps the user's rights and the custom kinds.
+const ACCESS_LIFE: Duration = Duration::from_secs(15);
 /// An edit holds an object twice, percent-encoded.
 const BODY_BYTES_MAX: usize = 16 << 20;
 
@@ -72,6 +77,7 @@ const HEADERS: [(&str, &str); 4] = [
 
 pub(crate) struct App {
     pub(crate) api: Api,
+    pub(crate) cluster: String,
     /// The namespace of a link that names none.
     pub(crate) home: Option<String>,
     pub(crate) login: Arc<Login>,
@@ -90,6 +96,7 @@ pub(crate) fn router(app: Arc<App>) -> Router {
         .route("/login", post(login))
         .route("/api/page", post(page))
         .route("/api/action", post(action))
+        .route("/api/logs", post(download_logs))
         .route("/api/terminal", post(open_terminal))
         .route("/api/terminal/{id}", post(write_terminal))
         .fallback(get((
@@ -147,6 +154,23 @@ fn produced<F: Future<Output = Option<()>> + Send + 'static>(
     ))
 }
 
+/// `known` keeps the user's rights between renderings.
+async fn render(app: &App, link: &Link, known: &mut Option<(Instant, Access)>) -> Fetched<Markup> {
+    let current = match known
+        .take()
+        .filter(|(loaded, _)| loaded.elapsed() < ACCESS_LIFE)
+    {
+        Some(current) => current,
+        None => (
+            Instant::now(),
+            Box::pin(Access::load(&app.api, link)).await?,
+        ),
+    };
+    let (_, access) = known.insert(current);
+    let api = &app.api;
+    Box::pin(pages::render(View { api, link, access }, &app.cluster)).await
+}
+
 /// Sends a page, and then again whenever it has changed. An empty message confirms that it is current.
 async fn page(State(app): Shared, target: String) -> Response {
     let mut link = Link::parse(&target);
@@ -155,8 +179,10 @@ async fn page(State(app): Shared, target: String) -> Response {
     }
     produced(|browser| async move {
         let mut sent = String::new();
+        let mut access = None;
         loop {
-            let (began, mut rendering) = (Instant::now(), Box::pin(pages::render(&app.api, &link)));
+            let began = Instant::now();
+            let mut rendering = Box::pin(render(&app, &link, &mut access));
             let rendered = loop {
                 match tokio::time::timeout(STALE_AFTER, &mut rendering).await {
                     Ok(rendered) => break rendered,
@@ -185,15 +211,27 @@ async fn page(State(app): Shared, target: String) -> Response {
     })
 }
 
+/// Sends each state of a dialog, until its step has ended.
 async fn action(State(app): Shared, form: String) -> Response {
-    // A separate task, so that closing the page does not stop a drain halfway.
-    let dialog =
-        tokio::spawn(
-            async move { Box::pin(actions::respond(&app.api, &Link::parse(&form))).await },
-        );
-    lines(stream::iter(
-        dialog.await.map(|dialog| json!({"html": dialog.0})),
-    ))
+    let (sender, receiver) = tokio::sync::watch::channel(Markup::default());
+    // A separate task, so that closing the page does not stop a drain or a restore halfway.
+    tokio::spawn(async move {
+        Box::pin(dialogs::respond(&app.api, &Link::parse(&form), &sender)).await
+    });
+    lines(stream::unfold(receiver, |mut receiver| async move {
+        receiver.changed().await.ok()?;
+        let message = json!({"html": receiver.borrow_and_update().0});
+        Some((message, receiver))
+    }))
+}
+
+async fn download_logs(State(app): Shared, target: String) -> Response {
+    let link = Link::parse(&target);
+    let text = Box::pin(pages::download_logs(&app.api, &link)).await;
+    let text = text.unwrap_or_else(|error| format!("cannot read the logs: {}\n", Chain(&error)));
+    lines(stream::iter([
+        json!({"file": format!("{}.log", link.get("name")), "text": text}),
+    ]))
 }
 
 async fn open_terminal(State(app): Shared, target: String) -> Response {

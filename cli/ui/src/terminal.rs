@@ -73,7 +73,7 @@ impl Terminals {
         request
             .query
             .extend(SHELL.map(|word| ("command", word.to_owned())));
-        let ended = match api.0.websocket(&request, V5, &websocket::key()).await {
+        let ended = match api.client.websocket(&request, V5, &websocket::key()).await {
             Ok(socket) => {
                 let (id, (input, typed)) = (crate::login::secret(), mpsc::channel(16));
                 self.open().insert(id.clone(), input);

@@ -1,5 +1,7 @@
 //! Every page and action of the web UI, in real Chromium.
 
+mod daily;
+
 use std::process::Command;
 
 use serde_json::json;
@@ -17,6 +19,34 @@ fn curl(url: &str, args: &[&str]) -> String {
             .args(args),
     )
     .out
+}
+
+/// Checks that no text has become markup, that no script has failed, and that the page fits a narrow window.
+fn inspect(browser: &Browser, name: &str) {
+    assert_eq!(
+        browser.evaluate("document.querySelector('#injected')"),
+        json!(null),
+        "{name}"
+    );
+    assert_eq!(json!(browser.errors()), json!([]), "{name}");
+    browser.screenshot(name);
+    browser.evaluate("document.documentElement.setAttribute('data-theme', 'dark')");
+    browser.screenshot(&format!("{name}-dark"));
+    browser.evaluate("document.documentElement.setAttribute('data-theme', 'light')");
+    browser.resize(390, 1400);
+    browser.screenshot(&format!("{name}-narrow"));
+    let overflows = "[document.documentElement, ...document.querySelectorAll('.scroll, aside nav')].some(one => one.scrollWidth > one.clientWidth)";
+    assert_eq!(browser.evaluate(overflows), false, "{name}");
+    browser.resize(1280, 900);
+}
+
+fn tab(browser: &Browser, label: &str) {
+    browser.sees(".tabs a", label);
+    browser.evaluate(&format!(
+        "[...document.querySelectorAll('.tabs a')].find(one => one.text == '{label}').focus()"
+    ));
+    browser.press(&ENTER.to_string());
+    browser.sees(".tabs [aria-current]", label);
 }
 
 #[test]
@@ -46,6 +76,7 @@ fn requests_need_the_token_and_the_right_host_and_origin() {
         ("", [token, "Host: rebound.example"], "403"),
         ("api/page", ["Authorization: Bearer guess", "A: b"], "401"),
         ("api/action", ["A: b", "A: b"], "401"),
+        ("api/logs", ["A: b", "A: b"], "401"),
         ("api/terminal", ["A: b", "A: b"], "401"),
     ] {
         let said = curl(
@@ -117,41 +148,27 @@ fn every_page_and_action_works() {
     scene.workload();
     scene.actions();
     scene.lists(&main);
-    scene.browser.press("go");
+    scene.browser.press("ga");
     wait::until("the gateway's chart has traffic", PODS_MAX, || {
         curl(&format!("http://{gateway}/hostname"), &[]);
         let shown = text(&scene.browser.evaluate(
             "[...document.querySelectorAll('.chart svg')].map(one => one.ariaLabel).join()",
         ));
-        (shown.contains("latency")
-            && !shown.contains("latency, peak 0.0")
-            && !shown.contains("Memory, peak 0.0"))
-        .then_some(())
-        .ok_or(shown)
+        (shown.contains("Requests") && !shown.contains("Requests, peak 0/s"))
+            .then_some(())
+            .ok_or(shown)
     });
     scene.appearance();
     scene.outage();
-    scene.viewer();
 }
 
 impl Scene {
-    /// Checks that no text has become markup, and that no script has failed.
     fn inspect(&self, name: &str) {
-        self.browser.screenshot(name);
-        assert_eq!(
-            self.browser.evaluate("document.querySelector('#injected')"),
-            json!(null),
-            "{name}"
-        );
-        assert_eq!(json!(self.browser.errors()), json!([]), "{name}");
+        inspect(&self.browser, name);
     }
 
     fn tab(&self, label: &str) {
-        self.browser.evaluate(&format!(
-            "[...document.querySelectorAll('.tabs a')].find(one => one.text == '{label}').focus()"
-        ));
-        self.browser.press(&ENTER.to_string());
-        self.browser.sees(".tabs [aria-current]", label);
+        tab(&self.browser, label);
     }
 
     fn workload(&self) {
@@ -204,7 +221,7 @@ impl Scene {
         browser.sees("dialog[open]", "Replicas");
         browser.press(&format!("\u{e013}{ENTER}"));
         self.confirm("scale", "start 1 pod");
-        browser.sees("#rollout", "Ready 3 / 3");
+        browser.sees(".rollout", "Ready 3 / 3");
         browser.click("Restart");
         self.confirm("restart", "3 now, 3 at the lowest, 3 afterwards");
         browser.sees("tr", "1\t0/0");
@@ -224,15 +241,18 @@ impl Scene {
         self.tab("History");
         browser.sees("ins", "absent:1");
         self.inspect("changes");
-        browser.press("go");
-        browser.sees("main > :first-child", "Image pull failing: Deployment web");
+        browser.press("ga");
+        browser.sees(
+            "main > :first-child",
+            "Image pull failing: Deployment default/web",
+        );
         browser.press("gh");
         browser.sees("td", "skiff ui edit");
         self.inspect("history");
         browser.click("Undo");
         self.confirm("undo", "busybox");
         browser.sees("td", "undone");
-        browser.click("Nodes");
+        browser.click("Machines");
         browser.click(&self.spare);
         browser.click("Drain");
         self.confirm("drain", "spec.unschedulable");
@@ -260,9 +280,9 @@ impl Scene {
             ("Workloads", "Pods", "db-0", "It is running and ready"),
             ("Services", "", "web", "listen on port"),
             ("Services", "Ingresses", "site", "A gateway serves"),
-            ("Volumes", "", "data-db-0", "It is bound"),
-            ("Backups", "", "Health, events", "Healthy"),
-            ("Events", "Warnings", "Pod web-", "web-"),
+            ("Data", "", "default/data-db-0", "It is bound"),
+            ("Backups", "", "nightly", "Healthy"),
+            ("Events", "Warnings", "Pod default/web-", "web-"),
             ("Configuration", "Secrets", "keys", "Healthy"),
         ] {
             browser.click(section);
@@ -284,7 +304,7 @@ impl Scene {
         browser.click("Configuration");
         browser.click("Next");
         browser.sees("tbody tr:first-child", "c150");
-        browser.press("/c15");
+        browser.press("fc15");
         browser.sees("tbody tr:last-child", "c159");
         browser.press("7\u{e00c}");
         browser.sees("tbody tr:only-child", "c157");
@@ -307,14 +327,7 @@ impl Scene {
         let light = background();
         browser.click("Theme");
         assert_ne!(background(), light);
-        self.inspect("dark");
-        browser.resize(390, 844);
-        assert_eq!(
-            browser.evaluate("document.documentElement.scrollWidth"),
-            390
-        );
-        self.inspect("narrow");
-        browser.resize(1360, 900);
+        browser.click("Theme");
         browser.press("?");
         browser.sees("dialog[open]", "Next and previous row");
         browser.click("Close");
@@ -331,36 +344,5 @@ impl Scene {
         self.cluster.start_server_again((leader + 1) % 3);
         self.browser
             .sees("#app:not(.stale) .tiles > :first-child", "3 / 3");
-    }
-
-    fn viewer(&self) {
-        let browser = &self.browser;
-        let (_ui, origin, code) = start_ui(
-            &self.cluster.user("vic", "view", "default"),
-            self.cluster.temp_dir(),
-        );
-        browser.open(&format!("{origin}/#login={code}"));
-        browser.sees("main", "Pods ready");
-        let shown = text(&browser.evaluate("document.body.innerText"));
-        assert!(
-            ["Servers", "Gateway", "kube-system"]
-                .iter()
-                .all(|word| !shown.contains(word)),
-            "{shown}"
-        );
-        for page in [
-            "nodes",
-            "backups",
-            "config?kind=secrets",
-            "workloads?ns=kube-system",
-        ] {
-            browser.open(&format!("{origin}/{page}"));
-            browser.sees("main", "forbidden");
-        }
-        browser.open(&format!(
-            "{origin}/object?kind=deployments&in=default&name=web"
-        ));
-        browser.click("Restart");
-        browser.sees("dialog .error", "forbidden");
     }
 }

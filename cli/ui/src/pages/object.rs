@@ -1,96 +1,93 @@
-//! The page of one object: its explanation, rollout, pods, charts and Events, with tabs for logs, a terminal, its
-//! history and its YAML. A deleted object keeps its explanation and history.
+//! The page of one object: its explanation, what is specific to its kind, its pods and Events, with tabs for logs, a
+//! terminal, its history and its YAML. A deleted object keeps its explanation and history.
 
 use maud::{Markup, html};
 use serde_json::Value;
-use skiff_api::json::{self, entries, flag, int, items, text};
+use skiff_api::json::{self, entries, flag, items, text};
 use skiff_api::{Key, Kind, Subresource, manifest, protocol};
 use skiff_client::request::{about, object_path};
 use skiff_client::{ListOptions, Request};
-use skiff_engine::journal::EditView;
-use skiff_engine::object::owners::WORKLOADS;
+use skiff_engine::journal::{EditView, Verb};
 
+use super::{application, logs, specifics};
+use crate::action::Write;
 use crate::api::{Api, Fetched, Items, TABLE, container_names, listing, pods_of};
 use crate::link::Link;
-use crate::widgets::{self, action, card, chart, reports, table, when};
+use crate::view::View;
+use crate::widgets::{self, card, offer, reports, table, workload};
 
-/// The most pods or ReplicaSets that are read.
-const RELATED_MAX: usize = 100;
 const EVENTS_SHOWN: usize = 20;
-const REVISIONS_SHOWN: usize = 4;
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
-pub(super) async fn render(api: &Api, link: &Link, key: &Key) -> Fetched<Markup> {
-    let object: Value = api
-        .optional(Request::get(object_path(key, None)))
+pub(super) async fn render(view: View<'_>, key: &Key) -> Fetched<Markup> {
+    let object: Value = Box::pin(view.api.client.get_opt(key))
         .await?
         .unwrap_or_default();
-    let selector = pods_of(key, &object).filter(|_| key.kind != Kind::Node);
-    let content = match (link.get("tab"), &selector) {
-        (tab @ ("logs" | "terminal"), Some(selector)) => {
-            let mut pods = api
-                .first(listing(Kind::Pod, &key.namespace, selector), RELATED_MAX)
-                .await?;
-            pods.sort_by(|one, other| {
-                text(other, "/metadata/creationTimestamp")
-                    .cmp(text(one, "/metadata/creationTimestamp"))
-            });
-            if tab == "logs" {
-                Box::pin(super::logs::render(api, link, &pods)).await
-            } else {
-                terminal(link, &pods)
-            }
-        }
-        ("history", _) => {
-            let changes: Option<Items<EditView>> =
-                api.optional(about(protocol::JOURNAL_CHANGES, key)).await?;
-            html! { section.card { @match changes {
-                Some(all) if all.items.is_empty() => p.empty { "The journal has no change to it by a client." },
-                Some(all) => { @for change in &all.items { (reports::edit(link, change)) } }
-                None => p.empty { "You may not read its history." },
-            } } }
-        }
-        ("yaml", _) => {
+    let own = [(key.clone(), object.clone())];
+    let content = match view.link.get("tab") {
+        "logs" => Box::pin(logs::render(view, &own)).await?,
+        "terminal" => terminal(view.link, &Box::pin(view.api.pods(&own)).await?),
+        "history" => history(view, key).await?,
+        "yaml" if object.is_null() => html! { p.empty { "It does not exist." } },
+        "yaml" => {
             html! { section.card { pre { (manifest::to_yaml(&for_display(key.kind, object.clone()))) } } }
         }
-        _ => Box::pin(summary(api, link, key, &object)).await?,
+        _ => Box::pin(summary(view, key, &object)).await?,
     };
-    Ok(frame(link, key, &object, selector.is_some(), &content))
+    Ok(frame(view, key, &object, &content))
 }
 
-fn frame(link: &Link, key: &Key, object: &Value, has_pods: bool, content: &Markup) -> Markup {
-    let own = link.to_object(key);
+fn frame(view: View<'_>, key: &Key, object: &Value, content: &Markup) -> Markup {
+    let own = view.link.to_object(key);
+    let has_pods =
+        key.kind == Kind::CronJob || (key.kind != Kind::Node && pods_of(key, object).is_some());
+    let pods = Key::new(Kind::Pod, &key.namespace, "");
     let tabs = [
-        ("Summary", ""),
-        ("Logs", "logs"),
-        ("Terminal", "terminal"),
-        ("History", "history"),
-        ("YAML", "yaml"),
-    ];
-    let tabs = tabs
-        .into_iter()
-        .filter(|(_, tab)| has_pods || !["logs", "terminal"].contains(tab));
-    let actions = [
-        ("Scale", key.kind.info().has(Subresource::Scale)),
+        ("Summary", "", true),
         (
-            "Restart",
-            matches!(
-                key.kind,
-                Kind::Deployment | Kind::StatefulSet | Kind::DaemonSet
-            ),
+            "Logs",
+            "logs",
+            has_pods && view.access.may("get", &pods, "log"),
         ),
-        ("Drain", key.kind == Kind::Node),
-        ("Uncordon", flag(object, "/spec/unschedulable")),
-        ("Edit", true),
+        (
+            "Terminal",
+            "terminal",
+            has_pods && view.access.may("create", &pods, "exec"),
+        ),
+        ("History", "history", view.access.may("get", key, "history")),
+        ("YAML", "yaml", true),
+    ];
+    let tabs = tabs.into_iter().filter(|(.., is_offered)| *is_offered);
+    let actions = [
+        (Write::Scale, key.kind.info().has(Subresource::Scale)),
+        (Write::Restart, workload::has_rollouts(key.kind)),
+        (Write::Run, key.kind == Kind::CronJob),
+        (Write::Drain, key.kind == Kind::Node),
+        (Write::Uncordon, flag(object, "/spec/unschedulable")),
+        (Write::Edit, true),
+        // `skiff node remove` also takes care of a node's data and of its server.
+        (Write::Delete, key.kind != Kind::Node),
     ];
     html! {
         header {
             div { div.muted { (key.kind.info().name) @if !key.namespace.is_empty() { " in " (&*key.namespace) } } h1 { (&*key.name) } }
-            div.actions { @for (label, applies) in actions { @if applies && !object.is_null() { (action(label, &own)) } } }
+            div.actions { @for (action, applies) in actions { @if applies && !object.is_null() { (offer(view, action, key, &[])) } } }
         }
-        (widgets::tabs(tabs.map(|(label, tab)| (label, own.with("tab", tab), link.get("tab") == tab))))
+        (widgets::tabs(tabs.map(|(label, tab, _)| (label, own.with("tab", tab), view.link.get("tab") == tab))))
         (content)
     }
+}
+
+async fn history(view: View<'_>, key: &Key) -> Fetched<Markup> {
+    let changes: Items<EditView> = view.api.get(about(protocol::JOURNAL_CHANGES, key)).await?;
+    Ok(html! { section.card {
+        @if changes.items.is_empty() { p.empty { "The journal has no change to it by a client." } }
+        @for change in &changes.items {
+            // Undoing a creation deletes all that its command has created. The history of commands offers that.
+            @let undo = html! { @if change.action != Verb::Create { (reports::undo_button(view, change.revision, std::slice::from_ref(&change.object))) } };
+            (reports::edit(view, change, &undo))
+        }
+    } })
 }
 
 /// The object without bookkeeping. A page may be on a shared screen, so only the editor shows a Secret's values.
@@ -121,52 +118,34 @@ fn terminal(link: &Link, pods: &[Value]) -> Markup {
     }
 }
 
-async fn summary(api: &Api, link: &Link, key: &Key, object: &Value) -> Fetched<Markup> {
+async fn summary(view: View<'_>, key: &Key, object: &Value) -> Fetched<Markup> {
+    let api = view.api;
     let mut parts = vec![reports::explanation(
-        link,
+        view,
+        key,
         &api.get(about(protocol::WHY, key)).await?,
     )];
-    let selector = pods_of(key, object).filter(|_| key.kind != Kind::Pod);
-    if let Some(selector) = selector.as_ref().filter(|_| {
-        matches!(
-            key.kind,
-            Kind::Deployment | Kind::StatefulSet | Kind::DaemonSet
-        )
-    }) {
-        let mut sets = api
-            .first(
-                listing(Kind::ReplicaSet, &key.namespace, selector),
-                RELATED_MAX,
-            )
-            .await?;
-        sets.retain(|set| json::controls(object, set));
-        parts.push(card("Rollout", &rollout(object, sets)));
+    if !key.namespace.is_empty() {
+        let mut all = application::all_in(api, Some(&key.namespace)).await?;
+        all.retain(|one| one.members.contains(&key.into()));
+        parts.push(html! { @if !all.is_empty() { p.muted.references {
+            "Part of the application " @for one in &all { a href=(view.link.to_application(one)) { (one.name) } " " }
+        } } });
     }
-    let is_measured = WORKLOADS.contains(&key.kind)
-        || matches!(key.kind, Kind::Node | Kind::Namespace | Kind::Pod);
-    if is_measured
-        && !object.is_null()
-        && json::controller(object).is_none_or(|(kind, _)| Kind::by_name(kind).is_none())
-    {
-        parts.push(chart::usage(api, Some(key)).await?);
+    if !object.is_null() {
+        parts.push(Box::pin(specifics::render(view, key, object)).await?);
     }
-    if let Some(selector) = &selector {
-        parts.extend(
-            table::objects(api, link, Kind::Pod, &key.namespace, selector)
-                .await
-                .map(|pods| card("Pods", &pods)),
-        );
-    }
-    if key.kind == Kind::PersistentVolumeClaim {
-        parts.push(super::storage::data(api, link, Some(key)).await?);
+    if key.kind != Kind::Pod && pods_of(key, object).is_some() {
+        let pods = Box::pin(api.pods(&[(key.clone(), object.clone())])).await?;
+        parts.push(card("Pods", &workload::pods(view, &pods)));
     }
     let row: Option<Value> = api
         .optional(Request::get(object_path(key, None)).accept(TABLE))
         .await?;
-    parts.extend(row.map(|row| card("Details", &details(link, object, &row))));
+    parts.extend(row.map(|row| card("Details", &details(view, object, &row))));
     let events = events(api, key).await?;
     Ok(
-        html! { @for part in parts { (part) } (card("Events", &reports::events(link, events, EVENTS_SHOWN))) },
+        html! { @for part in parts { (part) } (card("Events", &reports::events(view, events, EVENTS_SHOWN))) },
     )
 }
 
@@ -190,37 +169,7 @@ async fn events(api: &Api, key: &Key) -> Fetched<Vec<Value>> {
     Ok(events)
 }
 
-fn rollout(object: &Value, mut sets: Vec<Value>) -> Markup {
-    let either = |one, other| int(object, one).max(int(object, other));
-    let wanted = either("/spec/replicas", "/status/desiredNumberScheduled");
-    let bars = [
-        (
-            "Up to date",
-            either("/status/updatedReplicas", "/status/updatedNumberScheduled"),
-        ),
-        (
-            "Ready",
-            either("/status/readyReplicas", "/status/numberReady"),
-        ),
-    ];
-    let revision = |set: &Value| {
-        json::annotation(set, "deployment.kubernetes.io/revision")
-            .parse::<i64>()
-            .unwrap_or(0)
-    };
-    sets.sort_by_key(|set| std::cmp::Reverse(revision(set)));
-    let rows = html! { @for set in sets.iter().take(REVISIONS_SHOWN) { tr {
-        td { (revision(set)) } td { (widgets::badge(&format!("{}/{}", int(set, "/status/readyReplicas"), int(set, "/spec/replicas")))) }
-        td.wrap { @for container in items(set, "/spec/template/spec/containers") { (text(container, "/image")) " " } }
-        td { (when(text(set, "/metadata/creationTimestamp"))) }
-    } } };
-    html! {
-        div #rollout .bars { @for (label, count) in bars { label { (label) " " strong { (count) " / " (wanted) } progress.short[count < wanted] value=(count) max=(wanted.max(1)) {} } } }
-        @if !sets.is_empty() { (table::plain(&["Revision", "Ready", "Images", "Created"], &rows, "")) }
-    }
-}
-
-fn details(link: &Link, object: &Value, row: &Value) -> Markup {
+fn details(view: View<'_>, object: &Value, row: &Value) -> Markup {
     let cells = items(row, "/columnDefinitions")
         .iter()
         .map(|column| text(column, "/name"))
@@ -228,7 +177,7 @@ fn details(link: &Link, object: &Value, row: &Value) -> Markup {
     html! { dl {
         @for (name, value) in cells.skip(1).filter(|(_, value)| *value != "<none>") { dt { (name) } dd { (table::cell(name, value)) } }
         @if let Some((kind, name)) = json::controller(object) {
-            dt { "Controlled by" } dd { (widgets::reference(link, &skiff_api::finding::Reference { kind: kind.into(), namespace: json::namespace(object).into(), name: name.into() })) }
+            dt { "Controlled by" } dd { (widgets::reference(view, &skiff_api::finding::Reference { kind: kind.into(), namespace: json::namespace(object).into(), name: name.into() })) }
         }
         @for (title, field) in [("Labels", "/metadata/labels"), ("Annotations", "/metadata/annotations")] {
             dt { (title) } dd { @for (name, value) in entries(object, field).filter(|(name, _)| *name != LAST_APPLIED) { code.chip { (name) "=" (text(value, "")) } " " } }

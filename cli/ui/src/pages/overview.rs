@@ -1,79 +1,209 @@
-//! The first page. Its first line says that all is well, or names the worst finding.
+//! The first page. It says that all is well, or names the worst finding, and lists the applications.
 
+use futures_util::future::join_all;
 use maud::{Markup, html};
-use skiff_api::finding::{Finding, Severity};
+use skiff_api::finding::Finding;
 use skiff_api::{Key, Kind, protocol};
-use skiff_client::{ListOptions, Request};
-use skiff_diagnosis::status::Status;
+use skiff_client::{Request, request::about};
+use skiff_diagnosis::applications::{Application, Applications, TRAFFIC_WINDOW};
+use skiff_diagnosis::status::{Entry, Status};
+use skiff_diagnosis::why::Explanation;
 
-use crate::api::{Api, Fetched};
-use crate::link::Link;
-use crate::widgets::{card, chart, reference, table, when};
+use crate::api::{Fetched, key_of, status_of};
+use crate::view::View;
+use crate::widgets::chart::{self, Capacity};
+use crate::widgets::findings::{self, Problems};
+use crate::widgets::table::{self, Table, wrap};
+use crate::widgets::{self, reference, reports, when};
 
 const FINDINGS_SHOWN: usize = 20;
+/// For how many findings a fix is sought. Each takes an explanation.
+const EXPLAINED_MAX: usize = 3;
+/// With more pods, an explanation is too costly to repeat.
+const EXPLAINED_PODS_MAX: usize = 5000;
+/// How many of an application's URLs are listed.
+const URLS_SHOWN: usize = 2;
 
-pub(super) const fn tone(finding: &Finding) -> &'static str {
-    match finding.severity {
-        Severity::Critical => "bad",
-        Severity::Warning => "warn",
-        Severity::Info => "plain",
+pub(super) async fn render(view: View<'_>) -> Fetched<Markup> {
+    let View { api, link, .. } = view;
+    let applications =
+        Request::get(protocol::APPLICATIONS).query_opt("namespace", link.namespace());
+    let (report, applications, charts) = tokio::try_join!(
+        api.get::<Status>(status_of(link.namespace())),
+        api.optional::<Applications>(applications),
+        Box::pin(charts(view)),
+    )?;
+    let is_small = report
+        .pods
+        .is_some_and(|pods| pods.total <= EXPLAINED_PODS_MAX);
+    let explained = report
+        .findings
+        .iter()
+        .take(if is_small { EXPLAINED_MAX } else { 0 });
+    let fixes = join_all(Vec::from_iter(explained.map(|entry| fix(view, entry)))).await;
+    let nothing = html! {};
+    let mut found = report
+        .findings
+        .iter()
+        .map(|one| &one.finding)
+        .zip(fixes.iter().chain(std::iter::repeat(&nothing)));
+    let worst = if report.healthy { None } else { found.next() };
+    let mut others = Table::new(&["Finding", "Since", "Object and evidence"]);
+    for (one, fix) in found.take(FINDINGS_SHOWN) {
+        let details =
+            wrap(&html! { div { (reference(view, one.subject())) } (one.evidence) (fix) });
+        let since = when(one.since.as_deref().unwrap_or(""));
+        others.row(
+            format!("{} {}", one.cause.title(), one.subject()),
+            [findings::badge(one), since, details],
+        );
+    }
+    Ok(html! {
+        (verdict(view, &report, worst))
+        (tiles(view, &report))
+        section.card #applications {
+            header { h2 { "Applications" } (widgets::filter(link)) }
+            @match &applications {
+                Some(all) => (list(view, all, &report)),
+                None => p.empty { "The servers are too old to list applications. Run " code { "skiff upgrade" } "." },
+            }
+        }
+        (others.card("Other findings"))
+        (charts)
+    })
+}
+
+/// The whole cluster's traffic, or one namespace's usage.
+async fn charts(view: View<'_>) -> Fetched<Markup> {
+    match view.link.namespace() {
+        Some(name) => {
+            chart::usage(
+                view.api,
+                Some(&[Key::cluster(Kind::Namespace, name)]),
+                Capacity::default(),
+            )
+            .await
+        }
+        None => chart::traffic(view.api, None).await,
     }
 }
 
-pub(super) async fn render(api: &Api, link: &Link) -> Fetched<Markup> {
-    let (namespace, all) = (
-        link.namespace()
-            .map(|name| Key::cluster(Kind::Namespace, name)),
-        ListOptions::default(),
-    );
-    let status =
-        api.get::<Status>(Request::get(protocol::STATUS).query_opt("namespace", link.namespace()));
-    let deployments = Box::pin(table::objects(
-        api,
-        link,
-        Kind::Deployment,
-        link.namespace().unwrap_or(""),
-        &all,
-    ));
-    let (report, usage, traffic, deployments) = tokio::join!(
-        status,
-        chart::usage(api, namespace.as_ref()),
-        chart::gateways(api),
-        deployments
-    );
-    let report = report?;
-    let findings = Vec::from_iter(report.findings.iter().map(|one| &one.finding));
-    let tiles = [
+/// The fix for the cause of a finding, once it is known.
+async fn fix(view: View<'_>, entry: &Entry) -> Markup {
+    let Some(key) = key_of(entry.finding.subject()).filter(|_| entry.finding.is_problem()) else {
+        return html! {};
+    };
+    let found = view
+        .api
+        .slow::<Explanation>(about(protocol::WHY, &key))
+        .await
+        .ready();
+    let mut problems = found.iter().flat_map(|found| &found.problems);
+    let cause = problems.find(|one| Some(one.cause) == entry.root_cause);
+    html! { @if let Some(repair) = cause.and_then(|one| one.repair.as_ref()) { (reports::repair(view, &key, repair)) } }
+}
+
+fn verdict(view: View<'_>, report: &Status, worst: Option<(&Finding, &Markup)>) -> Markup {
+    html! { @match worst {
+        None => section.notice.(if report.unchecked.is_empty() { "good" } else { "warn" }) {
+            h1 { (report.headline(view.link.namespace().unwrap_or("your namespaces")).unwrap_or_default()) }
+            @for what in &report.unchecked { p.muted { "Not checked: " (what) "." } }
+        },
+        Some((worst, fix)) => section.notice.(findings::tone(worst.severity)) {
+            h1 { (worst.cause.title()) ": " (reference(view, worst.subject())) } p { (worst.evidence) }
+            @if fix.0.is_empty() { p.muted { (worst.remedy) } } @else { (fix) }
+        },
+    } }
+}
+
+fn tiles(view: View<'_>, report: &Status) -> Markup {
+    let link = view.link;
+    let all = [
         ("Servers up", report.servers, link.to("nodes")),
         ("Nodes ready", report.nodes, link.to("nodes")),
         (
             "Pods ready",
             report.pods,
-            link.to("workloads").with("kind", "pods"),
+            link.to("workloads").with_kind(Kind::Pod),
         ),
     ];
-    let others = html! { @for one in findings.iter().skip(usize::from(!report.healthy)).take(FINDINGS_SHOWN) { tr {
-        td { span.badge.(tone(one)) { (one.cause.title()) } } td { (reference(link, one.subject())) }
-        td.wrap { (one.evidence) } td { (when(one.since.as_deref().unwrap_or(""))) }
-    } } };
-    Ok(html! {
-        @match findings.first().filter(|_| !report.healthy) {
-            None => section.notice.(if report.unchecked.is_empty() { "good" } else { "warn" }) {
-                h1 { (report.headline(link.namespace().unwrap_or("your namespaces")).unwrap_or_default()) }
-                @for what in &report.unchecked { p.muted { "Not checked: " (what) "." } }
+    html! { div.tiles {
+        @for (label, count, target) in all { @if let Some(count) = count {
+            a.card href=(target) { span.muted { (label) } strong { (count.ready) span.muted { " / " (count.total) } } progress.short[count.ready < count.total] value=(count.ready) max=(count.total.max(1)) {} }
+        } }
+        div.card { span.muted { "Findings" } strong { (report.findings.len() + report.omitted) } }
+    } }
+}
+
+/// An image without its registry, and with a short digest.
+fn short_image(image: &str) -> String {
+    let last = image.rsplit('/').next().unwrap_or(image);
+    match last.split_once("@sha256:") {
+        Some((name, digest)) => format!("{name}@{digest:.7}"),
+        None => last.into(),
+    }
+}
+
+pub(super) fn version(application: &Application) -> Markup {
+    let images = &application.images;
+    html! { span title=(Vec::from_iter(images.iter().cloned()).join(" ")) { @match (&application.version, images.first()) {
+        (Some(version), _) => (version),
+        (None, Some(image)) => { (short_image(image)) @if images.len() > 1 { span.muted { " +" (images.len() - 1) } } }
+        (None, None) => "–",
+    } } }
+}
+
+pub(super) fn matches(application: &Application, filter: &str) -> bool {
+    let urls = application.routes.iter().map(|route| &route.url);
+    let mut words = [&application.name, &application.namespace]
+        .into_iter()
+        .chain(urls)
+        .chain(&application.images);
+    words.any(|word| word.to_lowercase().contains(filter))
+}
+
+fn traffic(application: &Application) -> [Markup; 2] {
+    let Some(traffic) = application.traffic else {
+        return [(); 2].map(|()| html! { span.muted { "–" } });
+    };
+    let percent = (100.0 * traffic.errors as f64 / traffic.requests.max(1) as f64).ceil();
+    [
+        html! { (traffic.requests) },
+        html! { @if traffic.errors == 0 { "0" } @else { strong.error { (traffic.errors) " (" (percent) " %)" } } },
+    ]
+}
+
+/// The applications that match the filter, the worst first.
+fn list(view: View<'_>, all: &Applications, report: &Status) -> Markup {
+    let problems = Problems::of(report);
+    let filter = view.link.get("q").to_lowercase();
+    let shown = all.items.iter().filter(|one| matches(one, &filter));
+    let mut shown = Vec::from_iter(shown.map(|one| (problems.health(one), one)));
+    shown.sort_by_key(|(health, _)| (*health).min(findings::Health::Unverified));
+    let (shown, pager) = table::paged(view.link, &shown);
+    let requests = format!("Requests in {} min", TRAFFIC_WINDOW.as_secs() / 60);
+    let mut table = Table::new(&[
+        "Name", "Health", "URL", "Pods", "Version", &requests, "Errors",
+    ]);
+    for (health, one) in shown {
+        let [requests, errors] = traffic(one);
+        table.row(format!("{} {} {}", one.namespace, one.origin, one.name), [
+            html! { a.name href=(view.link.to_application(one)) { (one.name) } div.muted.small { (one.origin) @if view.link.namespace().is_none() { " in " (one.namespace) } } },
+            html! { (health) },
+            html! {
+                @for route in one.routes.iter().take(URLS_SHOWN) { div { (widgets::url(&route.url)) } }
+                @if one.routes.len() > URLS_SHOWN { span.muted.small { "and " (one.routes.len() - URLS_SHOWN) " more" } }
+                @if one.routes.is_empty() { span.muted { "–" } }
             },
-            Some(worst) => section.notice.(tone(worst)) {
-                h1 { (worst.cause.title()) ": " (reference(link, worst.subject())) } p { (worst.evidence) } p.muted { (worst.remedy) }
-            },
-        }
-        div.tiles {
-            @for (label, count, target) in tiles { @if let Some(count) = count {
-                a.card href=(target) { span.muted { (label) } strong { (count.ready) span.muted { " / " (count.total) } } progress.short[count.ready < count.total] value=(count.ready) max=(count.total.max(1)) {} }
-            } }
-            div.card { span.muted { "Findings" } strong { (report.findings.len() + report.omitted) } }
-        }
-        @if !others.0.is_empty() { (card("Other findings", &table::plain(&["Finding", "Object", "Evidence", "Since"], &others, ""))) }
-        (usage?) (traffic?)
-        @if let Ok(list) = deployments { (card("Deployments", &list)) }
-    })
+            html! { (one.pods.ready) "/" (one.pods.total) },
+            html! { span.version { (version(one)) } },
+            requests,
+            errors,
+        ]);
+    }
+    html! {
+        (table.or(if all.items.is_empty() { "Nothing runs here yet. `skiff deploy` ships a directory with a Dockerfile." } else { "No application matches." }))
+        @if all.is_cut { p.empty { "There are more applications than can be listed. Choose a namespace." } }
+        (pager)
+    }
 }

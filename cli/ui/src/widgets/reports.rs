@@ -1,18 +1,23 @@
-//! Explanations, plans, changes and Events.
+//! Explanations, plans, changes, commands and Events.
 
 use maud::{Markup, html};
 use serde_json::Value;
-use skiff_api::finding::Reference;
 use skiff_api::json::{int, text};
+use skiff_api::{Key, finding::Reference};
 use skiff_diagnosis::plan::Plan;
 use skiff_diagnosis::why::Explanation;
-use skiff_engine::journal::{EditView, Verb};
+use skiff_diagnosis::{Problem, Repair};
+use skiff_engine::journal::{CommandView, EditView, Verb};
 use skiff_engine::object::diff::FieldChange;
 
-use super::{action, badge, reference, table, when};
+use super::table::{Table, wrap};
+use super::{button, reference, when};
+use crate::action::{Action, Write};
+use crate::api::key_of;
 use crate::link::Link;
+use crate::view::View;
 
-pub(crate) fn explanation(link: &Link, found: &Explanation) -> Markup {
+pub(crate) fn explanation(view: View<'_>, asked: &Key, found: &Explanation) -> Markup {
     html! { div #why {
         @if found.healthy {
             section.notice.(if found.unchecked.is_empty() { "good" } else { "warn" }) {
@@ -21,23 +26,28 @@ pub(crate) fn explanation(link: &Link, found: &Explanation) -> Markup {
                 @for line in &found.checked { p.muted { (line) } }
             }
         }
-        @for problem in &found.problems {
-            section.notice.(if problem.is_alarming() { "bad" } else { "warn" }) {
-                h2 { (problem.summary) }
-                dl {
-                    dt { "Chain" } dd.chain { @for object in &problem.chain { (reference(link, object)) } }
-                    @if let Some(field) = &problem.field { dt { "Field" } dd { code { (field) } " of " (reference(link, &problem.object)) } }
-                    @if !problem.evidence.is_empty() { dt { "Evidence" } dd { @for line in &problem.evidence { div { (line) } } } }
-                    @if !problem.log.is_empty() { dt { "Output" } dd { pre { (problem.log.join("\n")) } } }
-                    @if let Some(change) = &problem.last_change { dt { "Last change" } dd { (edit(link, change)) } }
-                    dt { "Fix" } dd {
-                        (problem.fix)
-                        @if let Some(repair) = &problem.repair { div.row { span { (repair.headline()) } (action("Fix", &link.with("id", &repair.summary))) } }
-                    }
-                }
-            }
+        @for one in &found.problems { (problem(view, asked, one)) }
+    } }
+}
+
+/// A problem in the explanation of `asked`. Its only action is its fix.
+pub(crate) fn problem(view: View<'_>, asked: &Key, problem: &Problem) -> Markup {
+    html! { section.notice.(if problem.is_alarming() { "bad" } else { "warn" }) {
+        h2 { (problem.summary) }
+        dl {
+            dt { "Chain" } dd.chain { @for object in &problem.chain { (reference(view, object)) } }
+            @if let Some(field) = &problem.field { dt { "Field" } dd { code { (field) } " of " (reference(view, &problem.object)) } }
+            @if !problem.evidence.is_empty() { dt { "Evidence" } dd { @for line in &problem.evidence { div { (line) } } } }
+            @if !problem.log.is_empty() { dt { "Output" } dd { pre { (problem.log.join("\n")) } } }
+            @if let Some(change) = &problem.last_change { dt { "Last change" } dd { (edit(view, change, &html! {})) } }
+            dt { "Fix" } dd { (problem.fix) @if let Some(found) = &problem.repair { (repair(view, asked, found)) } }
         }
     } }
+}
+
+pub(crate) fn repair(view: View<'_>, asked: &Key, repair: &Repair) -> Markup {
+    let form = view.link.to_object(asked).with("id", &repair.summary);
+    html! { div.row.repair.tested[repair.tested] { span { (repair.headline()) } (button(Write::Fix, &form)) } }
 }
 
 fn fields(all: &[FieldChange]) -> Markup {
@@ -47,26 +57,57 @@ fn fields(all: &[FieldChange]) -> Markup {
     } }
 }
 
-pub(crate) fn undo_button(id: u64) -> Markup {
-    action("Undo", &Link::default().with("id", &id.to_string()))
+/// A button that undoes a command, if the user may change these objects of it.
+pub(crate) fn undo_button(view: View<'_>, id: u64, objects: &[Reference]) -> Markup {
+    let may_change = |key: Key| Action::from(Write::Undo).is_allowed(view.access, &key);
+    let is_allowed = objects
+        .iter()
+        .all(|object| key_of(object).map_or(view.access.is_admin(), may_change));
+    html! { @if is_allowed { (button(Write::Undo, &Link::default().with("id", &id.to_string()))) } }
 }
 
-pub(crate) fn edit(link: &Link, change: &EditView) -> Markup {
+pub(crate) fn edit(view: View<'_>, change: &EditView, actions: &Markup) -> Markup {
     html! { div.change data-key=(change.revision) {
         div.row {
-            span { strong { (change.user) } " " (change.action.word()) "d " (reference(link, &change.object)) " " (when(&change.time)) " with " (change.program) }
-            // Undoing a creation deletes all that its command has created. The history of commands offers that.
-            @if change.action != Verb::Create { (undo_button(change.revision)) }
+            span { strong { (change.user) } " " (change.action.word()) "d " (reference(view, &change.object)) " " (when(&change.time)) " with " (change.program) }
+            (actions)
         }
         (fields(&change.fields))
     } }
 }
 
+pub(crate) fn commands(view: View<'_>, all: &[CommandView]) -> Markup {
+    let mut table = Table::new(&["When", "User", "Command", "Objects", ""]);
+    for one in all {
+        table.row(one.id, [
+            html! { (when(&one.time)) " " span.muted { "#" (one.id) } },
+            html! { (one.user) },
+            html! { code { (one.program) @if let Some(id) = one.undoes { " " (id) } } },
+            wrap(&html! { div.references { @for object in &one.objects { (reference(view, object)) " " } @if one.more_objects > 0 { "and " (one.more_objects) " more" } } }),
+            html! { @if one.undone { span.badge.plain { "undone" } } @else { (undo_button(view, one.id, &one.objects)) } },
+        ]);
+    }
+    table.or("The journal has no command that you may see.")
+}
+
+/// How many objects a plan deletes.
+pub(crate) fn deletions(plan: &Plan) -> usize {
+    plan.changes
+        .iter()
+        .filter(|one| one.action == Verb::Delete)
+        .count()
+}
+
+/// Whether a plan deletes objects, affects data or leaves something broken.
+pub(crate) fn is_dangerous(plan: &Plan) -> bool {
+    deletions(plan) > 0 || !plan.data.is_empty() || plan.has_problems()
+}
+
 pub(crate) fn plan(plan: &Plan) -> Markup {
     html! { div.plan {
         @if let Some(command) = &plan.undoes { p.muted { (command.program) ", by " (command.user) " " (when(&command.time)) } }
-        @let deleted = crate::widgets::deletions(plan);
-        p.notice.(if deleted > 0 || plan.has_problems() { "bad" } else { "good" }) { @if deleted > 0 { strong { "Objects to delete: " (deleted) ". " } } (plan.headline()) }
+        @let deleted = deletions(plan);
+        p.notice.(if is_dangerous(plan) { "bad" } else { "good" }) { @if deleted > 0 { strong { "Objects to delete: " (deleted) ". " } } (plan.headline()) }
         @for change in &plan.changes { div.change {
             span.badge.(match change.action { Verb::Create => "good", Verb::Update => "warn", Verb::Delete => "bad" }) { (change.action.word()) }
             " " (change.object) (fields(&change.fields))
@@ -76,22 +117,24 @@ pub(crate) fn plan(plan: &Plan) -> Markup {
 }
 
 /// The newest Events.
-pub(crate) fn events(link: &Link, mut all: Vec<Value>, most: usize) -> Markup {
+pub(crate) fn events(view: View<'_>, mut all: Vec<Value>, most: usize) -> Markup {
     fn time(event: &Value) -> &str {
         text(event, "/lastTimestamp").max(text(event, "/metadata/creationTimestamp"))
     }
     all.sort_by(|one, other| time(other).cmp(time(one)));
-    let rows = html! { @for event in all.iter().take(most) {
-        @let [kind, namespace, name] = ["kind", "namespace", "name"].map(|field| text(event, &format!("/involvedObject/{field}")).to_owned());
-        tr {
-            td { (when(time(event))) } td { (badge(text(event, "/type"))) } td { (text(event, "/reason")) }
-            td { (reference(link, &Reference { kind, namespace, name })) }
-            td.wrap { (text(event, "/message")) @if int(event, "/count") > 1 { span.muted { " ×" (int(event, "/count")) } } }
-        }
-    } };
-    table::plain(
-        &["When", "Type", "Reason", "Object", "Message"],
-        &rows,
-        "No recent events.",
-    )
+    let mut table = Table::new(&["When", "Reason", "Object and message"]);
+    for event in all.iter().take(most) {
+        let [kind, namespace, name] = ["kind", "namespace", "name"]
+            .map(|field| text(event, &format!("/involvedObject/{field}")).to_owned());
+        let count = int(event, "/count");
+        table.row(text(event, "/metadata/uid"), [
+            when(time(event)),
+            html! { span.badge.(if text(event, "/type") == "Normal" { "plain" } else { "warn" }) { (text(event, "/reason")) } },
+            wrap(&html! {
+                div { (reference(view, &Reference { kind, namespace, name })) }
+                (text(event, "/message")) @if count > 1 { span.muted { " ×" (count) } }
+            }),
+        ]);
+    }
+    table.or("No recent events.")
 }

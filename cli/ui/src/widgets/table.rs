@@ -1,137 +1,200 @@
-//! Lists of objects with the columns of `kubectl get`, filtered and paged here.
+//! Tables, and lists of objects with the columns of `kubectl get`, filtered and paged here.
+
+use std::fmt::Display;
 
 use maud::{Markup, html};
 use serde_json::Value;
 use skiff_api::json::{self, at, int, items, text};
-use skiff_api::{Kind, Scope, jsonpath::shown};
-use skiff_client::ListOptions;
+use skiff_api::{Key, Kind, Scope, jsonpath::shown};
+use skiff_client::Request;
+use skiff_diagnosis::status::Status;
 
-use crate::api::{Api, Fetched, TABLE, listing};
+use super::findings::{self, Problems};
+use crate::api::{Api, Fetched, TABLE, status_of};
 use crate::link::Link;
+use crate::view::View;
 
-const PAGE_ROWS: usize = 50;
+pub(crate) const PAGE_ROWS: usize = 50;
 /// How many rows one request fetches while searching.
 const BATCH_ROWS: usize = 2000;
 /// The most rows that are read for one page.
-const SCANNED_MAX: usize = 20_000;
+pub(crate) const SCANNED_MAX: usize = 20_000;
 /// Wide columns that are worth their space.
 const EXTRA_COLUMNS: [&str; 4] = ["node", "images", "internal-ip", "ip"];
 
-/// A table with these headings and rows.
-pub(crate) fn plain(headings: &[&str], rows: &Markup, if_empty: &str) -> Markup {
-    html! { @if rows.0.is_empty() { p.empty { (if_empty) } } @else {
-        div.scroll { table { thead { tr { @for heading in headings { th scope="col" { (heading) } } } } tbody { (rows) } } }
-    } }
+/// A table. On a narrow screen each row is a block, whose cells have their headings as labels.
+pub(crate) struct Table<'a> {
+    headings: Vec<&'a str>,
+    rows: Vec<Markup>,
+}
+
+impl<'a> Table<'a> {
+    pub(crate) fn new(headings: &[&'a str]) -> Self {
+        Self {
+            headings: headings.to_vec(),
+            rows: Vec::new(),
+        }
+    }
+
+    /// `identity` keeps a row's focus and selection when others come and go.
+    pub(crate) fn row(&mut self, identity: impl Display, cells: impl IntoIterator<Item = Markup>) {
+        let row = html! { tr data-key=(identity.to_string()) { @for (heading, cell) in self.headings.iter().zip(cells) { td data-label=(heading) { (cell) } } } };
+        self.rows.push(row);
+    }
+
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.rows.is_empty()
+    }
+
+    /// The table, or a sentence if it has no rows. Backticks in that mark a command.
+    pub(crate) fn or(&self, if_empty: &str) -> Markup {
+        html! { @if self.is_empty() { p.empty { @for (index, part) in if_empty.split('`').enumerate() { @if index % 2 == 1 { code { (part) } } @else { (part) } } } } @else {
+            div.scroll { table { thead { tr { @for heading in &self.headings { th scope="col" { (heading) } } } } tbody { @for row in &self.rows { (row) } } } }
+        } }
+    }
+
+    /// The table in a card; nothing if it has no rows.
+    pub(crate) fn card(&self, title: &str) -> Markup {
+        html! { @if !self.is_empty() { (super::card(title, &self.or(""))) } }
+    }
+}
+
+/// A cell whose text may take several lines.
+pub(crate) fn wrap(content: &Markup) -> Markup {
+    html! { div.wrap { (content) } }
 }
 
 pub(crate) fn cell(column: &str, value: &Value) -> Markup {
     let text = shown(value);
     html! { @if text.starts_with('<') && text.ends_with('>') { span.muted { (text) } }
     @else if column.eq_ignore_ascii_case("status") || (column.eq_ignore_ascii_case("ready") && text.contains('/')) { (super::badge(&text)) }
+    @else if text.len() > 40 { (wrap(&html! { (text) })) }
     @else { (text) } }
 }
 
-/// The page of a list that the link's parameters `q` and `page` select.
-pub(crate) async fn objects(
-    api: &Api,
-    link: &Link,
-    kind: Kind,
-    namespace: &str,
-    options: &ListOptions,
-) -> Fetched<Markup> {
-    let (filter, page) = (
-        link.get("q").to_lowercase(),
-        link.get("page")
-            .parse()
-            .unwrap_or(1)
-            .clamp(1, SCANNED_MAX / PAGE_ROWS),
-    );
-    let (table, rows, has_unread) =
-        search(api, kind, &listing(kind, namespace, options), &filter, page).await?;
-    let columns = items(&table, "/columnDefinitions")
-        .iter()
-        .enumerate()
-        .skip(1);
-    let columns = Vec::from_iter(
-        columns
-            .filter(|(_, one)| {
-                int(one, "/priority") == 0
-                    || EXTRA_COLUMNS.contains(&text(one, "/name").to_lowercase().as_str())
-            })
-            .map(|(index, one)| (index, text(one, "/name"))),
-    );
-    let (has_namespace, has_more) = (
-        namespace.is_empty() && kind.info().scope == Scope::Namespaced,
-        rows.len() > page * PAGE_ROWS,
-    );
-    let headings = Vec::from_iter(
-        ["Name"]
-            .into_iter()
-            .chain(has_namespace.then_some("Namespace"))
-            .chain(columns.iter().map(|(_, name)| *name)),
-    );
-    let body = html! { @for (key, cells) in rows.iter().skip((page - 1) * PAGE_ROWS).take(PAGE_ROWS) {
-        tr data-key=(key) {
-            td { a.name href=(link.to_object(key)) { (&*key.name) } }
-            @if has_namespace { td { (&*key.namespace) } }
-            @for (index, name) in &columns { td { (cell(name, cells.get(*index).unwrap_or(&Value::Null))) } }
-        }
-    } };
-    Ok(html! {
-        (plain(&headings, &body, &format!("No {} found.", kind.info().plural)))
-        @if has_unread && !has_more { p.empty { "Only the first " (SCANNED_MAX) " were searched. Choose a namespace." } }
-        @if page > 1 || has_more { nav.pager aria-label="Pages" {
-            @if page > 1 { a rel="prev" href=(link.with("page", &(page - 1).to_string())) { "Previous" } }
-            span.muted { "Page " (page) }
-            @if has_more { a rel="next" href=(link.with("page", &(page + 1).to_string())) { "Next" } }
-        } }
-    })
+/// The number of the link's page, from 1.
+pub(crate) fn page_of(link: &Link) -> usize {
+    link.get("page")
+        .parse()
+        .unwrap_or(1)
+        .clamp(1, SCANNED_MAX / PAGE_ROWS)
 }
 
-/// Reads until the matching rows exceed the page. Returns the last response, those rows, and whether more are unread.
-async fn search(
-    api: &Api,
-    kind: Kind,
-    request: &skiff_client::Request,
-    filter: &str,
-    page: usize,
-) -> Fetched<(Value, Vec<(skiff_api::Key, Vec<Value>)>, bool)> {
-    let batch = if filter.is_empty() {
-        BATCH_ROWS.min(page * PAGE_ROWS + 1)
-    } else {
-        BATCH_ROWS
-    };
-    let (mut rows, mut table, mut next) = (Vec::new(), Value::Null, None::<String>);
-    for _ in 0..SCANNED_MAX / BATCH_ROWS {
-        table = api
-            .get(
-                request
-                    .clone()
-                    .accept(TABLE)
-                    .query("limit", batch.to_string())
-                    .query_opt("continue", next),
-            )
-            .await?;
-        let matches = |row: &&Value| {
-            format!(
-                "{} {}",
-                text(row, "/object/metadata/namespace"),
-                at(row, "/cells")
-            )
-            .to_lowercase()
-            .contains(filter)
+/// The items on the link's page, and the links to the neighbouring pages.
+pub(crate) fn paged<'a, T>(link: &Link, all: &'a [T]) -> (&'a [T], Markup) {
+    let page = page_of(link);
+    let has_more = all.len() > page * PAGE_ROWS;
+    let pager = html! { @if page > 1 || has_more { nav.pager aria-label="Pages" {
+        @if page > 1 { a rel="prev" href=(link.with("page", &(page - 1).to_string())) { "Previous" } }
+        span.muted { "Page " (page) }
+        @if has_more { a rel="next" href=(link.with("page", &(page + 1).to_string())) { "Next" } }
+    } } };
+    (
+        all.chunks(PAGE_ROWS).nth(page - 1).unwrap_or_default(),
+        pager,
+    )
+}
+
+/// Which rows of a list are wanted.
+pub(crate) struct Search<'a> {
+    pub(crate) kind: Kind,
+    pub(crate) request: Request,
+    /// A part of the namespace or of any cell, in lower case.
+    pub(crate) filter: &'a str,
+    pub(crate) is_shown: fn(&Key) -> bool,
+}
+
+/// The first rows that match.
+#[derive(Default)]
+pub(crate) struct Found {
+    pub(crate) columns: Vec<Value>,
+    pub(crate) rows: Vec<(Key, Vec<Value>)>,
+    pub(crate) has_unread: bool,
+}
+
+impl Search<'_> {
+    /// Reads until more than `count` rows match.
+    pub(crate) async fn run(&self, api: &Api, count: usize) -> Fetched<Found> {
+        let mut batch = if self.filter.is_empty() {
+            BATCH_ROWS.min(count + 1)
+        } else {
+            BATCH_ROWS
         };
-        rows.extend(items(&table, "/rows").iter().filter(matches).map(|row| {
-            (
-                json::key(kind, at(row, "/object")),
-                items(row, "/cells").to_vec(),
-            )
-        }));
-        next =
-            Some(text(&table, "/metadata/continue").to_owned()).filter(|token| !token.is_empty());
-        if next.is_none() || rows.len() > page * PAGE_ROWS {
-            break;
+        let mut found = Found::default();
+        let mut next = None::<String>;
+        for _ in 0..SCANNED_MAX / BATCH_ROWS {
+            let request = self
+                .request
+                .clone()
+                .accept(TABLE)
+                .query("limit", batch.to_string());
+            let table: Value = api.get(request.query_opt("continue", next)).await?;
+            for row in items(&table, "/rows") {
+                let key = json::key(self.kind, at(row, "/object"));
+                let cells = items(row, "/cells");
+                let has = |text: &str| text.to_lowercase().contains(self.filter);
+                if (self.is_shown)(&key)
+                    && (has(&key.namespace) || cells.iter().any(|cell| has(&shown(cell))))
+                {
+                    found.rows.push((key, cells.to_vec()));
+                }
+            }
+            found.columns = items(&table, "/columnDefinitions").to_vec();
+            next = Some(text(&table, "/metadata/continue").to_owned())
+                .filter(|token| !token.is_empty());
+            batch = BATCH_ROWS;
+            if next.is_none() || found.rows.len() > count {
+                break;
+            }
         }
+        found.has_unread = next.is_some();
+        Ok(found)
     }
-    Ok((table, rows, next.is_some()))
+}
+
+/// The link's page of a list, with each object's worst finding.
+pub(crate) async fn objects(view: View<'_>, search: &Search<'_>) -> Fetched<Markup> {
+    let wanted = page_of(view.link) * PAGE_ROWS;
+    let (found, status) = tokio::join!(
+        search.run(view.api, wanted),
+        view.api.slow::<Status>(status_of(view.link.namespace()))
+    );
+    let found = found?;
+    let status = status.ready().unwrap_or_default();
+    let problems = Problems::of(&status);
+    let is_worth_showing = |column: &Value| {
+        int(column, "/priority") == 0
+            || EXTRA_COLUMNS.contains(&text(column, "/name").to_lowercase().as_str())
+    };
+    let columns = found
+        .columns
+        .iter()
+        .enumerate()
+        .skip(1)
+        .filter(|(_, column)| is_worth_showing(column));
+    let columns = Vec::from_iter(columns.map(|(index, column)| (index, text(column, "/name"))));
+    let has_namespace =
+        view.link.namespace().is_none() && search.kind.info().scope == Scope::Namespaced;
+    let headings = ["Name"]
+        .into_iter()
+        .chain(has_namespace.then_some("Namespace"));
+    let mut table = Table::new(&Vec::from_iter(
+        headings.chain(columns.iter().map(|(_, name)| *name)),
+    ));
+    let (rows, pager) = paged(view.link, &found.rows);
+    for (key, cells) in rows {
+        let name = html! { span.name { (super::name(view, key)) } @if let Some(found) = problems.about(&key.into()) { " " (findings::badge(found)) } };
+        let first = [name]
+            .into_iter()
+            .chain(has_namespace.then(|| html! { (&*key.namespace) }));
+        let rest = columns
+            .iter()
+            .map(|(index, name)| cell(name, cells.get(*index).unwrap_or(&Value::Null)));
+        table.row(key, first.chain(rest));
+    }
+    Ok(html! {
+        (table.or(&format!("No {} found.", search.kind.info().plural)))
+        @if found.has_unread && found.rows.len() <= wanted { p.empty { "Only the first " (SCANNED_MAX) " were searched. Choose a namespace." } }
+        (pager)
+    })
 }

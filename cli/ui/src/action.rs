@@ -1,0 +1,121 @@
+//! The things that a user can do, and the rights that each needs.
+
+use skiff_api::{Key, Kind};
+
+use crate::access::Access;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Action {
+    Write(Write),
+    Command(Command),
+}
+
+/// An action that consists of API requests, and has a plan.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Write {
+    Scale,
+    Restart,
+    Drain,
+    Uncordon,
+    Edit,
+    Create,
+    Delete,
+    /// Starts a Job from a CronJob.
+    Run,
+    Fix,
+    Undo,
+}
+
+/// An action that runs a `skiff` command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Command {
+    Backup,
+    /// Restores from a backup repository.
+    Restore,
+    Clone,
+    Drill,
+    /// Restores a claim from one of its restore points.
+    Recover,
+    Purge,
+}
+
+/// Each action with its path and its label.
+const NAMES: [(Action, &str, &str); 16] = [
+    (Action::Write(Write::Scale), "scale", "Scale"),
+    (Action::Write(Write::Restart), "restart", "Restart"),
+    (Action::Write(Write::Drain), "drain", "Drain"),
+    (Action::Write(Write::Uncordon), "uncordon", "Uncordon"),
+    (Action::Write(Write::Edit), "edit", "Edit"),
+    (Action::Write(Write::Create), "create", "Create"),
+    (Action::Write(Write::Delete), "delete", "Delete"),
+    (Action::Write(Write::Run), "run", "Run now"),
+    (Action::Write(Write::Fix), "fix", "Fix"),
+    (Action::Write(Write::Undo), "undo", "Undo"),
+    (Action::Command(Command::Backup), "backup", "Back up now"),
+    (Action::Command(Command::Restore), "restore", "Restore"),
+    (Action::Command(Command::Clone), "clone", "Clone"),
+    (Action::Command(Command::Drill), "drill", "Run drill"),
+    (Action::Command(Command::Recover), "recover", "Restore"),
+    (Action::Command(Command::Purge), "purge", "Purge"),
+];
+
+impl From<Write> for Action {
+    fn from(write: Write) -> Self {
+        Self::Write(write)
+    }
+}
+
+impl From<Command> for Action {
+    fn from(command: Command) -> Self {
+        Self::Command(command)
+    }
+}
+
+impl Action {
+    pub(crate) fn by_path(path: &str) -> Option<Self> {
+        NAMES.iter().find(|row| row.1 == path).map(|row| row.0)
+    }
+
+    pub(crate) fn path(self) -> &'static str {
+        NAMES
+            .iter()
+            .find(|row| row.0 == self)
+            .map_or("", |row| row.1)
+    }
+
+    pub(crate) fn label(self) -> &'static str {
+        NAMES
+            .iter()
+            .find(|row| row.0 == self)
+            .map_or("", |row| row.2)
+    }
+
+    /// Whether its purpose is to delete something.
+    pub(crate) const fn deletes(self) -> bool {
+        matches!(
+            self,
+            Self::Write(Write::Delete) | Self::Command(Command::Purge)
+        )
+    }
+
+    /// Whether the user may do it to an object.
+    pub(crate) fn is_allowed(self, access: &Access, key: &Key) -> bool {
+        let Self::Write(write) = self else {
+            return access.is_admin();
+        };
+        let any = |kind| Key::new(kind, &key.namespace, "");
+        match write {
+            Write::Scale => access.may("patch", key, "scale"),
+            Write::Restart | Write::Uncordon => access.may("patch", key, ""),
+            Write::Drain => {
+                access.may("patch", key, "") && access.may("create", &any(Kind::Pod), "eviction")
+            }
+            Write::Edit | Write::Undo => access.may("update", key, ""),
+            Write::Create => access.may("create", &any(key.kind), ""),
+            Write::Delete => access.may("delete", key, ""),
+            Write::Run => access.may("create", &any(Kind::Job), ""),
+            // The server has tried it with the user's rights.
+            Write::Fix => true,
+        }
+    }
+}

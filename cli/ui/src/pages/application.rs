@@ -1,0 +1,308 @@
+//! The page of one application: what is wrong with it, and its routes, workloads, pods and data, with tabs for its
+//! variables, deployments, backups and logs.
+
+use std::collections::BTreeSet;
+
+use futures_util::future::try_join_all;
+use maud::{Markup, html};
+use serde_json::Value;
+use skiff_api::json::{int, text};
+use skiff_api::{Key, Kind, Subresource, protocol};
+use skiff_client::{Request, request::about};
+use skiff_diagnosis::applications::{Application, Applications, pod_count};
+use skiff_diagnosis::{status::Status, why::Explanation};
+use skiff_engine::journal::CommandView;
+use skiff_engine::object::owners::WORKLOADS;
+
+use super::{backups, data, logs, overview};
+use crate::action::Write;
+use crate::api::{Api, Fetched, Items, key_of, status_of};
+use crate::link::Link;
+use crate::view::View;
+use crate::widgets::findings::{self, Problems};
+use crate::widgets::table::Table;
+use crate::widgets::{self, card, chart, offer, reference, reports, workload};
+
+/// The most objects of each group of kinds that are read.
+const MEMBERS_MAX: usize = 30;
+/// The most objects that are explained.
+const EXPLAINED_MAX: usize = 3;
+
+/// An application, with its workloads.
+pub(super) struct Loaded {
+    application: Application,
+    pub(super) workloads: Vec<(Key, Value)>,
+}
+
+fn is_workload(kind: Kind) -> bool {
+    kind == Kind::Pod || WORKLOADS.contains(&kind)
+}
+
+fn members(application: &Application, is_wanted: impl Fn(Kind) -> bool) -> Vec<Key> {
+    let keys = application.members.iter().filter_map(key_of);
+    keys.filter(|key| is_wanted(key.kind))
+        .take(MEMBERS_MAX)
+        .collect()
+}
+
+/// The applications of a namespace; none if the servers are too old.
+pub(super) async fn all_in(api: &Api, namespace: Option<&str>) -> Fetched<Vec<Application>> {
+    let request = Request::get(protocol::APPLICATIONS).query_opt("namespace", namespace);
+    Ok(api
+        .optional::<Applications>(request)
+        .await?
+        .unwrap_or_default()
+        .items)
+}
+
+pub(super) async fn load(api: &Api, link: &Link) -> Fetched<Option<Loaded>> {
+    let is_meant = |one: &Application| one.name == link.get("name") && one.origin == link.get("of");
+    let Some(application) = all_in(api, Some(link.get("in")))
+        .await?
+        .into_iter()
+        .find(is_meant)
+    else {
+        return Ok(None);
+    };
+    let workloads = api.objects(&members(&application, is_workload)).await?;
+    Ok(Some(Loaded {
+        application,
+        workloads,
+    }))
+}
+
+pub(super) async fn render(view: View<'_>) -> Fetched<Markup> {
+    let Some(loaded) = load(view.api, view.link).await? else {
+        return Ok(
+            html! { h1 { (view.link.get("name")) } p.notice.warn { "There is no such application. It may have been deleted." } },
+        );
+    };
+    let application = &loaded.application;
+    let namespace = &application.namespace;
+    let tab = view.link.get("tab");
+    let content = match tab {
+        "variables" => Box::pin(variables(view, &loaded)).await?,
+        "deployments" => Box::pin(deployments(view, &loaded)).await?,
+        "backups" => Box::pin(backups::of_namespace(view, namespace)).await?,
+        "logs" => Box::pin(logs::render(view, &loaded.workloads)).await?,
+        _ => Box::pin(summary(view, &loaded)).await?,
+    };
+    let tabs = [
+        ("Summary", "", true),
+        ("Variables", "variables", true),
+        ("Deployments", "deployments", true),
+        ("Backups", "backups", view.access.is_admin()),
+        (
+            "Logs",
+            "logs",
+            view.access
+                .may("get", &Key::new(Kind::Pod, namespace, ""), "log"),
+        ),
+    ];
+    let own = view.link.to_application(application);
+    let tabs = tabs.into_iter().filter(|(.., is_offered)| *is_offered);
+    Ok(html! {
+        header {
+            div { div.muted { (application.origin) " in " (namespace) } h1 { (application.name) } }
+            span.muted { "Version " (overview::version(application)) }
+        }
+        (widgets::tabs(tabs.map(|(label, path, _)| (label, own.with("tab", path), path == tab))))
+        (content)
+    })
+}
+
+async fn summary(view: View<'_>, loaded: &Loaded) -> Fetched<Markup> {
+    let api = view.api;
+    let Loaded {
+        application,
+        workloads,
+    } = loaded;
+    let services = members(application, |kind| kind == Kind::Service);
+    let measured = Vec::from_iter(workloads.iter().map(|(key, _)| key.clone()));
+    let others = members(application, |kind| {
+        matches!(
+            kind,
+            Kind::HorizontalPodAutoscaler | Kind::PersistentVolumeClaim
+        )
+    });
+    let (health, traffic, usage, pods, others) = tokio::try_join!(
+        Box::pin(health(view, loaded)),
+        Box::pin(chart::traffic(api, Some(&services))),
+        Box::pin(chart::usage(
+            api,
+            Some(&measured),
+            workload::capacity(workloads)
+        )),
+        Box::pin(api.pods(workloads)),
+        Box::pin(api.objects(&others)),
+    )?;
+    let (autoscalers, claims): (Vec<_>, Vec<_>) = others
+        .into_iter()
+        .partition(|(key, _)| key.kind == Kind::HorizontalPodAutoscaler);
+    let claims = Vec::from_iter(claims.into_iter().map(|(_, claim)| claim));
+    let catalog = data::Catalog::read(api, Some(&application.namespace)).await?;
+    Ok(html! {
+        div #why { (health) }
+        (routes(view, application).card("Routes"))
+        (traffic) (usage)
+        (controllers(view, workloads, &autoscalers).card("Workloads"))
+        (card("Pods", &workload::pods(view, &pods)))
+        (workload::limits(workloads).card("Images and limits"))
+        (catalog.claims(view, &claims).card("Claims"))
+        (card("Objects", &html! { p.references { @for member in &application.members { (reference(view, member)) " " } } }))
+    })
+}
+
+/// Explains only what the survey has found or what is not ready, because an explanation connects to the pods' ports.
+async fn health(view: View<'_>, loaded: &Loaded) -> Fetched<Markup> {
+    let application = &loaded.application;
+    let status: Status = view
+        .api
+        .get(status_of(Some(&application.namespace)))
+        .await?;
+    let problems = Problems::of(&status);
+    let mut found = Vec::from_iter(
+        application
+            .members
+            .iter()
+            .filter_map(|one| problems.about(one)),
+    );
+    found.sort_by_key(|one| one.severity);
+    let is_unready = |(key, object): &&(Key, Value)| {
+        let count = pod_count(key.kind, object);
+        count.ready < count.total
+    };
+    let unready = loaded
+        .workloads
+        .iter()
+        .filter(is_unready)
+        .map(|(key, _)| key.clone());
+    let mut seen = BTreeSet::new();
+    let suspects = found
+        .iter()
+        .filter_map(|one| key_of(one.subject()))
+        .chain(unready);
+    let suspects = Vec::from_iter(
+        suspects
+            .filter(|key| seen.insert(key.clone()))
+            .take(EXPLAINED_MAX),
+    );
+    let questions = Vec::from_iter(
+        suspects
+            .iter()
+            .map(|key| view.api.get::<Explanation>(about(protocol::WHY, key))),
+    );
+    let answers = try_join_all(questions).await?;
+    let mut seen = BTreeSet::new();
+    let causes = suspects
+        .iter()
+        .zip(&answers)
+        .flat_map(|(key, answer)| answer.problems.iter().map(move |one| (key, one)));
+    let causes =
+        Vec::from_iter(causes.filter(|(_, one)| seen.insert((one.cause, &one.object, &one.field))));
+    Ok(html! {
+        @for (key, cause) in &causes { (reports::problem(view, key, cause)) }
+        @if causes.is_empty() {
+            @let health = problems.health(application);
+            section.notice.(health.tone()) {
+                h2 { (health.label()) }
+                @for one in found { p { (findings::badge(one)) " " (one.evidence) } }
+                @for what in &status.unchecked { p.muted { "Not checked: " (what) "." } }
+            }
+        }
+    })
+}
+
+fn routes(view: View<'_>, application: &Application) -> Table<'static> {
+    let mut table = Table::new(&["URL", "Service"]);
+    for route in &application.routes {
+        let service = Key::new(Kind::Service, &application.namespace, &route.service);
+        table.row(
+            &route.url,
+            [widgets::url(&route.url), widgets::name(view, &service)],
+        );
+    }
+    table
+}
+
+fn controllers(
+    view: View<'_>,
+    workloads: &[(Key, Value)],
+    autoscalers: &[(Key, Value)],
+) -> Table<'static> {
+    let mut table = Table::new(&["Workload", "Ready", "Autoscaler", ""]);
+    for (key, object) in workloads {
+        let count = pod_count(key.kind, object);
+        let autoscaler = autoscalers.iter().find(|(_, one)| {
+            text(one, "/spec/scaleTargetRef/name") == &*key.name
+                && text(one, "/spec/scaleTargetRef/kind") == key.kind.info().name
+        });
+        let range = |(key, one): &(Key, Value)| {
+            let range = html! { (int(one, "/spec/minReplicas")) " to " (int(one, "/spec/maxReplicas")) " pods" };
+            widgets::linked(view, Some(key), &range)
+        };
+        table.row(key, [
+            reference(view, &key.into()),
+            widgets::badge(&format!("{}/{}", count.ready, count.total)),
+            autoscaler.map_or_else(|| html! { span.muted { "none" } }, range),
+            html! { div.actions {
+                @if autoscaler.is_none() && key.kind.info().has(Subresource::Scale) { (offer(view, Write::Scale, key, &[])) }
+                @if workload::has_rollouts(key.kind) { (offer(view, Write::Restart, key, &[])) }
+                @if key.kind == Kind::CronJob { (offer(view, Write::Run, key, &[])) }
+                (offer(view, Write::Edit, key, &[]))
+            } },
+        ]);
+    }
+    table
+}
+
+async fn variables(view: View<'_>, loaded: &Loaded) -> Fetched<Markup> {
+    let keys = members(&loaded.application, |kind| {
+        matches!(kind, Kind::ConfigMap | Kind::Secret)
+    });
+    let configs = view.api.objects(&keys).await?;
+    let mut sources = Table::new(&["Object", ""]);
+    for key in &keys {
+        sources.row(
+            key,
+            [
+                reference(view, &key.into()),
+                offer(view, Write::Edit, key, &[]),
+            ],
+        );
+    }
+    Ok(html! {
+        @for (key, object) in &loaded.workloads {
+            section.card {
+                header { h2 { (reference(view, &key.into())) } (offer(view, Write::Edit, key, &[])) }
+                (workload::variables(view, key, object, &configs).or("It has no variables."))
+            }
+        }
+        (sources.card("ConfigMaps and Secrets"))
+    })
+}
+
+async fn deployments(view: View<'_>, loaded: &Loaded) -> Fetched<Markup> {
+    let application = &loaded.application;
+    let request =
+        Request::get(protocol::JOURNAL_COMMANDS).query("namespace", &application.namespace);
+    let commands: Option<Items<CommandView>> = view.api.optional(request).await?;
+    let mut commands = commands.map(|all| all.items).unwrap_or_default();
+    commands.retain(|one| {
+        one.objects
+            .iter()
+            .any(|object| application.members.contains(object))
+    });
+    let mut rollouts = Vec::new();
+    for (key, object) in &loaded.workloads {
+        rollouts.extend(
+            workload::rollout(view, key, object)
+                .await?
+                .map(|shown| card(&format!("Rollout of {}", key.name), &shown)),
+        );
+    }
+    Ok(html! {
+        @if !commands.is_empty() { (card("Commands that changed it", &reports::commands(view, &commands))) }
+        @for rollout in rollouts { (rollout) }
+    })
+}

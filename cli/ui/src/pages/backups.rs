@@ -1,0 +1,332 @@
+//! Backup schedules with their backups, restore drills and clones. Administrators only.
+
+use std::time::Duration;
+
+use maud::{Markup, html};
+use serde_json::Value;
+use skiff_api::finding::{Cause, Report};
+use skiff_api::json::{self, annotation, at, entries, text, texts};
+use skiff_api::volume::inventory::parse_retention;
+use skiff_api::{Key, Kind, Millis, protocol};
+use skiff_client::{ListOptions, Request};
+use skiff_engine::policy::backup::catalog::{Backup, Coverage};
+use skiff_engine::policy::backup::{self as policy, clones, drill};
+
+use crate::action::{Command, Write};
+use crate::api::{Fetched, Items, key_named, listing, now, status_of};
+use crate::memo::Slow;
+use crate::view::View;
+use crate::widgets::table::{self, SCANNED_MAX, Table, wrap};
+use crate::widgets::{self, card, date, findings, offer, size, when};
+
+/// How long a repository's list is used, unless a run ends. Reading it starts a process on a server.
+const CATALOG_LIFE: Duration = Duration::from_secs(120);
+const CAUSES: [Cause; 5] = [
+    Cause::BackupFailed,
+    Cause::BackupOverdue,
+    Cause::RetentionBlocked,
+    Cause::DrillFailed,
+    Cause::DrillOverdue,
+];
+
+async fn schedules(view: View<'_>) -> Fetched<Vec<Value>> {
+    view.api.get(Request::get(protocol::BACKUP_SCHEDULES)).await
+}
+
+/// The backups in a schedule's repository that this cluster has taken with it, newest first.
+async fn catalog(view: View<'_>, schedule: &Value) -> Slow<Vec<Backup>> {
+    #[derive(serde::Deserialize)]
+    struct Catalog {
+        cluster: String,
+        items: Vec<Backup>,
+    }
+    let name = text(schedule, "/name");
+    if at(schedule, "/status/lastRun").is_null() {
+        return Slow::Ready(Vec::new());
+    }
+    let words = [
+        "backup",
+        "list",
+        "--output=json",
+        &format!("--schedule={name}"),
+    ]
+    .map(str::to_owned);
+    let fetch = view.api.program.clone().json(words.into());
+    let identity = format!("backups {name} {}", text(schedule, "/status/lastRun/ended"));
+    match view
+        .api
+        .memo
+        .get::<Catalog, _>(identity, CATALOG_LIFE, fetch)
+        .await
+    {
+        Slow::Ready(all) => Slow::Ready(
+            all.items
+                .into_iter()
+                .rev()
+                .filter(|one| one.origin() == (&*all.cluster, name))
+                .collect(),
+        ),
+        Slow::Failed(why) => Slow::Failed(why),
+        Slow::Pending => Slow::Pending,
+    }
+}
+
+fn with_catalog(catalog: Slow<Vec<Backup>>, show: impl FnOnce(Vec<Backup>) -> Markup) -> Markup {
+    match catalog {
+        Slow::Ready(all) => show(all),
+        Slow::Failed(why) => html! { p.error { "Cannot read the repository: " (why) } },
+        Slow::Pending => html! { p.empty { "Reading the repository…" } },
+    }
+}
+
+/// The buttons that clone and restore a namespace from one backup.
+fn namespace_actions(view: View<'_>, backup: &Backup, namespace: &str) -> Markup {
+    let key = Key::cluster(Kind::Namespace, namespace);
+    let day = backup.ended.get(5..10).unwrap_or("copy").replace('-', "");
+    let new = format!("{namespace:.55}-{day}");
+    let schedule = ("schedule", backup.schedule.as_str());
+    html! { div.actions {
+        @if namespace != policy::NAMESPACE { (offer(view, Command::Clone, &key, &[schedule, ("at", &backup.ended), ("new", &new), ("ttl", "3d")])) }
+        (offer(view, Command::Restore, &key, &[schedule, ("id", &backup.id)]))
+    } }
+}
+
+/// A list of backups. Those of one namespace have its actions, and the others lead to their contents.
+fn list(view: View<'_>, mut all: Vec<Backup>, namespace: Option<&str>) -> Markup {
+    all.retain(|one| namespace.is_none_or(|name| one.namespaces.contains(name)));
+    let (shown, pager) = table::paged(view.link, &all);
+    let mut table = Table::new(&["Backup", "Age", "Status", "Claims", "Size", ""]);
+    for one in shown {
+        let own = view
+            .link
+            .to("backups")
+            .with("schedule", &one.schedule)
+            .with("id", &one.id);
+        let bytes = one.snapshots().map(|data| data.bytes as f64).sum();
+        table.row(
+            &one.id,
+            [
+                html! { a href=(own) { (date(&one.ended)) } },
+                when(&one.ended),
+                widgets::badge(if one.complete { "Complete" } else { "Partial" }),
+                html! { (one.claims_that_are(Coverage::Saved).count()) " of " (one.claims.len()) },
+                html! { (size(bytes)) },
+                namespace.map_or_else(
+                    || html! { a href=(own) { "Clone or restore…" } },
+                    |name| namespace_actions(view, one, name),
+                ),
+            ],
+        );
+    }
+    html! { (table.or(if namespace.is_some() { "No backup has this namespace." } else { "There is no backup yet." })) (pager) }
+}
+
+async fn schedule_card(view: View<'_>, schedule: &Value, namespace: Option<&str>) -> Markup {
+    let name = text(schedule, "/name");
+    let run = at(schedule, "/status/lastRun");
+    let settings = entries(schedule, "/settings");
+    let backups = with_catalog(catalog(view, schedule).await, |all| {
+        list(view, all, namespace)
+    });
+    html! { section.card data-key=(name) {
+        header {
+            h2 { span.muted { "Schedule " } (widgets::linked(view, Some(&policy::schedule_key(name)), &html! { (name) })) }
+            (widgets::button(Command::Backup, &view.link.to("").with("id", name)))
+        }
+        dl {
+            dt { "Last complete" } dd { (when(text(schedule, "/status/lastComplete"))) }
+            dt { "Next run" } dd { @match text(schedule, "/step") { "" => (when(text(schedule, "/nextRun"))), step => { "running: " (step) } } }
+            dt { "Settings" } dd { @for (name, value) in settings { code.chip { (name) ": " (text(value, "")) } " " } }
+            @for problem in texts(run, "/errors").chain(texts(run, "/warnings")) { dt { "Problem" } dd.error { (problem) } }
+        }
+        (backups)
+    } }
+}
+
+async fn schedule_cards(view: View<'_>, all: &[Value], namespace: Option<&str>) -> Markup {
+    let mut cards = Vec::new();
+    for schedule in all {
+        cards.push(schedule_card(view, schedule, namespace).await);
+    }
+    html! {
+        @if all.is_empty() { section.notice.warn { h2 { "There is no backup schedule" } p { "Create one with " code { "skiff backup schedule" } "." } } }
+        @for one in cards { (one) }
+    }
+}
+
+/// The backups that have a namespace, and the buttons that copy it as it is now.
+pub(super) async fn of_namespace(view: View<'_>, namespace: &str) -> Fetched<Markup> {
+    let all = schedules(view).await?;
+    let key = Key::cluster(Kind::Namespace, namespace);
+    let cards = schedule_cards(view, &all, Some(namespace)).await;
+    let new = format!("{namespace:.55}-copy");
+    Ok(html! {
+        p.muted { "A clone or a restore covers the whole namespace " (namespace) ". To restore one claim, open a backup." }
+        (cards)
+        @if namespace != policy::NAMESPACE { section.card { div.row {
+            span { "Copy the namespace as it is now, without a backup." } (offer(view, Command::Clone, &key, &[("new", &new), ("ttl", "3d")]))
+        } } }
+        (clone_table(view, Some(namespace)).await?.card("Clones"))
+    })
+}
+
+/// What one backup holds.
+fn contents(view: View<'_>, backup: &Backup) -> Markup {
+    let mut namespaces = Table::new(&["Namespace", ""]);
+    let mut names = Vec::from_iter(&backup.namespaces);
+    names.sort_by_key(|name| name.starts_with("kube-"));
+    for name in names {
+        namespaces.row(
+            name,
+            [html! { (name) }, namespace_actions(view, backup, name)],
+        );
+    }
+    let mut claims = Table::new(&["Claim", "Data", "Size", "Added", "Paused", ""]);
+    for (name, claim) in &backup.claims {
+        let data = claim.data.as_ref();
+        let key = key_named(Kind::PersistentVolumeClaim, name).filter(|_| data.is_some());
+        let restore = key.map(|key| {
+            let new = format!("{}-restored", key.name);
+            offer(
+                view,
+                Command::Restore,
+                &key,
+                &[
+                    ("schedule", &backup.schedule),
+                    ("id", &backup.id),
+                    ("new", &new),
+                ],
+            )
+        });
+        claims.row(name, [
+            html! { (name) },
+            html! { span.badge.(if data.is_some() { "good" } else { "warn" }) { (format!("{:?}", claim.state)) } },
+            html! { @if let Some(data) = data { (size(data.bytes as f64)) } },
+            html! { @if let Some(data) = data { (size(data.added_bytes as f64)) } },
+            html! { @if let Some(millis) = data.and_then(|data| data.paused_millis) { (millis) " ms" } },
+            restore.unwrap_or_default(),
+        ]);
+    }
+    html! {
+        header { div { div.muted { "Schedule " (backup.schedule) ", ID " (backup.id) } h1 { "Backup of " (date(&backup.ended)) } } }
+        (namespaces.card("Namespaces")) (card("Claims", &claims.or("It has no claims.")))
+    }
+}
+
+async fn clone_table(view: View<'_>, only: Option<&str>) -> Fetched<Table<'static>> {
+    let all = view
+        .api
+        .first(
+            listing(Kind::Namespace, "", &ListOptions::labels(clones::CLONE_OF)),
+            SCANNED_MAX,
+        )
+        .await?;
+    let mut table = Table::new(&["Clone", "Of", "Created", "Expires", ""]);
+    for clone in &all {
+        let key = json::key(Kind::Namespace, clone);
+        let original = at(clone, "/metadata/labels")
+            .get(clones::CLONE_OF)
+            .and_then(Value::as_str)
+            .unwrap_or_default();
+        let created = text(clone, "/metadata/creationTimestamp");
+        let ttl = parse_retention(annotation(clone, clones::TTL))
+            .ok()
+            .filter(|ttl| !ttl.is_zero());
+        let expiry = Millis::parse(created)
+            .zip(ttl)
+            .map(|(created, ttl)| created.after(ttl).rfc3339());
+        if only.is_none_or(|only| [original, &key.name].contains(&only)) {
+            table.row(
+                &key,
+                [
+                    html! { a href=(view.link.to("").with("ns", &key.name)) { (&*key.name) } },
+                    html! { (original) },
+                    when(created),
+                    expiry.map_or_else(|| html! { "never" }, |time| when(&time)),
+                    offer(view, Write::Delete, &key, &[]),
+                ],
+            );
+        }
+    }
+    Ok(table)
+}
+
+async fn drill_table(view: View<'_>) -> Fetched<Table<'static>> {
+    let configs: Items<Value> = view
+        .api
+        .get(listing(
+            Kind::ConfigMap,
+            policy::NAMESPACE,
+            &ListOptions::default(),
+        ))
+        .await?;
+    let mut table = Table::new(&["Namespace", "Last run", "Result", "Next run", ""]);
+    for config in &configs.items {
+        let namespace = json::name(config).strip_prefix(drill::PREFIX);
+        let Some(namespace) =
+            namespace.filter(|name| view.link.namespace().is_none_or(|only| only == *name))
+        else {
+            continue;
+        };
+        let drill = drill::Drill::read(config).ok();
+        let result = drill.as_ref().and_then(|drill| drill.result.as_ref());
+        table.row(
+            namespace,
+            [
+                html! { (namespace) },
+                when(result.map_or("", |result| &result.ended)),
+                wrap(&html! { @match result.map(|result| &result.failure) {
+                    Some(None) => span.badge.good { "Passed" },
+                    Some(Some(failure)) => { span.badge.bad { "Failed" } " " (failure.to_string()) }
+                    None if drill.is_none() => span.badge.bad { "Damaged settings" },
+                    None => span.badge.plain { "Not run yet" },
+                } }),
+                when(
+                    &drill
+                        .as_ref()
+                        .map(|drill| drill.due(now()).rfc3339())
+                        .unwrap_or_default(),
+                ),
+                offer(
+                    view,
+                    Command::Drill,
+                    &Key::cluster(Kind::Namespace, namespace),
+                    &[],
+                ),
+            ],
+        );
+    }
+    Ok(table)
+}
+
+pub(super) async fn render(view: View<'_>) -> Fetched<Markup> {
+    let link = view.link;
+    let all = schedules(view).await?;
+    if let Some(schedule) = all
+        .iter()
+        .find(|one| text(one, "/name") == link.get("schedule"))
+    {
+        return Ok(with_catalog(catalog(view, schedule).await, |all| match all
+            .iter()
+            .find(|one| one.id == link.get("id"))
+        {
+            Some(backup) => contents(view, backup),
+            None => html! { h1 { "There is no such backup" } p.muted { "It may have expired." } },
+        }));
+    }
+    let (report, drills, clones) = tokio::try_join!(
+        view.api.get::<Report>(status_of(None)),
+        Box::pin(drill_table(view)),
+        Box::pin(clone_table(view, link.namespace())),
+    )?;
+    let cards = schedule_cards(view, &all, link.namespace()).await;
+    Ok(html! {
+        header { h1 { "Backups" } }
+        @for one in report.findings.iter().filter(|one| CAUSES.contains(&one.cause)) {
+            section.notice.(findings::tone(one.severity)) { h2 { (one.cause.title()) ": " (one.object) } p { (one.evidence) } p.muted { (one.remedy) } }
+        }
+        (cards)
+        (card("Restore drills", &drills.or("No drill is scheduled. `skiff backup drill NAMESPACE --every 7d` tests the backups every week.")))
+        (clones.card("Clones"))
+    })
+}
