@@ -13,6 +13,9 @@ use std::process::Command;
 
 use serde::Deserialize;
 
+#[path = "tidy/references.rs"]
+mod references;
+
 /// Maximum number of lines in a file, excluding tests. A longer file should be split.
 const LINES_MAX: usize = 500;
 /// Maximum number of `use` statements in a file. A file with more should be split.
