@@ -91,7 +91,7 @@ pub(crate) const SUITES: &[Suite] = &[
     ("services", &[Docker, Busybox]),
     ("simulation", &[]),
     ("streams", &[Docker, Busybox, Network, OldKubectl]),
-    ("tutorial", &[Docker, Busybox, Buildx, Network, Curl]),
+    ("tutorial", &[Docker, Busybox, Buildx, Network, Curl, Redis]),
     ("ui", &[Docker, Busybox, Network, Curl, Chromium]),
     ("undo", &[Docker, Busybox, Kubectl, Postgres, Clients]),
     ("undo::full", &[OldHelm]),

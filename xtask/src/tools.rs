@@ -92,6 +92,8 @@ pub(crate) enum Need {
     Cni,
     /// PostgreSQL with its client programs.
     Postgres,
+    /// Redis, from a package that starts no service.
+    Redis,
     /// [`Need::Mounts`], and `xfs_io`, which shuts a file system down as a power cut does.
     PowerCuts,
     /// The ufw firewall.
@@ -150,6 +152,7 @@ pub(crate) fn provide(need: Need) -> Done {
         Need::KubeApiserver => counterparts::kube_apiserver(),
         Need::Cni => counterparts::cni(),
         Need::Postgres => postgres(),
+        Need::Redis => installed("redis-check-rdb", "redis-tools"),
         Need::PowerCuts => mounts().and_then(|()| installed("xfs_io", "xfsprogs")),
         Need::Ufw => counterparts::ufw(),
         Need::WireguardGo => counterparts::wireguard_go(),

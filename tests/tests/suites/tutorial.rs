@@ -1,5 +1,5 @@
 //! Follows `docs/tutorial.md`: runs its `sh` blocks in order, and compares their output with the `text` blocks that
-//! follow them. The binary under test replaces the installation step. Ports and the image name are replaced with unique
+//! follow them. The binary under test replaces the installation step. Ports and the app's name are replaced with unique
 //! ones.
 
 use std::fs;
@@ -15,6 +15,8 @@ use skiff_tests::wait;
 
 /// The directory that the tutorial creates in the home directory.
 const DIRECTORY: &str = "skiff-tutorial";
+/// The commands with which the tutorial examines its failure. They must exit with 2.
+const DIAGNOSES: [&str; 2] = ["skiff status", "skiff why "];
 
 #[test]
 fn the_tutorial_works_as_written() {
@@ -25,6 +27,11 @@ fn the_tutorial_works_as_written() {
             Step::Run { script, .. } if script.contains("cargo build") => {}
             Step::Run { script, shown } if script.starts_with("skiff dev ") => {
                 session.start_cluster(&script, &shown);
+            }
+            Step::Run { script, .. } if script.starts_with("skiff ui") => session.open_ui(&script),
+            Step::Run { script, shown } if DIAGNOSES.iter().any(|one| script.starts_with(one)) => {
+                let failing = format!("code=0; {} || code=$?; [ $code = 2 ]\n", script.trim_end());
+                wait::until(&script, UP_MAX, || session.run(&failing, &shown));
             }
             // The gateway sees changes asynchronously, and a reader types more slowly than this test.
             Step::Run { script, shown } if script.starts_with("curl ") => {
@@ -41,7 +48,9 @@ fn the_tutorial_works_as_written() {
     let instance = session.instance.as_deref().expect("a cluster was started");
     let docker = DockerCli::default();
     assert_eq!(docker.containers(&[instance], true), [""; 0]);
-    assert_eq!(docker.invoke(&["images", "-q", &session.image]).ok(), "");
+    for image in session.images() {
+        assert_eq!(docker.invoke(&["images", "-q", &image]).ok(), "", "{image}");
+    }
     assert!(!session.home.path().join(DIRECTORY).exists());
 }
 
@@ -91,6 +100,18 @@ fn compare(shown: &str, output: &str) -> Result<(), String> {
     }
 }
 
+/// Replaces each word that has a digit, because times, sizes and revisions vary between runs. So do the widths of columns.
+fn without_numbers(text: &str) -> String {
+    let lines = text.lines().map(|line| {
+        let words = line.split_whitespace().map(|word| {
+            let varies = word.contains(|c: char| c.is_ascii_digit());
+            if varies { "#" } else { word }
+        });
+        Vec::from_iter(words).join(" ") + "\n"
+    });
+    lines.collect()
+}
+
 /// The two terminals that the tutorial uses. Dropping the session removes everything that a failed run has left.
 struct Session {
     /// The `skiff dev` process.
@@ -99,7 +120,8 @@ struct Session {
     instance: Option<String>,
     api: String,
     pods: String,
-    image: String,
+    /// Replaces `hello-app`.
+    app: String,
     home: tempfile::TempDir,
 }
 
@@ -120,17 +142,27 @@ impl Session {
             instance: None,
             api: free_address(),
             pods: free_range(),
-            image: format!("skiff-deploy/tutorial-{}", std::process::id()),
+            app: format!("tutorial-{}", std::process::id()),
             home,
         }
     }
 
-    /// Replaces the page's ports and image name, which other tests or the developer may be using.
+    /// Replaces the page's ports and app name, which other tests or the developer may be using.
     fn localize(&self, page: &str) -> String {
         let port = || free_address().replace("127.0.0.1", "");
         page.replace("127.0.0.1:6443", &self.api)
             .replace(":8080", &port())
-            .replace("hello-app", self.image.trim_start_matches("skiff-deploy/"))
+            .replace("hello-app", &self.app)
+    }
+
+    /// The images that `skiff deploy` and `skiff compose up` build.
+    fn images(&self) -> [String; 3] {
+        let app = &self.app;
+        [
+            format!("skiff-deploy/{app}"),
+            format!("{app}-{app}"),
+            format!("{app}-db"),
+        ]
     }
 
     fn data(&self) -> PathBuf {
@@ -156,7 +188,22 @@ impl Session {
     fn run(&self, script: &str, shown: &str) -> Result<(), String> {
         let save = r#"{ export -p; printf 'cd %q\n' "$PWD"; } > ~/state"#;
         let output = run(&mut self.shell(&format!(". ~/state\n{script}{save}")));
-        compare(shown, &output.result()?)
+        let output = output.result()?;
+        if script.starts_with("curl ") {
+            return compare(shown, &output);
+        }
+        compare(&without_numbers(shown), &without_numbers(&output))
+    }
+
+    /// Runs `skiff ui` in the first terminal, until it has printed its link.
+    fn open_ui(&self, script: &str) {
+        let mut command = self.shell(&format!(". ~/state\nexec {script}"));
+        command.env("SKIFF_UI_PORT", "0");
+        let ui = Process::start("ui", &mut command, self.home.path());
+        wait::until("skiff ui prints its link", UP_MAX, || {
+            let log = ui.log();
+            log.contains("http://127.0.0.1:").then_some(()).ok_or(log)
+        });
     }
 
     /// Runs `skiff dev` in the second terminal, and waits for its output.
@@ -197,8 +244,10 @@ impl Drop for Session {
         if let Some(instance) = self.instance.take().or_else(started) {
             clean_up(&docker, &instance, &data, &self.pods);
         }
-        for id in docker.invoke(&["images", "-q", &self.image]).out.lines() {
-            docker.invoke(&["rmi", "-f", id]);
+        for image in self.images() {
+            for id in docker.invoke(&["images", "-q", &image]).out.lines() {
+                docker.invoke(&["rmi", "-f", id]);
+            }
         }
     }
 }

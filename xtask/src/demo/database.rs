@@ -25,7 +25,7 @@ const COUNT_ORDERS: [&str; 6] = ["exec", "db-0", "--", "redis-cli", "llen", "ord
 pub(super) fn prepare() -> Done {
     // Agents look for the tools when they start. `start` reports what is missing.
     volumes::provide().ok();
-    tools::installed("redis-check-rdb", "redis-tools")?;
+    tools::provide(tools::Need::Redis)?;
     read(&mut command("bash", ["-c", IMAGE])).map(drop)
 }
 
