@@ -1,5 +1,5 @@
 //! Tests recovery after most servers are permanently lost, with real servers, an agent and a pod. Follows the steps for
-//! `skiff cluster recover` in `docs/backup.md`.
+//! `skiff cluster recover` in `docs/recovery.md`.
 
 use serde_json::Value;
 use skiff_tests::cluster::{Cluster, UP_MAX, text};
