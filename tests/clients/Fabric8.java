@@ -1,4 +1,4 @@
-// Drives fabric8 with nothing but a kubeconfig, and prints rows of docs/compatibility.md.
+// Drives fabric8 with nothing but a kubeconfig, and prints its steps for docs/compatibility.md.
 import io.fabric8.kubernetes.api.model.*;
 import io.fabric8.kubernetes.client.*;
 import io.fabric8.kubernetes.client.informers.ResourceEventHandler;
@@ -46,6 +46,6 @@ class Fabric8 {
   }
 
   static void row(String name, Object seen, String expected) {
-    System.out.println("fabric8: " + name + " | " + (expected.equals("" + seen) ? "works" : "differs: " + seen));
+    System.out.println(name + " | " + (expected.equals("" + seen) ? "works" : "differs: " + seen));
   }
 }

@@ -1,5 +1,5 @@
-"""Drives the Python clients, and prints rows of docs/compatibility.md."""
-import asyncio, socket, sys
+"""Drives the Python clients, and prints their steps for docs/compatibility.md."""
+import asyncio, importlib.metadata, socket, sys
 import kr8s.objects, kubernetes, kubernetes_asyncio, lightkube, lightkube.generic_resource
 from lightkube.resources.core_v1 import Pod
 
@@ -16,7 +16,9 @@ def row(name, call, expected):
     except Exception as error:
         # Headers with the date follow the mark.
         result = "refused: " + " ".join(str(error).split("-+-+-")[0].split())
-    print(name, "|", result, flush=True)
+    library, step = name.split(": ")
+    version = ".".join(importlib.metadata.version(library).split(".")[:2])
+    print(f"{library} {version}: {step} | {result}", flush=True)
 
 kubernetes.config.load_kube_config()
 core, apps = kubernetes.client.CoreV1Api(), kubernetes.client.AppsV1Api()

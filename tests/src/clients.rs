@@ -1,9 +1,8 @@
-//! Runs tables of commands with third-party clients, and checks the results against `docs/compatibility.md`.
+//! Runs tables of commands with third-party clients.
 //!
 //! A table row is `SHELL COMMAND => EXPECTED OUTPUT`, where the expected output is optional. A row that starts with `>`
-//! is a setup step or check: it is retried until it succeeds, and is not recorded in the document.
+//! is a setup step or check: it is retried until it succeeds, and is not reported.
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -64,7 +63,7 @@ pub fn shell(cluster: &Cluster, client: &str, line: &str) -> CommandOutput {
     output
 }
 
-/// Runs a table, and returns its result rows for the compatibility document.
+/// Runs a table, and returns its steps as [`crate::compatibility`] takes them.
 ///
 /// # Panics
 /// If a row with `>` never succeeds.
@@ -104,44 +103,4 @@ fn verdict(output: &CommandOutput, words: &str) -> Result<(), String> {
         "{how}: {}",
         all.trim().lines().last().unwrap_or_default()
     ))
-}
-
-/// Compares a section of `docs/compatibility.md` with rows of the form `command | result`.
-/// `SNAPSHOTS=overwrite` writes the section instead.
-///
-/// # Panics
-/// If the section differs.
-pub fn assert_section(title: &str, rows: &[String]) {
-    let rows = rows.join(" |\n| ");
-    assert_section_text(
-        title,
-        &format!("| command | result |\n|---|---|\n| {rows} |"),
-    );
-}
-
-/// Like [`assert_section`], for a section with any text.
-///
-/// # Panics
-/// If the section differs.
-pub fn assert_section_text(title: &str, text: &str) {
-    let path = root().join("docs/compatibility.md");
-    let page = fs::read_to_string(&path).expect("read the page");
-    let mut parts = page.split("\n## ");
-    let mut renewed = parts.next().unwrap_or_default().to_owned();
-    let mut sections: BTreeMap<_, _> = parts.filter_map(|part| part.split_once('\n')).collect();
-    let seen = format!("\n{text}\n");
-    let written = sections.insert(title, &seen).unwrap_or_default();
-    if std::env::var("SNAPSHOTS").is_ok_and(|value| value == "overwrite") {
-        renewed.extend(
-            sections
-                .iter()
-                .flat_map(|(title, table)| ["\n## ", title, "\n", table]),
-        );
-        return fs::write(path, renewed).expect("write the page");
-    }
-    let new: Vec<_> = seen.lines().filter(|row| !written.contains(row)).collect();
-    assert!(
-        seen == written,
-        "{title}: {path:?} differs (update it with SNAPSHOTS=overwrite): {new:#?}"
-    );
 }

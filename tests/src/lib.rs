@@ -9,6 +9,7 @@ pub mod capture;
 mod claim;
 pub mod clients;
 pub mod cluster;
+pub mod compatibility;
 pub mod developer;
 pub mod disk;
 pub mod docker;

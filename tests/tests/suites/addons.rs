@@ -21,5 +21,9 @@ mod full {
     #[test]
     fn opentofu_applies_and_destroys_a_custom_resource() {
         super::assert_works(&super::Cluster::server(), "opentofu", "addons/opentofu.txt");
+        skiff_tests::compatibility::assert_working(
+            "OpenTofu's `kubernetes` provider",
+            &["apply, plan and destroy, also of a custom resource"],
+        );
     }
 }

@@ -1,17 +1,20 @@
 //! Runs kubectl, Helm and the Python clients, each against its own cluster. The cases are in `tests/clients/`.
 
-use skiff_tests::clients::{assert_section, run_table, shell};
+use std::collections::BTreeMap;
+
+use skiff_tests::clients::{run_table, shell};
 use skiff_tests::cluster::Cluster;
+use skiff_tests::compatibility::{assert_commands, assert_steps};
 use skiff_tests::given::BUSYBOX;
 
 #[test]
 fn newest_kubectl() {
-    table("kubectl", "1.37");
+    kubectl("1.37");
 }
 
 #[test]
 fn helm_4() {
-    table("helm", "4.3");
+    helm("4.3");
 }
 
 #[test]
@@ -22,13 +25,25 @@ fn python_libraries() {
     let line =
         format!("kubectl apply -f web.yaml -f harbour/crds >&2 && python libraries.py {port}");
     let rows = shell(&cluster(), "python", &line).ok();
-    assert_section("Python", &Vec::from_iter(rows.lines().map(str::to_owned)));
+    let mut libraries = BTreeMap::<_, Vec<_>>::new();
+    for (library, step) in rows.lines().map(|row| row.split_once(": ").unwrap()) {
+        libraries.entry(library).or_default().push(step.to_owned());
+    }
+    for (library, steps) in libraries {
+        assert_steps(&format!("Python: {library}"), &steps);
+    }
 }
 
-fn table(program: &str, version: &str) {
-    let (cluster, client) = (cluster(), format!("{program}-{version}"));
-    let rows = run_table(&cluster, &client, &format!("{program}.txt"));
-    assert_section(&format!("{program} {version}"), &rows);
+fn kubectl(version: &str) {
+    let steps = run_table(&cluster(), &format!("kubectl-{version}"), "kubectl.txt");
+    let purpose = "apply, create, edit, rollout, logs, exec, debug, drain and more";
+    assert_commands(&format!("kubectl {version}"), purpose, &steps);
+}
+
+fn helm(version: &str) {
+    let steps = run_table(&cluster(), &format!("helm-{version}"), "helm.txt");
+    let purpose = "install, upgrade, test, rollback and uninstall, also with CRDs and webhooks";
+    assert_commands(&format!("Helm {version}"), purpose, &steps);
 }
 
 fn cluster() -> Cluster {
@@ -38,15 +53,13 @@ fn cluster() -> Cluster {
 }
 
 mod full {
-    use super::table;
-
     #[test]
     fn oldest_kubectl() {
-        table("kubectl", "1.27");
+        super::kubectl("1.27");
     }
 
     #[test]
     fn helm_3() {
-        table("helm", "3.17");
+        super::helm("3.17");
     }
 }

@@ -17,8 +17,9 @@ use kube::runtime::{WatchStreamExt, reflector};
 use kube::{Api, Client, Resource, ResourceExt};
 use serde_json::json;
 use skiff_tests::api::Call;
-use skiff_tests::clients::{assert_section, fixture, installed};
+use skiff_tests::clients::{fixture, installed};
 use skiff_tests::cluster::{Cluster, UP_MAX};
+use skiff_tests::compatibility::assert_working;
 use skiff_tests::process::Process;
 use skiff_tests::wait;
 
@@ -54,13 +55,13 @@ fn operators_miss_no_event_and_get_none_twice() {
         life_of_a_boat(&mut cluster, round);
         println!("{:.0?}: boat {round} is gone", began.elapsed());
     }
-    let rows = OPERATORS.map(|operator| {
+    for operator in OPERATORS {
         judge(operator, &events(&cluster, operator));
-        format!(
-            "{operator}: own a custom kind while servers restart and the leader changes | works"
-        )
-    });
-    assert_section("operators", &rows);
+    }
+    assert_working(
+        "Operators on kopf 1.45 and kube-rs 5.0",
+        &["own a custom kind while servers restart and the leader changes"],
+    );
 }
 
 fn life_of_a_boat(cluster: &mut Cluster, round: usize) {

@@ -8,8 +8,9 @@ use std::time::Instant;
 use kube::api::{Api, AttachParams};
 use serde_json::json;
 use skiff_tests::api::Call;
-use skiff_tests::clients::{assert_section, installed, shell};
+use skiff_tests::clients::{installed, shell};
 use skiff_tests::cluster::{Cluster, PODS_MAX, UP_MAX, text};
+use skiff_tests::compatibility::assert_working;
 use skiff_tests::given::BUSYBOX;
 use skiff_tests::{skiff, wait};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -240,10 +241,7 @@ async fn kube_rs(pods: &Pods, pod: &str) -> Outcome {
     assert!(page.ends_with("by kube-rs"), "{page}");
     let closed = forward.take_error(9).ok_or("no error")?.await;
     assert!(closed.ok_or("no words")?.contains("refused"));
-    assert_section(
-        "kube-rs",
-        &["exec", "copy", "port-forward"].map(|row| format!("{row} | works")),
-    );
+    assert_working("Rust: kube-rs 5.0", &["exec", "copy", "port-forward"]);
     Ok(())
 }
 

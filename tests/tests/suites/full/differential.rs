@@ -15,8 +15,8 @@ use std::path::Path;
 use http::Method;
 use serde_json::{Value, json};
 use skiff_tests::api::Call;
-use skiff_tests::clients::assert_section_text;
 use skiff_tests::cluster::text;
+use skiff_tests::compatibility::assert_section;
 use skiff_tests::skiff::root;
 
 use intended::Intended;
@@ -62,6 +62,7 @@ fn skiff_accepts_and_stores_what_kubernetes_does() {
         };
         send_seed(&mut servers, &mut report, seed, namespace);
     }
+    read_derived(&mut servers, &mut report);
     servers.add_namespace("published");
     for manifest in &published {
         send_published(&mut servers, &mut report, manifest);
@@ -72,12 +73,15 @@ fn skiff_accepts_and_stores_what_kubernetes_does() {
         let mut unseeded = servers.common_kinds();
         unseeded.retain(|kind| seeds.iter().all(|seed| seed.object["kind"] != **kind));
         assert!(unseeded.is_empty(), "kinds without a seed: {unseeded:?}");
+        if std::env::var_os(PUBLISHED).is_none() {
+            report.assert_the_manual_has_the_figures();
+        }
     }
 }
 
 #[test]
 fn the_manual_lists_the_intended_differences() {
-    assert_section_text(
+    assert_section(
         "Differences from kube-apiserver",
         &Intended::read().markdown(),
     );
@@ -126,6 +130,23 @@ fn send_seed(servers: &mut Servers, report: &mut Report, seed: &Manifest, namesp
     }
     let responses = servers.send(&Call::delete(&format!("{path}?dryRun=All")));
     report.add(Case::Change, &format!("{} delete", seed.label), &responses);
+}
+
+/// Compares the objects of the read-only kinds that every cluster has.
+fn read_derived(servers: &mut Servers, report: &mut Report) {
+    let [_, service] = servers.send(&Call::get("/api/v1/namespaces/default/services/kubernetes"));
+    let address = format!("ipaddresses/{}", text(&service.json()["spec"]["clusterIP"]));
+    for name in ["servicecidrs/kubernetes", &address] {
+        let path = format!("/apis/networking.k8s.io/v1/{name}");
+        let responses = servers.send(&Call::get(&path));
+        assert_eq!(responses[0].status, 200, "{name}");
+        report.add(Case::Manifest, name, &responses);
+        report.add(
+            Case::Manifest,
+            &format!("{name} table"),
+            &servers.columns(&path),
+        );
+    }
 }
 
 fn send_published(servers: &mut Servers, report: &mut Report, manifest: &Manifest) {

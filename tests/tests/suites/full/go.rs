@@ -3,8 +3,9 @@
 
 use std::process::Command;
 
-use skiff_tests::clients::{assert_section, installed};
+use skiff_tests::clients::installed;
 use skiff_tests::cluster::Cluster;
+use skiff_tests::compatibility::assert_working;
 use skiff_tests::skiff::run;
 
 #[test]
@@ -15,8 +16,8 @@ fn a_go_operator_installs_its_kind_watches_and_leads() {
         .arg("operate")
         .env("KUBECONFIG", cluster.kubeconfig());
     let steps = run(&mut client).ok();
-    let rows = steps
-        .lines()
-        .map(|step| format!("client-go: {step} | works"));
-    assert_section("Go", &Vec::from_iter(rows));
+    assert_working(
+        "Go: client-go of Debian sid",
+        &Vec::from_iter(steps.lines()),
+    );
 }

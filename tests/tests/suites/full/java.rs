@@ -1,7 +1,8 @@
 //! Tests with the fabric8 Java client, taken from Spark's jars. This is a separate suite because Spark is large.
 
-use skiff_tests::clients::{assert_section, installed, shell};
+use skiff_tests::clients::{installed, shell};
 use skiff_tests::cluster::Cluster;
+use skiff_tests::compatibility::assert_steps;
 use skiff_tests::given::BUSYBOX;
 
 #[test]
@@ -14,5 +15,6 @@ fn fabric8_applies_watches_and_connects_to_pods() {
     let cluster = Cluster::dev(1);
     cluster.docker.busybox_image(BUSYBOX);
     let rows = shell(&cluster, "spark", &line).ok();
-    assert_section("Java", &Vec::from_iter(rows.lines().map(str::to_owned)));
+    let steps = Vec::from_iter(rows.lines().map(str::to_owned));
+    assert_steps("Java: fabric8 of Spark 4.3", &steps);
 }

@@ -3,9 +3,7 @@
 use serde::Deserialize;
 use skiff_tests::skiff::root;
 
-const INTRODUCTION: &str = "The same requests go to Skiff and to kube-apiserver 1.34: an object of every kind, and \
-    one-field mutations of it as\ncreates, updates and patches ([method](decisions/0061-differential-test.md)). \
-    These differences are intended:\n";
+const INTRODUCTION: &str = "These differences are intended:\n";
 
 #[derive(Deserialize)]
 pub(super) struct Intended(pub(super) Vec<Difference>);

@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::Write;
 
 use skiff_tests::api::ApiResponse;
+use skiff_tests::compatibility::assert_row;
 
 use super::compare;
 use super::intended::Intended;
@@ -68,7 +69,7 @@ impl Report {
     pub(super) fn add(&mut self, case: Case, label: &str, responses: &Responses) {
         let [kubernetes, skiff] = responses;
         let accepted = (kubernetes.status < 300, skiff.status < 300);
-        let lines = match accepted {
+        let mut lines = match accepted {
             (true, true) => compare::fields(
                 responses.each_ref().map(ApiResponse::json),
                 case == Case::Change,
@@ -77,6 +78,9 @@ impl Report {
             (false, true) => compare::causes("Kubernetes", kubernetes),
             (false, false) => Vec::new(),
         };
+        if case == Case::Manifest && accepted == (true, true) {
+            lines.extend(compare::missing_warning(responses));
+        }
         if case == Case::Manifest && accepted == (false, false) {
             writeln!(self.file, "invalid\t{label}\t{:?}", kubernetes.message())
                 .expect("write the report");
@@ -101,12 +105,29 @@ impl Report {
         }
     }
 
+    /// Each figure's name in the manual, its cases, and the required agreement.
+    fn figures(&self) -> [(&str, &Tally, f64); 3] {
+        [
+            (
+                "A request is accepted or refused",
+                &self.verdicts,
+                AGREEMENT_MIN,
+            ),
+            (
+                "The result of an accepted mutation",
+                &self.objects,
+                AGREEMENT_MIN,
+            ),
+            (
+                "The result of an unmodified manifest",
+                &self.manifests,
+                100.0,
+            ),
+        ]
+    }
+
     pub(super) fn assert_agreement(&self) {
-        let rows = [
-            ("accepted or refused", &self.verdicts, AGREEMENT_MIN),
-            ("stored object, mutations", &self.objects, AGREEMENT_MIN),
-            ("stored object, manifests", &self.manifests, 100.0),
-        ];
+        let rows = self.figures();
         for (name, tally, _) in rows {
             println!(
                 "{name}: {} cases, {:.2} % agree, {:.2} % apart from intended differences ({} unexplained)",
@@ -121,6 +142,21 @@ impl Report {
                 tally.percent_without(tally.unexplained) >= required,
                 "{name}: less than {required} % agree; see {PATH}"
             );
+        }
+    }
+
+    /// The figures are rounded down. That of unmodified manifests would change with every new example, so the manual has
+    /// only those of mutations.
+    pub(super) fn assert_the_manual_has_the_figures(&self) {
+        let [verdicts, objects, _] = self.figures();
+        for (name, tally, _) in [verdicts, objects] {
+            let cell = |count| {
+                format!(
+                    "{:.1} %",
+                    (tally.percent_without(count) * 10.0).floor() / 10.0
+                )
+            };
+            assert_row(name, &[&cell(tally.different), &cell(tally.unexplained)]);
         }
     }
 
