@@ -1,8 +1,9 @@
 # The intended differences between Skiff and kube-apiserver. docs/compatibility.md is generated from each `text`.
 # `lines` match the last column of the test's report; `*` stands for any text.
 - text: >-
-    CSI and flow control objects, block claims and a claim's `dataSource` are refused.
+    CSI and flow control objects, block claims and a claim's `dataSource` are refused. ServiceCIDRs and IPAddresses are read-only.
   lines:
+  - only Skiff refuses 405 * are read-only*
   - only Skiff refuses *Skiff does not run CSI drivers*
   - only Skiff refuses *Skiff does not use API Priority and Fairness*
   - 'only Skiff refuses *spec.volumeMode: Unsupported value: "Block"*'
@@ -27,8 +28,9 @@
   lines:
   - 'stored PersistentVolumeClaim .spec.storageClassName: Kubernetes "local", Skiff null'
   - "stored PersistentVolumeClaim .spec.storageClassName: Kubernetes null, Skiff *"
-- text: An empty map or list may be absent where Kubernetes prints it, or the reverse. So may a Node's empty `nodeInfo`.
+- text: An empty map or list may be absent where Kubernetes prints it, or the reverse. So may a Node's empty `nodeInfo` and an IPAddress's empty `group`.
   lines:
+  - 'stored IPAddress .spec.parentRef.group: Kubernetes null, Skiff ""'
   - "stored *: Kubernetes {}, Skiff null"
   - "stored *: Kubernetes null, Skiff []"
   - 'stored Node .status.nodeInfo.*: Kubernetes "", Skiff null'
@@ -55,3 +57,10 @@
   - "stored PersistentVolume .status.lastPhaseTransitionTime: *, Skiff null"
   - stored CertificateSigningRequest .spec.extra.authentication.kubernetes.io/credential-id*
   - "stored Status .code: Kubernetes null, Skiff 200"
+- text: A node port outside the range is also refused in a dry run.
+  lines:
+  - "only Skiff refuses Service spec.ports[0].nodePort: Invalid value: 300080: *"
+- text: Endpoints get no deprecation warning, and the condition of the ServiceCIDR has another message.
+  lines:
+  - only Kubernetes warns *v1 Endpoints is deprecated*
+  - stored ServiceCIDR .status.conditions[0].message*

@@ -100,6 +100,7 @@ spec:
               crew: {type: integer, minimum: 0, default: 1}
               color: {type: string, pattern: "^[a-z]+$", maxLength: 10}
               trip: {type: string, format: duration}
+              cargo: {type: object, x-kubernetes-embedded-resource: true, x-kubernetes-preserve-unknown-fields: true}
               ports:
                 type: array
                 x-kubernetes-list-type: map
@@ -110,3 +111,8 @@ apiVersion: example.com/v1
 kind: Boat
 metadata: {name: dory}
 spec: {crew: 2, color: red, trip: 1h, ports: [{name: home}]}
+---
+apiVersion: example.com/v1
+kind: Boat
+metadata: {name: misspelt}
+spec: {cargo: {apiVersion: v1, kind: ConfigMap, metadata: {name: load, lables: {a: b}}}}

@@ -91,3 +91,13 @@ spec:
     - namespaceSelector: {matchExpressions: [{key: team, operator: Exists}]}
     - ipBlock: {cidr: 192.0.2.0/24, except: [192.0.2.0/28]}
   egress: [{ports: [{protocol: UDP, port: 53, endPort: 54}, {port: http}]}]
+---
+apiVersion: networking.k8s.io/v1
+kind: ServiceCIDR
+metadata: {name: more}
+spec: {cidrs: [192.0.2.0/24]}
+---
+apiVersion: networking.k8s.io/v1
+kind: IPAddress
+metadata: {name: 192.0.2.7}
+spec: {parentRef: {resource: services, namespace: default, name: web}}

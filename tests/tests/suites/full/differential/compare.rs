@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use http::header::WARNING;
 use serde_json::Value;
 use skiff_tests::api::ApiResponse;
 use skiff_tests::cluster::text;
 
-use super::servers::list;
+use super::servers::{Responses, list};
 
 /// Fields whose values differ between any two clusters. Only their presence is compared.
 const GENERATED: [&str; 13] = [
@@ -46,6 +47,12 @@ pub(super) fn causes(server: &str, response: &ApiResponse) -> Vec<String> {
         .iter()
         .map(|line| format!("only {server} refuses {}", line.replace('\n', " ")))
         .collect()
+}
+
+/// A line if Kubernetes warns and Skiff does not. Skiff has further warnings, and words some differently.
+pub(super) fn missing_warning([kubernetes, skiff]: &Responses) -> Option<String> {
+    let warning = String::from_utf8_lossy(kubernetes.headers.get(WARNING)?.as_bytes());
+    (!skiff.headers.contains_key(WARNING)).then(|| format!("only Kubernetes warns {warning}"))
 }
 
 /// One line for each field that differs between the objects of Kubernetes and Skiff. `is_stored` excludes what Skiff's

@@ -223,7 +223,9 @@ impl Client {
         let Some(translated) = self.in_beta(call) else {
             return self.exchange(call);
         };
-        let response = self.exchange(&translated);
+        let mut response = self.exchange(&translated);
+        // It says that the version is deprecated.
+        response.headers.remove(http::header::WARNING);
         ApiResponse {
             body: response.text().replace(BETA, STABLE).into(),
             ..response
