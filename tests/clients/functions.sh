@@ -90,3 +90,6 @@ frames() {
     timeout 60 openssl s_client -quiet -cert admin.pem -connect "${server#https://}" >response 2>/dev/null
   grep -qai "^sec-websocket-protocol: $1" response && cat -v response
 }
+
+# Asks the DNS server whose loopback address is in the cluster's file `address`.
+lookup() { dig @127.0.0.1 -p "$(cut -d: -f2 ../address)" +short +tries=1 "$@"; }

@@ -91,6 +91,14 @@ pub(crate) fn dask() -> Done {
     install("dask", &script)
 }
 
+/// Installs the Dask operator into an environment of its own, so that it cannot change the pinned Python clients.
+pub(crate) fn dask_operator() -> Done {
+    python()?;
+    let script =
+        "python3 -m venv .; bin/pip --quiet install --no-compile dask-kubernetes==2026.3.0";
+    install("dask-operator", script)
+}
+
 /// Installs QEMU and a guest kernel with NFS. The guest VM runs this machine's programs, including systemd.
 pub(crate) fn guest() -> Done {
     if !cfg!(target_arch = "x86_64") {

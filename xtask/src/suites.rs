@@ -36,6 +36,7 @@ pub(crate) const SUITES: &[Suite] = &[
     ("first_steps", &[Docker]),
     ("formats", &[Docker, Busybox, Mounts]),
     ("full::batch", &[Nodes, Clients, Spark, Dask]),
+    ("full::controllers", &[Docker, Busybox, Network, Clients, Curl, Dig, KubeApiserver, Controllers]),
     ("full::differential", &[KubeApiserver]),
     ("full::go", &[ClientGo]),
     ("full::guest", &[Nodes, Clients, Guest, WireguardGo]),

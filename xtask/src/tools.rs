@@ -88,6 +88,8 @@ pub(crate) enum Need {
     Prometheus,
     /// kube-apiserver and etcd, as a reference.
     KubeApiserver,
+    /// Traefik, `CoreDNS` and the Dask operator.
+    Controllers,
     /// The CNI plugins, for the pods of a kubelet.
     Cni,
     /// PostgreSQL with its client programs.
@@ -150,6 +152,7 @@ pub(crate) fn provide(need: Need) -> Done {
         Need::Rsyslog => counterparts::rsyslog(),
         Need::Prometheus => counterparts::prometheus(),
         Need::KubeApiserver => counterparts::kube_apiserver(),
+        Need::Controllers => counterparts::controllers(),
         Need::Cni => counterparts::cni(),
         Need::Postgres => postgres(),
         Need::Redis => installed("redis-check-rdb", "redis-tools"),

@@ -1,6 +1,7 @@
 //! Test suites that are too slow for the merge gate or need large dependencies installed.
 
 mod batch;
+mod controllers;
 mod differential;
 mod go;
 mod guest;
