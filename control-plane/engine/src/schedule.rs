@@ -2,7 +2,7 @@
 //!
 //! It filters, scores and binds a whole batch of pods in one command, and reports why for each pod that fits no node.
 //! It owns a pod's `spec.nodeName`, `status.nominatedNodeName` and `PodScheduled` condition, a claim's selected node,
-//! and a PodGroup's status and place in the queue. Ties are broken by name, so results are deterministic.
+//! and a PodGroup's status and annotations for the queue. Ties are broken by name, so results are deterministic.
 
 #![expect(
     clippy::indexing_slicing,
@@ -19,6 +19,7 @@ mod gang;
 mod node;
 mod pass;
 mod place;
+mod placeholder;
 mod pool;
 mod preempt;
 mod queue;
@@ -35,7 +36,8 @@ mod writes;
 use skiff_api::{Kind, Object};
 
 pub use self::cluster::Cluster;
-pub(crate) use self::reservation::never_fit;
+pub(crate) use self::demand::is_ours;
+pub(crate) use self::placeholder::{Fit, PLACEHOLDER, Request, fit, fits_empty_nodes};
 pub use self::verdict::{Unfit, Verdict, unavailable};
 pub use self::writes::Decisions;
 
@@ -48,7 +50,7 @@ use crate::state::State;
 const NAME: &str = "default-scheduler";
 
 /// The kinds whose changes a [`Cluster`] must observe.
-pub const KINDS: [Kind; 8] = [
+pub const KINDS: [Kind; 9] = [
     Kind::Node,
     Kind::Pod,
     Kind::Namespace,
@@ -56,6 +58,7 @@ pub const KINDS: [Kind; 8] = [
     Kind::PersistentVolumeClaim,
     Kind::StorageClass,
     Kind::PodGroup,
+    Kind::Job,
     Kind::PodDisruptionBudget,
 ];
 

@@ -124,8 +124,17 @@ fn waiting_jobs_are_explained() {
             json!({"spec": {"hard": {"pods": pods}}}),
         )
     };
+    let queue = || {
+        let (kind, name, quota) = quota("9");
+        let annotations = json!({"skiff.io/queue": "true"});
+        let metadata = json!({"metadata": {"annotations": annotations}});
+        (kind, name, merged(quota, metadata))
+    };
     #[rustfmt::skip]
     check(vec![
+        ("a queued gang has started", vec![queue(), group(), gang("1")], ""),
+        ("a queued gang has no pods yet", vec![queue(), plain("a", "1"), group(), gang("4")], "JobQueued info"),
+        ("behind its placeholders", vec![queue(), plain("a", "1"), group(), gang("4"), plain("z", "1")], "JobQueued info"),
         ("no PodGroup", vec![quota("9"), gang("1")], "Unscheduled"),
         ("larger than the quota", vec![quota("2"), group(), gang("1")], "QuotaExceeded"),
         ("larger than the nodes", vec![quota("9"), group(), gang("5")], "Unscheduled"),

@@ -10,6 +10,7 @@ use std::mem::take;
 use std::time::Duration;
 
 pub use self::keys::Keys;
+use crate::controllers::workloads::job;
 use crate::controllers::{Controller, warning};
 use crate::object::event;
 use crate::policy::quota;
@@ -137,6 +138,7 @@ impl Pass {
 /// One pass of the scheduler: binds a batch of pending pods. The writes may be empty.
 /// `None` if no pod is due for a scheduling attempt.
 pub fn schedule(cluster: &mut Cluster, state: &State, stamper: &mut Stamper) -> Option<Vec<Write>> {
+    cluster.update_requests(|namespace, known| job::requests(state, namespace, known));
     let decisions = cluster.schedule(state, SCHEDULER_BATCH, stamper)?;
     Some(decisions.writes(state, stamper))
 }

@@ -56,7 +56,8 @@ pub(crate) fn status(job: &Value) -> String {
     };
     let place = queue::place(job).map_or_else(String::new, |place| format!("#{place} "));
     match wait {
-        Wait::Quota => format!("{word} ({place}for quota)"),
+        Wait::Reserved if place.is_empty() => format!("{word} (for nodes)"),
+        Wait::Quota | Wait::Reserved => format!("{word} ({place}for quota)"),
         Wait::Nodes => format!("{word} ({place}for nodes)"),
         Wait::GangIncomplete => format!("{word} (gang is incomplete)"),
         Wait::GangExceedsQuota => format!("{word} (gang exceeds quota)"),

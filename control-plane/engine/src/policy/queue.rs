@@ -3,8 +3,10 @@
 
 use serde_json::Value;
 use skiff_api::json::{annotation, condition};
+use skiff_api::{Kind, Object};
 
-use crate::Draft;
+use crate::object::references::mentions;
+use crate::{Draft, State};
 
 /// The ResourceQuota annotation that makes the Jobs of its namespace start in order.
 pub const QUEUE: &str = "skiff.io/queue";
@@ -12,14 +14,21 @@ pub const QUEUE: &str = "skiff.io/queue";
 pub(crate) const QUEUED: &str = "Queued";
 /// The annotation with the place of a waiting Job or PodGroup, starting at 1.
 const PLACE: &str = "skiff.io/queue-place";
+/// The annotation of a PodGroup for whose placeholders the nodes have room now.
+const HAS_ROOM: &str = "skiff.io/has-room";
+/// The field of a pod that names its PodGroup.
+pub(crate) const GROUP_FIELD: &str = "podGroupName";
 
 /// What a Job waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Wait {
     /// Room in the quotas of its namespace, or for the Jobs that precede it there.
     Quota,
-    /// Room on the nodes. Its pods exist, but none has a node.
+    /// Room on the nodes. None of its pods has a node, and a gang in a queue has no pods yet.
     Nodes,
+    /// The nodes have had room for its gang, which has returned to the head of the queue. With a place, it waits for the
+    /// quota that other Jobs took meanwhile. Without one, it waits for those Jobs to leave the nodes, or is starting.
+    Reserved,
     /// Its PodGroup, or further members of it.
     GangIncomplete,
     /// A larger quota: its gang exceeds the quota even if no other Job runs.
@@ -29,9 +38,10 @@ pub enum Wait {
 }
 
 impl Wait {
-    const ALL: [Self; 5] = [
+    const ALL: [Self; 6] = [
         Self::Quota,
         Self::Nodes,
+        Self::Reserved,
         Self::GangIncomplete,
         Self::GangExceedsQuota,
         Self::GangExceedsNodes,
@@ -50,6 +60,7 @@ impl Wait {
         match self {
             Self::Quota => QUEUED,
             Self::Nodes => "WaitingForNodes",
+            Self::Reserved => "RoomReserved",
             Self::GangIncomplete => "GangIncomplete",
             Self::GangExceedsQuota => "GangExceedsQuota",
             Self::GangExceedsNodes => "GangExceedsNodes",
@@ -59,7 +70,7 @@ impl Wait {
     /// Whether the end of other Jobs cannot end the wait. Such a Job has no pods, and no place in a queue.
     pub(crate) const fn is_blocked(self) -> bool {
         match self {
-            Self::Quota | Self::Nodes => false,
+            Self::Quota | Self::Nodes | Self::Reserved => false,
             Self::GangIncomplete | Self::GangExceedsQuota | Self::GangExceedsNodes => true,
         }
     }
@@ -69,6 +80,51 @@ impl Wait {
 #[must_use]
 pub fn place(object: &Value) -> Option<usize> {
     annotation(object, PLACE).parse().ok()
+}
+
+/// Whether the scheduler has found room for a PodGroup's placeholders.
+pub(crate) fn has_room(group: &Value) -> bool {
+    annotation(group, HAS_ROOM) == "true"
+}
+
+/// Whether the scheduler has found that a PodGroup fits, now or later.
+pub(crate) fn is_answered(group: &Value) -> bool {
+    has_room(group) || place(group).is_some()
+}
+
+/// Records a PodGroup's place among the waiting gangs, and whether it has room.
+pub(crate) fn set_answer(group: &mut Draft, place: Option<usize>, is_fitting: bool) {
+    set_place(group, place);
+    if has_room(&group.value) != is_fitting {
+        group.annotate(HAS_ROOM, is_fitting.then_some("true"));
+    }
+}
+
+/// Whether a Job's gang has room on the nodes, and waits at the head of its queue for quota.
+pub(crate) fn lacks_only_quota(job: &Value) -> bool {
+    Wait::of(job) == Some(Wait::Reserved) && place(job) == Some(1)
+}
+
+/// Whether a Job's text has a start time. Most Jobs have started, and need not be parsed.
+pub(crate) fn may_have_started(job: &Object) -> bool {
+    mentions(job, r#""startTime":""#)
+}
+
+/// Whether a Job's text allows that it is among the [`requesting`] ones.
+pub(crate) fn may_request(job: &Object) -> bool {
+    (mentions(job, Wait::Nodes.reason()) && !may_have_started(job))
+        || mentions(job, Wait::Reserved.reason())
+}
+
+/// The Jobs of a namespace that have no pods, and ask the scheduler for room for their gang.
+pub(crate) fn requesting<'a>(
+    state: &'a State,
+    namespace: &'a str,
+) -> impl Iterator<Item = (&'a Object, Value)> {
+    let jobs = state.list(Kind::Job, Some(namespace));
+    jobs.filter(|job| may_request(job))
+        .map(|job| (job, job.to_value()))
+        .filter(|(_, value)| matches!(Wait::of(value), Some(Wait::Nodes | Wait::Reserved)))
 }
 
 pub(crate) fn set_place(draft: &mut Draft, new: Option<usize>) {

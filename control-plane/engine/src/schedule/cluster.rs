@@ -9,6 +9,7 @@ use skiff_api::{HostPort, Key, Kind, MACHINE_LABEL, Millis, Object, Revision};
 
 use super::demand::{Demand, Pod, TemplateId};
 use super::node::{Node, Presence, Slot};
+use super::placeholder::Requests;
 use super::queue::Queue;
 use super::reservation::Gangs;
 use super::stopping::Stopping;
@@ -41,6 +42,7 @@ pub struct Cluster {
     claims: BTreeMap<(Key, Slot), i64>,
     pub(super) queue: Queue,
     pub(super) gangs: Gangs,
+    pub(super) requests: Requests,
     pub(super) stopping: Stopping,
     /// The pods that the last scheduling pass wrote as part of an atomic group of writes. They must be checked against
     /// the state, because a failed group produces no change events.
@@ -63,12 +65,16 @@ impl Cluster {
             ignored,
             ..Self::default()
         };
-        for kind in [Kind::Node, Kind::Pod] {
-            for object in state.list(kind, None) {
-                cluster.update(object.key(), Some(object), object.revision());
-            }
+        for kind in [Kind::Node, Kind::Pod, Kind::Job] {
+            cluster.read_kind(state, kind);
         }
         cluster
+    }
+
+    pub(super) fn read_kind(&mut self, state: &State, kind: Kind) {
+        for object in state.list(kind, None) {
+            self.update(object.key(), Some(object), object.revision());
+        }
     }
 
     /// Updates the view with a change. The changes of each kind must arrive in order, starting from the state that the
@@ -97,8 +103,15 @@ impl Cluster {
             if known.is_none_or(|(pod, _)| pod.object.revision() < revision) {
                 self.set_pod(key, now);
             }
-        } else if super::KINDS.contains(&key.kind) {
+        } else if key.kind != Kind::Job && super::KINDS.contains(&key.kind) {
             self.queue.wake_all();
+            // The scheduler itself writes PodGroups whenever a gang's message changes.
+            if key.kind != Kind::PodGroup || now.is_none() {
+                self.gangs.idle_fits.clear();
+            }
+        }
+        if matches!(key.kind, Kind::Job | Kind::PodGroup) {
+            self.requests.observe(key, now);
         }
         if key.kind == Kind::Node {
             let slot = self.slot(&key.name);
@@ -106,7 +119,7 @@ impl Cluster {
         }
     }
 
-    fn set_pod(&mut self, key: &Key, now: Option<&Object>) {
+    pub(super) fn set_pod(&mut self, key: &Key, now: Option<&Object>) {
         let now = now.filter(|pod| pod.pod().is_some_and(|view| !view.phase.is_terminal()));
         let is_bound = |pod: &Object| pod.pod().is_some_and(|view| view.node.is_some());
         let now = now.filter(|pod| is_bound(pod) || !self.ignored.contains(key));
@@ -119,6 +132,9 @@ impl Cluster {
         if let Some((old, _)) = &old {
             self.queue.remove(old);
             self.leave_template(&old.demand);
+            if now.is_none_or(|now| now.meta().uid != old.object.meta().uid) {
+                self.gangs.forget(old);
+            }
         }
         if let Some(pod) = &new {
             let is_deleted = pod.object.meta().deletion.is_some();
@@ -217,6 +233,9 @@ impl Cluster {
     }
 
     fn count(&mut self, demand: &Demand, slot: Slot, presence: Presence, by: i64) {
+        if !demand.is_batch && !self.gangs.idle_fits.is_empty() {
+            self.gangs.idle_fits.clear();
+        }
         if let Some(template) = self.templates.get_mut(&demand.id) {
             count(&mut template.counts, (slot, presence), by);
         }
@@ -267,9 +286,13 @@ impl Cluster {
 
     /// The placed pods that `chosen` accepts.
     pub(super) fn placed_keys(&self, chosen: impl Fn(&Pod) -> bool) -> impl Iterator<Item = Key> {
+        let placed = self.placed_pods().filter(move |pod| chosen(pod));
+        placed.map(|pod| pod.key().clone())
+    }
+
+    pub(super) fn placed_pods(&self) -> impl Iterator<Item = &Pod> {
         let placed = self.nodes.iter().flat_map(|node| &node.pods);
-        let placed = placed.filter(move |(pod, _)| chosen(pod));
-        placed.map(|(pod, _)| pod.key().clone())
+        placed.map(|(pod, _)| pod)
     }
 
     /// A pod and its node, if it is placed.

@@ -54,6 +54,10 @@ impl Pod {
         self.object.key()
     }
 
+    pub(super) fn is_bound(&self) -> bool {
+        self.object.pod().is_some_and(|view| view.node.is_some())
+    }
+
     /// The node on which pods are being preempted for this pod.
     pub(super) fn nominated(&self) -> Option<&str> {
         self.object.pod()?.nominated.as_deref()
@@ -199,7 +203,8 @@ impl Demand {
     }
 }
 
-fn is_ours(spec: &Value) -> bool {
+/// Whether a pod with this spec uses this scheduler and has no scheduling gates.
+pub(crate) fn is_ours(spec: &Value) -> bool {
     spec["schedulerName"]
         .as_str()
         .is_none_or(|name| name == super::NAME)

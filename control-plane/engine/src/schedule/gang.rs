@@ -73,22 +73,23 @@ impl<'a> Gang<'a> {
     /// if the PodGroup has changed.
     pub(super) fn scheduled(&self, now: Millis) -> Write {
         let mut draft = self.report("True", "Scheduled", "Enough pods were scheduled.", now);
-        queue::set_place(&mut draft, None);
+        queue::set_answer(&mut draft, None, false);
         draft
             .write()
             .unwrap_or_else(|| Write::unchanged(self.object))
     }
 
-    /// The write that reports why the group is unschedulable, and its place among the waiting gangs. `None` if neither
-    /// has changed.
+    /// The write that reports why the group is unschedulable, its place among the waiting gangs, and whether the nodes
+    /// have room for its placeholders. `None` if nothing has changed.
     pub(super) fn unschedulable(
         &self,
         why: &str,
         place: Option<usize>,
+        has_room: bool,
         now: Millis,
     ) -> Option<Write> {
         let mut draft = self.report("False", "Unschedulable", why, now);
-        queue::set_place(&mut draft, place);
+        queue::set_answer(&mut draft, place, has_room);
         draft.write()
     }
 

@@ -20,6 +20,7 @@ use super::node::{Presence, Slot};
 use super::place::{Assignment, Class, Placement, assignment, place, pods};
 use super::preempt::{Preemption, may_help};
 use super::queue::Queue;
+use super::reservation::IdleFit;
 use super::topology::When;
 use super::writes::Decisions;
 use crate::{Stamper, State};
@@ -30,6 +31,9 @@ const VICTIMS_MAX: usize = 64;
 
 /// Ends the message of a pod that had to stay out of reserved room.
 const RESERVED: &str = "Freed resources are reserved for a PodGroup that has waited longer.";
+
+/// Ends the message of a gang that lacks pods.
+const INCOMPLETE: &str = "but not enough have been created yet";
 
 /// A pod with resources reserved on a node, and why it cannot be bound yet.
 struct Nomination {
@@ -55,6 +59,8 @@ struct Pass<'a> {
     has_conflict: bool,
     /// Whether the current unit must stay out of the room that is reserved for a gang.
     is_delayed: bool,
+    /// Whether the current unit has placeholders, so that nothing may be bound or evicted for it.
+    is_trial: bool,
     /// The cluster after its batch pods have ended; computed on first use.
     idle: Option<Cluster>,
 }
@@ -82,7 +88,6 @@ impl Cluster {
         if batch.is_empty() && decisions.others.is_empty() {
             return None;
         }
-        self.refresh_awaited();
         let mut pass = Pass {
             cluster: self,
             snapshot: Snapshot::new(state),
@@ -94,6 +99,7 @@ impl Cluster {
             charged: BTreeSet::new(),
             has_conflict: false,
             is_delayed: false,
+            is_trial: false,
             idle: None,
         };
         pass.run(batch);
@@ -165,6 +171,7 @@ impl Pass<'_> {
         // A running gang that has lost a member may be unable to end without a replacement.
         let is_urgent = matches!(&gang, Some(Ok(gang)) if gang.is_running && gang.needed > 0);
         self.is_delayed = self.cluster.apply_reservation(&unit, is_urgent);
+        self.is_trial = false;
         match gang {
             Some(Ok(gang)) => self.schedule_gang(unit, &gang),
             Some(Err(why)) => {
@@ -182,8 +189,16 @@ impl Pass<'_> {
     }
 
     fn schedule_gang(&mut self, mut unit: Vec<Class>, gang: &Gang<'_>) {
+        let early = self
+            .cluster
+            .choose_members(gang.key(), &mut unit, gang.needed);
+        self.refuse(&early, &gang.waits(INCOMPLETE));
+        self.is_trial = pods(&unit).any(Pod::is_placeholder);
+        if unit.is_empty() {
+            return self.cluster.dequeue_gang(gang.key());
+        }
         if pods(&unit).count() < gang.needed {
-            let why = gang.waits("but not enough have been created yet");
+            let why = gang.waits(INCOMPLETE);
             self.cluster.dequeue_gang(gang.key());
             self.report(gang, &why);
             return self.refuse(pods(&unit), &why);
@@ -191,6 +206,15 @@ impl Pass<'_> {
         let whole = unit.clone();
         let reserved = self.cluster.gangs.reserved_for(gang.key()).cloned();
         let mut placed = self.place(&mut unit, reserved.as_ref().unwrap_or(&Assignment::new()));
+        if placed.len() >= gang.needed {
+            self.cluster.gangs.idle_fits.remove(gang.key());
+        }
+        if let Some(required) = placed.get(..gang.needed).filter(|_| self.is_trial) {
+            self.refuse(pods(&whole), &gang.waits(INCOMPLETE));
+            self.cluster
+                .enqueue_gang(gang.key(), &whole, assignment(required));
+            return self.report_room(gang);
+        }
         if placed.len() >= gang.needed.max(1) {
             self.cluster.dequeue_gang(gang.key());
             if gang.needed == 0 {
@@ -202,6 +226,18 @@ impl Pass<'_> {
             self.preempt(unit, Vec::new(), 0);
             return;
         }
+        self.postpone_gang(gang, &whole, unit, placed, reserved);
+    }
+
+    /// Preempts for a gang of which only `placed` fit, or lets it wait. `unit` has the other pods.
+    fn postpone_gang(
+        &mut self,
+        gang: &Gang<'_>,
+        whole: &[Class],
+        mut unit: Vec<Class>,
+        placed: Vec<Placement>,
+        reserved: Option<Assignment>,
+    ) {
         for class in unit.iter_mut().filter(|_| gang.needed > 0) {
             class.why = gang
                 .waits(&format!("but only {} fit: {}", placed.len(), class.why))
@@ -222,12 +258,17 @@ impl Pass<'_> {
         });
         let fitting = fitting.collect();
         let is_nominated = self.preempt(unit, fitting, gang.needed);
-        let later = (!is_nominated).then(|| self.nodes_when_idle(&whole, gang, &preferred));
+        let later =
+            (self.is_trial || !is_nominated).then(|| self.nodes_when_idle(whole, gang, &preferred));
         match later.flatten() {
-            Some(nodes) => self.cluster.enqueue_gang(gang.key(), &whole, nodes),
+            Some(nodes) => self.cluster.enqueue_gang(gang.key(), whole, nodes),
             None => self.cluster.dequeue_gang(gang.key()),
         }
-        self.report(gang, &why);
+        if self.is_trial && is_nominated {
+            self.report_room(gang);
+        } else {
+            self.report(gang, &why);
+        }
     }
 
     /// Where a gang's required pods fit once the running batch pods have ended.
@@ -237,6 +278,13 @@ impl Pass<'_> {
         gang: &Gang<'_>,
         preferred: &Assignment,
     ) -> Option<Assignment> {
+        let member = |pod: &Pod| (pod.key().clone(), pod.demand.id.clone());
+        let members = Vec::from_iter(pods(unit).map(member));
+        let known = self.cluster.gangs.idle_fits.get(gang.key());
+        let is_current = |known: &&IdleFit| known.members == members && known.needed == gang.needed;
+        if let Some(known) = known.filter(is_current).filter(|_| !gang.is_running) {
+            return known.nodes.clone();
+        }
         let mut own_view;
         let idle = if gang.is_running {
             own_view = self.cluster.when_idle(Some(gang.key()));
@@ -245,12 +293,21 @@ impl Pass<'_> {
             self.idle
                 .get_or_insert_with(|| self.cluster.when_idle(None))
         };
-        [preferred, &Assignment::new()]
+        let nodes = [preferred, &Assignment::new()]
             .into_iter()
             .find_map(|preferred| {
                 let (placed, _) = idle.try_placing(&mut self.snapshot, unit, preferred);
                 placed.get(..gang.needed).map(assignment)
-            })
+            });
+        if !gang.is_running {
+            let fit = IdleFit {
+                members,
+                needed: gang.needed,
+                nodes: nodes.clone(),
+            };
+            self.cluster.gangs.idle_fits.insert(gang.key().clone(), fit);
+        }
+        nodes
     }
 
     /// Tentatively places the pods of `unit` that fit on a node, and leaves the others in `unit`.
@@ -301,7 +358,7 @@ impl Pass<'_> {
             }
         }
         let is_enough = nominations.len() >= needed;
-        if is_enough {
+        if is_enough && !self.is_trial {
             self.nominate(nominations, preemption);
         } else {
             self.withdraw(&nominations, &preemption.victims, None);

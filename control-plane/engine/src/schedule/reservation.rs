@@ -3,17 +3,18 @@
 //! A reservation delays only younger batch pods. It never delays a service, or work that the gang may be waiting for,
 //! and it evicts nothing. It is kept in memory: a new leader reserves again in its first pass.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
-use skiff_api::{Key, Object, Uid};
+use skiff_api::{Key, Uid};
 
 use super::cluster::Cluster;
-use super::demand::Pod;
+use super::demand::{Pod, TemplateId};
 use super::filter::Snapshot;
 use super::node::Presence;
 use super::place::{Assignment, Class, Placement, place, pods};
 use super::queue::{Rank, rank};
-use crate::policy::queue::set_place;
+use crate::policy::queue::set_answer;
 use crate::{Draft, State, Write};
 
 /// A gang in the queue.
@@ -31,13 +32,35 @@ struct Reservation {
     group: Key,
     rank: Rank,
     nodes: Assignment,
-    /// The batch pods that may occupy the room: those that ran when it was reserved, and those that rank higher.
-    awaited: BTreeSet<Key>,
-    /// The running awaited pods and their controllers. They may need further pods in order to end, as a Spark driver
-    /// needs executors.
-    owners: BTreeSet<Uid>,
+    /// The batch pods that may occupy the room: those that ran when it was reserved, those that rank higher, and those
+    /// whose quota the gang needs. Each is listed under its own UID and that of its controller. While it runs, these
+    /// may need further pods in order to end, as a Spark driver needs executors.
+    awaited: BTreeMap<Uid, BTreeSet<Key>>,
     /// Whether the room is counted against the nodes. Only true during a pass.
     is_counted: bool,
+}
+
+impl Reservation {
+    fn await_pods<'a>(&mut self, pods: impl Iterator<Item = &'a Pod>) {
+        for pod in pods.filter(|pod| pod.demand.is_batch) {
+            for owner in owners(pod) {
+                let keys = self.awaited.entry(owner.clone()).or_default();
+                keys.insert(pod.key().clone());
+            }
+        }
+    }
+}
+
+fn owners(pod: &Pod) -> impl Iterator<Item = &Uid> {
+    std::iter::once(&pod.object.meta().uid).chain(&pod.demand.id.controller)
+}
+
+/// Where the required pods of a gang fit once the running batch pods have ended.
+#[derive(Clone, Debug)]
+pub(super) struct IdleFit {
+    pub(super) members: Vec<(Key, TemplateId)>,
+    pub(super) needed: usize,
+    pub(super) nodes: Option<Assignment>,
 }
 
 /// The waiting gangs, by PodGroup.
@@ -45,6 +68,9 @@ struct Reservation {
 pub(super) struct Gangs {
     waiting: BTreeMap<Key, Waiting>,
     reservation: Option<Reservation>,
+    /// Computing a fit copies the whole view, and a gang is retried whenever a pod starts or ends. Batch pods do not
+    /// affect the result, so it is kept until anything else changes.
+    pub(super) idle_fits: BTreeMap<Key, IdleFit>,
 }
 
 impl Gangs {
@@ -65,6 +91,37 @@ impl Gangs {
     pub(super) fn reserved_for(&self, group: &Key) -> Option<&Assignment> {
         let own = self.reservation.as_ref().filter(|one| one.group == *group);
         own.map(|own| &own.nodes)
+    }
+
+    /// Forgets a pod that has ended or was deleted.
+    pub(super) fn forget(&mut self, pod: &Pod) {
+        let Some(Reservation { awaited, .. }) = &mut self.reservation else {
+            return;
+        };
+        for owner in owners(pod) {
+            if let Entry::Occupied(mut keys) = awaited.entry(owner.clone()) {
+                keys.get_mut().remove(pod.key());
+                if keys.get().is_empty() {
+                    keys.remove();
+                }
+            }
+        }
+    }
+
+    /// Gives the reserved node of each placeholder to a real pod of the same Job.
+    pub(super) fn hand_over(&mut self, group: &Key, placeholders: &[Pod], real: &[Pod]) {
+        let Some(own) = self.reservation.as_mut().filter(|one| one.group == *group) else {
+            return;
+        };
+        let mut slots = BTreeMap::<_, Vec<_>>::new();
+        for pod in placeholders {
+            let of_job = slots.entry(&pod.demand.id.controller).or_default();
+            of_job.extend(own.nodes.remove(pod.key()));
+        }
+        for pod in real {
+            let slot = slots.get_mut(&pod.demand.id.controller).and_then(Vec::pop);
+            own.nodes.extend(slot.map(|slot| (pod.key().clone(), slot)));
+        }
     }
 }
 
@@ -93,7 +150,7 @@ impl Cluster {
     pub(super) fn dequeue_changed_gangs(&mut self, state: &State) -> Vec<Write> {
         let is_pending = |key: &Key| {
             self.pod(key)
-                .is_some_and(|pod| !is_bound(pod) && pod.object.meta().deletion.is_none())
+                .is_some_and(|pod| !pod.is_bound() && pod.object.meta().deletion.is_none())
         };
         let waiting = self.gangs.waiting.iter();
         let changed = waiting.filter(|(_, gang)| !gang.nodes.keys().all(is_pending));
@@ -104,7 +161,7 @@ impl Cluster {
                 .templates()
                 .any(|template| template.demand.group.as_ref() == Some(&group));
             if let Some(mut draft) = state.get(&group).filter(|_| !has_pods).map(Draft::of) {
-                set_place(&mut draft, None);
+                set_answer(&mut draft, None, false);
                 writes.extend(draft.write());
             }
         }
@@ -120,56 +177,57 @@ impl Cluster {
             return;
         }
         self.count_reservation(false);
-        self.gangs.reservation = first.map(|(group, gang)| Reservation {
-            group,
-            rank: gang.rank,
-            nodes: gang.nodes,
-            awaited: self.placed_keys(|pod| pod.demand.is_batch).collect(),
-            owners: BTreeSet::new(),
-            is_counted: false,
+        self.gangs.reservation = first.map(|(group, gang)| {
+            let mut reservation = Reservation {
+                group,
+                rank: gang.rank,
+                nodes: gang.nodes,
+                awaited: BTreeMap::new(),
+                is_counted: false,
+            };
+            reservation.await_pods(self.placed_pods());
+            reservation
         });
-        self.refresh_awaited();
         self.queue.wake_all();
     }
 
-    /// Forgets the awaited pods that do not run.
-    pub(super) fn refresh_awaited(&mut self) {
-        let Some(mut reservation) = self.gangs.reservation.take() else {
+    /// Lets the running batch pods of a gang's namespace use its reserved room, because the gang may need their quota.
+    pub(super) fn await_namespace(&mut self, group: &Key) {
+        let Some(mut own) = self.gangs.reservation.take_if(|one| one.group == *group) else {
             return;
         };
-        reservation.owners.clear();
-        reservation.awaited.retain(|key| {
-            let Some((pod, _)) = self.placed(key) else {
-                return false;
-            };
-            reservation.owners.insert(pod.object.meta().uid.clone());
-            reservation.owners.extend(pod.demand.id.controller.clone());
-            true
-        });
-        self.gangs.reservation = Some(reservation);
+        let placed = self.placed_pods();
+        own.await_pods(placed.filter(|pod| pod.key().namespace == group.namespace));
+        self.gangs.reservation = Some(own);
+        self.queue.wake_all();
     }
 
     /// Counts the reserved room against the nodes if the unit must stay out of it, and returns whether it must.
     /// `is_urgent` lets the unit in.
     pub(super) fn apply_reservation(&mut self, unit: &[Class], is_urgent: bool) -> bool {
-        let goes_first = |pod: &Pod| self.gangs.is_ahead(pod) || pod.nominated().is_some();
-        let is_ahead = is_urgent || pods(unit).any(goes_first);
-        let Some(reservation) = &mut self.gangs.reservation else {
+        let Some(reservation) = &self.gangs.reservation else {
             return false;
         };
-        if is_ahead {
-            let batch = pods(unit).filter(|pod| pod.demand.is_batch);
-            reservation
-                .awaited
-                .extend(batch.map(|pod| pod.key().clone()));
-        }
-        let is_delayed = |pod: &Pod| {
-            let owner = pod.demand.id.controller.as_ref();
-            pod.demand.is_batch
-                && pod.demand.group.as_ref() != Some(&reservation.group)
-                && owner.is_none_or(|owner| !reservation.owners.contains(owner))
+        let goes_first = |pod: &Pod| self.gangs.is_ahead(pod) || pod.nominated().is_some();
+        let is_ahead = is_urgent || pods(unit).any(goes_first);
+        let is_under_way = |owner: &Uid| {
+            let mut keys = reservation.awaited.get(owner).into_iter().flatten();
+            keys.any(|key| self.placed(key).is_some())
         };
-        let applies = !is_ahead && pods(unit).all(is_delayed);
+        let is_delayed = |class: &Class| {
+            class.pods.first().is_none_or(|Pod { demand, .. }| {
+                demand.is_batch
+                    && demand.group.as_ref() != Some(&reservation.group)
+                    && !demand.id.controller.as_ref().is_some_and(is_under_way)
+            })
+        };
+        let applies = !is_ahead && unit.iter().all(is_delayed);
+        let lacks_quota = self.requests.lacks_quota(&reservation.group);
+        if let Some(reservation) = &mut self.gangs.reservation {
+            let team = reservation.group.namespace.clone();
+            let is_awaited = |pod: &&Pod| is_ahead || (lacks_quota && pod.key().namespace == team);
+            reservation.await_pods(pods(unit).filter(is_awaited));
+        }
         self.count_reservation(applies);
         applies
     }
@@ -196,7 +254,7 @@ impl Cluster {
             let stays = running.is_some() && group == running;
             (pod.demand.is_batch && !stays)
                 || pod.object.meta().deletion.is_some()
-                || (group.is_some() && !is_bound(pod))
+                || (group.is_some() && !pod.is_bound())
         };
         let mut idle = self.clone();
         for key in self.placed_keys(leaves) {
@@ -219,40 +277,4 @@ impl Cluster {
         }
         (placed, rest.first().map(|class| class.why.to_string()))
     }
-}
-
-fn is_bound(pod: &Pod) -> bool {
-    pod.object.pod().is_some_and(|view| view.node.is_some())
-}
-
-/// Why `needed` of these pods, which do not exist yet, would fit neither now nor after the running batch pods have
-/// ended and the pods of lower priority have been preempted. Pods with the same requirements are in one list.
-pub(crate) fn never_fit(state: &State, classes: &[Vec<Object>], needed: usize) -> Option<String> {
-    let mut cluster = Cluster::read(state);
-    let unit = Vec::from_iter(classes.iter().map(|objects| Class {
-        pods: objects.iter().filter_map(|one| cluster.add(one)).collect(),
-        ..Class::default()
-    }));
-    if pods(&unit).any(|pod| !pod.demand.is_ours || is_bound(pod)) {
-        return None;
-    }
-    let mut idle = cluster.when_idle(None);
-    let is_victim = |other: &Pod| {
-        pods(&unit).all(|own| own.demand.may_preempt && other.demand.priority < own.demand.priority)
-    };
-    let mut preempted = idle.clone();
-    for key in idle.placed_keys(is_victim) {
-        preempted.unplace(&key);
-    }
-    let mut snapshot = Snapshot::new(state);
-    let mut why = None;
-    // The fuller views matter to pods with an affinity to others.
-    for view in [&mut cluster, &mut idle, &mut preempted] {
-        let (placed, rest) = view.try_placing(&mut snapshot, &unit, &Assignment::new());
-        if placed.len() >= needed {
-            return None;
-        }
-        why = rest.map(|rest| format!("only {} fit: {rest}", placed.len()));
-    }
-    why
 }

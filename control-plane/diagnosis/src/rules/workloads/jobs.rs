@@ -19,7 +19,7 @@ impl Classifier<'_> {
             self.checked("It has completed.");
             return Vec::new();
         }
-        if let Some(problem) = Wait::of(value).and_then(|wait| self.waiting_job(job, wait)) {
+        if let Some(problem) = Wait::of(value).and_then(|wait| self.waiting_job(job, value, wait)) {
             let queued = holds(value, "Queued", "True");
             return vec![problem.seen(queued.map_or("", |one| text(one, "/message")))];
         }
@@ -47,14 +47,17 @@ impl Classifier<'_> {
     }
 
     /// `None` if the Job has pods, which know more.
-    fn waiting_job(&self, job: &Object, wait: Wait) -> Option<Problem> {
+    fn waiting_job(&self, job: &Object, value: &Value, wait: Wait) -> Option<Problem> {
+        let place = queue::place(value);
         let (cause, summary, advice) = match wait {
-            Wait::Nodes => return None,
+            Wait::Nodes if int(value, "/status/active") > 0 => return None,
+            Wait::Reserved if place.is_some() => return Some(self.queued(job)),
+            Wait::Nodes | Wait::Reserved => return Some(self.waiting_for_nodes(job, place)),
             Wait::Quota => return Some(self.queued(job)),
             Wait::GangIncomplete => (
                 Cause::Unscheduled,
-                "The Job's gang cannot start, because its PodGroup or some of its members are missing.",
-                "Create them, raise the Job's parallelism, or lower the PodGroup's minCount.",
+                "The Job's gang cannot start, because its PodGroup or some of its members are missing, suspended or refused.",
+                "Create, resume or correct them, raise the Job's parallelism, or lower the PodGroup's minCount.",
             ),
             Wait::GangExceedsQuota => (
                 Cause::QuotaExceeded,
@@ -70,6 +73,18 @@ impl Classifier<'_> {
         let is_early = wait == Wait::GangIncomplete && self.age(job) < PATIENCE;
         let problem = Problem::new(cause, job.key(), "", summary).info_if(is_early);
         Some(problem.fix(advice))
+    }
+
+    fn waiting_for_nodes(&self, job: &Object, place: Option<usize>) -> Problem {
+        let place = place.map_or_else(String::new, |place| {
+            format!(" It is at place {place} among the waiting gangs. Freed room is reserved for the first.")
+        });
+        let summary = format!(
+            "The Job has waited {}, and its gang needs room on the nodes. It has no pods and uses no quota until then.{place}",
+            human(self.age(job))
+        );
+        let problem = Problem::new(Cause::JobQueued, job.key(), "", summary).info();
+        problem.fix("Wait for the running Jobs, or add a node.")
     }
 
     fn queued(&self, job: &Object) -> Problem {

@@ -5,6 +5,7 @@
 //! whose finalizer no Job will remove.
 
 mod gang;
+mod order;
 mod queue;
 mod run;
 mod tally;
@@ -18,6 +19,7 @@ use serde_json::Value;
 use skiff_api::json::{flag, text};
 use skiff_api::{Key, Kind, Millis, Object};
 
+pub(crate) use self::gang::requests;
 use self::tally::Tally;
 use super::workload::{self, BURST, BURST_BYTES, Workload, has_ended, is_deleted, is_ready};
 use crate::admit::Propagation;
@@ -49,7 +51,7 @@ fn wakes(state: &State, change: &Change) -> Vec<Key> {
         }
         _ => {}
     }
-    keys.extend(queue::wakes(state, change));
+    keys.extend(order::wakes(state, change));
     keys
 }
 
@@ -84,6 +86,11 @@ pub(crate) fn end(job: &Value) -> Option<&Value> {
 
 fn holds<'a>(job: &'a Value, kind: &str) -> Option<&'a Value> {
     condition::find(&job["status"], kind).filter(|found| found["status"] == "True")
+}
+
+/// Whether a Job has yet to start, or to start again.
+fn is_new(job: &Value) -> bool {
+    job["status"]["startTime"].is_null()
 }
 
 fn number(of: &Value, field: &str) -> Option<usize> {
@@ -143,7 +150,7 @@ pub(crate) fn decide(mut job: Workload<'_>, pods: &[&Object]) -> Reconciliation 
         queue::leave(&mut job);
         run::delete_uncounted(&mut job, &running);
     } else if to_count.is_empty() && job.may_change_pods() && queue::admits(&mut job, &running) {
-        if job.draft.value["status"]["startTime"].is_null() {
+        if is_new(&job.draft.value) {
             job.report("startTime", Some(job.now().rfc3339()));
         }
         run::adjust(&mut job, &tally, pods);

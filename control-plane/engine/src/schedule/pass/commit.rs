@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Nomination, Pass};
+use super::{INCOMPLETE, Nomination, Pass};
 use crate::Write;
 use crate::schedule::demand::Pod;
 use crate::schedule::gang::Gang;
@@ -141,9 +141,11 @@ impl Pass<'_> {
     /// Reports pods as unschedulable and releases their reserved resources. They are retried when the cluster changes.
     pub(super) fn refuse<'p>(&mut self, pods: impl IntoIterator<Item = &'p Pod>, why: &str) {
         for pod in pods {
-            let status_writes =
-                writes::refuse(self.snapshot.state, &pod.object, why, None, self.stamper);
-            self.decisions.others.extend(status_writes);
+            if !pod.is_placeholder() {
+                let status_writes =
+                    writes::refuse(self.snapshot.state, &pod.object, why, None, self.stamper);
+                self.decisions.others.extend(status_writes);
+            }
             self.cluster.unplace(pod.key());
             self.cluster.queue.park(pod.clone());
         }
@@ -151,8 +153,17 @@ impl Pass<'_> {
 
     /// Reports in a PodGroup's status why it is unschedulable.
     pub(super) fn report(&mut self, gang: &Gang<'_>, why: &str) {
+        self.answer(gang, why, false);
+    }
+
+    /// Tells the Jobs of a gang that the nodes have room for their pods.
+    pub(super) fn report_room(&mut self, gang: &Gang<'_>) {
+        self.answer(gang, &gang.waits(INCOMPLETE), true);
+    }
+
+    fn answer(&mut self, gang: &Gang<'_>, why: &str, has_room: bool) {
         let place = self.cluster.gangs.place_of(gang.key());
-        let status_writes = gang.unschedulable(why, place, self.stamper.at());
+        let status_writes = gang.unschedulable(why, place, has_room, self.stamper.at());
         self.decisions.others.extend(status_writes);
     }
 }

@@ -43,6 +43,17 @@ fn reserved_room_delays_only_younger_batch_work() {
 }
 
 #[test]
+fn a_gang_gets_its_reservation_once_a_service_has_left() {
+    let running = "s cpu=2 on=n1, x cpu=2 batch on=n2";
+    let mut world = world("n1, n2", &format!("{running}, {GANG}"));
+    world.settle();
+    assert_eq!(place_of(&world, "g"), None);
+    world.remove("s");
+    world.settle();
+    assert_eq!(place_of(&world, "g"), Some(1));
+}
+
+#[test]
 fn a_younger_pod_does_not_pass_with_an_identical_older_one() {
     let pods = "o cpu=1 batch at=5, p cpu=1 batch at=20";
     let mut world = world("n1, n2", &format!("x cpu=2 batch on=n1, {GANG}, {pods}"));

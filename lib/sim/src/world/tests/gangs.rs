@@ -36,14 +36,19 @@ fn job(pods: u64, cpus: u64) -> Value {
     json!({"spec": {"parallelism": pods, "completions": pods, "template": {"spec": pod}}})
 }
 
-fn gang(name: &str, pods: u64, cpus: u64) -> [Call; 2] {
-    let group = json!({"spec": {"schedulingPolicy": {"gang": {"minCount": pods}}}});
+fn group(name: &str, least: u64) -> Call {
+    let group = json!({"spec": {"schedulingPolicy": {"gang": {"minCount": least}}}});
+    create(Kind::PodGroup, "large", name, group)
+}
+
+fn member(group: &str, name: &str, pods: u64, cpus: u64) -> Call {
     let mut job = job(pods, cpus);
-    job["spec"]["template"]["spec"]["schedulingGroup"] = json!({"podGroupName": name});
-    [
-        create(Kind::PodGroup, "large", name, group),
-        create(Kind::Job, "large", name, job),
-    ]
+    job["spec"]["template"]["spec"]["schedulingGroup"] = json!({"podGroupName": group});
+    create(Kind::Job, "large", name, job)
+}
+
+fn gang(name: &str, pods: u64, cpus: u64) -> [Call; 2] {
+    [group(name, pods), member(name, name, pods, cpus)]
 }
 
 impl World {
@@ -147,6 +152,41 @@ fn gangs_run_in_time(seed: u64) {
     assert!(violation.is_none(), "seed {seed}: {violation:?}");
 }
 
+/// The quota has room for one gang, or for half of each. The small Jobs are in the gangs' own queue, and in the other.
+fn gangs_of_several_jobs_run_in_time(seed: u64) {
+    let mut world = two_teams(seed);
+    let mut numbers = 0..;
+    numbers.by_ref().take(10).for_each(|n| world.stream(n));
+    let names = ["a-1", "b-1", "a-2", "b-2"];
+    let mut calls = vec![group("a", 4), group("b", 4)];
+    calls.extend(names.map(|name| match name.split_once('-').unwrap() {
+        (group, "1") => member(group, name, 3, 2),
+        (group, _) => member(group, name, 1, 2),
+    }));
+    world.submit(calls);
+    let deadline = world.context.now + 2 * WAIT_MAX;
+    for name in names {
+        while condition(&world.job(name), "Complete").is_none() {
+            let status = &world.job(name)["status"];
+            assert!(
+                world.context.now < deadline,
+                "seed {seed}: {name}: {status}"
+            );
+            let number = numbers.next().unwrap();
+            let own = create(Kind::Job, "large", &format!("job-{number:03}"), job(1, 2));
+            world.submit(vec![own]);
+            world.stream(number);
+        }
+    }
+    let violation = world.context.checker.violation();
+    assert!(violation.is_none(), "seed {seed}: {violation:?}");
+}
+
+#[test]
+fn gangs_of_several_jobs_share_a_tight_quota_with_small_jobs() {
+    (0..2).for_each(gangs_of_several_jobs_run_in_time);
+}
+
 #[test]
 fn every_gang_that_fits_runs_despite_an_endless_stream_of_small_jobs() {
     (0..2).for_each(gangs_run_in_time);
@@ -156,5 +196,6 @@ mod full {
     #[test]
     fn every_gang_that_fits_runs_with_30_seeds() {
         (2..32).for_each(super::gangs_run_in_time);
+        (2..32).for_each(super::gangs_of_several_jobs_run_in_time);
     }
 }
