@@ -1,4 +1,4 @@
-//! The commonly used subset of kubectl's JSONPath: fields, `[0]`, `[-1:]`, `[*]`, `.*`, `['a.b']`,
+//! The commonly used subset of kubectl's JSONPath: fields, `[0]`, `[-1:]`, `[*]`, `.*`, `..`, `['a.b']`,
 //! `[?(@.type=="Ready")]`, `{range …}{end}` and string literals. Other syntax is rejected with an error that names it.
 
 mod parse;
@@ -37,6 +37,8 @@ enum Step {
     /// A half-open index range; negative indexes count from the end.
     Slice(isize, isize),
     All,
+    /// Recursive descent: the value and all below it that have children, parents first.
+    Descend,
     Where {
         path: Path,
         equal: bool,
@@ -90,6 +92,30 @@ impl Path {
         }
     }
 
+    /// Like [`Path::parse`], for a path that a server evaluates. Refuses recursive descent, because each `..` multiplies
+    /// the work by the depth of the object.
+    ///
+    /// # Errors
+    /// Same as [`Path::parse`].
+    pub fn parse_untrusted(text: &str) -> Result<Self, PathError> {
+        let path = Self::parse(text)?;
+        if path.descends() {
+            return Err(PathError {
+                text: text.to_owned(),
+                why: "recursive descent (..) is not supported here".to_owned(),
+            });
+        }
+        Ok(path)
+    }
+
+    fn descends(&self) -> bool {
+        self.0.iter().any(|step| match step {
+            Step::Descend => true,
+            Step::Where { path, .. } | Step::Has(path) => path.descends(),
+            Step::Field(_) | Step::Index(_) | Step::Slice(..) | Step::All => false,
+        })
+    }
+
     /// The values that the path selects.
     #[must_use]
     pub fn find<'a>(&self, value: &'a Value) -> Vec<&'a Value> {
@@ -130,6 +156,7 @@ impl Step {
                     .collect()
             }
             Self::All => children(value),
+            Self::Descend => parents(value),
             Self::Where {
                 path,
                 equal,
@@ -157,6 +184,20 @@ fn children(value: &Value) -> Vec<&Value> {
         Value::Object(map) => map.values().collect(),
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => Vec::new(),
     }
+}
+
+/// The values in a tree that have children, in document order.
+fn parents(root: &Value) -> Vec<&Value> {
+    let mut found = Vec::new();
+    let mut pending = vec![root];
+    while let Some(value) = pending.pop() {
+        let below = children(value);
+        if !below.is_empty() {
+            found.push(value);
+        }
+        pending.extend(below.into_iter().rev());
+    }
+    found
 }
 
 /// Compares loosely: a number equals its string form, because users write both `@.port=="80"` and `@.port==80`.
@@ -231,6 +272,15 @@ mod tests {
             ("{.status.conditions[?(@.type!='Ready')].status}", "False"),
             ("{.items[?(@.n==2)].n}", "2"),
             ("{.status.conditions[*]['type']}", "Ready Old"),
+            ("{..name}", "web"),
+            ("..n", "1 2"),
+            ("{$..t[0]}", "p"),
+            ("{.status..status}", "True False"),
+            ("{..metadata..a\\.b/c}", "x"),
+            ("{..['type']}", "Ready Old"),
+            ("{..conditions[?(@.type==\"Old\")].status}", "False"),
+            ("{.items[0]..}", r#"{"n":1,"t":["p","q"]} ["p","q"]"#),
+            ("{range ..n}{@},{end}", "1,2,"),
         ];
         for (template, expected) in cases {
             assert_eq!(rendered(template), expected, "{template}");
@@ -241,8 +291,8 @@ mod tests {
     fn unsupported_syntax_is_refused_by_name() {
         let cases = [
             (
-                "{..name}",
-                "jsonpath \"{..name}\": recursive descent (..) is not supported",
+                "{....name}",
+                "jsonpath \"{....name}\": recursive descent (..) is repeated",
             ),
             (
                 "{.items[0,1]}",
@@ -265,11 +315,20 @@ mod tests {
     }
 
     #[test]
+    fn an_untrusted_path_may_not_descend() {
+        for text in ["..a", ".a[?(@..b)]", ".a[?(@..b==1)]"] {
+            assert!(Path::parse(text).is_ok(), "{text}");
+            assert!(Path::parse_untrusted(text).is_err(), "{text}");
+        }
+        assert!(Path::parse_untrusted(".a['..']").is_ok());
+    }
+
+    #[test]
     fn a_damaged_template_is_rejected_or_can_be_embedded_in_another() {
         let templates = [
             r#"{range .items[*]}{.n}{"}\n"}{.t[-1:]}{end}{.items[1].n} {.items[0:1].t[-2]}"#,
             r#"{.status.conditions[?(@.type=="Ready")].status} {.items[?(@.n!=2)].t}"#,
-            r"name: {$.metadata.labels['a.b/c']}{.metadata.labels.a\.b/c}{.items[?(@.t)].*}",
+            r"name: {$.metadata.labels['a.b/c']}{.metadata.labels.a\.b/c}{.items[?(@.t)].*}{..t}",
         ];
         let cases = Cases {
             count: 400,

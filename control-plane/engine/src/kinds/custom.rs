@@ -41,7 +41,7 @@ pub(super) fn headings(version: &Version) -> Vec<Heading<'_>> {
 pub(super) fn cells(version: &Version, object: &Value, now: Millis) -> Vec<Value> {
     let own = version.additional_printer_columns.iter();
     let own = own.map(|column| {
-        let path = Path::parse(&column.json_path).ok();
+        let path = Path::parse_untrusted(&column.json_path).ok();
         let Some(found) = path.and_then(|path| path.find(object).first().copied()) else {
             return Value::Null;
         };

@@ -39,7 +39,7 @@ pub(super) static RULES: Rules = Rules {
         let spec = definition.field("spec");
         for version in spec.field("versions").each() {
             for column in version.field("additionalPrinterColumns").each() {
-                if let Err(why) = Path::parse(column.field("jsonPath").text()) {
+                if let Err(why) = Path::parse_untrusted(column.field("jsonPath").text()) {
                     found.add(&column, &format!("the column will be empty: {why}"));
                 }
             }

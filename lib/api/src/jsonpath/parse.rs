@@ -109,8 +109,15 @@ fn path(text: &str) -> Result<Path, String> {
         return Err(format!("invalid path {text:?}: must begin with a dot"));
     }
     while !rest.is_empty() {
-        if rest.starts_with("..") {
-            return Err("recursive descent (..) is not supported".to_owned());
+        if let Some(after) = rest.strip_prefix("..") {
+            if steps.last() == Some(&Step::Descend) {
+                return Err("recursive descent (..) is repeated".to_owned());
+            }
+            steps.push(Step::Descend);
+            // In `..name`, the second dot also starts the field.
+            let is_field = !after.is_empty() && !after.starts_with(['.', '[']);
+            rest = rest.get(1..).filter(|_| is_field).unwrap_or(after);
+            continue;
         }
         if let Some(after) = rest.strip_prefix('[') {
             let end = bracket(after).ok_or("unclosed bracket")?;
