@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::inventory::Report;
+use super::inventory::{Report, is_missing};
 use super::replicated::Record;
-use crate::json::annotation;
+use crate::json::{annotation, at, items};
 
 /// Annotation of a replicated volume: its [`FileSystem`], as JSON.
 pub const FILE_SYSTEM: &str = "skiff.io/file-system";
@@ -38,6 +38,16 @@ impl FileSystem {
         Record::of(volume)?.placement.writer?;
         serde_json::from_str(annotation(volume, FILE_SYSTEM)).ok()
     }
+}
+
+/// Whether a pod cannot start until its volume is restored, and therefore does not block the restore.
+#[must_use]
+pub fn awaits_restore(pod: &Value, volume: &Value) -> bool {
+    let lists = ["/status/initContainerStatuses", "/status/containerStatuses"];
+    let mut containers = lists.into_iter().flat_map(|list| items(pod, list));
+    // A running container may still have a directory that was moved, or whose disk was unmounted.
+    let is_running = containers.any(|one| !at(one, "/state/running").is_null());
+    Hold::of(volume) == Some(Hold::Superseded) || (is_missing(volume) && !is_running)
 }
 
 /// Why a volume of a restored cluster state must not be used.

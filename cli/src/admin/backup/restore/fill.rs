@@ -3,6 +3,7 @@
 use http::Method;
 use serde_json::{Value, json};
 use skiff_api::json::{self, items, text};
+use skiff_api::volume::health::awaits_restore;
 use skiff_api::volume::{self, Purpose};
 use skiff_api::{Key, Kind};
 use skiff_client::{ListOptions, Request, WriteOptions};
@@ -82,9 +83,11 @@ impl Restore<'_> {
             .client
             .list::<Value>(Kind::Pod, Some(&key.namespace), &ListOptions::default())
             .await?;
+        let bound = Claim::at(self.client, key.clone()).await?.volume;
         let uses = |pod: &&Value| {
             self.nodes.ready.contains(text(pod, "/spec/nodeName"))
                 && !matches!(text(pod, "/status/phase"), "Succeeded" | "Failed")
+                && !awaits_restore(pod, &bound)
                 && items(pod, "/spec/volumes")
                     .iter()
                     .any(|one| volume::claim_name(pod, one).as_deref() == Some(&key.name))

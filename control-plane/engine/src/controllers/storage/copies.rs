@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 use skiff_api::json::{self, annotation, text};
-use skiff_api::volume::health::{FILE_SYSTEM, HELD, Hold};
+use skiff_api::volume::health::{FILE_SYSTEM, HELD, awaits_restore};
 use skiff_api::volume::inventory::{FORMER_ROLE, PURPOSE, is_missing};
 use skiff_api::volume::replicated::{RECORD, Record};
 use skiff_api::volume::{
@@ -191,14 +191,14 @@ impl<'a> CopiedClaim<'a> {
     }
 
     /// Fails if a pod uses the claim. Pods on lost nodes do not block a restore, because a restore keeps the old
-    /// directory that those pods use. Neither do the pods that wait for superseded data.
+    /// directory that those pods use. Neither do the pods that wait for the restore.
     fn check_unused(&self, purpose: Purpose) -> Result<(), String> {
-        let hold = self.volume.and_then(|one| Hold::of(&one.to_value()));
-        if purpose == Purpose::Restore && hold == Some(Hold::Superseded) {
-            return Ok(());
-        }
-        let mut users = active_users(self.state, self.claim.key());
-        match users.find(|(_, node)| purpose == Purpose::Move || !is_lost(self.state, node)) {
+        let volume = self.volume.map(Object::to_value).unwrap_or_default();
+        let blocks = |(pod, node): &(&Object, &str)| {
+            purpose == Purpose::Move
+                || !(is_lost(self.state, node) || awaits_restore(&pod.to_value(), &volume))
+        };
+        match active_users(self.state, self.claim.key()).find(blocks) {
             Some((pod, _)) => Err(format!(
                 "pod {} uses the claim; {}",
                 pod.key().name,
@@ -368,8 +368,8 @@ impl<'a> CopiedClaim<'a> {
         }
         let mut writes = writes([copy, claim].into_iter().chain(volume));
         let lost = active_users(self.state, self.claim.key());
-        // Force-delete pods on lost nodes: their node cannot confirm termination, and they would keep their
-        // replacements from using the claim.
+        // Force-delete the pods that wait, or are on lost nodes, which cannot confirm termination. They would keep
+        // their replacements from using the claim.
         writes.extend(lost.filter_map(|(pod, _)| {
             deletion::delete(self.state, pod, DeletionMode::Immediate, None, stamper)
         }));

@@ -201,7 +201,7 @@ fn missing(state: &State, claim: &Value, volume: &Value) -> Option<ClaimProblem>
     Some((
         "DataMissing",
         format!(
-            "node {node} does not have the volume's directory. If its disk is mounted, stop the claim's pods and {advice}"
+            "node {node} does not have the volume's directory. If its disk is mounted, {advice}"
         ),
     ))
 }

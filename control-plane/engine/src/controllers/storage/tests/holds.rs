@@ -80,6 +80,33 @@ fn a_claim_waits_only_if_it_had_other_data() {
 }
 
 #[test]
+fn a_pod_that_waits_for_a_missing_directory_does_not_block_the_restore() {
+    let cases = [
+        ("the directory exists", false, "waiting", false),
+        ("the pod still runs", true, "running", false),
+        ("the pod waits", true, "waiting", true),
+    ];
+    for (case, is_missing, container, is_allowed) in cases {
+        let (mut world, pod) = in_use();
+        let mut volume = crate::Draft::of(&bound(&world));
+        let directory = volume::directory(&volume.value).unwrap().to_owned();
+        let missing = is_missing.then_some(directory.as_str());
+        volume.annotate(volume::inventory::MISSING, missing);
+        let mut reported = crate::Draft::of(world.state.get(pod.key()).unwrap());
+        reported.value["status"]["containerStatuses"] = json!([{"state": {container: {}}}]);
+        world.apply(volume.write().into_iter().chain(reported.write()).collect());
+
+        assert!(reserve(&mut world, Purpose::Move).is_err(), "{case}");
+        let reserved = reserve(&mut world, Purpose::Restore);
+        assert_eq!(reserved.is_ok(), is_allowed, "{case}: {reserved:?}");
+        if let Ok(copy) = reserved {
+            step(&mut world, &Step::Switch(copy)).unwrap();
+        }
+        assert_eq!(world.state.get(pod.key()).is_none(), is_allowed, "{case}");
+    }
+}
+
+#[test]
 fn of_two_unknown_images_only_the_newer_is_eligible() {
     for (versions, expected) in [([4, 7], "n2"), ([7, 4], "n1"), ([0, 7], "n2")] {
         let (mut world, first) = restored(Role::Copy);
