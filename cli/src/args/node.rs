@@ -30,7 +30,7 @@ pub(crate) enum NodeCommand {
 /// Arguments of `skiff node add`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct AddNodeArgs {
-    /// SSH destination; the user must be root, or be allowed to use sudo without a password
+    /// SSH destination, optionally with :PORT; the user must be root, or be allowed to use sudo without a password
     #[arg(value_name = "USER@HOST")]
     pub destination: String,
     /// Make the machine a server with an agent and a gateway, instead of only an agent
@@ -39,7 +39,7 @@ pub(crate) struct AddNodeArgs {
     /// Private key for SSH
     #[arg(short, long, value_name = "FILE")]
     pub identity_file: Option<PathBuf>,
-    /// Option for SSH, such as Port=2222; may be repeated
+    /// Option for SSH, such as ProxyJump=HOST; may be repeated
     #[arg(short = 'o', long, value_name = "OPTION")]
     pub ssh_option: Vec<String>,
     /// Flags for `skiff install` on that machine

@@ -3,6 +3,7 @@
 
 mod link;
 
+use std::ffi::OsString;
 use std::process::Stdio;
 use std::time::Duration;
 
@@ -174,19 +175,40 @@ fn script(arguments: &[String], size: u64) -> String {
     .join("; ")
 }
 
+/// Splits the port off `USER@HOST:PORT` or `USER@[ADDRESS]:PORT`, which `ssh` would take for a host name.
+fn split_port(destination: &str) -> Option<(String, u16)> {
+    let (login, port) = destination.rsplit_once(':')?;
+    // With more colons, it is an IPv6 address or an ssh:// URL.
+    if login.contains(':') && (!login.ends_with(']') || login.contains("://")) {
+        return None;
+    }
+    Some((login.replace(['[', ']'], ""), port.parse().ok()?))
+}
+
+/// The options of `ssh` that the user has chosen, and the destination.
+fn login(args: &AddNodeArgs) -> (Vec<OsString>, String) {
+    let mut options: Vec<OsString> = Vec::new();
+    let mut destination = args.destination.clone();
+    if let Some((host, port)) = split_port(&args.destination) {
+        options.extend(["-p".into(), port.to_string().into()]);
+        destination = host;
+    }
+    for option in &args.ssh_option {
+        options.extend(["-o".into(), option.into()]);
+    }
+    if let Some(file) = &args.identity_file {
+        options.extend(["-i".into(), file.into()]);
+    }
+    (options, destination)
+}
+
 /// The command that runs a script on the other machine.
 fn ssh(args: &AddNodeArgs, script: &str) -> Command {
+    let (options, destination) = login(args);
     let mut ssh = Command::new("ssh");
-    let options = args
-        .ssh_option
-        .iter()
-        .map(String::as_str)
-        .chain(SSH_OPTIONS);
-    ssh.args(options.flat_map(|option| ["-o", option]));
-    if let Some(file) = &args.identity_file {
-        ssh.arg("-i").arg(file);
-    }
-    ssh.args(["-T", "--", &args.destination]);
+    ssh.args(options);
+    ssh.args(SSH_OPTIONS.into_iter().flat_map(|option| ["-o", option]));
+    ssh.args(["-T", "--", &destination]);
     ssh.arg(format!("sh -ec {}", quote(script)));
     ssh.kill_on_drop(true);
     ssh
@@ -225,15 +247,62 @@ async fn install(args: &AddNodeArgs, arguments: &[String], token: &str) -> Resul
     let status = status.map_err(|late| CliError::process("the installation timed out", late))?;
     match status.map_err(failed)?.code() {
         Some(0) => Ok(()),
-        Some(SSH_FAILED) => Err(ssh_failure(destination)),
+        Some(SSH_FAILED) => Err(ssh_failure(args)),
         _ => Err(CliError::Usage(format!(
             "the installation on {destination} failed; fix the cause above, and repeat this command"
         ))),
     }
 }
 
-fn ssh_failure(destination: &str) -> CliError {
-    CliError::Usage(format!(
-        "the SSH connection failed; check that `ssh {destination}` works for this user. Name a key with -i FILE, and a port with -o Port=N"
-    ))
+fn ssh_failure(args: &AddNodeArgs) -> CliError {
+    let is_under_sudo = std::env::var_os("SUDO_USER").is_some();
+    CliError::Usage(ssh_advice(args, is_under_sudo))
+}
+
+fn ssh_advice(args: &AddNodeArgs, is_under_sudo: bool) -> String {
+    let (options, destination) = login(args);
+    let mut words = Vec::from_iter(is_under_sudo.then(|| "sudo".to_owned()));
+    words.push("ssh".to_owned());
+    words.extend(options.iter().map(|word| quote(&word.to_string_lossy())));
+    words.push(quote(&destination));
+    let key = match is_under_sudo {
+        true => "Under sudo, ssh has root's keys and settings, and not your agent; name your key",
+        false => "Name a key",
+    };
+    format!(
+        "the SSH connection failed; check that `{}` works. {key} with -i FILE, and a port as in USER@HOST:2222",
+        words.join(" ")
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_connection_names_the_command_that_was_tried() {
+        let cases = [
+            ("admin@host", false, "`ssh -i key admin@host` works. Name"),
+            ("admin@host:2222", false, "`ssh -p 2222 -i key admin@host`"),
+            (
+                "a@[2001:db8::1]:22",
+                false,
+                "`ssh -p 22 -i key a@2001:db8::1`",
+            ),
+            ("a@2001:db8::1", false, "`ssh -i key a@2001:db8::1`"),
+            ("ssh://a@host:22", false, "`ssh -i key ssh://a@host:22`"),
+            ("host", true, "`sudo ssh -i key host` works. Under sudo"),
+        ];
+        for (destination, is_under_sudo, expected) in cases {
+            let args = AddNodeArgs {
+                destination: destination.to_owned(),
+                server_role: false,
+                identity_file: Some("key".into()),
+                ssh_option: Vec::new(),
+                flags: Vec::new(),
+            };
+            let advice = ssh_advice(&args, is_under_sudo);
+            assert!(advice.contains(expected), "{advice}");
+        }
+    }
 }

@@ -84,9 +84,7 @@ async fn look(args: &AddNodeArgs, advertised: SocketAddr) -> Result<Option<View>
             .await
     };
     match ran.await {
-        Ok(output) if output.status.code() == Some(SSH_FAILED) => {
-            Err(ssh_failure(&args.destination))
-        }
+        Ok(output) if output.status.code() == Some(SSH_FAILED) => Err(ssh_failure(args)),
         ran => Ok(ran
             .ok()
             .and_then(|output| parse(&String::from_utf8_lossy(&output.stdout)))),
