@@ -27,6 +27,9 @@ const COMPLETIONS: [(&str, &str); 3] = [
     ("fish", "share/fish/vendor_completions.d/skiff.fish"),
 ];
 
+/// The package's `postinst` and `prerm`.
+const SCRIPT: &str = include_str!("package.sh");
+
 /// Builds the binary and writes the packages to `target/dist/packages`. `BINARY DIRECTORY` packs an existing binary
 /// into that directory instead.
 ///
@@ -138,9 +141,7 @@ fn pack(stage: &Path, out: &Path, glibc: &str) -> Done {
     tar.arg("--file").arg(out.join(&tarball));
     read(tar.arg("--directory").arg(stage).arg("usr"))?;
 
-    let metadata = stage.join("DEBIAN");
-    write(&metadata.join("control"), &control(&architecture, glibc))?;
-    read(Command::new("chmod").arg("755").args([stage, &metadata]))?;
+    describe(stage, &control(&architecture, glibc))?;
     let mut build = Command::new("dpkg-deb");
     build.args(["--root-owner-group", "-Zgzip", "--build"]);
     read(build.arg(stage).arg(out.join(&deb)))?;
@@ -150,6 +151,33 @@ fn pack(stage: &Path, out: &Path, glibc: &str) -> Done {
     write(&out.join("SHA256SUMS"), &format!("{sums}\n"))?;
     shell::say(&format!("{}:\n{sums}", out.display()));
     Ok(())
+}
+
+/// Adds what only the Debian package has: its control files, and the binary's hash, from which its scripts and
+/// `skiff status` tell whether the services run that binary.
+fn describe(stage: &Path, control: &str) -> Done {
+    let metadata = stage.join("DEBIAN");
+    write(&metadata.join("control"), control)?;
+    let scripts = ["postinst", "prerm"].map(|name| metadata.join(name));
+    scripts.iter().try_for_each(|path| write(path, SCRIPT))?;
+    let sum = read(
+        Command::new("sha256sum")
+            .arg("usr/bin/skiff")
+            .current_dir(stage),
+    )?;
+    let hash = sum.split(' ').next().unwrap_or_default();
+    let shared = stage.join("usr/share/skiff");
+    let hash_file = shared.join("sha256");
+    write(&hash_file, &format!("{hash}\n"))?;
+    read(Command::new("chmod").arg("644").arg(hash_file))?;
+    let mut chmod = Command::new("chmod");
+    read(
+        chmod
+            .arg("755")
+            .args([stage, &metadata, &shared])
+            .args(scripts),
+    )
+    .map(drop)
 }
 
 /// The package's control file. Only a node needs Docker and the firewall tools, so they are not dependencies.
@@ -197,6 +225,40 @@ mod tests {
         let newer = "They run on Ubuntu 24.04, Debian 13 and later. WARNING: they do not run on Ubuntu 22.04, Debian 12;";
         assert!(runs_on((2, 39)).starts_with(newer));
         assert!(runs_on((3, 0)).starts_with("WARNING"));
+    }
+
+    #[test]
+    fn the_scripts_say_what_the_package_leaves_unchanged() {
+        let prepare = r#"DPKG_ROOT=$(mktemp -d); export DPKG_ROOT; trap 'rm -r "$DPKG_ROOT"' EXIT; cd "$DPKG_ROOT"
+            mkdir -p usr/share/skiff usr/local/bin usr/local/lib/skiff proc/7
+            echo 0123456789abcdef >usr/share/skiff/sha256
+            runs() {
+                ln -s /usr/local/lib/skiff/versions/$1/skiff usr/local/lib/skiff/agent
+                ln -s /usr/local/lib/skiff/agent usr/local/bin/skiff
+            }"#;
+        let by_hand = "ln -s '/usr/bin/skiff (deleted)' proc/7/exe";
+        let cases = [
+            (":", "configure", ""),
+            (":", "remove", ""),
+            ("runs 0123456789ab", "configure", ""),
+            ("runs ba9876543210", "configure", "skiff upgrade"),
+            ("runs ba9876543210", "upgrade", ""),
+            ("runs 0123456789ab", "remove", "skiff uninstall"),
+            ("touch usr/local/bin/skiff", "configure", "hides"),
+            (by_hand, "configure", "until you restart"),
+            (by_hand, "remove", "cannot be started again"),
+        ];
+        for (machine, action, expected) in cases {
+            let script = format!("{prepare}\n{machine}\nsh -c \"$0\" script {action} 2>&1");
+            let output = Command::new("sh")
+                .args(["-ec", &script, SCRIPT])
+                .output()
+                .unwrap();
+            let said = String::from_utf8_lossy(&output.stdout);
+            assert!(output.status.success(), "{machine}, {action}: {said}");
+            assert!(said.contains(expected), "{machine}, {action}: {said}");
+            assert_eq!(said.is_empty(), expected.is_empty(), "{machine}: {said}");
+        }
     }
 
     #[test]

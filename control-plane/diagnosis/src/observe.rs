@@ -39,6 +39,9 @@ pub struct Observations {
     pub gateways: Vec<Known>,
     /// The failed requests at each of them.
     pub route_failures: Vec<(String, RouteFailures)>,
+    /// The version of an upgrade that has been neither confirmed nor rolled back.
+    #[serde(skip)]
+    pub unconfirmed_upgrade: Option<String>,
     /// When the cluster's CA expires.
     #[serde(skip)]
     pub ca_expires: Option<Millis>,

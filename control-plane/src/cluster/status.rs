@@ -122,10 +122,9 @@ pub(super) async fn status(
     let own = || {
         let members = cluster.members();
         let end = cluster.0.pki.authorities().signing().expires_at();
-        let pending = upgrade::pending(&cluster.store().state());
         let mut view = ClusterView {
             ca_expires: end.map(Millis::rfc3339),
-            unconfirmed_upgrade: pending.map(|new| build::label(&new.version, &new.build)),
+            unconfirmed_upgrade: upgrade::pending_version(&cluster.store().state()),
             ..view(&members, &cluster.store().status())
         };
         let id = view.answered_by;

@@ -30,6 +30,11 @@ pub(crate) fn pending(state: &State) -> Option<Pending> {
     serde_json::from_str(value.get("data")?.get(ENTRY)?.as_str()?).ok()
 }
 
+/// The version and build id of that upgrade.
+pub(crate) fn pending_version(state: &State) -> Option<String> {
+    pending(state).map(|new| skiff_upgrade::build::label(&new.version, &new.build))
+}
+
 /// A member's entry as the member list may show it now.
 pub(crate) fn held_back(member: &Member, state: &State) -> Member {
     let held = pending(state).map(|pending| pending.format);

@@ -86,6 +86,7 @@ impl Scanner {
                 .collect(),
             gateways: self.reports.gateways.known(state, began.into_std()),
             route_failures: self.reports.gateways.failures(state, began.into_std()),
+            unconfirmed_upgrade: crate::cluster::upgrade::pending_version(state),
             ca_expires: self.cluster.pki().authorities().signing().expires_at(),
             address_problems: self.reports.address_problems.borrow().clone(),
             panics: self.reports.panics.list(),

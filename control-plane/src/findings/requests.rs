@@ -189,6 +189,7 @@ impl Scanner {
             disks,
             clock_millis: Some(now().0),
             is_reboot_required: skiff_util::layout::is_reboot_required(),
+            is_package_unused: skiff_upgrade::build::is_package_unused(skiff_upgrade::Role::Server),
             ..NodeHealth::default()
         }
     }

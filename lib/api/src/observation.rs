@@ -30,6 +30,9 @@ pub struct NodeHealth {
     /// Whether its package manager has asked for a reboot.
     #[serde(default, rename = "rebootRequired")]
     pub is_reboot_required: bool,
+    /// Whether it has a newly installed package of Skiff, whose binary the service does not run.
+    #[serde(default, rename = "packageUnused")]
+    pub is_package_unused: bool,
 }
 
 /// What fills one file system. An agent's response to `GET /consumers` lists these, or is `null` while it measures.

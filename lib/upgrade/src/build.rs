@@ -3,16 +3,20 @@
 
 use std::fs::{self, File};
 use std::io::{self, Read as _};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::sync::LazyLock;
 
 use ring::digest::{Context, SHA256};
-use skiff_util::layout::{self, BUILD_ID_LENGTH};
+use skiff_util::layout::{self, BUILD_ID_LENGTH, Role};
 
 /// The version number of the running binary.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// The running binary, even if its file has been replaced since.
 pub(crate) const OWN_BINARY: &str = "/proc/self/exe";
+
+/// The file in which the Debian package records the SHA-256 hash of its binary.
+const PACKAGE_HASH: &str = "/usr/share/skiff/sha256";
 
 /// Size of each read while hashing. The file is never mapped or read whole, which would raise the process's memory use.
 const CHUNK_BYTES: usize = 16 << 10;
@@ -35,6 +39,22 @@ pub(crate) fn installed() -> Option<String> {
     // /usr/local may be a symbolic link.
     let is_installed = is_id(id) && fs::canonicalize(layout::binary(id)).ok()? == path;
     is_installed.then(|| id.to_owned())
+}
+
+/// Whether the Debian package has another binary than a role's service, and was installed after it. An older package
+/// does not count, because `skiff upgrade` leaves one behind.
+#[must_use]
+pub fn is_package_unused(role: Role) -> bool {
+    is_other_and_later(Path::new(PACKAGE_HASH), &role.link()).unwrap_or(false)
+}
+
+fn is_other_and_later(hash_file: &Path, link: &Path) -> io::Result<bool> {
+    // dpkg sets a file's modification time to that of the build, so only the change time tells when it was installed.
+    let changed = |path| fs::symlink_metadata(path).map(|file| (file.ctime(), file.ctime_nsec()));
+    let hash = fs::read_to_string(hash_file)?;
+    let running = fs::read_link(link)?;
+    let is_other = id_of(hash.trim()).is_some_and(|id| running != layout::binary(id));
+    Ok(is_other && changed(hash_file)? > changed(link)?)
 }
 
 /// The SHA-256 hash of a file, in hex.
@@ -89,6 +109,32 @@ mod tests {
         let hash = sha256(file.path()).unwrap();
         assert_eq!(id_of(&hash), Some("cdc76e5c9914"));
         assert!(is_id(own()), "{}", own());
+    }
+
+    #[test]
+    fn a_package_counts_if_it_is_another_build_and_was_installed_last() {
+        let directory = tempfile::tempdir().unwrap();
+        let hash = directory.path().join("sha256");
+        let link = directory.path().join("server");
+        let switch = |digit: &str| {
+            fs::remove_file(&link).ok();
+            std::os::unix::fs::symlink(layout::binary(&digit.repeat(12)), &link).unwrap();
+        };
+        // File times are coarse, so two changes may get the same one.
+        let install = |digit: &str| loop {
+            fs::write(&hash, digit.repeat(64) + "\n").unwrap();
+            let time = |path| fs::symlink_metadata(path).unwrap().modified().unwrap();
+            if time(&hash) > time(&link) {
+                break;
+            }
+        };
+        switch("a");
+        install("a");
+        assert!(!is_other_and_later(&hash, &link).unwrap(), "reinstalled");
+        install("b");
+        assert!(is_other_and_later(&hash, &link).unwrap(), "a new package");
+        switch("c");
+        assert!(!is_other_and_later(&hash, &link).unwrap(), "upgraded since");
     }
 
     #[test]

@@ -59,6 +59,7 @@ impl Tunnel {
             limited,
             clock_millis: Some(wall_clock().0),
             is_reboot_required: skiff_util::layout::is_reboot_required(),
+            is_package_unused: skiff_upgrade::build::is_package_unused(skiff_upgrade::Role::Agent),
             ..NodeHealth::default()
         };
         json_response(serde_json::to_vec(&health).unwrap_or_default())

@@ -28,7 +28,7 @@ fn three_commands_make_a_cluster_that_serves_the_shop() {
     let commands = [
         "skiff install server --tls-san api.example.com".to_owned(),
         format!("skiff node add root@{} --server-role", address(1)),
-        format!("skiff node add admin@{} --server-role", address(2)),
+        format!("skiff node add admin@{}:22 --server-role", address(2)),
     ];
     for command in commands {
         machines.shell(0, &command).ok();
@@ -42,6 +42,20 @@ fn three_commands_make_a_cluster_that_serves_the_shop() {
     let tokens = machines.shell(0, "skiff token list").ok();
     assert!(!tokens.contains("node add"), "{tokens}");
     machines.shell(1, "skiff doctor").ok();
+    // Another hash makes the installed package look like a newer one.
+    let renew = "! skiff status | grep -i package || exit; sha256sum </dev/null | cut -c-64 >/usr/share/skiff/sha256
+        /var/lib/dpkg/info/skiff.postinst configure 2>&1; skiff doctor";
+    let said = machines.shell(0, renew).ok();
+    assert_eq!(
+        said.matches("skiff upgrade /usr/bin/skiff").count(),
+        2,
+        "{said}"
+    );
+    wait::until("the status names the package", LIMIT, || {
+        machines
+            .shell(1, "skiff status -o json | grep PackageUnused")
+            .result()
+    });
     let add = "skiff user add ci --group system:masters";
     let url = "sed -n 's/^ *server: //p' ci";
     let use_it = format!("{add} >ci; skiff --kubeconfig ci get nodes >&2; {url}; rm ci");

@@ -29,6 +29,7 @@ fn an_upgrade_and_its_rollback_fail_no_request_and_restart_no_container() {
     assert_eq!(roles, [["server"; 3], ["agent"; 3]].concat());
     let status = site.shell(0, "skiff cluster status");
     assert!(status.contains("is not confirmed"), "{status}");
+    site.shell(0, "skiff status -o json | grep UpgradeUnconfirmed");
 
     site.shell(0, "skiff upgrade --rollback");
     traffic.assert_no_failure("during the rollback");

@@ -1,9 +1,13 @@
 //! `skiff doctor`: runs the checks of `skiff install`, and lists what the machine exposes. Never changes the machine.
 
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use skiff_upgrade::build;
 use skiff_util::layout::Role;
 
 use super::checks::Outcome::{Failed, Passed, Warning};
-use super::checks::{services, system};
+use super::checks::{Check, services, system};
 use super::exposure;
 use super::plan::{self, Machine, Request, Service};
 use crate::args::{DoctorArgs, DoctorRole};
@@ -14,6 +18,7 @@ use crate::output::table::Table;
 /// Runs `skiff doctor`.
 pub(crate) async fn doctor(args: &DoctorArgs) -> Result<(), CliError> {
     let mut checks = system();
+    checks.extend(binaries());
     let mut exposed = String::new();
     match planned(args.role).await {
         Ok((planned, machine)) => {
@@ -43,6 +48,42 @@ pub(crate) async fn doctor(args: &DoctorArgs) -> Result<(), CliError> {
     }
 }
 
+/// Warns of binaries that the user may take for the one that runs.
+fn binaries() -> Vec<Check> {
+    let mut checks = Vec::new();
+    if Role::ALL.into_iter().any(build::is_package_unused) {
+        let why = "the services do not run the binary of the package that was installed after them; run `skiff upgrade /usr/bin/skiff` on a server that has it";
+        checks.push(Warning.of("binary", why));
+    }
+    let installed = Role::ALL
+        .map(Role::link)
+        .into_iter()
+        .find(|link| link.exists());
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let mut commands = std::env::split_paths(&path).map(|directory| directory.join("skiff"));
+    if let Some(command) = commands.find(|command| command.is_file()) {
+        checks.extend(shadowed(&command, installed));
+    }
+    checks
+}
+
+/// Warns if the first `skiff` in `PATH` is neither the services' binary nor, without services, this one.
+fn shadowed(command: &Path, installed: Option<PathBuf>) -> Option<Check> {
+    let shown = command.display();
+    let why = match installed {
+        Some(_) => format!(
+            "`skiff` in PATH is {shown}, which the services do not run; if it is newer, run `skiff upgrade {shown}`, and otherwise remove it"
+        ),
+        None => {
+            format!("`skiff` in PATH is {shown}, which hides this binary; remove it if it is older")
+        }
+    };
+    let wanted = installed.or_else(|| std::env::current_exe().ok())?;
+    let is_same = fs::canonicalize(command).ok()? == fs::canonicalize(&wanted).ok()?
+        || build::sha256(command).ok()? == build::sha256(&wanted).ok()?;
+    (!is_same).then(|| Warning.of("binary", why))
+}
+
 /// The services that `skiff install` would run without flags.
 async fn planned(role: Option<DoctorRole>) -> Result<(Vec<Service>, Machine), CliError> {
     let machine = Machine::read().await?;
@@ -63,4 +104,22 @@ async fn planned(role: Option<DoctorRole>) -> Result<(Vec<Service>, Machine), Cl
     }
     let planned = plan::plan(&request, &machine).map_err(CliError::Usage)?;
     Ok((planned, machine))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_another_binary_in_the_path_is_a_warning() {
+        let directory = tempfile::tempdir().unwrap();
+        let command = directory.path().join("skiff");
+        let installed = directory.path().join("server");
+        fs::write(&installed, "new").unwrap();
+        for (content, warns) in [("new", false), ("old", true)] {
+            fs::write(&command, content).unwrap();
+            let check = shadowed(&command, Some(installed.clone()));
+            assert_eq!(check.is_some(), warns, "{content}");
+        }
+    }
 }

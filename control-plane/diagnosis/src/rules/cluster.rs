@@ -42,6 +42,7 @@ impl Classifier<'_> {
             all.extend(drills::find(state, self.now));
             all.extend(alerts::failing(state));
             all.extend(machines::quorum(state, self.observed));
+            all.extend(machines::upgrade(self.observed));
             all.extend(
                 self.observed
                     .ca_expires
@@ -134,7 +135,8 @@ impl Classifier<'_> {
             machines::clock(machine, skew.saturating_sub(median))
         });
         let reboot = health.is_reboot_required.then(|| machines::reboot(machine));
-        clock.into_iter().chain(reboot).collect()
+        let package = health.is_package_unused.then(|| machines::package(machine));
+        clock.into_iter().chain(reboot).chain(package).collect()
     }
 
     pub(super) fn node(&self, node: &Object) -> Vec<Problem> {

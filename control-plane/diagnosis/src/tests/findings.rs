@@ -608,16 +608,21 @@ fn a_clock_is_wrong_if_it_differs_from_most_servers() {
 }
 
 #[test]
-fn a_pending_reboot_is_shown_but_is_no_problem() {
+fn unfinished_updates_are_shown_but_are_no_problem() {
     let mut recording = disk(50);
-    let health = serde_json::from_value(json!({"rebootRequired": true})).unwrap();
-    recording
-        .answers
-        .insert("node n".into(), Answer::Node(health));
-    let found = find_in(vec![], recording).remove(0);
+    recording.observed.unconfirmed_upgrade = Some("0.2.0".into());
+    let health = json!({"rebootRequired": true, "packageUnused": true});
+    let health = Answer::Node(serde_json::from_value(health).unwrap());
+    recording.answers.insert("node n".into(), health);
+    let found = find_in(vec![], recording);
+    let expected = [
+        Cause::RebootRequired,
+        Cause::PackageUnused,
+        Cause::UpgradeUnconfirmed,
+    ];
     assert_eq!(
-        (found.cause, found.severity),
-        (Cause::RebootRequired, Severity::Info)
+        Vec::from_iter(found.iter().map(|one| (one.cause, one.severity))),
+        expected.map(|cause| (cause, Severity::Info))
     );
 }
 

@@ -32,6 +32,10 @@ pub enum Cause {
     ClockSkew,
     /// A machine's package manager has asked for a reboot.
     RebootRequired,
+    /// A machine has a newly installed package of Skiff, whose binary its services do not run.
+    PackageUnused,
+    /// An upgrade has been neither confirmed nor rolled back.
+    UpgradeUnconfirmed,
     /// A cluster of an older version still lets machines outside it reach pods.
     NetworkOpen,
     /// Pod traffic between public addresses is not encrypted.
@@ -298,6 +302,8 @@ impl Cause {
             Self::MemoryLow => "Memory low",
             Self::ClockSkew => "Clock skew",
             Self::RebootRequired => "Reboot required",
+            Self::PackageUnused => "New package not in use",
+            Self::UpgradeUnconfirmed => "Upgrade not confirmed",
             Self::NetworkOpen => "Network open",
             Self::TrafficUnencrypted => "Traffic unencrypted",
             Self::ObjectSkipped => "Object skipped",

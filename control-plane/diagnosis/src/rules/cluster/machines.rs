@@ -1,4 +1,4 @@
-//! Findings about servers and nodes: quorum, heartbeats, the pod network, disks, memory and clocks.
+//! Findings about servers and nodes: quorum, heartbeats, the pod network, disks, memory, clocks and updates.
 
 use std::time::Duration;
 
@@ -262,6 +262,34 @@ pub(super) fn reboot(machine: &Reference) -> Finding {
         severity: Severity::Info,
         ..warning(Cause::RebootRequired, machine.clone(), evidence, remedy)
     }
+}
+
+pub(super) fn package(machine: &Reference) -> Finding {
+    let evidence =
+        "Another package of Skiff was installed, but the services still run the previous binary.";
+    let remedy =
+        "To switch the cluster to it, run `skiff upgrade FILE` with that package.".to_owned();
+    Finding {
+        severity: Severity::Info,
+        ..warning(Cause::PackageUnused, machine.clone(), evidence, remedy)
+    }
+}
+
+pub(super) fn upgrade(observed: &Observations) -> Option<Finding> {
+    let version = observed.unconfirmed_upgrade.as_ref()?;
+    let evidence = format!(
+        "The upgrade to {version} is not confirmed, so its new storage formats are not in use."
+    );
+    let remedy = "Run `skiff upgrade --confirm` or `skiff upgrade --rollback`.".to_owned();
+    Some(Finding {
+        severity: Severity::Info,
+        ..warning(
+            Cause::UpgradeUnconfirmed,
+            Reference::cluster(),
+            &evidence,
+            remedy,
+        )
+    })
 }
 
 /// A finding about the fullest of a machine's file systems.
