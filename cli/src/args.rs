@@ -13,6 +13,7 @@ mod create;
 mod diagnose;
 mod gateway;
 mod grants;
+pub(crate) mod help;
 mod image;
 mod install;
 mod log;
@@ -237,7 +238,7 @@ pub(crate) enum Command {
 pub(crate) enum ApiCommand {
     /// Create or update objects from manifests
     Apply(ApplyArgs),
-    /// Create objects from manifests, or a namespace
+    /// Create objects from manifests, or a namespace, ConfigMap, Secret or Deployment
     Create(CreateArgs),
     /// Replace objects from manifests
     Replace(ReplaceArgs),

@@ -12,7 +12,7 @@ mod verbs;
 
 use std::process::ExitCode;
 
-use clap::{CommandFactory as _, FromArgMatches as _};
+use clap::FromArgMatches as _;
 use skiff_api::json;
 
 use args::{ApiCommand, Cli, Command, Connection};
@@ -63,7 +63,12 @@ fn main() -> ExitCode {
 }
 
 fn parse(line: Vec<std::ffi::OsString>) -> Result<Cli, clap::Error> {
-    let matches = Cli::command().try_get_matches_from(line)?;
+    let mut definition = args::help::definition();
+    if line.len() == 1 {
+        // clap shows the help only if there is no argument, and counts an environment variable as one.
+        definition = args::config::without_env(definition);
+    }
+    let matches = definition.try_get_matches_from(args::help::expand(line))?;
     let mut cli = Cli::from_arg_matches(&matches)?;
     cli.connection.command_name = matches
         .subcommand_name()

@@ -10,14 +10,12 @@ pub(crate) enum ImageCommand {
     /// Copy local images to the cluster, without a registry; only missing layers are sent
     Load(LoadArgs),
     /// List the loaded images, and the nodes that keep a copy
-    #[command(visible_alias = "list")]
     Ls {
         /// Output format
         #[arg(short, long, value_enum, value_name = "FORMAT")]
         output: Option<super::VersionFormat>,
     },
     /// Remove loaded images from the cluster
-    #[command(visible_alias = "remove")]
     Rm {
         /// Names of the images
         #[arg(value_name = "NAME", required = true)]

@@ -1,16 +1,16 @@
 //! Tests of the command-line definitions and value parsers.
 
+mod help;
 mod reference;
+mod shell;
 
 use std::time::Duration;
-
-use clap::CommandFactory;
 
 use super::*;
 
 #[test]
 fn the_cli_definition_is_valid() {
-    Cli::command().debug_assert();
+    crate::args::help::definition().debug_assert();
 }
 
 #[test]

@@ -116,7 +116,8 @@ pub(crate) fn error(error: &CliError) {
     }
 }
 
-/// Handles a clap error: prints the requested help or version, or a one-line usage error.
+/// Handles a clap error: prints the requested help or version, the help of a command that lacks its subcommand, or a
+/// one-line usage error.
 pub(crate) fn usage(error: &clap::Error) -> ExitCode {
     if !error.use_stderr() {
         return match text(&error.render().to_string()) {
@@ -124,7 +125,11 @@ pub(crate) fn usage(error: &clap::Error) -> ExitCode {
             Err(_) => ExitCode::FAILURE,
         };
     }
-    note(&usage_line(&error.render().to_string()));
+    let message = error.render().to_string();
+    match error.kind() == clap::error::ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand {
+        true => note(message.trim_end()),
+        false => note(&usage_line(&message)),
+    }
     // Exit with 1 instead of clap's 2, because 2 means a failed rollout.
     ExitCode::FAILURE
 }

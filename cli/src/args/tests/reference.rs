@@ -3,14 +3,16 @@
 use clap::{Arg, Command, CommandFactory};
 
 use crate::args::Cli;
+use crate::args::help::{GROUPS, definition};
 
 const HEAD: &str = "\
 # CLI reference
 
-Every command and flag of `skiff`. `skiff COMMAND --help` prints the same information.
+Every command and flag of `skiff`. `skiff help COMMAND` prints the same information.
 
 - A usage line shows the required flags and the positional arguments.
 - A flag takes precedence over its environment variable. For a flag without a value, set the variable to `true`.
+- In subcommands, `ls` and `list` are the same, and so are `rm`, `remove` and `delete`.
 - `<TIME>` is a duration, such as `30s`, `5m` or `1h30m`.
 - [Troubleshooting](troubleshooting.md#exit-codes) lists the exit codes.
 
@@ -20,19 +22,27 @@ A test generates this page from `cli/src/args.rs` and `cli/src/args/`.
 /// `SNAPSHOTS=overwrite cargo test -p skiff --bin skiff reference` regenerates the page.
 #[test]
 fn the_cli_reference_matches_the_definitions() {
-    let mut root = Cli::command();
+    let mut root = definition();
     root.build();
-    let links: Vec<String> = subcommands(&root)
-        .map(|command| format!("[{0}](#skiff-{0})", command.get_name()))
-        .collect();
-    let mut page = format!(
-        "{HEAD}\nCommands: {}.\n\n## Global flags\n\n\
+    let mut index = String::new();
+    let mut sections = String::new();
+    for (heading, names) in GROUPS {
+        let links = names
+            .split(' ')
+            .map(|name| format!("[{name}](#skiff-{name})"));
+        index += &format!("| {heading} | {} |\n", Vec::from_iter(links).join(", "));
+        sections += &format!("\n## {heading}\n");
+        let commands = names
+            .split(' ')
+            .filter_map(|name| root.find_subcommand(name));
+        sections.extend(commands.map(|command| section(command, "###")));
+    }
+    let page = format!(
+        "{HEAD}\n| Task | Commands |\n|---|---|\n{index}\n## Global flags\n\n\
          Every command accepts `-h` and `--help`, and `skiff --version` prints the version. The following flags \
-         apply to the commands that connect to a cluster.\n{}",
-        links.join(", "),
+         apply to the commands that connect to a cluster.\n{}{sections}",
         table(root.get_arguments().filter(|arg| arg.is_global_set()))
     );
-    page.extend(subcommands(&root).map(|command| section(command, "##")));
     snapbox::assert_data_eq!(page, snapbox::file!["../../../../docs/cli.md"].raw());
 }
 
@@ -52,7 +62,7 @@ fn section(command: &Command, level: &str) -> String {
             .trim_end_matches('.'),
     );
     let mut text = format!("\n{level} {name}\n\n{about}.");
-    let below = String::from_iter(subcommands(command).map(|sub| section(sub, "###")));
+    let below = String::from_iter(subcommands(command).map(|sub| section(sub, "####")));
     let also_runs_alone = command.is_subcommand_negates_reqs_set();
     if command.has_subcommands() && !also_runs_alone {
         return text + "\n" + &below;
@@ -79,7 +89,14 @@ fn section(command: &Command, level: &str) -> String {
         .filter(|arg| is_own(arg) && !arg.is_hide_set() && arg.get_id() != "help")
         .collect();
     args.sort_by_key(|arg| !arg.is_positional());
-    text + "\n" + &table(args.into_iter()) + &below
+    text + "\n" + &examples(command) + &table(args.into_iter()) + &below
+}
+
+/// The examples in a command's help, as a code block.
+fn examples(command: &Command) -> String {
+    let help = command.get_after_help().unwrap().to_string();
+    let lines = help.lines().skip(1).map(str::trim_start);
+    format!("\n```sh\n{}\n```\n", Vec::from_iter(lines).join("\n"))
 }
 
 /// A table of arguments, without the columns that would be empty.

@@ -1,0 +1,116 @@
+//! Completes the derived definitions: the groups of `skiff --help`, each command's examples, and synonyms.
+
+use std::ffi::OsString;
+use std::sync::LazyLock;
+
+use clap::{Command, CommandFactory as _};
+
+use super::Cli;
+
+/// The headings of `skiff --help`, each with its commands. The daily ones come first.
+pub(super) const GROUPS: [(&str, &str); 9] = [
+    (
+        "Daily work",
+        "deploy status why logs plan apply undo history ui compose",
+    ),
+    ("Inspect", "get describe events top explain wait"),
+    (
+        "Run workloads",
+        "rollout scale autoscale set expose image gateway",
+    ),
+    (
+        "Change objects",
+        "create edit patch replace label annotate delete",
+    ),
+    ("Debug containers", "exec attach port-forward cp debug"),
+    ("Protect data", "backup volume clone"),
+    (
+        "Operate the cluster",
+        "node cluster upgrade alert user token drain cordon uncordon",
+    ),
+    (
+        "Set up this machine",
+        "dev doctor install uninstall server agent",
+    ),
+    ("Other", "version completion sim"),
+];
+
+/// A subcommand with one of these names also has the others of its row. Top-level commands have none, because
+/// `remove node` would be taken for `node remove`.
+const SYNONYMS: [&[&str]; 2] = [&["ls", "list"], &["rm", "remove", "delete"]];
+
+/// A paragraph for each command that can be run: its name, then pairs of a comment and a command line.
+pub(super) static EXAMPLES: LazyLock<Vec<&str>> =
+    LazyLock::new(|| include_str!("examples.txt").split("\n\n").collect());
+
+const FOOTER: &str = "\
+`skiff help COMMAND` shows a command's flags and examples.
+The manual starts at README.md, in /usr/share/doc/skiff or in the source directory.";
+
+/// The complete definition of the command line.
+pub(crate) fn definition() -> Command {
+    let root = Cli::command().mut_subcommands(|command| complete(command, ""));
+    let template = format!(
+        "{{about}}\n\n{{usage-heading}} {{usage}}\n{}\nOptions:\n{{options}}\n\n{FOOTER}",
+        overview(&root)
+    );
+    root.help_template(template)
+}
+
+/// Turns `skiff help COMMAND` into `skiff COMMAND --help`. clap's own `help` would be repeated below every command in
+/// the help and in the completions.
+pub(crate) fn expand(mut line: Vec<OsString>) -> Vec<OsString> {
+    if line.get(1).is_some_and(|word| word == "help") {
+        line.remove(1);
+        line.push("--help".into());
+    }
+    line
+}
+
+fn overview(root: &Command) -> String {
+    let mut text = String::new();
+    for (heading, names) in GROUPS {
+        text += &format!("\n{heading}:\n");
+        for name in names.split(' ') {
+            let about = root.find_subcommand(name).and_then(Command::get_about);
+            text += &format!("  {name:<13} {}\n", about.cloned().unwrap_or_default());
+        }
+    }
+    text
+}
+
+/// Adds the examples and synonyms of a command and of those below it. `parent` is empty, or ends in a space.
+fn complete(command: Command, parent: &str) -> Command {
+    if command.is_hide_set() {
+        return command;
+    }
+    let prefix = format!("{parent}{} ", command.get_name());
+    let lines = examples(prefix.trim_end());
+    command
+        .after_help(format!("Examples:\n  {}", lines.join("\n  ")))
+        .mut_subcommands(|below| with_synonyms(complete(below, &prefix)))
+}
+
+fn with_synonyms(command: Command) -> Command {
+    let name = command.get_name().to_owned();
+    let row = SYNONYMS.into_iter().find(|row| row.contains(&&*name));
+    let others = row.into_iter().flatten().filter(|other| **other != name);
+    command.visible_aliases(others.copied())
+}
+
+/// The lines of a command's own examples, followed by the first example of each command below it.
+fn examples(path: &str) -> Vec<&'static str> {
+    let mut lines = Vec::new();
+    for paragraph in EXAMPLES.iter() {
+        let count = match paragraph
+            .strip_prefix(path)
+            .and_then(|rest| rest.chars().next())
+        {
+            Some('\n') => usize::MAX,
+            Some(' ') => 2,
+            Some(_) | None => continue,
+        };
+        lines.extend(paragraph.lines().skip(1).take(count));
+    }
+    lines
+}
