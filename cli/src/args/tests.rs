@@ -1,5 +1,6 @@
 //! Tests of the command-line definitions and value parsers.
 
+mod documented;
 mod help;
 mod reference;
 mod shell;
