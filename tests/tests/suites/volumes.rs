@@ -138,7 +138,12 @@ fn in_a_file(cluster: &Cluster) {
     fs::remove_dir_all(directory(cluster, HOME, "twin")).expect("remove");
     cluster.api().create(PODS, &pod(HOME, "twin", "true"));
     shows(cluster, "get events", "directory is not on this node");
-    cluster.skiff("delete pod p").ok();
+    // The pod that waits for the data does not block its restore, which deletes the pod.
+    shows(cluster, "describe pvc twin", "DataMissing");
+    cluster
+        .skiff(&format!("volume restore twin --from {file}"))
+        .ok();
+    run(cluster, &pod(HOME, "twin", INTACT));
 }
 
 fn moved(cluster: &Cluster) {
