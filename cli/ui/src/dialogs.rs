@@ -110,7 +110,7 @@ impl Dialog<'_> {
     fn show_form(&self, above: &Markup) {
         self.show(&html! {
             (above) (self.inputs())
-            footer { (close("Cancel")) button.primary name="step" value="plan" { "Show plan" } }
+            footer { (close("Cancel")) @if !self.inputs().0.is_empty() { button.primary name="step" value="plan" { "Show plan" } } }
         });
     }
 

@@ -61,19 +61,26 @@ fn choice(form: &Link, options: [(&str, &str); 2]) -> Markup {
     } }
 }
 
-fn field(form: &Link, label: &str, name: &str) -> Markup {
-    html! { label { (label) " " input name=(name) required spellcheck="false" value=(form.get(name)); } }
+/// The patterns and descriptions by which the browser checks a field before the command does.
+const NAME: [&str; 2] = [
+    r"[a-z0-9]([a-z0-9.\-]*[a-z0-9])?",
+    "Lower-case letters, digits and dashes",
+];
+const PERIOD: [&str; 2] = ["([1-9][0-9]*[smhd])+", "Such as 4h or 3d"];
+
+fn field(form: &Link, label: &str, name: &str, [pattern, hint]: [&str; 2]) -> Markup {
+    html! { label { (label) " " input name=(name) required pattern=(pattern) title=(hint) spellcheck="false" value=(form.get(name)); } }
 }
 
 pub(super) fn inputs(command: Command, form: &Link) -> Markup {
     html! { @match command {
-        Command::Clone => { (field(form, "New namespace", "new")) (field(form, "Delete it after", "ttl")) }
+        Command::Clone => { (field(form, "New namespace", "new", NAME)) (field(form, "Delete it after", "ttl", PERIOD)) }
         Command::Restore if form.kind() == Some(Kind::Namespace) => {
-            (choice(form, [("missing", "Restore only what is missing"), ("replace", "Also replace existing objects and data")]))
+            (choice(form, [("missing", "Restore only what is missing"), ("replace", "Also replace existing objects and data (--overwrite)")]))
         }
         Command::Restore => {
             (choice(form, [("copy", "Restore as a new claim"), ("replace", "Replace this claim's data")]))
-            (field(form, "Name of the new claim", "new"))
+            (field(form, "Name of the new claim", "new", NAME))
         }
         Command::Recover if form.get("trash") == "true" => {
             (choice(form, [("refuse", "Only if no pod uses the claim"), ("restart", "Replace the pods that use the claim")]))
@@ -98,7 +105,7 @@ fn restore(key: &Key, form: &Link) -> Result<Invocation, Invalid> {
             .dangerous(),
         (false, false) if form.get("new").is_empty() => return Err(Invalid::NoName),
         (false, false) => new("Creates a new claim with the data of this backup.").with("as", form.get("new")),
-        (false, true) => new("Replaces the claim's data, and keeps the present data as a copy. No pod may use the claim.").dangerous(),
+        (false, true) => new("Replaces the claim's data, and keeps the present data as a copy. Scale the workload that uses it to 0 first.").dangerous(),
     };
     Ok(invocation
         .with("namespace", &key.namespace)
@@ -128,8 +135,7 @@ fn invocation(command: Command, form: &Link) -> Result<Invocation, Invalid> {
                 .with("schedule", form.get("schedule"))
         }
         Command::Recover => {
-            let effect =
-                "Gives the claim this data. Its present data is kept, as a copy or in the trash.";
+            let effect = "Gives the claim this data. Its present data is kept, as a copy or in the trash. Unless its pods are replaced, scale their workload to 0 first.";
             Invocation::new("volume restore", &[&key()?.name], effect)
                 .with("namespace", &key()?.namespace)
                 .with("from", form.get("from"))
@@ -199,6 +205,7 @@ impl Dialog<'_> {
             (output)
             footer {
                 @if has_succeeded && command == Command::Clone { a.button href=(Link::default().with("ns", new)) { "Open " (new) } }
+                @if !has_succeeded && !self.inputs().0.is_empty() { button name="step" value="back" { "Back" } }
                 (close("Close"))
             }
         });

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use futures_util::future::try_join_all;
 use maud::{Markup, html};
 use serde_json::Value;
+use skiff_api::finding::Reference;
 use skiff_api::json::{int, text};
 use skiff_api::{Key, Kind, Subresource, protocol};
 use skiff_client::{Request, request::about};
@@ -27,6 +28,15 @@ use crate::widgets::{self, card, chart, offer, reference, reports, workload};
 const MEMBERS_MAX: usize = 30;
 /// The most objects that are explained.
 const EXPLAINED_MAX: usize = 3;
+
+/// The kinds that an application's workloads depend on.
+const PART_KINDS: [Kind; 5] = [
+    Kind::Service,
+    Kind::Ingress,
+    Kind::ConfigMap,
+    Kind::Secret,
+    Kind::PersistentVolumeClaim,
+];
 
 /// An application, with its workloads.
 pub(super) struct Loaded {
@@ -288,11 +298,15 @@ async fn deployments(view: View<'_>, loaded: &Loaded) -> Fetched<Markup> {
         Request::get(protocol::JOURNAL_COMMANDS).query("namespace", &application.namespace);
     let commands: Option<Items<CommandView>> = view.api.optional(request).await?;
     let mut commands = commands.map(|all| all.items).unwrap_or_default();
-    commands.retain(|one| {
-        one.objects
-            .iter()
-            .any(|object| application.members.contains(object))
-    });
+    let all = all_in(view.api, Some(&application.namespace)).await?;
+    // A deleted object is no member any more, but may be the one that is missing.
+    let is_relevant = |object: &Reference| {
+        let could_belong = Kind::by_name(&object.kind)
+            .is_some_and(|kind| WORKLOADS.contains(&kind) || PART_KINDS.contains(&kind));
+        application.members.contains(object)
+            || (could_belong && all.iter().all(|other| !other.members.contains(object)))
+    };
+    commands.retain(|one| one.objects.iter().any(is_relevant));
     let mut rollouts = Vec::new();
     for (key, object) in &loaded.workloads {
         rollouts.extend(
@@ -302,7 +316,7 @@ async fn deployments(view: View<'_>, loaded: &Loaded) -> Fetched<Markup> {
         );
     }
     Ok(html! {
-        @if !commands.is_empty() { (card("Commands that changed it", &reports::commands(view, &commands))) }
+        @if !commands.is_empty() { (card("Commands", &reports::commands(view, &commands))) }
         @for rollout in rollouts { (rollout) }
     })
 }

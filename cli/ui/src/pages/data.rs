@@ -8,11 +8,13 @@ use skiff_api::volume::inventory::{NO_CLAIM, PURGE_AFTER, Role, holders};
 use skiff_api::volume::{self, replicated::Record};
 use skiff_api::{Key, Kind, protocol};
 use skiff_client::{ListOptions, Request};
+use skiff_diagnosis::status::Status;
 use skiff_engine::policy::backup::points::{Point, Standing, name_of};
 
 use crate::action::Command;
-use crate::api::{Api, Fetched, Items, key_named, listing};
+use crate::api::{Api, Fetched, Items, key_named, listing, status_of};
 use crate::view::View;
+use crate::widgets::findings::{self, Problems};
 use crate::widgets::table::{self, SCANNED_MAX, Table};
 use crate::widgets::{self, gauge, linked, offer, size, when};
 
@@ -26,6 +28,8 @@ pub(super) struct Catalog {
     items: Vec<Value>,
     /// Newest first.
     restore_points: Vec<Point>,
+    #[serde(skip)]
+    status: Status,
 }
 
 fn usage(volume: &Value) -> Markup {
@@ -36,7 +40,11 @@ fn usage(volume: &Value) -> Markup {
 impl Catalog {
     pub(super) async fn read(api: &Api, namespace: Option<&str>) -> Fetched<Self> {
         let request = Request::get(protocol::VOLUMES).query_opt("namespace", namespace);
-        Ok(api.optional(request).await?.unwrap_or_default())
+        let (found, status) = tokio::join!(api.optional(request), api.slow(status_of(namespace)));
+        Ok(Self {
+            status: status.ready().unwrap_or_default(),
+            ..found?.unwrap_or_default()
+        })
     }
 
     fn last_backup(&self, claim: &Key) -> Markup {
@@ -53,14 +61,13 @@ impl Catalog {
 
     pub(super) fn claims(&self, view: View<'_>, claims: &[Value]) -> Table<'static> {
         let mut table = Table::new(&["Claim", "Status", "Copies", "Size", "Last backup"]);
+        let problems = Problems::of(&self.status);
         for claim in claims {
             let key = json::key(Kind::PersistentVolumeClaim, claim);
             let bound = self.items.iter().find(|one| volume::are_bound(claim, one));
-            let attention =
-                json::condition(claim, "NeedsAttention").filter(|one| one["status"] == "True");
             table.row(&key, [
                 linked(view, Some(&key), &html! { span.muted { (&*key.namespace) "/" } (&*key.name) }),
-                html! { (widgets::badge(text(claim, "/status/phase"))) @if let Some(one) = attention { " " span.badge.bad title=(text(one, "/message")) { "Needs attention" } } },
+                html! { (widgets::badge(text(claim, "/status/phase"))) @if let Some(found) = problems.about(&(&key).into()) { " " (findings::badge(found)) } },
                 html! { @if let Some(bound) = bound { (holders(bound).join(", ")) @if let Some(record) = Record::of(bound) { span.muted { " (" (record.summary()) ")" } } } },
                 bound.map(usage).unwrap_or_default(),
                 self.last_backup(&key),

@@ -144,6 +144,13 @@ impl Merged {
             containers.extend(container_names(pod).map(|name| (pod, name)));
         }
         let mut merged = Self::default();
+        if range
+            .from
+            .zip(range.until)
+            .is_some_and(|(from, until)| until < from)
+        {
+            merged.notes.push("The range ends before it begins.".into());
+        }
         if containers.len() > CONTAINERS_MAX {
             merged.notes.push(format!(
                 "Only the {CONTAINERS_MAX} newest of {} containers were read.",

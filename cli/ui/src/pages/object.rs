@@ -84,7 +84,7 @@ async fn history(view: View<'_>, key: &Key) -> Fetched<Markup> {
         @if changes.items.is_empty() { p.empty { "The journal has no change to it by a client." } }
         @for change in &changes.items {
             // Undoing a creation deletes all that its command has created. The history of commands offers that.
-            @let undo = html! { @if change.action != Verb::Create { (reports::undo_button(view, change.revision, std::slice::from_ref(&change.object))) } };
+            @let undo = html! { @if change.action != Verb::Create && !reports::is_helm(&change.program) { (reports::undo_button(view, change.revision, std::slice::from_ref(&change.object))) } };
             (reports::edit(view, change, &undo))
         }
     } })

@@ -112,6 +112,7 @@ fn verdict(view: View<'_>, report: &Status, worst: Option<(&Finding, &Markup)>) 
         Some((worst, fix)) => section.notice.(findings::tone(worst.severity)) {
             h1 { (worst.cause.title()) ": " (reference(view, worst.subject())) } p { (worst.evidence) }
             @if fix.0.is_empty() { p.muted { (worst.remedy) } } @else { (fix) }
+            @for what in &report.unchecked { p.muted { "Not checked: " (what) "." } }
         },
     } }
 }

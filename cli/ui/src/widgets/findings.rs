@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use maud::{Markup, html};
-use skiff_api::finding::{Finding, Reference, Severity};
+use skiff_api::finding::{Cause, Finding, Reference, Severity};
 use skiff_diagnosis::applications::Application;
 use skiff_diagnosis::status::Status;
 
-/// The worst problem of each object in a report.
+/// The worst problem of each object in a report. A stopped workload counts too: it is intended, but not healthy.
 pub(crate) struct Problems<'a> {
     by_object: BTreeMap<&'a Reference, &'a Finding>,
     is_complete: bool,
@@ -42,7 +42,7 @@ impl<'a> Problems<'a> {
             .iter()
             .rev()
             .map(|one| &one.finding)
-            .filter(|one| one.is_problem());
+            .filter(|one| one.is_problem() || one.cause == Cause::ScaledToZero);
         Self {
             by_object: worst_last
                 .flat_map(|one| [(&one.object, one), (one.subject(), one)])
@@ -107,10 +107,7 @@ mod tests {
     fn an_application_is_healthy_only_if_all_of_it_was_checked_and_works() {
         let route = json!({"kind": "Ingress", "namespace": "d", "name": "site"});
         let finding = |object, severity| json!({"findings": [{"cause": "CrashLoop", "severity": severity, "object": object, "evidence": "", "remedy": ""}]});
-        let failing = Health::Failing(
-            Severity::Critical,
-            skiff_api::finding::Cause::CrashLoop.title(),
-        );
+        let failing = Health::Failing(Severity::Critical, Cause::CrashLoop.title());
         let cases = [
             ("well", json!({}), 1, Health::Healthy),
             (

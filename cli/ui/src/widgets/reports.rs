@@ -57,6 +57,11 @@ fn fields(all: &[FieldChange]) -> Markup {
     } }
 }
 
+/// Helm keeps its own record, so only Helm may take its changes back.
+pub(crate) fn is_helm(program: &str) -> bool {
+    program.eq_ignore_ascii_case("helm")
+}
+
 /// A button that undoes a command, if the user may change these objects of it.
 pub(crate) fn undo_button(view: View<'_>, id: u64, objects: &[Reference]) -> Markup {
     let may_change = |key: Key| Action::from(Write::Undo).is_allowed(view.access, &key);
@@ -84,7 +89,7 @@ pub(crate) fn commands(view: View<'_>, all: &[CommandView]) -> Markup {
             html! { (one.user) },
             html! { code { (one.program) @if let Some(id) = one.undoes { " " (id) } } },
             wrap(&html! { div.references { @for object in &one.objects { (reference(view, object)) " " } @if one.more_objects > 0 { "and " (one.more_objects) " more" } } }),
-            html! { @if one.undone { span.badge.plain { "undone" } } @else { (undo_button(view, one.id, &one.objects)) } },
+            html! { @if one.undone { span.badge.plain { "undone" } } @else if is_helm(&one.program) { code.muted { "helm rollback" } } @else { (undo_button(view, one.id, &one.objects)) } },
         ]);
     }
     table.or("The journal has no command that you may see.")
@@ -107,7 +112,7 @@ pub(crate) fn plan(plan: &Plan) -> Markup {
     html! { div.plan {
         @if let Some(command) = &plan.undoes { p.muted { (command.program) ", by " (command.user) " " (when(&command.time)) } }
         @let deleted = deletions(plan);
-        p.notice.(if is_dangerous(plan) { "bad" } else { "good" }) { @if deleted > 0 { strong { "Objects to delete: " (deleted) ". " } } (plan.headline()) }
+        p.notice.(if is_dangerous(plan) { "bad" } else { "good" }) { (plan.headline()) @if deleted > 0 { " " strong { "Deletions among the changes: " (deleted) "." } } }
         @for change in &plan.changes { div.change {
             span.badge.(match change.action { Verb::Create => "good", Verb::Update => "warn", Verb::Delete => "bad" }) { (change.action.word()) }
             " " (change.object) (fields(&change.fields))

@@ -189,7 +189,10 @@ impl Scene {
             false
         );
         inspect(browser, "daily-variables");
+        self.cluster.apply(&[json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "db", "namespace": "shop"}, "spec": {"selector": {"app": "db"}, "clusterIP": "None"}})]);
+        self.cluster.skiff("delete service db -n shop").ok();
         tab(browser, "Deployments");
+        browser.sees("td", "skiff delete");
         browser.sees("td", "skiff ui fix");
         inspect(browser, "daily-deployments");
         tab(browser, "Logs");
@@ -343,7 +346,11 @@ impl Scene {
         browser.click("example");
         browser.sees("h1", "example");
         browser.click("Delete");
-        self.confirm("daily-delete-custom", "Objects to delete: 1", true);
+        self.confirm(
+            "daily-delete-custom",
+            "Deletions among the changes: 1",
+            true,
+        );
         browser.click("Close");
         tab(browser, "YAML");
         browser.sees("main", "It does not exist");
