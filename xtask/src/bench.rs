@@ -6,7 +6,8 @@ use crate::shell::{self, Done, cargo, run};
 use crate::tools::{self, Need};
 
 /// Benchmarks that run only servers and so do not need Docker.
-const WITHOUT_DOCKER: [&str; 14] = [
+const WITHOUT_DOCKER: [&str; 15] = [
+    "instructions",
     "status",
     "baseline",
     "scale",
@@ -35,6 +36,9 @@ pub(crate) fn bench(args: &[String]) -> Done {
     let (shipped, args) = split(args);
     for need in needs(&args) {
         tools::provide(need)?;
+    }
+    if args.is_empty() || args.iter().any(|name| name == "instructions") {
+        tools::installed("valgrind", "valgrind")?;
     }
     let profile = if shipped { "dist" } else { "release" };
     run(cargo("build --quiet --package skiff --profile").arg(profile))?;

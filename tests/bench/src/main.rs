@@ -13,6 +13,7 @@ mod failover;
 mod fairness;
 mod gateway;
 mod httproute;
+mod instructions;
 mod load;
 mod machine;
 mod memory;
@@ -53,7 +54,7 @@ struct Bench {
     measure: Measure,
 }
 
-const BENCHES: [Bench; 29] = [
+const BENCHES: [Bench; 30] = [
     bench("boot", |_| boot::rows()),
     bench("memory", |_| memory::rows()),
     bench("roles", |_| roles::rows()),
@@ -72,6 +73,9 @@ const BENCHES: [Bench; 29] = [
             .as_deref()
             .map(api::baseline)
             .unwrap_or_default()
+    }),
+    bench("instructions", |options| {
+        instructions::rows(options.binary.as_deref())
     }),
     bench("pods", |_| pods::rows()),
     bench("schedule", |options| schedule::rows(options.pods)),
