@@ -6,15 +6,22 @@ use crate::{Key, Kind};
 
 /// The value at `pointer`, if any. Faster than [`Value::pointer`], which allocates to unescape each segment.
 fn find<'a>(value: &'a Value, pointer: &str) -> Option<&'a Value> {
-    if pointer.contains('~') {
-        return value.pointer(pointer);
+    let (mut found, mut rest) = (value, pointer);
+    // Pointers are short, so a plain scan is faster than `str::split`.
+    while let Some(tail) = rest.strip_prefix('/') {
+        let end = tail.bytes().position(|byte| matches!(byte, b'/' | b'~'));
+        let (part, after) = tail.split_at(end.unwrap_or(tail.len()));
+        if after.starts_with('~') {
+            return found.pointer(rest);
+        }
+        found = match found {
+            Value::Object(map) => map.get(part)?,
+            Value::Array(list) => list.get(part.parse::<usize>().ok()?)?,
+            Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => return None,
+        };
+        rest = after;
     }
-    let mut parts = pointer.split('/').skip(1);
-    parts.try_fold(value, |value, part| match value {
-        Value::Object(map) => map.get(part),
-        Value::Array(list) => list.get(part.parse::<usize>().ok()?),
-        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => None,
-    })
+    rest.is_empty().then_some(found)
 }
 
 /// The value at `pointer`, or null.
@@ -91,7 +98,7 @@ pub fn namespace(object: &Value) -> &str {
 /// The value of an annotation, or `""`.
 #[must_use]
 pub fn annotation<'a>(object: &'a Value, key: &str) -> &'a str {
-    let annotations = object.pointer("/metadata/annotations");
+    let annotations = find(object, "/metadata/annotations");
     annotations
         .and_then(|map| map.get(key))
         .and_then(Value::as_str)
@@ -174,4 +181,20 @@ pub fn is_deeper(json: &[u8], levels: usize) -> bool {
         }
         depth > levels
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn pointers_resolve_as_in_serde_json() {
+        let value = json!({"a": {"b/c": {"é": 1}, "~": 2, "": 3}, "list": [4, {"x": 5}]});
+        let pointers = "/ /a /a/ /a/b~1c/é /a/~0 /a/b/c /list/1/x /list/2 /list/x /list/0/x a";
+        for pointer in pointers.split(' ').chain([""]) {
+            assert_eq!(find(&value, pointer), value.pointer(pointer), "{pointer}");
+        }
+    }
 }

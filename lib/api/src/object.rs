@@ -8,6 +8,7 @@
 
 mod bind;
 mod cache;
+mod encode;
 
 use std::borrow::Cow;
 use std::fmt;
@@ -15,7 +16,7 @@ use std::sync::Arc;
 
 use serde::Deserialize;
 use serde_json::value::RawValue;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use crate::definition::Definition;
 use crate::json;
@@ -110,7 +111,7 @@ impl Object {
             body.push(b'\n');
         }
         let json = body.len();
-        let splice = write_sorted(fields, owners, &mut body)
+        let splice = encode::write_sorted(fields, owners, &mut body)
             .map_err(|err| Malformed::Json(err.to_string()))?;
         let data = Data {
             key,
@@ -327,6 +328,22 @@ impl Object {
         serde_json::from_slice(&self.to_json()).expect("an object's bytes are JSON")
     }
 
+    /// The object's `status`, or null. It is usually the last field, and then nothing else is parsed.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn status(&self) -> Value {
+        self.trailing_status()
+            .unwrap_or_else(|| json::at(&self.to_value(), "/status").clone())
+    }
+
+    /// After a nested key of this name, more than one closing brace remains, so that the text does not parse.
+    fn trailing_status(&self) -> Option<Value> {
+        const KEY: &[u8] = b",\"status\":{";
+        let body = self.body().strip_suffix(b"}")?;
+        let start = body.windows(KEY.len()).rposition(|bytes| bytes == KEY)?;
+        serde_json::from_slice(body.get(start + KEY.len() - 1..)?).ok()
+    }
+
     /// Whether both objects have the same content, ignoring their revisions.
     #[must_use]
     pub fn same_content(&self, other: &Self) -> bool {
@@ -374,66 +391,6 @@ fn read_key(kind: Kind, value: &Value) -> Result<Key, Malformed> {
         return Err(Malformed::NoName);
     }
     Ok(json::key(kind, value))
-}
-
-/// Appends an object's JSON to `out`. Writes the top-level fields one by one, in order to return the offset just after
-/// the opening brace of `metadata`.
-fn write_sorted(
-    fields: &Map<String, Value>,
-    owners: Option<&str>,
-    out: &mut Vec<u8>,
-) -> Result<usize, serde_json::Error> {
-    let mut splice = out.len();
-    for (index, (name, value)) in fields.iter().enumerate() {
-        out.push(if index == 0 { b'{' } else { b',' });
-        serde_json::to_writer(&mut *out, name)?;
-        out.push(b':');
-        if name == "metadata" {
-            splice = out.len() + 1;
-        }
-        match (name.as_str(), value, owners) {
-            ("metadata", Value::Object(meta), Some(owners)) => {
-                write_metadata(meta, owners, out)?;
-            }
-            _ => serde_json::to_writer(&mut *out, value)?,
-        }
-    }
-    out.push(b'}');
-    Ok(splice)
-}
-
-/// Appends the `metadata` map to `out`. The JSON text in `owners` is inserted as `managedFields`, keeping the keys
-/// sorted.
-fn write_metadata(
-    meta: &Map<String, Value>,
-    owners: &str,
-    out: &mut Vec<u8>,
-) -> Result<(), serde_json::Error> {
-    const MANAGED: &str = "managedFields";
-    let write_owners = |out: &mut Vec<u8>| {
-        for part in ["\"managedFields\":", owners, ","] {
-            out.extend_from_slice(part.as_bytes());
-        }
-    };
-    out.push(b'{');
-    let mut is_written = false;
-    for (name, value) in meta.iter().filter(|(name, _)| *name != MANAGED) {
-        if !is_written && name.as_str() > MANAGED {
-            write_owners(out);
-            is_written = true;
-        }
-        serde_json::to_writer(&mut *out, name)?;
-        out.push(b':');
-        serde_json::to_writer(&mut *out, value)?;
-        out.push(b',');
-    }
-    if !is_written {
-        write_owners(out);
-    }
-    // Replace the trailing comma with the closing brace.
-    out.pop();
-    out.push(b'}');
-    Ok(())
 }
 
 #[cfg(test)]
@@ -525,6 +482,24 @@ mod tests {
             assert_eq!((again.key(), again.body()), (gear.key(), gear.body()));
             assert_eq!(again.to_value(), value);
             assert_eq!(again.api_version(), "object.test/v1");
+        }
+    }
+
+    #[test]
+    fn the_status_is_the_top_level_field() {
+        let status = json!({"conditions": [{"a": 1, "status": "True"}]});
+        let nested = json!({"a": 1, "status": {"b": 2}});
+        for mut value in [
+            json!({"status": status}),
+            json!({"status": status, "zone": nested}),
+            json!({"status": nested}),
+            json!({"status": {"note": ",\"status\":{}"}}),
+            json!({"status": "text"}),
+            json!({"spec": nested}),
+        ] {
+            value["metadata"] = json!({"name": "a"});
+            let object = Object::new(Kind::ConfigMap, value.clone(), None).unwrap();
+            assert_eq!(object.status(), value["status"], "{value}");
         }
     }
 

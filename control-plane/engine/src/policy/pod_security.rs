@@ -190,7 +190,10 @@ impl Policy {
 
     /// The policy selected by a namespace's labels, and the labels that are invalid.
     pub(crate) fn by_labels(defaults: Self, labels: &Labels) -> (Self, Vec<InvalidLabel>) {
-        Self::read(defaults, |name| labels.get(&format!("{PREFIX}{name}")))
+        Self::read(defaults, |name| {
+            let mut all = labels.iter();
+            all.find_map(|(key, value)| (key.strip_prefix(PREFIX) == Some(name)).then_some(value))
+        })
     }
 
     /// Parses the Pod Security levels and versions; those that are not given come from `defaults`. An invalid level

@@ -4,10 +4,11 @@
 
 use serde_json::{Value, json};
 use skiff_api::identity::ROOT_CA;
-use skiff_api::json::{items, text};
+use skiff_api::json::{at, items, text};
 use skiff_api::{Key, Kind, Object};
 
 use crate::object::edit::{entry, fill};
+use crate::object::references::mentions;
 use crate::{Draft, Stamper, State, Write};
 
 /// The ServiceAccount of pods that do not specify one. A controller creates it in every namespace, so it can be assumed
@@ -63,6 +64,9 @@ pub(crate) fn refusal(state: &State, namespace: &str, pod: &Value) -> Option<Str
 /// Copies the ServiceAccount's settings into a new pod, unless the pod sets its own, and adds the token volume.
 pub(crate) fn complete(state: &State, namespace: &str, pod: &mut Value) {
     let account = find(state, namespace, name(pod));
+    // Few accounts have these fields, and a substring search is cheaper than parsing.
+    let account =
+        account.filter(|one| mentions(one, AUTOMOUNT) || mentions(one, "imagePullSecrets"));
     let account = account.map(Object::to_value).unwrap_or_default();
     if account.get(AUTOMOUNT) == Some(&Value::Bool(false)) {
         fill(entry(pod, "spec"), AUTOMOUNT, false);
@@ -80,8 +84,7 @@ pub(crate) fn complete(state: &State, namespace: &str, pod: &mut Value) {
 /// The name of the ServiceAccount that a pod runs as.
 #[must_use]
 pub fn name(pod: &Value) -> &str {
-    let name = pod.pointer("/spec/serviceAccountName");
-    let name = name.and_then(Value::as_str);
+    let name = at(pod, "/spec/serviceAccountName").as_str();
     name.filter(|name| !name.is_empty()).unwrap_or(DEFAULT)
 }
 

@@ -81,7 +81,7 @@ fn insert(parent: &mut Value, list: &str, index: usize, item: Value) {
     let list = map(parent).entry(list).or_insert(Value::Null);
     match list.as_array_mut() {
         Some(items) => items.insert(index.min(items.len()), item),
-        None => *list = json!([item]),
+        None => *list = Value::Array(vec![item]),
     }
 }
 

@@ -53,7 +53,7 @@ impl Node {
             self.taints.extend(not_ready(&self.taints));
         }
         self.labels = object.meta().labels.clone();
-        (self.allocatable, self.others) = read_allocatable(&object.to_value()["status"]);
+        (self.allocatable, self.others) = read_allocatable(&object.status());
     }
 
     pub(super) fn add(&mut self, pod: Pod, presence: Presence) {

@@ -91,7 +91,7 @@ impl Classifier<'_> {
         let namespace = &job.key().namespace;
         let quotas = self.list(Kind::ResourceQuota, namespace);
         let usage = quotas.into_iter().map(|one| {
-            let status = &one.to_value()["status"];
+            let status = &one.status();
             format!(
                 "ResourceQuota {} allows {}, and {} is in use.",
                 one.key().name,
@@ -103,7 +103,7 @@ impl Classifier<'_> {
             let running = self
                 .list(Kind::Job, namespace)
                 .into_iter()
-                .filter(|one| int(&one.to_value(), "/status/active") > 0);
+                .filter(|one| int(&one.status(), "/active") > 0);
             format!(
                 "The running Jobs: {}.",
                 listed(running.map(|one| &one.key().name))

@@ -54,7 +54,7 @@ fn missing_node(state: &State, pod: &Object) -> Option<Key> {
 fn awaits_node(pod: &Object) -> bool {
     pod.meta().deletion.is_none()
         && pod.pod().is_some_and(|view| view.phase == Phase::Pending)
-        && json::items(&pod.to_value(), "/status/conditions").is_empty()
+        && json::items(&pod.status(), "/conditions").is_empty()
 }
 
 fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation {

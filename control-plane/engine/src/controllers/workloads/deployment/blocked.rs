@@ -21,8 +21,7 @@ const STARTING: [&str; 2] = ["ContainerCreating", "PodInitializing"];
 /// The first cause that blocks the ReplicaSet, such as `pod web-x2k4f: container app: ImagePullBackOff: Back-off
 /// pulling image "nope"`.
 pub(super) fn first(state: &State, set: &Object, deadline: DeadlineState) -> Option<String> {
-    let value = set.to_value();
-    if let Some(refused) = condition::find(&value["status"], REPLICA_FAILURE) {
+    if let Some(refused) = condition::find(&set.status(), REPLICA_FAILURE) {
         return Some(reason_and_message(refused));
     }
     let pods = state.owned_by(&set.meta().uid).filter(|pod| {
@@ -30,14 +29,13 @@ pub(super) fn first(state: &State, set: &Object, deadline: DeadlineState) -> Opt
         pod.meta().deletion.is_none()
             && view.is_some_and(|view| !view.ready && !view.lost && view.phase != Phase::Succeeded)
     });
-    let mut causes = pods.filter_map(|pod| Some((pod, cause(&pod.to_value(), deadline)?)));
+    let mut causes = pods.filter_map(|pod| Some((pod, cause(&pod.status(), deadline)?)));
     causes
         .next()
         .map(|(pod, cause)| format!("pod {}: {cause}", pod.key().name))
 }
 
-fn cause(pod: &Value, deadline: DeadlineState) -> Option<String> {
-    let status = &pod["status"];
+fn cause(status: &Value, deadline: DeadlineState) -> Option<String> {
     let scheduled = condition::find(status, "PodScheduled");
     if let Some(unscheduled) = scheduled.filter(|found| found["status"] == "False") {
         return Some(reason_and_message(unscheduled));
