@@ -1,6 +1,5 @@
 //! What the agent reads from its machine: processes, cgroups, devices, disk usage and the records of other agents.
 
-pub mod compose;
 pub(crate) mod container_file;
 pub(crate) mod counters;
 pub mod devices;

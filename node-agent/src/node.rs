@@ -111,7 +111,7 @@ impl NodeSyncer {
         }
         // Separate requests, because an older server refuses these annotations.
         let newer = [
-            crate::host::compose::changes(&self.sysctls, &found),
+            skiff_node_contract::host::changes(&self.sysctls, &found),
             object::replication(&self.facts, &found),
         ];
         for patch in newer.into_iter().flatten().map(Patch::Merge) {

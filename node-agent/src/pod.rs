@@ -2,7 +2,6 @@
 //! not validate: unsupported features are rejected when the pod starts. The submodules derive container configuration
 //! from the parsed pod, without I/O.
 
-pub mod compose;
 pub mod container_config;
 pub mod downward_api;
 pub mod env;
@@ -139,7 +138,9 @@ impl DesiredPod {
         );
         let mut parts = parts(spec, &ephemeral, status);
         if let Some(first) = parts.iter_mut().find(|part| part.role == Role::Main) {
-            first.has_readiness |= compose::Options::of(&wire).image_health.is_some();
+            first.has_readiness |= skiff_node_contract::compose::Options::of(&wire)
+                .image_health
+                .is_some();
         }
         Some(Self {
             pod,

@@ -29,6 +29,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use skiff_api::k8s_openapi::api::core::v1::Volume;
+use skiff_node_contract::compose::{Options, VolumeOptions};
 
 pub(crate) use claim::{ResolvedVolume, claim_name};
 pub use content::{Content, ContentError, holds_files, wanted};
@@ -38,7 +39,6 @@ pub use stage::StagingDir;
 
 use crate::host::ignore_not_found;
 use crate::pod::DesiredPod;
-use crate::pod::compose::{Options, VolumeOptions};
 use crate::pod::downward_api::NodeContext;
 use crate::pod::refs::Refs;
 use crate::runtime::MountNamespace;

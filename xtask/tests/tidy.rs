@@ -122,12 +122,16 @@ fn dependencies_between_crates_only_go_down() {
         ("store", "api engine util"),
         ("repository", "api"),
         ("image", "api"),
+        ("node-contract", "api"),
         ("replication", "api conn-limit util"),
-        ("network", "api client conn-limit util"),
-        ("gateway", "api client conn-limit network util"),
+        ("network", "api client conn-limit node-contract util"),
+        (
+            "gateway",
+            "api client conn-limit network node-contract util",
+        ),
         (
             "node-agent",
-            "api client conn-limit gateway image network replication repository streams upgrade util",
+            "api client conn-limit gateway image network node-contract replication repository streams upgrade util",
         ),
         (
             "control-plane",

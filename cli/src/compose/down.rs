@@ -4,7 +4,7 @@
 use serde_json::Value;
 use skiff_api::{Key, Kind};
 use skiff_client::{DeleteOptions, Propagation};
-use skiff_node_agent::host::compose::VOLUMES;
+use skiff_node_contract::host::VOLUMES;
 use tokio::time::Instant;
 
 use super::convert::EXTERNAL;

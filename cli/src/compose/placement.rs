@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 use skiff_api::{Key, Kind, Reason};
 use skiff_client::{ListOptions, Patch, WriteOptions};
-use skiff_node_agent::host::compose::{self, DIRECTORIES, SYSCTLS, VOLUMES};
+use skiff_node_contract::host::{self, DIRECTORIES, SYSCTLS, VOLUMES};
 
 use super::convert::{Conversion, SELECTED_NODE, Target, VOLUME};
 use super::project::{Project, ProjectName};
@@ -97,7 +97,7 @@ fn listed(list: &str, prefix: &str) -> BTreeSet<String> {
 /// The namespace's volume directories on this machine.
 pub(super) fn local_directories(namespace: &str) -> BTreeSet<String> {
     listed(
-        &compose::directories().unwrap_or_default(),
+        &host::directories().unwrap_or_default(),
         &format!("{namespace}/"),
     )
 }

@@ -10,9 +10,6 @@ use skiff_api::observation::GatewayReport;
 
 use crate::route::AddressRules;
 
-/// Polling interval for Secrets. A changed certificate takes effect within this time.
-pub const SECRET_POLL_INTERVAL: Duration = Duration::from_secs(10);
-
 /// Where a gateway listens: `HTTP_ADDR[,HTTPS_ADDR]`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Listen {

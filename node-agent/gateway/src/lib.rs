@@ -38,7 +38,7 @@ mod serve;
 mod sync;
 pub mod tls;
 
-pub use config::{Config, Listen, SECRET_POLL_INTERVAL};
+pub use config::{Config, Listen};
 pub use gateway::{Gateway, GatewayError};
 pub use serve::upstream::{BackendError, Protocol, Resolved, resolve};
 pub use sync::{Objects, Pair, Sources};

@@ -1,7 +1,6 @@
 //! A node's parsed, immutable view of Services, EndpointSlices and Nodes. Pure. Cheap to clone and to compare with an
 //! earlier version.
 
-mod alias;
 mod balancer;
 mod read;
 mod snapshot;
@@ -20,7 +19,6 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use skiff_api::Revision;
 
-pub use self::alias::{ALIASES, ALIASES_MAX, is_alias};
 pub use self::balancer::Balancer;
 pub use self::snapshot::Snapshot;
 
@@ -128,7 +126,7 @@ pub struct Service {
     pub external_local: bool,
     /// `publishNotReadyAddresses`: DNS also returns endpoints that are not ready.
     pub publish_not_ready: bool,
-    /// The additional DNS names from the annotation [`ALIASES`], in lower case.
+    /// The additional DNS names from the annotation [`skiff_node_contract::alias::ALIASES`], in lower case.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub aliases: Vec<Arc<str>>,
 }

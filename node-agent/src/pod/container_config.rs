@@ -8,13 +8,13 @@ mod security;
 use std::sync::Arc;
 
 use skiff_api::k8s_openapi::api::core::v1::{Container as WireContainer, ContainerPort, PodSpec};
+use skiff_node_contract::compose::Options;
 
 pub use deferral::sole_container;
 pub use limits::resources;
 pub use security::{SecurityError, seccomp_file, security};
 
 use crate::host::devices::Device;
-use crate::pod::compose::Options;
 use crate::pod::downward_api::NodeContext;
 use crate::pod::env::expand;
 use crate::pod::hosts::hostname;
@@ -145,7 +145,7 @@ pub fn container(
         init: options.init,
         stop_timeout: Some(pod.shutdown_grace()),
         // Compose services keep Docker's behaviour.
-        oom_group: !crate::pod::compose::is_service(&pod.wire),
+        oom_group: !skiff_node_contract::compose::is_service(&pod.wire),
         entrypoint: expand_args(&wire.command),
         args: expand_args(&wire.args),
         working_dir: wire.working_dir.clone().filter(|dir| !dir.is_empty()),

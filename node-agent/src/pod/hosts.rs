@@ -3,9 +3,9 @@
 use std::net::IpAddr;
 
 use skiff_api::k8s_openapi::api::core::v1::PodSpec;
+use skiff_node_contract::compose::Options;
 
 use crate::pod::DesiredPod;
-use crate::pod::compose::Options;
 use crate::pod::resolv_conf::{ClusterDns, NoDnsServer};
 
 /// Maximum length of one label of a host name.

@@ -10,13 +10,13 @@ use std::time::Duration;
 
 use skiff_api::fault::{Fault, ProbeKind};
 use skiff_api::k8s_openapi::api::core::v1::{Container, Probe};
+use skiff_node_contract::compose::HealthTiming;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
 pub use results::{ExitRecorder, HookGuard, Hooks, Probes};
 pub use tally::{ProbeThresholds, Tally};
 
-use crate::pod::compose::HealthTiming;
 use crate::pod::transient::{ProbeFailure, ProbeResults};
 use crate::pod::{DesiredPod, seconds};
 use crate::servers::events::{EventType, Events};
@@ -96,7 +96,7 @@ impl Prober {
         let may_be_ready = self.apply_compose_options().await;
         if let (Some(probe), false) = (&self.container.startup_probe, known.started) {
             // Early failures count towards the threshold, which is ample for a Compose service.
-            let is_service = crate::pod::compose::is_service(&self.pod.wire);
+            let is_service = skiff_node_contract::compose::is_service(&self.pod.wire);
             let pauses: &[Duration] = if is_service {
                 &INITIAL_RETRY_DELAYS
             } else {

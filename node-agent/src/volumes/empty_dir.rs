@@ -9,10 +9,10 @@ use std::path::{Path, PathBuf};
 use rustix::mount::{MountFlags, mount};
 use skiff_api::k8s_openapi::api::core::v1::EmptyDirVolumeSource;
 use skiff_api::quantity;
+use skiff_node_contract::compose::VolumeOptions;
 
 use super::VolumeInputs;
 use crate::pod::DesiredPod;
-use crate::pod::compose::VolumeOptions;
 use crate::pod::limits::PodLimit;
 
 /// The parent directory of memory-backed volumes.

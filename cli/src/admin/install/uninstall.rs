@@ -6,10 +6,10 @@ use std::io::{self, IsTerminal as _};
 use std::path::{Path, PathBuf};
 
 use skiff_node_agent::agent::cleanup::{self, AgentResources, AgentStatus};
-use skiff_node_agent::host::compose::VOLUMES;
 use skiff_node_agent::host::record;
 use skiff_node_agent::runtime::Runtime as _;
 use skiff_node_agent::runtime::docker::{DockerConfig, DockerRuntime};
+use skiff_node_contract::host::VOLUMES;
 use skiff_upgrade::switch::supervisor_unit;
 use skiff_util::Chain;
 use skiff_util::layout::{self, Role};

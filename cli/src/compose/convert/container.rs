@@ -1,7 +1,7 @@
 //! Converts a Compose service to a container spec.
 
 use serde_json::Value;
-use skiff_node_agent::pod::compose::Options;
+use skiff_node_contract::compose::Options;
 
 use super::build::ObjectBuilder;
 use super::item::{Fields, Item};

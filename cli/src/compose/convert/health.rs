@@ -2,7 +2,7 @@
 //! not do.
 
 use serde_json::{Value, json};
-use skiff_node_agent::pod::compose::{HealthTiming, ImageHealth, Options};
+use skiff_node_contract::compose::{HealthTiming, ImageHealth, Options};
 
 use super::item::{Fields, Item};
 

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use skiff_node_agent::pod::compose::VolumeOptions;
+use skiff_node_contract::compose::VolumeOptions;
 
 use super::files::normalize_path;
 use super::item::{Fields, Item};

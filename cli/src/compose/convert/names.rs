@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
-use skiff_network::catalog::{ALIASES, ALIASES_MAX, is_alias};
+use skiff_node_contract::alias::{ALIASES, ALIASES_MAX, is_alias};
 
 use super::build::ObjectBuilder;
 use super::networks::Networks;

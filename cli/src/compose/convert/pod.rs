@@ -1,9 +1,9 @@
 //! Converts the fields of a service that belong to the pod: its namespaces, name resolution, sysctls and platform.
 
 use serde_json::{Value, json};
-use skiff_network::catalog::is_alias;
-use skiff_node_agent::pod::compose::{HOSTNAME_MAX, Options};
-use skiff_node_agent::pod::node_policy::allows_sysctl;
+use skiff_node_contract::alias::is_alias;
+use skiff_node_contract::compose::{HOSTNAME_MAX, Options};
+use skiff_node_contract::sysctl::allows_sysctl;
 
 use super::build::ObjectBuilder;
 use super::item::Fields;

@@ -2,7 +2,7 @@
 //! request too unless there is one.
 
 use skiff_api::quantity;
-use skiff_node_agent::pod::compose::Options;
+use skiff_node_contract::compose::Options;
 
 use super::build::ObjectBuilder;
 use super::item::{Fields, Item};

@@ -2,7 +2,7 @@
 //! names.
 
 use serde_json::{Value, json};
-use skiff_node_agent::pod::compose::{ANNOTATION, Options};
+use skiff_node_contract::compose::{ANNOTATION, Options};
 
 use super::build::ObjectBuilder;
 use super::item::Fields;

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 use skiff_api::{Kind, quantity};
-use skiff_node_agent::pod::compose::VolumeOptions;
+use skiff_node_contract::compose::VolumeOptions;
 
 use super::build::ObjectBuilder;
 use super::files::PathEntry;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use skiff_node_agent::host::compose::VOLUMES;
+use skiff_node_contract::host::VOLUMES;
 
 use super::build::ObjectBuilder;
 use super::item::{Fields, Item};

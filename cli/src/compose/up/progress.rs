@@ -8,7 +8,7 @@ use skiff_api::{Kind, Subresource, protocol};
 use skiff_client::request::{about, object_path};
 use skiff_client::{ListOptions, Request};
 use skiff_diagnosis::why::Explanation;
-use skiff_node_agent::pod::compose::NO_HEALTH_CHECK;
+use skiff_node_contract::compose::NO_HEALTH_CHECK;
 
 use crate::client::{connect::Cluster, input::Manifest, merge};
 use crate::compose::convert::{DependencyCondition, Step};

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 use skiff_api::{Key, Kind};
 use skiff_client::{ListOptions, Patch, WriteOptions};
-use skiff_network::catalog::ALIASES;
+use skiff_node_contract::alias::ALIASES;
 use tokio::time::Instant;
 
 use crate::client::connect::Cluster;

@@ -195,7 +195,7 @@ pub(super) async fn announce(
         !route.certified.is_empty() && before.pointer("/spec/tls") != ingress.pointer("/spec/tls");
     if until_certified(cluster, &ingress, route, deadline).await? || is_new {
         print::note("Waiting for the gateways to load the certificate...");
-        sleep(skiff_gateway::SECRET_POLL_INTERVAL + Duration::from_secs(1)).await;
+        sleep(skiff_node_contract::SECRET_POLL_INTERVAL + Duration::from_secs(1)).await;
     }
     for host in &route.hosts {
         let scheme = if route.certified.contains(host) {

@@ -13,11 +13,11 @@ use skiff_api::{Key, Kind, WireType};
 use skiff_client::{Client, Event};
 use skiff_network::ServiceKey;
 use skiff_network::follow::Watches;
+use skiff_node_contract::SECRET_POLL_INTERVAL;
 use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::{File, Name, Objects, Pair};
-use crate::config::SECRET_POLL_INTERVAL;
 use crate::route;
 
 const KINDS: [Kind; 2] = [Kind::Ingress, Kind::IngressClass];

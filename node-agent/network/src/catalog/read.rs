@@ -133,7 +133,7 @@ fn service(wire: WireService) -> Option<Service> {
         ),
         reach,
         external_ips,
-        aliases: super::alias::read(&wire.metadata),
+        aliases: skiff_node_contract::alias::read(&wire.metadata),
         balancer,
         ports: spec.ports.iter().flatten().filter_map(port).collect(),
         affinity,

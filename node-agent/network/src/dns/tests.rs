@@ -23,7 +23,7 @@ fn service(name: &str, spec: Value) -> Value {
         "early" => "Shop_DB, xmpp.meet.test,x.db,both,empty,db-0.db",
         _ => "",
     };
-    json!({"metadata": {"name": name, "namespace": "shop", "annotations": {crate::catalog::ALIASES: aliases}},
+    json!({"metadata": {"name": name, "namespace": "shop", "annotations": {skiff_node_contract::alias::ALIASES: aliases}},
         "spec": spec})
 }
 

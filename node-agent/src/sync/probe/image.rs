@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use skiff_api::k8s_openapi::api::core::v1::{ExecAction, Probe};
+use skiff_node_contract::compose::{HealthTiming, ImageHealth, NO_HEALTH_CHECK, Options};
 
 use super::Prober;
-use crate::pod::compose::{HealthTiming, ImageHealth, NO_HEALTH_CHECK, Options};
 use crate::pod::seconds;
 
 /// The delay before an image is inspected again after a failure.

@@ -266,7 +266,7 @@ impl Probes {
                 },
             },
             image_id: Arc::clone(&observed.image_id),
-            timing: crate::pod::compose::HealthTiming::default(),
+            timing: skiff_node_contract::compose::HealthTiming::default(),
             age: now.since(started_at),
             created_at: Instant::now(),
             events: self.events.clone(),

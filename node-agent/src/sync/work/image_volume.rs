@@ -4,11 +4,11 @@
 use std::sync::Arc;
 
 use skiff_api::k8s_openapi::api::core::v1::{Container as Wire, Volume};
+use skiff_node_contract::compose::Options;
 
 use super::start::classify_error;
 use super::{ActionError, PodWorker, on_disk};
 use crate::pod::DesiredPod;
-use crate::pod::compose::Options;
 use crate::pod::transient::FailureKind;
 use crate::runtime::{BlockingArchiveReader, Container, Mount};
 

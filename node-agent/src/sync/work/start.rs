@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use skiff_api::k8s_openapi::api::core::v1::{Container, LifecycleHandler};
+use skiff_node_contract::compose;
 use skiff_util::Chain;
 
 use super::name_resolution::IfExists;
 use super::{ActionError, PodWorker, ephemeral, fault, on_disk};
 use crate::pod::container_config::{self, ContainerInputs};
 use crate::pod::transient::{FailureKind, WHOLE_POD};
-use crate::pod::{DesiredPod, compose, env};
+use crate::pod::{DesiredPod, env};
 use crate::runtime::{ContainerId, ObservedSandbox, RuntimeError};
 use crate::servers::events::EventType;
 use crate::sync::handler::{Handler, Target};

@@ -140,7 +140,7 @@ impl Options {
             .map_err(|why| format!("the annotation {ANNOTATION} is invalid: {why}"))?;
         let names = options.own_names.iter().chain(&options.node_names);
         let mut names = names.chain(&options.hostname);
-        if let Some(name) = names.find(|name| !skiff_network::catalog::is_alias(name)) {
+        if let Some(name) = names.find(|name| !crate::alias::is_alias(name)) {
             return Err(format!(
                 "the annotation {ANNOTATION} has the invalid host name {name:?}"
             ));
@@ -149,12 +149,14 @@ impl Options {
     }
 
     /// A pod's settings; the defaults if its annotation is invalid.
-    pub(crate) fn of(pod: &Pod) -> Self {
+    #[must_use]
+    pub fn of(pod: &Pod) -> Self {
         Self::read(pod).unwrap_or_default()
     }
 
     /// The settings that apply to the container `name`.
-    pub(crate) fn of_container(pod: &Pod, name: &str) -> Self {
+    #[must_use]
+    pub fn of_container(pod: &Pod, name: &str) -> Self {
         match pod.spec.as_ref().and_then(|spec| spec.containers.first()) {
             Some(first) if first.name == name => Self::of(pod),
             Some(_) | None => Self::default(),
@@ -162,13 +164,15 @@ impl Options {
     }
 
     /// The settings of the volume `name`.
-    pub(crate) fn volume(&self, name: &str) -> VolumeOptions {
+    #[must_use]
+    pub fn volume(&self, name: &str) -> VolumeOptions {
         self.volumes.get(name).copied().unwrap_or_default()
     }
 }
 
 /// Whether a pod runs a Compose service.
-pub(crate) fn is_service(pod: &Pod) -> bool {
+#[must_use]
+pub fn is_service(pod: &Pod) -> bool {
     let mut names = [&pod.metadata.labels, &pod.metadata.annotations]
         .into_iter()
         .flatten()

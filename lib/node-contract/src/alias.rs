@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use skiff_api::k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 /// The Service annotation that lists the aliases, separated by commas.
 pub const ALIASES: &str = "skiff.io/dns-aliases";
@@ -22,7 +22,9 @@ pub fn is_alias(name: &str) -> bool {
     name.len() <= LENGTH_MAX && name.split('.').all(is_label)
 }
 
-pub(super) fn read(meta: &ObjectMeta) -> Vec<Arc<str>> {
+/// The valid aliases in a Service's annotation, in lower case.
+#[must_use]
+pub fn read(meta: &ObjectMeta) -> Vec<Arc<str>> {
     let list = meta.annotations.as_ref().and_then(|all| all.get(ALIASES));
     let names = list.into_iter().flat_map(|list| list.split(','));
     let names = names.map(str::trim).filter(|name| is_alias(name));

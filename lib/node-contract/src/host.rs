@@ -19,7 +19,8 @@ pub const SYSCTLS: &str = "compose.skiff.io/sysctls";
 const LIST_BYTES_MAX: usize = 32 << 10;
 
 /// The merge patch for a Node's annotations; `None` if they are up to date.
-pub(crate) fn changes(sysctls: &[String], node: &Value) -> Option<Value> {
+#[must_use]
+pub fn changes(sysctls: &[String], node: &Value) -> Option<Value> {
     let sysctls = (!sysctls.is_empty()).then(|| sysctls.join(","));
     let wanted = json!({DIRECTORIES: directories(), SYSCTLS: sysctls});
     let found = skiff_api::json::at(node, "/metadata/annotations");
