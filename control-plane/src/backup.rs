@@ -1,5 +1,5 @@
 //! Control plane backups. `GET /skiff/v1/cluster/backup` streams a consistent, up-to-date snapshot of the state while
-//! writes continue. Chunks are produced only as the client reads them. The `file` module defines the format and its
+//! writes continue. Chunks are produced only as the client reads them. `skiff_backup::file` defines the format and its
 //! reader.
 
 use std::io;
@@ -15,6 +15,7 @@ use futures_util::stream;
 use http::StatusCode;
 use http::header::HeaderValue;
 use skiff_api::{Reason, protocol};
+use skiff_backup::file::{self, Header, Keys};
 use skiff_store::Store;
 use skiff_store::snapshot::StateAt;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -23,13 +24,16 @@ use crate::http::response::{Refused, bad_request, refuse, retry_after, status, w
 use crate::identity::auth::Identity;
 use crate::identity::pki::Pki;
 
-pub mod claim;
-pub mod file;
 pub mod recovery;
-pub mod scheduled;
+pub(crate) mod scheduled;
 mod sealed;
 
-pub use file::{Backup, BackupError, Header, Keys, Reader, Sealed};
+pub use sealed::StateDecoder;
+
+/// A backup that was read and verified.
+pub type Backup = file::Backup<StateAt>;
+/// Incremental parser for a backup file.
+pub type Reader = file::Reader<StateDecoder>;
 
 /// Query string that includes the CA's certificate and key in the backup.
 pub const WITH_KEYS: &str = "keys=true";
@@ -114,7 +118,7 @@ fn pieces(
         ca_cert: pki.ca_pem(),
         ca_key: pki.ca_key_pem(),
     });
-    file::pieces(header, keys.as_ref(), &secret, at)
+    sealed::pieces(header, keys.as_ref(), &secret, at)
 }
 
 /// Streams the file, producing each chunk only after the previous one was consumed.

@@ -117,6 +117,7 @@ fn dependencies_between_crates_only_go_down() {
         ("client", "api"),
         ("engine", "api"),
         ("diagnosis", "api engine"),
+        ("backup", "api engine"),
         ("upgrade", "util"),
         ("ui", "api client diagnosis engine streams util"),
         ("store", "api engine util"),
@@ -135,7 +136,7 @@ fn dependencies_between_crates_only_go_down() {
         ),
         (
             "control-plane",
-            "api client conn-limit diagnosis engine image repository store streams upgrade util",
+            "api backup client conn-limit diagnosis engine image repository store streams upgrade util",
         ),
     ];
     let up = allowed.iter().flat_map(|(name, below)| {

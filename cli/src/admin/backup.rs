@@ -10,10 +10,10 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 use skiff_api::{json, protocol};
+use skiff_backup::wire::{Catalog, Operation, Verification};
 use skiff_client::ClientError;
-use skiff_control_plane::backup::scheduled::policy::Run;
-use skiff_control_plane::backup::scheduled::policy::catalog::{Backup, Coverage};
-use skiff_control_plane::backup::scheduled::{Catalog, Operation, Verification};
+use skiff_engine::policy::backup::Run;
+use skiff_engine::policy::backup::catalog::{Backup, Coverage};
 
 use crate::admin::cluster::post;
 use crate::args::{BackupCommand, BackupRestoreArgs, BackupsArgs, Connection, VersionFormat};

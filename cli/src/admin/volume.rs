@@ -17,8 +17,8 @@ use skiff_api::volume::{
     self, BACKUP_EVERY, BACKUP_TO, BACKUP_WARNING, LAST_BACKUP, Purpose, Step, TAKEN,
 };
 use skiff_api::{Key, Kind, protocol};
+use skiff_backup::claim::{self, Copier, Written};
 use skiff_client::{Client, DeleteOptions, Patch, Request, WriteOptions};
-use skiff_control_plane::backup::claim::{self, Copier, Written};
 
 use crate::args::{Connection, VolumeCommand};
 use crate::client::connect::{self, Cluster};

@@ -35,7 +35,7 @@ mod restore;
 #[cfg(test)]
 mod tests;
 
-pub use data_dir::{DataDir, refuse_unfinished, restore_into};
+pub use data_dir::{DataDir, check_keys, read_keys, refuse_unfinished, restore_into};
 pub use decide::{JudgeError, Verdict, judge};
 pub use explanation::explain;
 pub use rebuild::{Rebuilt, rebuild};

@@ -13,7 +13,9 @@ use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use skiff_backup::wire::Access;
 use skiff_engine::State;
+use skiff_engine::policy::backup as policy;
 use skiff_store::Store;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
@@ -25,11 +27,8 @@ use crate::nodes::Nodes;
 use crate::nodes::repository::{Repository, Snapshot};
 use crate::nodes::volumes::{transfer::Transfer, update};
 use crate::util::{lock, now, stamper, while_leading};
-pub use live::Live;
 use policy::Stored;
 use policy::catalog::{self, Backup, Data, Labels};
-pub use routes::{Access, Call, Catalog, Operation, ScheduleView, Verification};
-pub use skiff_engine::policy::backup as policy;
 
 /// Interval between checks for due jobs, each of which reads all volumes.
 const INTERVAL: Duration = Duration::from_secs(2);

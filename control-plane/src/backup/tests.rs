@@ -5,6 +5,7 @@ use hyper::service::Service as _;
 use hyper_util::service::TowerToHyperService;
 use rcgen::KeyPair;
 use skiff_api::Object;
+use skiff_backup::file::{BackupError, ChecksumsOnly};
 use skiff_damage::Cases;
 use skiff_engine::Write;
 use skiff_store::StoreConfig;
@@ -73,7 +74,7 @@ async fn sample(with_keys: bool, form: Form) -> (Vec<u8>, StateAt) {
     let (header, keys_in) = (header(with_keys), with_keys.then(keys));
     if form == Form::Sealed {
         let secret = sealed::secret(&keys().ca_key).unwrap();
-        let pieces = file::pieces(header, keys_in.as_ref(), &secret, &at).unwrap();
+        let pieces = sealed::pieces(header, keys_in.as_ref(), &secret, &at).unwrap();
         return (pieces.flat_map(|piece| piece.to_vec()).collect(), at);
     }
     let head = file::head(&header, keys_in.as_ref());
@@ -313,8 +314,10 @@ async fn the_keys_come_only_when_asked_for_and_fit() {
         .into_body();
     let bytes = body.collect().await.unwrap().to_bytes();
     let keys = read(&bytes, usize::MAX).unwrap().keys.unwrap();
-    keys.check(&server.pki.ca_hash()).unwrap();
-    let other = keys.check(&"00".repeat(32)).unwrap_err().to_string();
+    recovery::check_keys(&keys, &server.pki.ca_hash()).unwrap();
+    let other = recovery::check_keys(&keys, &"00".repeat(32))
+        .unwrap_err()
+        .to_string();
     assert!(other.contains("a different CA"), "{other}");
 }
 
@@ -342,4 +345,24 @@ async fn backups_are_for_administrators_only_and_limited_in_concurrency() {
     assert!(refused.headers().contains_key("retry-after"));
     open.pop();
     assert_eq!(server.get("", masters).await.status().as_u16(), 200);
+}
+
+#[tokio::test]
+async fn a_client_without_the_store_detects_any_damage() {
+    let verify = |bytes: &[u8]| {
+        let mut reader = file::Reader::<ChecksumsOnly>::default();
+        reader.push(bytes)?;
+        reader.finish()
+    };
+    let (good, at) = sample(true, Form::Sealed).await;
+    let sealed = verify(&good).unwrap().header.sealed.unwrap();
+    assert_eq!(sealed.revision, at.mark.revision);
+    for offset in 0..good.len() {
+        assert!(verify(&good[..offset]).is_err(), "cut at {offset}");
+        let mut changed = good.clone();
+        changed[offset] ^= 0x40;
+        assert!(verify(&changed).is_err(), "changed at {offset}");
+    }
+    let (plain, _) = sample(false, Form::Plain).await;
+    assert!(matches!(verify(&plain), Err(BackupError::Unencrypted)));
 }

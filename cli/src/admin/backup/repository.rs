@@ -11,8 +11,9 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 use skiff_api::json::at;
 use skiff_api::{Key, Kind, protocol};
+use skiff_backup::wire::{Access, Call, Operation};
 use skiff_client::{Client, ClientError, DeleteOptions, Request, WriteOptions};
-use skiff_control_plane::backup::scheduled::{Access, Call, Operation, policy};
+use skiff_engine::policy::backup as policy;
 
 use super::schedule;
 use crate::args::{KeyArgs, SourceArgs};

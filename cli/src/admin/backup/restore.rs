@@ -18,9 +18,9 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use skiff_api::volume::replicated::PORT_ANNOTATION;
 use skiff_api::{Key, Kind, json, protocol};
+use skiff_backup::wire::{Catalog, Live, Operation};
 use skiff_client::{Client, ClientError, DeleteOptions, ListOptions, Request};
-use skiff_control_plane::backup::scheduled::policy::{self, RestoreRecord, catalog::Backup};
-use skiff_control_plane::backup::scheduled::{Catalog, Live, Operation};
+use skiff_engine::policy::backup::{self as policy, RestoreRecord, catalog::Backup};
 
 use super::{Output, Repository, by_id, fail_on};
 use crate::args::BackupRestoreArgs;

@@ -5,8 +5,9 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value, json};
 use skiff_api::{Key, json, protocol};
+use skiff_backup::wire::{Access, Operation, ScheduleView};
 use skiff_client::{Client, DeleteOptions, Patch, Request, WriteOptions};
-use skiff_control_plane::backup::scheduled::{Access, Operation, ScheduleView, policy};
+use skiff_engine::policy::backup as policy;
 
 use super::Output;
 use super::repository::{self, Repository};

@@ -6,8 +6,9 @@ use std::io::{self, IsTerminal as _, Read as _, Write as _};
 use std::path::Path;
 
 use skiff_api::protocol;
+use skiff_backup::file::{BackupError, Keys};
 use skiff_client::{ByteStream, Request};
-use skiff_control_plane::backup::{Backup, BackupError, Keys, Reader};
+use skiff_control_plane::backup::{Backup, Reader};
 
 use crate::args::BackupArgs;
 use crate::client::connect::Cluster;

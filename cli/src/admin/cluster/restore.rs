@@ -2,8 +2,9 @@
 
 use std::path::Path;
 
+use skiff_backup::file::Keys;
+use skiff_control_plane::backup::Backup;
 use skiff_control_plane::backup::recovery::{self, Restored};
-use skiff_control_plane::backup::{Backup, Keys};
 
 use super::backup;
 use crate::args::{LogArgs, RestoreArgs};
@@ -50,7 +51,7 @@ fn given(path: &Path) -> Result<Keys, CliError> {
             ))
         });
     }
-    Keys::read(path).map_err(|source| {
+    recovery::read_keys(path).map_err(|source| {
         CliError::process(
             "cannot read the CA certificate and key given with --pki",
             source,

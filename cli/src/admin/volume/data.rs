@@ -8,8 +8,8 @@ use std::time::Duration;
 use http::Method;
 use skiff_api::protocol;
 use skiff_api::volume::trailer::{self, Discarded, Trailer};
+use skiff_backup::claim::Written;
 use skiff_client::{Client, ClientError, Request};
-use skiff_control_plane::backup::claim::Written;
 
 use crate::output::error::CliError;
 use crate::output::file::{persist, temporary};

@@ -7,11 +7,12 @@ use std::path::{Path, PathBuf};
 use rcgen::{KeyPair, PublicKeyData as _};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
+use skiff_backup::file::Keys;
 use skiff_store::StoreConfig;
 
 use super::credentials::{RestoredCa, reset_credentials};
 use super::{ExaminedStore, RecoveryError, Restored, Survivor, examine, restore};
-use crate::backup::{Backup, Keys};
+use crate::backup::Backup;
 use crate::cluster::members::host_name;
 use crate::cluster::members::record::Record;
 use crate::identity::join::check_name;
@@ -104,43 +105,41 @@ impl DataDir {
     }
 }
 
-impl Keys {
-    /// Reads the CA from a directory that holds `ca.crt` and `ca.key`, as a data directory's `pki`
-    /// does.
-    ///
-    /// # Errors
-    /// [`RecoveryError::File`] if one of them cannot be read.
-    pub fn read(dir: &Path) -> Result<Self, RecoveryError> {
-        let read = |name: &str| {
-            let path = dir.join(name);
-            fs::read_to_string(&path).map_err(file("read", &path))
-        };
-        Ok(Self {
-            ca_cert: read("ca.crt")?,
-            ca_key: read("ca.key")?,
-        })
-    }
+/// Reads the CA from a directory that holds `ca.crt` and `ca.key`, as a data directory's `pki`
+/// does.
+///
+/// # Errors
+/// [`RecoveryError::File`] if one of them cannot be read.
+pub fn read_keys(dir: &Path) -> Result<Keys, RecoveryError> {
+    let read = |name: &str| {
+        let path = dir.join(name);
+        fs::read_to_string(&path).map_err(file("read", &path))
+    };
+    Ok(Keys {
+        ca_cert: read("ca.crt")?,
+        ca_key: read("ca.key")?,
+    })
+}
 
-    /// Checks that the CA certificate has the hash `ca_hash` and matches the CA key.
-    ///
-    /// # Errors
-    /// [`RecoveryError::Ca`] if not.
-    pub fn check(&self, ca_hash: &str) -> Result<(), RecoveryError> {
-        let (der, found) = hash(&self.ca_cert)?;
-        if found != ca_hash {
-            return Err(RecoveryError::Ca(
-                "the backup was taken from a cluster with a different CA",
-            ));
-        }
-        let no_key = |_| RecoveryError::Ca("ca.key holds no private key");
-        let key = KeyPair::from_pem(&self.ca_key).map_err(no_key)?;
-        let no_cert = |_| RecoveryError::Ca("ca.crt holds no certificate");
-        let (_, cert) = x509_parser::parse_x509_certificate(&der).map_err(no_cert)?;
-        if cert.public_key().raw != key.subject_public_key_info() {
-            return Err(RecoveryError::Ca("ca.key does not match ca.crt"));
-        }
-        Ok(())
+/// Checks that the CA certificate has the hash `ca_hash` and matches the CA key.
+///
+/// # Errors
+/// [`RecoveryError::Ca`] if not.
+pub fn check_keys(keys: &Keys, ca_hash: &str) -> Result<(), RecoveryError> {
+    let (der, found) = hash(&keys.ca_cert)?;
+    if found != ca_hash {
+        return Err(RecoveryError::Ca(
+            "the backup was taken from a cluster with a different CA",
+        ));
     }
+    let no_key = |_| RecoveryError::Ca("ca.key holds no private key");
+    let key = KeyPair::from_pem(&keys.ca_key).map_err(no_key)?;
+    let no_cert = |_| RecoveryError::Ca("ca.crt holds no certificate");
+    let (_, cert) = x509_parser::parse_x509_certificate(&der).map_err(no_cert)?;
+    if cert.public_key().raw != key.subject_public_key_info() {
+        return Err(RecoveryError::Ca("ca.key does not match ca.crt"));
+    }
+    Ok(())
 }
 
 fn hash(pem: &str) -> Result<(CertificateDer<'static>, String), RecoveryError> {
@@ -178,7 +177,7 @@ pub fn restore_into(
     let name = name.map_or_else(host_name, str::to_owned);
     check_name("server", &name).map_err(|no| RecoveryError::Name(no.message))?;
     if let Some(keys) = keys {
-        keys.check(&backup.header.ca_hash)?;
+        check_keys(keys, &backup.header.ca_hash)?;
     }
     let at = backup.at.ok_or(RecoveryError::Sealed)?;
     let ca = keys.map_or(RestoredCa::New, |_| RestoredCa::Kept);

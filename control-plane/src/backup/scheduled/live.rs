@@ -2,9 +2,8 @@
 
 use axum::extract::{RawQuery, State as Shared};
 use axum::response::Response;
-use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use skiff_api::{Kind, Object, Status, json, volume};
+use skiff_backup::wire::Live;
 use skiff_engine::State;
 use skiff_engine::policy::volume::bound_volume;
 
@@ -13,15 +12,6 @@ use super::policy::{contents, points};
 use super::{Backups, run};
 use crate::http::{failure::Failure, query::Query, response};
 use crate::util::now;
-
-/// The response of [`skiff_api::protocol::BACKUP_LIVE`].
-#[derive(Serialize, Deserialize)]
-pub struct Live {
-    /// The snapshot of each claim is its volume, as `pv/NAME`, with the size that was last measured.
-    pub backup: Backup,
-    /// The objects that a backup of the namespace would have.
-    pub items: Vec<Value>,
-}
 
 pub(super) async fn describe(
     Shared(backups): Shared<Backups>,

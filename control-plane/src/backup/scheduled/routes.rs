@@ -1,6 +1,5 @@
-//! The routes of `skiff backup`, and their messages. A password travels only in a request's body, and is never logged.
+//! The routes of `skiff backup`. A password travels only in a request's body, and is never logged.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
@@ -10,9 +9,9 @@ use axum::response::Response;
 use axum::routing::{get, post};
 use bytes::Bytes;
 use futures_util::FutureExt as _;
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use skiff_api::{Millis, Reason, Status, json, protocol};
+use skiff_backup::wire::{Call, Catalog, Operation, ScheduleView, Verification};
 use skiff_engine::State;
 
 use super::policy::{self, Stored, catalog::Backup};
@@ -22,97 +21,6 @@ use crate::http::progress::Progress;
 use crate::http::response::{bad_request, ok, unavailable};
 use crate::nodes::volumes::{update, with_progress};
 use crate::util::{lock, now, stamper};
-
-/// A repository and its password.
-#[derive(Clone, Serialize, Deserialize)]
-pub struct Access {
-    /// `s3://BUCKET[/PREFIX]` or `node/NODE[/NAME]`.
-    pub repository: String,
-    /// The password.
-    pub password: String,
-}
-
-/// The request of [`protocol::BACKUP_REPOSITORY`]. The response has a line of progress each second, and ends with
-/// `{"result": …}` or `{"error": STATUS}`.
-#[derive(Serialize, Deserialize)]
-pub struct Call {
-    /// The repository.
-    pub access: Access,
-    /// What to do with it.
-    pub operation: Operation,
-}
-
-/// An operation on a repository.
-#[derive(Serialize, Deserialize)]
-#[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
-pub enum Operation {
-    /// Checks the password, or creates the repository if there is none.
-    Prepare,
-    /// Returns a [`Catalog`].
-    List,
-    /// Returns a [`Verification`].
-    Verify {
-        /// Whether to read all data too.
-        read_data: bool,
-    },
-    /// Returns the text of the `List` in this snapshot of objects.
-    Objects(String),
-    /// Copies a claim's snapshot into a newly reserved PersistentVolume.
-    Fill {
-        /// The snapshot's ID.
-        snapshot: String,
-        /// The volume's name.
-        volume: String,
-    },
-    /// Copies images from their snapshot to a node.
-    Images {
-        /// The snapshot's ID.
-        snapshot: String,
-        /// The images.
-        records: Vec<skiff_api::image::record::Record>,
-    },
-}
-
-/// The contents of a repository.
-#[derive(Serialize, Deserialize)]
-pub struct Catalog {
-    /// The name of the cluster that responded.
-    pub cluster: String,
-    /// The backups, oldest first.
-    pub items: Vec<Backup>,
-}
-
-/// The result of checking a repository.
-#[derive(Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct Verification {
-    /// The number of backups.
-    pub backups: usize,
-    /// The amount of data that was read.
-    pub read_bytes: u64,
-    /// The damage that was found.
-    pub problems: Vec<String>,
-    /// The IDs of the backups that it affects.
-    pub damaged_backups: Vec<String>,
-}
-
-/// An item in the response of [`protocol::BACKUP_SCHEDULES`].
-#[derive(Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct ScheduleView {
-    /// The schedule's name.
-    pub name: String,
-    /// The data of its ConfigMap.
-    pub settings: BTreeMap<String, String>,
-    /// Its results.
-    pub status: policy::Status,
-    /// When the next run is due.
-    pub next_run: Option<String>,
-    /// The current step, while it runs.
-    pub step: Option<String>,
-    /// The progress of that step.
-    pub progress: Option<Value>,
-}
 
 impl Backups {
     pub(crate) fn router(&self) -> Router {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use skiff_api::volume::trailer::Discarded;
 use skiff_api::volume::{self, Step};
 use skiff_api::{Key, Kind, Object, json};
+use skiff_backup::claim::{self, Copier, Written};
 use skiff_diagnosis::alerts;
 use skiff_engine::controllers::storage::copies;
 use skiff_engine::controllers::storage::tasks::{self, DataLocation, VolumeTask};
@@ -14,9 +15,8 @@ use skiff_engine::{Draft, State};
 use skiff_store::Store;
 use tokio::time::Instant;
 
-use crate::backup::claim::{self, Copier};
 use crate::http::progress::Progress;
-use crate::nodes::volumes::transfer::{Transfer, Written};
+use crate::nodes::volumes::transfer::Transfer;
 use crate::nodes::volumes::{perform_step, update};
 use crate::util::{now, stamper};
 

@@ -11,12 +11,12 @@ use bytes::Bytes;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use http::Response;
-use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use skiff_api::json::{self, annotation, text};
 use skiff_api::volume::trailer::{self, Discarded, Trailer};
 use skiff_api::volume::{MAX_PAUSE, TAKEN, claim_ref};
 use skiff_api::{Key, Kind, Millis, Status};
+use skiff_backup::claim::Written;
 use skiff_engine::controllers::storage::tasks::DataLocation;
 use skiff_store::Store;
 use tokio::time::timeout;
@@ -50,19 +50,6 @@ pub(crate) struct Source {
     pub(crate) archive: Archive,
     /// Approximate size in bytes.
     pub(crate) size: Option<u64>,
-}
-
-/// The result of a copy.
-#[derive(Serialize, Deserialize)]
-pub struct Written {
-    /// When the backup was taken; set only if a node unpacked the archive.
-    pub taken: Option<String>,
-    /// The warning recorded in the archive's trailer if the archive is incomplete.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub warning: Option<String>,
-    /// For how long containers were paused, if the archive is from one point in time.
-    #[serde(rename = "pausedMillis", skip_serializing_if = "Option::is_none")]
-    pub paused_millis: Option<u64>,
 }
 
 /// Reads and writes volume data on nodes and in buckets.

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use skiff_api::{Key, Kind, Millis};
-use skiff_control_plane::backup::scheduled::Catalog;
-use skiff_control_plane::backup::scheduled::policy::catalog::Backup;
-pub(super) use skiff_control_plane::backup::scheduled::policy::points::name_of as claim_name;
+use skiff_backup::wire::Catalog;
+use skiff_engine::policy::backup::catalog::Backup;
+pub(super) use skiff_engine::policy::backup::points::name_of as claim_name;
 
 use crate::args::parse_duration;
 

@@ -6,9 +6,9 @@ use skiff_api::json::{self, items, text};
 use skiff_api::volume::health::awaits_restore;
 use skiff_api::volume::{self, Purpose};
 use skiff_api::{Key, Kind};
+use skiff_backup::wire::Operation;
 use skiff_client::{ListOptions, Request, WriteOptions};
-use skiff_control_plane::backup::scheduled::Operation;
-use skiff_control_plane::backup::scheduled::policy::contents::AWAITING_DATA;
+use skiff_engine::policy::backup::contents::AWAITING_DATA;
 
 use super::choose::{Scope, claim_name};
 use super::plan::{Fill, Item, label, node_of};

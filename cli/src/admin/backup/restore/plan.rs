@@ -11,8 +11,8 @@ use serde_json::{Value, json};
 use skiff_api::json::{self, at, items, text};
 use skiff_api::volume::replicated::Record;
 use skiff_api::{CustomKind, Key, Kind, volume};
-use skiff_control_plane::backup::scheduled::policy::catalog::{Backup, Coverage, Data};
-use skiff_control_plane::backup::scheduled::policy::contents::{AWAITING_DATA, is_managed};
+use skiff_engine::policy::backup::catalog::{Backup, Coverage, Data};
+use skiff_engine::policy::backup::contents::{AWAITING_DATA, is_managed};
 
 use super::choose::{self, Scope, claim_name};
 use super::isolate;

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 use skiff_api::json::{self, at, items, text};
 use skiff_api::{Key, Kind};
-use skiff_control_plane::backup::scheduled::policy::{NAMESPACE, SCHEDULE};
+use skiff_engine::policy::backup::{NAMESPACE, SCHEDULE};
 
 /// Annotation of a restored object that still lacks its owners and field managers.
 pub(super) const UNFINISHED: &str = "skiff.io/restoring";

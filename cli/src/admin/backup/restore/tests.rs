@@ -1,7 +1,7 @@
 //! Tests of the decisions of a restore. The suite `hosts_backups` restores objects of many kinds.
 
 use skiff_api::Millis;
-use skiff_control_plane::backup::scheduled::policy::catalog::Data;
+use skiff_engine::policy::backup::catalog::Data;
 
 use super::*;
 

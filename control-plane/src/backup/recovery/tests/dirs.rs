@@ -33,7 +33,7 @@ fn old(with_keys: bool) -> Old {
         keys: with_keys,
         sealed: None,
     };
-    let keys = with_keys.then(|| Keys::read(&dir.path().join("pki")).unwrap());
+    let keys = with_keys.then(|| read_keys(&dir.path().join("pki")).unwrap());
     let head = file::head(&header, keys.as_ref());
     let frames = at.frames().flat_map(|frame| frame.to_vec());
     let backup = head.into_iter().chain(frames).collect();
@@ -88,8 +88,8 @@ fn keys_of_another_ca_are_refused_before_anything_is_written() {
     let (one, other) = (old(false), old(false));
     let dir = tempfile::tempdir().unwrap();
     let target = dir.path().join("new");
-    let own = Keys::read(&one.dir.path().join("pki")).unwrap();
-    let foreign = Keys::read(&other.dir.path().join("pki")).unwrap();
+    let own = read_keys(&one.dir.path().join("pki")).unwrap();
+    let foreign = read_keys(&other.dir.path().join("pki")).unwrap();
     let mixed = Keys {
         ca_key: foreign.ca_key.clone(),
         ..own.clone()

@@ -1,10 +1,22 @@
 //! Fills a copy of a claim, and backs up one claim. The CLI and the leader both run these procedures. Neither changes
 //! the claim's own data.
 
+use serde::{Deserialize, Serialize};
+use skiff_api::Millis;
 use skiff_api::volume::{BACKUP_WARNING, COPYING_AT, Purpose, RENEW_COPY_EVERY, Step};
 
-pub use crate::nodes::volumes::transfer::Written;
-use crate::util::now;
+/// The result of a copy.
+#[derive(Serialize, Deserialize)]
+pub struct Written {
+    /// When the backup was taken; set only if a node unpacked the archive.
+    pub taken: Option<String>,
+    /// The warning recorded in the archive's trailer if the archive is incomplete.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
+    /// For how long containers were paused, if the archive is from one point in time.
+    #[serde(rename = "pausedMillis", skip_serializing_if = "Option::is_none")]
+    pub paused_millis: Option<u64>,
+}
 
 /// The operations on one claim and its copies: through the API for the CLI, and directly for the leader.
 #[expect(async_fn_in_trait, reason = "only concrete futures are spawned")]
@@ -36,7 +48,7 @@ pub async fn fill<T, E>(
         match tokio::time::timeout(RENEW_COPY_EVERY, &mut writing).await {
             Ok(written) => break written,
             // The next renewal is the retry.
-            Err(_) => drop(claim.annotate(copy, COPYING_AT, &now().rfc3339()).await),
+            Err(_) => drop(claim.annotate(copy, COPYING_AT, &now_rfc3339()).await),
         }
     };
     if written.is_err() {
@@ -54,7 +66,7 @@ pub async fn back_up<C: Copier>(
     from: &str,
     to: &str,
 ) -> Result<(String, Written), C::Error> {
-    let taken = now().rfc3339();
+    let taken = now_rfc3339();
     let (location, written) = match to.strip_prefix("node/").map(str::to_owned) {
         None => (to.to_owned(), claim.transfer(from, to).await?),
         node => {
@@ -71,4 +83,8 @@ pub async fn back_up<C: Copier>(
     let place = location.clone();
     claim.step(Step::Record { place, taken }).await?;
     Ok((location, written))
+}
+
+fn now_rfc3339() -> String {
+    Millis::from(jiff::Timestamp::now()).rfc3339()
 }

@@ -1,19 +1,20 @@
 //! The backup file format: 8 magic bytes, a format version, a header section, an optional section with the CA's keys,
-//! and the state as `snapshot` frames, encrypted as described in `sealed`. In format 1 the frames are unencrypted.
+//! and the state as `snapshot` frames, encrypted and laid out as in `frames`. In format 1 the frames are unencrypted.
 //!
 //! A section is `length u32 | crc32 u32 | JSON`, little-endian. Every byte is checksummed or has only one valid value,
 //! and the last frame holds the object count, so a truncated or altered file is rejected as a whole.
 
-use std::{fmt, io};
+mod frames;
+
+use std::convert::Infallible;
+use std::fmt;
 
 use bytes::Bytes;
-use hex::FromHex as _;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use skiff_store::seal::{Purpose, Salt, Sealer, Secret, random};
-use skiff_store::snapshot::{Assembly, SnapshotError, StateAt};
 
-use super::sealed::{self, Frames};
+use frames::{FrameError, Frames};
+pub use frames::{SEALED_BYTES_MAX, seal};
 
 const MAGIC: &[u8; 8] = b"skiffbak";
 const FORMAT: u32 = 2;
@@ -69,13 +70,13 @@ impl fmt::Debug for Keys {
 
 /// A backup that was read and verified.
 #[derive(Clone, Debug)]
-pub struct Backup {
+pub struct Backup<S> {
     /// The backup's metadata.
     pub header: Header,
     /// The CA, if it is in the file.
     pub keys: Option<Keys>,
     /// The state and its log position; `None` if it is encrypted and no key was given.
-    pub at: Option<StateAt>,
+    pub at: Option<S>,
     /// The length of the file.
     pub bytes: u64,
 }
@@ -101,7 +102,52 @@ pub enum BackupError {
     Key,
     /// The state's frames are damaged or incomplete.
     #[error("the backup is damaged or truncated; use another one")]
-    State(#[from] SnapshotError),
+    State(#[source] Box<dyn std::error::Error + Send + Sync>),
+    /// The state is unencrypted, so it has no checksums that [`ChecksumsOnly`] could verify.
+    #[error("the backup comes from an older server; run the command on one of its machines")]
+    Unencrypted,
+}
+
+/// Turns the frames of a backup into a state. After an error, it is unusable.
+pub trait Decoder: Sized {
+    /// The decoded state.
+    type State;
+
+    /// Begins a state, with the CA's key in PEM if it is known. `None` if the state cannot be decrypted.
+    fn begin(header: &Header, ca_key: Option<&str>) -> Result<Option<Self>, BackupError>;
+    /// Takes the next bytes of an unencrypted state.
+    fn push_plain(&mut self, bytes: &[u8]) -> Result<(), BackupError>;
+    /// Takes the next frame of an encrypted state.
+    fn push_sealed(&mut self, number: u64, frame: &[u8]) -> Result<(), BackupError>;
+    /// Returns the state after its last frame.
+    fn finish(self) -> Result<Self::State, BackupError>;
+}
+
+/// Decodes nothing. A [`Reader`] still verifies every byte of an encrypted backup.
+#[derive(Debug)]
+pub enum ChecksumsOnly {}
+
+impl Decoder for ChecksumsOnly {
+    type State = Infallible;
+
+    fn begin(header: &Header, _: Option<&str>) -> Result<Option<Self>, BackupError> {
+        match header.sealed {
+            Some(_) => Ok(None),
+            None => Err(BackupError::Unencrypted),
+        }
+    }
+
+    fn push_plain(&mut self, _: &[u8]) -> Result<(), BackupError> {
+        match *self {}
+    }
+
+    fn push_sealed(&mut self, _: u64, _: &[u8]) -> Result<(), BackupError> {
+        match *self {}
+    }
+
+    fn finish(self) -> Result<Infallible, BackupError> {
+        match self {}
+    }
 }
 
 /// Encodes the part of a backup file that precedes the state: magic bytes, format version, header and keys.
@@ -121,32 +167,6 @@ pub fn head(header: &Header, keys: Option<&Keys>) -> Bytes {
     out.into()
 }
 
-/// Produces a complete backup in chunks, encrypted with a key derived from the CA's key.
-///
-/// # Errors
-/// If the system's random number generator fails.
-pub(crate) fn pieces(
-    header: Header,
-    keys: Option<&Keys>,
-    secret: &Secret,
-    at: &StateAt,
-) -> io::Result<impl Iterator<Item = Bytes> + Send + use<>> {
-    let mut salt = Salt::default();
-    random(&mut salt)?;
-    let sealed = Sealed {
-        salt: hex::encode(salt),
-        revision: at.mark.revision,
-        objects: at.state.len() as u64,
-    };
-    let header = Header {
-        sealed: Some(sealed),
-        ..header
-    };
-    let sealer = secret.sealer(Purpose::Backup, &salt);
-    let head = std::iter::once(head(&header, keys));
-    Ok(head.chain(sealed::seal(at.frames(), sealer)))
-}
-
 fn section(content: &impl Serialize, out: &mut Vec<u8>) {
     // These structs hold only plain values, so serialization cannot fail.
     let payload = serde_json::to_vec(content).unwrap_or_default();
@@ -157,8 +177,8 @@ fn section(content: &impl Serialize, out: &mut Vec<u8>) {
 }
 
 /// Incremental parser for a backup file.
-#[derive(Debug, Default)]
-pub struct Reader {
+#[derive(Debug)]
+pub struct Reader<D> {
     /// Buffered input that precedes the state and is not parsed yet.
     unread: Vec<u8>,
     introduced: bool,
@@ -167,20 +187,31 @@ pub struct Reader {
     /// The CA's key in PEM, for a backup that does not include it.
     given: Option<String>,
     /// `None` until the state begins, or if no key is available.
-    sealer: Option<Sealer>,
+    decoder: Option<D>,
     frames: Frames,
-    state: Assembly,
     bytes: u64,
 }
 
-impl Reader {
+impl<D: Decoder> Default for Reader<D> {
+    fn default() -> Self {
+        Self::with(None)
+    }
+}
+
+impl<D: Decoder> Reader<D> {
     /// Creates a reader that decrypts with the given CA key. Without any key, the reader only verifies the file's
     /// integrity and returns no state.
     #[must_use]
     pub fn with(keys: Option<&Keys>) -> Self {
         Self {
+            unread: Vec::new(),
+            introduced: false,
+            header: None,
+            keys: None,
             given: keys.map(|keys| keys.ca_key.clone()),
-            ..Self::default()
+            decoder: None,
+            frames: Frames::default(),
+            bytes: 0,
         }
     }
 
@@ -199,54 +230,47 @@ impl Reader {
                 return Ok(());
             }
         }
-        self.sealer = self.find_key()?;
+        if let Some(header) = &self.header {
+            let own = self.keys.as_ref().map(|keys| keys.ca_key.as_str());
+            self.decoder = D::begin(header, own.or(self.given.as_deref()))?;
+        }
         let rest = std::mem::take(&mut self.unread);
         self.push_state(&rest)
     }
 
     fn push_state(&mut self, bytes: &[u8]) -> Result<(), BackupError> {
-        let (header, state) = (self.header.as_ref(), &mut self.state);
-        if header.is_some_and(|header| header.sealed.is_none()) {
-            return Ok(state.push(bytes)?);
-        }
-        self.frames
-            .push(bytes, self.sealer.as_ref(), &mut |frame| state.push(frame))
-    }
-
-    /// Derives the decryption key, if the state is encrypted and a CA key is available.
-    fn find_key(&self) -> Result<Option<Sealer>, BackupError> {
         let header = self.header.as_ref();
-        let sealed = header.and_then(|header| header.sealed.as_ref());
-        let own = self.keys.as_ref().map(|keys| &keys.ca_key);
-        let (Some(sealed), Some(key)) = (sealed, own.or(self.given.as_ref())) else {
-            return Ok(None);
-        };
-        let salt = Salt::from_hex(&sealed.salt).map_err(|_| BackupError::Section("its header"))?;
-        let secret = sealed::secret(key).ok_or(BackupError::Key)?;
-        Ok(Some(secret.sealer(Purpose::Backup, &salt)))
+        let is_plain = header.is_some_and(|header| header.sealed.is_none());
+        match &mut self.decoder {
+            Some(decoder) if is_plain => decoder.push_plain(bytes),
+            Some(decoder) => self
+                .frames
+                .push(bytes, |number, frame| decoder.push_sealed(number, frame)),
+            None => self.frames.push(bytes, |_, _| Ok(())),
+        }
     }
 
     /// Returns the backup after all bytes were pushed.
     ///
     /// # Errors
     /// [`BackupError`] if the file is incomplete.
-    pub fn finish(self) -> Result<Backup, BackupError> {
-        let (Some(header), bytes) = (self.header, self.bytes) else {
+    pub fn finish(self) -> Result<Backup<D::State>, BackupError> {
+        let has_begun = self.state_begins();
+        let Some(header) = self.header else {
             return Err(if self.introduced {
-                SnapshotError::Incomplete.into()
+                FrameError::Incomplete.into()
             } else {
                 BackupError::Foreign
             });
         };
-        if header.sealed.is_some() && !self.frames.is_complete() {
-            return Err(SnapshotError::Incomplete.into());
+        if !has_begun || (header.sealed.is_some() && !self.frames.is_complete()) {
+            return Err(FrameError::Incomplete.into());
         }
-        let closed = header.sealed.is_some() && self.sealer.is_none();
         Ok(Backup {
-            at: (!closed).then(|| self.state.finish()).transpose()?,
+            at: self.decoder.map(D::finish).transpose()?,
             header,
             keys: self.keys,
-            bytes,
+            bytes: self.bytes,
         })
     }
 
