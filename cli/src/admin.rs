@@ -6,6 +6,7 @@ pub(crate) mod cluster;
 pub(crate) mod gateway;
 pub(crate) mod help_files;
 pub(crate) mod image;
+#[cfg(feature = "node")]
 pub(crate) mod install;
 pub(crate) mod node;
 pub(crate) mod status;

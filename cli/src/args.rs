@@ -1,31 +1,43 @@
 //! Command-line definitions: one struct per command, parsing only. Every connection flag and every flag of a
 //! long-running command can also be set with a `SKIFF_*` environment variable.
 
+pub(crate) mod absent;
+#[cfg(feature = "node")]
 mod access;
 mod alert;
-mod backup;
 mod backups;
 mod clone;
 mod cluster;
 mod compose;
+#[cfg(feature = "node")]
 pub(crate) mod config;
 mod create;
 mod diagnose;
+#[cfg(feature = "node")]
 mod gateway;
+mod gateways;
+#[cfg(feature = "node")]
 mod grants;
 pub(crate) mod help;
 mod image;
+#[cfg(feature = "node")]
 mod install;
+#[cfg(feature = "node")]
 mod log;
 mod node;
+#[cfg(feature = "node")]
 mod process;
 mod read;
+#[cfg(feature = "node")]
+mod recovery;
 mod servers;
 mod session;
+#[cfg(feature = "node")]
 mod sim;
 mod token;
 mod upgrade;
 mod usage;
+mod user;
 mod volume;
 mod write;
 
@@ -35,27 +47,21 @@ use std::time::Duration;
 use clap::{Args, Parser, Subcommand};
 use skiff_client::Server;
 
-pub(crate) use access::{AccessArgs, UserCommand};
 pub(crate) use alert::{AddAlertArgs, AlertCommand, AlertFormat, FindingsArgs};
-pub(crate) use backup::{BackupArgs, RecoverArgs, RestoreArgs};
 pub(crate) use backups::{
     BackupCommand, BackupRestoreArgs, BackupsArgs, KeyArgs, ScheduleArgs, SourceArgs,
 };
 pub(crate) use clone::{CloneArgs, DrillArgs};
-pub(crate) use cluster::ClusterCommand;
+pub(crate) use cluster::{BackupArgs, ClusterCommand};
 pub(crate) use compose::{
     ComposeCommand, ComposeLogsArgs, ConvertArgs, DeployArgs, DownArgs, ProjectArgs, ServicesArgs,
     TargetArgs, UpArgs,
 };
 pub(crate) use create::{CreateKind, DataArgs, NewObject, SecretKind};
 pub(crate) use diagnose::{HistoryArgs, Moment, PlanArgs, UiArgs, UndoCommandArgs, WhyArgs};
-pub(crate) use gateway::{GatewayArgs, GatewayCommand, GatewayShowArgs};
-pub(crate) use grants::GrantArgs;
-pub(crate) use image::{ImageCommand, LoadArgs};
-pub(crate) use install::{DaemonFlags, DoctorArgs, DoctorRole, InstallCommand, UninstallArgs};
-pub(crate) use log::LogArgs;
-pub(crate) use node::{AddNodeArgs, CleanArgs, NodeCommand, RebootArgs, RemoveNodeArgs};
-pub(crate) use process::{AgentArgs, DevArgs, DnsArgs, ServerArgs};
+pub(crate) use gateways::{GatewayCommand, GatewayShowArgs};
+pub(crate) use image::{ImageCommand, LoadArgs, docker_host};
+pub(crate) use node::{NodeCommand, RebootArgs, RemoveNodeArgs};
 pub(crate) use read::{
     DescribeArgs, EventsArgs, ExplainArgs, GetArgs, LogsArgs, OutputFormat, VersionArgs,
     VersionFormat, WaitArgs,
@@ -64,15 +70,29 @@ pub(crate) use servers::{AddArgs, ClusterStatusArgs, MemberArgs, RotateArgs, Tra
 pub(crate) use session::{
     AttachArgs, CopyArgs, DebugArgs, ExecArgs, ForwardArgs, PodArgs, Profile, StdioArgs,
 };
-pub(crate) use sim::SimArgs;
 pub(crate) use token::{CreateTokenArgs, RevokeTokenArgs, TokenCommand};
-pub(crate) use upgrade::{UpgradeArgs, UpgradeStep};
+pub(crate) use upgrade::UpgradeArgs;
 pub(crate) use usage::{AutoscaleArgs, SortBy, TopArgs};
+pub(crate) use user::UserCommand;
 pub(crate) use volume::VolumeCommand;
 pub(crate) use write::{
     ApplyArgs, Cascade, ChangeArgs, CordonArgs, CreateArgs, DeleteArgs, DrainArgs, DryRun,
     EditArgs, ExposeArgs, PatchArgs, PatchType, ReplaceArgs, Rollout, ScaleArgs, SetCommand,
     StatusArgs, UndoArgs,
+};
+
+#[cfg(feature = "node")]
+pub(crate) use {
+    access::AccessArgs,
+    gateway::GatewayArgs,
+    grants::GrantArgs,
+    install::{DaemonFlags, DoctorArgs, DoctorRole, InstallCommand, UninstallArgs},
+    log::LogArgs,
+    node::{AddNodeArgs, CleanArgs},
+    process::{AgentArgs, DevArgs, DnsArgs, ServerArgs},
+    recovery::{RecoverArgs, RestoreArgs},
+    sim::SimArgs,
+    upgrade::UpgradeStep,
 };
 
 /// Runs Kubernetes manifests on plain Docker hosts.
@@ -130,6 +150,74 @@ pub(crate) struct Connection {
 /// The top-level commands.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
+    #[cfg(feature = "node")]
+    #[command(flatten)]
+    Machine(MachineCommand),
+    /// Build a directory's Dockerfile, run it on the cluster, and print its URL
+    Deploy(DeployArgs),
+    /// Run or convert a Compose file
+    #[command(subcommand)]
+    Compose(ComposeCommand),
+    /// Manage the control plane: servers, leader, CA and backups
+    #[command(subcommand)]
+    Cluster(ClusterCommand),
+    /// Upgrade all servers and agents, one at a time
+    Upgrade(UpgradeArgs),
+    /// Perform one machine's part of an upgrade (started by the server or the agent)
+    #[command(hide = true, subcommand)]
+    #[cfg(feature = "node")]
+    UpgradeStep(UpgradeStep),
+    /// Show whether all is well, or what is wrong and how to fix it
+    Status(FindingsArgs),
+    /// Send problems and their recovery to webhooks
+    #[command(subcommand)]
+    Alert(AlertCommand),
+    /// Back up and restore objects and volumes
+    Backup(BackupsArgs),
+    /// Copy a namespace with its data into an isolated, temporary one
+    Clone(CloneArgs),
+    /// Show gateways and their routes
+    #[command(subcommand)]
+    Gateway(GatewayCommand),
+    /// Load images onto nodes
+    #[command(subcommand)]
+    Image(ImageCommand),
+    /// List, back up, restore and move persistent volumes
+    #[command(subcommand)]
+    Volume(VolumeCommand),
+    /// Add, reboot or remove a node, or clean up this machine
+    #[command(subcommand)]
+    Node(NodeCommand),
+    /// Create, list and revoke join tokens
+    #[command(subcommand)]
+    Token(TokenCommand),
+    /// Add, list and revoke users
+    #[command(subcommand)]
+    User(UserCommand),
+    #[command(flatten)]
+    Ask(ApiCommand),
+    /// Show the client and server versions
+    Version(VersionArgs),
+    /// Simulate clusters with injected faults and check their invariants
+    #[cfg(feature = "node")]
+    Sim(SimArgs),
+    /// Print a shell completion script
+    Completion {
+        /// Shell to generate the script for
+        shell: clap_complete::Shell,
+    },
+    /// Write the man pages (used by `cargo xtask dist`)
+    #[command(hide = true)]
+    ManPages {
+        /// Directory to write them to
+        directory: PathBuf,
+    },
+}
+
+/// The commands that set up this machine, or run a part of Skiff on it.
+#[cfg(feature = "node")]
+#[derive(Debug, Subcommand)]
+pub(crate) enum MachineCommand {
     /// Run a local cluster (server and agents) in one process, for development
     Dev(DevArgs),
     /// Check whether this machine can run Skiff; changes nothing
@@ -173,63 +261,6 @@ pub(crate) enum Command {
         millis: u64,
         /// The containers' ids
         ids: Vec<String>,
-    },
-    /// Build a directory's Dockerfile, run it on the cluster, and print its URL
-    Deploy(DeployArgs),
-    /// Run or convert a Compose file
-    #[command(subcommand)]
-    Compose(ComposeCommand),
-    /// Manage the control plane: servers, leader, CA and backups
-    #[command(subcommand)]
-    Cluster(ClusterCommand),
-    /// Upgrade all servers and agents, one at a time
-    Upgrade(UpgradeArgs),
-    /// Perform one machine's part of an upgrade (started by the server or the agent)
-    #[command(hide = true, subcommand)]
-    UpgradeStep(UpgradeStep),
-    /// Show whether all is well, or what is wrong and how to fix it
-    Status(FindingsArgs),
-    /// Send problems and their recovery to webhooks
-    #[command(subcommand)]
-    Alert(AlertCommand),
-    /// Back up and restore objects and volumes
-    Backup(BackupsArgs),
-    /// Copy a namespace with its data into an isolated, temporary one
-    Clone(CloneArgs),
-    /// Show gateways and their routes
-    #[command(subcommand)]
-    Gateway(GatewayCommand),
-    /// Load images onto nodes
-    #[command(subcommand)]
-    Image(ImageCommand),
-    /// List, back up, restore and move persistent volumes
-    #[command(subcommand)]
-    Volume(VolumeCommand),
-    /// Add, reboot or remove a node, or clean up this machine
-    #[command(subcommand)]
-    Node(NodeCommand),
-    /// Create, list and revoke join tokens
-    #[command(subcommand)]
-    Token(TokenCommand),
-    /// Add, list and revoke users
-    #[command(subcommand)]
-    User(UserCommand),
-    #[command(flatten)]
-    Ask(ApiCommand),
-    /// Show the client and server versions
-    Version(VersionArgs),
-    /// Simulate clusters with injected faults and check their invariants
-    Sim(SimArgs),
-    /// Print a shell completion script
-    Completion {
-        /// Shell to generate the script for
-        shell: clap_complete::Shell,
-    },
-    /// Write the man pages (used by `cargo xtask dist`)
-    #[command(hide = true)]
-    ManPages {
-        /// Directory to write them to
-        directory: PathBuf,
     },
 }
 
@@ -328,5 +359,6 @@ pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
     skiff_api::duration::parse_with_days(text).ok_or_else(wrong)
 }
 
+#[cfg(feature = "node")]
 #[cfg(test)]
 mod tests;

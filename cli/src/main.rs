@@ -1,18 +1,20 @@
 //! The `skiff` binary: server, agent and CLI in one. Parses the arguments, runs one command, and turns its error into a
-//! one-line message and an exit code.
+//! one-line message and an exit code. Without the feature `node`, it is only the CLI.
 
 mod admin;
 mod args;
 mod client;
 mod compose;
+#[cfg(feature = "node")]
 mod daemon;
 mod output;
 mod process;
 mod verbs;
 
+use std::ffi::OsString;
 use std::process::ExitCode;
 
-use clap::FromArgMatches as _;
+use clap::{CommandFactory as _, FromArgMatches as _};
 use skiff_api::json;
 
 use args::{ApiCommand, Cli, Command, Connection};
@@ -27,11 +29,12 @@ use verbs::drain::Mark;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
+    #[cfg(feature = "node")]
     skiff_util::systemd::inherit_sockets();
-    let line = match args::config::expand(std::env::args_os().collect()) {
+    let line = match command_line() {
         Ok(line) => line,
         Err(error) => {
-            output::print::error(&error.into());
+            output::print::error(&error);
             return ExitCode::FAILURE;
         }
     };
@@ -39,15 +42,11 @@ fn main() -> ExitCode {
         Ok(cli) => cli,
         Err(error) => return output::print::usage(&error),
     };
-    // The DNS server and the watchdog are mostly idle, so one thread is enough and saves memory.
-    let mut builder = if matches!(
-        cli.command,
-        Command::BackupWorker | Command::Dns(_) | Command::Watchdog | Command::VolumeProcess { .. }
-    ) {
-        tokio::runtime::Builder::new_current_thread()
-    } else {
-        tokio::runtime::Builder::new_multi_thread()
-    };
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    #[cfg(feature = "node")]
+    if matches!(&cli.command, Command::Machine(command) if daemon::needs_one_thread(command)) {
+        builder = tokio::runtime::Builder::new_current_thread();
+    }
     let runtime = builder.enable_all().build();
     let outcome = match runtime {
         Ok(runtime) => runtime.block_on(Box::pin(run(cli))),
@@ -62,11 +61,25 @@ fn main() -> ExitCode {
     }
 }
 
-fn parse(line: Vec<std::ffi::OsString>) -> Result<Cli, clap::Error> {
+/// The arguments, with those of a configuration file. In a client, fails for a command that it lacks.
+fn command_line() -> Result<Vec<OsString>, CliError> {
+    let line = Vec::from_iter(std::env::args_os());
+    #[cfg(feature = "node")]
+    let line = args::config::expand(line)?;
+    if !cfg!(feature = "node") {
+        let expanded = args::help::expand(line.clone());
+        if let Some(refusal) = args::absent::refusal(Cli::command(), &expanded) {
+            return Err(CliError::Usage(refusal));
+        }
+    }
+    Ok(line)
+}
+
+fn parse(line: Vec<OsString>) -> Result<Cli, clap::Error> {
     let mut definition = args::help::definition();
     if line.len() == 1 {
         // clap shows the help only if there is no argument, and counts an environment variable as one.
-        definition = args::config::without_env(definition);
+        definition = args::help::without_env(definition);
     }
     let matches = definition.try_get_matches_from(args::help::expand(line))?;
     let mut cli = Cli::from_arg_matches(&matches)?;
@@ -79,22 +92,8 @@ fn parse(line: Vec<std::ffi::OsString>) -> Result<Cli, clap::Error> {
 async fn run(cli: Cli) -> Result<(), CliError> {
     let connection = &cli.connection;
     match cli.command {
-        Command::Dev(args) => Box::pin(daemon::dev::run(args)).await,
-        Command::BackupWorker => process::backup_worker(),
-        Command::Doctor(args) => Box::pin(admin::install::doctor(&args)).await,
-        Command::Install(command) => Box::pin(admin::install::run(command)).await,
-        Command::Uninstall(args) => Box::pin(admin::install::uninstall::run(&args)).await,
-        Command::Server(args) => Box::pin(daemon::server::run(args)).await,
-        Command::Agent(args) => Box::pin(daemon::agent::run(args)).await,
-        Command::Dns(args) => daemon::dns::run(args).await,
-        Command::Watchdog => process::watchdog().await,
-        Command::HaltPods => Box::pin(admin::install::uninstall::halt_pods()).await,
-        Command::VolumeProcess { dir } => process::volume(&dir),
-        Command::ResumeContainers {
-            docker,
-            millis,
-            ids,
-        } => process::resume(&docker, millis, ids).await,
+        #[cfg(feature = "node")]
+        Command::Machine(command) => daemon::run(command).await,
         Command::Deploy(args) => Box::pin(compose::deploy::run(connection, &args)).await,
         Command::Compose(command) => Box::pin(compose::run(connection, &command)).await,
         Command::Cluster(command) => admin::cluster::run(connection, command).await,
@@ -108,8 +107,10 @@ async fn run(cli: Cli) -> Result<(), CliError> {
         Command::Node(command) => admin::node::run(connection, command).await,
         Command::Token(command) => admin::token::run(connection, command).await,
         Command::Upgrade(args) => admin::upgrade::run(connection, &args).await,
+        #[cfg(feature = "node")]
         Command::UpgradeStep(step) => admin::upgrade::step(step).await,
         Command::User(command) => admin::user::run(connection, command).await,
+        #[cfg(feature = "node")]
         Command::Sim(args) => daemon::sim::run(args).await,
         Command::Completion { shell } => admin::help_files::completion(shell),
         Command::ManPages { directory } => admin::help_files::man_pages(&directory),

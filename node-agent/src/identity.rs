@@ -398,14 +398,6 @@ pub fn validity(certificate: &str) -> Result<Validity, IdentityError> {
     with_x509(certificate, read_validity)
 }
 
-/// The validity period of a DER certificate.
-///
-/// # Errors
-/// The certificate cannot be parsed.
-pub fn validity_of(certificate: &[u8]) -> Result<Validity, IdentityError> {
-    parse(certificate).map(|x509| read_validity(&x509))
-}
-
 fn read_validity(x509: &X509Certificate<'_>) -> Validity {
     let millis = |seconds: i64| Millis(seconds.saturating_mul(1000));
     Validity {

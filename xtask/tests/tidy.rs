@@ -107,6 +107,18 @@ fn the_deciding_core_has_no_runtime_and_no_io() {
 }
 
 #[test]
+fn the_client_has_no_crate_of_the_server_or_of_a_node() {
+    let banned = "control-plane store node-agent network gateway replication repository sim";
+    let command = "tree --package skiff --no-default-features --edges normal --prefix none";
+    let tree = cargo(&Vec::from_iter(command.split(' ')));
+    let ours = tree
+        .lines()
+        .filter_map(|line| line.split(' ').next()?.strip_prefix("skiff-"));
+    let found = ours.filter(|name| banned.split(' ').any(|one| one == *name));
+    assert_none(found.map(str::to_owned));
+}
+
+#[test]
 fn dependencies_between_crates_only_go_down() {
     let allowed = [
         ("api", ""),

@@ -3,11 +3,14 @@
 mod add;
 mod backup;
 mod change;
+#[cfg(feature = "node")]
 mod recover;
+#[cfg(feature = "node")]
 mod restore;
 mod rotate;
 mod status;
 
+#[cfg(feature = "node")]
 pub(crate) use add::is_local;
 pub(crate) use change::post;
 
@@ -26,7 +29,9 @@ pub(crate) async fn run(connection: &Connection, command: ClusterCommand) -> Res
         ClusterCommand::Transfer(args) => change::transfer(&cluster()?, &args).await,
         ClusterCommand::RotateCa(args) => rotate::run(connection, &args).await,
         ClusterCommand::Backup(args) => backup::run(&cluster()?, &args).await,
+        #[cfg(feature = "node")]
         ClusterCommand::Restore(args) => restore::run(&args),
+        #[cfg(feature = "node")]
         ClusterCommand::Recover(args) => recover::run(&args),
     }
 }

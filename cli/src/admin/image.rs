@@ -10,8 +10,7 @@ use skiff_api::image::ImageName;
 use skiff_api::image::record::{Deliveries, Delivery, Outcome};
 use skiff_api::{Reason, protocol};
 use skiff_client::{Client, Request};
-use skiff_image::{Saved, chunks};
-use skiff_node_agent::runtime::docker;
+use skiff_image::{Chunks, Saved, chunks};
 
 use crate::args::{Connection, ImageCommand, LoadArgs, VersionFormat};
 use crate::client::connect;
@@ -149,17 +148,46 @@ fn check(start: &[u8]) -> Result<&'static str, &'static str> {
 /// Opens the image archive: standard input, a file, or an export from Docker.
 async fn open(image: &str, docker_host: &str) -> Result<File, CliError> {
     let path = Path::new(image);
-    let stream = if image == "-" {
-        chunks(Box::new(io::stdin()))
+    if image == "-" {
+        spool(chunks(Box::new(io::stdin()))).await
     } else if path.is_file() {
-        return File::open(path).map_err(CliError::file("read", path));
+        File::open(path).map_err(CliError::file("read", path))
     } else {
-        let doing =
+        let failure =
             format!("{image} is not a file, and Docker cannot export an image with that name");
-        docker::save(docker_host, image)
-            .await
-            .map_err(|source| CliError::process(doing, source))?
-    };
+        export(image, docker_host, failure).await
+    }
+}
+
+/// Exports an image through Docker's API.
+#[cfg(feature = "node")]
+async fn export(image: &str, docker_host: &str, failure: String) -> Result<File, CliError> {
+    let saved = skiff_node_agent::runtime::docker::save(docker_host, image).await;
+    spool(saved.map_err(|source| CliError::process(failure, source))?).await
+}
+
+/// Exports an image with the `docker` command, because a client lacks the agent's Docker client.
+#[cfg(not(feature = "node"))]
+async fn export(image: &str, docker_host: &str, failure: String) -> Result<File, CliError> {
+    let mut command = tokio::process::Command::new("docker");
+    // Without the flag, Docker's current context applies, which names the socket on macOS.
+    if docker_host != crate::args::docker_host() {
+        command.args(["--host", docker_host]);
+    }
+    let mut file = images::temporary()?;
+    command.args(["save", "--", image]).kill_on_drop(true);
+    command.stdout(file.try_clone().map_err(unreadable)?);
+    match command.status().await {
+        Ok(status) if status.success() => file.rewind().map(|()| file).map_err(unreadable),
+        Ok(status) => Err(CliError::process(failure, status.to_string())),
+        Err(error) => Err(CliError::process(
+            failure,
+            format!("cannot run `docker`: {error}"),
+        )),
+    }
+}
+
+async fn spool(stream: Chunks) -> Result<File, CliError> {
     let spooled = skiff_image::spool(stream, images::temporary()?).await;
     spooled.map_err(|source| {
         CliError::process(

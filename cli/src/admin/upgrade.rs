@@ -15,15 +15,20 @@ use serde::Deserialize;
 use serde_json::json;
 use skiff_api::protocol;
 use skiff_client::Request;
-use skiff_control_plane::cluster::members::Formats;
-use skiff_upgrade::wire::{Change, Description, Pending, View};
-use skiff_upgrade::{Role, build, switch};
+use skiff_upgrade::build;
+use skiff_upgrade::wire::{Change, Pending, View};
+#[cfg(feature = "node")]
+use {
+    crate::args::UpgradeStep,
+    skiff_control_plane::cluster::members::Formats,
+    skiff_upgrade::{Role, switch, wire::Description},
+};
 
 use self::package::Binary;
 use self::plan::{Goal, Order};
 use self::rollout::Stopped;
 use crate::admin::cluster::post;
-use crate::args::{Connection, UpgradeArgs, UpgradeStep};
+use crate::args::{Connection, UpgradeArgs};
 use crate::client::connect::{self, Cluster};
 use crate::output::error::CliError;
 use crate::output::{print, progress};
@@ -46,6 +51,7 @@ pub(crate) async fn run(connection: &Connection, args: &UpgradeArgs) -> Result<(
 }
 
 /// Runs `skiff upgrade-step`.
+#[cfg(feature = "node")]
 pub(crate) async fn step(step: UpgradeStep) -> Result<(), CliError> {
     let (role, id) = match step {
         UpgradeStep::Server { build } => (Role::Server, build),

@@ -1,8 +1,9 @@
 //! Arguments of `skiff cluster`, which manages the control plane.
 
-use clap::Subcommand;
+use std::path::PathBuf;
 
-use super::backup::{BackupArgs, RecoverArgs, RestoreArgs};
+use clap::{Args, Subcommand};
+
 use super::servers::{AddArgs, ClusterStatusArgs, MemberArgs, RotateArgs, TransferArgs};
 
 /// Subcommands of `skiff cluster`.
@@ -23,7 +24,20 @@ pub(crate) enum ClusterCommand {
     /// Back up all objects to a file while the cluster is running
     Backup(BackupArgs),
     /// Create a new control plane from a backup
-    Restore(RestoreArgs),
+    #[cfg(feature = "node")]
+    Restore(super::RestoreArgs),
     /// Recover from one surviving server after quorum is permanently lost
-    Recover(RecoverArgs),
+    #[cfg(feature = "node")]
+    Recover(super::RecoverArgs),
+}
+
+/// Arguments of `skiff cluster backup`.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct BackupArgs {
+    /// File to write, or - for standard output
+    #[arg(value_name = "FILE")]
+    pub file: PathBuf,
+    /// Include the cluster's CA key; anyone with the file then has full admin access
+    #[arg(long)]
+    pub with_keys: bool,
 }

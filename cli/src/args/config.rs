@@ -13,6 +13,7 @@ use skiff_util::layout::Role;
 
 pub(crate) use file::{ConfigFileError, read, read_text, rewrite};
 
+use super::help::without_env;
 use super::{AgentArgs, Cli, ServerArgs};
 
 /// The flag that names the file. It cannot be a key.
@@ -128,11 +129,6 @@ pub(crate) fn flags_of(role: Role) -> Command {
         Role::Server => ServerArgs::augment_args(command),
         Role::Agent => AgentArgs::augment_args(command),
     }
-}
-
-/// The same flags without their environment variables.
-pub(crate) fn without_env(command: Command) -> Command {
-    command.mut_args(|arg| arg.env(None::<&'static str>))
 }
 
 /// The flag with this long name.

@@ -1,13 +1,11 @@
-//! Flags that enable the gateway, and the arguments of `skiff gateway`.
+//! Flags that enable the gateway.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use clap::{Args, Subcommand};
+use clap::Args;
 use skiff_gateway::route::AddressRules;
 use skiff_gateway::{Config, Listen};
-
-use super::VersionFormat;
 
 /// Gateway flags of `dev`, `server` and `agent`.
 #[derive(Clone, Debug, Default, Args)]
@@ -65,21 +63,4 @@ impl GatewayArgs {
         config.proxies.use_proxy_protocol = self.gateway_proxy_protocol;
         Some(config)
     }
-}
-
-/// Subcommands of `skiff gateway`.
-#[derive(Clone, Debug, Subcommand)]
-pub(crate) enum GatewayCommand {
-    /// List the gateways and their state
-    Status(GatewayShowArgs),
-    /// List the routes from hosts and paths to Services, and any problems with Ingresses
-    Routes(GatewayShowArgs),
-}
-
-/// Output flags of `skiff gateway status` and `routes`.
-#[derive(Clone, Debug, Args)]
-pub(crate) struct GatewayShowArgs {
-    /// Output format [default: a table]
-    #[arg(short, long, value_name = "FORMAT")]
-    pub output: Option<VersionFormat>,
 }

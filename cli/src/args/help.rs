@@ -6,6 +6,7 @@ use std::sync::LazyLock;
 use clap::{Command, CommandFactory as _};
 
 use super::Cli;
+use super::absent::is_absent;
 
 /// The headings of `skiff --help`, each with its commands. The daily ones come first.
 pub(super) const GROUPS: [(&str, &str); 9] = [
@@ -67,11 +68,19 @@ pub(crate) fn expand(mut line: Vec<OsString>) -> Vec<OsString> {
     line
 }
 
+/// The same flags without their environment variables.
+pub(crate) fn without_env(command: Command) -> Command {
+    command.mut_args(|arg| arg.env(None::<&'static str>))
+}
+
 fn overview(root: &Command) -> String {
     let mut text = String::new();
     for (heading, names) in GROUPS {
-        text += &format!("\n{heading}:\n");
-        for name in names.split(' ') {
+        let names = Vec::from_iter(names.split(' ').filter(|name| !is_absent(name)));
+        if !names.is_empty() {
+            text += &format!("\n{heading}:\n");
+        }
+        for name in names {
             let about = root.find_subcommand(name).and_then(Command::get_about);
             text += &format!("  {name:<13} {}\n", about.cloned().unwrap_or_default());
         }
@@ -102,6 +111,9 @@ fn with_synonyms(command: Command) -> Command {
 fn examples(path: &str) -> Vec<&'static str> {
     let mut lines = Vec::new();
     for paragraph in EXAMPLES.iter() {
+        if paragraph.lines().next().is_some_and(is_absent) {
+            continue;
+        }
         let count = match paragraph
             .strip_prefix(path)
             .and_then(|rest| rest.chars().next())

@@ -2,8 +2,6 @@
 
 use clap::{Args, Subcommand};
 
-use super::process::docker_host;
-
 /// Subcommands of `skiff image`.
 #[derive(Clone, Debug, Subcommand)]
 pub(crate) enum ImageCommand {
@@ -38,4 +36,12 @@ pub(crate) struct LoadArgs {
     /// Docker daemon to read the image from
     #[arg(long, default_value_t = docker_host(), value_name = "URL", env = "SKIFF_DOCKER_HOST")]
     pub docker_host: String,
+}
+
+/// The Docker address that the `docker` CLI would use: `$DOCKER_HOST`, or the default socket.
+pub(crate) fn docker_host() -> String {
+    let named = std::env::var("DOCKER_HOST")
+        .ok()
+        .filter(|url| !url.is_empty());
+    named.unwrap_or_else(|| "unix:///var/run/docker.sock".to_owned())
 }

@@ -1,17 +1,18 @@
 //! Arguments of `skiff node`.
 
+#[cfg(feature = "node")]
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{ArgGroup, Args, Subcommand};
 
 use super::parse_duration;
-use super::process::docker_host;
 
 /// Subcommands of `skiff node`.
 #[derive(Clone, Debug, Subcommand)]
 pub(crate) enum NodeCommand {
     /// Install Skiff on another machine over SSH, and join it to the cluster
+    #[cfg(feature = "node")]
     Add(AddNodeArgs),
     /// Reboot one machine, or all of them one at a time
     ///
@@ -24,10 +25,12 @@ pub(crate) enum NodeCommand {
     ///
     /// The leftovers are Docker containers and networks, nftables rules, routes and the DNS server. They are listed
     /// before removal. Resources that a running agent uses are never removed.
+    #[cfg(feature = "node")]
     Clean(CleanArgs),
 }
 
 /// Arguments of `skiff node add`.
+#[cfg(feature = "node")]
 #[derive(Clone, Debug, Args)]
 pub(crate) struct AddNodeArgs {
     /// SSH destination, optionally with :PORT; the user must be root, or be allowed to use sudo without a password
@@ -63,6 +66,7 @@ pub(crate) struct RebootArgs {
 }
 
 /// Arguments of `skiff node clean`.
+#[cfg(feature = "node")]
 #[derive(Clone, Debug, Args)]
 pub(crate) struct CleanArgs {
     /// Do not ask for confirmation
@@ -76,7 +80,7 @@ pub(crate) struct CleanArgs {
     #[arg(long, value_name = "NAME")]
     pub instance: Option<String>,
     /// Docker daemon to check, in addition to those that agents on this machine have used
-    #[arg(long, default_value_t = docker_host(), value_name = "URL", env = "SKIFF_DOCKER_HOST")]
+    #[arg(long, default_value_t = super::docker_host(), value_name = "URL", env = "SKIFF_DOCKER_HOST")]
     pub docker_host: String,
 }
 

@@ -12,7 +12,7 @@ use skiff_network::catalog::Cidr;
 use skiff_node_agent::config::{LOG_LINK_DIR, RESOLV_CONF, Thresholds};
 
 use super::config::ConfigArgs;
-use super::{AccessArgs, GatewayArgs, GrantArgs, LogArgs, parse_duration};
+use super::{AccessArgs, GatewayArgs, GrantArgs, LogArgs, docker_host, parse_duration};
 use skiff_network::routes::Mode;
 
 /// Arguments of `skiff dev`.
@@ -60,14 +60,6 @@ pub(crate) struct DevArgs {
     /// Logging flags.
     #[command(flatten)]
     pub log: LogArgs,
-}
-
-/// The Docker address that the `docker` CLI would use: `$DOCKER_HOST`, or the default socket.
-pub(super) fn docker_host() -> String {
-    let named = std::env::var("DOCKER_HOST")
-        .ok()
-        .filter(|url| !url.is_empty());
-    named.unwrap_or_else(|| "unix:///var/run/docker.sock".to_owned())
 }
 
 /// Join token flags of `server` and `agent`.

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use clap::{ArgGroup, Args, Subcommand};
+use clap::{ArgGroup, Args};
 
 /// Arguments of `skiff upgrade`.
 #[derive(Clone, Debug, Args)]
@@ -22,7 +22,8 @@ pub(crate) struct UpgradeArgs {
 }
 
 /// Subcommands of `skiff upgrade-step`.
-#[derive(Clone, Debug, Subcommand)]
+#[cfg(feature = "node")]
+#[derive(Clone, Debug, clap::Subcommand)]
 pub(crate) enum UpgradeStep {
     /// Print this binary's version and storage formats as JSON
     Describe,

@@ -8,17 +8,16 @@ use std::sync::{Mutex, PoisonError};
 use std::{env, fs, io};
 
 use serde_json::Value;
-use skiff_api::{Key, Kind};
+use skiff_api::{Key, Kind, Millis};
 use skiff_client::proxy::Environment;
 use skiff_client::{
     Client, ClientConfig, ClientError, ConfigError, Identity, Kubeconfig, ListOptions, OnWarning,
     Server, Trust, Watcher,
 };
-use skiff_node_agent::identity::{validity_of as validity, wall_clock};
 
 use crate::args::Connection;
 use crate::output::error::CliError;
-use crate::output::print;
+use crate::output::{age, print};
 
 /// The cluster and namespace that a command operates on.
 pub(crate) struct Cluster {
@@ -53,11 +52,13 @@ pub(crate) fn connect(connection: &Connection) -> Result<Cluster, CliError> {
 }
 
 /// Like [`connect`], but ignores the proxy environment variables. Used for a server in this process.
+#[cfg(feature = "node")]
 pub(crate) fn connect_locally(connection: &Connection) -> Result<Cluster, CliError> {
     open(connection, config(connection)?)
 }
 
 /// Connects to the server that is installed on this machine, as its administrator.
+#[cfg(feature = "node")]
 pub(crate) fn installed() -> Result<Cluster, CliError> {
     connect_locally(&Connection {
         kubeconfig: Some(INSTALLED_KUBECONFIG.into()),
@@ -166,6 +167,8 @@ fn unconfigured(server_dir: &Path, needs_root: bool) -> String {
             "for the server on this machine, export KUBECONFIG={}",
             admin.display()
         ),
+        false if !cfg!(feature = "node") => "create a kubeconfig with `sudo skiff user add` on a server, and specify it \
+                  with --kubeconfig".to_owned(),
         false => "install one with `sudo skiff install server`, start a local one with `skiff dev`, or specify a \
                   kubeconfig with --kubeconfig"
             .to_owned(),
@@ -182,8 +185,15 @@ fn needs_root() -> bool {
 /// A warning if the client certificate has expired. The server rejects such a certificate by closing the connection,
 /// which does not tell the user the cause.
 fn expired(identity: &Identity) -> Option<String> {
-    let until = validity(identity.chain().first()?).ok()?.until;
-    (until < wall_clock()).then(|| {
+    let (_, certificate) = x509_parser::parse_x509_certificate(identity.chain().first()?).ok()?;
+    let until = Millis(
+        certificate
+            .validity()
+            .not_after
+            .timestamp()
+            .saturating_mul(1000),
+    );
+    (until < age::now()).then(|| {
         format!(
             "the client certificate of this kubeconfig expired on {} and will be rejected; copy a new \
                  {ADMIN} from a server's data directory",
@@ -234,6 +244,7 @@ fn default_file() -> Option<PathBuf> {
 }
 
 /// The data directory of `skiff dev`: `named` if given, otherwise ./.skiff if it exists, otherwise ~/.skiff.
+#[cfg(feature = "node")]
 pub(crate) fn data_dir(named: Option<&Path>) -> PathBuf {
     let local = PathBuf::from(".skiff");
     match (named, env::home_dir()) {

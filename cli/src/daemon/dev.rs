@@ -16,10 +16,9 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::admin::gateway;
 use crate::args::{Connection, DevArgs, DryRun};
 use crate::client::{connect, input};
-use crate::daemon::{agent, ranges};
+use crate::daemon::{agent, gateway, ranges};
 use crate::json as read;
 use crate::output::error::CliError;
 use crate::output::print;

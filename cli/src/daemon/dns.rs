@@ -11,7 +11,7 @@ const NAME: &str = "skiff-dns";
 
 /// Serves DNS until no client is left or a stop signal arrives.
 pub(crate) async fn run(args: DnsArgs) -> Result<(), CliError> {
-    process::detach(NAME);
+    super::helpers::detach(NAME);
     process::start_log(&args.log, "info");
     let config = ProcessConfig {
         listen: args.listen,

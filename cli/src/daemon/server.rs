@@ -7,9 +7,8 @@ use skiff_control_plane::server::{Server, ServerConfig};
 use skiff_node_agent::AgentConfig;
 use skiff_util::systemd;
 
-use crate::admin::gateway;
 use crate::args::ServerArgs;
-use crate::daemon::ranges;
+use crate::daemon::{gateway, ranges};
 use crate::output::error::CliError;
 use crate::output::print;
 use crate::output::print::quote;

@@ -8,8 +8,6 @@ use skiff_api::jsonpath::PathError;
 use skiff_api::manifest::{ManifestError, Place};
 use skiff_client::{ClientError, ConfigError};
 
-use crate::args::config::ConfigFileError;
-
 /// Exit code of `apply --wait` and `rollout status` when a workload has failed, and of `status` on a problem.
 pub(crate) const EXIT_FAILED: u8 = 2;
 
@@ -17,6 +15,7 @@ pub(crate) const EXIT_FAILED: u8 = 2;
 pub(crate) const EXIT_TIMEOUT: u8 = 3;
 
 /// Exit code of an agent that the cluster rejects. Restarting the agent with the same configuration would fail again.
+#[cfg(feature = "node")]
 pub(crate) const EXIT_REFUSED: u8 = 4;
 
 /// Why a command failed.
@@ -33,7 +32,8 @@ pub(crate) enum CliError {
     Config(#[from] ConfigError),
     /// The configuration file of a server or an agent is invalid.
     #[error(transparent)]
-    ConfigFile(#[from] ConfigFileError),
+    #[cfg(feature = "node")]
+    ConfigFile(#[from] crate::args::config::ConfigFileError),
     /// A request failed.
     #[error("{}", format_client_error(.0))]
     Client(#[from] ClientError),
@@ -96,6 +96,7 @@ pub(crate) enum CliError {
     },
     /// The cluster rejected this agent.
     #[error("{doing}")]
+    #[cfg(feature = "node")]
     Refused {
         /// What failed.
         doing: String,
@@ -153,11 +154,13 @@ impl CliError {
             Self::Closed => 0,
             Self::Failed(_) | Self::Unhealthy => EXIT_FAILED,
             Self::Timeout { code, .. } | Self::Exited(code) | Self::Planned(code) => *code,
+            #[cfg(feature = "node")]
             Self::Refused { .. } => EXIT_REFUSED,
+            #[cfg(feature = "node")]
+            Self::ConfigFile(_) => 1,
             Self::Usage(_)
             | Self::UnknownKind(_)
             | Self::Config(_)
-            | Self::ConfigFile(_)
             | Self::Client(_)
             | Self::At { .. }
             | Self::Document { .. }

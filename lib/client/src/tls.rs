@@ -14,8 +14,12 @@ use crate::config::Server;
 use crate::error::{ClientError, TlsError};
 use crate::transport;
 
-/// The system CA bundle on Debian and most other distributions.
-const SYSTEM_ROOTS: &str = "/etc/ssl/certs/ca-certificates.crt";
+/// The system CA bundle on macOS, or on Debian and most other distributions.
+const SYSTEM_ROOTS: &str = if cfg!(target_os = "macos") {
+    "/etc/ssl/cert.pem"
+} else {
+    "/etc/ssl/certs/ca-certificates.crt"
+};
 
 /// How server certificates are verified.
 #[derive(Clone, Debug)]

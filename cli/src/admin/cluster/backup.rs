@@ -8,6 +8,7 @@ use std::path::Path;
 use skiff_api::protocol;
 use skiff_backup::file::{BackupError, Keys};
 use skiff_client::{ByteStream, Request};
+#[cfg(feature = "node")]
 use skiff_control_plane::backup::{Backup, Reader};
 
 use crate::args::BackupArgs;
@@ -16,6 +17,11 @@ use crate::output::error::CliError;
 use crate::output::file::{persist, temporary};
 use crate::output::print;
 use crate::output::progress::download;
+
+#[cfg(not(feature = "node"))]
+type Backup = skiff_backup::file::Backup<std::convert::Infallible>;
+#[cfg(not(feature = "node"))]
+type Reader = skiff_backup::file::Reader<skiff_backup::file::ChecksumsOnly>;
 
 /// Buffer size for reading a backup file.
 const CHUNK_BYTES: usize = 1 << 20;
@@ -94,9 +100,12 @@ fn unusable(err: BackupError) -> CliError {
 
 fn summary(backup: &Backup, destination: &str) -> Vec<String> {
     let sealed = backup.header.sealed.as_ref();
-    let state = backup.at.as_ref();
     let counted = sealed.map(|sealed| (sealed.revision, sealed.objects));
-    let counted = counted.or(state.map(|at| (at.mark.revision, at.state.len() as u64)));
+    #[cfg(feature = "node")]
+    let counted = counted.or(backup
+        .at
+        .as_ref()
+        .map(|at| (at.mark.revision, at.state.len() as u64)));
     let (revision, objects) = counted.unwrap_or_default();
     let what = match (sealed.is_some(), backup.keys.is_some()) {
         (_, true) => {

@@ -1,10 +1,10 @@
 //! `skiff cluster rotate-ca`: rotates the CA of a running cluster. It takes two steps, so that users can get new
 //! kubeconfigs in between.
 
+use ring::digest::{SHA256, digest};
 use serde_json::{Value, json};
 use skiff_api::protocol;
 use skiff_client::{Request, Trust};
-use skiff_control_plane::identity::pki::sha256_hex;
 
 use super::change::post;
 use crate::args::{Connection, RotateArgs};
@@ -42,7 +42,10 @@ async fn check_kubeconfig(connection: &Connection, cluster: &Cluster) -> Result<
     };
     let view = status(cluster).await?;
     let newest = json::text(&view, "/ca");
-    if known.iter().any(|ca| sha256_hex(ca) == newest) {
+    if known
+        .iter()
+        .any(|ca| hex::encode(digest(&SHA256, ca)) == newest)
+    {
         return Ok(());
     }
     Err(CliError::Usage(format!(

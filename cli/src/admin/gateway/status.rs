@@ -49,6 +49,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &GatewayShowArgs) -> Result<(),
 }
 
 /// Whether the cluster definitely has no gateway. `false` if the user lacks permission to check.
+#[cfg(feature = "node")]
 pub(super) async fn is_absent(cluster: &Cluster) -> bool {
     let reported = cluster.client.json::<Heard>(Request::get(PATH)).await;
     if !reported.is_ok_and(|reported| reported.gateways.is_empty()) {

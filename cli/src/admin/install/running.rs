@@ -129,7 +129,7 @@ fn read(role: Role, pid: u32) -> Result<Running, CliError> {
         .map(|(name, value)| (name.to_owned(), value.to_owned()))
         .collect();
     let command = config::flags_of(role);
-    let lenient = config::without_env(command.clone()).mut_args(|arg| {
+    let lenient = crate::args::help::without_env(command.clone()).mut_args(|arg| {
         let none = clap::builder::Resettable::<clap::Id>::Reset;
         arg.required(false).requires(none)
     });

@@ -1,20 +1,9 @@
-//! Arguments of the disaster recovery commands: `skiff cluster backup`, `restore` and `recover`.
+//! Arguments of the offline recovery commands: `skiff cluster restore` and `recover`.
 
 use std::path::PathBuf;
 
 use clap::Args;
 use skiff_control_plane::backup::recovery::REVISION_MARGIN;
-
-/// Arguments of `skiff cluster backup`.
-#[derive(Clone, Debug, Args)]
-pub(crate) struct BackupArgs {
-    /// File to write, or - for standard output
-    #[arg(value_name = "FILE")]
-    pub file: PathBuf,
-    /// Include the cluster's CA key; anyone with the file then has full admin access
-    #[arg(long)]
-    pub with_keys: bool,
-}
 
 /// Arguments of `skiff cluster restore`.
 #[derive(Clone, Debug, Args)]

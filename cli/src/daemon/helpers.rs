@@ -1,0 +1,58 @@
+//! The hidden commands that the server and the agent start as processes of their own.
+
+use std::fs;
+
+use crate::args::LogArgs;
+use crate::output::error::CliError;
+use crate::process::{start_log, until_stopped};
+
+/// Detaches a helper process from the agent that started it, and sets its process name.
+pub(super) fn detach(name: &str) {
+    // Start a new session, so that signals to the agent or its terminal do not reach this process. The call fails
+    // harmlessly if a shell has already made this process a process group leader.
+    rustix::process::setsid().ok();
+    // Set the process name. The agent starts this program through `/proc/self/exe`, so `top` and `ss` would otherwise
+    // show `exe`.
+    std::fs::write("/proc/self/comm", name).ok();
+}
+
+/// Runs `skiff backup-worker`.
+pub(super) fn backup_worker() -> Result<(), CliError> {
+    detach("skiff-backup");
+    skiff_repository::worker::run()
+        .map_err(|source| CliError::process("the backup worker cannot reach its server", source))
+}
+
+/// Runs `skiff watchdog`.
+pub(super) async fn watchdog() -> Result<(), CliError> {
+    detach("skiff-watchdog");
+    // Exempt the watchdog from the OOM killer. This works only as root.
+    fs::write("/proc/self/oom_score_adj", "-1000").ok();
+    let watched = skiff_node_agent::sync::fence::watchdog::run(until_stopped()).await;
+    watched.map_err(|source| CliError::process("cannot watch fenced pods", source))
+}
+
+/// Runs `skiff volume-process`. It has its own async runtime, which needs a thread outside this one.
+pub(super) fn volume(dir: &std::path::Path) -> Result<(), CliError> {
+    detach("skiff-volume");
+    start_log(&LogArgs::from_env(), "info");
+    let ended = std::thread::scope(|scope| scope.spawn(|| skiff_replication::run(dir)).join());
+    let ended = ended.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+    ended.map_err(|source| {
+        CliError::process(
+            format!("cannot serve the volume in {}", dir.display()),
+            source,
+        )
+    })
+}
+
+/// Runs `skiff resume-containers`.
+pub(super) async fn resume(docker: &str, millis: u64, ids: Vec<String>) -> Result<(), CliError> {
+    detach("skiff-resume");
+    let limit = std::time::Duration::from_millis(millis);
+    let resumed =
+        skiff_node_agent::runtime::docker::resume_containers(docker, limit, ids, until_stopped());
+    resumed
+        .await
+        .map_err(|source| CliError::process("cannot resume containers", source))
+}
