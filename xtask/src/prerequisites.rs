@@ -33,6 +33,11 @@ impl Prerequisites {
         }
     }
 
+    /// Leaves only the suites for which `is_selected` holds.
+    pub(crate) fn retain(&mut self, is_selected: impl Fn(&str) -> bool) {
+        self.suites.retain(|(name, _)| is_selected(name));
+    }
+
     /// The number of suites in the run.
     pub(crate) const fn suites(&self) -> usize {
         self.suites.len()

@@ -37,6 +37,33 @@ impl Selection {
     }
 }
 
+/// The output of `nextest list`: each binary's ID, followed by its selected tests, which are indented.
+pub(crate) struct Listing(String);
+
+impl Listing {
+    /// The tests that `args` select.
+    pub(crate) fn of(args: &[String]) -> Done<Self> {
+        let mut nextest = counterparts::nextest_command();
+        nextest.args(["list", "--tests", "--message-format=human"]);
+        nextest.args(build::PACKAGES).args(args);
+        shell::read(nextest.env("CARGO_TERM_COLOR", "never")).map(Self)
+    }
+
+    /// Whether a test belongs to this row of `SUITES` or `BINARIES`.
+    pub(crate) fn includes(&self, suite: &str) -> bool {
+        let mut binary = String::new();
+        self.0.lines().any(|line| {
+            if let Some(id) = line.strip_suffix(':') {
+                // A library's ID is its package's name.
+                binary = id.rsplit(':').next().unwrap_or(id).replace('-', "_");
+                return false;
+            }
+            let in_module = line.trim().starts_with(&format!("{suite}::"));
+            binary == suite || (binary == "suites" && in_module)
+        })
+    }
+}
+
 /// Builds a nextest filterset that selects `suites` without `excluded`.
 fn filter(suites: &[&str], excluded: &[&str]) -> String {
     let any = |names: &[&str]| {
@@ -89,6 +116,25 @@ mod tests {
         ] {
             let args: Vec<String> = line.split(' ').map(str::to_owned).collect();
             assert_eq!(with_filter("F", &args).join(" "), expected);
+        }
+    }
+
+    #[test]
+    fn a_listing_includes_the_suites_of_its_tests() {
+        let listing = "skiff-network::rules:\n    loads\nskiff-repository:\n    dns::unit\n\
+                       skiff-tests::suites:\n    clients::full::old\n    full::go::runs\n    undo_more::x";
+        let listing = Listing(listing.to_owned());
+        let cases = [
+            (
+                "rules skiff_repository clients clients::full full::go",
+                true,
+            ),
+            ("dns undo full::upgrade docker_runtime", false),
+        ];
+        for (suites, expected) in cases {
+            for suite in suites.split(' ') {
+                assert_eq!(listing.includes(suite), expected, "{suite}");
+            }
         }
     }
 

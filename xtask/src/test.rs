@@ -6,12 +6,12 @@ use std::fmt::Write as _;
 use crate::build;
 use crate::phases::timed;
 use crate::prerequisites::{Prerequisites, Skipped};
-use crate::runner::Selection;
+use crate::runner::{Listing, Selection};
 use crate::shell::{self, Done, Failure};
 use crate::suites::{SUITES, Suite};
 use crate::tools::{self, Need};
 
-/// Flag that adds the slow tests and also runs the multi-host suites on older Docker versions.
+/// Flag that adds the slow tests, the multi-host suites on older Docker versions, and the release checks.
 const FULL: &str = "--full";
 /// The older Docker versions for `--full`. `system` is the machine's own, 20.10 on Debian 12.
 const OLDER_DOCKERS: [&str; 2] = ["26", "system"];
@@ -25,9 +25,14 @@ pub(crate) fn test(args: &[String]) -> Done {
     let args: Vec<String> = args.iter().filter(|arg| *arg != FULL).cloned().collect();
     let mut prerequisites = Prerequisites::new(is_full);
     tools::provide(Need::Compiler)?;
-    announce(&prerequisites.check_machine()?)?;
-    tools::provide(Need::Nextest)?;
-    let skipped = timed("build", || build_and_install(&mut prerequisites))?;
+    let skipped = if args.is_empty() {
+        announce(&prerequisites.check_machine()?)?;
+        tools::provide(Need::Nextest)?;
+        timed("build", || build_and_install(&mut prerequisites))?
+    } else {
+        tools::provide(Need::Nextest)?;
+        install_selected(&mut prerequisites, &args)?
+    };
     let outcome = run_all(is_full, &skipped, &args);
     if !skipped.is_empty() {
         shell::say(&report(&skipped));
@@ -36,7 +41,7 @@ pub(crate) fn test(args: &[String]) -> Done {
     Ok(())
 }
 
-/// Installs everything that the full run needs.
+/// Installs everything that the suites of the full run need.
 pub(crate) fn install_all() -> Done {
     tools::provide(Need::Nextest)?;
     let skipped = Prerequisites::new(true).install()?;
@@ -52,6 +57,19 @@ fn build_and_install(prerequisites: &mut Prerequisites) -> Done<Skipped> {
     let skipped = timed("install", || prerequisites.install())?;
     announce(&skipped)?;
     building.wait()?;
+    Ok(skipped)
+}
+
+/// Builds first, because only the test binaries know which tests `args` select, and installs what those need.
+fn install_selected(prerequisites: &mut Prerequisites, args: &[String]) -> Done<Skipped> {
+    timed("build", || shell::run(&mut build::tests()))?;
+    match Listing::of(args) {
+        Ok(listing) => prerequisites.retain(|suite| listing.includes(suite)),
+        // Some options of `nextest run` are unknown to `nextest list`.
+        Err(why) => shell::say(&format!("installing for all suites, because {why}")),
+    }
+    let skipped = timed("install", || prerequisites.install())?;
+    announce(&skipped)?;
     Ok(skipped)
 }
 
