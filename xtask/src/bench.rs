@@ -40,8 +40,12 @@ pub(crate) fn bench(args: &[String]) -> Done {
     if args.is_empty() || args.iter().any(|name| name == "instructions") {
         tools::installed("valgrind", "valgrind")?;
     }
-    let profile = if shipped { "dist" } else { "release" };
-    run(cargo("build --quiet --package skiff --profile").arg(profile))?;
+    let skiff = if shipped {
+        crate::dist::stripped()?
+    } else {
+        run(&mut cargo("build --quiet --package skiff --release"))?;
+        shell::target_dir().join("release/skiff")
+    };
     // Build all binaries: the load generator is separate from the benchmark runner.
     run(&mut cargo(
         "build --quiet --release --package skiff-bench --package skiff-tests --bins",
@@ -50,7 +54,6 @@ pub(crate) fn bench(args: &[String]) -> Done {
     let mut build = cargo("build --quiet --release --package skiff-engine");
     run(build.args(["--example", "placements"]))?;
     let mut bench = Command::new(shell::target_dir().join("release/bench"));
-    let skiff = shell::target_dir().join(profile).join("skiff");
     run(bench.args(args).env("SKIFF_BIN", skiff))
 }
 

@@ -2,6 +2,7 @@
 //! server, a registry and a firewall. Packages are only unpacked, so the machine's own programs and services are not
 //! changed.
 
+use std::path::PathBuf;
 use std::process::Command;
 
 use crate::clients::{self, CONDA, install};
@@ -171,7 +172,7 @@ pub(crate) fn nextest() -> Done {
 
 /// The command that runs nextest, after [`nextest`].
 pub(crate) fn nextest_command() -> Command {
-    let installed = shell::target_dir().join("clients/nextest/bin/cargo-nextest");
+    let installed = programs("nextest").join("cargo-nextest");
     if installed.exists() {
         return shell::cargo_tool(&installed, "nextest");
     }
@@ -179,8 +180,13 @@ pub(crate) fn nextest_command() -> Command {
 }
 
 /// Installs conda-forge packages, with their programs in `NAME/bin`.
-fn conda_forge(name: &str, packages: &str) -> Done {
+pub(crate) fn conda_forge(name: &str, packages: &str) -> Done {
     clients::install_from_conda(name, &format!("{CONDA} conda {packages}"))
+}
+
+/// The directory with the programs of the installation `name`.
+pub(crate) fn programs(name: &str) -> PathBuf {
+    shell::target_dir().join("clients").join(name).join("bin")
 }
 
 /// Builds each release from this repository's history as `release-FORMAT/skiff`.

@@ -1,13 +1,23 @@
-//! `dist`: packs the `skiff` binary as a tarball and a Debian package, with completions, man pages and checksums.
+//! `dist`: packs the `skiff` binary as a tarball and a Debian package, with completions, man pages and checksums. Its
+//! symbols go into a separate debug file.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use crate::architecture::Architecture;
 use crate::shell::{self, Done, Failure, cargo, read, run};
+use crate::toolchain::Toolchain;
 use crate::tools;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+const USAGE: &str =
+    "usage: cargo xtask dist [--target x86-64|arm64]…, or cargo xtask dist BINARY DIRECTORY";
+
+/// Where the manual and `manifests/` are, below a prefix such as `/usr`.
+pub(crate) const DOCUMENTATION: &str = "share/doc/skiff";
 
 /// The supported systems and their glibc, oldest first.
 const SYSTEMS: [(&str, Glibc); 4] = [
@@ -30,34 +40,107 @@ const COMPLETIONS: [(&str, &str); 3] = [
 /// The package's `postinst` and `prerm`.
 const SCRIPT: &str = include_str!("package.sh");
 
-/// Builds the binary and writes the packages to `target/dist/packages`. `BINARY DIRECTORY` packs an existing binary
-/// into that directory instead.
+/// What the arguments of `dist` ask for.
+#[derive(Debug, PartialEq, Eq)]
+enum Request<'a> {
+    /// Build for these architectures, and pack into `target/dist/packages`.
+    Build(Vec<Architecture>),
+    /// Pack an existing binary.
+    Pack { binary: &'a Path, out: &'a Path },
+}
+
+/// Writes the packages that `args` ask for.
 ///
 /// # Errors
-/// If a tool fails.
+/// If the arguments are invalid, or a tool fails.
 pub(crate) fn dist(args: &[String]) -> Done {
+    match parse(args)? {
+        Request::Pack { binary, out } => package(binary, out),
+        Request::Build(architectures) => {
+            let out = shell::target_dir().join("dist/packages");
+            let mut architectures = architectures.into_iter();
+            architectures.try_for_each(|architecture| package(&build(architecture)?, &out))
+        }
+    }
+}
+
+fn parse(args: &[String]) -> Done<Request<'_>> {
+    match args {
+        [] => Ok(Request::Build(vec![Architecture::native()?])),
+        [binary, out] if !args.iter().any(|arg| arg.starts_with('-')) => Ok(Request::Pack {
+            binary: Path::new(binary),
+            out: Path::new(out),
+        }),
+        _ => {
+            let words = Vec::from_iter(args.iter().flat_map(|arg| arg.splitn(2, '=')));
+            let targets = words.chunks(2).map(|pair| match pair {
+                ["--target", name] => Architecture::parse(name),
+                _ => Err(Failure::Usage(USAGE.to_owned())),
+            });
+            targets.collect::<Done<_>>().map(Request::Build)
+        }
+    }
+}
+
+/// Builds the binary that is shipped, still with its symbols, and returns its path.
+pub(crate) fn build(architecture: Architecture) -> Done<PathBuf> {
+    const BUILD: &str = "build --locked --profile dist";
+    tools::provide(tools::Need::Compiler)?;
+    if architecture.is_native() {
+        run(&mut cargo(BUILD))?;
+        return Ok(shell::target_dir().join("dist/skiff"));
+    }
+    let linker = architecture.tool("gcc", "gcc")?;
+    architecture.provide_libraries()?;
+    let triple = architecture.triple();
+    let mut cross = Toolchain::with_target(&triple)?.cargo(BUILD);
+    cross.args(["--target", &triple, "--config"]);
+    run(cross.arg(format!("target.{triple}.linker='{linker}'")))?;
+    Ok(shell::target_dir().join(triple).join("dist/skiff"))
+}
+
+/// Builds this machine's binary and strips it as the packages do. Returns its path.
+pub(crate) fn stripped() -> Done<PathBuf> {
+    let native = Architecture::native()?;
+    let out = shell::target_dir().join("dist/stripped");
+    let skiff = out.join("skiff");
+    split(&build(native)?, native, &skiff, &out)?;
+    Ok(skiff)
+}
+
+/// The file name of the Debian package.
+pub(crate) fn deb(architecture: Architecture) -> String {
+    format!("skiff_{VERSION}_{}.deb", architecture.name())
+}
+
+/// The file name of the tarball.
+pub(crate) fn tarball(architecture: Architecture) -> String {
+    format!("{}.tar.gz", stem(architecture))
+}
+
+/// The name of the tarball's directory, and the start of the names of the tarball and the debug file.
+fn stem(architecture: Architecture) -> String {
+    format!("skiff-{VERSION}-linux-{}", architecture.name())
+}
+
+/// Writes the packages and the debug file of `binary` to `out`, and renews `SHA256SUMS` there.
+pub(crate) fn package(binary: &Path, out: &Path) -> Done {
+    let architecture = Architecture::of(binary)?;
+    architecture.provide_emulator()?;
     tools::installed("readelf", "binutils")?;
     tools::installed("dpkg-deb", "dpkg")?;
-    let (binary, out) = match args {
-        [] => {
-            tools::provide(tools::Need::Compiler)?;
-            run(&mut cargo("build --locked --profile dist"))?;
-            let built = shell::target_dir().join("dist");
-            (built.join("skiff"), built.join("packages"))
-        }
-        [binary, out] => (PathBuf::from(binary), PathBuf::from(out)),
-        _ => {
-            let usage = "usage: cargo xtask dist [BINARY DIRECTORY]";
-            return Err(Failure::Usage(usage.to_owned()));
-        }
-    };
-    let versions = read(Command::new("readelf").arg("--version-info").arg(&binary))?;
+    let versions = read(Command::new("readelf").arg("--version-info").arg(binary))?;
     let needed = newest_glibc(&versions).unwrap_or(SYSTEMS[0].1);
     let glibc = format!("{}.{}", needed.0, needed.1);
     let stage = out.join(format!(".stage-{}", std::process::id()));
-    let packed = fill(&stage.join("usr"), &binary).and_then(|()| pack(&stage, &out, &glibc));
+    let prefix = stage.join("usr");
+    fs::create_dir_all(&prefix).map_err(failed(&prefix))?;
+    let packed = split(binary, architecture, &prefix.join("bin/skiff"), out)
+        .and_then(|()| fill(&prefix, architecture))
+        .and_then(|()| pack(&stage, out, architecture, &glibc));
     let removed = fs::remove_dir_all(&stage).map_err(failed(&stage));
     packed.and(removed)?;
+    write_checksums(out)?;
     shell::say(&format!(
         "The packages need glibc {glibc}. {}",
         runs_on(needed)
@@ -95,19 +178,37 @@ fn newest_glibc(versions: &str) -> Option<Glibc> {
     versions.split("GLIBC_").skip(1).filter_map(parse).max()
 }
 
-/// Installs the binary, its completions, man pages and documentation below `prefix`.
-fn fill(prefix: &Path, binary: &Path) -> Done {
-    let skiff = prefix.join("bin/skiff");
-    let mut install = Command::new("install");
-    read(install.args(["-D", "--strip"]).arg(binary).arg(&skiff))?;
+/// Copies `binary` to `skiff` without its symbols, and writes those to a debug file in `out`. The copy names that file
+/// in its `.gnu_debuglink` section.
+fn split(binary: &Path, architecture: Architecture, skiff: &Path, out: &Path) -> Done {
+    read(Command::new("install").arg("-D").args([binary, skiff]))?;
+    let debug = out.join(format!("{}.debug", stem(architecture)));
+    let objcopy = architecture.tool("objcopy", "binutils")?;
+    let sections = read(Command::new("readelf").arg("--sections").arg(binary))?;
+    if !sections.contains(" .symtab") {
+        shell::say("WARNING: the binary has no symbols, so there is no debug file.");
+        // An earlier binary's debug file does not fit this one.
+        return read(Command::new("rm").arg("-f").arg(debug)).map(drop);
+    }
+    let mut extract = Command::new(&objcopy);
+    read(extract.arg("--only-keep-debug").args([binary, &debug]))?;
+    read(Command::new("chmod").arg("644").arg(&debug))?;
+    let mut strip = Command::new(&objcopy);
+    strip.args(["--strip-all", "--add-gnu-debuglink"]);
+    read(strip.arg(debug).arg(skiff)).map(drop)
+}
+
+/// Adds completions, man pages and documentation to the binary below `prefix`.
+fn fill(prefix: &Path, architecture: Architecture) -> Done {
+    let skiff = || architecture.command(&prefix.join("bin/skiff"));
     for (name, file) in COMPLETIONS {
-        let script = read(Command::new(&skiff).args(["completion", name]))?;
+        let script = read(skiff().args(["completion", name]))?;
         write(&prefix.join(file), &format!("{script}\n"))?;
     }
     let pages = prefix.join("share/man/man1");
-    read(Command::new(&skiff).arg("man-pages").arg(&pages))?;
+    read(skiff().arg("man-pages").arg(&pages))?;
     read(Command::new("gzip").arg("-9nr").arg(&pages))?;
-    let doc = prefix.join("share/doc/skiff");
+    let doc = prefix.join(DOCUMENTATION);
     fs::create_dir_all(&doc).map_err(failed(&doc))?;
     let files = ["-r", "README.md", "CHANGELOG.md", "docs", "manifests"];
     read(shell::command("cp", files).arg(absolute(&doc)?))?;
@@ -122,13 +223,8 @@ fn fill(prefix: &Path, binary: &Path) -> Done {
     .map(drop)
 }
 
-/// Writes the tarball, the Debian package and `SHA256SUMS` to `out`.
-fn pack(stage: &Path, out: &Path, glibc: &str) -> Done {
-    let architecture = read(Command::new("dpkg").arg("--print-architecture"))?;
-    let name = format!("skiff-{VERSION}-linux-{architecture}");
-    let tarball = format!("{name}.tar.gz");
-    let deb = format!("skiff_{VERSION}_{architecture}.deb");
-
+/// Writes the tarball and the Debian package to `out`.
+fn pack(stage: &Path, out: &Path, architecture: Architecture, glibc: &str) -> Done {
     let mut tar = Command::new("tar");
     tar.args([
         "--create",
@@ -137,17 +233,26 @@ fn pack(stage: &Path, out: &Path, glibc: &str) -> Done {
         "--owner=0",
         "--group=0",
     ]);
-    tar.arg(format!("--transform=s,^usr,{name},"));
-    tar.arg("--file").arg(out.join(&tarball));
+    tar.arg(format!("--transform=s,^usr,{},", stem(architecture)));
+    tar.arg("--file").arg(out.join(tarball(architecture)));
     read(tar.arg("--directory").arg(stage).arg("usr"))?;
 
-    describe(stage, &control(&architecture, glibc))?;
+    describe(stage, &control(architecture.name(), glibc))?;
     let mut build = Command::new("dpkg-deb");
     build.args(["--root-owner-group", "-Zgzip", "--build"]);
-    read(build.arg(stage).arg(out.join(&deb)))?;
+    read(build.arg(stage).arg(out.join(deb(architecture)))).map(drop)
+}
 
-    let mut hash = Command::new("sha256sum");
-    let sums = read(hash.args([&tarball, &deb]).current_dir(out))?;
+/// Writes `SHA256SUMS` for all packages and debug files in `out`, also those of earlier runs.
+fn write_checksums(out: &Path) -> Done {
+    let is_released = |name: &String| {
+        let endings = [".deb", ".tar.gz", ".debug"];
+        name.starts_with("skiff") && endings.iter().any(|ending| name.ends_with(ending))
+    };
+    let entries = fs::read_dir(out).map_err(failed(out))?.flatten();
+    let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
+    let names = BTreeSet::from_iter(names.filter(is_released));
+    let sums = read(Command::new("sha256sum").args(names).current_dir(out))?;
     write(&out.join("SHA256SUMS"), &format!("{sums}\n"))?;
     shell::say(&format!("{}:\n{sums}", out.display()));
     Ok(())
@@ -217,6 +322,30 @@ fn failed(path: &Path) -> impl FnOnce(std::io::Error) -> Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_arguments_name_targets_or_a_binary() {
+        use Architecture::{Amd64, Arm64};
+        let build = |targets: &[Architecture]| Some(Request::Build(targets.to_vec()));
+        let existing = Request::Pack {
+            binary: Path::new("skiff"),
+            out: Path::new("out"),
+        };
+        let cases = [
+            ("", build(&[Architecture::native().unwrap()])),
+            ("--target arm64", build(&[Arm64])),
+            ("--target=x86-64 --target aarch64", build(&[Amd64, Arm64])),
+            ("skiff out", Some(existing)),
+            ("skiff", None),
+            ("--target", None),
+            ("--target riscv64", None),
+            ("--target arm64 skiff out", None),
+        ];
+        for (line, expected) in cases {
+            let args = Vec::from_iter(line.split_whitespace().map(str::to_owned));
+            assert_eq!(parse(&args).ok(), expected, "{line}");
+        }
+    }
 
     #[test]
     fn the_systems_follow_from_the_glibc() {

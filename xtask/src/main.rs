@@ -1,6 +1,7 @@
 //! `cargo xtask COMMAND`: the development commands used by developers, the README and CI. It has no dependencies, so
 //! that it builds quickly.
 
+mod architecture;
 mod bench;
 mod build;
 mod check;
@@ -21,6 +22,7 @@ mod suites;
 mod table;
 mod test;
 mod times;
+mod toolchain;
 mod tools;
 
 use std::process::ExitCode;
@@ -50,9 +52,11 @@ usage: cargo xtask COMMAND
                    --dist measures the binary as it is shipped (smaller, slow to build);
                    versus compares with Kubernetes in --rounds N (3): versus-api, versus-schedule, versus-pods;
                    api includes api3; failover measures etcd too where Debian's is installed
-  dist [BINARY DIRECTORY]
-                   build a tarball, a .deb and their checksums in target/dist/packages,
-                   or pack an existing binary into DIRECTORY
+  dist [--target x86-64|arm64]…
+                   build a tarball, a .deb, a debug file and their checksums in target/dist/packages,
+                   by default for this machine's architecture
+  dist BINARY DIRECTORY
+                   pack an existing binary into DIRECTORY
   sim [ARGS…]      simulate 1000 clusters; --seeds N, --from N, or arguments of `skiff sim`
   soak [--seed N] [--minutes N] [--fault NAME]
                    inject random faults into three test machines for 30 minutes, or only the named
