@@ -99,6 +99,14 @@ pub(crate) fn dask_operator() -> Done {
     install("dask-operator", script)
 }
 
+/// Installs Zig, which compiles C for macOS, and `zig/bin/cargo-zigbuild`, which makes cargo use it.
+pub(crate) fn zig() -> Done {
+    python()?;
+    let packages = "ziglang==0.17.1 cargo-zigbuild==0.24.1";
+    let script = format!("python3 -m venv .; bin/pip --quiet install --no-compile {packages}");
+    install("zig", &script)
+}
+
 /// Installs QEMU and a guest kernel with NFS. The guest VM runs this machine's programs, including systemd.
 pub(crate) fn guest() -> Done {
     if !cfg!(target_arch = "x86_64") {

@@ -2,10 +2,12 @@
 //! a database. It kills the leader (if there are several servers) and a container. Then, under constant load, it shows
 //! scaling, a rollout and the loss of the database's node.
 //!
-//! It stops everything that it started, unless `--keep` is given.
+//! It stops everything that it started, unless `--keep` is given. The release checks run it, or parts of it, on other
+//! binaries.
 
 mod cluster;
 mod database;
+mod installation;
 mod leader;
 mod load;
 mod network;
@@ -18,10 +20,11 @@ mod writes;
 use std::time::Instant;
 
 use cluster::Cluster;
+pub(crate) use installation::Installation;
 use load::Load;
 use options::Options;
 
-use crate::shell::{Done, Failure, say};
+use crate::shell::{self, Done, Failure, say};
 use crate::tools::{self, Need};
 use crate::{build, phases};
 
@@ -42,13 +45,13 @@ pub(crate) fn demo(args: &[String]) -> Done {
         [first, rest @ ..] if first == "spark" => (true, rest),
         _ => (false, args),
     };
-    let Options { servers, keep } = match options::parse(args)? {
+    let options = match options::parse(args)? {
         options::DemoAction::Show(options) => options,
         options::DemoAction::Stop => return cluster::stop_previous(),
     };
     title("Checking this machine, and installing what is missing");
     check_machine()?;
-    if servers > 1 || is_spark {
+    if options.servers > 1 || is_spark {
         tools::provide(Need::Kubectl)?;
     }
     if is_spark {
@@ -59,18 +62,70 @@ pub(crate) fn demo(args: &[String]) -> Done {
     title("Building the shop's image and Skiff; the first build takes several minutes");
     tools::provide(Need::Shop)?;
     phases::timed("build", build::skiff)?;
-    cluster::stop_previous()?;
+    let skiff = Installation::new(&build::binary(), shell::root().to_owned())?;
+    with_cluster(skiff, &options, |cluster| {
+        start_nodes(cluster)?;
+        match is_spark {
+            true => spark::show(cluster),
+            false => show(cluster),
+        }
+    })
+}
 
-    title(&match servers {
-        1 => "One server and three nodes".to_owned(),
-        more => format!("{more} servers and three nodes"),
+/// Runs the demo on `skiff`.
+pub(crate) fn passes(skiff: Installation) -> Done {
+    check_machine()?;
+    database::prepare()?;
+    tools::provide(Need::Shop)?;
+    with_cluster(skiff, &Options::default(), |cluster| {
+        start_nodes(cluster)?;
+        show(cluster)
+    })
+}
+
+/// Runs the demo on `skiff` until the shop has taken an order.
+pub(crate) fn shop_runs(skiff: Installation) -> Done {
+    check_machine()?;
+    tools::provide(Need::Shop)?;
+    with_cluster(skiff, &Options::default(), |cluster| {
+        start_nodes(cluster)?;
+        start_shop(cluster)
+    })
+}
+
+/// Checks that a server without nodes accepts the shop, creates its pods, and has the same ones after it was killed.
+pub(crate) fn server_keeps_data(skiff: Installation) -> Done {
+    const UIDS: &str = "--output=jsonpath={.items[*].metadata.uid}";
+    const PODS_OF_SHOP: [&str; 5] = ["get", "pods", "-n", SHOP, UIDS];
+    check_machine()?;
+    with_cluster(skiff, &Options::default(), |cluster| {
+        cluster.show(&["apply", "-f", "manifests/shop"])?;
+        cluster.until_output("the shop's pods exist", &PODS_OF_SHOP, |uids| {
+            uids.split_whitespace().count() == PODS
+        })?;
+        let before = cluster.read(&PODS_OF_SHOP)?;
+        cluster.kill_server(0);
+        cluster.start_server(0)?;
+        cluster.until_output("the same pods exist", &PODS_OF_SHOP, |uids| uids == before)?;
+        cluster.show(&["create", "namespace", "after-restart"])?;
+        cluster.show(&["get", "deployments,pods", "-n", SHOP])
+    })
+}
+
+/// Starts the servers, runs `steps`, and cleans up.
+fn with_cluster(
+    skiff: Installation,
+    options: &Options,
+    steps: impl FnOnce(&mut Cluster) -> Done,
+) -> Done {
+    cluster::stop_previous()?;
+    title(&match options.servers {
+        1 => "One server".to_owned(),
+        more => format!("{more} servers"),
     });
-    let mut cluster = Cluster::start(servers)?;
-    let shown = start_nodes(&mut cluster).and_then(|()| match is_spark {
-        true => spark::show(&mut cluster),
-        false => show(&mut cluster),
-    });
-    if keep && shown.is_ok() {
+    let mut cluster = Cluster::start(skiff, options.servers)?;
+    let shown = steps(&mut cluster);
+    if options.keep && shown.is_ok() {
         return cluster.keep();
     }
     title("Cleaning up");
@@ -91,6 +146,7 @@ fn check_machine() -> Done {
 }
 
 fn start_nodes(cluster: &mut Cluster) -> Done {
+    title("Three nodes");
     for node in NODES {
         cluster.start_agent(node)?;
     }
@@ -103,7 +159,7 @@ fn start_nodes(cluster: &mut Cluster) -> Done {
     Ok(())
 }
 
-fn show(cluster: &mut Cluster) -> Done {
+fn start_shop(cluster: &mut Cluster) -> Done {
     title("The shop: five services from one directory of manifests");
     cluster.show(&["apply", "-f", "manifests/shop"])?;
     wait_for_shop(cluster, PODS)?;
@@ -116,7 +172,12 @@ fn show(cluster: &mut Cluster) -> Done {
     say(&request::get(gateway, "/users")?);
     say(&request::post(gateway, "/cart/ann?item=tea")?);
     say(&request::post(gateway, "/orders/ann")?);
+    Ok(())
+}
 
+fn show(cluster: &mut Cluster) -> Done {
+    start_shop(cluster)?;
+    let gateway = cluster.gateway();
     database::start(cluster)?;
     if cluster.servers() > 1 {
         leader::killed(cluster)?;

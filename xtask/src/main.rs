@@ -13,6 +13,7 @@ mod hot;
 mod image;
 mod phases;
 mod prerequisites;
+mod release;
 mod runner;
 mod schema;
 mod shell;
@@ -39,7 +40,7 @@ usage: cargo xtask COMMAND
   demo spark       run Spark's Pi example in cluster mode, next to the shop
   test [--full] [ARGS…]
                    test every feature; --full adds old clients, Java, emulated machines, most
-                   seeds and older versions of Docker; ARGS go to the test runner
+                   seeds, older versions of Docker and release-check; ARGS go to the test runner
   build            build target/debug/skiff, as the demo and the tests do
   check            check formatting, lints, dependency rules and tidy rules; changes no files
   fix              apply the automatic fixes of clippy and rustfmt
@@ -57,6 +58,9 @@ usage: cargo xtask COMMAND
                    by default for this machine's architecture
   dist BINARY DIRECTORY
                    pack an existing binary into DIRECTORY
+  release-check [STEP]…
+                   advisories, doctests, macos, minimum-rust, deb, tarball, demo, arm64, cargo-install (all, if
+                   none is named); SKIFF_BIN and SKIFF_ARM64_BIN name binaries to pack instead of building them
   sim [ARGS…]      simulate 1000 clusters; --seeds N, --from N, or arguments of `skiff sim`
   soak [--seed N] [--minutes N] [--fault NAME]
                    inject random faults into three test machines for 30 minutes, or only the named
@@ -92,6 +96,7 @@ fn run(args: &[String]) -> Done {
         "fix" => check::fix(),
         "hot" => hot::hot(),
         "image" => image::shop(),
+        "release-check" => release::check(rest),
         "schema" => schema::schema(rest),
         "sim" => sim::sim(rest),
         "soak" => soak::soak(rest),

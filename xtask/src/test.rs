@@ -3,13 +3,13 @@
 
 use std::fmt::Write as _;
 
-use crate::build;
 use crate::phases::timed;
 use crate::prerequisites::{Prerequisites, Skipped};
 use crate::runner::{Listing, Selection};
 use crate::shell::{self, Done, Failure};
 use crate::suites::{SUITES, Suite};
 use crate::tools::{self, Need};
+use crate::{build, release};
 
 /// Flag that adds the slow tests, the multi-host suites on older Docker versions, and the release checks.
 const FULL: &str = "--full";
@@ -142,6 +142,7 @@ fn run_all(is_full: bool, skipped: &Skipped, args: &[String]) -> Done {
             let phase = format!("tests on Docker {docker}");
             outcome = outcome.and(timed(&phase, || again.run(&[])));
         }
+        outcome = outcome.and(release::check(&[]));
     }
     outcome
 }

@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use super::{NODES, network, request, volumes};
+use super::{Installation, NODES, network, request, volumes};
+use crate::clients;
 use crate::shell::{self, Done, Failure, command, read, run, say};
 use crate::table::Table;
-use crate::{build, clients};
 
 /// Timeout for each step of the demo. On two cores, most take a few seconds.
 const STEP_TIMEOUT: Duration = Duration::from_secs(120);
@@ -27,7 +27,7 @@ const OF_SHOP: &str = "label=io.skiff.namespace=shop";
 
 /// A running demo cluster.
 pub(super) struct Cluster {
-    skiff: PathBuf,
+    skiff: Installation,
     demo_dir: PathBuf,
     servers: usize,
     /// Index of the server whose kubeconfig the demo's commands use.
@@ -37,10 +37,9 @@ pub(super) struct Cluster {
 
 impl Cluster {
     /// Starts the servers and waits until all are voters. The first creates the cluster and the others join it.
-    pub(super) fn start(servers: usize) -> Done<Self> {
+    pub(super) fn start(skiff: Installation, servers: usize) -> Done<Self> {
         let folder = demo_dir();
         fs::create_dir_all(&folder).map_err(Failure::file(&folder))?;
-        let skiff = build::binary();
         let mut cluster = Self {
             skiff,
             demo_dir: folder,
@@ -271,7 +270,7 @@ impl Cluster {
             "\nThe cluster keeps running. Use it:\n  export KUBECONFIG={}\n  {} get pods -A -o wide\n  \
                  kubectl get pods -A -o wide\nStop it: cargo xtask demo --stop",
             kubeconfig.display(),
-            self.skiff.display()
+            self.skiff.binary().display()
         ));
         Ok(())
     }
@@ -286,8 +285,7 @@ impl Cluster {
 
     /// A `skiff` command for this cluster.
     pub(super) fn skiff(&self, args: &[&str]) -> Command {
-        let mut command = Command::new(&self.skiff);
-        command.args(args).current_dir(shell::root());
+        let mut command = self.skiff.command(args);
         command.env("KUBECONFIG", self.kubeconfig(self.active_server));
         command
     }
@@ -297,9 +295,8 @@ impl Cluster {
         let log = File::options().create(true).append(true).open(&path);
         let log = log.map_err(Failure::file(&path))?;
         let errors = log.try_clone().map_err(Failure::file(&path))?;
-        let mut command = Command::new(&self.skiff);
+        let mut command = self.skiff.command(args);
         command
-            .args(args)
             .env("SKIFF_LOG_LINK_DIR", self.demo_dir.join("log"))
             .stdin(Stdio::null())
             .stdout(log)

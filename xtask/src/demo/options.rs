@@ -22,15 +22,21 @@ pub(super) struct Options {
     pub(super) keep: bool,
 }
 
+impl Default for Options {
+    fn default() -> Self {
+        Self {
+            servers: 1,
+            keep: false,
+        }
+    }
+}
+
 /// Parses the arguments.
 ///
 /// # Errors
 /// [`Failure::Usage`] if they are invalid.
 pub(super) fn parse(args: &[String]) -> Done<DemoAction> {
-    let mut options = Options {
-        servers: 1,
-        keep: false,
-    };
+    let mut options = Options::default();
     let usage = || Failure::Usage(USAGE.to_owned());
     let mut args = args.iter().map(String::as_str);
     let mut first = true;

@@ -1,0 +1,224 @@
+//! `release-check`: the steps of the full run that check what is released, and other ways to build it. Packages are
+//! only unpacked into a temporary directory, and never installed on this machine.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use crate::architecture::Architecture;
+use crate::demo::{self, Installation};
+use crate::phases::timed;
+use crate::shell::{self, Done, Failure, cargo, command, read, run};
+use crate::toolchain::Toolchain;
+use crate::tools::{self, Need};
+use crate::{build, clients, counterparts, dist};
+
+/// The target for which the command line alone is compiled.
+const MACOS: &str = "aarch64-apple-darwin";
+
+/// A step's name, and its function, which gets the temporary directory.
+type Step = (&'static str, fn(&Path) -> Done<Outcome>);
+
+/// The steps, the quickest first.
+const STEPS: [Step; 9] = [
+    ("advisories", |_| advisories()),
+    ("doctests", |_| doctests()),
+    ("macos", |_| macos()),
+    ("minimum-rust", |_| minimum_rust()),
+    ("deb", deb),
+    ("tarball", tarball),
+    ("demo", shipped_demo),
+    ("arm64", arm64),
+    ("cargo-install", cargo_install),
+];
+
+/// The result of a step that did not fail.
+enum Outcome {
+    Passed,
+    /// The step could not check anything, for this reason.
+    Unchecked(&'static str),
+}
+
+/// Runs the named steps, or all of them, even after a failure.
+///
+/// # Errors
+/// If a name is unknown, or a step fails.
+pub(crate) fn check(names: &[String]) -> Done {
+    let steps = select(names)?;
+    tools::provide(Need::Compiler)?;
+    let scratch = std::env::temp_dir().join(format!("skiff-release-{}", std::process::id()));
+    fs::create_dir(&scratch).map_err(Failure::file(&scratch))?;
+    let run_step = |(name, step): Step| (name, timed(name, || step(&scratch)));
+    let outcomes = Vec::from_iter(steps.into_iter().map(run_step));
+    let removed = fs::remove_dir_all(&scratch).map_err(Failure::file(&scratch));
+    let mut failed = Vec::new();
+    for (name, outcome) in outcomes {
+        let verdict = match outcome {
+            Ok(Outcome::Passed) => "passed".to_owned(),
+            Ok(Outcome::Unchecked(why)) => format!("WARNING: NOT CHECKED: {why}"),
+            Err(failure) => {
+                failed.push(name);
+                format!("FAILED: {failure}")
+            }
+        };
+        shell::say(&format!("release check {name}: {verdict}"));
+    }
+    if failed.is_empty() {
+        return removed;
+    }
+    Err(Failure::Broken(format!(
+        "to repeat what failed: cargo xtask release-check {}",
+        failed.join(" ")
+    )))
+}
+
+fn select(names: &[String]) -> Done<Vec<Step>> {
+    if names.is_empty() {
+        return Ok(STEPS.to_vec());
+    }
+    let find = |name: &String| {
+        let found = STEPS.into_iter().find(|(known, _)| known == name);
+        found.ok_or_else(|| {
+            let known = STEPS.map(|(known, _)| known).join(", ");
+            Failure::Usage(format!("unknown step `{name}`; the steps are {known}"))
+        })
+    };
+    names.iter().map(find).collect()
+}
+
+/// No dependency has a security advisory that `deny.toml` does not excuse.
+fn advisories() -> Done<Outcome> {
+    let is_installed = shell::works(&mut cargo("deny --version"));
+    if !is_installed {
+        counterparts::conda_forge("cargo-deny", "cargo-deny=0.19.0")?;
+    }
+    let deny = |args: &str| match is_installed {
+        true => cargo(&format!("deny {args}")),
+        false => shell::cargo_tool(
+            &counterparts::programs("cargo-deny").join("cargo-deny"),
+            args,
+        ),
+    };
+    if let Err(failure) = read(&mut deny("fetch db")) {
+        shell::say(&failure.to_string());
+        return Ok(Outcome::Unchecked(
+            "the advisory database cannot be fetched",
+        ));
+    }
+    run(&mut deny("check advisories"))?;
+    Ok(Outcome::Passed)
+}
+
+/// The examples in doc comments pass. nextest does not run them.
+fn doctests() -> Done<Outcome> {
+    run(cargo("test --locked --quiet --doc").args(build::PACKAGES))?;
+    Ok(Outcome::Passed)
+}
+
+/// The command line alone compiles for macOS. Zig compiles the dependencies' C code, without Apple's SDK.
+fn macos() -> Done<Outcome> {
+    let toolchain = Toolchain::with_target(MACOS)?;
+    clients::zig()?;
+    let programs = counterparts::programs("zig");
+    let args = format!("check --locked --package skiff --no-default-features --target {MACOS}");
+    let mut check = toolchain.cargo_tool(&programs.join("cargo-zigbuild"), &args);
+    check.env("CARGO_ZIGBUILD_PYTHON_PATH", programs.join("python3"));
+    run(check.env("CARGO_INCREMENTAL", "0"))?;
+    Ok(Outcome::Passed)
+}
+
+/// Everything compiles with the `rust-version` of `Cargo.toml`.
+fn minimum_rust() -> Done<Outcome> {
+    let toolchain = Toolchain::of_version(env!("CARGO_PKG_RUST_VERSION"))?;
+    let mut check = toolchain.cargo("check --locked --workspace --all-targets");
+    run(check.env("CARGO_INCREMENTAL", "0"))?;
+    Ok(Outcome::Passed)
+}
+
+/// The Debian package's binary runs the package's shop.
+fn deb(scratch: &Path) -> Done<Outcome> {
+    let native = Architecture::native()?;
+    let package = packages(scratch, native)?.join(dist::deb(native));
+    let root = scratch.join("deb");
+    read(command("dpkg-deb", ["--extract"]).args([&package, &root]))?;
+    demo::shop_runs(installed_in(&root.join("usr"))?)?;
+    Ok(Outcome::Passed)
+}
+
+/// The tarball's binary runs the tarball's shop.
+fn tarball(scratch: &Path) -> Done<Outcome> {
+    demo::shop_runs(unpack(scratch, Architecture::native()?)?)?;
+    Ok(Outcome::Passed)
+}
+
+/// The demo passes on the tarball's binary.
+fn shipped_demo(scratch: &Path) -> Done<Outcome> {
+    demo::passes(unpack(scratch, Architecture::native()?)?)?;
+    Ok(Outcome::Passed)
+}
+
+/// The arm64 tarball's binary works as a server and as the command line.
+fn arm64(scratch: &Path) -> Done<Outcome> {
+    demo::server_keeps_data(unpack(scratch, Architecture::Arm64)?)?;
+    Ok(Outcome::Passed)
+}
+
+/// The binary that `cargo install --git` builds from the last commit runs the shop.
+fn cargo_install(scratch: &Path) -> Done<Outcome> {
+    let root = scratch.join("cargo-install");
+    let mut install = cargo("install --locked skiff --git");
+    install.arg(format!("file://{}", shell::root().display()));
+    install.arg("--root").arg(&root);
+    // A later run reuses the compiled dependencies.
+    let build = shell::target_dir().join("install");
+    run(install.arg("--target-dir").arg(build).current_dir(scratch))?;
+    read(command("cp", ["-r", "manifests"]).arg(&root))?;
+    demo::shop_runs(Installation::new(&root.join("bin/skiff"), root)?)?;
+    Ok(Outcome::Passed)
+}
+
+/// Packs the binary for `architecture`, unless an earlier step has, and returns the directory with the packages.
+fn packages(scratch: &Path, architecture: Architecture) -> Done<PathBuf> {
+    let directory = scratch.join("packages");
+    if !directory.join(dist::deb(architecture)).exists() {
+        dist::package(&binary(architecture)?, &directory)?;
+    }
+    let mut verify = Command::new("sha256sum");
+    read(
+        verify
+            .args(["--check", "SHA256SUMS"])
+            .current_dir(&directory),
+    )?;
+    Ok(directory)
+}
+
+/// The binary that the environment names, or else the one that is shipped.
+fn binary(architecture: Architecture) -> Done<PathBuf> {
+    let variable = match architecture.is_native() {
+        true => "SKIFF_BIN",
+        false => "SKIFF_ARM64_BIN",
+    };
+    let Some(given) = std::env::var_os(variable).map(PathBuf::from) else {
+        return dist::build(architecture);
+    };
+    if Architecture::of(&given)? != architecture {
+        let name = architecture.name();
+        return Err(Failure::Usage(format!("${variable} is not for {name}")));
+    }
+    shell::say(&format!("${variable} replaces the shipped binary"));
+    Ok(given)
+}
+
+/// Unpacks the tarball as the manual does.
+fn unpack(scratch: &Path, architecture: Architecture) -> Done<Installation> {
+    let tarball = packages(scratch, architecture)?.join(dist::tarball(architecture));
+    let prefix = scratch.join(architecture.name());
+    fs::create_dir_all(&prefix).map_err(Failure::file(&prefix))?;
+    let mut tar = command("tar", ["--strip-components=1", "-xf"]);
+    read(tar.arg(tarball).arg("-C").arg(&prefix))?;
+    installed_in(&prefix)
+}
+
+fn installed_in(prefix: &Path) -> Done<Installation> {
+    Installation::new(&prefix.join("bin/skiff"), prefix.join(dist::DOCUMENTATION))
+}
