@@ -1,7 +1,8 @@
-//! `skiff upgrade`: copies a binary to every machine, then restarts one process at a time. The command keeps no state:
-//! each step is derived from what the processes report, so it can be interrupted and run again.
+//! `skiff upgrade`: copies to every machine the binary of its architecture, then restarts one process at a time. The
+//! command keeps no state: each step is derived from what the processes report, so it can be interrupted and repeated.
 
-mod package;
+mod assign;
+pub(crate) mod package;
 mod plan;
 mod rollout;
 
@@ -13,8 +14,8 @@ use std::path::Path;
 use http::Method;
 use serde::Deserialize;
 use serde_json::json;
-use skiff_api::protocol;
-use skiff_client::Request;
+use skiff_api::{Kind, json::text, protocol};
+use skiff_client::{ListOptions, Request};
 use skiff_upgrade::build;
 use skiff_upgrade::wire::{Change, Pending, View};
 #[cfg(feature = "node")]
@@ -24,8 +25,9 @@ use {
     skiff_upgrade::{Role, switch, wire::Description},
 };
 
+use self::assign::Offer;
 use self::package::Binary;
-use self::plan::{Goal, Order};
+use self::plan::{Earlier, Goal, Order};
 use self::rollout::Stopped;
 use crate::admin::cluster::post;
 use crate::args::{Connection, UpgradeArgs};
@@ -35,16 +37,19 @@ use crate::output::{print, progress};
 
 /// Runs `skiff upgrade`.
 pub(crate) async fn run(connection: &Connection, args: &UpgradeArgs) -> Result<(), CliError> {
-    let binary = args.file.as_deref().map(Binary::open).transpose()?;
+    let binaries = args.files.iter().map(|file| Binary::open(file));
+    let binaries = binaries.collect::<Result<Vec<_>, _>>()?;
     let cluster = connect::connect(connection)?;
     let view = rollout::view(&cluster, None).await?;
     plan::check_names(&view, &args.skip).map_err(CliError::Usage)?;
-    match (binary, view.pending.clone()) {
-        (Some(binary), _) => upgrade(&cluster, &binary, &view, &args.skip).await,
-        (None, Some(pending)) if args.confirm => confirm(&cluster, &view, pending).await,
-        (None, Some(pending)) => roll_back(&cluster, pending, &args.skip).await,
-        (None, None) if args.confirm => print::line("There is no upgrade to confirm."),
-        (None, None) => Err(CliError::usage(
+    if !binaries.is_empty() {
+        return upgrade(&cluster, &binaries, &view, &args.skip).await;
+    }
+    match view.pending.clone() {
+        Some(pending) if args.confirm => confirm(&cluster, &view, pending).await,
+        Some(pending) => roll_back(&cluster, pending, &args.skip).await,
+        None if args.confirm => print::line("There is no upgrade to confirm."),
+        None => Err(CliError::usage(
             "there is no unconfirmed upgrade to roll back; to install an earlier version, run: skiff upgrade FILE",
         )),
     }
@@ -73,35 +78,46 @@ pub(crate) async fn step(step: UpgradeStep) -> Result<(), CliError> {
 
 async fn upgrade(
     cluster: &Cluster,
-    binary: &Binary,
+    binaries: &[Binary],
     first: &View,
     skip: &[String],
 ) -> Result<(), CliError> {
-    let id = &binary.build;
-    let everyone = first.processes.iter().map(|process| process.id.clone());
     let goal = Goal {
-        builds: everyone.map(|process| (process, id.clone())).collect(),
+        builds: assigned(cluster, binaries, first, skip).await?,
         skip,
         order: Order::ServersFirst,
     };
     let (view, _) = rollout::next(cluster, &goal).await?;
-    let abandoned = plan::abandoned(&view, id).map_err(CliError::Usage)?;
+    let is_needed = |binary: &&Binary| goal.builds.values().any(|id| *id == binary.build);
+    let needed = Vec::from_iter(binaries.iter().filter(is_needed));
+    let Some(main) = needed.first() else {
+        return Err(CliError::usage("--skip leaves no process to upgrade"));
+    };
+    let builds = needed
+        .iter()
+        .map(|binary| (binary.architecture.clone(), binary.build.clone()));
+    let builds = BTreeMap::from_iter(builds);
+    let earlier = plan::earlier(&view, &builds).map_err(CliError::Usage)?;
     let from = goal.outdated(&view);
     if from.is_empty() {
-        print::line(&format!("The cluster already runs build {id}."))?;
+        let ids = Vec::from_iter(builds.into_values()).join(" and ");
+        print::line(&format!("The cluster already runs build {ids}."))?;
         return view.pending.as_ref().map_or(Ok(()), explain_pending);
     }
     if plan::pauses_api(&view, &from) {
         print::warning("with fewer than three servers, the API pauses while a server restarts");
     }
-    let pending = Pending {
-        version: distribute(cluster, binary, &from).await?,
-        build: id.clone(),
+    let mut pending = Pending {
+        version: distribute_all(cluster, &needed, &goal, &view).await?,
+        build: main.build.clone(),
+        builds,
         format: 0,
         from,
     };
-    if let Some(build) = abandoned {
-        change(cluster, &Change::End(build)).await?;
+    match earlier {
+        Earlier::None => {}
+        Earlier::Continued(build) => pending.build = build,
+        Earlier::Abandoned(build) => change(cluster, &Change::End(build)).await?,
     }
     change(cluster, &Change::Begin(pending.clone())).await?;
     match rollout::run(cluster, &goal).await {
@@ -114,6 +130,28 @@ async fn upgrade(
             Err(error)
         }
     }
+}
+
+/// The build id that each process is to run.
+async fn assigned(
+    cluster: &Cluster,
+    binaries: &[Binary],
+    view: &View,
+    skip: &[String],
+) -> Result<BTreeMap<String, String>, CliError> {
+    let offers = Vec::from_iter(binaries.iter().map(|binary| Offer {
+        file: binary.given.display().to_string(),
+        architecture: &binary.architecture,
+        build: &binary.build,
+    }));
+    let all = ListOptions::default();
+    let mut nodes = BTreeMap::new();
+    for node in cluster.list(Kind::Node, None, &all).await? {
+        let name = text(&node, "/metadata/name");
+        let architecture = text(&node, "/status/nodeInfo/architecture");
+        nodes.insert(name.to_owned(), architecture.to_owned());
+    }
+    assign::builds(view, &nodes, &offers, skip).map_err(CliError::Usage)
 }
 
 fn explain_pending(pending: &Pending) -> Result<(), CliError> {
@@ -132,16 +170,40 @@ struct Distributed {
     errors: BTreeMap<String, String>,
 }
 
+/// Copies each binary to the machines that are yet to run it, and returns the version that all of them have.
+async fn distribute_all(
+    cluster: &Cluster,
+    binaries: &[&Binary],
+    goal: &Goal<'_>,
+    view: &View,
+) -> Result<String, CliError> {
+    let mut versions = Vec::new();
+    for binary in binaries {
+        let mut processes = Vec::from_iter(goal.outdated(view).into_keys());
+        processes.retain(|process| goal.builds.get(process) == Some(&binary.build));
+        let version = match processes.is_empty() {
+            true => assign::running_version(view, &binary.build),
+            false => Some(distribute(cluster, binary, &processes).await?),
+        };
+        versions.extend(version.map(|version| (binary.given.display().to_string(), version)));
+    }
+    assign::common_version(&versions).map_err(CliError::Usage)
+}
+
 /// Copies the binary to the machines of `processes`, and returns its version.
 async fn distribute(
     cluster: &Cluster,
     binary: &Binary,
-    processes: &BTreeMap<String, String>,
+    processes: &[String],
 ) -> Result<String, CliError> {
-    print::line(&format!("Copying build {} to the machines", binary.build))?;
+    print::line(&format!(
+        "Copying build {} to the {} machines",
+        binary.build, binary.architecture
+    ))?;
     let request = Request::new(Method::PUT, protocol::UPGRADE_PROCESSES);
+    let request = request.query("architecture", &binary.architecture);
     let mut request = request.query("sha256", &binary.sha256);
-    for process in processes.keys() {
+    for process in processes {
         request = request.query("process", process);
     }
     let path: &Path = &binary.path;
@@ -166,14 +228,15 @@ async fn distribute(
 async fn undo(cluster: &Cluster, pending: Pending, skip: &[String], why: &str) -> CliError {
     print::warning(&format!("{why}; undoing the upgrade"));
     let goal = Goal {
-        builds: pending.from,
+        builds: pending.from.clone(),
         skip,
         order: Order::AgentsFirst,
     };
     let undone = async {
         rollout::run(cluster, &goal).await?;
         // An earlier run may have upgraded other processes. Those stay, and so does the record.
-        if plan::is_running(&rollout::view(cluster, None).await?, &pending.build) {
+        let view = rollout::view(cluster, None).await?;
+        if plan::is_running(&view, view.pending.as_ref().unwrap_or(&pending)) {
             return Ok(
                 "other processes still run the new build; to switch them back, run: skiff upgrade --rollback",
             );
@@ -190,7 +253,7 @@ async fn undo(cluster: &Cluster, pending: Pending, skip: &[String], why: &str) -
 }
 
 async fn confirm(cluster: &Cluster, view: &View, pending: Pending) -> Result<(), CliError> {
-    let behind = plan::confirmable(view, &pending.build).map_err(CliError::Usage)?;
+    let behind = plan::confirmable(view, &pending).map_err(CliError::Usage)?;
     let label = build::label(&pending.version, &pending.build);
     change(cluster, &Change::End(pending.build)).await?;
     if !behind.is_empty() {
@@ -204,7 +267,7 @@ async fn confirm(cluster: &Cluster, view: &View, pending: Pending) -> Result<(),
 
 async fn roll_back(cluster: &Cluster, pending: Pending, skip: &[String]) -> Result<(), CliError> {
     let goal = Goal {
-        builds: pending.from,
+        builds: pending.from.clone(),
         skip,
         order: Order::AgentsFirst,
     };
@@ -212,7 +275,7 @@ async fn roll_back(cluster: &Cluster, pending: Pending, skip: &[String]) -> Resu
     let view = rollout::view(cluster, None).await?;
     let label = build::label(&pending.version, &pending.build);
     change(cluster, &Change::End(pending.build.clone())).await?;
-    if !skip.is_empty() || plan::is_running(&view, &pending.build) {
+    if !skip.is_empty() || plan::is_running(&view, &pending) {
         print::warning(
             "processes that were skipped or added later keep their version; to change it, run: skiff upgrade FILE",
         );

@@ -39,6 +39,9 @@ pub(crate) struct AddNodeArgs {
     /// Make the machine a server with an agent and a gateway, instead of only an agent
     #[arg(long)]
     pub server_role: bool,
+    /// The .deb, tarball or binary to install, for a machine of another architecture [default: this binary]
+    #[arg(long, value_name = "FILE")]
+    pub package: Option<PathBuf>,
     /// Private key for SSH
     #[arg(short, long, value_name = "FILE")]
     pub identity_file: Option<PathBuf>,

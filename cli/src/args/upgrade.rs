@@ -6,10 +6,11 @@ use clap::{ArgGroup, Args};
 
 /// Arguments of `skiff upgrade`.
 #[derive(Clone, Debug, Args)]
-#[command(group(ArgGroup::new("action").required(true).args(["file", "confirm", "rollback"])))]
+#[command(group(ArgGroup::new("action").required(true).args(["files", "confirm", "rollback"])))]
 pub(crate) struct UpgradeArgs {
-    /// The new `skiff` binary, or the tarball or .deb that contains it
-    pub file: Option<PathBuf>,
+    /// The new `skiff` binary, or the tarball or .deb that contains it; one for each architecture in the cluster
+    #[arg(value_name = "FILE")]
+    pub files: Vec<PathBuf>,
     /// Keep the new version: allows new storage formats, and ends the possibility of a rollback
     #[arg(long)]
     pub confirm: bool,

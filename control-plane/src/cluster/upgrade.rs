@@ -81,6 +81,7 @@ fn decide(state: &State, change: Change, stamper: &mut Stamper) -> Result<Option
     if let Some(before) = before {
         record.format = before.format;
         record.from.extend(before.from);
+        record.builds.extend(before.builds);
     }
     let draft = match object {
         Some(object) => Draft::of(object),

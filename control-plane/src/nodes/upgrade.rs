@@ -6,6 +6,7 @@ mod own;
 
 use std::collections::BTreeMap;
 use std::io;
+use std::path::Path;
 use std::time::Duration;
 
 use axum::Router;
@@ -17,8 +18,8 @@ use bytes::Bytes;
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use serde_json::{Value, json};
 use skiff_api::{Key, Kind, Reason, Status, protocol};
-use skiff_upgrade::wire::{Process, Report, View};
-use skiff_upgrade::{Role, build};
+use skiff_upgrade::wire::{Description, Process, Report, View};
+use skiff_upgrade::{Role, build, elf, versions::Foreign};
 use skiff_util::{Chain, layout};
 use tokio::time::timeout;
 use tokio_util::io::ReaderStream;
@@ -32,7 +33,7 @@ pub(crate) use own::end_trial;
 
 /// Time limit for a process to report its state.
 const REPORT_MAX: Duration = Duration::from_secs(5);
-/// Size limit of an agent's report.
+/// Size limit of an agent's response.
 const REPORT_BYTES_MAX: usize = 16 << 10;
 /// Number of processes that are asked for their state at once.
 const REPORTS_AT_ONCE: usize = 64;
@@ -102,8 +103,9 @@ async fn view(
     }))
 }
 
-/// Stores the binary in the body, and copies it to the processes that the parameters `process` name. Responds with its
-/// version, and with the error of each process that did not accept it.
+/// Receives the binary in the body, and copies it to the processes that the parameters `process` name. Responds with its
+/// version, and with the error of each process that did not accept it. If the parameter `architecture` is not this
+/// server's, only those processes can tell the version.
 async fn distribute(
     Shared(relay): Shared<Relay>,
     RawQuery(query): RawQuery,
@@ -111,20 +113,49 @@ async fn distribute(
 ) -> Result<Response, Failure> {
     let query = parse(query.as_deref())?;
     let sha256 = query.get("sha256").unwrap_or_default();
-    let description = own::receive(relay.cluster.store(), sha256, body).await?;
+    let is_foreign = |given: &str| elf::own_architecture().is_ok_and(|own| own != given);
+    let mut version = None;
+    let mut foreign = None;
+    if query.get("architecture").is_some_and(is_foreign) {
+        foreign = Some(own::receive_foreign(sha256, body).await?);
+    } else {
+        let description = own::receive(relay.cluster.store(), sha256, body).await?;
+        version = Some(description.version);
+    }
+    let installed = || layout::binary(build::id_of(sha256).unwrap_or_default());
+    let file = foreign.as_ref().map_or_else(installed, Foreign::path);
     let is_server = |target: &Target| matches!(target, Target::Server(_));
     let (servers, agents): (Vec<_>, Vec<_>) =
         relay.targets(&query).into_iter().partition(is_server);
     let mut errors = BTreeMap::new();
     // Servers go first, so that an agent on a server's machine finds the binary there.
     for targets in [servers, agents] {
-        let copies = stream::iter(targets).map(|target| relay.copy(target, sha256));
+        let source = Source {
+            file: &file,
+            sha256,
+            is_described: version.is_some(),
+        };
+        let copies = stream::iter(targets).map(|target| relay.copy(target, source));
         let copied: Vec<_> = copies.buffer_unordered(COPIES_AT_ONCE).collect().await;
-        errors.extend(copied.into_iter().flatten());
+        for (id, outcome) in copied {
+            match outcome {
+                Ok(told) => version = version.or(told),
+                Err(status) => drop(errors.insert(id, status.message)),
+            }
+        }
     }
     Ok(ok(
-        &json!({"version": description.version, "errors": errors}),
+        &json!({"version": version.unwrap_or_default(), "errors": errors}),
     ))
+}
+
+/// A binary that this server has received.
+#[derive(Clone, Copy)]
+struct Source<'a> {
+    file: &'a Path,
+    sha256: &'a str,
+    /// Whether its version is known. If not, it is also sent to a machine that has it, which responds with the version.
+    is_described: bool,
 }
 
 /// Starts the switch of the process `process` to the binary `build`. A 400 means that the process refused.
@@ -222,7 +253,6 @@ impl Relay {
         }
         let body = axum::body::to_bytes(response.into_body(), REPORT_BYTES_MAX).await;
         let report = body.ok().and_then(|body| parse_report(&body));
-        let malformed = || Status::failure(Reason::InternalError, "its report is malformed");
         let report = report.ok_or_else(malformed)?;
         let state = self.cluster.store().state();
         let object = state.get(&Key::cluster(Kind::Node, node));
@@ -235,32 +265,44 @@ impl Relay {
         Ok((report, ready))
     }
 
-    /// Copies the stored binary to a process whose machine lacks it. Returns the process's id and error if that fails.
-    async fn copy(&self, target: Target, sha256: &str) -> Option<(String, String)> {
-        let id = build::id_of(sha256).unwrap_or_default();
+    /// Copies a binary to a process whose machine lacks it. Returns the process's id, and the binary's version if that
+    /// process has told it.
+    async fn copy(
+        &self,
+        target: Target,
+        source: Source<'_>,
+    ) -> (String, Result<Option<String>, Status>) {
+        let id = build::id_of(source.sha256).unwrap_or_default();
         let report = self.process(target.clone()).await.report;
-        if report.is_some_and(|report| report.builds.iter().any(|one| one == id)) {
-            return None;
+        let has_it = report.is_some_and(|report| report.builds.iter().any(|one| one == id));
+        if has_it && source.is_described {
+            return (target.id(), Ok(None));
         }
-        let file = tokio::fs::File::open(layout::binary(id));
+        (target.id(), self.send(&target, source).await.map(Some))
+    }
+
+    /// Sends a binary to a process, and returns the version that it has found.
+    async fn send(&self, target: &Target, source: Source<'_>) -> Result<String, Status> {
+        let sha256 = source.sha256;
+        let file = tokio::fs::File::open(source.file).await;
         let pieces =
-            stream::once(file).map_ok(|file| ReaderStream::with_capacity(file, CHUNK_BYTES));
+            stream::iter([file]).map_ok(|file| ReaderStream::with_capacity(file, CHUNK_BYTES));
         let pieces = pieces.try_flatten();
-        let sent = match &target {
+        let mut description: Description = match target {
             Target::Server(member) => {
                 let path = format!("{}?sha256={sha256}", protocol::SERVER_UPGRADE);
                 let request = self.cluster.server_request(&member.address, &path);
-                let sent = request
-                    .put::<Value>(Body::from_stream(pieces), COPY_MAX)
-                    .await;
-                sent.map(drop).map_err(status)
+                let sent = request.put(Body::from_stream(pieces), COPY_MAX).await;
+                sent.map_err(status)?
             }
             Target::Agent(node) => {
                 let path = format!("/upgrade/binary/{sha256}");
-                self.post(node, &path, pieces, COPY_MAX).await
+                let response = self.post(node, &path, pieces, COPY_MAX).await?;
+                serde_json::from_slice(&response).map_err(|_| malformed())?
             }
         };
-        sent.err().map(|status| (target.id(), status.message))
+        description.version.retain(|c| !c.is_control());
+        Ok(description.version)
     }
 
     async fn post(
@@ -269,13 +311,15 @@ impl Relay {
         path: &str,
         body: impl Stream<Item = io::Result<Bytes>>,
         limit: Duration,
-    ) -> Result<(), Status> {
+    ) -> Result<Bytes, Status> {
         let posted = async {
             let response = self.nodes.post(node, path, body).await?;
-            match response.status().is_success() {
-                true => Ok(()),
-                false => Err(refusal(response).await),
+            if !response.status().is_success() {
+                return Err(refusal(response).await);
             }
+            // An agent that restarts or reboots may not finish its response.
+            let body = axum::body::to_bytes(response.into_body(), REPORT_BYTES_MAX).await;
+            Ok(body.unwrap_or_default())
         };
         timeout(limit, posted).await.unwrap_or_else(|_| Err(late()))
     }
@@ -285,7 +329,7 @@ impl Relay {
 fn parse_report(body: &[u8]) -> Option<Report> {
     let mut report: Report = serde_json::from_slice(body).ok()?;
     let texts = report.refusal.iter_mut().chain(&mut report.failure);
-    for text in texts.chain([&mut report.version]) {
+    for text in texts.chain([&mut report.version, &mut report.architecture]) {
         text.retain(|c| !c.is_control());
     }
     (report.build.is_empty() || build::is_id(&report.build)).then_some(report)
@@ -303,6 +347,10 @@ fn too_old() -> (Report, bool) {
 
 fn parse(query: Option<&str>) -> Result<Query, Status> {
     Query::parse(query).map_err(|refused| *refused)
+}
+
+fn malformed() -> Status {
+    Status::failure(Reason::InternalError, "its response is malformed")
 }
 
 fn late() -> Status {

@@ -13,7 +13,7 @@ use skiff_util::layout::{self, BUILD_ID_LENGTH, Role};
 /// The version number of the running binary.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// The running binary, even if its file has been replaced since.
-pub(crate) const OWN_BINARY: &str = "/proc/self/exe";
+pub const OWN_BINARY: &str = "/proc/self/exe";
 
 /// The file in which the Debian package records the SHA-256 hash of its binary.
 const PACKAGE_HASH: &str = "/usr/share/skiff/sha256";
@@ -89,7 +89,7 @@ fn is_hex(text: &str) -> bool {
     text.bytes().all(|c| matches!(c, b'0'..=b'9' | b'a'..=b'f'))
 }
 
-/// Formats a version and a build id as semantic versioning does: `0.1.0+0123456789ab`.
+/// Formats a version and a build id as semantic versioning does: `1.2.3+0123456789ab`.
 #[must_use]
 pub fn label(version: &str, build: &str) -> String {
     match build {

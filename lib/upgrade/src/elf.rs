@@ -51,10 +51,18 @@ pub fn architecture(path: &Path) -> Result<String, ElfError> {
     parse(&head, size)
 }
 
+/// The architecture of the running binary.
+///
+/// # Errors
+/// If that binary cannot be read.
+pub fn own_architecture() -> Result<String, ElfError> {
+    architecture(Path::new(crate::build::OWN_BINARY))
+}
+
 /// Checks that a file is a complete executable for the same architecture as the running binary.
 pub(crate) fn check(path: &Path) -> Result<(), ElfError> {
     let found = architecture(path)?;
-    let expected = architecture(Path::new(crate::build::OWN_BINARY))?;
+    let expected = own_architecture()?;
     if found == expected {
         return Ok(());
     }

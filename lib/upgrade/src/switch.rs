@@ -16,7 +16,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
 use crate::wire::{Report, SUBCOMMAND};
-use crate::{UpgradeError, build, program, versions};
+use crate::{UpgradeError, build, elf, program, versions};
 
 /// Time limit for stopping a service and starting it again. A server replays its log when it starts.
 const RESTART_MAX: Duration = Duration::from_secs(120);
@@ -62,6 +62,7 @@ pub async fn report(role: Role) -> Report {
     let mut report = Report {
         version: build::VERSION.to_owned(),
         build: build.to_owned(),
+        architecture: elf::own_architecture().unwrap_or_default(),
         supports_reboot: true,
         ..Report::default()
     };

@@ -3,8 +3,9 @@
 
 use std::fs;
 use std::io;
+use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use bytes::Bytes;
 use futures_util::{Stream, StreamExt as _};
 use skiff_util::layout::{self, Role};
 use tokio::io::AsyncWriteExt as _;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, MutexGuard};
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
@@ -40,16 +41,12 @@ pub async fn receive(
     sha256: &str,
     body: impl Stream<Item = io::Result<Bytes>>,
 ) -> Result<Description, UpgradeError> {
-    switch::installed_build(role)?;
     let id = build::id_of(sha256).ok_or_else(|| UpgradeError::Malformed(sha256.to_owned()))?;
-    // The sender of an interrupted transfer may not have been noticed as gone yet.
-    let locked = timeout(STALL, RECEIVING.lock()).await;
-    let _receiving = locked.map_err(|_| UpgradeError::Busy)?;
-    let partial = Partial(Path::new(layout::VERSIONS).join(format!(".{role}.partial")));
-    write(&partial.0, body).await?;
-    let description = check(&partial.0, sha256).await?;
+    let partial = Partial::begin(role).await?;
+    write(&partial.path, body).await?;
+    let description = check(&partial.path, sha256).await?;
     let path = layout::binary(id);
-    publish(&partial.0, &path).map_err(UpgradeError::file("install", &path))?;
+    publish(&partial.path, &path).map_err(UpgradeError::file("install", &path))?;
     prune(id);
     tracing::info!(
         build = id,
@@ -59,12 +56,58 @@ pub async fn receive(
     Ok(description)
 }
 
-/// A file that is removed when this value is dropped, as when its request is cancelled.
-struct Partial(std::path::PathBuf);
+/// A binary for another architecture, which a server passes on. It has no name, so it cannot be installed, and it is
+/// gone when this value is dropped.
+#[derive(Debug)]
+pub struct Foreign(fs::File);
+
+impl Foreign {
+    /// Receives a binary whose hash must be `sha256`. Never runs it.
+    ///
+    /// # Errors
+    /// If the transfer fails, or the hash differs.
+    pub async fn receive(
+        sha256: &str,
+        body: impl Stream<Item = io::Result<Bytes>>,
+    ) -> Result<Self, UpgradeError> {
+        build::id_of(sha256).ok_or_else(|| UpgradeError::Malformed(sha256.to_owned()))?;
+        let partial = Partial::begin(Role::Server).await?;
+        write(&partial.path, body).await?;
+        check_hash(&partial.path, sha256).await?;
+        let file = fs::File::open(&partial.path);
+        Ok(Self(
+            file.map_err(UpgradeError::file("read", &partial.path))?,
+        ))
+    }
+
+    /// The path at which this process can open the file, each time with its own offset.
+    #[must_use]
+    pub fn path(&self) -> PathBuf {
+        format!("/proc/self/fd/{}", self.0.as_raw_fd()).into()
+    }
+}
+
+/// The file that is being received. It is removed when this value is dropped, as when its request is cancelled.
+struct Partial {
+    path: PathBuf,
+    _receiving: MutexGuard<'static, ()>,
+}
+
+impl Partial {
+    async fn begin(role: Role) -> Result<Self, UpgradeError> {
+        switch::installed_build(role)?;
+        // The sender of an interrupted transfer may not have been noticed as gone yet.
+        let locked = timeout(STALL, RECEIVING.lock()).await;
+        Ok(Self {
+            path: Path::new(layout::VERSIONS).join(format!(".{role}.partial")),
+            _receiving: locked.map_err(|_| UpgradeError::Busy)?,
+        })
+    }
+}
 
 impl Drop for Partial {
     fn drop(&mut self) {
-        drop(fs::remove_file(&self.0));
+        drop(fs::remove_file(&self.path));
     }
 }
 
@@ -114,8 +157,7 @@ pub async fn describe(id: &str) -> Result<Description, UpgradeError> {
     check(&layout::binary(id), id).await
 }
 
-/// Checks that a file's hash starts with `expected`, that it is an executable for this machine, and that it runs.
-async fn check(path: &Path, expected: &str) -> Result<Description, UpgradeError> {
+async fn check_hash(path: &Path, expected: &str) -> Result<(), UpgradeError> {
     let owned = path.to_owned();
     let hashed = spawn_blocking(move || build::sha256(&owned)).await;
     let hashed = hashed.unwrap_or_else(|error| Err(io::Error::other(error)));
@@ -124,6 +166,12 @@ async fn check(path: &Path, expected: &str) -> Result<Description, UpgradeError>
         let expected = expected.to_owned();
         return Err(UpgradeError::Checksum { expected, found });
     }
+    Ok(())
+}
+
+/// Checks that a file's hash starts with `expected`, that it is an executable for this machine, and that it runs.
+async fn check(path: &Path, expected: &str) -> Result<Description, UpgradeError> {
+    check_hash(path, expected).await?;
     elf::check(path)?;
     let probe = || program::run(path, &[SUBCOMMAND, "describe"], PROBE_MAX);
     let printed = match probe().await {

@@ -27,6 +27,8 @@ pub struct Report {
     pub version: String,
     /// The build id of the running binary.
     pub build: String,
+    /// The architecture of the running binary, such as `arm64`. Empty if it, or the server that relays it, is 0.1.0.
+    pub architecture: String,
     /// The build ids of the binaries on the machine.
     pub builds: Vec<String>,
     /// Why the process cannot be upgraded.
@@ -63,12 +65,22 @@ pub struct Process {
 pub struct Pending {
     /// The new version number.
     pub version: String,
-    /// The new build id.
+    /// The new build id of one architecture. It identifies the upgrade.
     pub build: String,
+    /// The new build id of each architecture. A leader of version 0.1.0 drops this field.
+    pub builds: BTreeMap<String, String>,
     /// The storage format that the cluster keeps writing. The leader sets it.
     pub format: u16,
     /// The build id that each process ran before, by process id.
     pub from: BTreeMap<String, String>,
+}
+
+impl Pending {
+    /// Whether `id` is one of the new builds.
+    #[must_use]
+    pub fn has(&self, id: &str) -> bool {
+        self.build == id || self.builds.values().any(|build| build == id)
+    }
 }
 
 /// The state of an upgrade in the whole cluster.

@@ -22,13 +22,16 @@ fn three_commands_make_a_cluster_that_serves_the_shop() {
     let machines = Machines::boot(Hosts::new(3));
     let before = [0, 1, 2].map(|number| footprint(&machines, number));
     std::fs::copy(deb, machines.path(0, "/root/skiff.deb")).unwrap();
-    machines.shell(0, "dpkg -i skiff.deb; rm skiff.deb").ok();
+    machines.shell(0, "dpkg -i skiff.deb").ok();
 
     let address = |number| machines.hosts().address(number);
     let commands = [
         "skiff install server --tls-san api.example.com".to_owned(),
         format!("skiff node add root@{} --server-role", address(1)),
-        format!("skiff node add admin@{}:22 --server-role", address(2)),
+        format!(
+            "skiff node add admin@{}:22 --server-role --package skiff.deb && rm skiff.deb",
+            address(2)
+        ),
     ];
     for command in commands {
         machines.shell(0, &command).ok();
@@ -183,6 +186,12 @@ fn hand_started_processes_are_taken_over_and_an_agent_is_added() {
     assert!(!files.contains("gateway"), "{files}");
 
     let address = machines.hosts().address(1);
+    let foreign = format!(
+        r"cp /usr/local/bin/skiff arm; printf '\267' | dd of=arm bs=1 seek=18 conv=notrunc
+          skiff node add admin@{address} --package arm"
+    );
+    let said = machines.shell(0, &foreign).refused();
+    assert!(said.contains("is amd64, but arm is for arm64"), "{said}");
     let taken = format!("skiff node add admin@{address} -- --name old");
     let said = machines.shell(0, &taken).refused();
     assert!(said.contains("the agent failed to start"), "{said}");

@@ -1,6 +1,7 @@
 //! Tests `skiff upgrade` on machines with systemd. A second build is the binary under test with bytes appended.
 
 use serde_json::Value;
+use skiff_tests::api::{Api, Call};
 use skiff_tests::cluster::{items, text};
 
 use crate::hosts_restart::Site;
@@ -13,10 +14,14 @@ const RUNNING: &str = "for role in server agent; do \
 fn an_upgrade_and_its_rollback_fail_no_request_and_restart_no_container() {
     let site = Site::install(3);
     let (old, new) = (build_id(&site, "skiff"), make_build(&site, "new"));
+    make_arm64(&site);
+    assert_refused(&site, "skiff upgrade arm64", "add skiff_VERSION_amd64.deb");
+    assert_refused(&site, "skiff upgrade new skiff", "are both for amd64");
+    passes_on_a_foreign_binary(&site, &new);
     let (traffic, before) = (site.traffic(), containers(&site));
     assert!(before.concat().contains("web"), "{before:?}");
 
-    let said = site.shell(0, "skiff upgrade new");
+    let said = site.shell(0, "skiff upgrade arm64 new");
     traffic.assert_no_failure("during the upgrade");
     assert_runs(&site, &new);
     eprintln!("{said}");
@@ -36,6 +41,30 @@ fn an_upgrade_and_its_rollback_fail_no_request_and_restart_no_container() {
     assert_runs(&site, &old);
     assert_eq!(containers(&site), before);
     assert_refused(&site, "skiff upgrade --rollback", "no unconfirmed upgrade");
+}
+
+/// Writes the file `arm64` on `m0`, whose ELF header names that architecture.
+fn make_arm64(site: &Site) {
+    let patch = r"printf '\267' | dd of=arm64 bs=1 seek=18 conv=notrunc";
+    site.shell(0, &format!("cp skiff arm64; {patch}"));
+}
+
+/// All machines have one architecture, so `m0` is only told that the file `new` is for another.
+fn passes_on_a_foreign_binary(site: &Site, build: &str) {
+    let api = Api::new(site.identity(0, &site.machines.hosts().address(0)));
+    let sha256 = site.shell(0, "sha256sum new | cut -c-64");
+    let path = "/skiff/v1/upgrade/processes?architecture=arm64&process=agent/m1";
+    let binary = std::fs::read(site.machines.path(0, "/root/new")).expect("read the binary");
+    let upload = Call {
+        body: binary.into(),
+        ..Call::put(&format!("{path}&sha256={sha256}"), &Value::Null)
+    };
+    let expected = serde_json::json!({"version": env!("CARGO_PKG_VERSION"), "errors": {}});
+    assert_eq!(api.send(&upload).json(), expected);
+    let stored = on_all(site, "ls -A /usr/local/lib/skiff/versions | xargs");
+    let has_it = Vec::from_iter(stored.iter().map(|ids| ids.contains(build)));
+    assert_eq!(has_it, [false, true, false], "{stored:?}");
+    assert_eq!(stored.first(), stored.last(), "the relay keeps no file");
 }
 
 /// Writes another build to a file on `m0`, and returns its id.
@@ -104,7 +133,7 @@ mod full {
     use std::process::Command;
     use std::time::Duration;
 
-    use skiff_tests::api::{Api, Call, Identity};
+    use skiff_tests::api::Identity;
     use skiff_tests::process::Process;
     use skiff_tests::{skiff, wait};
 

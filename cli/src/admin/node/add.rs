@@ -1,6 +1,7 @@
-//! `skiff node add`: copies this binary to a machine with the system's `ssh`, and runs `skiff install` there. The join
+//! `skiff node add`: copies a binary to a machine with the system's `ssh`, and runs `skiff install` there. The join
 //! token travels on standard input, never on a command line, and is revoked afterwards.
 
+mod binary;
 mod link;
 
 use std::ffi::OsString;
@@ -16,7 +17,7 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
 
 use crate::admin::cluster::{is_local, post};
-use crate::admin::token;
+use crate::admin::{token, upgrade::package::Binary};
 use crate::args::config::{self, Settings};
 use crate::args::{AddNodeArgs, DaemonFlags};
 use crate::client::connect::{self, Cluster};
@@ -51,6 +52,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &AddNodeArgs) -> Result<(), Cli
         true => Role::Server,
         false => Role::Agent,
     };
+    let binary = binary::choose(args).await?;
     let wanted = json!({"usage": role.to_string(), "ttlSeconds": TIMEOUT.as_secs(),
         "description": format!("skiff node add {}", args.destination)});
     let invitation = post(cluster, protocol::CLUSTER_TOKEN, &wanted).await?;
@@ -59,7 +61,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &AddNodeArgs) -> Result<(), Cli
         .map(str::to_owned)
         .collect();
     let mut client = cluster.client.clone();
-    let installed = Box::pin(add(&mut client, role, args, servers, token)).await;
+    let installed = Box::pin(add(&mut client, role, args, &binary, servers, token)).await;
     let id = token.split('.').next().unwrap_or_default();
     let name = format!("{}{id}", token::PREFIX);
     let secret = Key::new(Kind::Secret, token::NAMESPACE, &name);
@@ -78,6 +80,7 @@ async fn add(
     client: &mut Client,
     role: Role,
     args: &AddNodeArgs,
+    binary: &Binary,
     mut servers: Vec<String>,
     token: &str,
 ) -> Result<(), CliError> {
@@ -101,7 +104,8 @@ async fn add(
     if nodes.iter().any(|node| routing::mode(node) == "wireguard") {
         inherited.set("network", "wireguard");
     }
-    install(args, &arguments(role, args, &servers, inherited), token).await
+    let arguments = arguments(role, args, &servers, inherited);
+    install(args, binary, &arguments, token).await
 }
 
 /// The arguments of the remote `skiff`: the cluster-wide `settings`, then the user's flags.
@@ -156,12 +160,9 @@ fn local_settings(token: &str) -> Settings {
 /// because some login shells cannot quote a line break.
 fn script(arguments: &[String], size: u64) -> String {
     let arguments: Vec<String> = arguments.iter().map(|word| quote(word)).collect();
-    let (arguments, architecture) = (arguments.join(" "), std::env::consts::ARCH);
+    let arguments = arguments.join(" ");
     [
         r#"fail() { echo "error: $1" >&2; exit 1; }"#,
-        &format!(
-            r#"[ "$(uname -m)" = {architecture} ] || fail "this binary is for {architecture}, and the machine is $(uname -m); run skiff install there with its own binary""#
-        ),
         r#"sudo=; [ "$(id -u)" = 0 ] || sudo="sudo -n""#,
         r#"$sudo true || fail "$(id -un) cannot use sudo without a password; allow that, or log in as root""#,
         "read -r token",
@@ -214,17 +215,38 @@ fn ssh(args: &AddNodeArgs, script: &str) -> Command {
     ssh
 }
 
-async fn install(args: &AddNodeArgs, arguments: &[String], token: &str) -> Result<(), CliError> {
+/// Runs a script on the other machine, and returns the last line of its output: a login script may print others first.
+async fn ask(args: &AddNodeArgs, script: &str) -> Result<String, CliError> {
+    let mut ssh = ssh(args, script);
+    let child = ssh.stdin(Stdio::null()).stdout(Stdio::piped()).spawn();
+    let output = child.map_err(no_ssh)?.wait_with_output().await;
+    let output = output.map_err(no_ssh)?;
+    if output.status.code() == Some(SSH_FAILED) {
+        return Err(ssh_failure(args));
+    }
+    let printed = String::from_utf8_lossy(&output.stdout);
+    Ok(printed.lines().last().unwrap_or_default().to_owned())
+}
+
+fn no_ssh(source: std::io::Error) -> CliError {
+    CliError::process("cannot run ssh (Debian: openssh-client)", source)
+}
+
+async fn install(
+    args: &AddNodeArgs,
+    binary: &Binary,
+    arguments: &[String],
+    token: &str,
+) -> Result<(), CliError> {
     let destination = &args.destination;
-    let unreadable = |source| CliError::process("cannot read this program's binary", source);
-    let binary = tokio::fs::File::open("/proc/self/exe").await;
+    let unreadable = CliError::file("read", &binary.given);
+    let binary = tokio::fs::File::open(&binary.path).await;
     let binary = binary.map_err(unreadable)?;
     let size = binary.metadata().await.map_err(unreadable)?.len();
     let mut ssh = ssh(args, &script(arguments, size));
-    let failed = |source| CliError::process("cannot run ssh (Debian: openssh-client)", source);
     print::note(&format!("Copying skiff to {destination}"));
     let spawned = ssh.stdin(Stdio::piped()).spawn();
-    let mut child = spawned.map_err(failed)?;
+    let mut child = spawned.map_err(no_ssh)?;
     let finished = async {
         // If the other side stops reading, its exit code and its message give the cause.
         if let Some(mut input) = child.stdin.take()
@@ -245,7 +267,7 @@ async fn install(args: &AddNodeArgs, arguments: &[String], token: &str) -> Resul
     };
     let status = tokio::time::timeout(TIMEOUT, finished).await;
     let status = status.map_err(|late| CliError::process("the installation timed out", late))?;
-    match status.map_err(failed)?.code() {
+    match status.map_err(no_ssh)?.code() {
         Some(0) => Ok(()),
         Some(SSH_FAILED) => Err(ssh_failure(args)),
         _ => Err(CliError::Usage(format!(
@@ -297,6 +319,7 @@ mod tests {
             let args = AddNodeArgs {
                 destination: destination.to_owned(),
                 server_role: false,
+                package: None,
                 identity_file: Some("key".into()),
                 ssh_option: Vec::new(),
                 flags: Vec::new(),

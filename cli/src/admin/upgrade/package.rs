@@ -1,5 +1,5 @@
-//! Finds the binary in the file that was given to `skiff upgrade`, and checks that it is complete. Never runs it: it may
-//! be for another architecture than this machine's.
+//! Finds the binary in the file that was given to `skiff upgrade` or `skiff node add`, and checks that it is complete.
+//! Never runs it: it may be for another architecture than this machine's.
 
 use std::fs::File;
 use std::io::{self, Read as _};
@@ -22,8 +22,12 @@ const ACCEPTED: &str = "expected a skiff binary, or the .tar.gz or .deb package 
                         images, use `skiff image load`";
 
 /// A complete executable.
-pub(super) struct Binary {
+pub(crate) struct Binary {
+    /// The file that the user has named.
+    pub given: PathBuf,
     pub path: PathBuf,
+    /// Such as `arm64`.
+    pub architecture: String,
     pub sha256: String,
     pub build: String,
     /// Keeps the file that was extracted from a package.
@@ -32,7 +36,7 @@ pub(super) struct Binary {
 
 impl Binary {
     /// Opens a binary, a tarball or a Debian package.
-    pub(super) fn open(given: &Path) -> Result<Self, CliError> {
+    pub(crate) fn open(given: &Path) -> Result<Self, CliError> {
         let mut start = Vec::new();
         let read = File::open(given).and_then(|file| file.take(8).read_to_end(&mut start));
         read.map_err(CliError::file("read", given))?;
@@ -44,8 +48,8 @@ impl Binary {
             .as_ref()
             .map_or(given, NamedTempFile::path)
             .to_owned();
-        elf::architecture(&path).map_err(|source| {
-            let doing = format!("cannot upgrade to {}", given.display());
+        let architecture = elf::architecture(&path).map_err(|source| {
+            let doing = format!("cannot install {}", given.display());
             match matches!(source, elf::ElfError::NotExecutable) {
                 true => CliError::process(doing, format!("{source}; {ACCEPTED}")),
                 false => CliError::process(doing, source),
@@ -54,11 +58,18 @@ impl Binary {
         let sha256 = build::sha256(&path).map_err(CliError::file("read", given))?;
         Ok(Self {
             build: build::id_of(&sha256).unwrap_or_default().to_owned(),
+            given: given.to_owned(),
+            architecture,
             sha256,
             path,
             _extracted: extracted,
         })
     }
+}
+
+/// The names of a release's packages for an architecture, for an error message.
+pub(crate) fn package_names(version: &str, architecture: &str) -> String {
+    format!("skiff_{version}_{architecture}.deb or skiff-{version}-linux-{architecture}.tar.gz")
 }
 
 fn extract([program, flag]: [&str; 2], package: &Path) -> io::Result<NamedTempFile> {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use skiff_upgrade::wire::{Process, View};
+use skiff_upgrade::wire::{Pending, Process, View};
 
 /// Clusters with fewer voters lose their quorum whenever one restarts, so that cannot be a reason to refuse.
 pub(crate) const VOTERS_FOR_QUORUM: usize = 3;
@@ -89,7 +89,7 @@ impl Goal<'_> {
     }
 
     fn skips(&self, process: &Process) -> bool {
-        self.skip.iter().any(|given| is_named(process, given))
+        is_skipped(process, self.skip)
     }
 
     fn included<'v>(&self, view: &'v View) -> Vec<&'v Process> {
@@ -158,33 +158,52 @@ pub(super) fn check_names(view: &View, skip: &[String]) -> Result<(), String> {
     })
 }
 
-/// The build id of an unconfirmed upgrade that no process runs, and which an upgrade to `new` therefore replaces.
+/// How an upgrade relates to the cluster's record of an unconfirmed one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Earlier {
+    None,
+    /// It continues the upgrade that this build id identifies.
+    Continued(String),
+    /// It replaces that upgrade, whose builds no process runs.
+    Abandoned(String),
+}
+
+/// What an upgrade to `new`, the build id of each architecture, does to an unconfirmed one.
 ///
 /// # Errors
-/// If that build is in use. A machine keeps only two versions, so a third would make the rollback impossible.
-pub(super) fn abandoned(view: &View, new: &str) -> Result<Option<String>, String> {
-    match view.pending.as_ref().filter(|pending| pending.build != new) {
-        Some(other) if is_running(view, &other.build) => Err(format!(
-            "the upgrade to build {} is not confirmed; first run `skiff upgrade --confirm` or `skiff upgrade --rollback`",
-            other.build
-        )),
-        other => Ok(other.map(|other| other.build.clone())),
+/// If another build is in use. A machine keeps only two versions, so a third would make the rollback impossible.
+pub(super) fn earlier(view: &View, new: &BTreeMap<String, String>) -> Result<Earlier, String> {
+    let Some(pending) = &view.pending else {
+        return Ok(Earlier::None);
+    };
+    let agrees = |(architecture, id): (&String, &String)| {
+        new.get(architecture).is_none_or(|given| given == id)
+    };
+    if new.values().any(|id| pending.has(id)) && pending.builds.iter().all(agrees) {
+        return Ok(Earlier::Continued(pending.build.clone()));
     }
+    if is_running(view, pending) {
+        return Err(format!(
+            "the upgrade to build {} is not confirmed; first run `skiff upgrade --confirm` or `skiff upgrade --rollback`",
+            pending.build
+        ));
+    }
+    Ok(Earlier::Abandoned(pending.build.clone()))
 }
 
 /// The agents that a confirmation leaves on another build.
 ///
 /// # Errors
 /// If a server is not known to run the new build.
-pub(super) fn confirmable(view: &View, new: &str) -> Result<Vec<String>, String> {
+pub(super) fn confirmable(view: &View, new: &Pending) -> Result<Vec<String>, String> {
     let mut behind = Vec::new();
     for process in &view.processes {
-        if build(process) == Some(new) && !is_switching(process) {
+        if runs(process, new) && !is_switching(process) {
             continue;
         }
         if is_server(process) {
             return Err(format!(
-                "cannot confirm the upgrade: {} is unreachable or does not run build {new}; run `skiff upgrade FILE` again",
+                "cannot confirm the upgrade: {} is unreachable or does not run the new build; run `skiff upgrade FILE` again",
                 process.id
             ));
         }
@@ -199,9 +218,13 @@ pub(super) fn pauses_api(view: &View, from: &BTreeMap<String, String>) -> bool {
     voters.clone().count() < VOTERS_FOR_QUORUM && voters.any(|one| from.contains_key(&one.id))
 }
 
-/// Whether any process is known to run a build.
-pub(super) fn is_running(view: &View, id: &str) -> bool {
-    view.processes.iter().any(|one| build(one) == Some(id))
+/// Whether any process is known to run a build of an upgrade.
+pub(super) fn is_running(view: &View, new: &Pending) -> bool {
+    view.processes.iter().any(|one| runs(one, new))
+}
+
+fn runs(process: &Process, new: &Pending) -> bool {
+    build(process).is_some_and(|id| new.has(id))
 }
 
 fn build(process: &Process) -> Option<&str> {
@@ -215,15 +238,19 @@ fn is_switching(process: &Process) -> bool {
         .is_some_and(|report| report.switching)
 }
 
-fn is_server(process: &Process) -> bool {
+pub(super) fn is_server(process: &Process) -> bool {
     process.id.starts_with("server/")
+}
+
+pub(super) fn is_skipped(process: &Process, skip: &[String]) -> bool {
+    skip.iter().any(|given| is_named(process, given))
 }
 
 fn is_named(process: &Process, given: &str) -> bool {
     process.id == given || name(process) == given
 }
 
-fn name(process: &Process) -> &str {
+pub(super) fn name(process: &Process) -> &str {
     process.id.split_once('/').map_or("", |(_, name)| name)
 }
 

@@ -10,8 +10,9 @@ use futures_util::TryStreamExt as _;
 use serde::{Deserialize, Serialize};
 use skiff_api::{Reason, Status};
 use skiff_store::Store;
+use skiff_upgrade::versions::{self, Foreign};
 use skiff_upgrade::wire::{Description, Report};
-use skiff_upgrade::{Role, UpgradeError, switch, versions};
+use skiff_upgrade::{Role, UpgradeError, switch};
 use skiff_util::Chain;
 use tokio_util::sync::CancellationToken;
 
@@ -72,6 +73,12 @@ pub(super) async fn receive(
     let description = received.map_err(refused)?;
     check_formats(&description, write_format(&members::of(&store.state())))?;
     Ok(description)
+}
+
+pub(super) async fn receive_foreign(sha256: &str, body: Body) -> Result<Foreign, Status> {
+    let pieces = body.into_data_stream().map_err(io::Error::other);
+    let received = Box::pin(Foreign::receive(sha256, pieces)).await;
+    received.map_err(refused)
 }
 
 fn check_formats(binary: &Description, written: u16) -> Result<(), Status> {

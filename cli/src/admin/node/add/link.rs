@@ -2,12 +2,11 @@
 //! without knowing the other machines, and cannot know a public address behind NAT.
 
 use std::net::{IpAddr, SocketAddr};
-use std::process::Stdio;
 
 use skiff_api::routing::is_public;
 use skiff_util::route;
 
-use super::{SSH_FAILED, ssh, ssh_failure};
+use super::ask;
 use crate::admin::install::{self, addresses};
 use crate::args::AddNodeArgs;
 use crate::args::config::Settings;
@@ -75,25 +74,11 @@ async fn look(args: &AddNodeArgs, advertised: SocketAddr) -> Result<Option<View>
         advertised.port(),
         advertised.ip()
     );
-    let ran = async {
-        ssh(args, &script)
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .spawn()?
-            .wait_with_output()
-            .await
-    };
-    match ran.await {
-        Ok(output) if output.status.code() == Some(SSH_FAILED) => Err(ssh_failure(args)),
-        ran => Ok(ran
-            .ok()
-            .and_then(|output| parse(&String::from_utf8_lossy(&output.stdout)))),
-    }
+    Ok(parse(&ask(args, &script).await?))
 }
 
-fn parse(output: &str) -> Option<View> {
-    // A login script may print other lines first.
-    let mut words = output.lines().last()?.split(' ');
+fn parse(line: &str) -> Option<View> {
+    let mut words = line.split(' ');
     Some(View {
         source: IpAddr::V4(words.next()?.parse().ok()?),
         reaches_source: words.next()?.parse().ok()?,
@@ -143,7 +128,7 @@ mod tests {
             ),
             (
                 "another private link",
-                "Welcome\n10.1.0.1 true true",
+                "10.1.0.1 true true",
                 true,
                 "advertise",
             ),

@@ -1,4 +1,4 @@
-use skiff_upgrade::wire::{Pending, Report};
+use skiff_upgrade::wire::Report;
 
 use super::*;
 
@@ -88,24 +88,47 @@ fn a_rollback_takes_agents_first_even_if_they_are_not_ready() {
 
 #[test]
 fn only_servers_must_be_upgraded_before_a_confirmation() {
-    let behind = |processes| confirmable(&view(processes), "new");
+    let behind = |processes| confirmable(&view(processes), &pending("amd64=first arm64=new"));
     assert_eq!(behind("a+* 1+ 2?"), Ok(vec!["agent/2".to_owned()]));
     for processes in ["a+* b", "a+* b?", "a+* b+~"] {
         assert!(behind(processes).is_err(), "{processes}");
     }
 }
 
+/// Parses builds such as `amd64=a arm64=b`.
+fn builds(text: &str) -> BTreeMap<String, String> {
+    let pairs = text.split(' ').filter_map(|pair| pair.split_once('='));
+    let owned = pairs.map(|(architecture, id)| (architecture.to_owned(), id.to_owned()));
+    owned.collect()
+}
+
+/// An upgrade that its first build identifies. A lone id is what a leader of version 0.1.0 records.
+fn pending(text: &str) -> Pending {
+    let builds = builds(text);
+    Pending {
+        build: builds.values().next().cloned().unwrap_or(text.to_owned()),
+        builds,
+        ..Pending::default()
+    }
+}
+
 #[test]
 fn a_third_version_is_refused_while_the_second_is_in_use() {
-    let with_pending = |processes| View {
-        pending: Some(Pending {
-            build: "new".into(),
-            ..Pending::default()
-        }),
-        ..view(processes)
-    };
-    assert!(abandoned(&with_pending("a* b+"), "third").is_err());
-    assert_eq!(abandoned(&with_pending("a* b+"), "new"), Ok(None));
-    let unused = abandoned(&with_pending("a* b"), "third");
-    assert_eq!(unused, Ok(Some("new".into())));
+    #[rustfmt::skip]
+    let cases = [
+        ("a third version", "amd64=new", "a* b+", "amd64=third", "not confirmed"),
+        ("the same again", "amd64=new", "a* b+", "amd64=new", "Continued(\"new\")"),
+        ("not in use", "amd64=new", "a* b", "amd64=third", "Abandoned(\"new\")"),
+        ("a further architecture", "new", "a+* 1", "amd64=arm arm64=new", "Continued(\"new\")"),
+        ("one of two again", "amd64=first arm64=new", "a* 1+", "arm64=new", "Continued(\"first\")"),
+        ("one of two replaced", "amd64=first arm64=new", "a* 1+", "amd64=first arm64=third", "not confirmed"),
+    ];
+    for (name, recorded, processes, given, expected) in cases {
+        let view = View {
+            pending: Some(pending(recorded)),
+            ..view(processes)
+        };
+        let outcome = format!("{:?}", earlier(&view, &builds(given)));
+        assert!(outcome.contains(expected), "{name}: {outcome}");
+    }
 }

@@ -1,0 +1,172 @@
+//! Decides which of the given binaries each process gets, and checks that they are one version. Does no I/O.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use skiff_upgrade::wire::{Process, Report, View};
+
+use super::package::package_names;
+use super::plan::{is_server, is_skipped, name};
+
+/// A binary that the user has given.
+#[derive(Clone, Debug)]
+pub(super) struct Offer<'a> {
+    pub file: String,
+    pub architecture: &'a str,
+    pub build: &'a str,
+}
+
+/// The build id for each process that is not skipped, by process id. `nodes` has the architecture of each node, for
+/// the processes that do not report theirs. If that is unknown too, a process gets the first binary, and its machine
+/// refuses a wrong one before anything restarts.
+///
+/// # Errors
+/// If an architecture has two binaries, or a process has none.
+pub(super) fn builds(
+    view: &View,
+    nodes: &BTreeMap<String, String>,
+    offers: &[Offer<'_>],
+    skip: &[String],
+) -> Result<BTreeMap<String, String>, String> {
+    let mut by_architecture = BTreeMap::new();
+    for offer in offers {
+        if let Some(other) = by_architecture.insert(offer.architecture, offer) {
+            return Err(format!(
+                "{} and {} are both for {}; pass one file for each architecture",
+                other.file, offer.file, offer.architecture
+            ));
+        }
+    }
+    let mut builds = BTreeMap::new();
+    for process in view.processes.iter().filter(|one| !is_skipped(one, skip)) {
+        let reported = process.report.as_ref().map(|report| &report.architecture);
+        let mut known = reported.into_iter().chain(nodes.get(name(process)));
+        let offer = match known.find(|architecture| !architecture.is_empty()) {
+            None => offers.first(),
+            Some(architecture) => {
+                let found = by_architecture.get(architecture.as_str());
+                Some(*found.ok_or_else(|| missing(process, architecture, offers))?)
+            }
+        };
+        builds.extend(offer.map(|offer| (process.id.clone(), offer.build.to_owned())));
+    }
+    check_relays(view, &builds)?;
+    Ok(builds)
+}
+
+fn missing(process: &Process, architecture: &str, offers: &[Offer<'_>]) -> String {
+    let given = offers.iter().map(|offer| {
+        format!(
+            "{} is for the architecture {}",
+            offer.file, offer.architecture
+        )
+    });
+    format!(
+        "nothing was upgraded: {} needs {architecture}, but {}; add {}, or --skip {}",
+        process.id,
+        Vec::from_iter(given).join(" and "),
+        package_names("VERSION", architecture),
+        name(process)
+    )
+}
+
+/// A server that reports no architecture neither passes on a foreign binary nor records a second build.
+fn check_relays(view: &View, builds: &BTreeMap<String, String>) -> Result<(), String> {
+    let is_old = |report: &Report| report.architecture.is_empty();
+    let mut servers = view.processes.iter().filter(|one| is_server(one));
+    match servers.find(|one| one.report.as_ref().is_some_and(is_old)) {
+        Some(old) if BTreeSet::from_iter(builds.values()).len() > 1 => Err(format!(
+            "nothing was upgraded: the version of {} upgrades only its own architecture; first --skip the machines of \
+             the other one, then repeat this command",
+            old.id
+        )),
+        Some(_) | None => Ok(()),
+    }
+}
+
+/// The version of a build, if a process runs it.
+pub(super) fn running_version(view: &View, build: &str) -> Option<String> {
+    let mut reports = view.processes.iter().filter_map(|one| one.report.as_ref());
+    let report = reports.find(|report| report.build == build)?;
+    Some(report.version.clone())
+}
+
+/// The version that all files have. Each pair is a file and its version.
+///
+/// # Errors
+/// If they differ.
+pub(super) fn common_version(versions: &[(String, String)]) -> Result<String, String> {
+    let Some((first, version)) = versions.first() else {
+        return Ok(String::new());
+    };
+    match versions.iter().find(|(_, other)| other != version) {
+        None => Ok(version.clone()),
+        Some((file, other)) => Err(format!(
+            "nothing was upgraded: {first} is version {version}, but {file} is version {other}"
+        )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Parses processes such as `server/a=amd64 agent/b= agent/c`. The second is old, and the third unreachable.
+    fn view(text: &str) -> View {
+        let process = |word: &str| Process {
+            id: word.split('=').next().unwrap_or_default().to_owned(),
+            report: word.split_once('=').map(|(_, architecture)| Report {
+                architecture: architecture.to_owned(),
+                ..Report::default()
+            }),
+            ..Process::default()
+        };
+        View {
+            pending: None,
+            processes: text.split(' ').map(process).collect(),
+        }
+    }
+
+    #[test]
+    fn each_process_gets_the_binary_of_its_architecture() {
+        let nodes = BTreeMap::from([("arm".to_owned(), "arm64".to_owned())]);
+        #[rustfmt::skip]
+        let cases = [
+            ("both", "server/a=amd64 server/b=arm64", "arm64 amd64", "", "Ok(server/a:amd64 server/b:arm64)"),
+            ("one too many", "server/a=amd64", "arm64 amd64", "", "Ok(server/a:amd64)"),
+            ("one missing", "server/a=amd64 agent/b=arm64", "amd64", "", "add skiff_VERSION_arm64.deb or"),
+            ("missing but skipped", "server/a=amd64 agent/b=arm64", "amd64", "b", "Ok(server/a:amd64)"),
+            ("twice", "server/a=amd64", "amd64 amd64", "", "are both for amd64"),
+            ("an old agent", "server/a=amd64 agent/arm=", "amd64 arm64", "", "Ok(agent/arm:arm64 server/a:amd64)"),
+            ("an unreachable agent", "server/a=amd64 agent/arm", "amd64", "", "agent/arm needs arm64"),
+            ("an old server without a node", "server/a=", "amd64 arm64", "", "Ok(server/a:amd64)"),
+            ("an old server and two builds", "server/a= agent/arm=", "amd64 arm64", "", "first --skip"),
+        ];
+        for (name, processes, files, skip, expected) in cases {
+            let offers = Vec::from_iter(files.split(' ').map(|architecture| Offer {
+                file: "file".to_owned(),
+                architecture,
+                build: architecture,
+            }));
+            let skip = Vec::from_iter(skip.split_whitespace().map(str::to_owned));
+            let outcome = match builds(&view(processes), &nodes, &offers, &skip) {
+                Ok(builds) => {
+                    let pairs = builds.iter().map(|(id, build)| format!("{id}:{build}"));
+                    format!("Ok({})", Vec::from_iter(pairs).join(" "))
+                }
+                Err(why) => why,
+            };
+            assert!(outcome.contains(expected), "{name}: {outcome}");
+        }
+    }
+
+    #[test]
+    fn the_files_must_have_one_version() {
+        let common = |second: &str| {
+            let pairs = [("a.deb", "1.0.0"), ("b.deb", second)];
+            common_version(&pairs.map(|(file, version)| (file.to_owned(), version.to_owned())))
+        };
+        assert_eq!(common("1.0.0"), Ok("1.0.0".to_owned()));
+        let why = common("1.0.1").unwrap_err();
+        assert!(why.ends_with("a.deb is version 1.0.0, but b.deb is version 1.0.1"));
+    }
+}
