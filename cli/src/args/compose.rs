@@ -117,6 +117,9 @@ pub(crate) struct DeployArgs {
     /// File of variables, which are stored in a Secret; may be repeated [default: the values of last time]
     #[arg(long = "env-file", value_name = "FILE")]
     pub env_files: Vec<PathBuf>,
+    /// Platform to build for and to run on, such as linux/arm64 [default: as last time, at first that of most nodes]
+    #[arg(long, value_name = "PLATFORM")]
+    pub platform: Option<String>,
     /// Serve plain HTTP, until the next --host
     #[arg(long)]
     pub no_https: bool,

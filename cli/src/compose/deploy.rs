@@ -125,6 +125,7 @@ fn service(args: &DeployArgs, name: &str, existing: &[(Key, Value)]) -> Result<V
         // The name alone could be that of the base image.
         "image": format!("skiff-deploy/{name}"),
         "build": {"context": "."},
+        "platform": args.platform,
         "env_file": files,
         "annotations": {GIVEN_PORT: port},
         "deploy": {"replicas": replicas},

@@ -4,6 +4,7 @@
 mod docker;
 mod images;
 mod logins;
+mod platform;
 mod progress;
 mod push;
 mod replace;
@@ -48,10 +49,10 @@ pub(super) async fn run(
     let existing = marks::existing(cluster, &project.id).await?;
     let mut target = placement::target(cluster, project, &existing, &args.target).await?;
     let contact = routes::prepare(cluster, project, &mut target, args).await?;
-    let draft = project.check(&target)?.steps;
+    let draft = project.check(&target)?;
     let mut images = images::Images::new(cluster, project, &existing);
     target.images = Box::pin(images.prepare(&draft, args.build)).await?;
-    let logins = logins::prepare(project, &draft, &existing, &mut target, args).await?;
+    let logins = logins::prepare(project, &draft.steps, &existing, &mut target, args).await?;
     let mut conversion = project.convert(&target)?;
     conversion.shared.extend(logins);
     marks::annotate_hashes(&mut conversion);

@@ -43,6 +43,8 @@ fn deploy_with_https(developer: &Developer) -> Pebble {
         says 'deployment.apps/app unchanged' skiff deploy -n shop
         says v1-secret get https://app.example.org
         says 'delete Namespace' skiff undo --dry-run
+        says kubernetes.io/arch skiff get deployment app -n shop -o yaml
+        fails 'no node has the platform' skiff deploy -n shop --platform linux/s390x
         says secretKeyRef skiff get deployment,pod -n shop -o yaml
         [[ $(<~/output) != *-secret* ]]
         says skiff-deploy/app docker images

@@ -39,7 +39,7 @@ pub(crate) struct Image {
     pub digest: Option<String>,
     /// The TCP ports that it exposes.
     pub ports: Vec<u16>,
-    /// Its architecture, if only some nodes have it.
+    /// Its architecture, if the cluster has it for only one. A node that joins later may have another.
     pub arch: Option<String>,
 }
 

@@ -29,6 +29,8 @@ pub(super) struct LocalImage {
     pub tag: String,
     /// Its name in the cluster, which changes only with its layers and settings.
     pub name: String,
+    /// Such as `arm64`.
+    pub architecture: String,
     /// The TCP ports of its `EXPOSE`.
     pub ports: Vec<u16>,
     /// The digest of its configuration or, in the containerd store, of its manifest.
@@ -93,6 +95,7 @@ impl LocalImage {
         Self {
             tag,
             name,
+            architecture: String::new(),
             ports: Vec::new(),
             id: None,
             layers: Vec::new(),
@@ -163,6 +166,7 @@ impl LocalImage {
         self.layers = json::texts(&found, "/RootFS/Layers")
             .filter_map(digest)
             .collect();
+        json::text(&found, "/Architecture").clone_into(&mut self.architecture);
         self.id = digest(json::text(&found, "/Id"));
         let exposed = json::entries(&found, "/Config/ExposedPorts");
         self.ports = exposed

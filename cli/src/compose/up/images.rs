@@ -8,9 +8,10 @@ use skiff_api::image::record::{Catalog, Delivery, Outcome, Record};
 use skiff_api::{Key, Kind};
 
 use super::docker::{LocalImage, is_build_of};
+use super::platform::{self, Wishes, architecture};
 use crate::client::connect::Cluster;
 use crate::client::images::{self, Sender};
-use crate::compose::convert::{Build, HTTP, Image, Step};
+use crate::compose::convert::{Build, Conversion, HTTP, Image, Step};
 use crate::compose::marks;
 use crate::compose::project::Project;
 use crate::json;
@@ -32,12 +33,6 @@ pub(super) fn named(step: &Step) -> &str {
     step.unit.objects.first().map_or("", |workload| {
         json::text(marks::container(workload), "/image")
     })
-}
-
-fn architecture(workload: &Value) -> Option<&str> {
-    json::at(marks::pod(workload), "/spec/nodeSelector")
-        .get("kubernetes.io/arch")?
-        .as_str()
 }
 
 /// The services with `build`, each after those whose images it uses.
@@ -83,9 +78,10 @@ impl<'a> Images<'a> {
     /// Returns the image of each service. It changes nothing in the cluster.
     pub(super) async fn prepare(
         &mut self,
-        steps: &[Step],
+        draft: &Conversion,
         rebuilds: bool,
     ) -> Result<BTreeMap<String, Image>, CliError> {
+        let steps = &draft.steps;
         let mut all = BTreeMap::new();
         let mut by_tag = BTreeMap::new();
         for (step, build) in build_order(steps)? {
@@ -97,7 +93,7 @@ impl<'a> Images<'a> {
             };
             let image = match kept {
                 Some(image) => image,
-                None => self.build(step, build, steps, is_forced).await?,
+                None => self.build(step, build, draft, is_forced).await?,
             };
             by_tag.insert(ImageName::parse(&build.tag).canonical(), image.clone());
             all.insert(step.unit.name.clone(), image);
@@ -105,7 +101,7 @@ impl<'a> Images<'a> {
         for step in steps.iter().filter(|step| step.unit.build.is_none()) {
             let image = match by_tag.get(&ImageName::parse(named(step)).canonical()) {
                 Some(image) => image.clone(),
-                None => self.loaded(named(step)).await?,
+                None => self.loaded(step, named(step)).await?,
             };
             all.insert(step.unit.name.clone(), image);
         }
@@ -113,10 +109,16 @@ impl<'a> Images<'a> {
     }
 
     /// An image that is used by its name.
-    async fn loaded(&self, name: &str) -> Result<Image, CliError> {
+    async fn loaded(&self, step: &Step, name: &str) -> Result<Image, CliError> {
         let records = images::resolve(&self.cluster.client, name).await?;
         let digests = Vec::from_iter(records.iter().map(|record| record.config.digest.short()));
+        let required = step.unit.objects.first().and_then(architecture);
+        let arch = match (required, records.as_slice()) {
+            (None, [only]) => only.platform.strip_prefix("linux/"),
+            _ => None,
+        };
         Ok(Image {
+            arch: arch.map(str::to_owned),
             digest: (!digests.is_empty()).then(|| digests.join(",")),
             ..Image::default()
         })
@@ -126,7 +128,7 @@ impl<'a> Images<'a> {
     async fn unbuilt(&mut self, step: &Step, build: &Build) -> Result<Option<Image>, CliError> {
         let service = &step.unit.name;
         let workload = marks::find(self.existing, &[Kind::Deployment, Kind::Pod], service);
-        let mut image = self.loaded(&build.tag).await?;
+        let mut image = self.loaded(step, &build.tag).await?;
         let running = json::text(marks::container(workload), "/image");
         if image.digest.is_none() && running.is_empty() && !build.is_named {
             return Ok(None);
@@ -177,23 +179,50 @@ impl<'a> Images<'a> {
         Ok(self.catalog.get_or_insert_default())
     }
 
+    /// Chooses the platform of a build, and says so if only some nodes have it.
+    async fn platform(
+        &mut self,
+        step: &Step,
+        build: &Build,
+        draft: &Conversion,
+    ) -> Result<String, CliError> {
+        let service = &step.unit.name;
+        let platforms = self.catalog().await?.platforms.clone();
+        let running = marks::find(self.existing, &[Kind::Deployment, Kind::Pod], service);
+        let workload = step.unit.objects.first().unwrap_or(&Value::Null);
+        let of_data = match platforms.len() > 1 {
+            true => platform::of_data(self.cluster, workload, &draft.shared).await?,
+            false => None,
+        };
+        let wishes = Wishes {
+            listed: &build.platforms,
+            required: architecture(workload),
+            of_data: of_data.as_deref(),
+            running: architecture(running),
+            builder: platform::BUILDER,
+        };
+        let platform = wishes
+            .choose(&platforms, service)
+            .map_err(CliError::Usage)?;
+        if let Some(note) = platform::restriction(&platforms, platform, service) {
+            print::note(&note);
+        }
+        Ok(platform.to_owned())
+    }
+
     async fn build(
         &mut self,
         step: &Step,
         build: &Build,
-        steps: &[Step],
+        draft: &Conversion,
         is_forced: bool,
     ) -> Result<Image, CliError> {
         let service = &step.unit.name;
-        let catalog = self.catalog().await?;
-        let platform = platform(catalog, step, build)?;
-        let arch = platform
-            .strip_prefix("linux/")
-            .filter(|_| catalog.platforms.len() > 1)
-            .map(str::to_owned);
+        let platform = &self.platform(step, build, draft).await?;
         let mut flags = vec![format!("--platform={platform}")];
         for (name, base) in &build.bases {
-            let tag = steps
+            let tag = draft
+                .steps
                 .iter()
                 .find(|step| step.unit.name == *base)
                 .map_or("", named);
@@ -202,7 +231,8 @@ impl<'a> Images<'a> {
         let earlier = if is_forced {
             None
         } else {
-            LocalImage::existing(build, service).await
+            let found = LocalImage::existing(build, service).await;
+            found.filter(|local| platform::is_for(platform, &local.architecture))
         };
         let local = if let Some(local) = earlier {
             print::note(&format!(
@@ -214,11 +244,17 @@ impl<'a> Images<'a> {
             print::note(&format!("Building {service} for {platform}"));
             LocalImage::build(build, service, &self.project.dir, &flags).await?
         };
+        if !platform::is_for(platform, &local.architecture) {
+            return Err(CliError::Failed(format!(
+                "Docker has built {service} for {} instead of {platform}; nothing was deployed",
+                local.architecture
+            )));
+        }
         let image = Image {
             built: Some(local.name.clone()),
             ports: local.ports.clone(),
             digest: None,
-            arch,
+            arch: Some(local.architecture.clone()),
         };
         self.built.insert(service.clone(), local);
         Ok(image)
@@ -261,33 +297,6 @@ impl<'a> Images<'a> {
             }
         }
         Ok(())
-    }
-}
-
-/// The platform with the most nodes among those that a service allows.
-fn platform(catalog: &Catalog, step: &Step, build: &Build) -> Result<String, CliError> {
-    let arch = step.unit.objects.first().and_then(architecture);
-    let is_allowed = |platform: &str| {
-        let is_listed = build.platforms.is_empty()
-            || build.platforms.iter().any(|one| one.starts_with(platform));
-        is_listed && arch.is_none_or(|arch| platform.strip_prefix("linux/") == Some(arch))
-    };
-    let allowed = catalog
-        .platforms
-        .iter()
-        .filter(|(platform, _)| is_allowed(platform));
-    match (
-        allowed.max_by_key(|(_, nodes)| **nodes),
-        catalog.platforms.keys().next(),
-    ) {
-        (Some((platform, _)), _) => Ok(platform.clone()),
-        (None, Some(needed)) => Err(CliError::Usage(format!(
-            "no node has the platform of service {}; set it to {needed}",
-            step.unit.name
-        ))),
-        (None, None) => Err(CliError::usage(
-            "the cluster has no nodes; add one with `skiff node add`",
-        )),
     }
 }
 
