@@ -430,10 +430,19 @@ fn without_a_cluster_it_says_what_to_do() {
 ? 1
 ! error: cannot reach http://127.0.0.1:1; check the address and that the server is running: Connection refused (os error 111)
 ? 1
-Client Version: v0.1.0
+Client Version: v[..]
 
 "#]]
     );
+}
+
+#[test]
+fn the_version_is_followed_by_the_build_id() {
+    let binary = env!("CARGO_BIN_EXE_skiff");
+    let output = Command::new(binary).arg("--version").output().unwrap();
+    let hash = skiff_upgrade::build::sha256(binary.as_ref()).unwrap();
+    let expected = format!("skiff {} (build {hash:.12})\n", env!("CARGO_PKG_VERSION"));
+    assert_eq!(String::from_utf8_lossy(&output.stdout), expected);
 }
 
 #[test]

@@ -120,7 +120,12 @@ pub(crate) fn error(error: &CliError) {
 /// one-line usage error.
 pub(crate) fn usage(error: &clap::Error) -> ExitCode {
     if !error.use_stderr() {
-        return match text(&error.render().to_string()) {
+        let mut shown = error.render().to_string();
+        if error.kind() == clap::error::ErrorKind::DisplayVersion {
+            // Only here, because finding the build id may read the whole binary.
+            shown = with_build(&shown, skiff_upgrade::build::own());
+        }
+        return match text(&shown) {
             Ok(()) | Err(CliError::Closed) => ExitCode::SUCCESS,
             Err(_) => ExitCode::FAILURE,
         };
@@ -132,6 +137,14 @@ pub(crate) fn usage(error: &clap::Error) -> ExitCode {
     }
     // Exit with 1 instead of clap's 2, because 2 means a failed rollout.
     ExitCode::FAILURE
+}
+
+/// Adds the build id, if it is known, after the two words of `skiff --version`, which scripts read.
+fn with_build(version: &str, build: &str) -> String {
+    match build {
+        "" => version.to_owned(),
+        build => format!("{} (build {build})\n", version.trim_end()),
+    }
 }
 
 /// Condenses clap's error message to one line, dropping everything from `Usage:` on.

@@ -39,7 +39,7 @@ fn the_cli_reference_matches_the_definitions() {
     }
     let page = format!(
         "{HEAD}\n| Task | Commands |\n|---|---|\n{index}\n## Global flags\n\n\
-         Every command accepts `-h` and `--help`, and `skiff --version` prints the version. The following flags \
+         Every command accepts `-h` and `--help`, and `skiff --version` prints the version and the build id. The following flags \
          apply to the commands that connect to a cluster.\n{}{sections}",
         table(root.get_arguments().filter(|arg| arg.is_global_set()))
     );
