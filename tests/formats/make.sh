@@ -17,7 +17,7 @@
 #   mirrored.json  that claim and its PersistentVolume
 set -euo pipefail
 skiff=$(realpath "$1") here=$(dirname "$(realpath "$0")") work=$(mktemp -d) format=$2
-trap 'kill -9 $(jobs -p) 2>/dev/null; rm -rf "$work"' EXIT
+trap 'kill -9 $(jobs -p) 2>/dev/null || true; rm -rf "$work"' EXIT
 cd "$work"
 
 # start COMMAND DIRECTORY [FLAG...]

@@ -13,6 +13,9 @@ use skiff_tests::given::{self, BUSYBOX};
 use skiff_tests::skiff::{binary, root, run};
 use tempfile::TempDir;
 
+/// The formats whose files include a journal, a repository and a replicated volume.
+const WITH_JOURNALS: [u16; 2] = [11, 12];
+
 #[test]
 fn format_2_opens_whole() {
     opens_whole(2);
@@ -29,8 +32,17 @@ fn format_11_opens_whole() {
 }
 
 #[test]
-fn a_journal_of_format_11_is_listed_and_undone() {
-    let folder = unpack(11);
+fn format_12_opens_whole() {
+    opens_whole(12);
+}
+
+#[test]
+fn journals_are_listed_and_undone() {
+    WITH_JOURNALS.into_iter().for_each(lists_and_undoes);
+}
+
+fn lists_and_undoes(format: u16) {
+    let folder = unpack(format);
     let cluster = Cluster::server_on_stored(&folder.path().join("restored"));
     let listed = cluster.skiff("history -o json").ok();
     let listed: Value = serde_json::from_str(&listed).expect("JSON");
@@ -42,7 +54,10 @@ fn a_journal_of_format_11_is_listed_and_undone() {
     let path = "/api/v1/namespaces/old/configmaps/deleted";
     let before = read_json(&folder, "backup.json");
     let before = items(&before).find(|one| one["metadata"]["name"] == "deleted");
-    assert_eq!(cluster.api().get(path)["data"], before.unwrap()["data"]);
+    assert_eq!(
+        cluster.api().get(path)["data"],
+        before.expect("the ConfigMap")["data"]
+    );
 }
 
 fn read_json(folder: &TempDir, name: &str) -> Value {
@@ -168,7 +183,7 @@ fn assert_contains(new: &Value, old: &Value, path: &str) {
 #[test]
 fn volume_archives_are_restored_whole() {
     let cluster = Cluster::with_agents(1);
-    for format in [8, 11] {
+    for format in [8, 11, 12] {
         let folder = unpack(format);
         let claim = format!("data-{format}");
         cluster.apply(&[given::claim(&claim, "local", "1Mi")]);
@@ -182,13 +197,17 @@ fn volume_archives_are_restored_whole() {
 }
 
 #[test]
-fn a_repository_of_format_11_is_verified_and_restored_whole() {
-    let folder = unpack(11);
+fn repositories_are_verified_and_restored_whole() {
+    WITH_JOURNALS.into_iter().for_each(verifies_and_restores);
+}
+
+fn verifies_and_restores(format: u16) {
+    let folder = unpack(format);
     let cluster = Cluster::with_agents(1);
     let node = format!("{}-1", cluster.prefix);
     let repositories = cluster.temp_dir().join(&node).join("repositories");
-    fs::create_dir_all(&repositories).unwrap();
-    fs::rename(folder.path().join("repository"), repositories.join("old")).unwrap();
+    fs::create_dir_all(&repositories).expect("a directory");
+    fs::rename(folder.path().join("repository"), repositories.join("old")).expect("a rename");
     let password = cluster.file("password", "throwaway");
     let from = format!("--from node/{node}/old --password-file {password}");
     cluster.skiff(&format!("backup verify {from}")).ok();
@@ -198,11 +217,15 @@ fn a_repository_of_format_11_is_verified_and_restored_whole() {
     assert_is_whole(&cluster, "data");
 }
 
-/// The objects are created again in a new cluster, because the old nodes' certificates expire.
 #[test]
-fn both_copies_of_a_replicated_volume_of_format_11_open_whole() {
+fn both_copies_of_replicated_volumes_open_whole() {
+    WITH_JOURNALS.into_iter().for_each(opens_both_copies);
+}
+
+/// The objects are created again in a new cluster, because the old nodes' certificates expire.
+fn opens_both_copies(format: u16) {
     const NODES: [&str; 2] = ["node-1", "node-2"];
-    let folder = unpack(11);
+    let folder = unpack(format);
     let mut cluster = Cluster::server();
     let mut objects = Vec::from_iter(items(&read_json(&folder, "mirrored.json")).cloned());
     for object in &mut objects {
@@ -215,9 +238,9 @@ fn both_copies_of_a_replicated_volume_of_format_11_open_whole() {
     objects.reverse();
     cluster.apply(&objects);
     for node in NODES {
-        fs::rename(folder.path().join(node), cluster.temp_dir().join(node)).unwrap();
+        fs::rename(folder.path().join(node), cluster.temp_dir().join(node)).expect("a rename");
         let address = free_address();
-        let (_, port) = address.rsplit_once(':').unwrap();
+        let (_, port) = address.rsplit_once(':').expect("a port");
         cluster.add_agent_with(node, &["--replication-port", port]);
     }
     cluster.wait_for_nodes(NODES.len());

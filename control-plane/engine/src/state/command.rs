@@ -406,7 +406,7 @@ mod tests {
 
     /// The kinds that each released format added, starting with format 1. Append a row when a format is released, and
     /// never change one: servers of that release cannot read any other kind.
-    const RELEASED: [&str; 11] = [
+    const RELEASED: [&str; 12] = [
         "ConfigMap Deployment Event Lease Namespace Node Pod ReplicaSet Secret ServiceAccount",
         "EndpointSlice Endpoints Ingress IngressClass NetworkPolicy Service",
         "",
@@ -421,6 +421,8 @@ mod tests {
          ValidatingAdmissionPolicy ValidatingAdmissionPolicyBinding VolumeAttachment VolumeAttributesClass",
         "",
         "",
+        "FlowSchema IPAddress MutatingAdmissionPolicy MutatingAdmissionPolicyBinding \
+         PriorityLevelConfiguration ServiceCIDR",
     ];
 
     fn command() -> Command {
