@@ -18,7 +18,7 @@ use crate::output::error::CliError;
 /// Label on every object that `up` creates. Its value is the project name.
 pub(super) const LABEL: &str = skiff_diagnosis::applications::COMPOSE_PROJECT;
 
-/// Label that distinguishes objects from those of Skiff 0.1.0, whose project may have had another name.
+/// Label that distinguishes objects from those of storage format 8, whose project may have had another name.
 const VERSION: &str = "compose.skiff.io/version";
 
 /// Pod annotation that holds a hash of the objects whose change replaces the pod.

@@ -39,7 +39,7 @@ const PROJECT_NAME: &str = "COMPOSE_PROJECT_NAME";
 pub(super) struct ProjectName {
     /// The name as in Docker Compose.
     pub name: String,
-    /// The name that Skiff 0.1.0 gave the project. It did not take the name from `.env`.
+    /// The name that Skiff gave the project up to storage format 8. It did not take the name from `.env`.
     pub former: String,
 }
 

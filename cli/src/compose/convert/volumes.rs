@@ -106,8 +106,8 @@ impl<'r> Volumes<'r> {
     }
 }
 
-/// A volume's name in Docker, and the names that its directory may have. In Skiff 0.1.0, an external volume had the
-/// project's prefix too, and `${COMPOSE_PROJECT_NAME}` was empty.
+/// A volume's name in Docker, and the names that its directory may have. Up to storage format 8, an external volume had
+/// the project's prefix too, and `${COMPOSE_PROJECT_NAME}` was empty.
 fn names(
     key: &str,
     own_name: Option<String>,
