@@ -152,7 +152,7 @@ pub(crate) struct Connection {
 pub(crate) enum Command {
     #[cfg(feature = "node")]
     #[command(flatten)]
-    Machine(MachineCommand),
+    Machine(Box<MachineCommand>),
     /// Build a directory's Dockerfile, run it on the cluster, and print its URL
     Deploy(DeployArgs),
     /// Run or convert a Compose file

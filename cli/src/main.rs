@@ -93,7 +93,7 @@ async fn run(cli: Cli) -> Result<(), CliError> {
     let connection = &cli.connection;
     match cli.command {
         #[cfg(feature = "node")]
-        Command::Machine(command) => daemon::run(command).await,
+        Command::Machine(command) => daemon::run(*command).await,
         Command::Deploy(args) => Box::pin(compose::deploy::run(connection, &args)).await,
         Command::Compose(command) => Box::pin(compose::run(connection, &command)).await,
         Command::Cluster(command) => admin::cluster::run(connection, command).await,
