@@ -79,6 +79,15 @@ impl Restore<'_> {
                 Ok(())
             };
         }
+        self.pod_using(key).await?.map_or(Ok(()), |pod| {
+            refuse(&format!(
+                "is used by pod {pod}; stop the pod first, or restore a copy with `skiff backup restore --as`"
+            ))
+        })
+    }
+
+    /// The name of a pod that may still write to a claim.
+    async fn pod_using(&self, key: &Key) -> Result<Option<String>, CliError> {
         let pods = self
             .client
             .list::<Value>(Kind::Pod, Some(&key.namespace), &ListOptions::default())
@@ -92,12 +101,8 @@ impl Restore<'_> {
                     .iter()
                     .any(|one| volume::claim_name(pod, one).as_deref() == Some(&key.name))
         };
-        pods.items.iter().find(uses).map_or(Ok(()), |pod| {
-            refuse(&format!(
-                "is used by pod {}; stop the pod first, or restore a copy with `skiff backup restore --as`",
-                json::name(pod)
-            ))
-        })
+        let pod = pods.items.iter().find(uses);
+        Ok(pod.map(|pod| json::name(pod).to_owned()))
     }
 
     pub(super) async fn fill(&mut self, item: &Item<'_>, live: &Value) -> Result<(), CliError> {
