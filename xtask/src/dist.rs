@@ -210,7 +210,14 @@ fn fill(prefix: &Path, architecture: Architecture) -> Done {
     read(Command::new("gzip").arg("-9nr").arg(&pages))?;
     let doc = prefix.join(DOCUMENTATION);
     fs::create_dir_all(&doc).map_err(failed(&doc))?;
-    let files = ["-r", "README.md", "CHANGELOG.md", "docs", "manifests"];
+    let files = [
+        "-r",
+        "README.md",
+        "CHANGELOG.md",
+        "SECURITY.md",
+        "docs",
+        "manifests",
+    ];
     read(shell::command("cp", files).arg(absolute(&doc)?))?;
     let licence = shell::root().join("LICENSE");
     fs::copy(&licence, doc.join("copyright")).map_err(failed(&licence))?;
