@@ -189,7 +189,10 @@ const LAYERS: [(&str, &str); 13] = [
         "control-plane/engine",
         "state object cel policy kinds admit write schedule controllers journal",
     ),
-    ("control-plane/diagnosis", "environment alerts rules plan"),
+    (
+        "control-plane/diagnosis",
+        "environment alerts rules plan applications",
+    ),
     (
         "control-plane/store",
         "disk seal journal checkpoint log raft watch members store",

@@ -16,12 +16,12 @@ use skiff_engine::Viewer;
 use skiff_engine::object::owners::{self, WORKLOADS};
 use skiff_engine::object::references::{config_references, mentions};
 
+use crate::rules::helm::RELEASE as HELM_RELEASE;
+
 pub use self::urls::{Route, routes};
 
 /// The label of a Compose project's objects, with its name.
 pub const COMPOSE_PROJECT: &str = "compose.skiff.io/project";
-/// The annotation of a Helm release's objects, with its name.
-pub(crate) const HELM_RELEASE: &str = "meta.helm.sh/release-name";
 /// The period that [`Traffic`] covers.
 pub const TRAFFIC_WINDOW: Duration = Duration::from_secs(300);
 /// The most workloads that are read. Each is parsed.

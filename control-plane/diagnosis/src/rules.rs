@@ -11,7 +11,7 @@ mod claims;
 mod cluster;
 mod containers;
 mod deletion;
-mod helm;
+pub(crate) mod helm;
 mod inquiries;
 mod network;
 mod objects;

@@ -6,18 +6,19 @@ use skiff_engine::journal::{EditView, Verb};
 use skiff_engine::object::references::mentions;
 
 use super::Classifier;
-use crate::applications::HELM_RELEASE as NAME;
 use crate::observe::{Answer, Inquiry};
 use crate::output::is_host_character;
 use crate::problem::Problem;
 use crate::text::command;
 
+/// The annotation of a Helm release's objects, with its name.
+pub(crate) const RELEASE: &str = "meta.helm.sh/release-name";
 const NAMESPACE: &str = "meta.helm.sh/release-namespace";
 
 /// The arguments by which Helm's commands name an object's release.
 fn release_of(object: &Object) -> Option<String> {
-    let value = mentions(object, NAME).then(|| object.to_value())?;
-    let words = [NAME, NAMESPACE].map(|name| annotation(&value, name));
+    let value = mentions(object, RELEASE).then(|| object.to_value())?;
+    let words = [RELEASE, NAMESPACE].map(|name| annotation(&value, name));
     let is_plain = |word: &&str| !word.is_empty() && word.chars().all(is_host_character);
     words.iter().all(is_plain).then(|| words.join(" -n "))
 }
