@@ -73,6 +73,10 @@ impl Policy {
     pub(super) fn read(path: &Path) -> Result<Self, String> {
         let wrong = |why: &dyn std::fmt::Display| format!("audit policy {}: {why}", path.display());
         let text = std::fs::read_to_string(path).map_err(|err| wrong(&err))?;
+        // serde's error would quote the whole file, which may be a key or a token that was named by mistake.
+        if serde_yaml::from_str(&text).is_ok_and(|value: serde_yaml::Value| value.is_string()) {
+            return Err(wrong(&"expected a YAML mapping"));
+        }
         let policy: Self = serde_yaml::from_str(&text).map_err(|err| wrong(&err))?;
         if policy.api_version != "audit.k8s.io/v1"
             || policy.kind != "Policy"

@@ -15,6 +15,10 @@ pub(super) fn parse<T: DeserializeOwned + Default>(text: &str) -> Result<T, serd
     if value.is_null() {
         return Ok(T::default());
     }
+    // serde's error would quote the whole file, which may be a key or a token that was named by mistake.
+    if !value.is_object() {
+        return Err(serde_yaml::Error::custom("expected a YAML mapping"));
+    }
     normalize(&mut value);
     // Deserialize from text instead of from the `Value`, so that errors name the field and numbers are accepted as
     // names.
@@ -43,5 +47,18 @@ fn normalize(value: &mut Value) {
             items.iter_mut().for_each(normalize);
         }
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    #[test]
+    fn a_secret_that_was_named_by_mistake_is_not_quoted() {
+        for text in ["-----BEGIN PRIVATE KEY-----\nsecret\n", "token.secret\n"] {
+            let error = super::parse::<BTreeMap<String, String>>(text).unwrap_err();
+            assert_eq!(error.to_string(), "expected a YAML mapping");
+        }
     }
 }
