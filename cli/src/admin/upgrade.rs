@@ -151,7 +151,7 @@ async fn assigned(
         let architecture = text(&node, "/status/nodeInfo/architecture");
         nodes.insert(name.to_owned(), architecture.to_owned());
     }
-    assign::builds(view, &nodes, &offers, skip).map_err(CliError::Usage)
+    assign::builds(view, &nodes, &offers, skip)
 }
 
 fn explain_pending(pending: &Pending) -> Result<(), CliError> {
@@ -187,7 +187,7 @@ async fn distribute_all(
         };
         versions.extend(version.map(|version| (binary.given.display().to_string(), version)));
     }
-    assign::common_version(&versions).map_err(CliError::Usage)
+    assign::common_version(&versions)
 }
 
 /// Copies the binary to the machines of `processes`, and returns its version.

@@ -6,6 +6,7 @@ use skiff_upgrade::wire::{Process, Report, View};
 
 use super::package::package_names;
 use super::plan::{is_server, is_skipped, name};
+use crate::output::error::CliError;
 
 /// A binary that the user has given.
 #[derive(Clone, Debug)]
@@ -26,14 +27,14 @@ pub(super) fn builds(
     nodes: &BTreeMap<String, String>,
     offers: &[Offer<'_>],
     skip: &[String],
-) -> Result<BTreeMap<String, String>, String> {
+) -> Result<BTreeMap<String, String>, CliError> {
     let mut by_architecture = BTreeMap::new();
     for offer in offers {
         if let Some(other) = by_architecture.insert(offer.architecture, offer) {
-            return Err(format!(
+            return Err(CliError::Usage(format!(
                 "{} and {} are both for {}; pass one file for each architecture",
                 other.file, offer.file, offer.architecture
-            ));
+            )));
         }
     }
     let mut builds = BTreeMap::new();
@@ -53,32 +54,34 @@ pub(super) fn builds(
     Ok(builds)
 }
 
-fn missing(process: &Process, architecture: &str, offers: &[Offer<'_>]) -> String {
+fn missing(process: &Process, architecture: &str, offers: &[Offer<'_>]) -> CliError {
     let given = offers.iter().map(|offer| {
         format!(
             "{} is for the architecture {}",
             offer.file, offer.architecture
         )
     });
-    format!(
+    CliError::Usage(format!(
         "nothing was upgraded: {} needs {architecture}, but {}; add {}, or --skip {}",
         process.id,
         Vec::from_iter(given).join(" and "),
         package_names("VERSION", architecture),
         name(process)
-    )
+    ))
 }
 
 /// A server that reports no architecture neither passes on a foreign binary nor records a second build.
-fn check_relays(view: &View, builds: &BTreeMap<String, String>) -> Result<(), String> {
+fn check_relays(view: &View, builds: &BTreeMap<String, String>) -> Result<(), CliError> {
     let is_old = |report: &Report| report.architecture.is_empty();
     let mut servers = view.processes.iter().filter(|one| is_server(one));
     match servers.find(|one| one.report.as_ref().is_some_and(is_old)) {
-        Some(old) if BTreeSet::from_iter(builds.values()).len() > 1 => Err(format!(
-            "nothing was upgraded: the version of {} upgrades only its own architecture; first --skip the machines of \
+        Some(old) if BTreeSet::from_iter(builds.values()).len() > 1 => {
+            Err(CliError::Usage(format!(
+                "nothing was upgraded: the version of {} upgrades only its own architecture; first --skip the machines of \
              the other one, then repeat this command",
-            old.id
-        )),
+                old.id
+            )))
+        }
         Some(_) | None => Ok(()),
     }
 }
@@ -94,15 +97,15 @@ pub(super) fn running_version(view: &View, build: &str) -> Option<String> {
 ///
 /// # Errors
 /// If they differ.
-pub(super) fn common_version(versions: &[(String, String)]) -> Result<String, String> {
+pub(super) fn common_version(versions: &[(String, String)]) -> Result<String, CliError> {
     let Some((first, version)) = versions.first() else {
         return Ok(String::new());
     };
     match versions.iter().find(|(_, other)| other != version) {
         None => Ok(version.clone()),
-        Some((file, other)) => Err(format!(
+        Some((file, other)) => Err(CliError::Usage(format!(
             "nothing was upgraded: {first} is version {version}, but {file} is version {other}"
-        )),
+        ))),
     }
 }
 
@@ -153,7 +156,7 @@ mod tests {
                     let pairs = builds.iter().map(|(id, build)| format!("{id}:{build}"));
                     format!("Ok({})", Vec::from_iter(pairs).join(" "))
                 }
-                Err(why) => why,
+                Err(why) => why.to_string(),
             };
             assert!(outcome.contains(expected), "{name}: {outcome}");
         }
@@ -165,8 +168,8 @@ mod tests {
             let pairs = [("a.deb", "1.0.0"), ("b.deb", second)];
             common_version(&pairs.map(|(file, version)| (file.to_owned(), version.to_owned())))
         };
-        assert_eq!(common("1.0.0"), Ok("1.0.0".to_owned()));
-        let why = common("1.0.1").unwrap_err();
+        assert_eq!(common("1.0.0").unwrap(), "1.0.0");
+        let why = common("1.0.1").unwrap_err().to_string();
         assert!(why.ends_with("a.deb is version 1.0.0, but b.deb is version 1.0.1"));
     }
 }

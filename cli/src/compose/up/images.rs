@@ -201,9 +201,7 @@ impl<'a> Images<'a> {
             running: architecture(running),
             builder: platform::BUILDER,
         };
-        let platform = wishes
-            .choose(&platforms, service)
-            .map_err(CliError::Usage)?;
+        let platform = wishes.choose(&platforms, service)?;
         if let Some(note) = platform::restriction(&platforms, platform, service) {
             print::note(&note);
         }

@@ -40,7 +40,7 @@ impl Wishes<'_> {
         &self,
         platforms: &'p BTreeMap<String, usize>,
         service: &str,
-    ) -> Result<&'p str, String> {
+    ) -> Result<&'p str, CliError> {
         let is_allowed = |platform: &str| {
             let is_listed =
                 self.listed.is_empty() || self.listed.iter().any(|one| one.starts_with(platform));
@@ -58,10 +58,12 @@ impl Wishes<'_> {
         });
         match (best, platforms.keys().next()) {
             (Some((platform, _)), _) => Ok(platform),
-            (None, Some(needed)) => Err(format!(
+            (None, Some(needed)) => Err(CliError::Usage(format!(
                 "no node has the platform of service {service}; set it to {needed}"
+            ))),
+            (None, None) => Err(CliError::Usage(
+                "the cluster has no nodes; add one with `skiff node add`".into(),
             )),
-            (None, None) => Err("the cluster has no nodes; add one with `skiff node add`".into()),
         }
     }
 }

@@ -14,7 +14,7 @@ pub(super) async fn choose(args: &AddNodeArgs) -> Result<Binary, CliError> {
     let package = args.package.as_deref();
     let binary = Binary::open(package.unwrap_or(Path::new(build::OWN_BINARY)))?;
     let machine = ask(args, "uname -m").await?;
-    check(&args.destination, &machine, package, &binary.architecture).map_err(CliError::Usage)?;
+    check(&args.destination, &machine, package, &binary.architecture)?;
     Ok(binary)
 }
 
@@ -24,12 +24,12 @@ fn check(
     machine: &str,
     package: Option<&Path>,
     offered: &str,
-) -> Result<(), String> {
+) -> Result<(), CliError> {
     let needed = match machine.trim() {
         "" => {
-            return Err(format!(
+            return Err(CliError::Usage(format!(
                 "{destination} did not run `uname -m`; check that its user has a shell"
-            ));
+            )));
         }
         "x86_64" => "amd64",
         "aarch64" => "arm64",
@@ -43,9 +43,9 @@ fn check(
         "amd64" | "arm64" => package_names(build::VERSION, needed),
         _ => "a binary that was built for it".to_owned(),
     };
-    Err(format!(
+    Err(CliError::Usage(format!(
         "{destination} is {needed}, but {file} is for {offered}; nothing was changed. Pass --package with {remedy}"
-    ))
+    )))
 }
 
 #[cfg(test)]
@@ -65,7 +65,8 @@ mod tests {
             ("no shell", "", None, "amd64", "did not run"),
         ];
         for (name, machine, package, offered, expected) in cases {
-            let outcome = check("host", machine, package.map(Path::new), offered);
+            let outcome = check("host", machine, package.map(Path::new), offered)
+                .map_err(|why| why.to_string());
             let outcome = format!("{outcome:?}");
             assert!(outcome.contains(expected), "{name}: {outcome}");
         }
