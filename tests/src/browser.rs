@@ -14,6 +14,10 @@ use crate::wait;
 
 /// The time for anything to appear, on a machine that may be busy.
 const LIMIT: Duration = Duration::from_secs(90);
+/// Whether the UI's script has run, which sets the theme, and its style sheet has arrived.
+const IS_WHOLE: &str = "Boolean(document.documentElement.dataset.theme && getComputedStyle(document.body).margin === '0px')";
+/// The page's address, state and text, for the message of a timeout.
+const DESCRIPTION: &str = "[location.href, document.readyState, document.visibilityState, document.body.innerText].join(' ')";
 /// The Enter key, for [`Browser::press`].
 pub const ENTER: char = '\u{e007}';
 
@@ -61,6 +65,12 @@ impl Browser {
         });
         browser.session = format!("/session/{}", text(&session["sessionId"]));
         browser.resize(1360, 900);
+        // The UI does not update a hidden page.
+        let focus =
+            json!({"cmd": "Emulation.setFocusEmulationEnabled", "params": {"enabled": true}});
+        browser
+            .post("/goog/cdp/execute", &focus)
+            .expect("keep the page visible");
         browser
     }
 
@@ -80,10 +90,18 @@ impl Browser {
         self.send(&Call::post(&format!("{}{path}", self.session), body))
     }
 
-    /// Loads a page.
+    /// Loads a page of the UI. Chromium does not repeat a failed request for a script or a style sheet, so the page is
+    /// loaded again until it is whole.
     pub fn open(&self, url: &str) {
-        self.post("/url", &json!({"url": url}))
-            .expect("open a page");
+        wait::until("the page has its script and style", LIMIT, || {
+            self.post("/url", &json!({"url": url}))?;
+            if self.evaluate(IS_WHOLE) == true {
+                return Ok(());
+            }
+            // Otherwise a URL with a fragment would not be loaded again.
+            self.post("/url", &json!({"url": "about:blank"}))?;
+            Err(format!("{url} was loaded in part"))
+        });
     }
 
     /// Sets the size of the viewport.
@@ -116,7 +134,7 @@ impl Browser {
         wait::until(&format!("{selector} shows {words:?}"), LIMIT, || {
             (self.evaluate(&script) == true)
                 .then_some(())
-                .ok_or_else(|| text(&self.evaluate("document.body.innerText")))
+                .ok_or_else(|| text(&self.evaluate(DESCRIPTION)))
         });
     }
 

@@ -65,8 +65,11 @@ async function follow() {
   if (error instanceof LoggedOut) app.textContent = "";
   login.hidden = !(error instanceof LoggedOut);
   setStale(login.hidden ? "skiff ui does not answer" : "");
-  after(RETRY_MILLIS, follow);
+  after(RETRY_MILLIS, start);
 }
+
+/** @type {() => Promise<void>} */
+const start = () => logIn().then(follow, follow);
 
 /**
  * Sends one step of an action, and shows the next.
@@ -198,4 +201,4 @@ document.addEventListener("keydown", (event) => {
 document.addEventListener("visibilitychange", follow);
 addEventListener("popstate", () => logIn().finally(navigated));
 setTheme(localStorage.getItem("theme") || (matchMedia("(prefers-color-scheme: dark)").matches ? "dark" : "light"));
-logIn().finally(follow);
+start();

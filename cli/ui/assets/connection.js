@@ -8,14 +8,15 @@
 export class LoggedOut extends Error {}
 
 /**
- * Exchanges the code in the address for a token, and removes it from the address.
+ * Exchanges the code in the address for a token, and removes it from the address. If the request fails, the code stays
+ * for another try.
  * @returns {Promise<void>}
  */
 export async function logIn() {
   const code = new URLSearchParams(location.hash.slice(1)).get("login");
   if (!code) return;
-  history.replaceState(null, "", location.pathname + location.search);
   const response = await fetch("/login", { method: "POST", body: code });
+  history.replaceState(null, "", location.pathname + location.search);
   if (response.ok) localStorage.setItem("token", await response.text());
 }
 
