@@ -172,7 +172,8 @@ fn warning<'a>(about: &'a Object, source: &'a str, reason: &'a str, message: &'a
 /// The key of the object's controlling owner, if that owner is of the built-in kind `kind`.
 pub fn controller_key(object: &Object, kind: Kind) -> Option<Key> {
     let owner = object.meta().controller()?;
-    let is_match = owner.served_kind() == Some(kind);
+    let info = kind.info();
+    let is_match = *owner.kind == *info.name && *owner.group == *info.group;
     is_match.then(|| Key::new(kind, &object.key().namespace, &owner.name))
 }
 

@@ -95,8 +95,8 @@ impl State {
     pub fn list(&self, kind: Kind, namespace: Option<&str>) -> impl Iterator<Item = &Object> {
         let first = Key {
             kind,
-            namespace: namespace.unwrap_or("").into(),
-            name: "".into(),
+            namespace: namespace.map_or_else(Arc::default, Arc::from),
+            name: Arc::default(),
         };
         self.list_from(Bound::Included(first), kind, namespace)
     }
@@ -187,14 +187,25 @@ impl State {
     /// Inserts and indexes an object, and returns the one that it replaces.
     pub(crate) fn insert(&mut self, object: Object) -> Option<Object> {
         let was = self.objects.insert(object.key().clone(), object.clone());
+        // Most updates change neither, and each change of an index copies a path of its tree.
+        if was
+            .as_ref()
+            .is_none_or(|was| was.meta().owners != object.meta().owners)
+        {
+            was.iter().for_each(|was| self.unindex_owners(was));
+            for uid in owners(&object) {
+                self.owned.insert((uid, object.key().clone()));
+            }
+        }
+        let [before, after] = [was.as_ref().and_then(placement), placement(&object)];
+        if before != after {
+            if let Some(entry) = &before {
+                self.placed.remove(entry);
+            }
+            self.placed.extend(after);
+        }
         if let Some(was) = &was {
-            self.unindex(was);
-        }
-        for uid in owners(&object) {
-            self.owned.insert((uid, object.key().clone()));
-        }
-        if let Some(entry) = placement(&object) {
-            self.placed.insert(entry);
+            self.unindex_by_kind(was);
         }
         if object.pod().is_some_and(|view| view.fenced) {
             self.fenced.insert(object.key().clone());
@@ -215,16 +226,22 @@ impl State {
     /// Removes an object and its index entries.
     pub(crate) fn remove(&mut self, key: &Key) -> Option<Object> {
         let was = self.objects.remove(key)?;
-        self.unindex(&was);
+        self.unindex_owners(&was);
+        if let Some(entry) = placement(&was) {
+            self.placed.remove(&entry);
+        }
+        self.unindex_by_kind(&was);
         Some(was)
     }
 
-    fn unindex(&mut self, object: &Object) {
+    fn unindex_owners(&mut self, object: &Object) {
         for uid in owners(object) {
             self.owned.remove(&(uid, object.key().clone()));
         }
-        if let Some(entry) = placement(object) {
-            self.placed.remove(&entry);
+    }
+
+    fn unindex_by_kind(&mut self, object: &Object) {
+        if object.pod().is_some_and(|view| view.fenced) {
             self.fenced.remove(object.key());
         }
         if let View::Webhooks(_) = object.view() {
@@ -261,7 +278,7 @@ fn owners(object: &Object) -> Vec<Uid> {
 }
 
 fn placement(object: &Object) -> Option<(Arc<str>, Key)> {
-    let node = object.pod()?.node.clone().unwrap_or_else(|| "".into());
+    let node = object.pod()?.node.clone().unwrap_or_default();
     Some((node, object.key().clone()))
 }
 

@@ -1,7 +1,7 @@
 //! Identifiers of objects (keys and uids), and revisions of the replicated state.
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use crate::kind::{Kind, Scope};
 
@@ -25,7 +25,7 @@ impl Key {
     pub fn new(kind: Kind, namespace: &str, name: &str) -> Self {
         let namespace = match kind.info().scope {
             Scope::Namespaced => namespace.into(),
-            Scope::Cluster => "".into(),
+            Scope::Cluster => Arc::default(),
         };
         Self {
             kind,
@@ -37,7 +37,13 @@ impl Key {
     /// The smallest possible key, for use as the start of a range.
     #[must_use]
     pub fn least() -> Self {
-        Self::cluster(Kind::all().min().unwrap_or(Kind::Namespace), "")
+        static LEAST: LazyLock<Kind> =
+            LazyLock::new(|| Kind::all().min().unwrap_or(Kind::Namespace));
+        Self {
+            kind: *LEAST,
+            namespace: Arc::default(),
+            name: Arc::default(),
+        }
     }
 
     /// The key of a cluster-scoped object.

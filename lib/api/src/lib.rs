@@ -51,7 +51,7 @@ pub use key::{Key, Revision, Uid};
 pub use kind::{CustomKind, Kind, KindInfo, Scope, Subresource};
 pub use labels::Labels;
 pub use node::{MACHINE_LABEL, OLD_LABELS, is_nodes_own_label};
-pub use object::{Malformed, Object};
+pub use object::{BindingEdit, Malformed, Model, Object};
 pub use resource::{Custom, Resource};
 pub use selector::{FieldSelector, LabelSelector, SelectorError};
 pub use status::{Cause, Details, Reason, Status};

@@ -9,6 +9,7 @@
 mod bind;
 mod cache;
 mod encode;
+mod model;
 
 use std::borrow::Cow;
 use std::fmt;
@@ -18,6 +19,8 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
+pub use self::bind::BindingEdit;
+pub use self::model::Model;
 use crate::definition::Definition;
 use crate::json;
 use crate::key::{Key, Revision};
@@ -167,7 +170,7 @@ impl Object {
             extra,
             cache: cache::Slot::default(),
             // The offset just after the opening brace of `metadata`.
-            splice: metadata.as_ptr().addr() - body.as_ptr().addr() + 1,
+            splice: offset_in(body, metadata) + 1,
             body: body.into(),
         };
         Ok(Self {
@@ -371,6 +374,11 @@ fn find_kind(api_version: &str, kind: &str) -> Result<Kind, Malformed> {
         api_version: api_version.to_owned(),
         kind: kind.to_owned(),
     })
+}
+
+/// Where `part`, which is a slice of `body`, begins.
+fn offset_in(body: &[u8], part: &str) -> usize {
+    part.as_ptr().addr() - body.as_ptr().addr()
 }
 
 /// Splits a stored body into the custom kind's name, if present, and the JSON.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 use skiff_api::json::{int, text};
-use skiff_api::{Millis, Object};
+use skiff_api::{BindingEdit, Millis, Object};
 
 use super::NAME;
 use crate::admit::deletion::{delete_pod, disrupted};
@@ -37,39 +37,55 @@ impl Decisions {
     /// The writes to propose as one command; possibly empty.
     #[must_use]
     pub fn writes(self, state: &State, stamper: &mut Stamper) -> Vec<Write> {
+        let mut binder = Binder::default();
         let bindings = self
             .bindings
             .iter()
-            .filter_map(|(pod, node)| bind(state, pod, node, stamper));
+            .filter_map(|(pod, node)| binder.bind(state, pod, node, stamper));
         bindings.flatten().chain(self.others).collect()
     }
 }
 
-/// The write that binds a pod, and its `Scheduled` Event.
-pub(super) fn bind(
-    state: &State,
-    pod: &Object,
-    node: &Arc<str>,
-    stamper: &mut Stamper,
-) -> Option<[Write; 2]> {
-    let scheduled = Condition {
-        kind: SCHEDULED,
-        status: "True",
-        reason: "",
-        message: "",
-    };
-    let bound = pod.bound_to(node, |status| {
-        condition::set_observed(status, &scheduled, pod.meta().generation, stamper.at())
-    })?;
-    let key = pod.key();
-    let message = format!(
-        "Successfully assigned {}/{} to {node}",
-        key.namespace, key.name
-    );
-    Some([
-        Write::replace(pod, bound),
-        event::record(state, &note(pod, "Scheduled", &message), stamper),
-    ])
+/// Binds the pods of one pass. Consecutive pods are usually replicas, which take the same edit.
+#[derive(Default)]
+pub(super) struct Binder(Option<BindingEdit>);
+
+impl Binder {
+    /// The write that binds a pod, and its `Scheduled` Event.
+    pub(super) fn bind(
+        &mut self,
+        state: &State,
+        pod: &Object,
+        node: &Arc<str>,
+        stamper: &mut Stamper,
+    ) -> Option<[Write; 2]> {
+        let bound = self.bound(pod, node, stamper.at())?;
+        let key = pod.key();
+        let message = format!(
+            "Successfully assigned {}/{} to {node}",
+            key.namespace, key.name
+        );
+        Some([
+            Write::replace(pod, bound),
+            event::record(state, &note(pod, "Scheduled", &message), stamper),
+        ])
+    }
+
+    fn bound(&mut self, pod: &Object, node: &Arc<str>, now: Millis) -> Option<Object> {
+        if let Some(bound) = self.0.as_ref().and_then(|edit| edit.apply(pod, node)) {
+            return Some(bound);
+        }
+        let scheduled = Condition {
+            kind: SCHEDULED,
+            status: "True",
+            reason: "",
+            message: "",
+        };
+        let edit = BindingEdit::of(pod, |status| {
+            condition::set_observed(status, &scheduled, pod.meta().generation, now)
+        })?;
+        self.0.insert(edit).apply(pod, node)
+    }
 }
 
 /// Records the selected node on a claim. The claim's volume is then provisioned or chosen on that node.

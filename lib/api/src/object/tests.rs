@@ -185,3 +185,60 @@ fn init_containers_run_beside_the_sidecars_before_them() {
 }
 
 use crate::view::Phase;
+
+fn pod(name: &str, uid: &str, rest: Value) -> Object {
+    let mut pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "namespace": "d", "uid": uid,
+        "annotations": {"name": "a", "spec": "", "uid": "1"}, "ownerReferences": [{"name": "a", "uid": "1"}]}});
+    let Value::Object(rest) = rest else {
+        panic!("not a map")
+    };
+    pod.as_object_mut().unwrap().extend(rest);
+    Object::from_value(pod).unwrap()
+}
+
+fn assert_same(made: &Object, expected: &Object) {
+    let text = |object: &Object| {
+        String::from_utf8(object.clone().with_revision(Revision(3)).to_json()).unwrap()
+    };
+    assert_eq!(text(made), text(expected));
+    assert_eq!(
+        (made.key(), made.meta(), made.view()),
+        (expected.key(), expected.meta(), expected.view())
+    );
+}
+
+#[test]
+fn a_copy_of_a_model_equals_the_pod_built_in_full() {
+    let rest = json!({"spec": {"containers": [{"name": "a"}]}, "status": {"phase": "Pending"}});
+    let model = Model::of(&pod("a", "1", rest.clone())).unwrap();
+    for (name, uid) in [("b", "2"), ("longer", "23"), ("quo\"ted", "\\")] {
+        let copy = model.copy(name, uid.into()).unwrap();
+        assert_same(&copy, &pod(name, uid, rest.clone()));
+    }
+    assert!(Model::of(&Object::from_value(config_map()).unwrap()).is_none());
+}
+
+#[test]
+fn a_binding_edit_equals_a_full_edit_and_fits_only_pods_of_the_same_spec() {
+    let mark = |status: &mut Value| status["message"] = json!("marked");
+    let cases = [
+        json!({"spec": {}}),
+        json!({"spec": {"nodeName": ""}, "status": {"nominatedNodeName": "n"}}),
+        json!({"spec": {"containers": [{"nodeName": "x"}]}, "status": {"phase": "Pending"}}),
+        json!({"spec": {"containers": [], "volumes": []}, "spoke": 1, "zone": {"spec": {}}}),
+    ];
+    for rest in &cases {
+        let edit = BindingEdit::of(&pod("a", "1", rest.clone()), mark).unwrap();
+        for other in &cases {
+            let bound = edit.apply(&pod("sibling", "2", other.clone()), &"n1".into());
+            assert_eq!(bound.is_some(), other == rest, "{rest} on {other}");
+        }
+        let mut expected = rest.clone();
+        expected["spec"]["nodeName"] = json!("n1");
+        mark(&mut expected["status"]);
+        let status = expected["status"].as_object_mut().unwrap();
+        status.remove("nominatedNodeName");
+        let bound = edit.apply(&pod("sibling", "2", rest.clone()), &"n1".into());
+        assert_same(&bound.unwrap(), &pod("sibling", "2", expected));
+    }
+}

@@ -37,8 +37,7 @@ fn wakes(state: &State, change: &Change) -> Vec<Key> {
     match (&change.was, &change.now) {
         (Some(was), None) => keys = keys_of(state.owned_by(&was.meta().uid)),
         (was, Some(now)) => {
-            let owners = |object: &Object| object.meta().owners.clone();
-            let new_owners = was.as_ref().map(owners) != Some(owners(now));
+            let new_owners = was.as_ref().map(|was| &was.meta().owners) != Some(&now.meta().owners);
             if pending_propagation(now).is_some() || (new_owners && !now.meta().owners.is_empty()) {
                 keys.push(now.key().clone());
             }

@@ -8,7 +8,7 @@
 mod replacements;
 mod surplus;
 
-use skiff_api::{Kind, Labels, Object};
+use skiff_api::{Kind, Labels, Model, Object};
 
 use self::replacements::REPLACES_ANNOTATION;
 use super::workload::{self, BURST, Workload, has_ended, is_deleted, is_lost, is_ready};
@@ -81,14 +81,32 @@ fn grow(set: &mut Workload<'_>, active: &mut Vec<Object>, lost: &[Object], desir
         return;
     }
     let mut vacancies = replacements::unreplaced(lost, active).into_iter();
+    let mut model = None;
     while active.len() < desired {
-        let mut pod = set.next_pod("");
-        if let Some(original) = vacancies.next() {
-            pod.annotate(REPLACES_ANNOTATION, Some(&original));
-        }
-        let Some(pod) = set.create(pod) else { break };
+        let created = match (vacancies.next(), &model) {
+            (Some(original), _) => {
+                let mut pod = set.next_pod("");
+                pod.annotate(REPLACES_ANNOTATION, Some(&original));
+                set.create(pod)
+            }
+            (None, Some(model)) => set.create_like(model),
+            (None, None) => {
+                let pod = set.next_pod("");
+                let created = set.create(pod);
+                model = created
+                    .as_ref()
+                    .filter(|pod| is_unbound(pod))
+                    .and_then(Model::of);
+                created
+            }
+        };
+        let Some(pod) = created else { break };
         active.push(pod);
     }
+}
+
+fn is_unbound(pod: &Object) -> bool {
+    pod.pod().is_some_and(|view| view.node.is_none())
 }
 
 /// Deletes surplus pods in Kubernetes' order, and removes them from `active`.

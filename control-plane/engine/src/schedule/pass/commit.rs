@@ -37,9 +37,10 @@ impl Pass<'_> {
     pub(super) fn bind_together(&mut self, placed: &[Placement], gang: Option<&Gang<'_>>) {
         let (mut writes, mut claims) = (Vec::new(), BTreeSet::new());
         let needed = gang.map_or(0, |gang| gang.needed);
+        let mut binder = writes::Binder::default();
         for one in placed.iter().take(needed.max(GANG_BINDINGS_MAX)) {
             let node = &self.cluster.node(one.slot).name;
-            let binding = writes::bind(self.snapshot.state, &one.pod.object, node, self.stamper);
+            let binding = binder.bind(self.snapshot.state, &one.pod.object, node, self.stamper);
             writes.extend(binding.into_iter().flatten());
             let new = one
                 .claims

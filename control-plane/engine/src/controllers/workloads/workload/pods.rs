@@ -5,7 +5,7 @@
 
 use serde_json::Value;
 use skiff_api::fault::Refusal;
-use skiff_api::{Key, Kind, Millis, Object, json};
+use skiff_api::{Key, Kind, Millis, Model, Object, json};
 
 use super::{ExclusiveData, Workload, reload};
 use crate::kinds::{self, limits};
@@ -31,16 +31,25 @@ pub(super) fn names(owner: &Object, seen: &[&Object]) -> Stamper {
 impl Workload<'_> {
     /// A pod from the current template. Its name is the workload's name, `infix` and five generated letters.
     pub(crate) fn next_pod(&mut self, infix: &str) -> Draft {
-        let owner = self.owner.key();
-        let base = format!("{}-", owner.name);
+        let prefix = self.name_prefix(infix);
+        let name = self.unused_name(&prefix);
+        let pod = self.pod(&self.spec["template"], &name);
+        pod.with_meta("generateName", prefix.into())
+    }
+
+    fn name_prefix(&self, infix: &str) -> String {
+        let base = format!("{}-", self.owner.key().name);
         let base = base.get(..PREFIX_MAX - infix.len()).unwrap_or(&base);
-        let prefix = format!("{base}{infix}");
+        format!("{base}{infix}")
+    }
+
+    fn unused_name(&mut self, prefix: &str) -> String {
         loop {
             let name = format!("{prefix}{}", self.names.suffix());
-            let key = Key::new(Kind::Pod, &owner.namespace, &name);
-            if self.state.get(&key).is_none() && self.created.iter().all(|pod| *pod.key() != key) {
-                let pod = self.pod(&self.spec["template"], &key.name);
-                return pod.with_meta("generateName", prefix.into());
+            let key = Key::new(Kind::Pod, &self.owner.key().namespace, &name);
+            let mut created = self.created.iter().map(Object::key);
+            if self.state.get(&key).is_none() && created.all(|other| other.name != key.name) {
+                return name;
             }
         }
     }
@@ -59,8 +68,24 @@ impl Workload<'_> {
         if !self.has_capacity(self.created.len()) {
             return None;
         }
-        let object = self
-            .admit(draft)
+        let admitted = self.admit(draft);
+        self.add(admitted)
+    }
+
+    /// Creates another pod like one that this pass has created from [`Self::next_pod`], which spares building and
+    /// admitting it again. The model must have no node, because that node may not have room for both.
+    pub(crate) fn create_like(&mut self, model: &Model) -> Option<Object> {
+        if !self.has_capacity(self.created.len()) {
+            return None;
+        }
+        let prefix = self.name_prefix("");
+        let pod = model.copy(&self.unused_name(&prefix), self.stamper.uid())?;
+        let admitted = self.reserve_quota(pod, &prefix);
+        self.add(admitted)
+    }
+
+    fn add(&mut self, admitted: Result<Object, Refused>) -> Option<Object> {
+        let object = admitted
             .map_err(|why| self.refusal.get_or_insert(why))
             .ok()?;
         self.result.writes.push(Write::create(object.clone()));
@@ -99,12 +124,18 @@ impl Workload<'_> {
             let why = "`selector` does not match the pod's labels";
             return Err(Refused::other(why.into()).about(Kind::Pod, &name));
         }
+        self.reserve_quota(object, &name)
+    }
+
+    /// `name` is for messages.
+    fn reserve_quota(&mut self, object: Object, name: &str) -> Result<Object, Refused> {
+        let (state, namespace) = (self.state, &self.owner.key().namespace);
         let quotas = self
             .quotas
             .get_or_insert_with(|| Quotas::read(state, namespace));
         quotas
             .reserve(None, &object)
-            .map_err(|why| why.about(object.kind(), &name))?;
+            .map_err(|why| why.about(object.kind(), name))?;
         Ok(object)
     }
 }
