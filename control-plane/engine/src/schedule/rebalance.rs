@@ -20,6 +20,7 @@ use super::topology::When;
 use super::writes::{evict, note};
 use crate::admit::budget::Budgets;
 use crate::object::event;
+use crate::object::references::mentions;
 use crate::{Stamper, State, Write};
 
 /// A Deployment opts in by setting this annotation to `true`.
@@ -40,6 +41,7 @@ pub(crate) fn next_move(state: &State, stamper: &mut Stamper) -> Option<Vec<Writ
         .find(|node| is_new(node, now))?;
     let opted_in: Vec<&Object> = state
         .list(Kind::Deployment, None)
+        .filter(|deployment| mentions(deployment, OPT_IN_ANNOTATION))
         .filter(|deployment| has_opted_in(&deployment.to_value()))
         .collect();
     opted_in.first()?;

@@ -8,6 +8,8 @@ pub(crate) mod template;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::Value;
@@ -64,6 +66,7 @@ pub(crate) struct Workload<'a> {
     quotas: Option<Quotas>,
     /// Generates the names of new pods.
     names: Stamper,
+    used_names: BTreeSet<Arc<str>>,
     created: Vec<Object>,
     deleted: Vec<Object>,
 }
@@ -111,6 +114,7 @@ pub fn workload(
         refusal: None,
         quotas: None,
         names: pods::names(owner, &pods),
+        used_names: BTreeSet::new(),
         created: Vec::new(),
         deleted: Vec::new(),
     };

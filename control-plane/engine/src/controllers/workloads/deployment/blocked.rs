@@ -4,6 +4,7 @@ use serde_json::Value;
 use skiff_api::{Object, Phase};
 
 use crate::object::condition::{self, REPLICA_FAILURE};
+use crate::object::references::mentions;
 use crate::state::State;
 
 /// Which unready pods count as blocking the rollout.
@@ -29,10 +30,18 @@ pub(super) fn first(state: &State, set: &Object, deadline: DeadlineState) -> Opt
         pod.meta().deletion.is_none()
             && view.is_some_and(|view| !view.ready && !view.lost && view.phase != Phase::Succeeded)
     });
+    let pods = pods.filter(|pod| deadline == DeadlineState::Exceeded || may_have_failed(pod));
     let mut causes = pods.filter_map(|pod| Some((pod, cause(&pod.status(), deadline)?)));
     causes
         .next()
         .map(|(pod, cause)| format!("pod {}: {cause}", pod.key().name))
+}
+
+/// Rules out, without parsing, a pod that was not refused and on which no agent has reported.
+fn may_have_failed(pod: &Object) -> bool {
+    pod.pod().is_some_and(|view| view.phase == Phase::Failed)
+        || mentions(pod, r#""status":"False""#)
+        || mentions(pod, r#"ontainerStatuses":"#)
 }
 
 fn cause(status: &Value, deadline: DeadlineState) -> Option<String> {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use skiff_api::{Millis, Object};
 
 use crate::controllers::nodes::node_health::unsettled_until;
+use crate::object::references::mentions;
 use crate::{Draft, State, Write};
 
 /// The annotation on a replacement pod. Its value is the name of the lost pod (one on an unreachable node) that it
@@ -17,8 +18,7 @@ pub(super) const REPLACES_ANNOTATION: &str = "skiff.io/stands-in-for";
 /// The name of the pod that `pod` replaces.
 pub(super) fn original(pod: &Object) -> Option<Arc<str>> {
     // Few pods have the annotation, and a substring search is cheaper than parsing.
-    str::from_utf8(pod.body()).ok()?.find(REPLACES_ANNOTATION)?;
-    let value = pod.to_value();
+    let value = mentions(pod, REPLACES_ANNOTATION).then(|| pod.to_value())?;
     let name = value["metadata"]["annotations"][REPLACES_ANNOTATION].as_str();
     name.map(Into::into)
 }

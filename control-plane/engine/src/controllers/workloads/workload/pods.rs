@@ -47,8 +47,7 @@ impl Workload<'_> {
         loop {
             let name = format!("{prefix}{}", self.names.suffix());
             let key = Key::new(Kind::Pod, &self.owner.key().namespace, &name);
-            let mut created = self.created.iter().map(Object::key);
-            if self.state.get(&key).is_none() && created.all(|other| other.name != key.name) {
+            if self.state.get(&key).is_none() && self.used_names.insert(key.name) {
                 return name;
             }
         }
