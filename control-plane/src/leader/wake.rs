@@ -15,6 +15,9 @@ use super::panics::{Scope, catch};
 use super::{Inputs, Queue};
 use crate::util::scan;
 
+/// The most changes that are handled at once, which takes about a millisecond.
+const CHANGES_MAX: usize = 128;
+
 /// Runs the loop until the future is dropped.
 pub(super) async fn run(inputs: Inputs, queues: Vec<(Controller, Arc<Queue>)>) {
     let mut wakers = Vec::from_iter(queues.into_iter().map(|(controller, queue)| Waker {
@@ -42,11 +45,15 @@ pub(super) async fn run(inputs: Inputs, queues: Vec<(Controller, Arc<Queue>)>) {
                 change = watch.next() => change,
                 _ = &mut resync => None,
             };
-            let Some(change) = change else { break };
+            let Some(first) = change else { break };
+            let more = std::iter::from_fn(|| watch.try_next());
+            let changes = Vec::from_iter(std::iter::once(first).chain(more).take(CHANGES_MAX));
             let state = inputs.store.state();
             for waker in &mut wakers {
-                waker.wake(&state, &change);
+                waker.wake_all(&state, &changes);
             }
+            // A backlog would otherwise keep this thread from all other tasks.
+            tokio::task::yield_now().await;
         }
     }
 }
@@ -66,12 +73,20 @@ impl Waker {
             Ok(()) => self.panics.clear(None),
             Err(panic) => drop(self.panics.record(None, panic)),
         }
-        for change in self.failed.clone().values() {
-            self.wake(state, change);
-        }
+        self.wake_all(state, &Vec::from_iter(self.failed.values().cloned()));
     }
 
-    fn wake(&mut self, state: &State, change: &Change) {
+    /// Queues the keys together, so that the controller handles them in one pass.
+    fn wake_all(&mut self, state: &State, changes: &[Change]) {
+        let mut keys = Vec::new();
+        for change in changes {
+            self.add_affected(state, change, &mut keys);
+        }
+        keys.dedup();
+        self.queue.add(keys);
+    }
+
+    fn add_affected(&mut self, state: &State, change: &Change, keys: &mut Vec<Key>) {
         let key = change.key();
         let exists = || state.get(key).is_some();
         let has_failed = self.failed.remove(key).is_some();
@@ -79,7 +94,7 @@ impl Waker {
             self.failed.insert(key.clone(), change.clone());
             return;
         }
-        match catch(|| self.queue.add((self.controller.wakes)(state, change))) {
+        match catch(|| keys.extend((self.controller.wakes)(state, change))) {
             Err(panic) if exists() => {
                 self.panics.record(Some(key), panic);
                 self.failed.insert(key.clone(), change.clone());
