@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use axum::body::Body;
 use axum::response::Response;
@@ -13,7 +13,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 use http::StatusCode;
 use skiff_api::{Kind, Object, Revision, routing};
-use skiff_engine::Change;
+use skiff_engine::{Change, State};
 use skiff_store::watch::{Interest, Watch, WatchHub};
 use tokio::sync::broadcast::{self, Receiver, Sender};
 
@@ -47,25 +47,12 @@ pub(super) async fn handle(call: &Call) -> Result<Response, Refused> {
         return watch(call).await;
     }
     let state = call.api.read().await?;
-    let start = format!(
-        r#"{{"metadata":{{"resourceVersion":"{}"}},"items":["#,
-        state.revision()
-    );
-    let views: Vec<Arc<String>> = state.list(Kind::Node, None).map(view).collect();
-    // Chunks, because thousands of agents may list at once.
-    let chunks = stream::iter(views.into_iter().enumerate())
-        .chunks(128)
-        .map(|views| {
-            let parts = views
-                .iter()
-                .flat_map(|(index, view)| [if *index == 0 { "" } else { "," }, view]);
-            parts.collect::<String>()
-        });
-    let whole = stream::iter([start])
-        .chain(chunks)
-        .chain(stream::iter(["]}".to_owned()]));
-    let body = Body::from_stream(whole.map(Ok::<_, Infallible>));
-    Ok(response::with_body(StatusCode::OK, response::JSON, body))
+    let list = call.api.routing.list(&state, Instant::now());
+    Ok(response::with_body(
+        StatusCode::OK,
+        response::JSON,
+        list.into(),
+    ))
 }
 
 async fn watch(call: &Call) -> Result<Response, Refused> {
@@ -105,13 +92,33 @@ fn view(node: &Object) -> Arc<String> {
     view
 }
 
-/// The channel of the task that encodes batches, while that task runs.
+/// What all agents share: the latest list, and the batches.
 #[derive(Clone, Default)]
-pub(super) struct Feed(Arc<Mutex<Option<Sender<Arc<Batch>>>>>);
+pub(super) struct Feed {
+    /// The list, and until when it is reused.
+    list: Arc<Mutex<Option<(Bytes, Instant)>>>,
+    /// The channel of the task that encodes batches, while that task runs.
+    batches: Arc<Mutex<Option<Sender<Arc<Batch>>>>>,
+}
 
 impl Feed {
+    /// The list may be as far behind `state` as a watch is. The watch that follows it starts with what it lacks.
+    fn list(&self, state: &State, now: Instant) -> Bytes {
+        let mut known = lock(&self.list);
+        if let Some((list, _)) = known.as_ref().filter(|(_, until)| now < *until) {
+            return list.clone();
+        }
+        let views = Vec::from_iter(state.list(Kind::Node, None).map(view));
+        let items = Vec::from_iter(views.iter().map(|view| view.as_str())).join(",");
+        let revision = state.revision();
+        let list =
+            format!(r#"{{"metadata":{{"resourceVersion":"{revision}"}},"items":[{items}]}}"#);
+        let until = now + PAUSE_PER_WATCHER.mul_f64(views.len() as f64);
+        known.insert((list.into(), until)).0.clone()
+    }
+
     fn subscribe(&self, hub: &WatchHub) -> Result<Receiver<Arc<Batch>>, Refused> {
-        let mut running = lock(&self.0);
+        let mut running = lock(&self.batches);
         if let Some(sender) = &*running {
             return Ok(sender.subscribe());
         }
@@ -131,7 +138,7 @@ impl Feed {
             };
             tokio::time::sleep(PAUSE_PER_WATCHER.mul_f64(watchers as f64)).await;
         }
-        *lock(&self.0) = None;
+        *lock(&self.batches) = None;
     }
 }
 
@@ -186,5 +193,30 @@ impl Batch {
         first
             .map(|(_, offset)| self.lines.slice(offset..))
             .unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    #[test]
+    fn a_list_is_reused_for_a_time_that_grows_with_the_cluster() {
+        let state = |nodes: u64| {
+            let node = |number| json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": format!("n{number}")}});
+            let all = (0..nodes).map(|number| Object::from_value(node(number)).unwrap());
+            State::restore(Revision(nodes), all)
+        };
+        for (nodes, millis, listed) in [(0, 0, 1), (3, 2, 4), (1000, 500, 1000), (1000, 700, 1001)]
+        {
+            let (feed, now) = (Feed::default(), Instant::now());
+            feed.list(&state(nodes), now);
+            let list = feed.list(&state(nodes + 1), now + Duration::from_millis(millis));
+            let list: Value = serde_json::from_slice(&list).unwrap();
+            assert_eq!(list["items"].as_array().unwrap().len(), listed);
+            assert_eq!(list["metadata"]["resourceVersion"], listed.to_string());
+        }
     }
 }
