@@ -8,3 +8,4 @@ pub(crate) mod negotiate;
 pub(crate) mod progress;
 pub(crate) mod query;
 pub(crate) mod response;
+pub(crate) mod turns;

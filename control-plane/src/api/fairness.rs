@@ -14,7 +14,6 @@ use axum::body::{Body, Bytes, HttpBody};
 use axum::extract::Request;
 use axum::response::Response;
 use hyper::body::Frame;
-use tokio::sync::Semaphore;
 use tokio::time::{Sleep, sleep};
 
 use self::ledger::{Class, Flow, Ledger, Rejection};
@@ -22,6 +21,7 @@ use super::socket::UpgradedBody;
 use crate::http::handler::Handler;
 use crate::http::query::Query;
 use crate::http::response::{overloaded, status};
+use crate::http::turns::Turns;
 use crate::identity::auth::Identity;
 use crate::nodes::Nodes;
 use crate::util::lock;
@@ -43,7 +43,7 @@ const NANOS_PER_BYTE: u64 = 1;
 struct Fairness {
     ledger: Mutex<Ledger>,
     nodes: Nodes,
-    node_starts: Semaphore,
+    node_starts: Turns,
     handler: Handler,
 }
 
@@ -53,7 +53,7 @@ pub(crate) fn limit(handler: Handler, nodes: Nodes, cpu_percent: u8) -> Handler 
     let ledger = Ledger::new(cores as f64, f64::from(cpu_percent) / 100.0, Instant::now());
     let fairness = Arc::new(Fairness {
         ledger: Mutex::new(ledger),
-        node_starts: Semaphore::new(NODE_STARTS_MAX),
+        node_starts: Turns::new(NODE_STARTS_MAX),
         nodes,
         handler,
     });
@@ -82,8 +82,7 @@ impl Fairness {
             sleep(delay).await;
         }
         if open.flow.is_node {
-            let _turn = open.fairness.node_starts.acquire().await;
-            tokio::task::yield_now().await;
+            open.fairness.node_starts.wait().await;
         }
         let mut handling = open.fairness.handler.handle(request);
         let response = poll_fn(|context| open.measure(|| handling.as_mut().poll(context))).await;

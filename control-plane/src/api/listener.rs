@@ -21,6 +21,7 @@ pub(crate) use client::UpgradeTasks;
 
 use crate::cluster::peers::{self, Peers};
 use crate::http::handler::Handler;
+use crate::http::turns::Turns;
 use crate::identity::credentials::ClientCertificate;
 use crate::identity::credentials::revocation::{self, RevocationCheck};
 use crate::nodes::{self, Nodes, TunnelError};
@@ -30,6 +31,9 @@ pub use tls::{Tls, tls_config};
 
 /// Timeout for the TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Steps of TLS handshakes in one turn of the runtime's queue. Each takes up to half a millisecond, and all agents of a
+/// failed server arrive at once.
+const HANDSHAKE_STEPS_MAX: usize = 8;
 /// Limit on unauthenticated connections: health checks, joining agents, and all connections during the handshake. A
 /// flood of them does not affect authenticated clients.
 const ANONYMOUS_CONNECTIONS_MAX: usize = 2048;
@@ -69,7 +73,11 @@ pub(crate) async fn serve(
     served: ConnectionHandlers,
     stop: CancellationToken,
 ) {
-    let shared = Arc::new(Shared { tls, served });
+    let shared = Arc::new(Shared {
+        tls,
+        handshakes: Turns::new(HANDSHAKE_STEPS_MAX),
+        served,
+    });
     let descriptors = DescriptorShare::take(
         ANONYMOUS_CONNECTIONS_MAX + AUTHENTICATED_CONNECTIONS_MAX,
         if shared.served.shares_process {
@@ -124,6 +132,7 @@ fn limits(descriptors: usize) -> Limits {
 
 struct Shared {
     tls: Tls,
+    handshakes: Turns,
     served: ConnectionHandlers,
 }
 
@@ -171,7 +180,8 @@ impl Shared {
         if is_plain_http(&stream).await? {
             return refuse_plain_http(stream).await.map(|()| None);
         }
-        self.tls.acceptor().accept(stream).await.map(Some)
+        let handshake = self.tls.acceptor().accept(stream);
+        self.handshakes.run(handshake).await.map(Some)
     }
 
     /// Waits until the connection must be closed because its certificate is no longer valid. May return immediately.

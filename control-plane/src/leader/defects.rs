@@ -10,9 +10,13 @@ use crate::util::stamper;
 
 /// Interval between reports; well within the hour for which an Event is kept.
 const INTERVAL: Duration = Duration::from_secs(600);
+/// The scan parses most objects. In a large cluster it waits until the agents have moved to the new leader.
+const DELAY_PER_OBJECT: Duration = Duration::from_millis(1);
 
 /// Runs the loop until the future is dropped.
 pub(super) async fn run(store: Store) {
+    let objects = store.state().len();
+    tokio::time::sleep(DELAY_PER_OBJECT.mul_f64(objects as f64)).await;
     loop {
         let state = store.state();
         let scan = move || super::panics::catch(|| defects::scan(&state));

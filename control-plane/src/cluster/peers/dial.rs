@@ -37,6 +37,9 @@ pub(super) enum DialError {
         #[source]
         source: hyper::Error,
     },
+    /// The task that connects has panicked, or the process is ending.
+    #[error("the attempt to connect was interrupted")]
+    Interrupted(#[from] tokio::task::JoinError),
     /// The error of another caller's attempt that has just failed.
     #[error("{0}")]
     JustFailed(String),
@@ -77,8 +80,16 @@ pub(super) async fn connect(tls: &TlsConnector, address: &str) -> Result<Connect
     })
 }
 
-/// The connection for snapshots and forwarded requests, opened on demand. It is separate from the connection for Raft
-/// messages, so that large transfers never delay heartbeats.
+/// Like [`connect`], but the connection runs on the thread for Raft messages. On the threads that serve clients, a burst
+/// of requests would make its handshake and its pings time out.
+async fn connect_apart(tls: &TlsConnector, address: &str) -> Result<Connection, DialError> {
+    let (tls, address) = (tls.clone(), address.to_owned());
+    let task = super::thread::runtime().spawn(async move { connect(&tls, &address).await });
+    AbortOnDropHandle::new(task).await?
+}
+
+/// The connection for snapshots and forwarded requests, reopened on demand. It is separate from the connection for Raft
+/// messages, so that those never queue behind a large transfer.
 #[derive(Default)]
 pub(super) struct BulkConnection(Mutex<BulkState>);
 
@@ -112,7 +123,7 @@ impl BulkConnection {
         {
             return Err(DialError::JustFailed(why.clone()));
         }
-        match connect(tls, address).await {
+        match connect_apart(tls, address).await {
             Ok(connection) => {
                 let sender = connection.sender.clone();
                 held.connection = Some(connection);

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use bytes::Bytes;
-use futures_util::stream;
+use futures_util::{FutureExt as _, stream};
 use http::{Request, StatusCode};
 use http_body_util::{BodyExt as _, Limited};
 use hyper::body::Incoming;
@@ -138,9 +138,12 @@ impl Link {
             "connected to a server"
         );
         let response = connection.sender.send_request(request);
-        tokio::pin!(response);
+        // After an election, a new connection would wait behind those of all agents that have lost their server.
+        let opening = self.bulk().fuse();
+        tokio::pin!(response, opening);
         loop {
             tokio::select! {
+                _ = &mut opening => {}
                 answered = &mut response => return ended_by(answered).await,
                 () = self.queue.overflowed() => group.report_unreachable(self.member),
             }
