@@ -24,7 +24,7 @@ const WITHOUT_DOCKER: [&str; 15] = [
     "gateway",
 ];
 
-/// Flag that selects the `dist` profile, in which Skiff is shipped. That build takes about 15 minutes, so the default
+/// Flag that selects the `dist` profile, in which Skiff is shipped. That build takes much longer, so the default
 /// is `release`.
 const SHIPPED: &str = "--dist";
 
@@ -102,7 +102,8 @@ fn needs(args: &[String]) -> Vec<Need> {
     if all || names.contains(&"restore") {
         needs.extend([Need::Nodes, Need::Curl, Need::S3, Need::Restic]);
     }
-    if all || versus.contains(&"versus") || versus.contains(&"versus-pods") {
+    let with_node = ["versus", "versus-pods", "versus-docker"];
+    if all || versus.iter().any(|name| with_node.contains(name)) {
         needs.extend([Need::Nodes, Need::Cni]);
     }
     if all || !versus.is_empty() || args.iter().any(|word| word == "--bundle") {

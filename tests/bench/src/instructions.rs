@@ -16,7 +16,8 @@ use crate::api::{CONFIG_MAPS, create};
 use crate::load::{self, Until};
 use crate::report::Row;
 
-const CONNECTIONS: usize = 64;
+/// Few, because their TLS handshakes are counted too. Each adds about 700 instructions to every request.
+const CONNECTIONS: usize = 4;
 const REQUESTS: u32 = 2000;
 const NODES: u64 = 100;
 const PODS: u32 = 500;

@@ -54,7 +54,7 @@ struct Bench {
     measure: Measure,
 }
 
-const BENCHES: [Bench; 30] = [
+const BENCHES: [Bench; 31] = [
     bench("boot", |_| boot::rows()),
     bench("memory", |_| memory::rows()),
     bench("roles", |_| roles::rows()),
@@ -124,6 +124,11 @@ const BENCHES: [Bench; 30] = [
         name: "versus-pods",
         with: Some("versus"),
         measure: |options| versus::pods(options.versus_rounds),
+    },
+    Bench {
+        name: "versus-docker",
+        with: Some("versus"),
+        measure: |_| versus::docker::rows(),
     },
 ];
 

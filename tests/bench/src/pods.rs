@@ -118,8 +118,8 @@ fn by_docker() -> Duration {
                         .acquire()
                         .await
                         .expect("the semaphore is never closed");
-                    let sandbox = start(&docker, &network).await;
-                    start(&docker, &format!("container:{sandbox}")).await;
+                    let sandbox = start(&docker, IMAGE, &network).await;
+                    start(&docker, IMAGE, &format!("container:{sandbox}")).await;
                 })
             })
             .collect();
@@ -136,13 +136,14 @@ fn began_at() -> u128 {
     since.expect("after 1970").as_millis()
 }
 
-async fn start(docker: &Docker, network: &str) -> String {
+/// Creates and starts a container, and returns its id.
+pub(crate) async fn start(docker: &Docker, image: &str, network: &str) -> String {
     let host_config = HostConfig {
         network_mode: Some(network.to_owned()),
         ..HostConfig::default()
     };
     let body = ContainerCreateBody {
-        image: Some(IMAGE.to_owned()),
+        image: Some(image.to_owned()),
         cmd: Some(vec!["/bin/sleep".to_owned(), "3600".to_owned()]),
         labels: Some([(INSTANCE_LABEL.to_owned(), RAW.to_owned())].into()),
         host_config: Some(host_config),

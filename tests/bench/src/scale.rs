@@ -26,6 +26,7 @@ const REST: Duration = Duration::from_secs(60);
 const AFTER_KILL: Duration = Duration::from_secs(35);
 const ALL_UNREACHABLE: Duration = Duration::from_secs(40);
 
+const JOIN: &str = "until all nodes are ready";
 const START: &str = "until all pods are ready";
 const START_CPU: &str = "leader's CPU time for starting them";
 const REST_CPU: &str = "at rest: leader's CPU";
@@ -36,7 +37,7 @@ pub(crate) fn rows(nodes: u32) -> Vec<Row> {
     machine::allow_descriptors(65_536);
     let [small, large] = [nodes.div_ceil(10), nodes]
         .map(|nodes| Run::all(nodes.next_multiple_of(NODES_PER_NAMESPACE)));
-    let ratios = [START, START_CPU, REST_CPU, MEMORY].map(|name| {
+    let ratios = [JOIN, START, START_CPU, REST_CPU, MEMORY].map(|name| {
         let of = |rows: &[Row]| {
             rows.iter()
                 .find(|row| row.name.ends_with(name))
@@ -92,12 +93,7 @@ impl Run {
         let (api, leader) = (self.simulated.cluster.api(), self.leader());
         let (empty_mb, began) = (machine::resident_mb(leader), Instant::now());
         self.simulated.add_nodes(self.nodes);
-        self.add(
-            "until all nodes are ready",
-            "s",
-            began.elapsed().as_secs_f64(),
-            None,
-        );
+        self.add(JOIN, "s", began.elapsed().as_secs_f64(), None);
         wait::pause(SETTLE);
         let (joined, nodes_mb) = (revision(&api), machine::resident_mb(leader));
         self.add(

@@ -2,6 +2,7 @@
 //! cluster and removes it again, so the two never run at the same time. The code that measures never knows the side.
 
 mod deploy;
+pub(crate) mod docker;
 mod settle;
 mod sides;
 
@@ -40,7 +41,7 @@ type Figure = (&'static str, &'static str, Option<f64>);
 /// Measures requests per second.
 pub(crate) fn api(rounds: u32) -> Vec<Row> {
     let figures = [
-        ("get, 64 clients", RATE, None),
+        ("get, 64 clients", RATE, Some(15.0)),
         ("patch, 16 clients", RATE, None),
         ("create 1 KB, 1 client", RATE, None),
         ("create 1 KB, 64 clients", RATE, Some(10.0)),
@@ -70,7 +71,7 @@ pub(crate) fn api(rounds: u32) -> Vec<Row> {
 /// Measures scheduling on nodes without agents, and the control plane's resident memory before and after.
 pub(crate) fn schedule(rounds: u32) -> Vec<Row> {
     let figures = [
-        ("3,000 pods bound to 1,000 nodes", "s", None),
+        ("3,000 pods bound to 1,000 nodes", "s", Some(100.0)),
         ("control plane memory, empty", "MB", None),
         ("control plane memory, 3,000 pods", "MB", None),
     ];
@@ -94,7 +95,7 @@ pub(crate) fn schedule(rounds: u32) -> Vec<Row> {
 /// Measures starting pods on one node that has their image.
 pub(crate) fn pods(rounds: u32) -> Vec<Row> {
     let figures = [
-        ("1 pod ready", "s", Some(6.0)),
+        ("1 pod ready", "s", None),
         ("20 pods ready", "s", Some(1.5)),
     ];
     let archive = sides::image_archive();

@@ -5,6 +5,7 @@ use std::path::Path;
 use rustix::process::Pid;
 use skiff_tests::api::Identity;
 use skiff_tests::cluster::Cluster;
+use skiff_tests::docker::DockerCli;
 use skiff_tests::dockerd::{Dockerd, Forwarding, Version};
 use skiff_tests::given::BUSYBOX;
 use skiff_tests::hosts::Hosts;
@@ -40,22 +41,10 @@ impl Side {
 
     /// Runs `work` with a new control plane and one node, which share a simulated host and have the image in `archive`.
     pub(super) fn with_node<T>(self, archive: &Path, work: impl FnOnce(&Identity) -> T) -> T {
-        let hosts = Hosts::new(1);
         match self {
-            Self::Skiff => {
-                let mut world = World::with_daemons(Cluster::server_on(hosts), &[Version::Newest]);
-                let docker = world.docker(0);
-                let archive = archive.to_string_lossy();
-                docker.invoke(&["load", "--input", &archive]).ok();
-                world.start_agent(0, &[]);
-                world.cluster.wait_for_nodes(1);
-                let result = work(&world.cluster.identity_of(0));
-                // One command is faster than dropping the world, which kills one container at a time.
-                world.cluster.agent("n0").kill();
-                docker.remove(&world.cluster.instance());
-                result
-            }
+            Self::Skiff => with_skiff_node(archive, |server, _| work(server)),
             Self::Kubernetes => {
+                let hosts = Hosts::new(1);
                 let (api, _controllers) = netns::inside(&hosts.namespace_file(0), || {
                     let api = KubeApiserver::start_at(&format!("{}:6443", hosts.address(0)));
                     let controllers = api.start_controllers();
@@ -66,6 +55,24 @@ impl Side {
             }
         }
     }
+}
+
+/// Runs `work` with a new server and one node on a simulated host, whose Docker has the image in `archive`.
+pub(super) fn with_skiff_node<T>(
+    archive: &Path,
+    work: impl FnOnce(&Identity, &DockerCli) -> T,
+) -> T {
+    let mut world = World::with_daemons(Cluster::server_on(Hosts::new(1)), &[Version::Newest]);
+    let docker = world.docker(0);
+    let archive = archive.to_string_lossy();
+    docker.invoke(&["load", "--input", &archive]).ok();
+    world.start_agent(0, &[]);
+    world.cluster.wait_for_nodes(1);
+    let result = work(&world.cluster.identity_of(0), &docker);
+    // One command is faster than dropping the world, which kills one container at a time.
+    world.cluster.agent("n0").kill();
+    docker.remove(&world.cluster.instance());
+    result
 }
 
 /// Builds the busybox image on a temporary Docker daemon, and saves it to a file.
