@@ -1,5 +1,6 @@
 //! Build script: in release builds, links frequently run functions next to each other to reduce resident memory.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
 use std::{env, fs, io};
@@ -43,14 +44,26 @@ fn links_with_lld(rustc: &str) -> bool {
 
 /// Builds a linker script that places the functions listed in `hot` next to each other. The kernel maps 64 KiB of code
 /// around each function that runs, so scattered functions would make most of the binary resident.
+///
+/// A name ends with a hash that tells the instances of a generic function apart, but changes with the compiler, the
+/// dependencies and the profile. So the exact names come first, and then the same names with any hash.
 fn script(hot: &str) -> String {
     let mut script = String::from("SECTIONS { .text.hot : {\n");
-    for group in hot.split("\n#").skip(1) {
-        script += "*(";
-        for name in group.lines().skip(1) {
-            script.extend([" .text.", name, " .text.unlikely.", name]);
+    for pattern in [str::to_owned, with_any_hash] {
+        for group in hot.split("\n#").skip(1) {
+            script += "*(";
+            for name in BTreeSet::from_iter(group.lines().skip(1).map(pattern)) {
+                script.extend([" .text.", &name, " .text.unlikely.", &name]);
+            }
+            script += ")\n";
         }
-        script += ")\n";
     }
     script + "} } INSERT BEFORE .text;\n"
+}
+
+fn with_any_hash(name: &str) -> String {
+    match name.rsplit_once("17h") {
+        Some((path, _)) if name.starts_with("_ZN") => format!("{path}17h*"),
+        Some(_) | None => name.to_owned(),
+    }
 }

@@ -26,10 +26,8 @@ def called(role):
 names = {}
 symbols = subprocess.check_output(["nm", "--print-size", SKIFF], text=True)
 for address, name in re.findall(r"^(\w+) \w+ [tTW] (\S+)$", symbols, re.MULTILINE):
-    # The hash changes with every dependency; without it a name stands for all instances of a generic function.
-    # LTO adds a suffix to some names of the standard library.
-    name = re.sub(r"\.llvm\.\d+$", "*", name)
-    names.setdefault(int(address, 16), []).append(re.sub(r"17h[0-9a-f]{16}E.*", "17h*", name))
+    # LTO adds a suffix to some names, which changes with every build.
+    names.setdefault(int(address, 16), []).append(re.sub(r"\.(llvm\.)?\d+$", "*", name))
 (here / "functions").write_bytes(array.array("Q", sorted(names)).tobytes())
 subprocess.run(["cc", "-shared", "-fPIC", "-o", here / "trace.so", pathlib.Path(__file__).with_name("trace.c")], check=True)
 
