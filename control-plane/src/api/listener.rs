@@ -145,7 +145,8 @@ impl Shared {
     ) -> io::Result<()> {
         let handshake = tokio::time::timeout(HANDSHAKE_TIMEOUT, self.handshake(stream));
         let secured = tokio::select! {
-            done = handshake => done.map_err(|_| io::ErrorKind::TimedOut)??,
+            // The timeout is inside, so that a busy server still reads what has arrived before it gives up.
+            done = self.handshakes.run(handshake) => done.map_err(|_| io::ErrorKind::TimedOut)??,
             () = slot.evicted() => return Ok(()),
         };
         let Some(stream) = secured else {
@@ -180,8 +181,7 @@ impl Shared {
         if is_plain_http(&stream).await? {
             return refuse_plain_http(stream).await.map(|()| None);
         }
-        let handshake = self.tls.acceptor().accept(stream);
-        self.handshakes.run(handshake).await.map(Some)
+        self.tls.acceptor().accept(stream).await.map(Some)
     }
 
     /// Waits until the connection must be closed because its certificate is no longer valid. May return immediately.
