@@ -73,7 +73,7 @@ fn make_build(site: &Site, file: &str) -> String {
     build_id(site, file)
 }
 
-fn build_id(site: &Site, file: &str) -> String {
+pub(crate) fn build_id(site: &Site, file: &str) -> String {
     site.shell(0, &format!("sha256sum {file} | cut -c-12"))
 }
 
@@ -83,7 +83,7 @@ fn on_all(site: &Site, script: &str) -> Vec<String> {
 }
 
 /// Each container of each machine, with its state and the time of its last start.
-fn containers(site: &Site) -> Vec<String> {
+pub(crate) fn containers(site: &Site) -> Vec<String> {
     let mut all = Vec::new();
     for number in 0..site.machines.hosts().count() {
         let docker = site.machines.docker(number);
@@ -99,13 +99,18 @@ fn json(site: &Site, command: &str) -> Value {
     serde_json::from_str(&site.shell(0, &format!("skiff {command} -o json"))).expect("JSON")
 }
 
-/// Asserts that every service runs a build, and that the cluster shows it.
-fn assert_runs(site: &Site, build: &str) {
+pub(crate) fn assert_services_run(site: &Site, build: &str) {
     let count = site.machines.hosts().count();
     assert_eq!(
         on_all(site, RUNNING),
         vec![format!("{build}\n{build}"); count]
     );
+}
+
+/// Asserts that every service runs a build, and that the cluster shows it.
+fn assert_runs(site: &Site, build: &str) {
+    assert_services_run(site, build);
+    let count = site.machines.hosts().count();
     let label = format!("{}+{build}", env!("CARGO_PKG_VERSION"));
     for command in ["skiff cluster status", "skiff get nodes"] {
         skiff_tests::wait::until(command, std::time::Duration::from_secs(60), || {

@@ -1,6 +1,8 @@
 //! Upgrades a live cluster of three servers and three nodes from a released version, one process at a time, during
 //! continuous writes. No acknowledged write may be lost, no container may restart, and the old CLI must keep working.
 
+mod rollback;
+
 use std::collections::BTreeSet;
 use std::path::Path;
 
