@@ -211,7 +211,8 @@ mod tests {
         };
         for (nodes, millis, listed) in [(0, 0, 1), (3, 2, 4), (1000, 500, 1000), (1000, 700, 1001)]
         {
-            let (feed, now) = (Feed::default(), Instant::now());
+            let feed = Feed::default();
+            let now = Instant::now();
             feed.list(&state(nodes), now);
             let list = feed.list(&state(nodes + 1), now + Duration::from_millis(millis));
             let list: Value = serde_json::from_slice(&list).unwrap();

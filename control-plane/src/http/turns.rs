@@ -58,7 +58,8 @@ mod tests {
     #[tokio::test]
     async fn other_tasks_overtake_a_burst_and_stalled_work_holds_up_nothing() {
         const BURST: usize = 1000;
-        let (turns, done) = (Arc::new(Turns::new(2)), Arc::new(AtomicUsize::new(0)));
+        let turns = Arc::new(Turns::new(2));
+        let done = Arc::new(AtomicUsize::new(0));
         let (start, started) = watch::channel(false);
         let mut tasks = JoinSet::new();
         for _ in 0..2 {

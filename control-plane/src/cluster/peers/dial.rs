@@ -83,7 +83,8 @@ pub(super) async fn connect(tls: &TlsConnector, address: &str) -> Result<Connect
 /// Like [`connect`], but the connection runs on the thread for Raft messages. On the threads that serve clients, a burst
 /// of requests would make its handshake and its pings time out.
 async fn connect_apart(tls: &TlsConnector, address: &str) -> Result<Connection, DialError> {
-    let (tls, address) = (tls.clone(), address.to_owned());
+    let tls = tls.clone();
+    let address = address.to_owned();
     let task = super::thread::runtime().spawn(async move { connect(&tls, &address).await });
     AbortOnDropHandle::new(task).await?
 }

@@ -23,7 +23,8 @@ fn format_11_is_upgraded_and_rolled_back_with_no_failed_request_or_lost_write() 
     site.machines.download_skiff(0);
     let new = build_id(&site, "skiff");
     let database = start_database(&site);
-    let (load, traffic) = (Load::light(std::slice::from_ref(&database)), site.traffic());
+    let load = Load::light(std::slice::from_ref(&database));
+    let traffic = site.traffic();
     let before = containers(&site);
 
     for (command, build) in [

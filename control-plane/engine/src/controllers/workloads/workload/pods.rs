@@ -100,7 +100,8 @@ impl Workload<'_> {
     }
 
     fn admit(&mut self, mut draft: Draft) -> Result<Object, Refused> {
-        let (state, namespace) = (self.state, &self.owner.key().namespace);
+        let state = self.state;
+        let namespace = &self.owner.key().namespace;
         // Use `generateName` instead of the pod's name in error messages. They are then the same for every pod, so the
         // `ReplicaFailure` condition is written only once.
         let generated = draft.value["metadata"]["generateName"].as_str();
@@ -128,7 +129,8 @@ impl Workload<'_> {
 
     /// `name` is for messages.
     fn reserve_quota(&mut self, object: Object, name: &str) -> Result<Object, Refused> {
-        let (state, namespace) = (self.state, &self.owner.key().namespace);
+        let state = self.state;
+        let namespace = &self.owner.key().namespace;
         let quotas = self
             .quotas
             .get_or_insert_with(|| Quotas::read(state, namespace));
