@@ -59,6 +59,11 @@ fn completion_scripts_are_what_their_shells_read() {
     };
     assert!(script("zsh").starts_with("#compdef skiff"));
     assert!(script("fish").contains("complete -c skiff"));
+    for shell in ["bash", "zsh", "fish"] {
+        let text = script(shell);
+        assert!(text.contains("uncordon") && text.contains("kubeconfig"));
+        assert!(!text.contains("halt-pods"), "{shell}");
+    }
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("skiff.bash");
     std::fs::write(&file, script("bash")).unwrap();
