@@ -10,6 +10,8 @@ pub(crate) use skiff_engine::object::advice::command;
 pub(crate) const LINE_MAX: usize = 600;
 /// Longer texts are not compared for typing errors, which takes quadratic time.
 const COMPARED_MAX: usize = 128;
+/// A line that is shortened within a word loses that word, unless it has more bytes than this.
+const WORD_MAX: usize = 40;
 
 /// Shortens untrusted text, and replaces its line breaks and other control characters.
 pub(crate) fn one_line(text: &str, characters_max: usize) -> String {
@@ -19,7 +21,11 @@ pub(crate) fn one_line(text: &str, characters_max: usize) -> String {
     let mut line: String = kept
         .map(|one| if is_break(one) { ' ' } else { one })
         .collect();
-    if rest.next().is_some() {
+    if let Some(next) = rest.next() {
+        let last_space = line.rfind(' ').filter(|at| line.len() - at <= WORD_MAX);
+        if let Some(at) = last_space.filter(|_| !next.is_whitespace()) {
+            line.truncate(at);
+        }
         line.push('…');
     }
     line
@@ -125,6 +131,20 @@ pub(crate) fn only<T>(items: impl IntoIterator<Item = T>) -> Option<T> {
 
 #[cfg(test)]
 mod tests {
+    #[test]
+    fn a_long_line_ends_after_a_word() {
+        let hash = format!("a {}", "f".repeat(64));
+        for (text, characters_max, expected) in [
+            ("no such host", 12, "no such host"),
+            ("no such host", 10, "no such…"),
+            ("no such\nhost", 7, "no such…"),
+            ("größer", 3, "grö…"),
+            (&hash, 60, &format!("{}…", &hash[..60])),
+        ] {
+            assert_eq!(super::one_line(text, characters_max), expected);
+        }
+    }
+
     #[test]
     fn a_name_is_corrected_only_if_one_candidate_is_close() {
         for (name, candidates, expected) in [
