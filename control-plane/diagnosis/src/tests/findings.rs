@@ -406,6 +406,8 @@ fn severity_follows_the_remaining_margin() {
     };
     let cases = [
         ("one server", servers(1, 0), None),
+        ("two servers", servers(2, 0), Some(Severity::Info)),
+        ("three servers", servers(3, 0), None),
         (
             "two of three servers",
             servers(3, 1),

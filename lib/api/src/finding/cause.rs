@@ -10,7 +10,7 @@ pub enum Cause {
     ApiUnreachable,
     /// The servers have no leader. Only a client can find this.
     NoLeader,
-    /// A voting server does not respond to the leader.
+    /// A voting server does not respond to the leader, or there are only two.
     QuorumAtRisk,
     /// A node's agent sends no heartbeats.
     NodeUnreachable,

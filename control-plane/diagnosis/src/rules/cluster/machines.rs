@@ -67,6 +67,9 @@ fn removal(state: &State, observed: &Observations, name: &str) -> String {
 pub(super) fn quorum(state: &State, observed: &Observations) -> Vec<Finding> {
     let voters = observed.voters.len();
     let up = observed.voters.values().filter(|up| **up).count();
+    if (voters, up) == (2, 2) {
+        return vec![two_servers()];
+    }
     let (severity, outlook) = match up.saturating_sub(voters / 2 + 1) {
         0 => (Severity::Critical, "One more failure stops the API."),
         _ => (Severity::Warning, "The cluster tolerates another failure."),
@@ -91,6 +94,16 @@ pub(super) fn quorum(state: &State, observed: &Observations) -> Vec<Finding> {
         }
     })
     .collect()
+}
+
+/// Two servers look redundant, but the API needs both.
+fn two_servers() -> Finding {
+    let evidence = "The cluster has two voting servers, so the failure of either stops the API.";
+    let remedy = "Add a third: skiff node add USER@HOST --server-role".to_owned();
+    Finding {
+        severity: Severity::Info,
+        ..warning(Cause::QuorumAtRisk, Reference::cluster(), evidence, remedy)
+    }
 }
 
 /// A critical finding that quotes a node's condition.
