@@ -41,7 +41,7 @@ pub(crate) const SUITES: &[Suite] = &[
     ("full::go", &[ClientGo]),
     ("full::guest", &[Nodes, Clients, Guest, WireguardGo]),
     ("full::java", &[Docker, Busybox, Network, Clients, Spark]),
-    ("full::upgrade", &[Nodes, Docker26, Mounts, Releases, Machines, Busybox, Curl, Postgres]),
+    ("full::upgrade", &[Nodes, Docker26, PowerCuts, Releases, Machines, Busybox, Curl, Postgres]),
     ("gateway", &[Docker, Kubectl, Pebble]),
     ("gateway_agent", &[Docker, Kubectl, Curl]),
     ("harness", &[Docker, Busybox, Kubectl, Mounts, SecondDocker]),

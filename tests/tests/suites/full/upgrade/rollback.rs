@@ -7,6 +7,9 @@ use std::time::Instant;
 use serde_json::json;
 use skiff_tests::api::Api;
 use skiff_tests::clients::installed;
+use skiff_tests::disk::Disk;
+use skiff_tests::hosts::Hosts;
+use skiff_tests::machines::Machines;
 use skiff_tests::postgres::{self, Client, Load};
 use skiff_tests::skiff::with_binary;
 use skiff_tests::wait;
@@ -15,10 +18,16 @@ use crate::hosts_restart::Site;
 use crate::hosts_upgrade::{assert_services_run, build_id, containers};
 
 const PORT: u16 = 30432;
+const DISK_MB: u64 = 4096;
 
 #[test]
 fn format_11_is_upgraded_and_rolled_back_with_no_failed_request_or_lost_write() {
-    let site = with_binary(&installed("release-11/skiff"), || Site::install(3));
+    // Only machines with their own disks have the devices that replicated volumes need.
+    let disks = Vec::from_iter((0..3).map(|_| Disk::new(DISK_MB)));
+    let machines = Machines::boot_first(Hosts::new(3), 3, disks);
+    let site = with_binary(&installed("release-11/skiff"), || {
+        Site::install_on(machines)
+    });
     let old = build_id(&site, "skiff");
     site.machines.download_skiff(0);
     let new = build_id(&site, "skiff");
