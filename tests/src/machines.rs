@@ -258,10 +258,21 @@ impl Machines {
         }
         let pattern = format!("*/{}*", Self::cgroup(number));
         wait::until("the machine's cgroups are removed", BOOT_MAX, || {
+            thaw_containers(&pattern);
             let mut find = Command::new("find");
             find.args(["/sys/fs/cgroup", "-type", "d", "-path", &pattern, "-delete"]);
             run(&mut find).result().map(drop)
         });
+    }
+}
+
+/// With cgroup v1, a container that is paused, as during a backup, ignores SIGKILL until it is thawed.
+fn thaw_containers(cgroup_pattern: &str) {
+    let mut find = Command::new("find");
+    find.args(["/sys/fs/cgroup", "-name", "freezer.state"]);
+    for state in run(find.args(["-path", cgroup_pattern])).out.lines() {
+        // The cgroup may have just been removed.
+        fs::write(state, "THAWED").unwrap_or_default();
     }
 }
 
