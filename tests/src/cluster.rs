@@ -165,6 +165,8 @@ impl Cluster {
 
     /// Like [`Self::start_server`], with extra environment variables.
     pub fn start_server_with(&mut self, variables: &[(&str, &str)]) {
+        // A server that still runs holds the lock on the data directory.
+        self.server.kill();
         let mut command = self.environment.command(0);
         command.envs(variables.iter().copied());
         self.server = Process::start(
