@@ -130,7 +130,7 @@ impl LocalImage {
             .env("DOCKER_BUILDKIT", "1")
             .env("BUILDX_NO_DEFAULT_ATTESTATIONS", "1");
         command.envs(build.variables.clone()).stdout(io::stderr());
-        command.args([&build.tag, &image.tag].map(|tag| format!("--tag={tag}")));
+        command.arg(format!("--tag={}", image.tag));
         command
             .args(flags)
             .args(&build.flags)
@@ -143,6 +143,10 @@ impl LocalImage {
             print::note("This build needs Docker's plugin buildx, which is not installed.");
         }
         built?;
+        // A build moves its tags before it unpacks the image. If the previous image lost its tag then, the containerd
+        // store could delete the layers that both share, and fail the build.
+        let mut rename = docker(&["tag", "--", &image.tag, &build.tag]);
+        run(&mut rename, &format!("cannot tag the image of {service}")).await?;
         image.inspect().await
     }
 
