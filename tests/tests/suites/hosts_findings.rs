@@ -523,7 +523,7 @@ fn status_shows_only_what_a_user_may_read_and_is_honest_about_outages() {
     assert_eq!(report(as_dev("status -o json")), (2, own.to_owned()));
     let all = (
         2,
-        format!("{own} ServiceWithoutEndpoints/hidden CertificateExpiring/tls"),
+        format!("{own} ServiceWithoutEndpoints/hidden CertificateExpiring/tls QuorumAtRisk/"),
     );
     for server in [0, 1] {
         wait::until("each server gives the leader's findings", LIMIT, || {
