@@ -74,20 +74,32 @@ pub(crate) async fn run(args: &UninstallArgs) -> Result<(), CliError> {
     if fs::read_link(command).is_ok_and(|target| target.starts_with(layout::LIB)) {
         files::remove(command)?;
     }
+    let is_server = services.iter().any(|one| one.role == Role::Server);
+    report(args, is_server, &shown)
+}
+
+/// Says what is left on this machine and in the cluster.
+fn report(args: &UninstallArgs, is_server: bool, directories: &str) -> Result<(), CliError> {
     print::line(&match args.purge {
         true => "Skiff and its data are removed.".to_owned(),
         false => format!(
-            "Skiff is removed. Kept for the next `skiff install`: {}, {shown}",
+            "Skiff is removed. Kept for the next `skiff install`: {}, {directories}",
             layout::CONFIG
         ),
     })?;
-    print::note(match services.iter().any(|one| one.role == Role::Server) {
+    if is_server && !args.purge {
+        print::warning(
+            "the kept data includes the cluster's CA key, which gives full admin access; delete it before you give \
+             this machine back",
+        );
+    }
+    print::note(match is_server {
         true => {
-            "If the cluster has other machines, wait until this node is NotReady, and run there: skiff node remove \
-             NAME --server-role --yes"
+            "If another machine of the cluster still lists this node, wait until it is NotReady, and run there: \
+             skiff node remove NAME --server-role --yes"
         }
         false => {
-            "To remove this node from the cluster, run on a server: skiff node remove NAME --yes"
+            "If the cluster still lists this node, run on a server: skiff node remove NAME --yes"
         }
     });
     Ok(())
