@@ -215,6 +215,9 @@ fn fill(prefix: &Path, architecture: Architecture) -> Done {
         "README.md",
         "CHANGELOG.md",
         "SECURITY.md",
+        "ARCHITECTURE.md",
+        "CONTRIBUTING.md",
+        "LICENSE",
         "docs",
         "manifests",
     ];
@@ -244,7 +247,9 @@ fn pack(stage: &Path, out: &Path, architecture: Architecture, glibc: &str) -> Do
     tar.arg("--file").arg(out.join(tarball(architecture)));
     read(tar.arg("--directory").arg(stage).arg("usr"))?;
 
-    describe(stage, &control(architecture.name(), glibc))?;
+    let usage = read(shell::command("du", ["-sk", "--apparent-size", "usr"]).current_dir(stage))?;
+    let size_kib = usage.split_whitespace().next().unwrap_or_default();
+    describe(stage, &control(architecture.name(), glibc, size_kib))?;
     let mut build = Command::new("dpkg-deb");
     build.args(["--root-owner-group", "-Zgzip", "--build"]);
     read(build.arg(stage).arg(out.join(deb(architecture)))).map(drop)
@@ -293,12 +298,13 @@ fn describe(stage: &Path, control: &str) -> Done {
 }
 
 /// The package's control file. Only a node needs Docker and the firewall tools, so they are not dependencies.
-fn control(architecture: &str, glibc: &str) -> String {
+fn control(architecture: &str, glibc: &str, size_kib: &str) -> String {
     format!(
         "Package: skiff
 Version: {VERSION}
 Architecture: {architecture}
 Maintainer: The Skiff project
+Installed-Size: {size_kib}
 Section: admin
 Priority: optional
 Depends: libc6 (>= {glibc}), libgcc-s1

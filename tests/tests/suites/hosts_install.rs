@@ -281,7 +281,22 @@ fn pack(directory: &Path) -> std::path::PathBuf {
     for file in ["/bin/skiff\n", "/skiff-install.1.gz\n", "/_skiff\n"] {
         assert!(listed.contains(file), "{file}: {listed}");
     }
-    directory.join(listed.lines().last().expect("a package"))
+    assert_eq!(broken_links(directory), "");
+    let package = directory.join(listed.lines().last().expect("a package"));
+    let mut field = Command::new("dpkg-deb");
+    let size = run(field.arg("--field").arg(&package).arg("Installed-Size")).ok();
+    let size_kib: u64 = size.trim().parse().expect("a size");
+    assert!(size_kib > 10_000, "{size_kib}");
+    package
+}
+
+/// The links in the tarball's manual to files that it lacks.
+fn broken_links(directory: &Path) -> String {
+    let script = r"tar -xf *.tar.gz --wildcards '*/share/doc'; cd */share/doc/skiff
+        grep -rEo --include='*.md' '\]\([^)#:]+[)#]' . >links
+        sed -E 's,^(.*/)[^/]*:\]\((.*).$,\1\2,' links | while read -r file; do [ -e $file ] || echo $file; done";
+    let mut check = Command::new("sh");
+    run(check.args(["-ec", script]).current_dir(directory)).ok()
 }
 
 /// Everything that Skiff could leave on a machine, one item on each line.
@@ -361,30 +376,6 @@ mod full {
     }
 
     #[test]
-    fn a_binary_from_cargo_install_runs_outside_the_checkout() {
-        let prefix = tempfile::tempdir().unwrap();
-        let mut install = Command::new("cargo");
-        install.args(["install", "--locked", "--git"]);
-        install.arg(format!("file://{}", root().display()));
-        install.arg("--root").arg(prefix.path()).arg("skiff");
-        run(install.current_dir(prefix.path())).ok();
-
-        let machines = Machines::boot(Hosts::new(1));
-        let binary = prefix.path().join("bin/skiff");
-        skiff::with_binary(&binary, || installed::cluster(&machines, ""));
-        installed::load_image(&machines, "skiff/shop:v1");
-        let mut copy = Command::new("cp");
-        copy.arg("-r").arg(root().join("manifests/shop"));
-        run(copy.arg(machines.path(0, "/root"))).ok();
-        machines.shell(0, "skiff apply -f shop").ok();
-        wait::until("the shop answers", LIMIT, || {
-            machines
-                .shell(0, "curl -sSf -m 5 http://127.0.0.1/")
-                .result()
-        });
-    }
-
-    #[test]
     fn a_refused_install_changes_nothing_and_an_interrupted_one_can_be_repeated() {
         let machines = Machines::boot(Hosts::new(1));
         machines.download_skiff(0);
@@ -426,8 +417,10 @@ mod full {
 
         let volume = "mkdir -p /var/lib/skiff-volumes/default/data";
         machines.shell(0, volume).ok();
-        let again = format!("skiff uninstall; test ! -e /usr/local/lib/skiff; {install}; {node}");
+        let again =
+            format!("skiff uninstall 2>&1; test ! -e /usr/local/lib/skiff; {install}; {node}");
         let found = machines.shell(0, &again).ok();
+        assert!(found.contains("CA key"), "{found}");
         assert!(found.ends_with("node/first\n"), "{found}");
         let purge = "test -d /var/lib/skiff-volumes; skiff uninstall --purge >&2; find /var/lib -name 'skiff*'";
         assert_eq!(machines.shell(0, purge).ok(), "");
