@@ -46,7 +46,7 @@ pub(super) static EXAMPLES: LazyLock<Vec<&str>> =
 
 const FOOTER: &str = "\
 `skiff help COMMAND` shows a command's flags and examples.
-The manual starts at README.md, in /usr/share/doc/skiff or /usr/local/share/doc/skiff.";
+The manual starts at README.md, in /usr/share/doc/skiff, /usr/local/share/doc/skiff or the source.";
 
 /// The complete definition of the command line.
 pub(crate) fn definition() -> Command {
