@@ -7,6 +7,8 @@ mod client;
 mod compose;
 #[cfg(feature = "node")]
 mod daemon;
+#[cfg(feature = "node")]
+mod log;
 mod output;
 mod process;
 mod verbs;

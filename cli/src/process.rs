@@ -1,4 +1,4 @@
-//! Logging and signal handling shared by the long-running commands.
+//! Signal handling shared by the long-running commands.
 
 use std::fs;
 use std::sync::LazyLock;
@@ -6,26 +6,6 @@ use std::sync::LazyLock;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::output::error::CliError;
-
-/// Sets up logging to standard error, as text or JSON.
-#[cfg(feature = "node")]
-pub(crate) fn start_log(args: &crate::args::LogArgs, default: &str) {
-    let wanted = args.log.as_deref().filter(|filter| !filter.is_empty());
-    let filter = tracing_subscriber::EnvFilter::new(wanted.unwrap_or(default));
-    let log = tracing_subscriber::fmt()
-        .with_env_filter(filter)
-        .with_ansi(crate::output::print::stderr_is_terminal())
-        // Reporting a failed write would panic, and helper processes may outlive the reader of their log.
-        .log_internal_errors(false)
-        .with_writer(std::io::stderr);
-    // If logging is already set up in this process, the first setup stays.
-    let started = if args.log_json {
-        log.json().try_init()
-    } else {
-        log.compact().try_init()
-    };
-    started.ok();
-}
 
 /// Waits for Ctrl-C, SIGTERM, or SIGHUP (unless it is ignored).
 pub(crate) async fn until_stopped() -> Result<(), CliError> {

@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::args::AgentArgs;
 use crate::output::error::CliError;
-use crate::process;
+use crate::{log, process};
 
 /// Interval between checks for a Docker socket that does not exist yet.
 const DOCKER_RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -27,7 +27,7 @@ const READY_WAIT: Duration = Duration::from_secs(10);
 
 /// Runs the agent until it fails or receives a stop signal.
 pub(crate) async fn run(args: AgentArgs) -> Result<(), CliError> {
-    process::start_log(&args.log, "info");
+    log::start(&args.log, "info");
     tokio::spawn(crate::admin::install::units::refresh(
         skiff_util::layout::Role::Agent,
     ));

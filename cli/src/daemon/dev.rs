@@ -22,8 +22,8 @@ use crate::daemon::{agent, gateway, ranges};
 use crate::json as read;
 use crate::output::error::CliError;
 use crate::output::print;
-use crate::process;
 use crate::verbs::apply;
+use crate::{log, process};
 
 /// Default log level. It is quiet because users of `skiff dev` care about their pods, not Skiff's internals.
 const LOG: &str = "warn";
@@ -39,7 +39,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Runs `skiff dev` until a stop signal. Then removes the cluster's containers and network setup from this machine,
 /// unless `--keep` is set.
 pub(crate) async fn run(args: DevArgs) -> Result<(), CliError> {
-    process::start_log(&args.log, LOG);
+    log::start(&args.log, LOG);
     let data_dir = connect::data_dir(args.data_dir.as_deref());
     cleanup::remove_abandoned(&data_dir, &args.docker_host).await;
     let server = start_server(&args, &data_dir).await?;

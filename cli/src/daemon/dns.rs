@@ -4,7 +4,7 @@ use skiff_network::dns::process::{ProcessConfig, run as answer};
 
 use crate::args::DnsArgs;
 use crate::output::error::CliError;
-use crate::process;
+use crate::{log, process};
 
 /// The process name.
 const NAME: &str = "skiff-dns";
@@ -12,7 +12,7 @@ const NAME: &str = "skiff-dns";
 /// Serves DNS until no client is left or a stop signal arrives.
 pub(crate) async fn run(args: DnsArgs) -> Result<(), CliError> {
     super::helpers::detach(NAME);
-    process::start_log(&args.log, "info");
+    log::start(&args.log, "info");
     let config = ProcessConfig {
         listen: args.listen,
         dir: args.dir,

@@ -3,8 +3,9 @@
 use std::fs;
 
 use crate::args::LogArgs;
+use crate::log;
 use crate::output::error::CliError;
-use crate::process::{start_log, until_stopped};
+use crate::process::until_stopped;
 
 /// Detaches a helper process from the agent that started it, and sets its process name.
 pub(super) fn detach(name: &str) {
@@ -35,7 +36,7 @@ pub(super) async fn watchdog() -> Result<(), CliError> {
 /// Runs `skiff volume-process`. It has its own async runtime, which needs a thread outside this one.
 pub(super) fn volume(dir: &std::path::Path) -> Result<(), CliError> {
     detach("skiff-volume");
-    start_log(&LogArgs::from_env(), "info");
+    log::start(&LogArgs::from_env(), "info");
     let ended = std::thread::scope(|scope| scope.spawn(|| skiff_replication::run(dir)).join());
     let ended = ended.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
     ended.map_err(|source| {

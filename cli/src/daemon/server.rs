@@ -12,11 +12,11 @@ use crate::daemon::{gateway, ranges};
 use crate::output::error::CliError;
 use crate::output::print;
 use crate::output::print::quote;
-use crate::process;
+use crate::{log, process};
 
 /// Runs the server until a stop signal arrives.
 pub(crate) async fn run(args: ServerArgs) -> Result<(), CliError> {
-    process::start_log(&args.log, "info");
+    log::start(&args.log, "info");
     tokio::spawn(crate::admin::install::units::refresh(
         skiff_util::layout::Role::Server,
     ));

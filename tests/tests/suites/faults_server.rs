@@ -1,4 +1,4 @@
-//! Tests of server faults: a kill during writes, a torn or corrupted log, and a full disk.
+//! Tests of server faults: a kill during writes, a torn or corrupted log, a full disk, and a blocked standard error.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -85,6 +85,24 @@ fn a_second_server_on_the_same_data_directory_is_refused() {
         process.log()
     );
     assert_eq!(cluster.api().send(&Call::get("/readyz")).status, 200);
+}
+
+#[test]
+fn a_server_whose_standard_error_is_blocked_works_and_stops() {
+    let mut cluster = Cluster::server();
+    cluster.server.kill();
+    let script = "mkfifo \"$0\" && exec 2<>\"$0\"
+        dd if=/dev/zero of=\"$0\" oflag=nonblock 2>/dev/null
+        exec \"$@\"";
+    let mut server = Command::new("sh");
+    server.args(["-c", script]);
+    server.arg(cluster.temp_dir().join("pipe")).arg(binary());
+    server.args(["server", "--listen", &cluster.address_of(0), "--data-dir"]);
+    cluster.server = Process::start("server", server.arg(cluster.data()), cluster.temp_dir());
+    cluster.wait_until_up();
+    let api = cluster.api();
+    api.create(CONFIG_MAPS, &given::config_map("first", "key", "value"));
+    assert!(cluster.server.terminate(UP_MAX).success());
 }
 
 #[test]

@@ -9,13 +9,13 @@ use skiff_control_plane::backup::recovery::{
 };
 
 use crate::args::{LogArgs, RecoverArgs};
+use crate::log;
 use crate::output::error::CliError;
 use crate::output::print;
-use crate::process;
 
 /// Runs `skiff cluster recover`.
 pub(crate) fn run(args: &RecoverArgs) -> Result<(), CliError> {
-    process::start_log(&LogArgs::from_env(), "warn");
+    log::start(&LogArgs::from_env(), "warn");
     let Some((dir, others)) = args.data_dir.split_first() else {
         return Err(CliError::usage("specify a data directory with --data-dir"));
     };

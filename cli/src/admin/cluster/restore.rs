@@ -8,13 +8,13 @@ use skiff_control_plane::backup::recovery::{self, Restored};
 
 use super::backup;
 use crate::args::{LogArgs, RestoreArgs};
+use crate::log;
 use crate::output::error::CliError;
 use crate::output::print;
-use crate::process;
 
 /// Runs `skiff cluster restore`.
 pub(crate) fn run(args: &RestoreArgs) -> Result<(), CliError> {
-    process::start_log(&LogArgs::from_env(), "warn");
+    log::start(&LogArgs::from_env(), "warn");
     let failed = |source| CliError::process("cannot restore the backup", source);
     let given = args.pki.as_deref().map(given).transpose()?;
     let backup = backup::read(&args.file, given.as_ref())?;
