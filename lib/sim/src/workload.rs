@@ -18,7 +18,7 @@ const REGISTERS: usize = 5;
 pub(crate) const DEPLOYMENTS: usize = 3;
 /// Maximum replicas of a Deployment.
 const REPLICAS_MAX: u64 = 6;
-/// How long one Deployment's pods tolerate an unreachable node. It exceeds the time that an agent needs to find a
+/// How long some pods tolerate an unreachable node. It exceeds the time that an agent needs to find a
 /// working server.
 const TOLERATED_SECONDS: u64 = 15;
 /// The namespace of all workload objects.
@@ -74,13 +74,17 @@ pub(crate) fn setup_calls() -> Vec<Call> {
     calls
 }
 
+/// Tolerations with which a pod is soon evicted from an unreachable node.
+fn impatient() -> Value {
+    json!([{"key": skiff_api::UNREACHABLE, "operator": "Exists",
+        "effect": "NoExecute", "tolerationSeconds": TOLERATED_SECONDS}])
+}
+
 fn deployment(index: usize, replicas: u64) -> Value {
     let name = format!("shop-{index}");
     // The first Deployment tolerates an unreachable node only briefly. With the default toleration, no simulated
     // outage would last long enough to cause an eviction.
-    let impatient = json!([{"key": skiff_api::UNREACHABLE, "operator": "Exists",
-        "effect": "NoExecute", "tolerationSeconds": TOLERATED_SECONDS}]);
-    let tolerations = if index == 0 { impatient } else { json!([]) };
+    let tolerations = if index == 0 { impatient() } else { json!([]) };
     json!({"apiVersion": "apps/v1", "kind": "Deployment",
     "metadata": {"name": name, "namespace": NAMESPACE},
     "spec": {

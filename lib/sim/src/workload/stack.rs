@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use skiff_api::fence::FENCED;
 use skiff_api::{Key, Kind, Scope};
 
-use super::NAMESPACE;
+use super::{NAMESPACE, impatient};
 use crate::message::Call;
 use crate::rng::Rng;
 use crate::workload::objects::Objects;
@@ -87,9 +87,7 @@ fn database() -> Call {
 /// outages end before the pod is evicted and some after.
 fn ledger() -> Call {
     let labels = json!({"app": LEDGER});
-    let impatient = json!([{"key": skiff_api::UNREACHABLE, "operator": "Exists",
-        "effect": "NoExecute", "tolerationSeconds": super::TOLERATED_SECONDS}]);
-    let pod = json!({"terminationGracePeriodSeconds": 2, "tolerations": impatient, "containers": ledger_containers(1),
+    let pod = json!({"terminationGracePeriodSeconds": 2, "tolerations": impatient(), "containers": ledger_containers(1),
         "volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": LEDGER}}]});
     let spec = json!({"replicas": 1, "strategy": {"type": "Recreate"}, "selector": {"matchLabels": labels},
         "template": {"metadata": {"labels": labels}, "spec": pod}});
@@ -134,9 +132,10 @@ fn disturb_ledger(rng: &mut Rng, objects: &Objects) -> Call {
     )
 }
 
-/// An indexed Job. Failed indexes are not retried, because the backoff would exceed the time allowed for healing.
+/// An indexed Job. Failed indexes are not retried, because the backoff would exceed the time allowed for healing. Such a
+/// Job does not replace a pod on a dead node, so the pod must be evicted within that time.
 fn job(completions: u32) -> Value {
-    let pod = json!({"restartPolicy": "Never", "terminationGracePeriodSeconds": 2,
+    let pod = json!({"restartPolicy": "Never", "terminationGracePeriodSeconds": 2, "tolerations": impatient(),
         "containers": [{"name": "main", "image": BATCH}]});
     json!({"spec": {"completionMode": "Indexed", "completions": completions, "parallelism": 2,
         "backoffLimitPerIndex": 0, "template": {"spec": pod}}})
