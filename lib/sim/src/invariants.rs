@@ -191,13 +191,14 @@ impl InvariantChecker {
 
     /// Records that a server considers itself the leader in `term`.
     pub fn leads(&mut self, server: usize, term: u64) {
+        self.silence.leads(server, term);
         let alone = self.leaders.leads(server, term);
         self.record(leaders::SENTENCE, alone);
     }
 
     /// Records that a server received a node's heartbeat.
-    pub fn heartbeat(&mut self, now: Time, node: &str) {
-        self.silence.heard(node, now);
+    pub fn heartbeat(&mut self, now: Time, server: usize, node: &str) {
+        self.silence.heard(server, node, now);
     }
 
     /// Records that a pod's container is running on a node.

@@ -17,10 +17,13 @@ pub const SENTENCE: &str = "no pod is stopped because of a node outage that it t
 /// Maximum delay between a leader's decision and its commit, allowing for a slow disk.
 const COMMIT_DELAY_MAX: Duration = Duration::from_secs(5);
 
-/// The heartbeats that any server received from each node.
+/// The heartbeats that each server received from each node. Only the leader's count, so a node that reaches only
+/// followers is unreachable.
 #[derive(Debug, Default)]
 pub(super) struct HeartbeatGaps {
-    nodes: BTreeMap<String, NodeHeartbeats>,
+    nodes: BTreeMap<(usize, String), NodeHeartbeats>,
+    /// The latest term, and its leader.
+    leader: (u64, usize),
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -42,9 +45,13 @@ impl NodeHeartbeats {
 }
 
 impl HeartbeatGaps {
+    pub(super) fn leads(&mut self, server: usize, term: u64) {
+        self.leader = self.leader.max((term, server));
+    }
+
     /// Records a heartbeat that a server received.
-    pub(super) fn heard(&mut self, node: &str, now: Time) {
-        let heard = self.nodes.entry(node.to_owned()).or_default();
+    pub(super) fn heard(&mut self, server: usize, node: &str, now: Time) {
+        let heard = self.nodes.entry((server, node.to_owned())).or_default();
         let length = now.since(heard.last);
         if length > COMMIT_DELAY_MAX {
             heard.before = Some((now, length));
@@ -66,8 +73,9 @@ impl HeartbeatGaps {
     fn check_eviction(&self, pod: &Object, now: Time) -> CheckResult {
         let view = pod.pod().cloned().unwrap_or_default();
         let node = view.node.as_deref().unwrap_or("");
-        let heard = self.nodes.get(node).copied().unwrap_or_default();
-        let silence = heard.silence(now);
+        let (_, leader) = self.leader;
+        let heard = self.nodes.get(&(leader, node.to_owned())).copied();
+        let silence = heard.unwrap_or_default().silence(now);
         match view.stays_unheard {
             Some(tolerated) if silence >= tolerated => Ok(()),
             tolerated => Err(format!(

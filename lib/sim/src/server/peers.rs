@@ -119,7 +119,7 @@ impl ServerStep<'_> {
             Message::Heartbeat(sent) => {
                 if let Peer::Agent(node) = from {
                     let name = crate::agent::name(node);
-                    context.checker.heartbeat(context.now, &name);
+                    context.checker.heartbeat(context.now, self.index, &name);
                     self.running
                         .last_heartbeats
                         .insert(name, (context.now, sent));
