@@ -17,7 +17,7 @@ pub const SENTENCE: &str = "no pod is stopped because of a node outage that it t
 /// Maximum delay between a leader's decision and its commit, allowing for a slow disk.
 const COMMIT_DELAY_MAX: Duration = Duration::from_secs(5);
 
-/// The heartbeats that each server received from each node. Only the leader's count, so a node that reaches only
+/// The heartbeats that each server received from each node. The leader decides by its own, so a node that reaches only
 /// followers is unreachable.
 #[derive(Debug, Default)]
 pub(super) struct HeartbeatGaps {
