@@ -2,6 +2,7 @@
 //! `tls` compute them; this module installs the results.
 
 mod accounts;
+mod acknowledge;
 mod certificates;
 mod events;
 mod follow;
@@ -18,6 +19,7 @@ use skiff_api::usage::Duties;
 use skiff_network::Catalog;
 use tokio::sync::{mpsc, watch};
 
+use self::acknowledge::Unacknowledged;
 use self::certificates::Keys;
 use crate::route::{self, IngressWarning};
 use crate::serve::Shared;
@@ -76,7 +78,7 @@ pub struct Sources {
     pub catalog: watch::Receiver<Arc<Catalog>>,
     /// Output: warnings about Ingresses.
     pub notes: mpsc::Sender<IngressWarning>,
-    /// Output: the revision whose endpoints are in use.
+    /// Output: the revision whose endpoints are in use. It briefly waits for the requests to removed endpoints.
     pub applied: watch::Sender<Revision>,
     /// Pending ACME challenges.
     pub challenges: watch::Receiver<Vec<Challenge>>,
@@ -93,6 +95,7 @@ struct Syncer {
     workers: usize,
     objects: Arc<Objects>,
     catalog: Arc<Catalog>,
+    unacknowledged: Unacknowledged,
     keys: Keys,
     /// Warnings from building the current routes.
     notes: BTreeSet<IngressWarning>,
@@ -115,6 +118,7 @@ pub(crate) async fn sync_routes(
         workers,
         objects: Arc::default(),
         catalog: Arc::default(),
+        unacknowledged: Unacknowledged::default(),
         keys: Keys::default(),
         notes: BTreeSet::new(),
         reported: BTreeSet::new(),
@@ -128,7 +132,10 @@ pub(crate) async fn sync_routes(
             syncer.apply(objects, catalog, &sources);
             ready.send_replace(true);
         }
+        syncer.acknowledge(&sources.applied);
+        let is_waiting = !syncer.unacknowledged.is_empty();
         let woken = tokio::select! {
+            () = tokio::time::sleep(acknowledge::POLL_INTERVAL), if is_waiting => Ok(()),
             woken = sources.objects.changed() => woken,
             woken = sources.catalog.changed() => woken,
             woken = sources.challenges.changed() => {
@@ -155,8 +162,12 @@ pub(crate) async fn sync_routes(
 
 impl Syncer {
     fn apply(&mut self, objects: Arc<Objects>, catalog: Arc<Catalog>, sources: &Sources) {
+        if Arc::ptr_eq(&catalog, &self.catalog) && Arc::ptr_eq(&objects, &self.objects) {
+            return;
+        }
         let now = self.shared.clock.tick();
         let live = self.shared.live();
+        let before = Vec::from_iter(live.upstreams().flat_map(|one| one.current_endpoints()));
         if !Arc::ptr_eq(&catalog, &self.catalog) {
             let changed = catalog.changed_since(&self.catalog);
             let mut updated = BTreeSet::new();
@@ -185,9 +196,16 @@ impl Syncer {
             self.notes = notes;
             self.refresh_certificates(&objects, unix_seconds(), &sources.notes);
         }
-        let revision = catalog.revision;
+        self.unacknowledged.push(catalog.revision, before, now);
         (self.objects, self.catalog) = (objects, catalog);
-        sources.applied.send_if_modified(|applied| {
+    }
+
+    /// Publishes the newest revision that no longer waits for requests.
+    fn acknowledge(&mut self, applied: &watch::Sender<Revision>) {
+        let Some(revision) = self.unacknowledged.take_ended(self.shared.clock.tick()) else {
+            return;
+        };
+        applied.send_if_modified(|applied| {
             let newer = revision > *applied;
             *applied = revision.max(*applied);
             newer

@@ -86,7 +86,7 @@ impl Upstream {
 
     /// Samples the backend's traffic for the gateway's report to the servers. `None` if the backend has no autoscaler.
     pub(crate) fn traffic(&self) -> Option<Traffic> {
-        let is_busy = |endpoint: &Arc<Endpoint>| endpoint.load().open > 0;
+        let is_busy = |endpoint: &Arc<Endpoint>| endpoint.has_requests();
         self.demand
             .traffic(|| self.state().endpoints.iter().any(is_busy))
     }
@@ -234,6 +234,10 @@ impl Upstream {
     fn change_budget(&self, change: impl Fn(u32) -> Option<u32>) -> bool {
         let order = Ordering::Relaxed;
         self.retries.fetch_update(order, order, change).is_ok()
+    }
+
+    pub(crate) fn current_endpoints(&self) -> Vec<Arc<Endpoint>> {
+        read(&self.state).endpoints.clone()
     }
 
     /// For each endpoint: its address, its requests in flight, and whether it is ejected.

@@ -3,16 +3,18 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::Duration;
 
 use crate::protocols::upgrade_request;
-use crate::rig::{Rig, SOON, Upstream, ask, full, get, ingress};
+use crate::rig::{Answer, Rig, SOON, Upstream, ask, full, get, ingress};
 use ::http::{Request, Response};
 use bytes::Bytes;
 use http_body_util::Full;
 use serde_json::json;
 use skiff_api::observation::RouteFault;
-use tokio::io::AsyncReadExt as _;
-use tokio::net::TcpListener;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinHandle;
 
 /// A local address with no listener.
 async fn nobody() -> SocketAddr {
@@ -39,7 +41,7 @@ async fn a_dead_endpoint_costs_no_request_not_even_a_post() {
 }
 
 /// Starts an upstream that counts each request and closes the connection without responding.
-async fn hangs_up(count: Arc<AtomicUsize>) -> (SocketAddr, tokio::task::JoinHandle<()>) {
+async fn hangs_up(count: Arc<AtomicUsize>) -> (SocketAddr, JoinHandle<()>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let task = tokio::spawn(async move {
@@ -165,6 +167,52 @@ async fn no_request_goes_to_an_endpoint_after_its_removal_is_acknowledged() {
     for task in asking {
         assert!(tokio::time::timeout(SOON, task).await.unwrap().unwrap() > 0);
     }
+    rig.end().await;
+}
+
+/// Starts a gateway, and a request whose endpoint has sent the head of its response. The endpoint sends the body
+/// through the returned socket.
+async fn half_answered_request() -> (Rig, TcpStream, JoinHandle<Answer>) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let mut rig = Rig::start().await;
+    rig.objects(&[ingress("a", "web", json!({}))], &[]);
+    let address = listener.local_addr().unwrap();
+    rig.services(&[("web", None, &[address])]).await;
+    let request = tokio::spawn(get(rig.http, "h", "/"));
+    let (mut pod, _) = listener.accept().await.unwrap();
+    assert!(pod.read(&mut [0; 4096]).await.unwrap() > 0);
+    let head = b"HTTP/1.1 200 OK\r\ncontent-length: 4\r\n\r\n";
+    pod.write_all(head).await.unwrap();
+    (rig, pod, request)
+}
+
+#[tokio::test]
+async fn a_removal_is_acknowledged_after_the_requests_to_its_endpoint() {
+    for service in ["web", "other"] {
+        let (mut rig, mut pod, request) = half_answered_request().await;
+        rig.objects(&[ingress("a", service, json!({}))], &[]);
+        let answer_late = async {
+            tokio::time::sleep(Duration::from_millis(200)).await;
+            pod.write_all(b"late").await.unwrap();
+            std::future::pending().await
+        };
+        tokio::select! {
+            () = rig.services(&[]) => {}
+            () = answer_late => {}
+        }
+        // Like a program that exits at its stop signal.
+        drop(pod);
+        assert_eq!(request.await.unwrap().text, "late", "{service}");
+        rig.end().await;
+    }
+}
+
+#[tokio::test]
+async fn a_long_request_does_not_prevent_the_acknowledgement_and_goes_on() {
+    let (mut rig, mut pod, request) = half_answered_request().await;
+    rig.services(&[]).await;
+    pod.write_all(b"last").await.unwrap();
+    assert_eq!(request.await.unwrap().text, "last");
     rig.end().await;
 }
 

@@ -63,6 +63,11 @@ impl Endpoint {
         }
     }
 
+    /// Whether a request is in flight. Once this is false for a retired endpoint, it gets no further request.
+    pub(crate) fn has_requests(&self) -> bool {
+        self.open.load(Ordering::SeqCst) > 0
+    }
+
     pub(super) fn enter(&self) {
         self.open.fetch_add(1, Ordering::SeqCst);
     }
