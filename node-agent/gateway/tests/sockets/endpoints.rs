@@ -3,7 +3,6 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::time::Duration;
 
 use crate::protocols::upgrade_request;
 use crate::rig::{Answer, Rig, SOON, Upstream, ask, full, get, ingress};
@@ -191,12 +190,15 @@ async fn a_removal_is_acknowledged_after_the_requests_to_its_endpoint() {
     for service in ["web", "other"] {
         let (mut rig, mut pod, request) = half_answered_request().await;
         rig.objects(&[ingress("a", service, json!({}))], &[]);
+        let gateway = rig.http;
         let answer_late = async {
-            tokio::time::sleep(Duration::from_millis(200)).await;
+            // The route has no endpoint once the removal is applied.
+            crate::rig::until(gateway, ("h", "/"), |answer| answer.code == 503).await;
             pod.write_all(b"late").await.unwrap();
             std::future::pending().await
         };
         tokio::select! {
+            biased;
             () = rig.services(&[]) => {}
             () = answer_late => {}
         }
