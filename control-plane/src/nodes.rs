@@ -32,6 +32,7 @@ pub(crate) mod s3;
 pub(crate) mod slots;
 mod stats;
 pub(crate) mod streams;
+mod unreachable;
 pub(crate) mod upgrade;
 mod usage;
 pub(crate) mod volumes;
@@ -50,8 +51,6 @@ const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(10);
 const NOTIFY_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum length of a heartbeat line.
 const LINE_MAX: usize = 4096;
-/// The next heartbeat is overdue when the last one is this old.
-const HEARTBEAT_LATE: Duration = Duration::from_secs(2);
 /// A node counts as alive for this long after a heartbeat. Meanwhile no other agent may connect under its name.
 const ALIVE: Duration = Duration::from_secs(4);
 
@@ -237,16 +236,6 @@ impl Nodes {
             self.0.applied.send_replace(());
         }
         Ok(())
-    }
-
-    /// Counts an API write by a node as a heartbeat. After a network partition, a node's writes may arrive before its
-    /// heartbeats. The leader would then still consider the node lost, and undo those writes.
-    pub(crate) fn has_written(&self, node: &str) {
-        if let Some(agent) = self.lock().get_mut(node)
-            && agent.heartbeat.elapsed() >= HEARTBEAT_LATE
-        {
-            agent.heartbeat = Instant::now();
-        }
     }
 
     fn detach(&self, node: &str, connection: u64) {

@@ -53,7 +53,7 @@ impl write::Requester for Call {
         };
         authorize(&who, &AccessRequest::Change(change), state)?;
         if let Some(node) = self.who.node() {
-            self.api.nodes.has_written(node);
+            self.api.nodes.check_recovery(node, change, state)?;
         }
         Ok(())
     }

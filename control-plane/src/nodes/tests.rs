@@ -200,23 +200,3 @@ async fn the_endpoint_revision_of_each_node_is_tracked() {
     );
     serving.abort();
 }
-
-#[tokio::test]
-async fn a_write_counts_as_a_heartbeat() {
-    let nodes = Nodes::default();
-    let (server, client) = tokio::io::duplex(1 << 16);
-    let _beats = agent(client, "a");
-    let silence = || {
-        nodes
-            .lock()
-            .get("n1")
-            .map(|agent| agent.heartbeat.elapsed())
-    };
-    tokio::select! {
-        _ = nodes.serve("n1", server, pending()) => panic!("the connection has ended"),
-        () = until(|| silence().is_some()) => {}
-    }
-    nodes.lock().get_mut("n1").unwrap().heartbeat -= HEARTBEAT_LATE;
-    nodes.has_written("n1");
-    assert!(silence() < Some(HEARTBEAT_LATE));
-}

@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use skiff_tests::cluster::{condition, summary, text};
+use skiff_tests::cluster::{Cluster, condition, summary, text};
 use skiff_tests::given::{self, FOREVER};
 use skiff_tests::hosts::Hosts;
 use skiff_tests::wait;
-use skiff_tests::world::World;
+use skiff_tests::world::{World, echo};
 
 const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/default/deployments";
 const NODES: usize = 3;
@@ -157,4 +157,57 @@ fn ready_of(world: &World, node: usize) -> Value {
 
 fn said(pods: &[Value]) -> String {
     pods.iter().map(summary).collect::<Vec<_>>().join("; ")
+}
+
+mod full {
+    use super::*;
+
+    /// How long an unreachable node is observed: several heartbeat timeouts.
+    const OBSERVED: Duration = Duration::from_secs(15);
+
+    #[test]
+    fn a_node_that_reaches_only_followers_stays_unreachable_until_its_link_returns() {
+        let world = three_servers_with_pods();
+        let cluster = &world.cluster;
+        let leader = cluster.leader();
+        // The test reads from the first server, so that one is never cut off.
+        let node = if leader == 1 { 2 } else { 1 };
+        let pod_path = format!("/api/v1/namespaces/default/pods/p{node}");
+        let observe = || {
+            let pod = cluster.api().get(&pod_path);
+            json!({"node": ready_of(&world, node), "pod": pod["status"]})
+        };
+
+        world.hosts().cut(leader, node);
+        let marked = wait::until("the node's pod is lost", REPLACED_MAX, || {
+            let seen = observe();
+            let is_lost =
+                seen["node"]["status"] == "Unknown" && seen["pod"]["reason"] == "NodeLost";
+            is_lost.then(|| seen.clone()).ok_or(seen.to_string())
+        });
+        wait::throughout("the node and its pod stay marked", OBSERVED, || {
+            let seen = observe();
+            (seen == marked).then_some(()).ok_or(seen.to_string())
+        });
+
+        world.hosts().mend(leader, node);
+        cluster.wait_for_nodes(NODES);
+        cluster.wait_for_pods("default", "", NODES);
+    }
+
+    /// Starts a server, an agent and a pod on each host.
+    fn three_servers_with_pods() -> World {
+        let mut cluster = Cluster::server_on(Hosts::new(NODES));
+        cluster.join_server();
+        cluster.join_server();
+        cluster.wait_for_voters(NODES);
+        let mut world = World::without_nodes(cluster, NODES);
+        (0..NODES).for_each(|node| world.start_agent(node, &[]));
+        world.cluster.wait_for_nodes(NODES);
+        for node in 0..NODES {
+            world.create_pod("default", node, echo(&format!("p{node}")));
+        }
+        world.cluster.wait_for_pods("default", "", NODES);
+        world
+    }
 }
