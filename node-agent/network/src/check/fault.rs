@@ -118,8 +118,8 @@ impl PeerFault {
                      If WireGuard does not run on a node, its condition NetworkUnavailable says why."
             ),
             Self::Unreachable => format!(
-                "Pods cannot reach pods on {peers}: no replies arrive over the direct route. A firewall \
-                     on or between the nodes probably drops pod addresses. Allow forwarding from and to \
+                "Pods cannot reach pods on {peers}: no replies arrive over the direct route. The link \
+                     has failed, or a firewall on or between the nodes drops pod addresses. Allow forwarding from and to \
                      {pods} on both nodes; if the provider drops such packets, start the agents with \
                      --network vxlan."
             ),
