@@ -60,7 +60,7 @@ fn outage(error: ClientError) -> Result<Finding, CliError> {
         let remedy = "Check that the servers run, and that this machine reaches their port.";
         (Cause::ApiUnreachable, remedy)
     } else if error.is(Reason::ServiceUnavailable) {
-        let remedy = "Start a majority of the servers, which `skiff cluster status` lists. If they are lost for good: skiff cluster recover";
+        let remedy = "Start a majority of the servers, which `skiff cluster status` lists, and check that they reach each other. If they are lost for good: skiff cluster recover";
         (Cause::NoLeader, remedy)
     } else if error
         .status()

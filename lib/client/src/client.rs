@@ -28,7 +28,7 @@ use crate::request::{REPLY_TIMEOUT, Request};
 use crate::retry::{self, Attempts, Effect, Failure, RetryDecision};
 use crate::server_pool::{ServerCursor, ServerPool};
 use crate::tls::{self, Identity, Trust};
-use crate::transport::{self, Body, SendError};
+use crate::transport::{self, Body, SendError, Transport};
 use crate::warnings::OnWarning;
 
 /// Connect timeout for uploads.
@@ -254,6 +254,8 @@ impl Client {
             attempts: Attempts::new(effect, cursor.servers()),
             cursor,
             began: Instant::now(),
+            tried: Vec::new(),
+            unready: None,
         }
     }
 
@@ -343,14 +345,19 @@ struct RetryState {
     cursor: ServerCursor,
     attempts: Attempts,
     began: Instant,
+    /// The server of each failed attempt.
+    tried: Vec<Arc<Transport>>,
+    /// The last response of an unready server that arrived after the deadline.
+    unready: Option<ClientError>,
 }
 
 impl RetryState {
     /// Prepares the next attempt, or returns `error` if the request must not be retried.
     async fn recover(&mut self, failure: Failure, error: ClientError) -> Result<(), ClientError> {
+        self.tried.push(Arc::clone(self.cursor.current()));
         let (elapsed, jitter) = (self.began.elapsed(), retry::jitter());
         match self.attempts.decide_retry(failure, elapsed, jitter) {
-            RetryDecision::GiveUp => return Err(error),
+            RetryDecision::GiveUp => return self.try_remaining_server(failure, error),
             RetryDecision::Again => {}
             RetryDecision::Elsewhere => self.cursor.advance(),
             RetryDecision::After(wait) => {
@@ -359,6 +366,27 @@ impl RetryState {
                 self.cursor.advance();
             }
         }
+        Ok(())
+    }
+
+    /// Servers that are cut off from the leader wait for one, and can use up the deadline. Each remaining server still
+    /// gets one attempt. If none of those is reachable, the error is the last response.
+    fn try_remaining_server(
+        &mut self,
+        failure: Failure,
+        error: ClientError,
+    ) -> Result<(), ClientError> {
+        let unready = match failure {
+            Failure::Unready { .. } => error,
+            Failure::Dial | Failure::Stale => self.unready.take().ok_or(error)?,
+            Failure::Lost | Failure::Busy { .. } => return Err(error),
+        };
+        self.cursor.advance();
+        let next = self.cursor.current();
+        if self.tried.iter().any(|server| Arc::ptr_eq(server, next)) {
+            return Err(unready);
+        }
+        self.unready = Some(unready);
         Ok(())
     }
 }

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 /// Time after which a request is no longer retried. Much longer than a leader election, and about as long as a user
-/// will wait.
+/// will wait. Only the search for a server that has a leader continues after it.
 pub(crate) const RETRY_DEADLINE: Duration = Duration::from_secs(10);
 
 /// Connect timeout while other servers remain to be tried. Allows for one lost handshake packet.

@@ -120,6 +120,28 @@ async fn one_bad_server_costs_a_moment_and_only_once() {
 }
 
 #[tokio::test]
+async fn servers_without_a_leader_do_not_use_up_the_attempts_of_the_others() {
+    for has_leader in [true, false] {
+        let first = Fake::start(H2, |_| unready()).await;
+        let second = Fake::start(H2, |_| unready()).await;
+        let live = Fake::start(H2, |_| ok("{}")).await;
+        let (_mute, mute) = mute().await;
+        let mut servers = vec![&first.server, &second.server, &mute];
+        servers.extend(has_leader.then_some(&live.server));
+        let client = client(&servers, Writes::Once);
+        let request = Request::get("/version");
+        let mut retries = client.begin(&request);
+        retries.began -= retry::RETRY_DEADLINE;
+
+        let error = client.send(&request, &mut retries).await.err();
+
+        assert_eq!(error.is_none(), has_leader, "{error:?}");
+        assert!(error.is_none_or(|error| error.is(Reason::ServiceUnavailable)));
+        assert_eq!([first.lines().len(), second.lines().len()], [1, 1]);
+    }
+}
+
+#[tokio::test]
 async fn an_election_is_waited_out() {
     let (_stopped, stopped) = mute().await;
     let follower = || {
