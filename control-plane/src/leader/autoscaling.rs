@@ -30,11 +30,12 @@ pub(super) async fn run(store: Store, reports: LiveReports, extensions: Extensio
 
 async fn scale(store: &Store, reports: &LiveReports, mut adapters: Adapters) {
     let (began, mut memory) = (Instant::now(), AutoscalerHistories::default());
+    let published = reports.gateways.publish_duties();
     let mut ticker = ticker(INTERVAL);
     loop {
         ticker.tick().await;
         let (nodes, duties) = autoscale::needs(&store.state());
-        reports.gateways.assign(duties);
+        published.set(duties);
         let metrics = AutoscaleMetrics {
             adapters: adapters.poll().await,
             usage: reports.nodes.measure(nodes, Caller::Server).await,

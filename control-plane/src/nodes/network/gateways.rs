@@ -85,6 +85,25 @@ impl Drop for PublishedChallenges {
     }
 }
 
+/// Guard that withdraws the autoscalers' duties when it is dropped. Gateways then keep what they have, so a server that
+/// is elected again never sends them the duties of its earlier term.
+#[derive(Debug)]
+pub(crate) struct PublishedDuties(Gateways);
+
+impl PublishedDuties {
+    /// Sets the Services whose requests gateways must count or hold. Each gateway receives the list in the response to
+    /// its next report.
+    pub(crate) fn set(&self, duties: Duties) {
+        self.0.lock().duties = Some(duties);
+    }
+}
+
+impl Drop for PublishedDuties {
+    fn drop(&mut self) {
+        self.0.lock().duties = None;
+    }
+}
+
 /// The router for the `gateways` endpoint. Each request carries its [`Identity`] as an extension.
 pub(crate) fn router(store: Store, gateways: Gateways, canaries: Canaries) -> Router {
     Router::new()
@@ -254,10 +273,9 @@ impl Gateways {
         }
     }
 
-    /// Sets the Services whose requests gateways must count or hold for autoscalers. Each gateway receives the list in
-    /// the response to its next report.
-    pub(crate) fn assign(&self, duties: Duties) {
-        self.lock().duties = Some(duties);
+    /// Returns the guard through which the autoscaling loop publishes its duties.
+    pub(crate) fn publish_duties(&self) -> PublishedDuties {
+        PublishedDuties(self.clone())
     }
 
     /// The sum of the traffic that all active gateways reported.
@@ -383,6 +401,27 @@ mod tests {
         assert_eq!(ages(Duration::from_secs(2)), [2500]);
         assert!(ages(REPORT_EXPIRY).is_empty());
         assert_eq!(Details::read(b"{}", &State::default()).failures, []);
+    }
+
+    #[test]
+    fn the_duties_of_an_ended_term_are_not_sent() {
+        let gateways = Gateways::default();
+        let sent = || {
+            let report = Report::new("g", ([127, 0, 0, 1], 80).into(), None);
+            let response = gateways.record_report(
+                (Host::Node, "g".into()),
+                report.gateway,
+                report.traffic,
+                Details::default(),
+                Instant::now(),
+            );
+            response.duties
+        };
+        let published = gateways.publish_duties();
+        published.set(Duties::new());
+        assert_eq!(sent(), Some(Duties::new()));
+        drop(published);
+        assert_eq!(sent(), None);
     }
 
     #[test]
