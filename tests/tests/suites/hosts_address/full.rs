@@ -34,7 +34,7 @@ fn the_virtual_ip_of_an_installed_cluster_survives_a_power_cut() {
     std::fs::write(kubeconfig.path(), text).expect("copy the kubeconfig");
     let kubectl = Kubectl::all(kubeconfig.path()).pop().expect("a kubectl");
     let answers = || {
-        wait::until("the gateway answers at the virtual IP", SOON, || {
+        wait::closely("the gateway answers at the virtual IP", SOON, || {
             // Without an Ingress, the gateway responds with 404.
             let said = fetch(&["--connect-timeout", "0.2", &format!("http://{address}/")]);
             let is_gateway = matches!(&said, CurlOutcome::Else(why) if why.contains("404"));

@@ -114,16 +114,17 @@ impl Site {
     }
 
     fn get_page(&self) -> Result<(), String> {
-        // A short timeout, so that an attempt from before a move does not hide the time of the recovery.
+        // A short connect timeout, so that an attempt from before a move does not hide the time of the recovery. The
+        // response may take longer: the gateway waits a second for a pod of the lost host before it tries another.
         let url = format!("http://{}/cgi-bin/name", self.address);
-        fetch(&["--connect-timeout", "0.2", "--max-time", "1", &url])
+        fetch(&["--connect-timeout", "0.2", "--max-time", "3", &url])
             .output()
             .map(drop)
     }
 
     /// Waits until the site and the API answer at the virtual IP.
     fn answers(&self) {
-        wait::until("the site answers at the virtual IP", SOON, || {
+        wait::closely("the site answers at the virtual IP", SOON, || {
             self.get_page()
         });
         let line = format!(
