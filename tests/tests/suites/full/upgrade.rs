@@ -36,6 +36,7 @@ fn a_live_cluster_is_upgraded_from_format_8() {
 fn a_live_cluster_is_upgraded_from_format_11_while_a_replicated_volume_takes_writes() {
     let previous = installed("release-11/skiff");
     let mut world = with_binary(&previous, || old_cluster(Version::from_env()));
+    world.cluster.docker.busybox_image(given::BUSYBOX);
     let load = format!("image load {}", given::BUSYBOX);
     with_binary(&previous, || world.cluster.skiff(&load).ok());
     let counter = given::stateful_set("db", COUNTER, "replicated", "64Mi");
