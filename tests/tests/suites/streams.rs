@@ -26,6 +26,8 @@ struct Scene {
     follower: usize,
     node: String,
     pod: String,
+    /// Docker's IDs of the pod's containers.
+    containers: Vec<String>,
 }
 
 #[test]
@@ -75,12 +77,13 @@ impl Scene {
         let node = format!("{}-1", cluster.prefix);
         cluster.add_agent(&node);
         cluster.skiff("apply -f tests/clients/host.yaml").ok();
-        let pod = text(&cluster.wait_for_pods("default", "app=host", 1)[0]["metadata"]["name"]);
+        let pod = cluster.wait_for_pods("default", "app=host", 1).remove(0);
         let scene = Self {
             follower: (cluster.leader() + 1) % 3,
+            containers: cluster.containers_of(&pod),
+            pod: text(&pod["metadata"]["name"]),
             cluster,
             node,
-            pod,
         };
         scene.wait_for_exec();
         scene.row(
@@ -102,6 +105,19 @@ impl Scene {
         let line = format!("exec {} -- true", self.pod);
         wait::until("exec works", PODS_MAX, || {
             self.cluster.skiff_at(self.follower, &line).result()
+        });
+    }
+
+    /// Waits until Docker lists this many commands in the pod's containers.
+    fn wait_for_exec_count(&self, expected: usize) {
+        let count_in = |id: &String| -> usize {
+            let count = self.cluster.docker.inspect(id, "{{len .ExecIDs}}");
+            count.parse().expect("a number")
+        };
+        let fact = format!("Docker lists {expected} commands");
+        wait::until(&fact, PODS_MAX, || {
+            let count: usize = self.containers.iter().map(count_in).sum();
+            (count == expected).then_some(()).ok_or(count.to_string())
         });
     }
 
@@ -274,15 +290,15 @@ async fn crowd(pods: &Pods, scene: &Scene) -> Outcome {
         "skiff",
         "$K exec -i $POD -- cat <tree/noise | cmp - tree/noise",
     );
+    scene.wait_for_exec_count(SESSIONS);
     drop(pipes);
     for mut child in stalled {
         child.kill()?;
         child.wait()?;
     }
-    scene.row(
-        "skiff",
-        "until $K exec $POD -- sh -c '! pidof cat'; do sleep 0.3; done",
-    );
+    // Ask Docker first: containerd 1.6 delays an exec by a second for each of many commands that exit as it starts.
+    scene.wait_for_exec_count(0);
+    scene.row("skiff", "$K exec $POD -- sh -c '! pidof cat'");
     Ok(())
 }
 
