@@ -13,5 +13,7 @@ modprobe nfsd && mount -t nfsd nfsd /proc/fs/nfsd
 )
 
 echo '{}' >/run/daemon.json
-# On a busy machine the Engine may give up waiting for its containerd.
-until dockerd --config-file /run/daemon.json --data-root /run/data --bridge none --log-level warn; do sleep 1; done &
+# On a busy machine Docker gives up waiting for a containerd that it has started itself.
+containerd --config /dev/null --log-level warn &
+until [ -S /run/containerd/containerd.sock ]; do sleep 1; done
+dockerd --config-file /run/daemon.json --containerd /run/containerd/containerd.sock --data-root /run/data --bridge none --log-level warn &
