@@ -7,6 +7,7 @@ import { morph } from "./morph.js";
 const CURSOR_KEYS = { ArrowUp: "A", ArrowDown: "B", ArrowRight: "C", ArrowLeft: "D", End: "F", Home: "H" };
 /** @type {Record<string, string>} */
 const NAMED_KEYS = { Enter: "\r", Backspace: "\x7f", Tab: "\t", Escape: "\x1b", Delete: "\x1b[3~", PageUp: "\x1b[5~", PageDown: "\x1b[6~" };
+const LOST = "The connection was lost.";
 
 let session = new AbortController();
 
@@ -58,14 +59,20 @@ export async function openTerminal(screen, target) {
   let opened = () => {};
   /** @type {Promise<string>} Each input waits for the one before it. */
   let queue = new Promise((resolve) => { opened = resolve; });
+  /** @type {(text: string) => void} */
+  const end = (text) => screen.prepend(Object.assign(document.createElement("p"), { textContent: text }));
+  /** @type {(error: unknown) => void} Ends the shell if an input may not have arrived, so that no command runs with a gap. */
+  const endIfLost = (error) => {
+    if (signal.aborted || !(error instanceof TypeError)) return;
+    end(LOST);
+    own.abort();
+  };
   /** @type {(input: object | null, event?: Event) => void} */
   const send = (input, event) => {
     if (!input) return;
     if (event) event.preventDefault();
-    queue = queue.then((id) => call(`terminal/${id}`, JSON.stringify(input), () => {}, signal).then(() => id, () => id));
+    queue = queue.then((id) => call(`terminal/${id}`, JSON.stringify(input), () => {}, signal).catch(endIfLost).then(() => id));
   };
-  /** @type {(text: string) => void} */
-  const end = (text) => screen.prepend(Object.assign(document.createElement("p"), { textContent: text }));
   screen.textContent = "";
   screen.addEventListener("keydown", (event) => send(typed(event), event), { signal });
   screen.addEventListener("wheel", (event) => send({ scroll: -3 * Math.sign(event.deltaY) }, event), { signal, passive: false });
@@ -79,6 +86,6 @@ export async function openTerminal(screen, target) {
     if (id) opened(id);
     if (html) morph(screen, html);
     if (ended) end(ended);
-  }, signal).catch(() => signal.aborted || end("The connection was lost."));
+  }, signal).catch(() => signal.aborted || end(LOST));
   own.abort();
 }

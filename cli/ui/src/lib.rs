@@ -10,6 +10,7 @@ mod login;
 mod memo;
 mod pages;
 mod program;
+mod repeats;
 mod routes;
 mod terminal;
 mod view;
@@ -63,6 +64,7 @@ impl Ui {
                 cluster: settings.cluster,
                 home: settings.home,
                 login,
+                repeats: repeats::Repeats::default(),
                 terminals: terminal::Terminals::default(),
             }),
         })

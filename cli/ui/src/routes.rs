@@ -21,6 +21,7 @@ use crate::access::Access;
 use crate::api::{Api, Fetched};
 use crate::link::Link;
 use crate::login::Login;
+use crate::repeats::Repeats;
 use crate::terminal::Terminals;
 use crate::view::View;
 use crate::{dialogs, pages};
@@ -81,6 +82,7 @@ pub(crate) struct App {
     /// The namespace of a link that names none.
     pub(crate) home: Option<String>,
     pub(crate) login: Arc<Login>,
+    pub(crate) repeats: Repeats,
     pub(crate) terminals: Terminals,
 }
 
@@ -109,14 +111,17 @@ pub(crate) fn router(app: Arc<App>) -> Router {
 }
 
 async fn guard(State(app): Shared, request: Request, next: Next) -> Response {
+    let is_api = request.uri().path().starts_with("/api");
     let mut response = if !app.login.is_same_origin(request.headers()) {
         (
             StatusCode::FORBIDDEN,
             "The UI answers only at the address that `skiff ui` prints.",
         )
             .into_response()
-    } else if request.uri().path().starts_with("/api") && !app.login.has_token(request.headers()) {
+    } else if is_api && !app.login.has_token(request.headers()) {
         StatusCode::UNAUTHORIZED.into_response()
+    } else if is_api && !app.repeats.admit(request.headers()) {
+        StatusCode::CONFLICT.into_response()
     } else {
         next.run(request).await
     };

@@ -12,6 +12,20 @@ use skiff_tests::{given, skiff, wait};
 /// Would run a script, or at least add an element, wherever it is not escaped.
 const HOSTILE: &str = "\"></textarea></pre><img id=injected src=x onerror=alert(1)>";
 
+/// Makes the page's next requests to `path` fail, as Chromium does when an address of the machine changes. Each of
+/// `losses` is `request`, or `response` if the server gets the request.
+fn lose(browser: &Browser, path: &str, losses: &[&str]) {
+    let script = "(path, losses, real) => {
+        window.fetch = async (url, options) => {
+            const loss = url.startsWith(path) && losses.shift();
+            const response = loss !== 'request' && await real(url, options);
+            if (loss) throw new TypeError('Failed to fetch');
+            return response;
+        };
+    }";
+    browser.evaluate(&format!("({script})('{path}', {losses:?}, fetch)"));
+}
+
 fn curl(url: &str, args: &[&str]) -> String {
     skiff::run(
         Command::new("curl")
@@ -192,11 +206,17 @@ impl Scene {
         self.tab("Terminal");
         browser.click("web-");
         browser.sees("#terminal", "#");
+        lose(browser, "/api/terminal/", &["request", "response"]);
         browser.press(&format!("echo $((6*7))'{HOSTILE}'{ENTER}"));
         browser.sees("#terminal", &format!("42{HOSTILE}"));
         self.inspect("terminal");
         browser.press(&format!("exit 3{ENTER}"));
         browser.sees("#terminal", "exited with code 3");
+        browser.click("web-");
+        browser.sees("#terminal", "#");
+        lose(browser, "/api/terminal/", &["request"; 20]);
+        browser.press("x");
+        browser.sees("#terminal", "The connection was lost.");
         self.tab("YAML");
         browser.sees("pre", "replicas: 2");
         self.inspect("yaml");
@@ -217,6 +237,11 @@ impl Scene {
 
     fn actions(&self) {
         let browser = &self.browser;
+        lose(browser, "/api/action", &["response"]);
+        browser.click("Scale");
+        browser.sees("dialog[open]", "unknown: the response was lost");
+        browser.press("\u{e00c}");
+        lose(browser, "/api/action", &["request"; 2]);
         browser.click("Scale");
         browser.sees("dialog[open]", "Replicas");
         browser.press(&format!("\u{e013}{ENTER}"));
