@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use skiff_tests::api::Call;
 use skiff_tests::cluster::{Cluster, PODS_MAX, UP_MAX, text};
@@ -146,6 +147,23 @@ fn names_outlive_the_agent_and_servers_upstream() {
         cart,
         "and names of the cluster go on"
     );
+}
+
+#[test]
+fn a_frozen_dns_server_is_replaced_and_leaves_no_zombie() {
+    let fixture = Fixture::new();
+    let cart = service("cart", json!({}));
+    fixture.cluster.api().create(SERVICES, &cart);
+    let address = fixture.address_of("cart");
+    let question = "cart.default.svc.cluster.local A";
+    fixture.until(question, &address);
+
+    let pid = fixture.pid().trim().parse().unwrap();
+    kill_process(Pid::from_raw(pid).unwrap(), Signal::STOP).unwrap();
+    wait::until("the frozen process is gone", PODS_MAX, || {
+        fs::read_to_string(format!("/proc/{pid}/stat")).map_or(Ok(()), Err)
+    });
+    fixture.until(question, &address);
 }
 
 /// A one-node cluster that uses the test's upstream DNS server.

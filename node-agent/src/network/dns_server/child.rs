@@ -4,15 +4,15 @@ use std::fs::{self, File};
 use std::io;
 use std::net::{IpAddr, UdpSocket};
 use std::os::unix::fs::DirBuilderExt as _;
-use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::time::Duration;
 
 use skiff_network::dns::feed::Hello;
 use skiff_network::dns::process::{FEED, ProcessConfig};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::net::UnixStream;
+use tokio::process::{Child, Command};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::DnsServerError;
@@ -33,7 +33,8 @@ const LOG_MAX: u64 = 1 << 20;
 pub(super) struct DnsProcess {
     program: PathBuf,
     dir: PathBuf,
-    running: Option<std::process::Child>,
+    /// When this is replaced, the runtime reaps the old process after it has exited.
+    running: Option<Child>,
 }
 
 /// Connects to the DNS server that uses `dir`, and reads its hello message.
@@ -66,7 +67,6 @@ impl DnsProcess {
 
     /// Spawns a DNS server. It gets its configuration only through its arguments.
     pub(super) fn start(&mut self, config: &ProcessConfig) -> Result<(), DnsServerError> {
-        self.reap();
         let log = self.log().map_err(|source| DnsServerError::Directory {
             path: self.dir.clone(),
             source,
