@@ -4,11 +4,10 @@ use crate::shell::{self, Done, cargo, command, run};
 use crate::{build, tools};
 
 /// Shell scripts that are older than the `shellcheck` rule. Do not add to this list.
-const UNCHECKED_SCRIPTS: [&str; 10] = [
+const UNCHECKED_SCRIPTS: [&str; 9] = [
     "tests/clients/functions.sh",
     "tests/clients/guest/boot.sh",
     "tests/clients/guest/install.sh",
-    "tests/clients/guest/node.sh",
     "tests/clients/guest/systemd.sh",
     "tests/clients/images.sh",
     "tests/clients/late_reader.sh",

@@ -29,7 +29,8 @@ END
   ln -s "../$1.service" guest.target.wants/
 }
 echo '{"exec-opts": ["native.cgroupdriver=systemd"], "data-root": "/run/data", "log-level": "warn"}' >/run/daemon.json
-service docker "$DOCKER/dockerd --config-file /run/daemon.json"
+service containerd "$DOCKER/containerd --config /dev/null --log-level warn"
+service docker "$DOCKER/dockerd --config-file /run/daemon.json --containerd /run/containerd/containerd.sock" After=containerd.service
 service skiff-agent "$AGENT" After=docker.service
 service shell "$GUEST/bin/busybox nc -ll -p 23 -e /bin/sh"
 exec /lib/systemd/systemd --unit guest.target

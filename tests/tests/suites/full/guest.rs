@@ -24,9 +24,9 @@ const BOOT_MAX: Duration = Duration::from_secs(300);
 
 #[test]
 fn pods_of_two_nodes_share_an_nfs_export() {
-    let setup = fixture("guest/node.sh");
-    let cluster = guests(2, &format!(". {}\nexec $AGENT", setup.display()));
-    passes(&cluster, "guest/nfs.txt");
+    let [node, nfs] = ["guest/node.sh", "guest/nfs.sh"].map(fixture);
+    let script = format!(". {}\n. {}\nexec $AGENT", node.display(), nfs.display());
+    passes(&guests(2, &script), "guest/nfs.txt");
 }
 
 #[test]
@@ -41,7 +41,7 @@ fn limits_oom_kills_and_fencing_work_with_cgroup_v2_under_systemd() {
 fn the_kernels_wireguard_encrypts_pod_traffic() {
     let mut net = WireguardWorld::new(Hosts::new(2), 1, &[wireguard::FLAG]);
     net.install_wireguard_go();
-    let (setup, flag) = (fixture("guest/wireguard.sh"), wireguard::FLAG);
+    let (setup, flag) = (fixture("guest/node.sh"), wireguard::FLAG);
     let script = format!(". {}\nexec $AGENT {flag}", setup.display());
     boot(&mut net.world.cluster, 1, &script);
     let (cluster, pod) = (&net.world.cluster, net.world.pods().remove(0));
