@@ -79,6 +79,24 @@ fn a_cut_in_one_direction_neither_stops_the_cluster_nor_makes_it_flap() {
 }
 
 #[test]
+fn cluster_status_finds_the_leader_that_its_first_server_has_lost() {
+    let cluster = Cluster::servers_on(Hosts::new(3));
+    let alone = (cluster.leader() + 1) % 3;
+    cluster.hosts().isolate(alone);
+    let says = |servers: &str, words: &str| {
+        wait::until(words, ELECTION_MAX, || {
+            let line = format!("cluster status --server {servers}");
+            let said = cluster.skiff(&line).result()?;
+            said.contains(words).then_some(()).ok_or(said)
+        });
+    };
+    let first = format!("https://{}", cluster.address_of(alone));
+    says(&first, "There is no leader");
+    let all = format!("{first},{}", cluster.urls());
+    says(&all, "2 of 3 voting servers are up");
+}
+
+#[test]
 fn without_a_quorum_nothing_is_acknowledged_until_the_network_is_back() {
     let cluster = Cluster::servers_on(Hosts::new(3));
     let hosts = cluster.hosts();

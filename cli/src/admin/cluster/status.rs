@@ -1,8 +1,11 @@
 //! `skiff cluster status`: prints a table of the servers and how many failures the cluster tolerates.
 
+use std::time::Duration;
+
 use serde_json::Value;
 use skiff_api::{Millis, protocol};
-use skiff_client::Request;
+use skiff_client::{Client, ClientError, Request};
+use tokio::time::timeout;
 
 use crate::args::ClusterStatusArgs;
 use crate::client::connect::Cluster;
@@ -11,10 +14,12 @@ use crate::output::error::CliError;
 use crate::output::table::{Table, non_empty_or};
 use crate::output::{age, print};
 
+/// Time limit for each further server that is asked for the leader.
+const SERVER_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// Runs `skiff cluster status`.
 pub(crate) async fn run(cluster: &Cluster, args: &ClusterStatusArgs) -> Result<(), CliError> {
-    let request = Request::get(protocol::CLUSTER_STATUS);
-    let status: Value = cluster.client.json(request).await?;
+    let status = fetch(&cluster.client).await?;
     match args.output {
         Some(format) => print::document(format, &status),
         None => {
@@ -29,6 +34,26 @@ pub(crate) async fn run(cluster: &Cluster, args: &ClusterStatusArgs) -> Result<(
             more.try_for_each(|words| print::line(&words))
         }
     }
+}
+
+/// The status from a server that knows a leader, or else from the first that answers. A server that is cut off from the
+/// leader answers without an error, so the client does not fail over by itself. May leave `client` with one server.
+async fn fetch(client: &Client) -> Result<Value, ClientError> {
+    let ask = || client.json::<Value>(Request::get(protocol::CLUSTER_STATUS));
+    let has_leader = |status: &Value| json::int(status, "/leader") != 0;
+    let first = ask().await?;
+    if has_leader(&first) {
+        return Ok(first);
+    }
+    for server in client.servers().into_iter().skip(1) {
+        client.set_servers(vec![server]);
+        if let Ok(Ok(status)) = timeout(SERVER_TIMEOUT, ask()).await
+            && has_leader(&status)
+        {
+            return Ok(status);
+        }
+    }
+    Ok(first)
 }
 
 fn table(status: &Value) -> Table {
