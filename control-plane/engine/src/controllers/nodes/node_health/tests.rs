@@ -240,6 +240,22 @@ fn the_pods_of_a_host_that_shuts_down_are_lost_at_once() {
 }
 
 #[test]
+fn a_shutdown_is_the_reason_unless_heartbeats_were_missed_before() {
+    for (silent, reason) in [(&[][..], "NodeShutdown"), (&["n2"], "NodeStatusUnknown")] {
+        let mut world = world(3);
+        pass(&mut world, silent);
+        world.change(&Key::cluster(Kind::Node, "n2"), |n2| {
+            n2["metadata"]["annotations"][skiff_api::BACK_WITHIN] =
+                skiff_api::grace::SHUTDOWN.into();
+        });
+        pass(&mut world, &[]);
+        let ready = &node(&world, "n2")["status"]["conditions"][0];
+        assert_eq!(ready["reason"], reason);
+        assert_eq!(lost(&world), ["p2"]);
+    }
+}
+
+#[test]
 fn an_agent_that_has_just_restarted_causes_no_warning() {
     let mut world = world(1);
     world.change(&Key::cluster(Kind::Node, "n1"), |n1| {
