@@ -41,7 +41,8 @@ fn limits_oom_kills_and_fencing_work_with_cgroup_v2_under_systemd() {
 fn the_kernels_wireguard_encrypts_pod_traffic() {
     let mut net = WireguardWorld::new(Hosts::new(2), 1, &[wireguard::FLAG]);
     net.install_wireguard_go();
-    let (setup, flag) = (fixture("guest/node.sh"), wireguard::FLAG);
+    let setup = fixture("guest/node.sh");
+    let flag = wireguard::FLAG;
     let script = format!(". {}\nexec $AGENT {flag}", setup.display());
     boot(&mut net.world.cluster, 1, &script);
     let (cluster, pod) = (&net.world.cluster, net.world.pods().remove(0));
