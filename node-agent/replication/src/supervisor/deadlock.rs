@@ -1,6 +1,6 @@
 //! Detects and breaks a deadlock in memory reclaim.
 //!
-//! Under a memory limit of cgroup version 1, a thread that needs memory waits for pages that are being written. Without
+//! Under a memory limit of cgroup version 1, a thread that needs memory waits until dirty pages are written. Without
 //! `PR_SET_IO_FLUSHER`, a volume process may so wait for writes that only it can complete. No signal ends that wait, but
 //! aborting its FUSE connection fails the writes.
 
@@ -20,17 +20,40 @@ fn entries(pid: Pid, dir: &str) -> impl Iterator<Item = PathBuf> {
         .map(|entry| entry.path())
 }
 
-/// The threads that wait for a write in order to reclaim memory. An entry stays equal while its thread does not run.
-pub(super) fn reclaiming_threads(pid: Pid) -> Vec<(PathBuf, String)> {
-    let waiting = |thread: PathBuf| {
-        let read = |name| fs::read_to_string(thread.join(name)).ok();
-        let status = read("status").filter(|status| status.contains("\nState:\tD"))?;
-        read("stack")
-            .filter(|stack| stack.contains("_writeback") && stack.contains("try_to_free_"))?;
+/// How a thread waits in memory reclaim. The value stays equal while the thread makes no progress.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Wait {
+    /// It sleeps until one page is written, and has slept this many times before.
+    Writeback { switches: u64 },
+    /// Its cgroup has only dirty pages. It wakes several times a second to look again, which is no progress.
+    Throttled,
+}
+
+impl Wait {
+    /// Reads a thread's `status` and `stack` files.
+    fn parse(status: &str, stack: &str) -> Option<Self> {
+        if stack.contains("reclaim_throttle") && stack.contains("try_to_free_mem_cgroup") {
+            return Some(Self::Throttled);
+        }
+        if !(stack.contains("_writeback") && stack.contains("try_to_free_")) {
+            return None;
+        }
         let switches = status
             .lines()
-            .find(|line| line.starts_with("voluntary_ctxt_switches"))?;
-        Some((thread, switches.to_owned()))
+            .find_map(|line| line.strip_prefix("voluntary_ctxt_switches:"))?;
+        let switches = switches.trim().parse().ok()?;
+        Some(Self::Writeback { switches })
+    }
+}
+
+/// The threads that wait for a write in order to reclaim memory.
+pub(super) fn reclaiming_threads(pid: Pid) -> Vec<(PathBuf, Wait)> {
+    let waiting = |thread: PathBuf| {
+        let read = |name| fs::read_to_string(thread.join(name)).ok();
+        // A throttled thread may also be waiting for a processor, so only idle threads are skipped.
+        let status = read("status").filter(|status| !status.contains("\nState:\tS"))?;
+        let wait = Wait::parse(&status, &read("stack")?)?;
+        Some((thread, wait))
     };
     entries(pid, "task").filter_map(waiting).collect()
 }
@@ -62,4 +85,35 @@ pub(super) fn abort_file(pid: Pid) -> Option<File> {
     )
     .ok()
     .map(File::from)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_waits_in_reclaim_are_recognised() {
+        let status = "voluntary_ctxt_switches:\t7\nnonvoluntary_ctxt_switches:\t2\n";
+        let rows = [
+            (
+                "a page is being written",
+                "folio_wait_writeback shrink_folio_list try_to_free_mem_cgroup_pages",
+                Some(Wait::Writeback { switches: 7 }),
+            ),
+            (
+                "all pages of the cgroup are dirty",
+                "reclaim_throttle shrink_lruvec try_to_free_mem_cgroup_pages",
+                Some(Wait::Throttled),
+            ),
+            (
+                "the whole machine is short of memory",
+                "reclaim_throttle shrink_node try_to_free_pages",
+                None,
+            ),
+            ("a slow disk", "folio_wait_writeback ext4_sync_file", None),
+        ];
+        for (name, stack, expected) in rows {
+            assert_eq!(Wait::parse(status, stack), expected, "{name}");
+        }
+    }
 }
