@@ -11,6 +11,9 @@ use rustix::fs::{AtFlags, CWD, Mode, OFlags, StatxFlags};
 use rustix::mount::{self, FsMountFlags, FsOpenFlags, MountAttrFlags};
 use rustix::process::Pid;
 
+/// By how many the stuck samples must outnumber the others for a process to count as deadlocked.
+const DEADLOCK_SAMPLES: u32 = 15;
+
 fn entries(pid: Pid, dir: &str) -> impl Iterator<Item = PathBuf> {
     let found = fs::read_dir(format!("/proc/{}/{dir}", pid.as_raw_nonzero()));
     found
@@ -20,9 +23,9 @@ fn entries(pid: Pid, dir: &str) -> impl Iterator<Item = PathBuf> {
         .map(|entry| entry.path())
 }
 
-/// How a thread waits in memory reclaim. The value stays equal while the thread makes no progress.
+/// How a thread waits in memory reclaim.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Wait {
+enum Wait {
     /// It sleeps until one page is written, and has slept this many times before.
     Writeback { switches: u64 },
     /// Its cgroup has only dirty pages. It wakes several times a second to look again, which is no progress.
@@ -47,7 +50,7 @@ impl Wait {
 }
 
 /// The threads that wait for a write in order to reclaim memory.
-pub(super) fn reclaiming_threads(pid: Pid) -> Vec<(PathBuf, Wait)> {
+fn reclaiming_threads(pid: Pid) -> Vec<(PathBuf, Wait)> {
     let waiting = |thread: PathBuf| {
         let read = |name| fs::read_to_string(thread.join(name)).ok();
         // A throttled thread may also be waiting for a processor, so only idle threads are skipped.
@@ -56,6 +59,39 @@ pub(super) fn reclaiming_threads(pid: Pid) -> Vec<(PathBuf, Wait)> {
         Some((thread, wait))
     };
     entries(pid, "task").filter_map(waiting).collect()
+}
+
+/// Samples a process's threads, to tell a deadlock from short waits.
+#[derive(Default)]
+pub(super) struct Detector {
+    waiting: Vec<(PathBuf, Wait)>,
+    /// Rises with each sample in which a thread is stuck, and falls with each other one.
+    stuck_samples: u32,
+}
+
+impl Detector {
+    /// Takes one sample. Called once a second.
+    pub(super) fn sample(&mut self, pid: Option<Pid>) {
+        self.record(pid.map(reclaiming_threads).unwrap_or_default());
+    }
+
+    pub(super) fn is_deadlocked(&self) -> bool {
+        self.stuck_samples >= DEADLOCK_SAMPLES
+    }
+
+    fn record(&mut self, waiting: Vec<(PathBuf, Wait)>) {
+        let is_stuck = waiting.iter().any(|thread| match thread {
+            (_, Wait::Throttled) => true,
+            (_, Wait::Writeback { .. }) => self.waiting.contains(thread),
+        });
+        // A throttled thread is running in some samples, so one sample must not reset the count.
+        self.stuck_samples = if is_stuck {
+            self.stuck_samples + 1
+        } else {
+            self.stuck_samples.saturating_sub(1)
+        };
+        self.waiting = waiting;
+    }
 }
 
 /// The file that aborts the process's FUSE connection when it is written to.
@@ -115,5 +151,31 @@ mod tests {
         for (name, stack, expected) in rows {
             assert_eq!(Wait::parse(status, stack), expected, "{name}");
         }
+    }
+
+    /// The second in which a thread that waits as given is found deadlocked, within five minutes.
+    fn detected_at(wait_at: impl Fn(u64) -> Option<Wait>) -> Option<u64> {
+        let mut detector = Detector::default();
+        (1..=300).find(|&second| {
+            let thread = wait_at(second).map(|wait| (PathBuf::from("1"), wait));
+            detector.record(Vec::from_iter(thread));
+            detector.is_deadlocked()
+        })
+    }
+
+    #[test]
+    fn a_throttled_thread_is_deadlocked_although_some_samples_miss_it() {
+        let mostly = |second| (second % 5 != 0).then_some(Wait::Throttled);
+        assert_eq!(detected_at(mostly), Some(23));
+        let at_times = |second| (second % 20 < 8).then_some(Wait::Throttled);
+        assert_eq!(detected_at(at_times), None);
+    }
+
+    #[test]
+    fn a_wait_for_writeback_is_a_deadlock_only_if_the_thread_never_wakes() {
+        let one_wait = |_| Some(Wait::Writeback { switches: 7 });
+        assert_eq!(detected_at(one_wait), Some(16));
+        let many_waits = |switches| Some(Wait::Writeback { switches });
+        assert_eq!(detected_at(many_waits), None);
     }
 }

@@ -28,8 +28,6 @@ const STOPPED_SECONDS: u32 = 30;
 const LAST_RESORT_SECONDS: u32 = 300;
 /// Seconds after which a process whose disk has failed is restarted, to try the disk again.
 const FAILED_SECONDS: u32 = 15;
-/// Seconds of one wait in memory reclaim after which a process counts as deadlocked.
-const RECLAIM_SECONDS: u32 = 15;
 
 pub(super) struct Monitor {
     pub(super) dir: PathBuf,
@@ -141,7 +139,8 @@ impl Monitor {
         // Seconds are counted, so that an agent that was frozen itself does not blame the process.
         let mut seconds = tokio::time::interval(SECOND);
         seconds.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (mut health, mut reclaiming) = (Health::default(), Vec::new());
+        let mut health = Health::default();
+        let mut detector = deadlock::Detector::default();
         let (mut sent, mut latest) = (Desired::default(), None::<Status>);
         loop {
             let mut desired = self.desired.borrow_and_update().clone();
@@ -167,9 +166,8 @@ impl Monitor {
                     health.is_stopped = health.silent_seconds >= SILENT_SECONDS && pid.is_some_and(is_stopped);
                     let is_failed = latest.as_ref().is_some_and(|status| status.report.is_failed);
                     health.failed_seconds = if is_failed { health.failed_seconds + 1 } else { 0 };
-                    let before = std::mem::replace(&mut reclaiming, pid.map(deadlock::reclaiming_threads).unwrap_or_default());
-                    let is_stuck = before.iter().any(|thread| reclaiming.contains(thread));
-                    health.reclaim_seconds = if is_stuck { health.reclaim_seconds + 1 } else { 0 };
+                    detector.sample(pid);
+                    health.is_deadlocked = detector.is_deadlocked();
                 }
             }
             if let Some(status) = latest
@@ -189,7 +187,7 @@ impl Monitor {
 struct Health {
     silent_seconds: u32,
     failed_seconds: u32,
-    reclaim_seconds: u32,
+    is_deadlocked: bool,
     is_stopped: bool,
 }
 
@@ -206,7 +204,7 @@ fn reason_to_restart(
     if health.silent_seconds >= patience {
         return Some("it does not answer");
     }
-    if health.reclaim_seconds >= RECLAIM_SECONDS {
+    if health.is_deadlocked {
         return Some("it is deadlocked in memory reclaim");
     }
     let status = status?;
