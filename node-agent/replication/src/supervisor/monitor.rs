@@ -74,6 +74,7 @@ impl Monitor {
                     if let Ok(reason) = self.follow(&mut process).await {
                         tracing::info!(dir = %self.dir.display(), reason, "restarting a volume process");
                         kill(&process);
+                        self.await_exit(&mut process).await;
                     }
                 }
                 Err(error) if has_failed => {
@@ -96,6 +97,25 @@ impl Monitor {
             .send_if_modified(|current| current.replace(status) != *current)
         {
             self.changes.send_replace(());
+        }
+    }
+
+    /// Withdraws the process's last report, so that the leader can fail over.
+    fn publish_silence(&self) {
+        let Some(mut status) = self.status.borrow().clone() else {
+            return;
+        };
+        status.report = Report::default();
+        status.report.problem = Some("the volume process does not answer".into());
+        self.publish(status);
+    }
+
+    /// Waits for a killed process to exit, and reports one that does not. The kernel can keep it for minutes.
+    async fn await_exit(&self, process: &mut UnixStream) {
+        let mut discarded = tokio::io::sink();
+        let closed = tokio::io::copy(process, &mut discarded);
+        if timeout(SECOND * SILENT_SECONDS, closed).await.is_err() {
+            self.publish_silence();
         }
     }
 
@@ -170,13 +190,8 @@ impl Monitor {
                     health.is_deadlocked = detector.is_deadlocked();
                 }
             }
-            if let Some(status) = latest
-                .clone()
-                .filter(|_| health.silent_seconds >= SILENT_SECONDS)
-            {
-                let mut report = Report::default();
-                report.problem = Some("the volume process does not answer".into());
-                self.publish(Status { report, ..status });
+            if latest.is_some() && health.silent_seconds >= SILENT_SECONDS {
+                self.publish_silence();
             }
         }
     }
@@ -239,6 +254,40 @@ mod tests {
 
     use super::*;
     use crate::Opened;
+
+    /// A monitor whose process last reported that it is the primary.
+    fn monitor_of_a_primary() -> Monitor {
+        let settings = Settings {
+            root: PathBuf::new(),
+            node: "a".into(),
+            listen: ([127, 0, 0, 1], 0).into(),
+            key: Arc::new(|| Ok(String::new())),
+            command: Arc::new(|_| std::process::Command::new("false")),
+            build: String::new(),
+        };
+        let mut status = Status::default();
+        status.report.placement = Some(Placement::new("a", 1));
+        Monitor {
+            dir: PathBuf::new(),
+            settings: Arc::new(settings),
+            desired: watch::channel(Desired::default()).1,
+            status: watch::Sender::new(Some(status)),
+            changes: watch::Sender::default(),
+        }
+    }
+
+    #[tokio::test]
+    async fn a_killed_process_is_reported_only_if_it_does_not_exit() {
+        for is_stuck in [false, true] {
+            let monitor = monitor_of_a_primary();
+            let (mut connection, process) = UnixStream::pair().unwrap();
+            let _process = is_stuck.then_some(process);
+            monitor.await_exit(&mut connection).await;
+            let report = monitor.status.borrow().clone().unwrap().report;
+            assert_eq!(report.problem.is_some(), is_stuck);
+            assert_eq!(report.placement.is_none(), is_stuck);
+        }
+    }
 
     #[test]
     fn a_process_is_restarted_only_when_that_can_help() {
