@@ -262,13 +262,21 @@ impl Test {
         );
     }
 
-    /// Makes the volume processes share little memory with a writer, whose dirty pages only they can free.
-    fn limit_memory(&self, volume: &Copies, lasts: Duration) {
-        let group = MemoryGroup::new();
+    /// Gives a host's volume processes little memory. Hosts share no memory, so each has its own cgroup.
+    fn confine(&self, host: usize) -> MemoryGroup {
+        let group = MemoryGroup::new(host);
         let members = group.0.join("cgroup.procs");
-        for pid in (0..HOSTS).flat_map(|host| copies::processes(&self.hosts.data_dir(host))) {
+        for pid in copies::processes(&self.hosts.data_dir(host)) {
             fs::write(&members, pid.as_raw_nonzero().to_string()).expect("move a volume process");
         }
+        group
+    }
+
+    /// Makes the primary's process share little memory with a writer, whose dirty pages only it can free.
+    fn limit_memory(&self, volume: &Copies, lasts: Duration) {
+        let primary_group = self.confine(volume.primary);
+        let secondary_group = self.confine(volume.secondaries[0]);
+        let members = primary_group.0.join("cgroup.procs");
         let file = self
             .hosts
             .mount_point(volume)
@@ -277,12 +285,21 @@ impl Test {
         let script = "echo $$ > \"$0\" && exec dd if=/dev/urandom of=\"$1\" bs=1M count=200";
         let mut command = Command::new("sh");
         command.args(["-c", script]).arg(members).arg(&file);
+        let began = Instant::now();
         let mut writer = Process::start("dd", &mut command, self.hosts.world.cluster.temp_dir());
         // Dropped before the writer, which may be unable to exit under the limit.
-        let _group = group;
+        let groups = [primary_group, secondary_group];
         wait::pause(lasts);
+        wait::until("the writer ends or the volume moves", RECOVERY_MAX, || {
+            let now = self
+                .hosts
+                .wait_for_copies(SET, "the servers answer", |_| true);
+            let is_over = !writer.runs() || now.primary != volume.primary;
+            is_over.then_some(()).ok_or(format!("{now:?}"))
+        });
+        self.report_recovery(Fault::MemoryPressure, began);
+        drop(groups);
         println!("  the writer ended with {}", writer.ended(RECOVERY_MAX));
-        self.load.wait_for_commit(Instant::now());
         fs::remove_file(file).unwrap_or_default();
     }
 
@@ -323,7 +340,7 @@ impl Test {
 struct MemoryGroup(PathBuf);
 
 impl MemoryGroup {
-    fn new() -> Self {
+    fn new(host: usize) -> Self {
         let own = fs::read_to_string("/proc/self/cgroup").expect("read the cgroups");
         let (parent, limit) = match own.lines().find_map(|line| line.split_once(":memory:")) {
             Some((_, path)) => (
@@ -332,7 +349,8 @@ impl MemoryGroup {
             ),
             None => ("/sys/fs/cgroup".into(), "memory.max"),
         };
-        let group = Self(Path::new(&parent).join(format!("skiff-test-{}", std::process::id())));
+        let name = format!("skiff-test-{}-{host}", std::process::id());
+        let group = Self(Path::new(&parent).join(name));
         fs::create_dir(&group.0).expect("create a cgroup");
         fs::write(group.0.join(limit), "96M").expect("limit its memory");
         group
@@ -341,6 +359,8 @@ impl MemoryGroup {
 
 impl Drop for MemoryGroup {
     fn drop(&mut self) {
+        // A thread that already waits for memory under cgroup v1 keeps waiting for this group's after it has moved.
+        fs::write(self.0.join("memory.limit_in_bytes"), "-1").unwrap_or_default();
         for pid in fs::read_to_string(self.0.join("cgroup.procs"))
             .unwrap_or_default()
             .lines()
