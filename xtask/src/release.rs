@@ -171,10 +171,25 @@ fn cargo_install(scratch: &Path) -> Done<Outcome> {
     install.arg("--root").arg(&root);
     // A later run reuses the compiled dependencies.
     let build = shell::target_dir().join("install");
+    clean_own_crates(&build)?;
     run(install.arg("--target-dir").arg(build).current_dir(scratch))?;
     read(command("cp", ["-r", "manifests"]).arg(&root))?;
     demo::shop_runs(Installation::new(&root.join("bin/skiff"), root)?)?;
     Ok(Outcome::Passed)
+}
+
+/// Removes this workspace's crates from `build`. `cargo install --git` would reuse those of another commit.
+fn clean_own_crates(build: &Path) -> Done {
+    if !build.exists() {
+        return Ok(());
+    }
+    let members = read(&mut cargo("tree --locked --workspace --depth 0"))?;
+    let mut clean = cargo("clean --locked --release --target-dir");
+    clean.arg(build);
+    for (name, _) in members.lines().filter_map(|line| line.split_once(' ')) {
+        clean.args(["--package", name]);
+    }
+    run(&mut clean)
 }
 
 /// Packs the binary for `architecture`, unless an earlier step has, and returns the directory with the packages.
