@@ -1,12 +1,14 @@
 //! The fixed sets and chains of the table, which do not depend on services or policies. Pure.
 
 use std::fmt::Write as _;
+use std::net::{IpAddr, Ipv4Addr};
 
 use super::text::{
     EGRESS, GONE, HAIRPIN, INGRESS, NODE_PORTS, NODES, REFUSAL, RETRY, SERVICES, STAMP, UNSERVED,
     UNSERVED_NODE_PORTS,
 };
 use super::{NodeView, edge};
+use crate::catalog::Cidr;
 
 /// The packet mark bit that requests masquerading in `postrouting`. It differs from Kubernetes' bits (0x4000, 0x8000),
 /// because kube-proxy may have run on this host.
@@ -18,6 +20,11 @@ pub(super) const DNS_PORT: u16 = 53;
 /// The nft statement that marks a packet for masquerading.
 pub(super) fn mark() -> String {
     format!("meta mark set meta mark | {MARK:#010x}")
+}
+
+/// The mask of an IPv4 range, such as 255.255.0.0.
+pub(super) fn netmask(range: Cidr) -> IpAddr {
+    Cidr::new(Ipv4Addr::BROADCAST.into(), range.prefix).address
 }
 
 /// Appends the fixed sets and chains to `text`.
@@ -131,6 +138,7 @@ fn translation(node: &NodeView) -> Vec<Chain> {
 fn rejection(node: &NodeView) -> Vec<Chain> {
     let (bridge, cluster) = (&node.bridge, node.cluster_cidr);
     let services = node.service_cidr;
+    let (network, mask) = (services.address, netmask(services));
     vec![
         (
             REFUSAL,
@@ -156,7 +164,10 @@ fn rejection(node: &NodeView) -> Vec<Chain> {
                 ),
                 format!("iifname != \"{bridge}\" ip saddr {cluster} return"),
                 format!("ip daddr . meta l4proto . th dport vmap @{UNSERVED}"),
-                format!("ip daddr {services} goto {REFUSAL}"),
+                // A replaced table keeps its rules for the packets under way, but its maps are empty. It must not
+                // refuse them, so the refusal is in a map too. A map of ranges would keep its elements.
+                format!("ip daddr & {mask} vmap {{ {network} : goto {REFUSAL} }}"),
+                format!("ip daddr {services} drop"),
             ],
         ),
         (

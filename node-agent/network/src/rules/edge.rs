@@ -2,10 +2,10 @@
 //!
 //! The chain `edge` runs before NAT. A connection to a published port still has the node's address then, so it passes.
 
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 
 use super::NodeView;
-use super::base::{Chain, MARK};
+use super::base::{Chain, MARK, netmask};
 use super::services::v4;
 use super::table::Fragment;
 use super::text::NODES;
@@ -39,7 +39,7 @@ pub(super) fn pieces(node: &Node) -> Fragment {
 
 pub(super) fn chains(node: &NodeView, edge: &Edge) -> Vec<Chain> {
     let (bridge, cluster, services) = (&node.bridge, node.cluster_cidr, node.service_cidr);
-    let mask = Cidr::new(Ipv4Addr::BROADCAST.into(), node.pod_cidr.prefix).address;
+    let mask = netmask(node.pod_cidr);
     let received = vec![
         format!(
             "udp dport {VXLAN_PORT} @th,96,24 {} goto from-nodes",

@@ -10,19 +10,19 @@ use skiff_network::rules::{Policies, Table, diff, replace_table, table, transact
 use crate::world::{NODE, World};
 use crate::{CLUSTER_IP, cart};
 
-/// Up to every fourth one meets a packet in the NAT chain, and far fewer on a machine without a free processor.
+/// Many meet a packet in the NAT chain, but far fewer on a machine without a free processor.
 const TRANSACTIONS: usize = 40;
 /// A dropped first packet is not worth waiting for.
 const CONNECT_MAX: Duration = Duration::from_millis(20);
 
-/// Keeps each new connection in the NAT chain for 30,000 rules, so that transactions often commit meanwhile.
+/// Keeps each new connection in the NAT chain for 180,000 rules, so that whole transactions often run meanwhile.
 fn delay() -> String {
     [
         ("add chain ip skiff-n1 inner\n", 1),
         ("add chain ip skiff-n1 outer\n", 1),
         ("add rule ip skiff-n1 inner counter\n", 100),
         ("add rule ip skiff-n1 outer jump inner\n", 30),
-        ("insert rule ip skiff-n1 to-services jump outer\n", 10),
+        ("insert rule ip skiff-n1 to-services jump outer\n", 60),
     ]
     .map(|(line, times)| line.repeat(times))
     .concat()
