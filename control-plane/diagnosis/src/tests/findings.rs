@@ -70,6 +70,14 @@ fn restarted(restarts: u32, reason: &str, ran: u64, running: u64) -> Value {
     pod("Running", true, 86_400, container)
 }
 
+/// The Event of a back-off of the container of [`restarted`].
+fn back_off() -> Value {
+    let container = json!({"kind": "Pod", "namespace": "d", "name": "p", "uid": "p",
+        "fieldPath": "spec.containers{c}"});
+    let event = json!({"involvedObject": container, "reason": "BackOff", "type": "Warning"});
+    object(Kind::Event, "p.1", event)
+}
+
 fn waiting(age: u64, reason: &str, message: &str) -> Value {
     let state = json!({"waiting": {"reason": reason, "message": message}});
     pod("Pending", false, age, json!({"name": "c", "state": state}))
@@ -126,7 +134,8 @@ fn objects_have_the_expected_findings() {
     let cases: [(&str, Vec<Value>, &[Cause]); _] = [
         ("one crash", vec![restarted(1, "Error", 2, 5)], &[]),
         ("a short run between crashes", vec![restarted(4, "Error", 2, 5)], &[CrashLoop]),
-        ("a slow crash loop", vec![restarted(4, "Error", 120, 130)], &[CrashLoop]),
+        ("a slow crash loop", vec![restarted(4, "Error", 120, 130), back_off()], &[CrashLoop]),
+        ("one crash with a late restart", vec![restarted(4, "Error", 120, 130)], &[]),
         ("a crash loop that ended", vec![restarted(4, "Error", 2, 31)], &[]),
         ("a restart after a long run", vec![restarted(9, "Error", 9000, 5)], &[]),
         ("one OOM kill", vec![restarted(1, "OOMKilled", 9000, 100)], &[OutOfMemory]),
@@ -634,8 +643,30 @@ fn exits_that_the_host_caused_make_no_crash_loop() {
     first_crash["status"]["containerStatuses"][0]["lastState"]["terminated"]["finishedAt"] =
         json!(ago(6));
     for pod in [restarted(2, "Interrupted", 60, 5), first_crash] {
-        assert_eq!(find(vec![pod], &Observations::default()), []);
+        assert_eq!(find(vec![pod, back_off()], &Observations::default()), []);
     }
+}
+
+#[test]
+fn an_init_container_that_a_new_sandbox_repeats_is_no_crash_loop() {
+    let mut init = restarted(2, "Completed", 2, 5)["status"]["containerStatuses"][0].take();
+    init["name"] = "i".into();
+    init["lastState"]["terminated"]["exitCode"] = 0.into();
+    let mut pod = waiting(20, "PodInitializing", "");
+    pod["spec"]["initContainers"] = json!([{"name": "i"}]);
+    pod["status"]["initContainerStatuses"] = json!([init]);
+    assert_eq!(find(vec![pod], &Observations::default()), []);
+}
+
+#[test]
+fn a_removed_run_does_not_hide_why_the_next_cannot_start() {
+    let first = waiting(20, "RunContainerError", "no such device");
+    let mut later = first.clone();
+    later["status"]["containerStatuses"][0]["lastState"] =
+        json!({"terminated": {"reason": "Interrupted", "exitCode": 137}});
+    let [first, later] = [first, later].map(|pod| find(vec![pod], &Observations::default()));
+    assert_ne!(first, []);
+    assert_eq!(later, first);
 }
 
 #[test]

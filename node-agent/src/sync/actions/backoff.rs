@@ -10,7 +10,7 @@ use skiff_api::Millis;
 use crate::pod::observed::ObservedPod;
 use crate::pod::transient::{BACKOFF_FIRST, BACKOFF_MAX, doubled, due};
 use crate::pod::{ContainerSummary, DesiredPod, RestartPolicy, Role};
-use crate::runtime::ContainerState;
+use crate::runtime::{ContainerState, ObservedContainer};
 
 /// A container that ran this long has its back-off reset, as in Kubernetes.
 const RECOVERED: Duration = Duration::from_secs(600);
@@ -35,7 +35,12 @@ pub(super) fn will_restart(pod: &DesiredPod, part: &ContainerSummary, code: i64)
 /// The current back-off of a container's newest attempt, and when it ends. `None` if the container has not exited or
 /// can restart immediately.
 #[must_use]
-pub fn restart_due(observed: &ObservedPod, name: &str, now: Millis) -> Option<(Duration, Millis)> {
+pub fn restart_due(
+    pod: &DesiredPod,
+    observed: &ObservedPod,
+    name: &str,
+    now: Millis,
+) -> Option<(Duration, Millis)> {
     let latest = observed.latest(name)?;
     let ContainerState::Exited {
         started_at,
@@ -54,7 +59,9 @@ pub fn restart_due(observed: &ObservedPod, name: &str, now: Millis) -> Option<(D
         return Some((BACKOFF_FIRST, due(started_at, BACKOFF_FIRST, now)));
     }
     let [_, before] = observed.started(name);
-    if before.is_some_and(|before| observed.was_interrupted(before)) {
+    if before.is_some_and(|before| observed.was_interrupted(before))
+        || follows_interruption(pod, latest)
+    {
         return None;
     }
     let waited = before.and_then(|before| match before.state {
@@ -64,6 +71,23 @@ pub fn restart_due(observed: &ObservedPod, name: &str, now: Millis) -> Option<(D
     let ran = finished_at.since(started_at);
     let pause = pause(latest.container.attempt, ran, waited.unwrap_or_default());
     (!pause.is_zero()).then(|| (pause, due(finished_at, pause, now)))
+}
+
+/// Whether the stored status says that the host has ended the run before `latest`, whose container may be gone.
+fn follows_interruption(pod: &DesiredPod, latest: &ObservedContainer) -> bool {
+    let reason = pod
+        .known_status(&latest.container.name)
+        .filter(|known| u32::try_from(known.restart_count) == Ok(latest.container.attempt))
+        .and_then(|known| {
+            known
+                .last_state
+                .as_ref()?
+                .terminated
+                .as_ref()?
+                .reason
+                .as_deref()
+        });
+    reason == Some(skiff_api::fault::INTERRUPTED)
 }
 
 /// The back-off before restarting a container. `attempt` is the number of the run that just ended, `ran` its duration,

@@ -224,7 +224,7 @@ impl<'a> Starter<'a> {
     fn restart(&mut self, part: &ContainerSummary) {
         let latest = self.observed.latest(&part.name);
         let changed = latest.is_some_and(|latest| *latest.spec_hash != *part.hash);
-        match restart_due(self.observed, &part.name, self.inputs.now) {
+        match restart_due(self.pod, self.observed, &part.name, self.inputs.now) {
             Some((_, due)) if due > self.inputs.now && !changed => self.wake_at(due),
             Some(_) | None => {
                 self.start(part);

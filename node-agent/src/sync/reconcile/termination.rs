@@ -130,7 +130,7 @@ fn record_back_off(
     let is_latest = observed
         .latest(&id.name)
         .is_some_and(|latest| latest.id == container.id);
-    let Some((_, due)) = restart_due(observed, &id.name, now) else {
+    let Some((_, due)) = restart_due(pod, observed, &id.name, now) else {
         return;
     };
     let code = exit_code(container).unwrap_or_default();

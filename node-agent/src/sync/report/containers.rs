@@ -94,7 +94,7 @@ fn one(inputs: &StatusInputs<'_>, part: &ContainerSummary) -> ContainerReport {
         && !is_terminated(inputs.pod, inputs.observed, inputs.now);
     let waiting = awaits_restart.then(|| waiting(inputs, part)).flatten();
     let dead = waiting.as_ref().map_or(previous, |_| Some(latest));
-    let last_state = last_state(inputs, part, dead);
+    let last_state = last_state(inputs, latest, dead);
     let ready = match part.role {
         Role::Init => matches!(latest.state, ContainerState::Exited { code: 0, .. }),
         Role::Sidecar | Role::Main => running && verdict.ready,
@@ -122,16 +122,46 @@ fn one(inputs: &StatusInputs<'_>, part: &ContainerSummary) -> ContainerReport {
 /// The previous attempt's final state: observed, or else taken from the pod's stored status.
 fn last_state(
     inputs: &StatusInputs<'_>,
-    part: &ContainerSummary,
+    latest: &ObservedContainer,
     dead: Option<&ObservedContainer>,
 ) -> Option<WireState> {
-    let known = || inputs.pod.known_status(&part.name)?.last_state.clone();
+    let known = || {
+        let known = inputs.pod.known_status(&latest.container.name)?;
+        match known.container_id == Some(wire_id(inputs, latest)) {
+            true => known.last_state.clone(),
+            false => removed_run(known),
+        }
+    };
     let seen = dead.and_then(|dead| terminated(inputs, dead));
     let seen = seen.map(|ended| WireState {
         terminated: Some(ended),
         ..WireState::default()
     });
     seen.or_else(known)
+}
+
+/// The final state of the newest run of a stored status, after its container was removed.
+fn removed_run(known: &ContainerStatus) -> Option<WireState> {
+    let state = known.state.as_ref()?;
+    let mut ended = match (&state.running, &state.terminated) {
+        (Some(running), _) => ContainerStateTerminated {
+            container_id: known.container_id.clone(),
+            exit_code: actions::LOST,
+            message: Some("The container was removed before its exit was seen".into()),
+            started_at: running.started_at.clone(),
+            ..ContainerStateTerminated::default()
+        },
+        (None, Some(ended)) => ended.clone(),
+        (None, None) => known.last_state.clone()?.terminated?,
+    };
+    // A forced removal kills the container first, and the agent may have reported that as a crash.
+    if ended.exit_code == actions::LOST && ended.reason.as_deref() != Some("OOMKilled") {
+        ended.reason = Some(skiff_api::fault::INTERRUPTED.into());
+    }
+    Some(WireState {
+        terminated: Some(ended),
+        ..WireState::default()
+    })
 }
 
 /// The status of a container with no started attempt: it is waiting, or it has exited and was removed.
@@ -151,6 +181,10 @@ fn status_without_container(
         .filter(|state| state.terminated.is_some())
         .or_else(|| is_done.then(removed))
         .or_else(|| is_lost.then(|| lost(part.known_exit)));
+    let last_state = match ended {
+        Some(_) => known.and_then(|known| known.last_state.clone()),
+        None => known.and_then(removed_run),
+    };
     ContainerStatus {
         name: part.name.to_string(),
         image: known.map_or(image, |known| known.image.clone()),
@@ -159,7 +193,7 @@ fn status_without_container(
             .unwrap_or_default(),
         container_id: known.and_then(|known| known.container_id.clone()),
         restart_count: known.map_or(0, |known| known.restart_count),
-        last_state: known.and_then(|known| known.last_state.clone()),
+        last_state,
         ready: is_done,
         started: Some(false),
         state: Some(ended.unwrap_or_else(|| waiting_to_start(inputs, part))),
@@ -241,7 +275,7 @@ fn waiting(inputs: &StatusInputs<'_>, part: &ContainerSummary) -> Option<WireSta
     if let Some(waiting) = failed_start(inputs, &part.name) {
         return Some(waiting);
     }
-    let (pause, due) = restart_due(inputs.observed, &part.name, inputs.now)?;
+    let (pause, due) = restart_due(inputs.pod, inputs.observed, &part.name, inputs.now)?;
     (due > inputs.now).then(|| {
         let pod = &inputs.pod.pod;
         let message = format!(

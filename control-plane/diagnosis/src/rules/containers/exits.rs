@@ -23,6 +23,9 @@ const STABLE_MIN: Duration = Duration::from_secs(30);
 /// The shortest back-off, less the rounding of a status's times.
 const BACKOFF_MIN: Duration = Duration::from_secs(9);
 
+/// The reason of the Event that announces a back-off, as in Kubernetes.
+const BACK_OFF: &str = "BackOff";
+
 /// The longest back-off between two runs of a container.
 const BACKOFF_MAX: Duration = Duration::from_secs(300);
 
@@ -87,14 +90,10 @@ impl Container<'_> {
         {
             return true;
         }
-        // The agent restarts a container at once only after its first crash. Earlier restarts were not for crashes then.
-        let pause = self
-            .running_since()
-            .zip(time(exit, "/finishedAt"))
-            .map(|(start, end)| start.since(end));
-        let is_first =
-            pause.is_some_and(|pause| pause < BACKOFF_MIN) && self.killing_probe(exit).is_none();
-        if is_first || exit["reason"] == skiff_api::fault::INTERRUPTED {
+        let is_first = self.runs_without_back_off(exit) && self.killing_probe(exit).is_none();
+        // A new sandbox repeats the init containers that have completed.
+        let has_completed = self.is_init && int(exit, "/exitCode") == 0;
+        if is_first || has_completed || exit["reason"] == skiff_api::fault::INTERRUPTED {
             return false;
         }
         let ran = duration_of(exit);
@@ -106,6 +105,19 @@ impl Container<'_> {
             && self
                 .running_since()
                 .is_none_or(|since| timestamp::is_recent(since, stable_after, self.pod.rules.now))
+    }
+
+    /// Whether the container runs again and had no back-off. The agent omits it only after a first crash, so earlier
+    /// restarts were not for crashes then.
+    fn runs_without_back_off(&self, exit: &Value) -> bool {
+        let Some((start, end)) = self.running_since().zip(time(exit, "/finishedAt")) else {
+            return false;
+        };
+        if start.since(end) < BACKOFF_MIN {
+            return true;
+        }
+        // A pull or a fault of the host also delays a restart. A short run needs no proof, because Events can be lost.
+        duration_of(exit) >= STABLE_MIN && !self.events().any(|event| event["reason"] == BACK_OFF)
     }
 
     /// When a container began to fail. Its status has only the last exit, so this is the pod's creation if the restarts

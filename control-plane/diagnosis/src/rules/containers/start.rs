@@ -22,8 +22,9 @@ impl Container<'_> {
             "ErrImagePull" | "ImagePullBackOff" | "InvalidImageName" | "ErrImageNeverPull" => {
                 (Cause::ImagePullFailing, self.image(reason, message))
             }
+            // The last exit explains these, unless its container was removed before it was seen.
             "CrashLoopBackOff" | "RunContainerError"
-                if self.status["lastState"]["terminated"].is_object() =>
+                if self.status["lastState"]["terminated"]["finishedAt"].is_string() =>
             {
                 return None;
             }

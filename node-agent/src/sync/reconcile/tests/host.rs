@@ -6,6 +6,8 @@ use super::*;
 use crate::runtime::Runtime;
 
 const A_WHILE: Duration = Duration::from_secs(30);
+/// Less than the first back-off.
+const A_MOMENT: Duration = Duration::from_secs(5);
 
 async fn running(policy: &str, change: impl FnOnce(&mut Value)) -> Rig {
     let rig = Rig::new(Images::All);
@@ -15,6 +17,12 @@ async fn running(policy: &str, change: impl FnOnce(&mut Value)) -> Rig {
     rig.apply(pod);
     rig.after(A_WHILE).await;
     rig
+}
+
+async fn exit_and_be_seen(rig: &Rig, code: i64) {
+    rig.kill("a", code).await;
+    rig.tell(|_| {});
+    rig.after(A_MOMENT).await;
 }
 
 async fn remove_containers(rig: &Rig) {
@@ -76,6 +84,48 @@ async fn exits_on_a_full_disk_build_up_no_back_off() {
         assert_eq!(status["restartCount"], restarts);
         assert_eq!(status["lastState"]["terminated"]["reason"], "Interrupted");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_last_state_is_that_of_the_removed_run() {
+    let cases = [
+        // name, the exit that the agent sees before the removal, the reported code and reason
+        ("it was running", None, 137, "Interrupted"),
+        ("the removal killed it", Some(137), 137, "Interrupted"),
+        ("it had crashed", Some(3), 3, "Error"),
+    ];
+    for (name, exit, code, reason) in cases {
+        let mut rig = running("Always", |_| {}).await;
+        rig.kill("a", 1).await;
+        rig.after(A_WHILE).await;
+        let removed = rig.status("web")["containerStatuses"][0]["containerID"].take();
+        if let Some(code) = exit {
+            exit_and_be_seen(&rig, code).await;
+        }
+        rig.stop_agent();
+        remove_containers(&rig).await;
+        rig.restart_agent();
+        rig.after(A_WHILE).await;
+        let status = rig.status("web")["containerStatuses"][0].take();
+        let last = &status["lastState"]["terminated"];
+        assert_eq!(status["restartCount"], 2, "{name}");
+        assert_eq!(last["reason"], reason, "{name}");
+        assert_eq!(last["exitCode"], code, "{name}");
+        assert_eq!(last["containerID"], removed, "{name}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_second_crash_after_a_removal_has_a_back_off() {
+    let rig = running("Always", |_| {}).await;
+    remove_containers(&rig).await;
+    rig.after(A_WHILE).await;
+    for state in ["running", "waiting"] {
+        exit_and_be_seen(&rig, 1).await;
+        let status = rig.status("web")["containerStatuses"][0].take();
+        assert!(status["state"][state].is_object(), "{state}: {status}");
+    }
+    rig.until_event("BackOff", "exit code 1").await;
 }
 
 #[tokio::test(start_paused = true)]
