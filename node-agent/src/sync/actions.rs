@@ -15,7 +15,7 @@ use std::time::Duration;
 use skiff_api::Millis;
 
 pub use backoff::restart_due;
-pub use completion::{LOST, awaits_restart, init_is_done, is_finished, last_exit};
+pub use completion::{LOST, awaits_restart, init_is_done, is_finished, is_superseded, last_exit};
 
 use crate::pod::observed::{ObservedPod, ObservedPods, is_running};
 use crate::pod::transient::{Failures, Health, ProbeFailure};

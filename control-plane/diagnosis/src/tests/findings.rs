@@ -648,6 +648,18 @@ fn exits_that_the_host_caused_make_no_crash_loop() {
 }
 
 #[test]
+fn a_back_off_that_a_prune_has_ended_is_a_crash_loop() {
+    let mut pod = restarted(2, "Error", 45, 35);
+    pod["status"]["containerStatuses"][0]["lastState"]["terminated"]["finishedAt"] = ago(37).into();
+    for (age, expected) in [(37, Some(Cause::CrashLoop)), (900, None)] {
+        let mut event = back_off();
+        event["lastTimestamp"] = ago(age).into();
+        let found = find(vec![pod.clone(), event], &Observations::default());
+        assert_eq!(found.first().map(|one| one.cause), expected, "{age}");
+    }
+}
+
+#[test]
 fn an_init_container_that_a_new_sandbox_repeats_is_no_crash_loop() {
     let mut init = restarted(2, "Completed", 2, 5)["status"]["containerStatuses"][0].take();
     init["name"] = "i".into();

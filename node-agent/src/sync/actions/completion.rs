@@ -38,11 +38,24 @@ pub(super) fn has_run(observed: &ObservedPod, part: &ContainerSummary) -> bool {
     part.attempts_known > 0 || observed.started(&part.name)[0].is_some()
 }
 
+/// Whether an attempt has exited, and a later one is known to have started.
+#[must_use]
+pub fn is_superseded(part: &ContainerSummary, one: &ObservedContainer) -> bool {
+    exit_code(one).is_some() && one.container.attempt.saturating_add(1) < part.attempts_known
+}
+
+/// A container's newest attempt, unless that was removed.
+fn newest<'a>(observed: &'a ObservedPod, part: &ContainerSummary) -> Option<&'a ObservedContainer> {
+    observed
+        .latest(&part.name)
+        .filter(|one| !is_superseded(part, one))
+}
+
 /// The exit code of a container's newest attempt, if it has exited. Falls back to the pod's status if the container was
 /// removed.
 #[must_use]
 pub fn last_exit(observed: &ObservedPod, part: &ContainerSummary) -> Option<i64> {
-    let latest = observed.latest(&part.name);
+    let latest = newest(observed, part);
     let lost = (part.attempts_known > 0).then_some(LOST.into());
     latest.map_or(part.known_exit.or(lost), exit_code)
 }
@@ -63,7 +76,7 @@ pub fn awaits_restart(
 #[must_use]
 pub fn is_finished(pod: &DesiredPod, observed: &ObservedPod, part: &ContainerSummary) -> bool {
     let ended = last_exit(observed, part);
-    let latest = observed.latest(&part.name);
+    let latest = newest(observed, part);
     ended.is_some_and(|code| match latest {
         Some(latest) => !awaits_restart(pod, observed, part, latest),
         None => !will_restart(pod, part, code),

@@ -80,7 +80,7 @@ fn one(inputs: &StatusInputs<'_>, part: &ContainerSummary) -> ContainerReport {
     // Ignore an attempt that was created but never started; the status shows its failure or the previous attempt
     // instead.
     let [latest, previous] = inputs.observed.started(&part.name);
-    let Some(latest) = latest else {
+    let Some(latest) = latest.filter(|one| !actions::is_superseded(part, one)) else {
         return ContainerReport {
             role: part.role,
             status: status_without_container(inputs, part, image.unwrap_or_default()),
@@ -93,6 +93,9 @@ fn one(inputs: &StatusInputs<'_>, part: &ContainerSummary) -> ContainerReport {
         && inputs.pod.deletion.is_none()
         && !is_terminated(inputs.pod, inputs.observed, inputs.now);
     let waiting = awaits_restart.then(|| waiting(inputs, part)).flatten();
+    // An older attempt does not take the place of one that was removed.
+    let previous =
+        previous.filter(|one| one.container.attempt.saturating_add(1) >= latest.container.attempt);
     let dead = waiting.as_ref().map_or(previous, |_| Some(latest));
     let last_state = last_state(inputs, latest, dead);
     let ready = match part.role {

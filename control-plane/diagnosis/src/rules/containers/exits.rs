@@ -113,11 +113,13 @@ impl Container<'_> {
         let Some((start, end)) = self.running_since().zip(time(exit, "/finishedAt")) else {
             return false;
         };
+        let announced = self.events().find(|event| event["reason"] == BACK_OFF);
         if start.since(end) < BACKOFF_MIN {
-            return true;
+            // The removal of an exited container ends its back-off early.
+            return announced.is_none_or(|event| time(event, "/lastTimestamp") < Some(end));
         }
         // A pull or a fault of the host also delays a restart. A short run needs no proof, because Events can be lost.
-        duration_of(exit) >= STABLE_MIN && !self.events().any(|event| event["reason"] == BACK_OFF)
+        duration_of(exit) >= STABLE_MIN && announced.is_none()
     }
 
     /// When a container began to fail. Its status has only the last exit, so this is the pod's creation if the restarts

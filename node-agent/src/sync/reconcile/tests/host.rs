@@ -25,6 +25,12 @@ async fn exit_and_be_seen(rig: &Rig, code: i64) {
     rig.after(A_MOMENT).await;
 }
 
+async fn remove_newest(rig: &Rig) {
+    let all = rig.sim.list().await.unwrap().containers;
+    let newest = all.iter().max_by_key(|one| one.container.attempt).unwrap();
+    rig.sim.remove_container(&newest.id).await.unwrap();
+}
+
 async fn remove_containers(rig: &Rig) {
     for container in rig.sim.list().await.unwrap().containers {
         rig.sim.remove_container(&container.id).await.unwrap();
@@ -94,7 +100,11 @@ async fn the_last_state_is_that_of_the_removed_run() {
         ("the removal killed it", Some(137), 137, "Interrupted"),
         ("it had crashed", Some(3), 3, "Error"),
     ];
-    for (name, exit, code, reason) in cases {
+    let variants = cases
+        .into_iter()
+        .flat_map(|case| [(case, false), (case, true)]);
+    for ((name, exit, code, reason), keeps_older) in variants {
+        let name = format!("{name}, older run kept: {keeps_older}");
         let mut rig = running("Always", |_| {}).await;
         rig.kill("a", 1).await;
         rig.after(A_WHILE).await;
@@ -103,7 +113,10 @@ async fn the_last_state_is_that_of_the_removed_run() {
             exit_and_be_seen(&rig, code).await;
         }
         rig.stop_agent();
-        remove_containers(&rig).await;
+        match keeps_older {
+            true => remove_newest(&rig).await,
+            false => remove_containers(&rig).await,
+        }
         rig.restart_agent();
         rig.after(A_WHILE).await;
         let status = rig.status("web")["containerStatuses"][0].take();
@@ -113,6 +126,22 @@ async fn the_last_state_is_that_of_the_removed_run() {
         assert_eq!(last["exitCode"], code, "{name}");
         assert_eq!(last["containerID"], removed, "{name}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_older_run_does_not_take_the_place_of_a_removed_success() {
+    let rig = running("OnFailure", |spec| {
+        spec["containers"] =
+            json!([{"name": "a", "image": "shop:1"}, {"name": "b", "image": "shop:1"}]);
+    })
+    .await;
+    exit_and_be_seen(&rig, 1).await;
+    exit_and_be_seen(&rig, 0).await;
+    let before = rig.status("web")["containerStatuses"].take();
+    remove_newest(&rig).await;
+    rig.after(A_WHILE).await;
+    assert_eq!(rig.sim.calls(Step::StartContainer), 3);
+    assert_eq!(rig.status("web")["containerStatuses"], before);
 }
 
 #[tokio::test(start_paused = true)]
