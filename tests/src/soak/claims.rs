@@ -104,11 +104,15 @@ fn in_pod(name: &str, script: &str) -> String {
 }
 
 pub(super) fn use_up_inodes(lab: &mut Lab, _machine: usize) {
+    // Without the sync, a second fault that ends the volume's process would take the files back.
     let script = "busybox mkdir -p /data/many; cd /data/many; busybox touch $(busybox seq 5000) 2>/dev/null; \
-        [ $(busybox stat -f -c %d .) = 0 ]";
+        busybox sync -f . && [ $(busybox stat -f -c %d .) = 0 ]";
     lab.insist(&in_pod(FILES, script));
 }
 
 pub(super) fn free_inodes(lab: &mut Lab, _machine: usize) {
-    lab.insist(&in_pod(FILES, "busybox rm -rf /data/many"));
+    lab.insist(&in_pod(
+        FILES,
+        "busybox rm -rf /data/many && busybox sync -f /data",
+    ));
 }
