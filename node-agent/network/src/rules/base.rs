@@ -138,7 +138,8 @@ fn translation(node: &NodeView) -> Vec<Chain> {
 fn rejection(node: &NodeView) -> Vec<Chain> {
     let (bridge, cluster) = (&node.bridge, node.cluster_cidr);
     let services = node.service_cidr;
-    let (network, mask) = (services.address, netmask(services));
+    let network = services.address;
+    let mask = netmask(services);
     vec![
         (
             REFUSAL,
