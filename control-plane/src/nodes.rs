@@ -23,6 +23,7 @@ mod applied;
 pub(crate) mod images;
 mod lease;
 mod link;
+mod links;
 pub(crate) mod logs;
 pub mod network;
 mod pause_detector;
@@ -39,6 +40,7 @@ pub(crate) mod volumes;
 
 use crate::util::{lock, now, ticker};
 use link::Link;
+use links::Links;
 pub use pause_detector::{INTERVAL as ATTENTION_PACE, PauseDetector};
 pub(crate) use requests::{Caller, Pipe, refusal};
 
@@ -82,9 +84,7 @@ struct Agent {
     /// The revision of the Service endpoints that the node's nftables rules have applied, as last reported. It is kept
     /// across agent restarts, because the rules stay in the kernel until the new agent replaces them.
     applied: Option<Revision>,
-    /// Distinguishes this connection from a later one of the same agent.
-    connection: u64,
-    sender: Option<Link>,
+    links: Links<Link>,
 }
 
 /// Why a reverse connection ended or was refused.
@@ -207,17 +207,18 @@ impl Nodes {
         let mut agents = self.lock();
         let taken = |other: &Agent| {
             // A disconnected agent has exited, so its replacement may take over at once.
-            other.id != beat.agent_id && other.sender.is_some() && other.heartbeat.elapsed() < ALIVE
+            other.id != beat.agent_id
+                && !other.links.is_empty()
+                && other.heartbeat.elapsed() < ALIVE
         };
         let mut known = agents.get_mut(node);
         if known.as_deref().is_some_and(taken) {
             return Err(TunnelError::Taken);
         }
         let before = known.as_ref().and_then(|agent| agent.applied);
-        let same = known
-            .as_mut()
-            .filter(|agent| agent.connection == connection);
-        let link = same.and_then(|agent| agent.sender.take());
+        let same = known.as_mut().filter(|agent| agent.id == beat.agent_id);
+        let mut links = same.map_or_else(Links::default, |agent| std::mem::take(&mut agent.links));
+        links.record(connection, sender, Instant::now());
         let applied = beat.applied.map(Revision).or(before);
         let agent = Agent {
             applied,
@@ -225,8 +226,7 @@ impl Nodes {
             sent: beat.sent_millis.map(Duration::from_millis),
             heartbeat: Instant::now(),
             heartbeat_at: now(),
-            connection,
-            sender: link.or_else(|| Some(sender.clone())),
+            links,
         };
         match known {
             Some(known) => *known = agent,
@@ -239,11 +239,14 @@ impl Nodes {
     }
 
     fn detach(&self, node: &str, connection: u64) {
-        if let Some(agent) = self.lock().get_mut(node)
-            && agent.connection == connection
-        {
-            agent.sender = None;
+        if let Some(agent) = self.lock().get_mut(node) {
+            agent.links.remove(connection);
         }
+    }
+
+    /// The connection for a request to `node`.
+    fn link(&self, node: &str) -> Option<Link> {
+        self.lock().get(node)?.links.preferred()
     }
 
     /// The time since each node's last heartbeat to this server.
@@ -275,7 +278,7 @@ impl Nodes {
     pub(crate) fn grant(&self, node: &str, grant: &Grant) {
         /// Maximum number of pod uids per request path; an agent accepts 16 KiB of headers.
         const UIDS_PER_REQUEST: usize = 128;
-        let Some(sender) = self.lock().get(node).and_then(|agent| agent.sender.clone()) else {
+        let Some(sender) = self.link(node) else {
             return;
         };
         for pods in grant.pods.chunks(UIDS_PER_REQUEST) {
@@ -312,7 +315,7 @@ impl Nodes {
     /// little later anyway.
     pub(crate) fn announce_changes(&self) {
         let agents = self.lock();
-        for sender in agents.values().filter_map(|agent| agent.sender.clone()) {
+        for sender in agents.values().filter_map(|agent| agent.links.preferred()) {
             tokio::spawn(async move { notify_agent(&sender, "news").await });
         }
     }

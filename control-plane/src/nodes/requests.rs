@@ -142,7 +142,7 @@ impl Nodes {
         ),
         Status,
     > {
-        let link = self.lock().get(node).and_then(|agent| agent.sender.clone());
+        let link = self.link(node);
         let link = link.ok_or_else(|| unreachable(node, "it is not connected to this server"))?;
         let slot = match caller {
             Caller::Server => None,

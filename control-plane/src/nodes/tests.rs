@@ -200,3 +200,29 @@ async fn the_endpoint_revision_of_each_node_is_tracked() {
     );
     serving.abort();
 }
+
+/// An agent also connects through its configured address while some server is unreachable.
+#[tokio::test]
+async fn closing_a_second_connection_interrupts_no_request() {
+    let nodes = Nodes::default();
+    let mut news = nodes.subscribe_applied();
+    let mut connect = async |beat| {
+        let (server, client) = tokio::io::duplex(1 << 16);
+        let beats = agent(client, "a");
+        beats.try_send(beat).unwrap();
+        let nodes = nodes.clone();
+        let serving = tokio::spawn(async move { nodes.serve("n1", server, pending()).await });
+        news.changed().await.unwrap();
+        (beats, serving)
+    };
+    let _first = connect("{\"agentId\":\"a\",\"applied\":1}\n").await;
+    let (second, serving) = connect("{\"agentId\":\"a\",\"applied\":2}\n").await;
+    let mut log = nodes.get("n1", Caller::Server, "/endless").await.unwrap();
+    drop(second);
+    serving.await.unwrap().unwrap();
+    nodes.get("n1", Caller::Server, "/").await.unwrap();
+    // This is more than the server can have buffered.
+    for _ in 0..100 {
+        log.body_mut().frame().await.unwrap().unwrap();
+    }
+}
