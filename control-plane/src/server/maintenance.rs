@@ -40,7 +40,7 @@ const TOKENS_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maintenance loop of a server.
 pub(crate) struct Maintenance {
     pub cluster: Cluster,
-    /// The connected agents, which are notified of CA rotation steps.
+    /// The connected agents, which are notified of changes to the members and of CA rotation steps.
     pub nodes: Nodes,
     /// The ids of the servers that are known to support long fencing leases.
     pub long_lease_servers: tokio::sync::watch::Sender<BTreeSet<u64>>,
@@ -140,7 +140,8 @@ impl Maintenance {
         self.refresh_tokens(memory, &state).await
     }
 
-    /// Saves the member list to `member.json` for restarts and to the admin kubeconfig for clients.
+    /// Saves the member list to `member.json` for restarts and to the admin kubeconfig for clients, and prompts the
+    /// agents to fetch it.
     fn write_files(&self, memory: &mut MaintenanceState) -> Result<(), String> {
         let step = self.cluster.pki().authorities().step();
         let now = (self.roster.revision(), self.roster.members(), step);
@@ -156,7 +157,7 @@ impl Maintenance {
         };
         record.save(&self.dir).map_err(describe)?;
         self.write_kubeconfig(&now.1)?;
-        if matches!(memory.written, Some((.., before)) if before != step) {
+        if memory.written.is_some() {
             self.nodes.announce_changes();
         }
         memory.written = Some(now);

@@ -197,6 +197,22 @@ fn every_server_takes_writes_and_answers_reads_that_see_them() {
 }
 
 #[test]
+fn agents_connect_to_a_new_server_before_their_next_poll() {
+    let mut cluster = Cluster::servers(1);
+    cluster.add_agent("n1");
+    cluster.wait_for_nodes(1);
+    // An agent fetches the server list a second after it connects, and then not for at least 22 seconds.
+    wait::pause(Duration::from_secs(3));
+    let new = cluster.join_server();
+    let address = cluster.address_of(new);
+    let is_connection = |line: &str| line.contains("connected to") && line.contains(&address);
+    wait::until("the agent connects", Duration::from_secs(15), || {
+        let log = cluster.agent("n1").log();
+        log.lines().any(is_connection).then_some(()).ok_or(log)
+    });
+}
+
+#[test]
 fn a_server_that_lost_its_disk_is_replaced() {
     let mut cluster = Cluster::servers(3);
     let writers = Writers::start_with_failover(&everybody(&cluster), WRITERS, "disk");
