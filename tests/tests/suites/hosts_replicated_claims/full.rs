@@ -1,5 +1,8 @@
 //! Replicated volumes that half work: damaged, full, or on a dead disk.
 
+use rustix::process::{Signal, kill_process};
+use skiff_tests::cluster::copies;
+
 use super::*;
 
 pub(super) fn start(disk_mb: Option<u64>) -> Site {
@@ -31,11 +34,16 @@ fn a_read_only_volume_fails_over_and_an_idle_copy_on_a_dead_disk_is_rebuilt() {
     site.apply("64Mi", 0);
     site.0.check_closed("data");
     let dead = site.0.wait_until_in_sync("data").secondaries[0];
+    // The harness cannot end these, because their pid files are on the dead disk.
+    let processes = copies::processes(&site.0.data_dir(dead));
     site.0.disks[dead].power_off();
     site.0
         .wait_for_copies("data", "the copy is replaced", |now| {
             now.secondaries.len() == 1 && now.secondaries != [dead]
         });
+    for pid in processes {
+        kill_process(pid, Signal::KILL).unwrap_or_default();
+    }
 }
 
 #[test]
