@@ -19,6 +19,7 @@ mod port_test;
 mod replication;
 mod router;
 mod session;
+mod startup;
 mod stats;
 #[cfg(test)]
 mod tests;

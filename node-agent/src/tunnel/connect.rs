@@ -13,6 +13,7 @@ use tokio::io::copy_bidirectional;
 use tokio::net::TcpStream;
 
 use super::Tunnel;
+use super::router::TunnelResponse;
 use crate::runtime::ObservedSandbox;
 
 /// Timeout for connecting to a local pod.
@@ -23,7 +24,10 @@ impl Tunnel {
     ///
     /// # Errors
     /// 404 if the pod is not running on this node, 503 if the connection fails.
-    pub(super) async fn connect(&self, request: Request<Incoming>) -> Result<(), Status> {
+    pub(super) async fn connect(
+        &self,
+        request: Request<Incoming>,
+    ) -> Result<TunnelResponse, Status> {
         let sandbox = self.sandbox(request.uri().host().unwrap_or(""))?;
         let port = request.uri().port_u16().unwrap_or(0);
         let mut pod = dial(&sandbox, port)
@@ -36,7 +40,7 @@ impl Tunnel {
                 tracing::debug!(%error, port, "a proxied connection to a pod failed");
             }
         });
-        Ok(())
+        Ok(TunnelResponse::default())
     }
 
     /// The running sandbox of a pod.

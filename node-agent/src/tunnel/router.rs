@@ -66,20 +66,21 @@ impl Tunnel {
             ("GET", ["stats"]) => Ok(self.stats().await),
             ("GET", ["usage"]) => Ok(self.usage().await),
             ("GET", ["pods", namespace, name, uid, "log"]) => {
-                self.open_log([namespace, name, uid], uri.query()).await
+                let log = self.open_log([namespace, name, uid], uri.query());
+                self.with_pods(Box::pin(log)).await
             }
             ("GET", ["pods", uid, "ports", port]) => self.test_port(uid, port, uri.query()).await,
             ("GET", ["pods", uid, "containers", name]) => self.container_facts(uid, name).await,
             ("GET", ["kept-logs", namespace, uid]) => Ok(self.list_kept_logs(namespace, uid).await),
-            ("POST", ["pods", uid, "session"]) => self.session(uid, request.into_body()).await,
+            ("POST", ["pods", uid, "session"]) => {
+                let session = self.session(uid, request.into_body());
+                self.with_pods(Box::pin(session)).await
+            }
             ("POST", ["backup", rest @ ..]) => self.backup(rest, request.into_body()),
             (_, ["images", rest @ ..]) => Box::pin(self.image(rest, request)).await,
             (_, ["upgrade", rest @ ..]) => Box::pin(super::upgrade::respond(rest, request)).await,
             (_, ["volumes" | "docker-volumes", ..]) => self.volume(&path, request).await,
-            ("CONNECT", _) => self
-                .connect(request)
-                .await
-                .map(|()| TunnelResponse::default()),
+            ("CONNECT", _) => self.with_pods(Box::pin(self.connect(request))).await,
             ("GET", _) => Err(Status::failure(
                 Reason::NotFound,
                 format!("the agent has no endpoint {}", uri.path()),

@@ -2,9 +2,10 @@
 
 use bytes::Bytes;
 use http::{Method, Request};
-use http_body_util::{BodyExt, Empty};
+use http_body_util::{BodyExt, Full};
 use hyper::client::conn::http2::SendRequest;
 use serde_json::{Value, json};
+use skiff_streams::{Target, record};
 use tokio::time::Instant;
 
 use super::*;
@@ -14,13 +15,31 @@ use crate::runtime::{Container, ContainerSpec, LogStream, SandboxSpec};
 use crate::servers::desired::Desired;
 
 /// Starts an agent on an in-memory pipe, with one pod that has logged two lines.
-async fn agent() -> SendRequest<Empty<Bytes>> {
+async fn agent() -> SendRequest<Full<Bytes>> {
     agent_that(watch::channel(Revision(0)).1).await
 }
 
 /// Like `agent`, but `applied` supplies the endpoint revision that the agent has applied.
-async fn agent_that(applied: watch::Receiver<Revision>) -> SendRequest<Empty<Bytes>> {
-    agent_of(applied, watch::Sender::new(false)).await
+async fn agent_that(applied: watch::Receiver<Revision>) -> SendRequest<Full<Bytes>> {
+    agent_of(applied, watch::Sender::new(false), None).await
+}
+
+/// Like `agent`, but it knows no pod until `delay` has passed.
+async fn starting_agent(delay: Duration) -> SendRequest<Full<Bytes>> {
+    let applied = watch::channel(Revision(0)).1;
+    agent_of(applied, watch::Sender::new(false), Some(delay)).await
+}
+
+fn publish(view: View, delay: Option<Duration>) -> watch::Receiver<View> {
+    let Some(delay) = delay else {
+        return watch::channel(view).1;
+    };
+    let (sender, receiver) = watch::channel(View::default());
+    tokio::spawn(async move {
+        tokio::time::sleep(delay).await;
+        sender.send_replace(view);
+    });
+    receiver
 }
 
 /// Like `agent_that`, and the agent reports on `welcome` whether the server has accepted it.
@@ -28,7 +47,8 @@ async fn agent_that(applied: watch::Receiver<Revision>) -> SendRequest<Empty<Byt
 async fn agent_of(
     applied: watch::Receiver<Revision>,
     welcome: watch::Sender<bool>,
-) -> SendRequest<Empty<Bytes>> {
+    delay: Option<Duration>,
+) -> SendRequest<Full<Bytes>> {
     let info = Arc::new(SimRuntime::machine(2, 1 << 30));
     let sim = Arc::new(SimRuntime::new("n1", info, Images::All, || {
         skiff_api::Millis(1000)
@@ -93,7 +113,7 @@ async fn agent_of(
             wake: Arc::default(),
         },
         runtime: sim,
-        view: watch::channel(view).1,
+        view: publish(view, delay),
         applied,
         connected: watch::channel(BTreeSet::new()).0,
         servers_changed: Arc::default(),
@@ -110,12 +130,12 @@ async fn agent_of(
     sender
 }
 
-async fn ask(sender: &mut SendRequest<Empty<Bytes>>, method: Method, path: &str) -> (u16, String) {
+async fn ask(sender: &mut SendRequest<Full<Bytes>>, method: Method, path: &str) -> (u16, String) {
     let uri = format!("http://agent{path}");
     let request = Request::builder()
         .method(method)
         .uri(uri)
-        .body(Empty::new())
+        .body(Full::default())
         .unwrap();
     let answer = sender.send_request(request).await.unwrap();
     let code = answer.status().as_u16();
@@ -180,7 +200,7 @@ async fn heartbeats_are_sent_at_once_and_every_second() {
     let mut sender = agent().await;
     let began = Instant::now();
     let request = Request::get("http://agent/heartbeats")
-        .body(Empty::new())
+        .body(Full::default())
         .unwrap();
     let mut body = sender.send_request(request).await.unwrap().into_body();
     for seq in 0..3_u32 {
@@ -202,9 +222,9 @@ async fn a_server_accepts_the_agent_explicitly_or_by_keeping_the_connection() {
     // itself accepted.
     for (word, expected) in [(true, 0), (false, 3)] {
         let (welcome, mut said) = watch::channel(false);
-        let mut sender = agent_of(watch::channel(Revision(0)).1, welcome).await;
+        let mut sender = agent_of(watch::channel(Revision(0)).1, welcome, None).await;
         let began = Instant::now();
-        let request = Request::get("http://agent/heartbeats").body(Empty::new());
+        let request = Request::get("http://agent/heartbeats").body(Full::default());
         let beats = sender.send_request(request.unwrap()).await.unwrap();
         let listening = tokio::spawn(beats.into_body().collect());
         assert!(!*said.borrow());
@@ -223,7 +243,7 @@ async fn endpoint_revisions_are_reported_promptly_but_coalesced() {
     let mut sender = agent_that(applied).await;
     let began = Instant::now();
     let request = Request::get("http://agent/heartbeats")
-        .body(Empty::new())
+        .body(Full::default())
         .unwrap();
     let mut body = sender.send_request(request).await.unwrap().into_body();
     let mut line = async || {
@@ -255,4 +275,36 @@ async fn a_passive_port_test_connects_if_the_sockets_are_unknown() {
     drop(listener);
     let (_, body) = ask(&mut sender, Method::GET, &path).await;
     assert!(body.contains("refused"), "{body}");
+}
+
+/// Requests for the pod's log, for a session with one of its ports, and for a connection to that port.
+fn pod_requests(port: u16) -> [Request<Full<Bytes>>; 3] {
+    let target = record::encode_target(&Target::Port(port));
+    [
+        Request::get("http://agent/pods/shop/front/u/log").body(Full::default()),
+        Request::post("http://agent/pods/u/session").body(Full::from(target)),
+        Request::connect(format!("u:{port}")).body(Full::default()),
+    ]
+    .map(Result::unwrap)
+}
+
+#[tokio::test]
+async fn a_starting_agent_answers_for_a_pod_once_it_has_loaded_it() {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let mut codes = Vec::new();
+    for request in pod_requests(listener.local_addr().unwrap().port()) {
+        let mut sender = starting_agent(Duration::from_millis(100)).await;
+        codes.push(sender.send_request(request).await.unwrap().status());
+    }
+    assert_eq!(codes, [200; 3]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_agent_that_cannot_load_its_pods_does_not_report_them_missing() {
+    let mut sender = starting_agent(Duration::from_secs(3600)).await;
+    let mut codes = Vec::new();
+    for request in pod_requests(80) {
+        codes.push(sender.send_request(request).await.unwrap().status());
+    }
+    assert_eq!(codes, [503; 3]);
 }
