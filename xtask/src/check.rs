@@ -1,5 +1,6 @@
 //! `check` and `fix`: static checks to run before the tests. `check` never modifies files.
 
+use crate::deny::CargoDeny;
 use crate::shell::{self, Done, cargo, command, run};
 use crate::{build, tools};
 
@@ -25,15 +26,27 @@ pub(crate) fn check() -> Done {
     run(&mut cargo("fmt --all --check"))?;
     shellcheck()?;
     javascript()?;
+    dependencies()?;
     run(&mut cargo(
         "clippy --quiet --workspace --all-targets -- --deny warnings",
     ))?;
-    if shell::works(&mut cargo("deny --version")) {
-        run(&mut cargo("deny check bans licenses sources"))?;
-    } else {
-        shell::say("skipped: cargo deny (not installed: cargo install cargo-deny)");
-    }
     run(cargo("test --quiet --test tidy").args(build::PACKAGES))
+}
+
+/// Checks the dependencies' licences, sources and bans. Only CI fails if cargo-deny cannot be installed.
+fn dependencies() -> Done {
+    // The warnings about duplicate versions take thousands of lines.
+    const CHECK: &str = "--log-level error check bans licenses sources";
+    match CargoDeny::provide() {
+        Ok(deny) => run(&mut deny.command(CHECK)),
+        Err(failure) if shell::on_ci() => Err(failure),
+        Err(failure) => {
+            shell::say(&format!(
+                "WARNING: the dependencies are not checked, because cargo-deny cannot be installed: {failure}"
+            ));
+            Ok(())
+        }
+    }
 }
 
 fn shellcheck() -> Done {

@@ -8,6 +8,7 @@ mod check;
 mod clients;
 mod counterparts;
 mod demo;
+mod deny;
 mod dist;
 mod hot;
 mod image;

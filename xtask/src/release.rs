@@ -7,6 +7,7 @@ use std::process::Command;
 
 use crate::architecture::Architecture;
 use crate::demo::{self, Installation};
+use crate::deny::CargoDeny;
 use crate::phases::timed;
 use crate::shell::{self, Done, Failure, cargo, command, read, run};
 use crate::toolchain::Toolchain;
@@ -88,24 +89,14 @@ fn select(names: &[String]) -> Done<Vec<Step>> {
 
 /// No dependency has a security advisory that `deny.toml` does not excuse.
 fn advisories() -> Done<Outcome> {
-    let is_installed = shell::works(&mut cargo("deny --version"));
-    if !is_installed {
-        counterparts::conda_forge("cargo-deny", "cargo-deny=0.19.0")?;
-    }
-    let deny = |args: &str| match is_installed {
-        true => cargo(&format!("deny {args}")),
-        false => shell::cargo_tool(
-            &counterparts::programs("cargo-deny").join("cargo-deny"),
-            args,
-        ),
-    };
-    if let Err(failure) = read(&mut deny("fetch db")) {
+    let deny = CargoDeny::provide()?;
+    if let Err(failure) = read(&mut deny.command("fetch db")) {
         shell::say(&failure.to_string());
         return Ok(Outcome::Unchecked(
             "the advisory database cannot be fetched",
         ));
     }
-    run(&mut deny("check advisories"))?;
+    run(&mut deny.command("check advisories"))?;
     Ok(Outcome::Passed)
 }
 
