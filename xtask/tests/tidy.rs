@@ -13,6 +13,8 @@ use std::process::Command;
 
 use serde::Deserialize;
 
+#[path = "tidy/links.rs"]
+mod links;
 #[path = "tidy/references.rs"]
 mod references;
 
