@@ -3,13 +3,16 @@
 //!
 //! Uses the algorithm of Wing and Gong (1993) with Lowe's memoization (2017), which skips states that were already
 //! visited.
+//!
+//! An unanswered write may take effect at any later time, so each would double the number of states. Because a value
+//! is written only once, the reads tell which of those writes matter.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::history::{KeyOperation, Operation, Outcome};
 use crate::time::Time;
 
-/// Step limit of one search, so that it gives up instead of hanging. A simulation's keys need a few thousand steps.
+/// Step limit of one search, so that it gives up instead of hanging.
 const STEPS_MAX: usize = 2_000_000;
 
 /// The result of a search.
@@ -35,15 +38,51 @@ struct Step {
     invoked: Time,
     /// The time by which the operation had certainly taken effect; `None` if it may never have taken effect.
     returned: Option<Time>,
+    /// Whether this is an unanswered delete, or an unanswered create whose value nobody saw. One such step can stand in
+    /// for any other that fits the same value.
+    is_interchangeable: bool,
+}
+
+/// The values that some operation depends on.
+#[derive(Default)]
+struct Observed {
+    /// When the first read that found each value returned.
+    first_read: BTreeMap<u64, Time>,
+    /// The values that swaps expect.
+    expected: BTreeSet<u64>,
+}
+
+impl Observed {
+    fn of(history: &[Operation]) -> Self {
+        let mut observed = Self::default();
+        for operation in history {
+            if let KeyOperation::Swap { from, .. } = operation.act {
+                observed.expected.insert(from);
+            }
+            if operation.act == KeyOperation::Read
+                && let Outcome::Ok { found, .. } = operation.outcome
+                && let Some((value, returned)) = found.zip(operation.returned)
+            {
+                let first = observed.first_read.entry(value).or_insert(returned);
+                *first = returned.min(*first);
+            }
+        }
+        observed
+    }
+
+    fn contains(&self, value: u64) -> bool {
+        self.first_read.contains_key(&value) || self.expected.contains(&value)
+    }
 }
 
 /// Checks a history, which must contain operations on one key only.
 #[must_use]
 pub fn check(history: &[Operation]) -> Verdict {
+    let observed = Observed::of(history);
     let mut steps: Vec<Step> = history
         .iter()
         .enumerate()
-        .filter_map(|(index, operation)| step(index, operation))
+        .filter_map(|(index, operation)| step(index, operation, &observed))
         .collect();
     steps.sort_by_key(|step| (step.invoked, step.index));
     Search {
@@ -57,21 +96,40 @@ pub fn check(history: &[Operation]) -> Verdict {
     .run()
 }
 
-fn step(index: usize, operation: &Operation) -> Option<Step> {
-    let (found, returned) = match operation.outcome {
-        Outcome::Ok { found, .. } => (found, operation.returned),
-        // A read without a response constrains nothing.
-        Outcome::Unknown if operation.act == KeyOperation::Read => return None,
-        Outcome::Unknown => (None, None),
-        Outcome::Failed => return None,
-    };
-    Some(Step {
+fn step(index: usize, operation: &Operation, observed: &Observed) -> Option<Step> {
+    let mut step = Step {
         index,
         act: operation.act,
-        found,
+        found: None,
         invoked: operation.invoked,
-        returned,
-    })
+        returned: None,
+        is_interchangeable: false,
+    };
+    match operation.outcome {
+        Outcome::Ok { found, .. } => {
+            step.found = found;
+            step.returned = operation.returned;
+            Some(step)
+        }
+        Outcome::Unknown => unanswered(step, observed),
+        Outcome::Failed => None,
+    }
+}
+
+/// Completes the step of an operation without a response; `None` if no valid order needs it.
+fn unanswered(mut step: Step, observed: &Observed) -> Option<Step> {
+    if let Some(value) = step.act.writes().filter(|value| observed.contains(*value)) {
+        step.returned = observed.first_read.get(&value).copied();
+        return Some(step);
+    }
+    match step.act {
+        // These neither create nor delete the object, and nothing depends on a value of theirs.
+        KeyOperation::Put(_) | KeyOperation::Swap { .. } | KeyOperation::Read => None,
+        KeyOperation::Create(_) | KeyOperation::Delete => {
+            step.is_interchangeable = true;
+            Some(step)
+        }
+    }
 }
 
 /// The key's value after the operation; `None` if the operation's result is impossible given `value`.
@@ -202,7 +260,11 @@ impl Search {
             .open()
             .take_while(|(_, step)| ends.is_none_or(|ends| step.invoked <= ends));
         let fitting = candidates.filter(|(_, step)| apply(value, step).is_some());
-        let mut left: Vec<(bool, Option<Time>, usize)> = fitting
+        let (interchangeable, others): (Vec<_>, Vec<_>) =
+            fitting.partition(|(_, step)| step.is_interchangeable);
+        let mut left: Vec<(bool, Option<Time>, usize)> = others
+            .into_iter()
+            .chain(interchangeable.first().copied())
             .map(|(index, step)| (step.returned.is_none(), step.returned, index))
             .collect();
         // Try acknowledged operations first, in the order in which they returned.

@@ -196,6 +196,11 @@ mod full {
     }
 
     #[test]
+    fn a_run_of_the_default_size_finds_nothing() {
+        run(Command::new(binary()).args(["sim", "--seed", "1"])).ok();
+    }
+
+    #[test]
     fn more_seeds_of_one_server_find_nothing() {
         simulate("--seeds 3..6 --servers 1 --faults crash,torn-write,disk-full,slow-disk").ok();
     }

@@ -128,6 +128,20 @@ fn histories_are_told_apart() {
             false,
         ),
         (
+            "nor before it was sent",
+            vec![
+                wrote(1, 2, Create(1)),
+                read(3, 4, Some(2)),
+                unknown(5, Put(2)),
+            ],
+            false,
+        ),
+        (
+            "a create without an answer that nobody read explains a later write",
+            vec![unknown(1, Create(1)), wrote(2, 3, Put(2))],
+            true,
+        ),
+        (
             "a write that failed was seen",
             vec![
                 wrote(1, 2, Create(1)),
@@ -175,6 +189,33 @@ fn the_operation_that_fits_nowhere_is_named() {
         read(5, 6, Some(1)),
     ];
     assert_eq!(check(&history), Verdict::Broken { stuck: 2 });
+}
+
+/// The search first tries the two overlapping writes in the wrong order, and must get past every unanswered write
+/// before it tries the other.
+#[test]
+fn many_unanswered_writes_do_not_exhaust_the_search() {
+    use KeyOperation::{Create, Delete, Put};
+    type Act = fn(u64) -> KeyOperation;
+    let cases: [(&str, &[Act]); 3] = [
+        ("puts", &[Put]),
+        ("deletes and creates", &[|_| Delete, Create]),
+        ("all three", &[Put, |_| Delete, Create]),
+    ];
+    for (name, acts) in cases {
+        let mut history = vec![wrote(1, 2, Create(1))];
+        let unanswered = (100..160).zip(acts.iter().cycle());
+        history.extend(unanswered.map(|(value, act)| unknown(3, act(value))));
+        history.extend([
+            wrote(4, 6, Put(2)),
+            wrote(5, 7, Put(3)),
+            read(8, 9, Some(2)),
+        ]);
+        assert_eq!(check(&history), Verdict::Linearizable, "{name}");
+        history.push(read(10, 11, Some(3)));
+        let stuck = history.len() - 1;
+        assert_eq!(check(&history), Verdict::Broken { stuck }, "{name}");
+    }
 }
 
 proptest! {
