@@ -238,7 +238,13 @@ impl AgentConfig {
     #[must_use]
     pub fn default_name() -> String {
         let uname = rustix::system::uname();
-        let host = uname.nodename().to_string_lossy().to_lowercase();
+        Self::name_of_host(&uname.nodename().to_string_lossy())
+    }
+
+    /// The default name of a node on a machine with this host name.
+    #[must_use]
+    pub fn name_of_host(host: &str) -> String {
+        let host = host.to_lowercase();
         if is_dns_name(&host) {
             host
         } else {

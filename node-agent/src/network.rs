@@ -36,7 +36,7 @@ use tokio::sync::{Notify, watch};
 
 pub use isolation::{Enforcement, Isolation};
 pub use settings::Settings;
-pub use state::{NetworkComponent, NetworkState};
+pub use state::{DirectPeers, NetworkComponent, NetworkState};
 
 use crate::host::record::AgentRecord;
 use crate::runtime::{NodeNetwork, Runtime};
@@ -98,8 +98,10 @@ impl Network {
             let forward = forward::maintain(&self, &settings);
             let following = self.enforcement.follow(self.client.clone());
             let rules = rules::maintain(&self, &settings);
-            let checks = Box::pin(check::run_checks(&self, &settings));
-            tokio::join!(self.routes(&settings), rules, forward, following, checks);
+            let (sender, status) = watch::channel(routes::RouteStatus::default());
+            let checks = Box::pin(check::run_checks(&self, &settings, status));
+            let routes = self.routes(&settings, sender);
+            tokio::join!(routes, rules, forward, following, checks);
         };
         let bridge = Box::pin(wireguard::guard_and_bridge(&self));
         let links = self
@@ -128,7 +130,7 @@ impl Network {
         }
     }
 
-    async fn routes(&self, settings: &Settings) {
+    async fn routes(&self, settings: &Settings, sender: watch::Sender<routes::RouteStatus>) {
         let Some(address) = self.address else {
             let why = "the node has no IP address: start the agent with --node-ip";
             state::set_error(&self.state, NetworkComponent::Routes, Some(why.to_owned()));
@@ -138,7 +140,7 @@ impl Network {
             me: self.me(address, settings),
             key: self.wireguard_key.clone(),
         };
-        let (sender, mut seen) = watch::channel(routes::RouteStatus::default());
+        let mut seen = sender.subscribe();
         let report = async {
             while seen.changed().await.is_ok() {
                 let seen = seen.borrow_and_update().clone();

@@ -2,6 +2,7 @@
 //! earlier version.
 
 mod balancer;
+mod direct;
 mod read;
 mod snapshot;
 #[cfg(test)]
@@ -20,6 +21,7 @@ use serde_json::Value;
 use skiff_api::Revision;
 
 pub use self::balancer::Balancer;
+pub use self::direct::DirectRanges;
 pub use self::snapshot::Snapshot;
 
 /// The namespace and name of a service.
@@ -232,6 +234,9 @@ pub struct Node {
     /// the node announces a probe, is ready, and its agent is not restarting.
     #[serde(skip)]
     pub probe: Option<Ipv4Addr>,
+    /// The peers that the node has reached over a direct route. `None` if its agent does not test direct routes.
+    #[serde(skip)]
+    pub direct: Option<DirectRanges>,
     /// The condition `Ready`.
     #[serde(skip)]
     pub is_ready: bool,
@@ -451,4 +456,11 @@ pub fn probe_address(range: Cidr) -> Option<Ipv4Addr> {
     };
     let host_bits = (range.prefix <= PREFIX_MAX).then(|| u32::MAX >> range.prefix)?;
     Some(Ipv4Addr::from_bits((first.to_bits() | host_bits) - 1))
+}
+
+/// The two further addresses of a probe. Nodes on its link always route the first directly and the second through
+/// VXLAN, so that each path can be tested while pods use the other.
+#[must_use]
+pub fn trial_addresses(probe: Ipv4Addr) -> [Ipv4Addr; 2] {
+    [1, 2].map(|below| Ipv4Addr::from_bits(probe.to_bits().saturating_sub(below)))
 }

@@ -68,6 +68,13 @@ impl Namespace {
         self.configure(address, bridge.range).await
     }
 
+    /// Gives the interface a further address, which only sockets that are bound to it use as their source.
+    pub(crate) async fn add_address(&self, address: Ipv4Addr) -> io::Result<()> {
+        let index = link(&self.netlink, INTERFACE).await?.header.index;
+        let add = self.netlink.address().add(index, address.into(), 32);
+        add.execute().await.map_err(io::Error::other)
+    }
+
     async fn add_veth(&self, address: Ipv4Addr, bridge: Bridge<'_>) -> io::Result<()> {
         let host = netlink()?;
         let controller = link(&host, bridge.name).await?.header.index;

@@ -1,5 +1,5 @@
-//! Routes to other nodes' pods: directly if both nodes are on the same link, otherwise through a VXLAN device. In
-//! WireGuard mode, all pod traffic goes through the device of [`wireguard`] instead.
+//! Routes to other nodes' pods: directly if both nodes are on the same link and it carries pod addresses, otherwise
+//! through a VXLAN device. In WireGuard mode, all pod traffic goes through the device of [`wireguard`] instead.
 //!
 //! A pure function computes the desired routes, [`diff`](diff::diff) compares them with the kernel's, and [`Kernel`]
 //! applies the changes through netlink. Skiff changes only the cluster's own VXLAN device and routes. A route belongs to
@@ -9,14 +9,17 @@
 pub mod desired;
 pub mod diff;
 mod netlink;
+mod pairs;
 mod syncer;
 #[cfg(test)]
 mod tests;
 pub mod wireguard;
 
+use std::collections::BTreeMap;
 use std::fmt;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::str::FromStr;
+use std::sync::Arc;
 
 pub use netlink::{Kernel, KernelError};
 pub use syncer::{RouteStatus, RouteSyncer, remove};
@@ -45,7 +48,7 @@ pub const MTU_DEFAULT: u32 = 1500;
 /// How packets get to other nodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Mode {
-    /// Direct routes to nodes on the same link, VXLAN to all others.
+    /// Direct routes to nodes on the same link once they have passed a test, VXLAN to all others.
     #[default]
     Auto,
     /// Direct routes only. Nodes on other links are unreachable.
@@ -108,6 +111,37 @@ fn overhead(address: Option<IpAddr>) -> u32 {
         Some(IpAddr::V4(_)) | None => OVERHEAD_V4,
     }
 }
+
+/// How packets get to a peer's pods.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Route {
+    /// From bridge to bridge on this machine.
+    SameHost,
+    /// Unencapsulated, over a shared link.
+    Direct,
+    /// Through VXLAN.
+    Vxlan,
+    /// Through WireGuard.
+    Wireguard,
+}
+
+/// What the network checks need to know about the route to a peer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PeerRoute {
+    /// The route in use.
+    pub route: Route,
+    /// The peer's pod CIDR.
+    pub range: Cidr,
+    /// Whether trials choose between the direct route and VXLAN.
+    pub is_automatic: bool,
+    /// Whether this node, and not the peer, publishes the choice for both.
+    pub is_decided_here: bool,
+    /// The address of the peer's probe, if a trial can run: both probes are announced, and its routes exist.
+    pub trial: Option<Ipv4Addr>,
+}
+
+/// The peers that have a route, by name.
+pub type PeerRoutes = BTreeMap<Arc<str>, PeerRoute>;
 
 /// A MAC address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

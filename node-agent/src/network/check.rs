@@ -5,19 +5,17 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use skiff_network::Catalog;
 use skiff_network::catalog::probe_address;
 use skiff_network::check::{
-    Context, Monitor, PeerFault, PeerReplies, Probe, Route, Target, Verdict, diagnose_dns,
-    diagnose_peer,
+    Context, Monitor, Paths, PeerFault, Probe, Replies, Verdict, diagnose_dns, diagnose_peer,
 };
-use skiff_network::routes::Kernel;
-use skiff_network::routes::desired::{Hop, desired};
+use skiff_network::routes::{Mode, PeerRoutes, RouteStatus};
 use skiff_network::rules::OwnPods;
 use skiff_util::Chain;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
-use super::{Network, Settings};
+use super::{DirectPeers, Network, Settings};
 use crate::runtime::NodeNetwork;
 
 /// Interval between the starts of two rounds of network checks. A fault is reported 15 to 19 seconds after it begins.
@@ -31,7 +29,14 @@ const RETRY: Duration = Duration::from_secs(10);
 const MARGIN: u32 = 8;
 
 /// Runs the network checks until dropped.
-pub(super) async fn run_checks(network: &Network, settings: &Settings) {
+pub(super) async fn run_checks(
+    network: &Network,
+    settings: &Settings,
+    routes: watch::Receiver<RouteStatus>,
+) {
+    if !tests_direct_routes(network, settings) {
+        publish_direct(network, DirectPeers::Untested);
+    }
     let mut state = network.state.subscribe();
     let mut own = network.enforcement.own.clone();
     while let Some(pod_network) = network.pod_network().await {
@@ -52,7 +57,7 @@ pub(super) async fn run_checks(network: &Network, settings: &Settings) {
                 publish(network, None, Verdict::Unavailable(why));
                 std::future::pending::<()>().await;
             }
-            run(network, settings, &pod_network).await;
+            run(network, settings, &pod_network, routes.clone()).await;
         };
         tokio::select! {
             () = checks => {}
@@ -63,15 +68,32 @@ pub(super) async fn run_checks(network: &Network, settings: &Settings) {
     }
 }
 
+/// Whether the node may fall back to VXLAN. In an open cluster, no rule keeps other machines from VXLAN's port, so it is
+/// opened only where the links or the flags require it.
+fn tests_direct_routes(network: &Network, settings: &Settings) -> bool {
+    settings.is_closed && network.mode != Mode::Direct
+}
+
 /// Creates a probe on the pod network and runs check rounds with it. Recreates the probe if it gets detached.
-async fn run(network: &Network, settings: &Settings, pod_network: &NodeNetwork) {
+async fn run(
+    network: &Network,
+    settings: &Settings,
+    pod_network: &NodeNetwork,
+    routes: watch::Receiver<RouteStatus>,
+) {
     let context = Context {
         pods: settings.pod_cidr,
         bridge: pod_network.bridge.clone(),
         mtu: pod_network.mtu,
         dns: pod_network.subnet.gateway(),
     };
-    let mut monitor = Monitor::new(Arc::clone(&network.node));
+    let mut checker = Checker {
+        network,
+        settings,
+        routes,
+        monitor: Monitor::new(Arc::clone(&network.node)),
+        paths: Paths::default(),
+    };
     loop {
         let probe = match Probe::create(pod_network.subnet, context.clone()).await {
             Ok(probe) => probe,
@@ -82,77 +104,137 @@ async fn run(network: &Network, settings: &Settings, pod_network: &NodeNetwork) 
                 continue;
             }
         };
-        let mut attached = true;
-        while attached {
+        // Peers route a trial only to an announced probe.
+        publish(
+            network,
+            Some(probe.address),
+            checker.monitor.verdict(&context),
+        );
+        loop {
             let next = Instant::now() + PERIOD;
             // Skip the round while no server is connected: the stale node list would not show which other nodes are
             // down.
             if !network.connected.borrow().is_empty() {
-                attached = round(network, settings, &probe, &mut monitor).await;
-                publish(network, Some(probe.address), monitor.verdict(&context));
+                if !checker.round(&probe).await {
+                    sleep_until(next).await;
+                    break;
+                }
+                publish(
+                    network,
+                    Some(probe.address),
+                    checker.monitor.verdict(&context),
+                );
+                checker.publish_paths();
+                checker.try_new_peers(&probe, next).await;
             }
             sleep_until(next).await;
         }
     }
 }
 
-/// Runs one round of network checks. Returns whether the probe is still attached to the pod bridge.
-async fn round(
-    network: &Network,
-    settings: &Settings,
-    probe: &Probe,
-    monitor: &mut Monitor,
-) -> bool {
-    let catalog = Arc::clone(&network.catalog.borrow());
-    let targets = monitor.targets(&catalog);
-    let (peers, dns) = match probe.round(&targets, &settings.domain).await {
-        Ok(replies) => replies,
-        Err(error) => {
-            tracing::debug!(%error, "cannot run a round of network checks");
-            return probe.is_attached().await;
-        }
-    };
-    if !dns.probe && !probe.is_attached().await {
-        return false;
+/// The state of the checks across rounds and probes.
+struct Checker<'a> {
+    network: &'a Network,
+    settings: &'a Settings,
+    routes: watch::Receiver<RouteStatus>,
+    monitor: Monitor,
+    paths: Paths,
+}
+
+impl Checker<'_> {
+    fn peers(&self) -> Option<Arc<PeerRoutes>> {
+        self.routes.borrow().peers.clone()
     }
-    let faults = faults(network, settings, &catalog, targets.iter().zip(peers)).await;
-    monitor.record(&faults, diagnose_dns(dns));
-    true
+
+    /// Runs one round of network checks. Returns whether the probe is still attached to the pod bridge.
+    async fn round(&mut self, probe: &Probe) -> bool {
+        let catalog = Arc::clone(&self.network.catalog.borrow());
+        let targets = self.monitor.targets(&catalog);
+        let before = self.peers().unwrap_or_default();
+        let trials = self.paths.trials(&before, &targets);
+        let mut replies = match probe.round(&targets, &trials, &self.settings.domain).await {
+            Ok(replies) => replies,
+            Err(error) => {
+                tracing::debug!(%error, "cannot run a round of network checks");
+                return probe.is_attached().await;
+            }
+        };
+        if !replies.dns.probe && !probe.is_attached().await {
+            return false;
+        }
+        let peers = self.peers().unwrap_or_default();
+        self.monitor
+            .record(&faults(&peers, &replies), diagnose_dns(replies.dns));
+        // If a route has changed during the round, it is unknown which one the packets took.
+        let route = |peers: &PeerRoutes, node: &str| peers.get(node).map(|peer| peer.route);
+        replies
+            .peers
+            .retain(|node, _| route(&before, node) == route(&peers, node));
+        self.paths.record_checks(&peers, &replies.peers);
+        self.paths.record_trials(&peers, &replies.trials);
+        true
+    }
+
+    /// Runs the first trial of a peer that appears before the next round, so that it uses VXLAN only for a moment.
+    async fn try_new_peers(&mut self, probe: &Probe, next_round: Instant) {
+        let paths = &self.paths;
+        let has_new = |status: &RouteStatus| {
+            status
+                .peers
+                .as_ref()
+                .is_some_and(|peers| !paths.first_trials(peers).is_empty())
+        };
+        let appeared = timeout_at(next_round, self.routes.wait_for(has_new));
+        if !appeared.await.is_ok_and(|status| status.is_ok()) {
+            return;
+        }
+        let peers = self.peers().unwrap_or_default();
+        let trials = self.paths.first_trials(&peers);
+        if let Ok(replies) = probe.round(&[], &trials, &self.settings.domain).await {
+            let peers = self.peers().unwrap_or_default();
+            self.paths.record_trials(&peers, &replies.trials);
+            self.publish_paths();
+        }
+    }
+
+    fn publish_paths(&mut self) {
+        let Some(peers) = self.peers() else { return };
+        let network = self.network;
+        if tests_direct_routes(network, self.settings) {
+            publish_direct(network, DirectPeers::Tested(self.paths.direct(&peers)));
+        }
+        let catalog = Arc::clone(&network.catalog.borrow());
+        let has_probe = |node: &str| catalog.node(node).is_some_and(|node| node.probe.is_some());
+        let reached = self.paths.reached(&peers, has_probe);
+        network.state.send_if_modified(|state| {
+            let reached = reached.filter(|_| state.verdict == Verdict::Passed);
+            std::mem::replace(&mut state.reached, reached) != state.reached
+        });
+    }
 }
 
 /// Diagnoses the other nodes that failed a round of network checks. Nodes without a route are skipped, because the
 /// `NetworkUnavailable` condition reports them.
-async fn faults(
-    network: &Network,
-    settings: &Settings,
-    catalog: &Catalog,
-    replies: impl Iterator<Item = (&Target, PeerReplies)>,
-) -> BTreeMap<Arc<str>, PeerFault> {
-    // The route only affects the kind of fault, so routes are computed only if a check failed.
-    let failed = replies.filter(|(_, replies)| diagnose_peer(*replies, Route::Direct).is_some());
-    let failed: Vec<_> = failed.collect();
-    let Some(address) = network.address.filter(|_| !failed.is_empty()) else {
-        return BTreeMap::new();
-    };
-    let links = async { Kernel::open()?.links().await };
-    let links = links.await.unwrap_or_default();
-    let routing = desired(catalog, &network.me(address, settings), &links);
-    let fault = |(target, replies): (&Target, PeerReplies)| {
-        let route = match routing.routes.get(&catalog.node(&target.node)?.pod_cidr?) {
-            Some(Hop::Direct { .. }) => Route::Direct,
-            Some(Hop::Tunnel { .. }) => Route::Vxlan,
-            None if routing.unreachable.contains_key(&target.node) => return None,
-            None if routing.wireguard.is_some() && !target.same_host => Route::Wireguard,
-            None => Route::SameHost,
-        };
-        Some((Arc::clone(&target.node), diagnose_peer(replies, route)?))
-    };
-    failed.into_iter().filter_map(fault).collect()
+fn faults(peers: &PeerRoutes, replies: &Replies) -> BTreeMap<Arc<str>, PeerFault> {
+    let faults = replies.peers.iter().filter_map(|(node, answered)| {
+        let trial = replies.trials.get(node).copied();
+        let fault = diagnose_peer(*answered, peers.get(node)?.route, trial)?;
+        Some((Arc::clone(node), fault))
+    });
+    faults.collect()
+}
+
+fn publish_direct(network: &Network, direct: DirectPeers) {
+    let state = &network.state;
+    state.send_if_modified(|state| std::mem::replace(&mut state.direct, direct) != state.direct);
 }
 
 fn publish(network: &Network, probe: Option<Ipv4Addr>, verdict: Verdict) {
     network.state.send_if_modified(|state| {
         let modified = (state.probe, &state.verdict) != (probe, &verdict);
+        if verdict != Verdict::Passed {
+            state.reached = None;
+        }
         match (&state.verdict, &verdict) {
             (old, new) if old == new => {}
             (_, Verdict::Failed { reason, message }) => tracing::warn!(reason, "{message}"),

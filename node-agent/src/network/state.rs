@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-use skiff_network::catalog::Cidr;
+use skiff_network::catalog::{Cidr, DirectRanges};
 use skiff_network::check::Verdict;
 use skiff_network::floating::SilentLinks;
 use tokio::sync::watch;
@@ -31,6 +31,18 @@ pub enum NetworkComponent {
     Firewall,
 }
 
+/// What the node publishes about its direct routes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum DirectPeers {
+    /// Not known yet. What an earlier agent has published stays, and so do the routes.
+    #[default]
+    Pending,
+    /// Nothing: the node uses direct routes without a test.
+    Untested,
+    /// The peers that it reaches directly, among those for which it decides.
+    Tested(DirectRanges),
+}
+
 /// The current status of the node's network.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NetworkState {
@@ -44,6 +56,10 @@ pub struct NetworkState {
     pub probe: Option<Ipv4Addr>,
     /// The result of this node's network checks.
     pub verdict: Verdict,
+    /// Which peers have passed the checks, and on which route. `None` until all have, and while a check fails.
+    pub reached: Option<String>,
+    /// The result of the trials of direct routes.
+    pub direct: DirectPeers,
     /// The links toward clients on which nothing answers.
     pub silent: SilentLinks,
 }

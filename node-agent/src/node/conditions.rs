@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 use skiff_api::Millis;
 use skiff_api::routing::OBJECTS_SKIPPED;
+use skiff_network::check::REACHED;
 
 use super::{Pressure, network_check};
 use crate::network::NetworkState;
@@ -35,10 +36,12 @@ pub(super) fn conditions(health: &NodeHealth, found: &Value, now: Millis) -> Opt
     let mut all: Vec<Value> = found.as_array().cloned().unwrap_or_default();
     let count = all.len();
     all.retain(|one| health.skipped.is_some() || one["type"] != OBJECTS_SKIPPED);
+    all.retain(|one| health.network.reached.is_some() || one["type"] != REACHED);
     let mut changed = all.len() < count;
     for wanted in wanted(health)
         .into_iter()
         .chain(checked(health))
+        .chain(reached(health))
         .chain(skipped(health))
     {
         let old = all
@@ -80,6 +83,15 @@ fn skipped(health: &NodeHealth) -> Option<DesiredCondition> {
         status: "True",
         reason: "ParseFailed",
         message: health.skipped.clone()?,
+    })
+}
+
+fn reached(health: &NodeHealth) -> Option<DesiredCondition> {
+    Some(DesiredCondition {
+        type_: REACHED,
+        status: "True",
+        reason: "ProbesReplied",
+        message: health.network.reached.clone()?,
     })
 }
 

@@ -3,12 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value, json};
-use skiff_api::json::{annotation, at, entries};
+use skiff_api::json::{annotation, at, entries, items};
 use skiff_api::volume::replicated::PORT_ANNOTATION;
 use skiff_api::{BACK_WITHIN, Millis, quantity, schema};
+use skiff_network::catalog::DirectRanges;
 
 use super::NodeFacts;
 use super::conditions::{NodeHealth, conditions};
+use crate::network::DirectPeers;
 
 /// The annotation that lists the extended resources which the agent manages. It tells a device that is no longer
 /// configured from a resource that an administrator has added.
@@ -91,7 +93,7 @@ pub fn status(facts: &NodeFacts, health: &NodeHealth, found: &Value, now: Millis
         .map(|name| json!({"name": name}));
     let handlers = Some(Vec::from_iter(handlers)).filter(|list| !list.is_empty());
     wanted.insert("runtimeHandlers".into(), json!(handlers));
-    wanted.insert("addresses".into(), addresses(facts, health));
+    wanted.insert("addresses".into(), addresses(facts, health, found));
     wanted.insert("nodeInfo".into(), node_info(facts));
     let endpoints = json!({"kubeletEndpoint": {"Port": 0}});
     wanted.insert("daemonEndpoints".into(), endpoints);
@@ -145,7 +147,7 @@ fn kibibytes(bytes: i64) -> String {
     format!("{}Ki", bytes / 1024)
 }
 
-fn addresses(facts: &NodeFacts, health: &NodeHealth) -> Value {
+fn addresses(facts: &NodeFacts, health: &NodeHealth, found: &Value) -> Value {
     let ip = facts
         .ip
         .map(|ip| json!({"type": "InternalIP", "address": ip.to_string()}));
@@ -161,8 +163,23 @@ fn addresses(facts: &NodeFacts, health: &NodeHealth) -> Value {
             .chain(external)
             .chain([hostname])
             .chain(probe)
+            .chain(direct_peers(&health.network.direct, found))
             .collect(),
     )
+}
+
+/// The entry of the addresses by which other nodes choose between the direct route and VXLAN.
+fn direct_peers(direct: &DirectPeers, found: &Value) -> Option<Value> {
+    let type_ = DirectRanges::ADDRESS_TYPE;
+    let entry = |ranges: &DirectRanges| json!({"type": type_, "address": ranges.to_string()});
+    let published = items(found, "/status/addresses");
+    match direct {
+        DirectPeers::Tested(ranges) => Some(entry(ranges)),
+        DirectPeers::Untested => None,
+        // A new node has tested nothing. A node of an older agent has no entry, and keeps its direct routes.
+        DirectPeers::Pending if published.is_empty() => Some(entry(&DirectRanges::default())),
+        DirectPeers::Pending => published.iter().find(|one| one["type"] == type_).cloned(),
+    }
 }
 
 fn node_info(facts: &NodeFacts) -> Value {

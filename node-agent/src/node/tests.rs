@@ -170,6 +170,32 @@ fn a_gateway_says_who_can_approve_it() {
 }
 
 #[test]
+fn a_starting_agent_changes_no_route() {
+    use crate::network::DirectPeers::{Pending, Tested, Untested};
+    let own = json!({"type": "InternalIP", "address": "10.0.0.1"});
+    let listed = json!([own, {"type": "PodNetworkDirect", "address": "10.42.0.0/23"}]);
+    let tested = Tested(["10.42.3.0/24".parse().unwrap()].into_iter().collect());
+    let cases = [
+        ("a new node", Value::Null, Pending, Some("none")),
+        ("an upgrade", json!([own]), Pending, None),
+        ("a restart", listed.clone(), Pending, Some("10.42.0.0/23")),
+        ("a result", listed.clone(), tested, Some("10.42.3.0/24")),
+        ("no tests", listed, Untested, None),
+    ];
+    for (case, addresses, direct, expected) in cases {
+        let mut node = json!({"status": {"addresses": addresses}});
+        let mut health = health(Ok(()));
+        health.network.direct = direct;
+        let patch = status(&facts(), &health, &node, Millis(0)).expect("a status");
+        merge(&mut node, &patch);
+        let mut all = node["status"]["addresses"].as_array().unwrap().iter();
+        let entry = all.find(|entry| entry["type"] == "PodNetworkDirect");
+        let listed = entry.and_then(|entry| entry["address"].as_str());
+        assert_eq!(listed, expected, "{case}");
+    }
+}
+
+#[test]
 fn labels_of_others_stay() {
     let mut node = object(&facts());
     assert_eq!(changes(&facts(), &node), None);

@@ -1,6 +1,11 @@
 //! Tests of the pod network across several hosts, each with its own Docker daemon: direct routes and VXLAN, full-size
-//! packets, Docker's default drop policy, killed agents, removed nodes and link failures.
+//! packets, a switch that drops pod addresses, Docker's default drop policy, killed agents, removed nodes and link
+//! failures.
 
+mod full;
+
+use std::io::{Read as _, Write as _};
+use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
@@ -9,11 +14,15 @@ use serde_json::Value;
 use skiff_tests::cluster::{PODS_MAX, condition};
 use skiff_tests::hosts::Hosts;
 use skiff_tests::process::Process;
-use skiff_tests::wait;
 use skiff_tests::world::{BIG, PORT, Pod, RequestSource, World, plain};
+use skiff_tests::{netns, wait};
 
 /// Timeout for a change to reach the nodes and take effect, once the pods are running.
 const SOON: Duration = Duration::from_secs(60);
+
+/// The devices in a direct route and in one through VXLAN.
+const DIRECT: &str = "dev eth0";
+const VXLAN: &str = "dev skvx";
 
 /// Waits until every pod can reach every other pod's IP without source NAT.
 fn wait_until_all_meet(world: &World, pods: &[Pod]) {
@@ -42,6 +51,66 @@ fn get(world: &World, from: &Pod, address: &str, path: &str) -> Result<String, S
 fn route(world: &World, number: usize, pod: &Pod) -> String {
     let question = format!("ip route get {}", pod.address);
     world.hosts().run_on(number, &question)
+}
+
+/// Waits until both nodes of a pair route each other's pods through this device.
+fn wait_for_route(world: &World, pods: &[Pod], [first, second]: [usize; 2], device: &str) {
+    for (from, to) in [(first, second), (second, first)] {
+        wait::until(
+            &format!("n{from} reaches n{to} by {device}"),
+            2 * SOON,
+            || {
+                let found = route(world, from, &pods[to]);
+                found.contains(device).then_some(()).ok_or(found)
+            },
+        );
+    }
+}
+
+/// Waits until no node reports a fault, and each has reached all others in this way.
+fn wait_until_all_pass(world: &World, how: &str) {
+    for number in 0..world.nodes() {
+        let others = (0..world.nodes()).filter(|other| *other != number);
+        let others: Vec<String> = others.map(|other| format!("n{other}")).collect();
+        let expected = format!("Pods reach pods on {} {how}.", others.join(", "));
+        wait::until(&expected, SOON, || {
+            let node = world.cluster.api().get(&format!("/api/v1/nodes/n{number}"));
+            let all = node["status"]["conditions"].to_string();
+            let passes = condition(&node, "NetworkDegraded") == "False" && all.contains(&expected);
+            passes.then_some(()).ok_or(all)
+        });
+    }
+}
+
+/// Sends a datagram that needs fragments, and one that just fills the pods' MTU. Path MTU discovery may cost the first
+/// of the latter.
+fn assert_large_datagrams_pass(from: &Pod, to: &Pod) {
+    let sender = netns::udp(&from.namespace(), "0.0.0.0:0");
+    let receiver = netns::udp(&to.namespace(), &format!("{}:0", to.address));
+    let address = receiver.local_addr().expect("its address");
+    receiver
+        .set_read_timeout(Some(Duration::from_secs(2)))
+        .expect("a timeout");
+    let mut buffer = [0; 9000];
+    for (size, attempts) in [(8000, 1), (1472, 2)] {
+        let arrives = |_| {
+            sender.send_to(&buffer[..size], address).expect("send");
+            receiver.recv(&mut buffer).is_ok_and(|got| got == size)
+        };
+        assert!((0..attempts).any(arrives), "{size} bytes");
+    }
+}
+
+/// Both ends of a TCP connection between two pods.
+fn connect(from: &Pod, to: &Pod) -> [TcpStream; 2] {
+    let bind = || TcpListener::bind((to.address.as_str(), 0));
+    let listener = netns::inside(&to.namespace(), bind).expect("a free port");
+    let address = listener.local_addr().expect("its address");
+    let client = netns::inside(&from.namespace(), || TcpStream::connect(address));
+    [
+        client.expect("connect"),
+        listener.accept().expect("accept").0,
+    ]
 }
 
 fn mtu(pod: &Pod) -> String {
@@ -120,30 +189,24 @@ fn pods_of_hosts_on_one_link_meet_by_routes() {
 }
 
 #[test]
-fn pods_of_hosts_with_a_router_between_meet_by_vxlan() {
+fn pods_meet_by_vxlan_across_a_router_or_a_switch_that_drops_their_addresses() {
     let world = World::new(Hosts::with_far(3, 2), 3, &[]);
     let pods = world.pods();
+    wait_for_route(&world, &pods, [0, 1], DIRECT);
+    wait_for_route(&world, &pods, [0, 2], VXLAN);
     wait_until_all_meet(&world, &pods);
-    assert!(route(&world, 0, &pods[1]).contains("dev eth0"), "one link");
-    assert!(
-        route(&world, 0, &pods[2]).contains("dev skvx"),
-        "a router between"
-    );
-    assert!(
-        route(&world, 2, &pods[0]).contains("dev skvx"),
-        "the way back"
-    );
-}
 
-mod full {
-    use super::*;
-
-    #[test]
-    fn vxlan_can_be_asked_for() {
-        let world = World::new(Hosts::new(2), 2, &["--network", "vxlan"]);
-        let pods = world.pods();
-        wait_until_all_meet(&world, &pods);
-        assert!(route(&world, 0, &pods[1]).contains("dev skvx"));
-        assert_eq!(mtu(&pods[0]), "1450");
-    }
+    // This connection has agreed on segments that are too large for VXLAN.
+    let [mut client, mut server] = connect(&pods[1], &pods[0]);
+    world.hosts().check_addresses(1);
+    wait_for_route(&world, &pods, [0, 1], VXLAN);
+    assert_large_datagrams_pass(&pods[0], &pods[1]);
+    let mut data = [0; 8000];
+    client.write_all(&data).expect("send");
+    server.set_read_timeout(Some(SOON)).expect("a timeout");
+    server
+        .read_exact(&mut data)
+        .expect("the connection survives");
+    wait_until_all_meet(&world, &pods);
+    wait_until_all_pass(&world, "through VXLAN");
 }

@@ -3,6 +3,7 @@
 
 mod binary;
 mod link;
+mod pod_network;
 
 use std::ffi::OsString;
 use std::process::Stdio;
@@ -72,7 +73,8 @@ pub(crate) async fn run(cluster: &Cluster, args: &AddNodeArgs) -> Result<(), Cli
         ));
     }
     installed?;
-    print::line(&format!("{} has joined the cluster", args.destination))
+    print::line(&format!("{} has joined the cluster", args.destination))?;
+    Box::pin(pod_network::test(&client, args)).await
 }
 
 /// Installs the machine. If this machine's server gets another address for that, `client` is replaced.

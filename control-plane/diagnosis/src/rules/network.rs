@@ -4,6 +4,7 @@ mod certificates;
 mod ingresses;
 mod policies;
 mod ports;
+mod routes;
 mod selectors;
 mod services;
 mod traffic;

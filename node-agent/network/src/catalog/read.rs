@@ -12,8 +12,8 @@ use skiff_api::{BACK_WITHIN, Kind, Revision, WireType};
 use skiff_client::Event;
 
 use super::{
-    ADDRESS_TYPE, ANNOTATION_PREFIX, Balancer, Catalog, Cidr, Endpoint, Node, Port, Protocol,
-    Reach, Service, ServiceKey, Slice, SlicePort, probe_address,
+    ADDRESS_TYPE, ANNOTATION_PREFIX, Balancer, Catalog, Cidr, DirectRanges, Endpoint, Node, Port,
+    Protocol, Reach, Service, ServiceKey, Slice, SlicePort, probe_address,
 };
 use crate::skipped;
 
@@ -211,11 +211,19 @@ fn node(wire: WireNode) -> Option<Node> {
     let has_probe = is_ready
         && addresses.iter().any(|one| one.type_ == ADDRESS_TYPE)
         && !annotations.contains_key(BACK_WITHIN);
+    let direct = addresses
+        .iter()
+        .find(|address| address.type_ == DirectRanges::ADDRESS_TYPE);
     Some(Node {
         name: wire.metadata.name?.into(),
         address: internal.and_then(|address| address.address.parse().ok()),
         pod_cidr,
         is_ready,
+        direct: match direct {
+            Some(entry) => Some(DirectRanges::read(&entry.address)),
+            // A node that has not written its status yet has tested nothing.
+            None => addresses.is_empty().then(DirectRanges::default),
+        },
         // Derive the address from the pod CIDR, so that a node cannot make other nodes ping arbitrary addresses.
         probe: pod_cidr.and_then(probe_address).filter(|_| has_probe),
         annotations: ours.collect(),

@@ -2,23 +2,10 @@
 
 use std::net::IpAddr;
 
-use super::{DnsReplies, PeerReplies};
+use super::{DnsReplies, PeerReplies, TrialReplies};
 use crate::catalog::Cidr;
-use crate::routes::VXLAN_PORT;
 use crate::routes::wireguard::PORT as WIREGUARD_PORT;
-
-/// How packets get to a peer's pods.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Route {
-    /// From bridge to bridge on this machine.
-    SameHost,
-    /// Unencapsulated, over a shared link.
-    Direct,
-    /// Through VXLAN.
-    Vxlan,
-    /// Through WireGuard.
-    Wireguard,
-}
+use crate::routes::{Route, VXLAN_PORT};
 
 /// What is wrong between this node's pods and a peer's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -29,6 +16,8 @@ pub enum PeerFault {
     WireguardBlocked,
     /// No replies arrive over the direct route.
     Unreachable,
+    /// No replies arrive over the direct route, nor through VXLAN.
+    NoPath,
     /// The peer's host replies, but its pod network does not.
     ForwardingBlocked,
     /// The peer's host drops packets for its containers before it routes them.
@@ -59,12 +48,18 @@ pub struct Context {
     pub dns: IpAddr,
 }
 
-/// The fault that a peer's replies show, if any.
+/// The fault that a peer's replies show, if any. `trial` has the replies to a trial in the same round.
 #[must_use]
-pub const fn diagnose_peer(replies: PeerReplies, route: Route) -> Option<PeerFault> {
-    if !replies.small && !replies.large {
+pub fn diagnose_peer(
+    replies: PeerReplies,
+    route: Route,
+    trial: Option<TrialReplies>,
+) -> Option<PeerFault> {
+    if replies.is_silent() {
+        let both_fail = trial.is_some_and(|trial| !trial.direct && !trial.vxlan);
         return Some(match (replies.host, route) {
             (true, _) | (false, Route::SameHost) => PeerFault::ForwardingBlocked,
+            (false, Route::Direct | Route::Vxlan) if both_fail => PeerFault::NoPath,
             (false, Route::Direct) => PeerFault::Unreachable,
             (false, Route::Vxlan) => PeerFault::VxlanBlocked,
             (false, Route::Wireguard) => PeerFault::WireguardBlocked,
@@ -97,7 +92,7 @@ impl PeerFault {
         match self {
             Self::VxlanBlocked => "VXLANBlocked",
             Self::WireguardBlocked => "WireGuardBlocked",
-            Self::Unreachable => "PeerUnreachable",
+            Self::Unreachable | Self::NoPath => "PeerUnreachable",
             Self::ForwardingBlocked => "ForwardingBlocked",
             Self::ContainersBlocked => "ContainersBlocked",
             Self::LargePacketsDropped => "LargePacketsDropped",
@@ -122,6 +117,11 @@ impl PeerFault {
                      has failed, or a firewall on or between the nodes drops pod addresses. Allow forwarding from and to \
                      {pods} on both nodes; if the provider drops such packets, start the agents with \
                      --network vxlan."
+            ),
+            Self::NoPath => format!(
+                "Pods cannot reach pods on {peers}: no replies arrive over the direct route or through VXLAN. \
+                     The link has failed, or firewalls block both. Allow {VXLAN_PORT}/udp between the nodes, on \
+                     the hosts and at the provider, and allow forwarding from and to {pods} on both nodes."
             ),
             Self::ForwardingBlocked => format!(
                 "Pods cannot reach pods on {peers}: the host replies, but its pod network does not. A \

@@ -169,7 +169,7 @@ fn target(catalog: &Catalog, node: &Node, own: Option<IpAddr>) -> Option<Target>
     })
 }
 
-fn names(peers: &[&str]) -> String {
+pub(super) fn names(peers: &[&str]) -> String {
     match peers.split_at_checked(NAMED_MAX) {
         Some((named, [_, ..])) => format!("{} and other nodes", named.join(", ")),
         Some(_) | None => peers.join(", "),

@@ -1,14 +1,14 @@
 //! Creates a node's probe: a network namespace with a veth pair on the pod bridge. Only the probe's sockets keep the
 //! namespace alive, so the kernel removes it when the agent exits, even on SIGKILL.
 
-use std::net::{Ipv4Addr, UdpSocket};
+use std::net::{Ipv4Addr, SocketAddrV4, UdpSocket};
 use std::{fs, io};
 
-use rustix::net::{AddressFamily, SocketFlags, SocketType, ipproto, socket_with};
+use rustix::net::{AddressFamily, SocketFlags, SocketType, ipproto, socket_with, sockopt};
 use rustix::thread::UnshareFlags;
 
 use super::Context;
-use crate::catalog::{Cidr, probe_address};
+use crate::catalog::{Cidr, probe_address, trial_addresses};
 use crate::namespace::{self, Bridge, Namespace};
 
 /// Why the probe could not be created.
@@ -38,8 +38,15 @@ pub struct Probe {
     /// The probe's address on the pod bridge.
     pub address: Ipv4Addr,
     pub(super) context: Context,
-    /// A raw ICMP socket, wrapped in `UdpSocket` for its send and receive methods.
+    pub(super) sockets: Sockets,
+}
+
+#[derive(Debug)]
+pub(super) struct Sockets {
+    /// A raw ICMP socket, wrapped in `UdpSocket` for its send and receive methods. It receives for all addresses.
     pub(super) icmp: UdpSocket,
+    /// Raw ICMP sockets that only send, each from one of the [`trial_addresses`].
+    pub(super) trials: [UdpSocket; 2],
     pub(super) dns: UdpSocket,
 }
 
@@ -50,7 +57,7 @@ impl Probe {
     /// [`ProbeError`] names the step that failed. Nothing is left behind.
     pub async fn create(range: Cidr, context: Context) -> Result<Self, ProbeError> {
         let address = probe_address(range).ok_or(ProbeError::NoAddress(range))?;
-        let (namespace, (icmp, dns)) = Namespace::open(enter)
+        let (namespace, sockets) = Namespace::open(enter)
             .await
             .map_err(ProbeError::Namespace)?;
         let bridge = Bridge {
@@ -58,18 +65,23 @@ impl Probe {
             mtu: context.mtu,
             range,
         };
-        namespace
-            .attach(address, bridge)
-            .await
-            .map_err(|source| ProbeError::Attach {
-                bridge: context.bridge.clone(),
-                source,
-            })?;
+        let attached = async {
+            namespace.attach(address, bridge).await?;
+            for (socket, source) in sockets.trials.iter().zip(trial_addresses(address)) {
+                namespace.add_address(source).await?;
+                rustix::net::bind(socket, &SocketAddrV4::new(source, 0))?;
+                sockopt::set_socket_recv_buffer_size(socket, 0)?;
+            }
+            io::Result::Ok(())
+        };
+        attached.await.map_err(|source| ProbeError::Attach {
+            bridge: context.bridge.clone(),
+            source,
+        })?;
         Ok(Self {
             address,
             context,
-            icmp,
-            dns,
+            sockets,
         })
     }
 
@@ -80,7 +92,7 @@ impl Probe {
 }
 
 /// Moves this thread into a new namespace, and opens the probe's ICMP and DNS sockets there.
-fn enter() -> io::Result<(UdpSocket, UdpSocket)> {
+fn enter() -> io::Result<Sockets> {
     #[expect(deprecated, reason = "only unsharing the file table is unsound")]
     rustix::thread::unshare(UnshareFlags::NEWNET)?;
     if let Err(error) = fs::write("/proc/sys/net/ipv6/conf/default/disable_ipv6", "1") {
@@ -90,8 +102,10 @@ fn enter() -> io::Result<(UdpSocket, UdpSocket)> {
         let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
         socket_with(AddressFamily::INET, kind, flags, protocol).map(UdpSocket::from)
     };
-    Ok((
-        socket(SocketType::RAW, Some(ipproto::ICMP))?,
-        socket(SocketType::DGRAM, None)?,
-    ))
+    let icmp = || socket(SocketType::RAW, Some(ipproto::ICMP));
+    Ok(Sockets {
+        icmp: icmp()?,
+        trials: [icmp()?, icmp()?],
+        dns: socket(SocketType::DGRAM, None)?,
+    })
 }

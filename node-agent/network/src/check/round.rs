@@ -4,12 +4,14 @@
 
 use std::io;
 use std::net::{Ipv4Addr, UdpSocket};
+use std::sync::Arc;
 use std::time::Duration;
 
 use hickory_proto::op::{Message, MessageType, OpCode, Query};
 use hickory_proto::rr::{Name, RecordType};
 
-use super::{DnsReplies, PeerReplies, Probe, Target};
+use super::{DnsReplies, PeerReplies, Probe, Replies, Target, Trial, TrialReplies};
+use crate::catalog::trial_addresses;
 use crate::icmp;
 
 /// Maximum attempts per packet. The first large ping may be lost to path MTU discovery.
@@ -28,16 +30,19 @@ const TTL: u32 = 64;
 
 const DNS_PORT: u16 = 53;
 
-struct Ping {
+struct Ping<'a> {
+    socket: &'a UdpSocket,
     to: Ipv4Addr,
     size: usize,
     ttl: u32,
+    /// Whether the round goes on until this ping is answered.
+    is_awaited: bool,
     answered: bool,
 }
 
 /// The pings to one peer. The last one tests whether the peer's host sends ICMP errors at all. It goes last because
 /// hosts rate-limit those errors.
-fn pings(target: &Target, mtu: usize) -> [Ping; 5] {
+fn pings<'a>(socket: &'a UdpSocket, target: &Target, mtu: usize) -> [Ping<'a>; 5] {
     let hops = if target.same_host { 1 } else { 2 };
     let [first, second] = target.pods;
     let all = [
@@ -48,76 +53,114 @@ fn pings(target: &Target, mtu: usize) -> [Ping; 5] {
         (target.probe, SMALL, hops),
     ];
     all.map(|(to, size, ttl)| Ping {
+        socket,
         to,
         size,
         ttl,
+        is_awaited: true,
+        answered: false,
+    })
+}
+
+/// The pings of a trial. The direct one goes last, so that a link that recovers in between does not seem to drop it.
+fn trial_pings<'a>(sockets: &'a [UdpSocket; 2], trial: &Trial) -> [Ping<'a>; 2] {
+    let [direct_socket, vxlan_socket] = sockets;
+    let [direct, vxlan] = trial_addresses(trial.probe);
+    let both = [
+        (vxlan_socket, vxlan, false),
+        (direct_socket, direct, trial.is_awaited),
+    ];
+    both.map(|(socket, to, is_awaited)| Ping {
+        socket,
+        to,
+        size: SMALL,
+        ttl: TTL,
+        is_awaited,
         answered: false,
     })
 }
 
 impl Probe {
-    /// Checks the targets and the DNS server. Takes at most three seconds.
+    /// Checks the targets and the DNS server, and runs the trials. Takes at most three seconds.
     ///
     /// # Errors
     /// A socket cannot be set up. A packet that cannot be sent counts as lost.
     pub async fn round(
         &self,
         targets: &[Target],
+        trials: &[Trial],
         domain: &str,
-    ) -> io::Result<(Vec<PeerReplies>, DnsReplies)> {
+    ) -> io::Result<Replies> {
+        let sockets = &self.sockets;
+        let mtu = usize::try_from(self.context.mtu).map_err(io::Error::other)?;
+        let of_targets = targets
+            .iter()
+            .flat_map(|target| pings(&sockets.icmp, target, mtu));
+        let of_trials = trials
+            .iter()
+            .flat_map(|trial| trial_pings(&sockets.trials, trial));
+        let mut all: Vec<Ping<'_>> = of_targets.chain(of_trials).collect();
+        let mut replies = Replies {
+            dns: self.exchange(&mut all, domain).await?,
+            ..Replies::default()
+        };
+        let mut answers = all.iter().map(|ping| ping.answered);
+        let mut next = || answers.next().unwrap_or_default();
+        for target in targets {
+            let [small, large, first, second, host] = std::array::from_fn(|_| next());
+            let answered = PeerReplies {
+                small,
+                large,
+                host,
+                pods: first && second,
+            };
+            replies.peers.insert(Arc::clone(&target.node), answered);
+        }
+        for trial in trials {
+            let [vxlan, direct] = std::array::from_fn(|_| next());
+            let answered = TrialReplies { direct, vxlan };
+            replies.trials.insert(Arc::clone(&trial.node), answered);
+        }
+        Ok(replies)
+    }
+
+    /// Sends the pings and the DNS query, and repeats those without a reply.
+    async fn exchange(&self, pings: &mut [Ping<'_>], domain: &str) -> io::Result<DnsReplies> {
+        let socket = &self.sockets.dns;
         // Firewalls accept established flows, so each round has a new ICMP id and a new source port.
         let id = rand::random();
-        rustix::net::connect_unspec(&self.dns)?;
-        self.dns.connect((self.context.dns, DNS_PORT))?;
+        rustix::net::connect_unspec(socket)?;
+        socket.connect((self.context.dns, DNS_PORT))?;
         let query = query(id, domain)?;
-        let mtu = usize::try_from(self.context.mtu).map_err(io::Error::other)?;
-        let mut pings: Vec<_> = targets.iter().map(|one| pings(one, mtu)).collect();
-        let (mut dns, mut host) = (DnsReplies::default(), None);
+        let mut dns = DnsReplies::default();
+        let mut host = None;
         // Discard the pings from other nodes that have queued up since the last round.
-        drain(&self.icmp, |_| {});
-        'attempts: for attempt in 0..ATTEMPTS {
-            self.send(id, pings.as_flattened())?;
+        drain(&self.sockets.icmp, |_| {});
+        for attempt in 0..ATTEMPTS {
+            send(id, pings)?;
             if !dns.probe {
                 if attempt == 1 {
                     host = Some(self.host_socket()?);
                 }
-                for socket in [&self.dns].into_iter().chain(&host) {
+                for socket in [socket].into_iter().chain(&host) {
                     note_loss(socket.send(&query));
                 }
             }
             for _ in 0..POLLS {
                 tokio::time::sleep(POLL).await;
-                self.receive(id, pings.as_flattened_mut());
+                self.receive(id, pings);
                 dns.host |= host.as_ref().is_some_and(|host| is_answered(host, id));
-                dns.probe |= is_answered(&self.dns, id);
-                if dns.probe && pings.as_flattened().iter().all(|ping| ping.answered) {
-                    break 'attempts;
+                dns.probe |= is_answered(socket, id);
+                if dns.probe && pings.iter().all(|ping| ping.answered || !ping.is_awaited) {
+                    return Ok(dns);
                 }
             }
         }
-        let peers = pings.iter().map(|pings| {
-            let [small, large, first, second, host] = pings.each_ref().map(|ping| ping.answered);
-            PeerReplies {
-                small,
-                large,
-                host,
-                pods: first && second,
-            }
-        });
-        Ok((peers.collect(), dns))
+        Ok(dns)
     }
 
-    fn send(&self, id: u16, pings: &[Ping]) -> io::Result<()> {
-        for (sequence, ping) in (0..).zip(pings).filter(|(_, ping)| !ping.answered) {
-            self.icmp.set_ttl(ping.ttl)?;
-            let request = icmp::request(id, sequence, ping.size);
-            note_loss(self.icmp.send_to(&request, (ping.to, 0)));
-        }
-        Ok(())
-    }
-
-    fn receive(&self, id: u16, pings: &mut [Ping]) {
-        drain(&self.icmp, |packet| {
+    fn receive(&self, id: u16, pings: &mut [Ping<'_>]) {
+        drain(&self.sockets.icmp, |packet| {
             if let Some(reply) = icmp::reply(packet).filter(|reply| reply.id == id)
                 && let Some(ping) = pings.get_mut(usize::from(reply.sequence))
             {
@@ -133,6 +176,15 @@ impl Probe {
         socket.connect((self.context.dns, DNS_PORT))?;
         Ok(socket)
     }
+}
+
+fn send(id: u16, pings: &[Ping<'_>]) -> io::Result<()> {
+    for (sequence, ping) in (0..).zip(pings).filter(|(_, ping)| !ping.answered) {
+        ping.socket.set_ttl(ping.ttl)?;
+        let request = icmp::request(id, sequence, ping.size);
+        note_loss(ping.socket.send_to(&request, (ping.to, 0)));
+    }
+    Ok(())
 }
 
 /// A query that the node's DNS server answers without an upstream server.

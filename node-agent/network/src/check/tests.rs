@@ -1,6 +1,8 @@
 //! Tests of the network check: diagnosing faults from probe replies, deciding when to report a fault, and choosing the
 //! peers to probe.
 
+mod paths;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
@@ -9,6 +11,7 @@ use skiff_client::Event;
 
 use super::*;
 use crate::catalog::ADDRESS_TYPE;
+use crate::routes::Route;
 use crate::{Catalog, icmp};
 
 fn context() -> Context {
@@ -60,7 +63,22 @@ fn replies_point_to_a_cause() {
             host: answered.contains("host"),
             pods: answered.contains("pods"),
         };
-        assert_eq!(diagnose_peer(replies, route), expected, "{answered:?}");
+        assert_eq!(
+            diagnose_peer(replies, route, None),
+            expected,
+            "{answered:?}"
+        );
+    }
+    let cases = [
+        (Direct, false, false, NoPath),
+        (Vxlan, false, false, NoPath),
+        (Direct, false, true, Unreachable),
+        (Vxlan, true, false, VxlanBlocked),
+    ];
+    for (route, direct, vxlan, expected) in cases {
+        let trial = Some(TrialReplies { direct, vxlan });
+        let fault = diagnose_peer(PeerReplies::default(), route, trial);
+        assert_eq!(fault, Some(expected), "{trial:?}");
     }
     let cases = [
         (true, false, None),

@@ -5,8 +5,9 @@ use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
-use super::{Link, Mac, Mode, Overlay, link_of, overhead, pods_mtu};
-use crate::catalog::{Catalog, Cidr, Node};
+use super::pairs::{Machines, Pair};
+use super::{Link, Mac, Mode, Overlay, PeerRoute, PeerRoutes, Route, link_of, overhead, pods_mtu};
+use crate::catalog::{Catalog, Cidr, Node, trial_addresses};
 use crate::routes::wireguard::{self, KEY_ANNOTATION, Peer, Peers, PublicKey, Tunnel};
 
 /// The annotation with a node's network [`Mode`], without the common prefix.
@@ -35,9 +36,9 @@ pub struct LocalNode {
 /// The desired routing state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DesiredRoutes {
-    /// The next hop for each other node's pod CIDR.
+    /// The next hop for each other node's pod CIDR, and for the trial addresses of its probe.
     pub routes: BTreeMap<Cidr, Hop>,
-    /// The VXLAN device, if any route needs it.
+    /// The VXLAN device, if any route needs it or may fall back to it.
     pub device: Option<Device>,
     /// The device's neighbour (ARP) entries.
     pub neighbours: BTreeSet<(IpAddr, Mac)>,
@@ -47,6 +48,43 @@ pub struct DesiredRoutes {
     pub wireguard: Option<Tunnel>,
     /// Nodes that cannot be reached, each with the reason.
     pub unreachable: BTreeMap<Arc<str>, String>,
+    /// The nodes that can be reached.
+    pub peers: PeerRoutes,
+}
+
+impl DesiredRoutes {
+    /// Adds the VXLAN entries of a node, and returns the next hop that leads to it.
+    fn tunnel_to(&mut self, node: &Node, address: IpAddr, range: Cidr) -> Result<Hop, String> {
+        let mac = annotation(node, VTEP).and_then(|text| text.parse().ok());
+        let mac: Mac =
+            mac.ok_or("the node has not published the MAC address of its VXLAN device yet")?;
+        // A node that claimed another node's MAC address would receive that node's packets.
+        if mac != Mac::of(address) {
+            return Err(format!(
+                "the node's VXLAN MAC address {mac} is not the one derived from its IP address {address}"
+            ));
+        }
+        // Two IPv6 addresses can fold to the same MAC address. Only the first node gets a route.
+        if is_mac_taken(self, mac, address) {
+            return Err(format!(
+                "another node already uses the VXLAN MAC address {mac}"
+            ));
+        }
+        // Use the range's network address, which no pod ever has.
+        let gateway = range.address;
+        self.neighbours.insert((gateway, mac));
+        self.forwarding.insert((mac, address));
+        Ok(Hop::Tunnel { gateway })
+    }
+
+    /// Adds the routes to the trial addresses of the other machine's probe, and returns that probe. They exist only while
+    /// it is announced, because pods may get its addresses afterwards.
+    fn add_trial(&mut self, pair: Pair<'_>, hops: [Hop; 2]) -> Option<Ipv4Addr> {
+        let probe = pair.other.probe?;
+        let ranges = trial_addresses(probe).map(|address| Cidr::new(address.into(), 32));
+        self.routes.extend(ranges.into_iter().zip(hops));
+        Some(probe)
+    }
 }
 
 /// The next hop of a route.
@@ -97,64 +135,111 @@ pub struct Device {
 /// Computes the route to every other node's pods.
 ///
 /// Both nodes must choose the same path, because reverse path filtering drops asymmetric traffic. The other node's mode
-/// therefore counts as much as this node's.
+/// therefore counts as much as this node's, and the result of a trial counts only once it is in the catalog.
 ///
 /// The servers validate each node's address and pod CIDR. They are checked again here, because one wrong route would
 /// divert the traffic of pods or of this machine.
 #[must_use]
 pub fn desired(catalog: &Catalog, me: &LocalNode, links: &[Link]) -> DesiredRoutes {
-    let mut desired = DesiredRoutes::default();
-    let contested = overlapping(catalog, me);
-    let (mut peers, shared_keys) = (Peers::new(), shared_keys(catalog));
-    for node in catalog.nodes() {
+    let mut planner = Planner {
+        me,
+        links,
+        machines: Machines::new(catalog, me),
+        contested: overlapping(catalog, me),
+        shared_keys: shared_keys(catalog),
+        encrypted: Peers::new(),
+        desired: DesiredRoutes::default(),
+    };
+    for node in catalog.nodes().filter(|node| node.name != me.name) {
         let (Some(address), Some(range)) = (node.address, node.pod_cidr) else {
             continue;
         };
-        // Nodes on this machine are reached through their bridges.
-        if node.name == me.name || link_of(links, address).is_some() || address == me.address {
-            continue;
-        }
-        let way = validate(address, range, &contested, me)
-            .and_then(|()| peer_path(node, address, me, links));
-        match way {
-            Ok(PeerPath::Direct { link }) => {
-                let gateway = address;
-                desired.routes.insert(range, Hop::Direct { link, gateway });
-            }
-            // Two IPv6 addresses can fold to the same MAC address. Only the first node gets a route.
-            Ok(PeerPath::Tunnel { mac }) if is_mac_taken(&desired, mac, address) => {
-                let why = format!("another node already uses the VXLAN MAC address {mac}");
-                desired.unreachable.insert(Arc::clone(&node.name), why);
-            }
-            Ok(PeerPath::Tunnel { mac }) => {
-                // Use the range's network address, which no pod ever has.
-                let gateway = range.address;
-                desired.routes.insert(range, Hop::Tunnel { gateway });
-                desired.neighbours.insert((gateway, mac));
-                desired.forwarding.insert((mac, address));
-            }
-            // The servers refuse a key that another node has, so only an administrator can cause this.
-            Ok(PeerPath::Wireguard { key }) if shared_keys.contains(&key) => {
-                let why = "another node has the same WireGuard key".to_owned();
-                desired.unreachable.insert(Arc::clone(&node.name), why);
-            }
-            Ok(PeerPath::Wireguard { key }) => {
-                let endpoint = Some(SocketAddr::new(address, wireguard::PORT));
-                let allowed = BTreeSet::from([range]);
-                peers.insert(key, Peer { endpoint, allowed });
-            }
-            Err(why) => {
-                desired.unreachable.insert(Arc::clone(&node.name), why);
-            }
+        let name = Arc::clone(&node.name);
+        match planner.add(node, address, range) {
+            Ok(peer) => _ = planner.desired.peers.insert(name, peer),
+            Err(why) => _ = planner.desired.unreachable.insert(name, why),
         }
     }
+    let mut desired = planner.desired;
     if !desired.neighbours.is_empty() {
         desired.device = device(catalog, me, links);
     }
     if me.mode == Mode::Wireguard {
-        desired.wireguard = tunnel(catalog, me, links, peers);
+        desired.wireguard = tunnel(catalog, me, links, planner.encrypted);
     }
     desired
+}
+
+/// Collects the desired routes, one node at a time.
+struct Planner<'a> {
+    me: &'a LocalNode,
+    links: &'a [Link],
+    machines: Machines<'a>,
+    contested: BTreeSet<Cidr>,
+    shared_keys: BTreeSet<PublicKey>,
+    encrypted: Peers,
+    desired: DesiredRoutes,
+}
+
+impl Planner<'_> {
+    /// Adds what is needed to reach a node's pods. The error says why they cannot be reached.
+    fn add(&mut self, node: &Node, address: IpAddr, range: Cidr) -> Result<PeerRoute, String> {
+        let me = self.me;
+        let pair = self.machines.pair(address);
+        let is_own = |pair: &Pair<'_>| pair.own.name == me.name && pair.other.name == node.name;
+        let own_pair = pair.filter(is_own);
+        let mut peer = PeerRoute {
+            route: Route::SameHost,
+            range,
+            is_automatic: false,
+            is_decided_here: own_pair.is_some_and(Pair::is_decided_here),
+            trial: None,
+        };
+        // Nodes on this machine are reached through their bridges.
+        if link_of(self.links, address).is_some() || address == me.address {
+            return Ok(peer);
+        }
+        validate(address, range, &self.contested, me)?;
+        let hop = match peer_path(node, address, me, self.links)? {
+            // The servers refuse a key that another node has, so only an administrator can cause this.
+            PeerPath::Wireguard { key } if self.shared_keys.contains(&key) => {
+                return Err("another node has the same WireGuard key".to_owned());
+            }
+            PeerPath::Wireguard { key } => {
+                let endpoint = Some(SocketAddr::new(address, wireguard::PORT));
+                let allowed = BTreeSet::from([range]);
+                self.encrypted.insert(key, Peer { endpoint, allowed });
+                peer.route = Route::Wireguard;
+                return Ok(peer);
+            }
+            PeerPath::Tunnel => self.desired.tunnel_to(node, address, range)?,
+            PeerPath::Direct(direct) => direct,
+            PeerPath::Either(direct) => match pair.zip(pair.and_then(Pair::has_passed)) {
+                None if pair.is_none() && node.direct.is_some() => {
+                    return Err("this node has no pod CIDR yet".to_owned());
+                }
+                None => direct,
+                Some((pair, has_passed)) => {
+                    // The device stays beside a direct route: connections from this host may have its address.
+                    let tunnel = self.desired.tunnel_to(node, address, range);
+                    if let Ok(tunnel) = tunnel
+                        && pair.other.name == node.name
+                    {
+                        let probe = self.desired.add_trial(pair, [direct, tunnel]);
+                        peer.trial = own_pair.and_then(|pair| pair.own.probe).and(probe);
+                    }
+                    peer.is_automatic = true;
+                    if has_passed { direct } else { tunnel? }
+                }
+            },
+        };
+        peer.route = match hop {
+            Hop::Direct { .. } => Route::Direct,
+            Hop::Tunnel { .. } => Route::Vxlan,
+        };
+        self.desired.routes.insert(range, hop);
+        Ok(peer)
+    }
 }
 
 /// The other node whose WireGuard device carries this machine's pod traffic, if there is one. A machine can have only
@@ -268,10 +353,15 @@ fn is_mac_taken(desired: &DesiredRoutes, mac: Mac, address: IpAddr) -> bool {
     behind.any(|(_, machine)| *machine != address)
 }
 
+/// The paths that the modes and the links of two nodes allow.
 enum PeerPath {
-    Direct { link: u32 },
-    Tunnel { mac: Mac },
-    Wireguard { key: PublicKey },
+    Direct(Hop),
+    Tunnel,
+    /// This direct hop, or VXLAN.
+    Either(Hop),
+    Wireguard {
+        key: PublicKey,
+    },
 }
 
 fn peer_path(
@@ -287,7 +377,13 @@ fn peer_path(
     }
     let wants_tunnel = me.mode == Mode::Vxlan || theirs == Mode::Vxlan;
     if let (Some(link), false) = (shared, wants_tunnel) {
-        return Ok(PeerPath::Direct { link });
+        let gateway = address;
+        let hop = Hop::Direct { link, gateway };
+        return Ok(if me.mode == Mode::Auto && theirs == Mode::Auto {
+            PeerPath::Either(hop)
+        } else {
+            PeerPath::Direct(hop)
+        });
     }
     let refusing = match (me.mode, theirs) {
         (Mode::Direct, _) => Some(&*me.name),
@@ -306,15 +402,7 @@ fn peer_path(
             ),
         });
     }
-    let mac = annotation(node, VTEP).and_then(|text| text.parse().ok());
-    let mac = mac.ok_or("the node has not published the MAC address of its VXLAN device yet")?;
-    // A node that claimed another node's MAC address would receive that node's packets.
-    if mac != Mac::of(address) {
-        return Err(format!(
-            "the node's VXLAN MAC address {mac} is not the one derived from its IP address {address}"
-        ));
-    }
-    Ok(PeerPath::Tunnel { mac })
+    Ok(PeerPath::Tunnel)
 }
 
 /// The link that both nodes are on.

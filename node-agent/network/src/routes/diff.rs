@@ -42,6 +42,25 @@ pub enum Change {
     SetNeighbour(IpAddr, Mac),
     /// Adds a route. If another program has the same route, the kernel rejects the change and keeps that route.
     AddRoute(Cidr, Hop),
+    /// Gives one of the cluster's routes another next hop in one step, so that no packet lacks a route.
+    ReplaceRoute(Cidr, Hop),
+}
+
+impl Change {
+    /// Whether the change creates the VXLAN device, or needs it.
+    #[must_use]
+    pub const fn needs_vxlan(&self) -> bool {
+        match self {
+            Self::CreateDevice(_) | Self::AddForwarding(..) | Self::SetNeighbour(..) => true,
+            Self::AddRoute(_, hop) | Self::ReplaceRoute(_, hop) => {
+                matches!(hop, Hop::Tunnel { .. })
+            }
+            Self::RemoveRoute(..)
+            | Self::RemoveDevice
+            | Self::RemoveNeighbour(..)
+            | Self::RemoveForwarding(..) => false,
+        }
+    }
 }
 
 /// Formats the change for logs, similar to the `ip` and `bridge` commands.
@@ -56,6 +75,7 @@ impl fmt::Display for Change {
             Self::AddForwarding(mac, to) => write!(f, "add the FDB entry {mac} to {to}"),
             Self::SetNeighbour(at, mac) => write!(f, "set the neighbour {at} {mac}"),
             Self::AddRoute(range, hop) => write!(f, "add the route {range} {hop}"),
+            Self::ReplaceRoute(range, hop) => write!(f, "replace the route {range} {hop}"),
         }
     }
 }
@@ -68,7 +88,7 @@ pub fn diff(desired: &DesiredRoutes, observed: &Observed) -> Vec<Change> {
     let stale = observed
         .routes
         .iter()
-        .filter(|(range, hop)| desired.routes.get(range) != Some(hop));
+        .filter(|(range, _)| !desired.routes.contains_key(range));
     changes.extend(stale.map(|(range, hop)| Change::RemoveRoute(*range, *hop)));
     if observed.has_device && !keeps_device {
         changes.push(Change::RemoveDevice);
@@ -89,14 +109,13 @@ pub fn diff(desired: &DesiredRoutes, observed: &Observed) -> Vec<Change> {
     changes.extend(new.map(|(mac, to)| Change::AddForwarding(*mac, *to)));
     let new = desired.neighbours.difference(&left.neighbours);
     changes.extend(new.map(|(at, mac)| Change::SetNeighbour(*at, *mac)));
-    let is_there = |range: &Cidr, hop: &Hop| {
-        let survives = keeps_device || matches!(hop, Hop::Direct { .. });
-        survives && observed.routes.get(range) == Some(hop)
-    };
-    let new = desired
-        .routes
-        .iter()
-        .filter(|(range, hop)| !is_there(range, hop));
-    changes.extend(new.map(|(range, hop)| Change::AddRoute(*range, *hop)));
+    for (range, hop) in &desired.routes {
+        let survives = |old: &&Hop| keeps_device || matches!(old, Hop::Direct { .. });
+        match observed.routes.get(range).filter(survives) {
+            Some(old) if old == hop => {}
+            Some(_) => changes.push(Change::ReplaceRoute(*range, *hop)),
+            None => changes.push(Change::AddRoute(*range, *hop)),
+        }
+    }
     changes
 }

@@ -187,12 +187,16 @@ impl Kernel {
                 let route = self.route(*range, hop, device).await?;
                 ignore_not_found(self.handle.route().del(route).execute().await)
             }
-            Change::AddRoute(range, hop) => {
+            Change::AddRoute(range, hop) | Change::ReplaceRoute(range, hop) => {
                 let mut route = self.route(*range, hop, device).await?;
                 // Mark the route with the cluster's realm only when adding it. A delete request omits the realm, so
                 // that it also matches the unmarked routes of older agents.
                 route.attributes.push(RouteAttribute::Realm(mark(overlay)));
-                self.handle.route().add(route).execute().await
+                let mut request = self.handle.route().add(route);
+                if matches!(change, Change::ReplaceRoute(..)) {
+                    request = request.replace();
+                }
+                request.execute().await
             }
             Change::RemoveNeighbour(address, mac) => {
                 let entry = entry(family(*address), *address, *mac);

@@ -10,8 +10,8 @@ use skiff_util::Chain;
 use tokio::sync::watch;
 
 use super::desired::{DesiredRoutes, LocalNode, desired, tunnel_owner};
-use super::diff::diff;
-use super::{Claim, Kernel, KernelError, Overlay, Unmarked};
+use super::diff::{Change, diff};
+use super::{Claim, Kernel, KernelError, Overlay, PeerRoutes, Route, Unmarked};
 use crate::catalog::{Catalog, Cidr, Node};
 use crate::routes::wireguard::{Devices, PrivateKey};
 
@@ -35,6 +35,8 @@ pub struct RouteStatus {
     pub wireguard: Option<String>,
     /// Nodes whose pods cannot be reached from this node, each with the reason.
     pub unreachable: BTreeMap<Arc<str>, String>,
+    /// The routes to the other nodes. `None` before the first pass.
+    pub peers: Option<Arc<PeerRoutes>>,
 }
 
 /// Keeps the routes of one machine in sync.
@@ -50,6 +52,7 @@ pub struct RouteSyncer {
 struct PassResult {
     /// Nodes whose pods cannot be reached, each with the reason.
     unreachable: BTreeMap<Arc<str>, String>,
+    peers: PeerRoutes,
     /// The changes that the kernel rejected. All others were applied.
     refused: Vec<KernelError>,
     /// Why the WireGuard device could not be set up.
@@ -131,7 +134,7 @@ impl RouteSyncer {
     ) -> Result<PassResult, KernelError> {
         let LocalNode { overlay, pods, .. } = self.me;
         let links = kernel.links().await?;
-        let desired = desired(catalog, &self.me, &links);
+        let mut desired = desired(catalog, &self.me, &links);
         let devices = Devices::list(kernel, overlay).await?;
         if let Some(owner) = tunnel_owner(catalog, &self.me, |name| devices.contains(name)) {
             return Ok(beside(owner, &desired));
@@ -143,10 +146,23 @@ impl RouteSyncer {
         };
         let observed = kernel.observe(&claim).await?;
         let mut refused = Vec::new();
+        let uses_vxlan = desired
+            .peers
+            .values()
+            .any(|peer| peer.route == Route::Vxlan);
         for change in diff(&desired, &observed) {
             tracing::debug!(%change, "changing the routes to other nodes");
             // A rejected change does not stop the others.
-            refused.extend(kernel.change(&change, overlay).await.err());
+            let Err(error) = kernel.change(&change, overlay).await else {
+                continue;
+            };
+            // Direct routes work on a kernel without VXLAN.
+            if change.needs_vxlan() && !uses_vxlan {
+                tracing::debug!(%error, "cannot prepare the fallback to VXLAN");
+                continue;
+            }
+            cancel_trial(&mut desired.peers, &change);
+            refused.push(error);
         }
         let wireguard = match desired.wireguard.as_ref().zip(self.key.as_ref()) {
             Some((tunnel, key)) => Box::pin(devices.ensure(tunnel, key)).await,
@@ -154,9 +170,20 @@ impl RouteSyncer {
         };
         Ok(PassResult {
             unreachable: desired.unreachable,
+            peers: desired.peers,
             refused,
             wireguard: wireguard.err().map(|error| Chain(&error).to_string()),
         })
+    }
+}
+
+/// Cancels the trial of a peer whose direct route the kernel has refused. Its ping would take VXLAN, and pass.
+fn cancel_trial(peers: &mut PeerRoutes, refused: &Change) {
+    if let Change::AddRoute(range, _) | Change::ReplaceRoute(range, _) = refused
+        && !refused.needs_vxlan()
+        && let Some(peer) = peers.values_mut().find(|peer| peer.range.covers(range))
+    {
+        peer.trial = None;
     }
 }
 
@@ -217,6 +244,7 @@ fn publish_status(status: &watch::Sender<RouteStatus>, result: Result<PassResult
                 error: (!is_done).then(|| refused.join("; ")),
                 wireguard: result.wireguard,
                 unreachable: result.unreachable,
+                peers: Some(Arc::new(result.peers)),
             }
         }
         Err(error) => RouteStatus {
@@ -245,7 +273,18 @@ fn publish_status(status: &watch::Sender<RouteStatus>, result: Result<PassResult
                 tracing::warn!(%node, why, "cannot add a route to the pods of another node");
             }
         }
+        if let Some((before, now)) = known.peers.as_ref().zip(latest.peers.as_ref()) {
+            log_switches(before, now);
+        }
         *known = latest;
         changed
     });
+}
+
+fn log_switches(before: &PeerRoutes, now: &PeerRoutes) {
+    for (node, peer) in now {
+        if let Some(old) = before.get(node).filter(|old| old.route != peer.route) {
+            tracing::info!(%node, from = ?old.route, to = ?peer.route, "changed the route to the pods of another node");
+        }
+    }
 }

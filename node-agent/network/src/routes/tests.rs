@@ -1,5 +1,7 @@
 //! Tests of choosing the route to each node, and of the changes that bring the kernel to the desired routes.
 
+mod fallback;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
@@ -266,7 +268,8 @@ fn agents_that_share_a_machine_want_the_same_routes() {
         ..me(Mode::Auto)
     };
     let mine = desired(&nodes, &me(Mode::Auto), &links());
-    assert_eq!(mine, desired(&nodes, &other, &links()));
+    let theirs = desired(&nodes, &other, &links());
+    assert_eq!(as_desired(&mine), as_desired(&theirs));
     assert_eq!(
         mine.device.map(|device| device.address),
         Some(ip("10.42.0.0"))
@@ -306,6 +309,10 @@ fn apply(kernel: &mut Observed, change: Change) {
         Change::AddRoute(range, hop) => {
             exists(kernel.has_device || matches!(hop, Hop::Direct { .. }));
             exists(kernel.routes.insert(range, hop).is_none());
+        }
+        Change::ReplaceRoute(range, hop) => {
+            exists(kernel.has_device || matches!(hop, Hop::Direct { .. }));
+            exists(kernel.routes.insert(range, hop).is_some());
         }
     }
 }

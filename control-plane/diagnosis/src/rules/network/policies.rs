@@ -11,6 +11,7 @@ use skiff_api::{Key, Kind, LabelSelector, Labels, Object};
 use skiff_engine::object::owners;
 use skiff_engine::policy::volume::find_node;
 
+use super::routes::is_tunnelled;
 use super::selectors::as_json;
 use super::{Client, container_port};
 use crate::edit::creation;
@@ -126,21 +127,25 @@ impl Classifier<'_> {
             .flat_map(|known| self.sources_of(known))
             .map(|ip| json!({"ipBlock": {"cidr": IpNet::from(ip).to_string()}}));
         let needed = self.viewer.is_admin().then(|| Value::from_iter(blocks));
-        let own = find_node(self.state, pod.pod()?.node.as_ref()?)?
-            .node()?
-            .address;
+        let node = find_node(self.state, pod.pod()?.node.as_ref()?)?;
+        let own = node.node()?.address;
         // A node always reaches its own pods.
         let mut remote = all
             .iter()
-            .map(|known| self.sources_of(known))
-            .filter(|ips| {
+            .map(|known| (known, self.sources_of(known)))
+            .filter(|(_, ips)| {
                 ips.first()
                     .is_some_and(|ip| !ip.is_loopback() && Some(*ip) != own)
             });
-        let facts =
-            "The gateway is not a pod, so only an ipBlock with its node's address matches it.";
-        remote.find_map(|ips| {
-            let matches = |peer: &Value| ips.iter().any(|ip| is_in_block(peer, *ip));
+        let facts = "The gateway is not a pod, so only an ipBlock with its node's address matches it, or through a \
+                     tunnel one with the first address of that node's pod range.";
+        remote.find_map(|(known, ips)| {
+            let matches = |peer: &Value| match ips[..] {
+                [direct, tunnel] if is_in_block(peer, direct) != is_in_block(peer, tunnel) => self
+                    .uses_tunnel(known, node)
+                    .is_none_or(|uses| uses == is_in_block(peer, tunnel)),
+                _ => ips.iter().any(|ip| is_in_block(peer, *ip)),
+            };
             let peer = Peer {
                 matches: &matches,
                 needed: needed.clone(),
@@ -180,16 +185,24 @@ impl Classifier<'_> {
         )
     }
 
-    /// The addresses from which a gateway connects: its node's, and the first of that node's pod range.
-    fn sources_of(&self, known: &Known) -> Vec<IpAddr> {
+    fn node_of(&self, known: &Known) -> Option<&Object> {
         let mut nodes = self.state.list(Kind::Node, None);
-        let node = match known.host {
+        match known.host {
             Host::Node => find_node(self.state, &known.gateway.name),
             Host::Server => {
                 nodes.find(|node| self.observed.shares_machine(&known.gateway.name, node))
             }
-        };
-        let view = node.and_then(Object::node);
+        }
+    }
+
+    /// Whether a gateway reaches a node's pods through a tunnel, if that is known.
+    fn uses_tunnel(&self, known: &Known, node: &Object) -> Option<bool> {
+        is_tunnelled([&self.node_of(known)?.to_value(), &node.to_value()])
+    }
+
+    /// The addresses from which a gateway connects: its node's, and the first of that node's pod range.
+    fn sources_of(&self, known: &Known) -> Vec<IpAddr> {
+        let view = self.node_of(known).and_then(Object::node);
         let address = view
             .and_then(|node| node.address)
             .or_else(|| known.address.as_ref()?.parse().ok());
