@@ -81,7 +81,9 @@ pub(super) fn weigh(canary: Share, stable: Share, margin: f64) -> Evidence {
     } else {
         stable.bounds().1 - stable.estimate()
     };
-    if difference - below.hypot(above) > margin {
+    // Not `hypot`, which would make the binary need glibc 2.35. Both values are at most 1, so nothing overflows.
+    let uncertainty = (below * below + above * above).sqrt();
+    if difference - uncertainty > margin {
         Evidence::Sure
     } else {
         Evidence::Unclear
