@@ -73,7 +73,7 @@ pub(crate) use session::{
 pub(crate) use token::{CreateTokenArgs, RevokeTokenArgs, TokenCommand};
 pub(crate) use upgrade::UpgradeArgs;
 pub(crate) use usage::{AutoscaleArgs, SortBy, TopArgs};
-pub(crate) use user::UserCommand;
+pub(crate) use user::{AddUserArgs, UserCommand};
 pub(crate) use volume::VolumeCommand;
 pub(crate) use write::{
     ApplyArgs, Cascade, ChangeArgs, CordonArgs, CreateArgs, DeleteArgs, DrainArgs, DryRun,

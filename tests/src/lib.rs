@@ -23,6 +23,7 @@ pub mod kube_apiserver;
 pub mod kubectl;
 pub mod kubelet;
 pub mod machines;
+pub mod manual;
 pub mod netns;
 pub mod pebble;
 pub mod postgres;

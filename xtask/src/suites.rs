@@ -16,6 +16,7 @@ pub(crate) const SUITES: &[Suite] = &[
     ("acme", &[Docker, Curl, Pebble]),
     ("addons", &[Docker, Busybox, Network, Clients]),
     ("addons::full", &[OpenTofu]),
+    ("api_examples", &[Docker, Busybox, Network, Curl, Jq]),
     ("autoscaling", &[Nodes, OldKubectl]),
     ("ca_rotation", &[Docker, Busybox]),
     ("clients", &[Docker, Busybox, Network, Clients]),

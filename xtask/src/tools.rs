@@ -56,6 +56,8 @@ pub(crate) enum Need {
     Dig,
     /// `curl`, as a standard HTTP client.
     Curl,
+    /// `jq`, which the manual's examples use.
+    Jq,
     /// Permission to create network namespaces, and the tools to configure them.
     Hosts,
     /// Permission to change nftables rules, and `nft`.
@@ -138,6 +140,7 @@ pub(crate) fn provide(need: Need) -> Done {
         }
         Need::Dig => installed("dig", "dnsutils"),
         Need::Curl => installed("curl", "curl"),
+        Need::Jq => installed("jq", "jq"),
         Need::Hosts => hosts(),
         Need::Network => network(),
         Need::Nodes => nodes(),

@@ -1,15 +1,19 @@
 //! `skiff user`: manages users with client certificates. A server signs each certificate and records it as a ConfigMap
 //! in `kube-system`, so listing and revoking use the ordinary ConfigMap API.
 
-use std::time::Duration;
+mod curl;
 
+use k8s_openapi::api::rbac::v1::Subject;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use serde::Deserialize;
 use serde_json::{Value, json};
 use skiff_api::identity::USER_RECORD;
 use skiff_api::{Key, Kind, protocol};
 use skiff_client::{DeleteOptions, ListOptions};
+use skiff_engine::policy::built_in_roles::{READER_ROLE, READERS};
 
 use crate::admin::cluster::post;
-use crate::args::{Connection, UserCommand};
+use crate::args::{AddUserArgs, Connection, UserCommand};
 use crate::client::connect::{self, Cluster};
 use crate::json;
 use crate::output::error::CliError;
@@ -18,46 +22,104 @@ use crate::output::table::Table;
 
 const NAMESPACE: &str = "kube-system";
 
+/// A RoleBinding or a ClusterRoleBinding.
+#[derive(Deserialize)]
+struct Binding {
+    metadata: ObjectMeta,
+    subjects: Option<Vec<Subject>>,
+}
+
 /// Runs a `skiff user` subcommand.
 pub(crate) async fn run(connection: &Connection, command: UserCommand) -> Result<(), CliError> {
     let cluster = connect::connect(connection)?;
     match command {
-        UserCommand::Add { name, groups, ttl } => {
+        UserCommand::Add(args) => {
             let replace_loopback = connection.server.is_empty();
-            add(&cluster, &name, &groups, ttl, replace_loopback).await
+            add(&cluster, &args, replace_loopback).await
         }
         UserCommand::List => list(&cluster).await,
         UserCommand::Revoke { names } => revoke(&cluster, &names).await,
     }
 }
 
-/// Creates a user certificate. Only the kubeconfig goes to standard output, so that it can be redirected to a file.
+/// Creates a user certificate. Only the kubeconfig or the curl command goes to standard output, so that it can be
+/// redirected to a file.
 async fn add(
     cluster: &Cluster,
-    name: &str,
-    groups: &[String],
-    ttl: Duration,
+    args: &AddUserArgs,
     replace_loopback: bool,
 ) -> Result<(), CliError> {
-    let server = cluster.client.servers().first().map(ToString::to_string);
-    let wanted = json!({"name": name, "groups": groups, "ttlSeconds": ttl.as_secs(), "server": server,
+    let name = &args.name;
+    let mut groups = args.groups.clone();
+    if args.read_only {
+        check_read_only(cluster, name).await?;
+        groups.push(READERS.to_owned());
+    }
+    if let Some(path) = &args.curl {
+        curl::check_writable(path)?;
+    }
+    let servers = cluster.client.servers();
+    let server = servers.first().map(ToString::to_string);
+    let wanted = json!({"name": name, "groups": groups, "ttlSeconds": args.ttl.as_secs(), "server": server,
         "replaceLoopback": replace_loopback});
     let made = post(cluster, protocol::USERS, &wanted).await?;
-    let mut kubeconfig = json::text(&made, "/kubeconfig").to_owned();
-    if cluster.namespace_named {
-        // Add the default namespace to the kubeconfig here instead of on the server, so that older servers work too.
-        // `json!` quotes the name, and a JSON string is valid YAML.
-        let namespace = json!(cluster.namespace);
-        let context = format!("\n  context:\n    namespace: {namespace}\n");
-        kubeconfig = kubeconfig.replacen("\n  context:\n", &context, 1);
+    let kubeconfig = json::text(&made, "/kubeconfig");
+    match &args.curl {
+        Some(path) => print::line(&curl::save(kubeconfig, path, &servers)?)?,
+        None => print::text(&with_namespace(kubeconfig, cluster))?,
     }
-    print::text(&kubeconfig)?;
+    let quoted = print::quote(name);
+    let advice = if args.read_only {
+        format!("To end its access: skiff user revoke {quoted}")
+    } else {
+        format!(
+            "Grant permissions with a role binding, for example:\n  \
+             kubectl create rolebinding {quoted} --user {quoted} --clusterrole edit --namespace {}",
+            cluster.namespace
+        )
+    };
+    let expires = json::text(&made, "/expires");
     print::note(&format!(
-        "The certificate is valid until {}. Grant permissions with a role binding, for example:\n  \
-             kubectl create rolebinding {name} --user {name} --clusterrole edit --namespace {}",
-        json::text(&made, "/expires"),
-        cluster.namespace
+        "The certificate is valid until {expires}. {advice}"
     ));
+    Ok(())
+}
+
+/// Adds the default namespace to a kubeconfig. The server does not, so that older servers work too.
+fn with_namespace(kubeconfig: &str, cluster: &Cluster) -> String {
+    if !cluster.namespace_named {
+        return kubeconfig.to_owned();
+    }
+    // `json!` quotes the name, and a JSON string is valid YAML.
+    let namespace = json!(cluster.namespace);
+    let context = format!("\n  context:\n    namespace: {namespace}\n");
+    kubeconfig.replacen("\n  context:\n", &context, 1)
+}
+
+/// Fails unless a new certificate for `name` would get the readers' role and no other. Bindings name a user and not a
+/// certificate, and they outlast a revocation.
+async fn check_read_only(cluster: &Cluster, name: &str) -> Result<(), CliError> {
+    let mut has_reader_binding = false;
+    for kind in [Kind::ClusterRoleBinding, Kind::RoleBinding] {
+        let options = ListOptions::default();
+        let bindings = cluster.client.list::<Binding>(kind, None, &options).await?;
+        for Binding { metadata, subjects } in bindings.items {
+            let binding = metadata.name.unwrap_or_default();
+            has_reader_binding |= kind == Kind::ClusterRoleBinding && binding == READER_ROLE;
+            let mut subjects = subjects.iter().flatten();
+            if subjects.any(|subject| subject.kind == "User" && subject.name == name) {
+                let key = Key::new(kind, &metadata.namespace.unwrap_or_default(), &binding);
+                return Err(CliError::Usage(format!(
+                    "user {name:?} has further permissions through {key}; choose another name, or remove the user from that binding"
+                )));
+            }
+        }
+    }
+    if !has_reader_binding {
+        return Err(CliError::usage(
+            "the servers are too old for --read-only; upgrade them with `skiff upgrade FILE`",
+        ));
+    }
     Ok(())
 }
 

@@ -19,6 +19,7 @@ pub(crate) struct Selection {
 
 /// Arguments of `skiff get`.
 #[derive(Clone, Debug, Args)]
+#[command(mut_arg("resources", |arg| arg.required(false).required_unless_present("raw")))]
 pub(crate) struct GetArgs {
     #[command(flatten)]
     pub selection: Selection,
@@ -53,6 +54,12 @@ pub(crate) struct GetArgs {
     /// Do not fail if a named object does not exist
     #[arg(long)]
     pub ignore_not_found: bool,
+    /// Print the server's response to a URL path, such as /api/v1/nodes or /skiff/v1/status
+    #[arg(long, value_name = "PATH", conflicts_with_all = [
+        "resources", "selector", "all_namespaces", "field_selector", "output", "sort_by", "watch", "at", "no_headers",
+        "show_labels", "show_managed_fields", "ignore_not_found",
+    ])]
+    pub raw: Option<String>,
 }
 
 /// The values of `skiff get --output`.

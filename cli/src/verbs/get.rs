@@ -2,6 +2,7 @@
 
 mod columns;
 mod go_template;
+mod raw;
 mod sort;
 mod watch;
 
@@ -28,6 +29,9 @@ const PAGE: &str = "500";
 
 /// Runs `skiff get`.
 pub(crate) async fn run(cluster: &Cluster, args: &GetArgs) -> Result<(), CliError> {
+    if let Some(path) = &args.raw {
+        return raw::run(cluster, path).await;
+    }
     let past = match args.at {
         Some(at) => Some(super::history::as_of(cluster, at).await?),
         None => None,

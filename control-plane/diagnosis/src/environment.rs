@@ -115,6 +115,8 @@ pub(crate) struct Environment {
     pub(crate) gaps: Vec<Gap>,
     /// Whether some variables come from a source that the user may not read.
     pub(crate) is_partial: bool,
+    /// Whether a variable comes from a Secret. One that is overridden later counts, because others may have expanded it.
+    has_secret_variable: bool,
     /// The words of `command` and `args`, each with its JSON pointer.
     pub(crate) arguments: Vec<(String, String)>,
     pub(crate) mounts: Vec<Mount>,
@@ -151,6 +153,14 @@ impl Environment {
         };
         found.read_variables(reader, container);
         found
+    }
+
+    /// Whether a variable or a file comes from a Secret.
+    pub(crate) fn uses_secret(&self) -> bool {
+        self.has_secret_variable
+            || self
+                .files()
+                .any(|(_, file)| file.object.kind == Kind::Secret)
     }
 
     /// A path as the container resolves it.

@@ -17,7 +17,8 @@ pub struct Problem {
     /// How urgent it is. `info` marks a state that is intended, or that passes by itself.
     #[serde(default = "default_severity")]
     pub severity: Severity,
-    /// What is wrong, in a sentence. It is sent in alerts, so it never quotes a Secret's value or a line of output.
+    /// What is wrong, in a sentence. It is sent in alerts, so it never quotes a line of output, and of a Secret's value
+    /// at most an address.
     pub summary: String,
     /// The objects from the one asked about to the cause.
     pub chain: Vec<Reference>,

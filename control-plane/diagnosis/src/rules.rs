@@ -83,6 +83,8 @@ pub(crate) struct Outcome {
     pub(crate) checked: Vec<String>,
     /// What could not be checked, and why.
     pub(crate) unchecked: BTreeSet<String>,
+    /// Whether a Secret's values were read. A problem's text may then quote a part of one, such as a host name.
+    pub(crate) has_read_secret: bool,
 }
 
 #[derive(Default)]
@@ -247,6 +249,11 @@ impl<'a> Classifier<'a> {
     /// Records what could not be checked, and why.
     fn unchecked(&self, what: String) {
         self.progress.borrow_mut().outcome.unchecked.insert(what);
+    }
+
+    /// Records that the text of the problems may quote a part of a Secret's value.
+    fn note_secret_read(&self) {
+        self.progress.borrow_mut().outcome.has_read_secret = true;
     }
 
     /// Whether the user may read an object that a verdict depends on. If not, the verdict says so.

@@ -13,9 +13,12 @@ use crate::alerts;
 use crate::observe::Context;
 use crate::problem::{Problem, warning};
 use crate::rules::scope::Scope;
-use crate::rules::{Classifier, SAMPLE_MAX};
+use crate::rules::{Classifier, Outcome, SAMPLE_MAX};
 use crate::text::{LINE_MAX, command, one_line};
 use crate::why::{Verdict, notes};
+
+/// Stands for an explanation that the user may not see.
+const WITHHELD: &str = "The details may quote a Secret, which you may not read.";
 
 /// A finding, and the cause that `skiff why` gives for it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -86,6 +89,24 @@ fn count(all: impl Iterator<Item = bool>) -> Count {
 /// Examines all that the user may read, or one namespace. The findings are sorted, the worst first.
 #[must_use]
 pub fn survey(context: Context<'_>, only: Option<&str>) -> Status {
+    survey_with(context, only, |_| {})
+}
+
+/// Like [`survey`], for someone who may not read the viewer's Secrets. The findings are the same, but lack the
+/// explanations that were derived from a Secret's values.
+#[must_use]
+pub fn survey_without_secrets(context: Context<'_>, only: Option<&str>) -> Status {
+    survey_with(context, only, |outcome| {
+        if outcome.has_read_secret {
+            for problem in &mut outcome.problems {
+                WITHHELD.clone_into(&mut problem.summary);
+                problem.fix.clear();
+            }
+        }
+    })
+}
+
+fn survey_with(context: Context<'_>, only: Option<&str>, redact: fn(&mut Outcome)) -> Status {
     let viewer = context.viewer;
     let state = &viewer.state;
     let is_whole = only.is_none() && viewer.is_admin();
@@ -108,7 +129,7 @@ pub fn survey(context: Context<'_>, only: Option<&str>) -> Status {
     // A drill reports its own result. Its pods may fail, because they have no egress.
     roots.retain(|root| only.is_some() || !root.is_some_and(|key| is_drill(state, &key.namespace)));
     roots.push(None);
-    let outcomes = classifier.classify(&roots, |root| match root {
+    let mut outcomes = classifier.classify(&roots, |root| match root {
         Some(key) => classifier.examine(key, None),
         None => classifier
             .cluster()
@@ -116,6 +137,7 @@ pub fn survey(context: Context<'_>, only: Option<&str>) -> Status {
             .filter(|one| is_visible(viewer, only, &one.object))
             .collect(),
     });
+    outcomes.iter_mut().for_each(redact);
     let problems = roots
         .iter()
         .zip(&outcomes)

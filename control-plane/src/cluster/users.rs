@@ -12,6 +12,7 @@ use serde::Deserialize;
 use serde_json::json;
 use skiff_api::{Kind, Reason, Status};
 use skiff_engine::Write;
+use skiff_engine::policy::built_in_roles::READERS;
 use skiff_engine::policy::network::floating;
 use skiff_util::dial::host_of;
 
@@ -56,8 +57,8 @@ pub(super) async fn add(
     } = read(&body)?;
     let bad = |why: String| Status::failure(Reason::BadRequest, why);
     let groups: Vec<&str> = groups.iter().map(String::as_str).collect();
-    let others = groups.iter().copied().filter(|group| *group != MASTERS);
-    others
+    let all = groups.iter().copied();
+    all.filter(|group| ![MASTERS, READERS].contains(group))
         .chain([&*name])
         .try_for_each(users::check_name)
         .map_err(bad)?;

@@ -1,5 +1,6 @@
 //! Serves `skiff status` on the leader. A caller sees a finding only if they may read its object; findings about
-//! servers and the cluster are for administrators.
+//! servers and the cluster are for administrators. A caller who may get `nodes/findings` sees an administrator's
+//! findings, without the text that may quote a Secret.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,6 +11,7 @@ use axum::response::Response;
 use skiff_api::{Kind, Reason, Status};
 use skiff_diagnosis::status;
 use skiff_engine::Viewer;
+use skiff_engine::rbac::Action;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
@@ -36,12 +38,20 @@ pub(super) async fn report(
     let turn = turn.map_err(|_| overloaded("too many status requests are waiting"))?;
     // A linearizable read fails on a leader that has lost its quorum.
     let state = scanner.cluster.store().read().await.map_err(unavailable)?;
-    let viewer = who.viewer(state);
+    let mut viewer = who.viewer(state);
+    let is_reader = !viewer.is_admin() && may_get_all_findings(&viewer);
+    if is_reader {
+        viewer = Viewer::admin(viewer.state);
+    }
     require_namespace(&viewer, only.as_deref())?;
     let inquirer = scanner.inquirer(viewer, Cache::default());
     let report = spawn_blocking(move || {
         let _turn = turn;
-        let mut report = status::survey(inquirer.context(), only.as_deref());
+        let mut report = if is_reader {
+            status::survey_without_secrets(inquirer.context(), only.as_deref())
+        } else {
+            status::survey(inquirer.context(), only.as_deref())
+        };
         report.omitted = report.findings.len().saturating_sub(FINDINGS_MAX);
         report.findings.truncate(FINDINGS_MAX);
         report
@@ -49,6 +59,14 @@ pub(super) async fn report(
     let failed =
         |error: tokio::task::JoinError| Status::failure(Reason::InternalError, error.to_string());
     Ok(ok(&report.await.map_err(failed)?))
+}
+
+fn may_get_all_findings(viewer: &Viewer) -> bool {
+    let action = Action {
+        subresource: "findings",
+        ..Action::new("get", "", "nodes", None)
+    };
+    viewer.allows("", &action)
 }
 
 /// Without a namespace whose pods the user may list, the report could only ever say that all is well.

@@ -4,6 +4,7 @@
 mod access;
 mod acme;
 mod addons;
+mod api_examples;
 mod autoscaling;
 mod ca_rotation;
 mod clients;

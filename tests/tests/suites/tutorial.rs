@@ -4,13 +4,13 @@
 
 use std::fs;
 use std::path::PathBuf;
-use std::process::Command;
 
 use rustix::process::Signal;
 use skiff_tests::cluster::{PODS_MAX, UP_MAX, clean_up, free_address, free_range, instance_label};
 use skiff_tests::docker::DockerCli;
+use skiff_tests::manual::{Step, Terminal, compare, steps, without_numbers};
 use skiff_tests::process::Process;
-use skiff_tests::skiff::{binary, root, run};
+use skiff_tests::skiff::{root, run};
 use skiff_tests::wait;
 
 /// The directory that the tutorial creates in the home directory.
@@ -51,65 +51,7 @@ fn the_tutorial_works_as_written() {
     for image in session.images() {
         assert_eq!(docker.invoke(&["images", "-q", &image]).ok(), "", "{image}");
     }
-    assert!(!session.home.path().join(DIRECTORY).exists());
-}
-
-/// One step of the tutorial.
-enum Step {
-    /// A block of commands, and the output that the page shows for it, which may be empty.
-    Run { script: String, shown: String },
-    /// Ctrl-C in the terminal of `skiff dev`.
-    Interrupt,
-}
-
-fn steps(page: &str) -> Vec<Step> {
-    let mut steps = Vec::new();
-    for (index, part) in page.split("```").enumerate() {
-        if index % 2 == 0 {
-            steps.extend(part.contains("Press Ctrl-C").then_some(Step::Interrupt));
-            continue;
-        }
-        match (part.split_once('\n'), steps.last_mut()) {
-            (Some(("sh", script)), _) => steps.push(Step::Run {
-                script: script.to_owned(),
-                shown: String::new(),
-            }),
-            (Some(("text", text)), Some(Step::Run { shown, .. })) => shown.push_str(text),
-            _ => panic!("neither commands nor their output: {part}"),
-        }
-    }
-    steps
-}
-
-/// Checks that `output` is what the page shows. A line `...` stands for any number of lines.
-fn compare(shown: &str, output: &str) -> Result<(), String> {
-    fn matches(shown: &[&str], output: &[&str]) -> bool {
-        match shown {
-            [] => output.is_empty(),
-            ["...", rest @ ..] => (0..=output.len()).any(|skip| matches(rest, &output[skip..])),
-            [line, rest @ ..] => output.first() == Some(line) && matches(rest, &output[1..]),
-        }
-    }
-    let [expected, actual] = [shown, output].map(|text| text.lines().collect::<Vec<_>>());
-    if expected.is_empty() || matches(&expected, &actual) {
-        Ok(())
-    } else {
-        Err(format!(
-            "the page shows\n{shown}but the output is\n{output}"
-        ))
-    }
-}
-
-/// Replaces each word that has a digit, because times, sizes and revisions vary between runs. So do the widths of columns.
-fn without_numbers(text: &str) -> String {
-    let lines = text.lines().map(|line| {
-        let words = line.split_whitespace().map(|word| {
-            let varies = word.contains(|c: char| c.is_ascii_digit());
-            if varies { "#" } else { word }
-        });
-        Vec::from_iter(words).join(" ") + "\n"
-    });
-    lines.collect()
+    assert!(!session.terminal.home().join(DIRECTORY).exists());
 }
 
 /// The two terminals that the tutorial uses. Dropping the session removes everything that a failed run has left.
@@ -122,28 +64,23 @@ struct Session {
     pods: String,
     /// Replaces `hello-app`.
     app: String,
-    home: tempfile::TempDir,
+    terminal: Terminal,
 }
 
 impl Session {
     fn new() -> Self {
-        let home = tempfile::tempdir().expect("a temporary directory");
-        let bin = home.path().join("bin");
-        fs::create_dir(&bin).expect("create bin/");
-        let skiff = fs::canonicalize(binary()).expect("find skiff");
-        std::os::unix::fs::symlink(skiff, bin.join("skiff")).expect("link skiff");
-        let plugins = home.path().join(".docker/cli-plugins");
+        let terminal = Terminal::open();
+        let plugins = terminal.home().join(".docker/cli-plugins");
         fs::create_dir_all(&plugins).expect("create the directory of plugins");
         let buildx = skiff_tests::clients::installed("docker-buildx/docker-buildx");
         std::os::unix::fs::symlink(buildx, plugins.join("docker-buildx")).expect("link buildx");
-        fs::write(home.path().join("state"), "").expect("create the shell's state");
         Self {
             dev: None,
             instance: None,
             api: free_address(),
             pods: free_range(),
             app: format!("tutorial-{}", std::process::id()),
-            home,
+            terminal,
         }
     }
 
@@ -166,29 +103,12 @@ impl Session {
     }
 
     fn data(&self) -> PathBuf {
-        self.home.path().join(DIRECTORY).join("cluster")
+        self.terminal.home().join(DIRECTORY).join("cluster")
     }
 
-    /// A new shell in the home directory, with `skiff` on its path.
-    fn shell(&self, script: &str) -> Command {
-        let home = self.home.path();
-        let path = std::env::var("PATH").unwrap_or_default();
-        let mut command = Command::new("bash");
-        command
-            .args(["-e", "-c", script])
-            .current_dir(home)
-            .env("HOME", home)
-            .env("PATH", format!("{}/bin:{path}", home.display()))
-            .env("no_proxy", "*")
-            .env_remove("KUBECONFIG");
-        command
-    }
-
-    /// Runs a block in the first terminal, which keeps its directory and exported variables between blocks.
+    /// Runs a block in the first terminal.
     fn run(&self, script: &str, shown: &str) -> Result<(), String> {
-        let save = r#"{ export -p; printf 'cd %q\n' "$PWD"; } > ~/state"#;
-        let output = run(&mut self.shell(&format!(". ~/state\n{script}{save}")));
-        let output = output.result()?;
+        let output = self.terminal.run(script)?;
         if script.starts_with("curl ") {
             return compare(shown, &output);
         }
@@ -197,9 +117,9 @@ impl Session {
 
     /// Runs `skiff ui` in the first terminal, until it has printed its link.
     fn open_ui(&self, script: &str) {
-        let mut command = self.shell(&format!(". ~/state\nexec {script}"));
+        let mut command = self.terminal.shell(&format!(". ~/state\nexec {script}"));
         command.env("SKIFF_UI_PORT", "0");
-        let ui = Process::start("ui", &mut command, self.home.path());
+        let ui = Process::start("ui", &mut command, self.terminal.home());
         wait::until("skiff ui prints its link", UP_MAX, || {
             let log = ui.log();
             log.contains("http://127.0.0.1:").then_some(()).ok_or(log)
@@ -208,11 +128,11 @@ impl Session {
 
     /// Runs `skiff dev` in the second terminal, and waits for its output.
     fn start_cluster(&mut self, script: &str, shown: &str) {
-        let mut command = self.shell(&format!("exec {script}"));
+        let mut command = self.terminal.shell(&format!("exec {script}"));
         command
             .env("SKIFF_LISTEN", &self.api)
             .env("SKIFF_POD_CIDR", &self.pods);
-        let dev = Process::start("dev", &mut command, self.home.path());
+        let dev = Process::start("dev", &mut command, self.terminal.home());
         let dev = self.dev.insert(dev);
         // The log also has standard error, where warnings about the machine may appear between the lines.
         let shown: String = shown.lines().map(|line| format!("...\n{line}\n")).collect();
@@ -221,7 +141,11 @@ impl Session {
         });
         self.instance = Some(instance_label(&self.data()));
         let kubeconfig = self.data().join("admin.kubeconfig");
-        let nodes = run(self.shell("skiff get nodes").env("KUBECONFIG", kubeconfig)).ok();
+        let nodes = run(self
+            .terminal
+            .shell("skiff get nodes")
+            .env("KUBECONFIG", kubeconfig))
+        .ok();
         assert!(nodes.contains(" Ready "), "the banner came early: {nodes}");
     }
 

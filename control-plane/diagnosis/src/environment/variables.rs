@@ -118,6 +118,7 @@ impl Environment {
             origin,
             is_bulk: false,
         };
+        self.has_secret_variable |= variable.is_secret();
         Some(self.variables.entry(name).or_insert(variable))
     }
 

@@ -197,7 +197,11 @@ impl Container<'_> {
     fn environment(&self) -> &Environment {
         self.environment.get_or_init(|| {
             let facts = self.pod.rules.container_facts(self.pod.object, self.name);
-            Environment::of(self.pod.reader(), &self.pointer, facts)
+            let environment = Environment::of(self.pod.reader(), &self.pointer, facts);
+            if environment.uses_secret() {
+                self.pod.rules.note_secret_read();
+            }
+            environment
         })
     }
 

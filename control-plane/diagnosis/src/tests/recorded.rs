@@ -3,12 +3,13 @@
 use std::fs;
 use std::path::Path;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use skiff_api::finding::Reference;
 use skiff_api::{Key, Kind};
 use skiff_engine::policy::network::Settings;
 
 use super::World;
+use crate::status::{self, Status};
 use crate::why::Question;
 
 /// Admission checks a Service's address against the cluster's range, which a recording lacks.
@@ -34,6 +35,26 @@ fn allow_cluster_ips(world: &mut World) {
     world.viewer.state = fork.state;
 }
 
+/// A read-only user gets the same findings, and loses their text only where a Secret is involved.
+fn compare_with_reader(world: &World, path: &Path) -> Result<(), String> {
+    let whole = status::survey(world.context(), None);
+    let reduced = status::survey_without_secrets(world.context(), None);
+    let identities = |report: &Status| -> Vec<_> {
+        let all = report.findings.iter();
+        all.map(|entry| json!([entry.finding.cause, entry.finding.object, entry.root_cause]))
+            .collect()
+    };
+    let is_reduced = json!(whole) != json!(reduced);
+    let has_secret = world.viewer.state.list(Kind::Secret, None).next().is_some();
+    if identities(&whole) != identities(&reduced)
+        || (is_reduced && !has_secret)
+        || (!is_reduced && path.ends_with("secret-newline.jsonl"))
+    {
+        return Err(format!("a reader gets {reduced:?} for {whole:?}"));
+    }
+    Ok(())
+}
+
 fn replay(path: &Path) -> Result<(), String> {
     let text = fs::read_to_string(path).unwrap();
     let mut lines = text
@@ -45,6 +66,7 @@ fn replay(path: &Path) -> Result<(), String> {
         serde_json::from_value(head["observations"].clone()).unwrap(),
     );
     allow_cluster_ips(&mut world);
+    compare_with_reader(&world, path)?;
     let object: Reference = serde_json::from_value(head["object"].clone()).unwrap();
     let client = head["from"]
         .as_str()

@@ -15,9 +15,14 @@ const AGGREGATED: [(&str, Option<&str>); 3] = [
     ("edit", Some("admin")),
     ("admin", None),
 ];
+/// The ClusterRole that reads nodes, workloads and the whole status, but no Secret, ConfigMap or log.
+pub const READER_ROLE: &str = "skiff:reader";
+/// The group that has [`READER_ROLE`]. Its prefix keeps OIDC issuers and signing requests from claiming it.
+pub const READERS: &str = "system:readers";
 /// The default ClusterRoleBindings, as (role, group). Each binding has the same name as its role.
-const BOUND: [(&str, &str); 4] = [
+const BOUND: [(&str, &str); 5] = [
     ("cluster-admin", "system:masters"),
+    (READER_ROLE, READERS),
     ("system:basic-user", "system:authenticated"),
     ("system:discovery", "system:authenticated"),
     (

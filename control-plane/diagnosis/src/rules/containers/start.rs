@@ -151,6 +151,7 @@ impl Container<'_> {
             let config = base64::engine::general_purpose::STANDARD
                 .decode(text(&secret, "/data/.dockerconfigjson"))
                 .ok()?;
+            pod.rules.note_secret_read();
             let config: Value = serde_json::from_slice(&config).unwrap_or_default();
             let hosts = Vec::from_iter(entries(&config, "/auths").map(|(host, _)| host));
             let why = match text(&secret, "/type") {

@@ -1,7 +1,7 @@
 //! Tries every request against a server and compares the allowed ones with the table in `docs/security.md`.
 //!
 //! The callers are a compromised node, the agent join token, an anonymous client, a ServiceAccount without roles, one
-//! with the `view` role, and a revoked user. Kinds, subresources and paths are taken from the code, so a new one must
+//! with the `view` role, a read-only user, and a revoked user. Kinds, subresources and paths are taken from the code, so a new one must
 //! be denied to all of these callers or be added to the table.
 
 use std::collections::BTreeSet;
@@ -17,7 +17,8 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use serde_json::{Value, json};
 use skiff_api::gateway::APPROVED;
 use skiff_api::{Key, Kind, Object, Scope};
-use skiff_engine::{Stamper, Write};
+use skiff_engine::Write;
+use skiff_engine::policy::built_in_roles::READERS;
 use skiff_store::Store;
 
 use crate::api::access::Review;
@@ -477,6 +478,9 @@ async fn untrusted_callers_get_only_what_the_table_lists() {
     )
     .await;
     accounts(&server, &pki, &rows).await;
+    let (mut reader, _) = user(&server, &pki, READERS).await;
+    let names = ["anyone", "authenticated", "user", "reader"];
+    reader.compare(&names, &rows).await;
     revoked(&server, &pki).await;
     server.stop().await;
 }
@@ -513,17 +517,11 @@ async fn accounts(server: &Server, pki: &Pki, rows: &[Row]) {
         .await;
 }
 
-/// Checks that a revoked administrator is denied everything, even on a connection opened before the revocation.
-async fn revoked(server: &Server, pki: &Pki) {
+/// A user in a group, and the record of its certificate.
+async fn user(server: &Server, pki: &Pki, group: &str) -> (Caller, Object) {
     let (authorities, life) = (pki.authorities(), std::time::Duration::from_secs(3600));
-    let mut stamper = Stamper::new(jiff::Timestamp::now().into(), 1);
-    let record = users::record(
-        "eve",
-        &["system:masters"],
-        life,
-        authorities.signing(),
-        &mut stamper,
-    );
+    let mut stamper = crate::util::stamper();
+    let record = users::record("eve", &[group], life, authorities.signing(), &mut stamper);
     let (certificate, key) = authorities
         .signing()
         .issue_client("eve", &record.key().name, life)
@@ -534,7 +532,14 @@ async fn revoked(server: &Server, pki: &Pki) {
         .await
         .unwrap();
     let key = rcgen::KeyPair::from_pem(&key).unwrap();
-    let mut user = Caller::new(server, pki, Some((certificate, &key)), None).await;
+    let caller = Caller::new(server, pki, Some((certificate, &key)), None).await;
+    (caller, record)
+}
+
+/// Checks that a revoked administrator is denied everything, even on a connection opened before the revocation.
+async fn revoked(server: &Server, pki: &Pki) {
+    let (mut user, record) = user(server, pki, "system:masters").await;
+    let store = server.store();
     assert_eq!(user.ask(&tries_of_all(Kind::Secret)[0]).await, 200);
     store
         .propose(vec![Write::remove(
