@@ -7,6 +7,9 @@ use std::path::{Path, PathBuf};
 pub const LIB: &str = "/usr/local/lib/skiff";
 /// The directory with one subdirectory for each installed binary; see [`binary`].
 pub const VERSIONS: &str = "/usr/local/lib/skiff/versions";
+/// With SELinux, [`VERSIONS`] is a symbolic link to this directory. The policy labels files below [`LIB`] as libraries,
+/// and a service that runs a library stays in systemd's own domain.
+pub const SELINUX_VERSIONS: &str = "/usr/local/libexec/skiff";
 /// The command on the `PATH`: a symbolic link to the server's [`Role::link`], or else to the agent's.
 pub const COMMAND: &str = "/usr/local/bin/skiff";
 /// The directory of the configuration files.

@@ -8,12 +8,16 @@ use crate::hosts_restart::Site;
 
 /// Prints the build id of the binary that each service runs.
 const RUNNING: &str = "for role in server agent; do \
-    readlink /proc/$(systemctl show --value -p MainPID skiff-$role)/exe | cut -d/ -f7; done";
+    readlink /proc/$(systemctl show --value -p MainPID skiff-$role)/exe | xargs dirname | xargs basename; done";
+/// Moves the binaries to where `skiff install` puts them if SELinux is enabled.
+const AS_WITH_SELINUX: &str = "cd /usr/local; mkdir -p libexec && mv lib/skiff/versions libexec/skiff && \
+    ln -s /usr/local/libexec/skiff lib/skiff/versions";
 
 #[test]
 fn an_upgrade_and_its_rollback_fail_no_request_and_restart_no_container() {
     let site = Site::install(3);
     let (old, new) = (build_id(&site, "skiff"), make_build(&site, "new"));
+    site.shell(1, AS_WITH_SELINUX);
     make_arm64(&site);
     assert_refused(&site, "skiff upgrade arm64", "add skiff_VERSION_amd64.deb");
     assert_refused(&site, "skiff upgrade new skiff", "are both for amd64");

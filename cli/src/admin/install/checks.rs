@@ -1,11 +1,11 @@
-//! The checks of `skiff doctor` and `skiff install`. They never change the machine.
+//! The checks of `skiff doctor` and `skiff install`. They never change the machine, and never pass
+//! what they could not observe.
 
 use std::fs;
 use std::io::ErrorKind;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::Ipv4Addr;
 use std::path::Path;
 
-use skiff_gateway::Listen;
 use skiff_network::catalog::Cidr;
 use skiff_network::{floating, routes};
 use skiff_node_agent::runtime::Runtime as _;
@@ -13,11 +13,13 @@ use skiff_node_agent::runtime::docker::{DockerConfig, DockerRuntime};
 use skiff_util::Chain;
 use skiff_util::layout::Role;
 
-use self::Outcome::{Failed, Passed, Warning};
+use self::Outcome::{Failed, Passed, Unknown, Warning};
 use super::files::{self, find_program};
+use super::firewall::{self, Port};
 use super::plan::{Machine, Service};
 use super::systemd::output;
-use crate::args::{AgentArgs, ServerArgs};
+use super::{ports, selinux};
+use crate::args::AgentArgs;
 use crate::output::error::CliError;
 use crate::output::print;
 
@@ -28,10 +30,15 @@ const DISK_MIN_MIB: u64 = 256;
 /// Free space below which there is a warning, because few images fit.
 const DISK_LOW_MIB: u64 = 2048;
 
+/// Directories whose files systemd deletes by itself: at a boot, by their age, or after a logout.
+const CLEANED: [&str; 4] = ["/dev/shm", "/run", "/tmp", "/var/tmp"];
+
 /// The outcome of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
     Passed,
+    /// The check could not be made, or its result is not clear.
+    Unknown,
     Warning,
     Failed,
 }
@@ -54,7 +61,7 @@ impl Outcome {
     }
 }
 
-/// Prints the warnings, and fails if a check has failed.
+/// Prints the warnings and what is not known, and fails if a check has failed.
 pub(super) fn require(checks: &[Check]) -> Result<(), CliError> {
     let details = |outcome| {
         let matching = checks.iter().filter(move |check| check.outcome == outcome);
@@ -65,7 +72,9 @@ pub(super) fn require(checks: &[Check]) -> Result<(), CliError> {
         let failures = failures.join(". Also, ");
         return Err(CliError::Usage(format!("nothing was changed: {failures}")));
     }
-    details(Warning).for_each(print::warning);
+    details(Warning)
+        .chain(details(Unknown))
+        .for_each(print::warning);
     Ok(())
 }
 
@@ -90,30 +99,39 @@ pub(super) async fn services(
     services: &[Service],
     machine: &Machine,
 ) -> Result<Vec<Check>, CliError> {
-    let (mut checks, mut ports) = (Vec::new(), Vec::new());
-    let held = held_ports(machine);
+    let mut checks = Vec::new();
+    let mut needed = Vec::new();
     for service in services {
-        for (flag, address) in listeners(service).map_err(CliError::Usage)? {
-            checks.push(port(flag, address, &held));
-            ports.push(format!("{}/tcp", address.port()));
+        for listener in ports::listeners(service)? {
+            checks.push(listener.check(machine));
+            needed.push(listener.port());
         }
         checks.push(disk(service, machine.of(service.role).settings().is_none()));
+        checks.extend(cleaned_by_the_system(&service.data_dir()));
         if service.role == Role::Agent {
             let args: AgentArgs = service.args().map_err(CliError::Usage)?;
             checks.extend(docker(&args.docker_host).await);
             checks.extend([programs().await, cgroups(), replication()]);
+            let between_nodes = |number, protocol, remark| Port {
+                number,
+                protocol,
+                addresses: vec![Ipv4Addr::UNSPECIFIED.into()],
+                remark,
+            };
             if service.settings.get("network") == Some("wireguard") {
                 checks.push(wireguard().await);
-                ports.push(format!("{}/udp", routes::wireguard::PORT));
+                needed.push(between_nodes(routes::wireguard::PORT, "udp", ""));
             } else {
-                ports.push(format!("{}/udp from other nodes only", routes::VXLAN_PORT));
+                let remark = " (from other nodes only)";
+                needed.push(between_nodes(routes::VXLAN_PORT, "udp", remark));
             }
-            let port = args.replication_port;
-            ports.push(format!("{port}/tcp for replicated volumes"));
+            let remark = " (for replicated volumes)";
+            needed.push(between_nodes(args.replication_port, "tcp", remark));
         }
     }
     checks.extend(virtual_ip(services, floating::subnets().ok().as_deref()));
-    checks.push(firewall(&ports).await);
+    checks.extend(selinux::check());
+    checks.push(firewall::check(&needed).await);
     Ok(checks)
 }
 
@@ -129,7 +147,7 @@ fn virtual_ip(services: &[Service], subnets: Option<&[(Ipv4Addr, u8)]>) -> Optio
         return None;
     }
     let Some(subnets) = subnets else {
-        return Some(Warning.of(
+        return Some(Unknown.of(
             "virtual-ip",
             format!("cannot list this machine's subnets to check --virtual-ip {address}"),
         ));
@@ -152,63 +170,6 @@ fn virtual_ip(services: &[Service], subnets: Option<&[(Ipv4Addr, u8)]>) -> Optio
     Some(Failed.of("virtual-ip", why))
 }
 
-/// The addresses that a service listens on, each with the flags that change it.
-fn listeners(service: &Service) -> Result<Vec<(&'static str, SocketAddr)>, String> {
-    let (api, gateway) = match service.role {
-        Role::Server => {
-            let args: ServerArgs = service.args()?;
-            (Some(args.listen()), args.gateway)
-        }
-        Role::Agent => (None, service.args::<AgentArgs>()?.gateway),
-    };
-    let both = |listen: Listen| [Some(listen.http), listen.https];
-    let web = gateway.gateway.into_iter().flat_map(both).flatten();
-    let web = web.map(|address| {
-        (
-            "--gateway=IP:PORT,IP:PORT or `install server --no-gateway`",
-            address,
-        )
-    });
-    let api = api.map(|address| ("--listen", address));
-    let admin = gateway.gateway_admin.map(|at| ("--gateway-admin", at));
-    Ok(api.into_iter().chain(web).chain(admin).collect())
-}
-
-/// The ports of the Skiff processes that are running.
-fn held_ports(machine: &Machine) -> Vec<u16> {
-    let running = Role::ALL.into_iter().filter_map(|role| {
-        let existing = machine.of(role);
-        let settings = existing.settings()?;
-        let runs = existing.running.is_some() || !existing.unit.is_stopped();
-        listeners(&Service { role, settings }).ok().filter(|_| runs)
-    });
-    let addresses = running.flatten();
-    addresses.map(|(_, address)| address.port()).collect()
-}
-
-fn port(flag: &str, address: SocketAddr, held: &[u16]) -> Check {
-    let number = address.port();
-    match TcpListener::bind(address).map_err(|error| (error.kind(), error)) {
-        Ok(_) => Passed.of("port", format!("{number} is free")),
-        Err((ErrorKind::AddrInUse, _)) if held.contains(&number) => {
-            Passed.of("port", format!("{number} is used by Skiff"))
-        }
-        Err((ErrorKind::AddrInUse, _)) => Failed.of(
-            "port",
-            format!(
-                "port {number} is in use; stop the program that `ss -ltnp sport = :{number}` shows, or use {flag}"
-            ),
-        ),
-        Err((ErrorKind::PermissionDenied, _)) => {
-            Warning.of("port", format!("only root can check port {number}"))
-        }
-        Err((_, error)) => Failed.of(
-            "port",
-            format!("cannot listen on {address}: {error}; use {flag}"),
-        ),
-    }
-}
-
 /// Checks a service's data directory. A new service must not share its directory, because `uninstall --purge` deletes
 /// all of it.
 fn disk(service: &Service, is_new: bool) -> Check {
@@ -217,7 +178,14 @@ fn disk(service: &Service, is_new: bool) -> Check {
     if directory.exists() && !directory.is_dir() {
         return Failed.of("disk", format!("{shown} is not a directory"));
     }
-    let mut entries = fs::read_dir(&directory).into_iter().flatten().flatten();
+    let listing = fs::read_dir(&directory);
+    if let Err(error) = &listing
+        && error.kind() != ErrorKind::NotFound
+    {
+        let why = format!("cannot read {shown}: {error}");
+        return Unknown.of("disk", why);
+    }
+    let mut entries = listing.into_iter().flatten().flatten();
     if is_new
         && directory != service.role.data_dir()
         && !files::has_data(service.role, &directory)
@@ -226,9 +194,9 @@ fn disk(service: &Service, is_new: bool) -> Check {
         let why = format!("{shown} holds other files; give Skiff a directory of its own");
         return Failed.of("disk", why);
     }
-    let mut ancestors = directory.ancestors();
-    let Some(space) = ancestors.find_map(|path| rustix::fs::statvfs(path).ok()) else {
-        return Warning.of("disk", format!("cannot measure the free space of {shown}"));
+    let nearest = directory.ancestors().find(|path| path.exists());
+    let Some(space) = nearest.and_then(|path| rustix::fs::statvfs(path).ok()) else {
+        return Unknown.of("disk", format!("cannot measure the free space of {shown}"));
     };
     let free_mib = space.f_bavail.saturating_mul(space.f_frsize) >> 20;
     let free = format!("{shown} has {free_mib} MiB free");
@@ -238,6 +206,21 @@ fn disk(service: &Service, is_new: bool) -> Check {
         ..DISK_LOW_MIB => Warning.of("disk", remedy),
         _ => Passed.of("disk", free),
     }
+}
+
+/// Warns about a data directory that the system cleans.
+fn cleaned_by_the_system(directory: &Path) -> Option<Check> {
+    let real = directory
+        .ancestors()
+        .find_map(|path| path.canonicalize().ok())?;
+    let cleaned = CLEANED
+        .into_iter()
+        .find(|parent| real.starts_with(parent))?;
+    let why = format!(
+        "{} is in {cleaned}, where the system deletes files; choose another data directory",
+        directory.display()
+    );
+    Some(Warning.of("disk", why))
 }
 
 async fn docker(host: &str) -> Vec<Check> {
@@ -262,11 +245,15 @@ async fn docker(host: &str) -> Vec<Check> {
         }
     };
     let mut checks = vec![match is_too_old(&version) {
-        true => Failed.of(
+        Some(true) => Failed.of(
             "docker",
             format!("Docker {version} is too old; install 20.10 or later"),
         ),
-        false => Passed.of("docker", format!("version {version}")),
+        Some(false) => Passed.of("docker", format!("version {version}")),
+        None => Unknown.of(
+            "docker",
+            format!("Docker's version is {version:?}; check that it is 20.10 or later"),
+        ),
     }];
     let major = version
         .split('.')
@@ -288,11 +275,11 @@ async fn docker(host: &str) -> Vec<Check> {
     checks
 }
 
-/// Whether Docker is older than [`DOCKER_MIN`]. A development build without a version number is not.
-fn is_too_old(version: &str) -> bool {
+/// Whether Docker is older than [`DOCKER_MIN`]; `None` for a development build without a version number.
+fn is_too_old(version: &str) -> Option<bool> {
     let mut numbers = version.split('.').map(|part| part.parse::<u32>().ok());
     let found = numbers.next().flatten().zip(numbers.next().flatten());
-    found.is_some_and(|found| found < DOCKER_MIN)
+    found.map(|found| found < DOCKER_MIN)
 }
 
 /// The programs that an agent runs, and whether the kernel has nftables.
@@ -316,7 +303,11 @@ async fn programs() -> Check {
             "nftables",
             format!("{}; use a kernel with nf_tables", Chain(&error)),
         ),
-        Ok(_) | Err(_) => Passed.of("nftables", "nft, iptables and modprobe are installed"),
+        Err(_) => Unknown.of(
+            "nftables",
+            "only root can check that the kernel has nf_tables",
+        ),
+        Ok(_) => Passed.of("nftables", "nft, iptables and modprobe are installed"),
     }
 }
 
@@ -338,7 +329,8 @@ fn cgroups() -> Check {
     let unified = fs::read_to_string(root.join("cgroup.controllers")).ok();
     let has = |name: &&str| match &unified {
         Some(listed) => listed.split_whitespace().any(|one| one == *name),
-        None => root.join(name).exists(),
+        // The directory alone may be an unused mount point.
+        None => root.join(name).join("cgroup.procs").exists(),
     };
     let needed = ["cpu", "memory", "pids"].into_iter();
     let missing: Vec<&str> = needed.filter(|name| !has(name)).collect();
@@ -358,11 +350,8 @@ fn cgroups() -> Check {
 
 async fn wireguard() -> Check {
     let is_loaded = Path::new("/sys/module/wireguard").exists();
-    if is_loaded
-        || output("modprobe", &["--dry-run", "wireguard"])
-            .await
-            .is_ok()
-    {
+    let steps = output("modprobe", &["--show-depends", "wireguard"]).await;
+    if is_loaded || steps.is_ok_and(|steps| loads_module(&steps)) {
         return Passed.of("wireguard", "in the kernel");
     }
     match find_program("wireguard-go") {
@@ -374,30 +363,31 @@ async fn wireguard() -> Check {
     }
 }
 
-/// Warns of a firewall that drops incoming connections by default. Whether it allows a port can only be tested from
-/// another machine.
-async fn firewall(ports: &[String]) -> Check {
-    let Ok(chains) = output("nft", &["list", "chains"]).await else {
-        return Passed.of("firewall", "not checked: that needs root and nft");
-    };
-    let drops = |line: &str| line.contains("hook input") && line.contains("policy drop");
-    let name = if chains.contains("table inet firewalld") {
-        "firewalld"
-    } else if !chains.lines().any(drops) {
-        return Passed.of("firewall", "incoming connections are accepted by default");
-    } else if chains.contains("chain ufw-") {
-        "ufw"
-    } else {
-        "a firewall"
-    };
-    let ports = ports.join(", ");
-    let why = format!("{name} filters incoming connections; check that it allows {ports}");
-    Warning.of("firewall", why)
+/// Whether the output of `modprobe --show-depends` ends with loading the module. Hardening guides disable a module with
+/// an `install` command in its place, and modprobe then succeeds too.
+fn loads_module(steps: &str) -> bool {
+    let last = steps.lines().last().unwrap_or_default();
+    last.starts_with("insmod ") || last.starts_with("builtin ")
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_data_directory_that_the_system_cleans_is_a_warning() {
+        let cases = [
+            ("/var/lib/skiff", false),
+            ("/tmpfiles/skiff", false),
+            ("/tmp/new/skiff", true),
+            ("/var/tmp/skiff", true),
+            ("/var/run/skiff-data", true),
+        ];
+        for (directory, is_cleaned) in cases {
+            let check = cleaned_by_the_system(Path::new(directory));
+            assert_eq!(check.is_some(), is_cleaned, "{directory}");
+        }
+    }
 
     #[test]
     fn a_virtual_ip_needs_a_subnet_or_a_hook() {
@@ -421,13 +411,25 @@ mod tests {
     }
 
     #[test]
+    fn a_disabled_module_is_not_available() {
+        for (steps, expected) in [
+            ("insmod /m/udp_tunnel.ko \ninsmod /m/wireguard.ko \n", true),
+            ("builtin wireguard\n", true),
+            ("insmod /m/udp_tunnel.ko \ninstall /bin/false \n", false),
+            ("", false),
+        ] {
+            assert_eq!(loads_module(steps), expected, "{steps}");
+        }
+    }
+
+    #[test]
     fn docker_versions_are_compared_by_number() {
         let cases = [
-            ("19.03.15", true),
-            ("20.9.0", true),
-            ("20.10.24+dfsg1", false),
-            ("28.5.2", false),
-            ("dev", false),
+            ("19.03.15", Some(true)),
+            ("20.9.0", Some(true)),
+            ("20.10.24+dfsg1", Some(false)),
+            ("28.5.2", Some(false)),
+            ("dev", None),
         ];
         for (version, expected) in cases {
             assert_eq!(is_too_old(version), expected, "{version}");

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use skiff_upgrade::build;
 use skiff_util::layout::Role;
 
-use super::checks::Outcome::{Failed, Passed, Warning};
+use super::checks::Outcome::{Failed, Passed, Unknown, Warning};
 use super::checks::{Check, services, system};
 use super::exposure;
 use super::plan::{self, Machine, Request, Service};
@@ -34,6 +34,7 @@ pub(crate) async fn doctor(args: &DoctorArgs) -> Result<(), CliError> {
     for check in &checks {
         let result = match check.outcome {
             Passed => "ok",
+            Unknown => "not known",
             Warning => "warning",
             Failed => "FAILED",
         };

@@ -131,6 +131,10 @@ pub(super) fn install_binary(role: Role) -> Result<(), CliError> {
     id.truncate(layout::BUILD_ID_LENGTH);
     let binary = layout::binary(&id);
     if !has_started(role) || !role.link().exists() {
+        if super::selinux::is_enabled() {
+            let versions = Path::new(layout::VERSIONS);
+            redirect(versions, Path::new(layout::SELINUX_VERSIONS))?;
+        }
         if !binary.exists() {
             let copied = replace(&binary, 0o755, |to| {
                 io::copy(&mut File::open(OWN_BINARY)?, to).map(drop)
@@ -146,6 +150,16 @@ pub(super) fn install_binary(role: Role) -> Result<(), CliError> {
     let mut links = Role::ALL.into_iter().map(Role::link);
     let first = links.find(|link| link.exists());
     link(Path::new(layout::COMMAND), &first.unwrap_or(binary))
+}
+
+/// Makes `directory` a link to `target`, unless it exists. Every version finds the binaries through such a link, and
+/// those that it stores there inherit the SELinux label of `target`.
+fn redirect(directory: &Path, target: &Path) -> Result<(), CliError> {
+    if directory.exists() {
+        return Ok(());
+    }
+    create_directory(target).map_err(CliError::file("create", target))?;
+    link(directory, target)
 }
 
 /// The file with the [`fingerprint`] of the last successful start. It exists once the service has started.

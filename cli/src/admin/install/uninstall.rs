@@ -70,6 +70,7 @@ pub(crate) async fn run(args: &UninstallArgs) -> Result<(), CliError> {
     }
     let command = Path::new(layout::COMMAND);
     files::remove(&files::draft_of(command))?;
+    files::remove(Path::new(layout::SELINUX_VERSIONS))?;
     files::remove(Path::new(layout::LIB))?;
     if fs::read_link(command).is_ok_and(|target| target.starts_with(layout::LIB)) {
         files::remove(command)?;
