@@ -56,6 +56,7 @@ use crate::network::{forward, wireguard};
 use crate::node::{self, NodeFacts};
 use crate::runtime::{Runtime, RuntimeInfo};
 use crate::servers::discovery::KnownServers;
+use crate::volumes::{VolumeError, Volumes};
 
 /// Interval between attempts to reach Docker at startup.
 const DOCKER_RETRY: Duration = Duration::from_secs(1);
@@ -92,6 +93,9 @@ pub enum AgentError {
     /// The node's gateway failed to start.
     #[error("cannot start the gateway")]
     Gateway(#[source] skiff_gateway::GatewayError),
+    /// The volumes of running pods cannot be moved to where this release mounts them.
+    #[error(transparent)]
+    Volumes(#[from] VolumeError),
     /// A task that should run forever has exited.
     #[error("an agent task exited unexpectedly: {0}")]
     Ended(String),
@@ -220,7 +224,30 @@ async fn initialize(
     if let Some(freezer) = runtime.freezer() {
         tokio::spawn(freezer.clone().recover(config.data_dir.clone()));
     }
-    Ok((identity(config, home).await?, docker(runtime).await))
+    let identity = identity(config, home).await?;
+    let engine = docker(runtime).await;
+    move_old_mounts(&config.data_dir, runtime).await?;
+    Ok((identity, engine))
+}
+
+/// Moves the mounts that an earlier release has made for running pods. The agent does not start without that, because
+/// the pods' files are in danger, and an upgrade must not be reported as a success.
+async fn move_old_mounts(data_dir: &Path, runtime: &dyn Runtime) -> Result<(), AgentError> {
+    let volumes = Volumes::new(data_dir);
+    if !volumes.has_old_mounts() {
+        return Ok(());
+    }
+    let space = loop {
+        match runtime.mount_space().await {
+            Ok(space) => break space,
+            Err(error) => {
+                tracing::warn!(error = %Chain(&error), "cannot move the pods' mounts yet")
+            }
+        }
+        tokio::time::sleep(DOCKER_RETRY).await;
+    };
+    let moved = task::spawn_blocking(move || volumes.move_old_mounts(&space)).await;
+    Ok(moved.map_err(|error| AgentError::Ended(error.to_string()))??)
 }
 
 /// Runs the agent's tasks until `shutdown`, and restarts them whenever the machine's IP address or its WireGuard

@@ -12,6 +12,7 @@ mod host_path;
 mod image;
 pub(crate) mod inventory;
 mod managed;
+mod mount_points;
 mod mounted;
 mod mounts;
 mod nfs;
@@ -42,7 +43,7 @@ use crate::pod::DesiredPod;
 use crate::pod::downward_api::NodeContext;
 use crate::pod::refs::Refs;
 use crate::runtime::MountNamespace;
-use empty_dir::{is_memory, memory_dir};
+use empty_dir::is_memory;
 
 /// A fault in a claim's data, which a restore would cure. It names no command, because only servers know the backups.
 #[derive(Debug, thiserror::Error)]
@@ -244,7 +245,8 @@ impl Volumes {
     pub fn remove(&self, uid: &str, space: &MountNamespace) -> Result<(), VolumeError> {
         let staging = Path::new(stage::STAGING_ROOT);
         stage::clear_all(uid, space).map_err(disk_error("(all)", "unmount", staging))?;
-        for path in [self.root.join(uid), memory_dir(uid)] {
+        // The pod's directory goes last, because it is the record that anything is left.
+        for path in mount_points::all_of_pod(uid).chain([self.root.join(uid)]) {
             remove_all(&path, space).map_err(disk_error("(all)", "remove", &path))?;
         }
         Ok(())
@@ -259,7 +261,7 @@ impl Volumes {
         for path in self
             .empty_dirs_on_disk(pod)
             .into_iter()
-            .chain([memory_dir(&pod.pod.uid)])
+            .chain(mount_points::all_of_pod(&pod.pod.uid))
         {
             remove_all(&path, space).map_err(disk_error("(all)", "remove", &path))?;
         }
@@ -344,7 +346,7 @@ impl Volumes {
         }
         let in_memory = volume.empty_dir.as_ref().is_some_and(is_memory);
         if in_memory {
-            return memory_dir(&pod.pod.uid).join(&volume.name);
+            return mount_points::of_pod(&pod.pod.uid).join(&volume.name);
         }
         let volumes = self.root.join(&*pod.pod.uid).join("volumes");
         volumes.join(&volume.name)
@@ -361,7 +363,7 @@ pub(crate) fn remove_pod_mounts(data_dir: Option<&Path>, uid: &str) -> io::Resul
     if let Some(data_dir) = data_dir {
         mounted::clear(&Volumes::new(data_dir).root.join(uid))?;
     }
-    remove_all(&memory_dir(uid), &MountNamespace::own())
+    mount_points::all_of_pod(uid).try_for_each(|dir| remove_all(&dir, &MountNamespace::own()))
 }
 
 /// Whether a file's content equals `text`. Limits the read, because a container may have made the file huge.

@@ -12,7 +12,7 @@ use skiff_api::json::{at, entries, flag, text, texts};
 use skiff_api::k8s_openapi::api::core::v1::{HostPathVolumeSource, Volume};
 
 use super::nfs::Export;
-use super::{VolumeError, Volumes, disk_error, host_path, memory_dir, replicated, tree};
+use super::{VolumeError, Volumes, disk_error, host_path, mount_points, replicated, tree};
 use crate::pod::DesiredPod;
 use crate::runtime::{Driver, MountNamespace};
 
@@ -162,8 +162,7 @@ impl Volumes {
             ),
             Source::Local(path) => (path, None),
             Source::Host(path, _) => (path.into(), None),
-            // Mount outside the data directory, so that deleting that directory cannot delete files on the NFS server.
-            Source::Nfs(_) => (memory_dir(&pod.pod.uid).join(&volume.name), None),
+            Source::Nfs(_) => (mount_points::of_pod(&pod.pod.uid).join(&volume.name), None),
             Source::Docker(name, driver) => (name.into(), Some(driver)),
         }
     }

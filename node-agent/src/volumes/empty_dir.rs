@@ -3,8 +3,8 @@
 use std::ffi::CString;
 use std::fs::{self, Permissions};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, PermissionsExt as _, chown};
-use std::path::{Path, PathBuf};
+use std::os::unix::fs::{PermissionsExt as _, chown};
+use std::path::Path;
 
 use rustix::mount::{MountFlags, mount};
 use skiff_api::k8s_openapi::api::core::v1::EmptyDirVolumeSource;
@@ -12,16 +12,9 @@ use skiff_api::quantity;
 use skiff_node_contract::compose::VolumeOptions;
 
 use super::VolumeInputs;
+use super::mount_points::{self, MountPoint};
 use crate::pod::DesiredPod;
 use crate::pod::limits::PodLimit;
-
-/// The parent directory of memory-backed volumes.
-const MEMORY: &str = "/dev/shm";
-
-/// The directory of a pod's memory-backed volumes.
-pub(super) fn memory_dir(uid: &str) -> PathBuf {
-    Path::new(MEMORY).join(format!("skiff-{uid}"))
-}
 
 pub(super) fn is_memory(source: &EmptyDirVolumeSource) -> bool {
     source.medium.as_deref() == Some("Memory")
@@ -50,10 +43,6 @@ pub(super) fn create(
     if !is_memory(source) {
         return on_disk(dir, group);
     }
-    if !Path::new(MEMORY).is_dir() {
-        let why = format!("medium Memory needs {MEMORY}, which this machine does not have");
-        return Err(io::Error::other(why));
-    }
     let size = size(pod, source, inputs.node.memory_bytes);
     inputs.space.enter(|| in_memory(dir, size, group, options))
 }
@@ -69,18 +58,10 @@ fn on_disk(dir: &Path, group: Option<u32>) -> io::Result<()> {
     fs::set_permissions(dir, Permissions::from_mode(mode(group)))
 }
 
-/// Mounts a tmpfs. A non-empty directory is left as it is, because older agents used plain directories.
+/// Mounts a tmpfs, unless one is mounted.
 fn in_memory(dir: &Path, size: i64, group: Option<u32>, options: VolumeOptions) -> io::Result<()> {
-    let parent = dir.parent().unwrap_or(dir);
-    create_private_dir(parent)?;
-    match fs::create_dir(dir) {
-        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
-            let is_mounted = fs::metadata(dir)?.dev() != fs::metadata(parent)?.dev();
-            if is_mounted || fs::read_dir(dir)?.next().is_some() {
-                return Ok(());
-            }
-        }
-        made => made?,
+    if mount_points::create(dir)? == MountPoint::InUse {
+        return Ok(());
     }
     // Without a size, a tmpfs can use half of the machine's memory.
     let size = (size > 0).then(|| format!("size={size},"));
@@ -106,23 +87,6 @@ const fn mode(group: Option<u32>) -> u32 {
     match group {
         Some(_) => 0o2777,
         None => 0o777,
-    }
-}
-
-/// Creates a private directory inside a world-writable one. Fails if another user has already created that name, or if
-/// it is a symlink.
-pub(super) fn create_private_dir(dir: &Path) -> io::Result<()> {
-    match fs::DirBuilder::new().mode(0o700).create(dir) {
-        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
-        made => return made,
-    }
-    let found = fs::symlink_metadata(dir)?;
-    if found.is_dir() && found.uid() == rustix::process::geteuid().as_raw() {
-        Ok(())
-    } else {
-        Err(io::Error::other(
-            "the path already exists and belongs to another user or is not a directory",
-        ))
     }
 }
 

@@ -1,16 +1,15 @@
 //! Mounts an NFS export directly with mount(2), so that nodes do not need `mount.nfs`.
 
 use std::ffi::CString;
+use std::io;
 use std::net::{IpAddr, ToSocketAddrs as _};
-use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
-use std::{fs, io};
 
 use rustix::io::Errno;
 use rustix::mount::{MountFlags, mount};
 use serde::{Deserialize, Serialize};
 
-use super::empty_dir::create_private_dir;
+use super::mount_points::{self, MountPoint};
 use super::mounted::OPTIONS;
 use crate::runtime::MountNamespace;
 
@@ -38,11 +37,9 @@ impl Export {
         if read_only {
             flags |= MountFlags::RDONLY;
         }
-        let (parent, data) = (dir.parent().unwrap_or(dir), CString::new(data)?);
+        let data = CString::new(data)?;
         space.enter(|| {
-            create_private_dir(parent)?;
-            fs::create_dir_all(dir)?;
-            if fs::metadata(dir)?.dev() != fs::metadata(parent)?.dev() {
+            if mount_points::create(dir)? == MountPoint::InUse {
                 return Ok(());
             }
             mount(&source, dir, "nfs", flags, Some(&*data)).map_err(|error| match error {
