@@ -1,7 +1,7 @@
 //! Reads the detailed counters behind the kubelet's metrics: cgroups v1 or v2, network interfaces and file systems.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use skiff_api::stats::{
     FileSystemStats, INTERFACES_MAX, InterfaceStats, PacketStats, ResourceStats,
@@ -32,11 +32,23 @@ pub(crate) fn limits(id: &str, pid: i32) -> Option<LimitCounters> {
     limits_in(&read, id, &read(&format!("/proc/{pid}/cgroup"))?)
 }
 
-/// Makes the OOM killer end all of a container's processes together. Only cgroup v2 can.
-pub(crate) fn kill_together(id: &str, pid: i32) {
-    let groups = read(&format!("/proc/{pid}/cgroup")).unwrap_or_default();
-    if let Some(group) = group(&groups, "", id) {
-        std::fs::write(format!("/sys/fs/cgroup{group}/memory.oom.group"), "1").ok();
+/// The cgroup file that makes the OOM killer end all of a container's processes together. Only cgroup v2 has it.
+#[derive(Clone, Debug)]
+pub(crate) struct OomGroup(PathBuf);
+
+impl OomGroup {
+    /// `None` if `pid` is not in that container, or if its cgroup has no such file.
+    pub(crate) fn of(id: &str, pid: i32) -> Option<Self> {
+        let groups = read(&format!("/proc/{pid}/cgroup"))?;
+        let group = group(&groups, "", id)?;
+        let file = PathBuf::from(format!("/sys/fs/cgroup{group}/memory.oom.group"));
+        file.exists().then_some(Self(file))
+    }
+
+    /// Turns the setting on. Repeat this regularly: systemd owns the cgroup, and turns it off after a `daemon-reload`.
+    pub(crate) fn enable(&self) {
+        // The container may have just exited.
+        std::fs::write(&self.0, "1").ok();
     }
 }
 

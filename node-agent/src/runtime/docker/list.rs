@@ -31,7 +31,7 @@ use super::error::{Subject, optional, within};
 use super::exits::{Exit, ExitWatch, Exits};
 use super::names::{self, Identity, Owner};
 use super::oom;
-use crate::host::stats;
+use crate::host::stats::OomGroup;
 use crate::runtime::{
     ContainerId, ContainerState, Observed, ObservedContainer, Resources, RuntimeError, SandboxId,
     Step,
@@ -80,6 +80,7 @@ struct Inspection {
     resources: Resources,
     pid: Option<i32>,
     root: Option<Arc<Root>>,
+    oom_group: Option<OomGroup>,
     watch: Option<Arc<ExitWatch>>,
 }
 
@@ -196,7 +197,10 @@ impl InspectionCache {
             let detail = detail.clone()?;
             Some((Arc::clone(&listed.id), detail))
         });
-        *self.lock() = known.collect();
+        let known: HashMap<_, _> = known.collect();
+        let oom_groups = known.values().filter_map(|known| known.oom_group.as_ref());
+        oom_groups.for_each(OomGroup::enable);
+        *self.lock() = known;
         let roots = self
             .lock()
             .values()
@@ -266,11 +270,11 @@ impl InspectionCache {
             let pid = found.pid.and_then(|pid| i32::try_from(pid).ok());
             let state = state(found, listed.created_at);
             let running = matches!(state, ContainerState::Running { .. });
+            let oom_group = pid
+                .filter(|_| running && labels.contains_key(OOM_GROUP))
+                .and_then(|pid| OomGroup::of(&listed.id, pid));
             let adopt = || {
                 let pid = pid.filter(|_| running)?;
-                if labels.contains_key(OOM_GROUP) {
-                    stats::kill_together(&listed.id, pid);
-                }
                 self.exits
                     .watch(ContainerId(Arc::clone(&listed.id)), pid)
                     .map(Arc::new)
@@ -285,6 +289,7 @@ impl InspectionCache {
                 resources,
                 pid,
                 root,
+                oom_group,
                 watch,
             }
         }))
