@@ -26,12 +26,14 @@ ip route flush proto 91
 sysctl -qw net.ipv4.ip_forward=0
 
 cd "$directory"
-mkdir -p changes work root docker
-mount -t overlay -o "lowerdir=$root,upperdir=changes,workdir=work" root root
+mkdir -p changes work root docker containerd
+mount -t overlay -o "lowerdir=$docker/root:$root,upperdir=changes,workdir=work" root root
 cd root
-mkdir -p var/lib/docker opt/docker
-if [ -n "$disk" ]; then mount --bind "$disk" var/lib; else mount --bind ../docker var/lib/docker; fi
-mount --bind -o ro "$docker" opt/docker
+if [ -n "$disk" ]; then
+  mount --bind "$disk" var/lib
+else
+  for data in docker containerd; do mount --mkdir --bind "../$data" "var/lib/$data"; done
+fi
 echo "$hostname" >etc/hostname
 echo "127.0.0.1 localhost $hostname" >etc/hosts
 

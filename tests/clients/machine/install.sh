@@ -2,8 +2,8 @@
 # Builds ./root: a minimal Debian 12 with systemd, sshd and Docker's dependencies.
 PATH=$PATH:/usr/sbin:/sbin
 packages=systemd,systemd-sysv,dbus,openssh-server,openssh-client,sudo,nftables,iptables,kmod,iproute2,procps,runc,curl
-unshare --mount debootstrap --variant=minbase --include=$packages bookworm root "$(mirror)" >debootstrap.log
-rm -r root/var/cache/apt/archives/*.deb root/var/lib/apt/lists/*_* root/usr/share/doc root/usr/share/locale
+bootstrap --variant=minbase --include=$packages bookworm root
+rm -r root/var/cache/apt/archives/*.deb root/var/lib/apt/lists/*_* root/usr/share/doc/* root/usr/share/locale
 
 # The machines share the kernel of the machine that runs the tests, so they must not configure it.
 for unit in systemd-sysctl.service systemd-binfmt.service systemd-modules-load.service systemd-pstore.service \
@@ -16,21 +16,13 @@ printf '[Journal]\nReadKMsg=no\n' >root/etc/systemd/journald.conf
 : >root/etc/machine-id
 echo 'nameserver 127.0.0.1' >root/etc/resolv.conf
 
-# boot.sh mounts Docker at /opt/docker.
-cat >root/etc/systemd/system/docker.service <<END
-[Service]
-Type=notify
-Environment=PATH=/opt/docker/bin:/usr/sbin:/usr/bin:/sbin:/bin DOCKER_MIN_API_VERSION=1.24
-ExecStart=/opt/docker/bin/dockerd
-ExecReload=/bin/kill -s HUP \$MAINPID
-Restart=always
-Delegate=yes
-KillMode=process
-
-[Install]
-WantedBy=multi-user.target
-END
-ln -s ../docker.service root/etc/systemd/system/multi-user.target.wants/
+# boot.sh adds the files of Docker's packages, with their units. This is what the packages' scripts do.
+chroot root groupadd --system docker
+mkdir -p root/etc/systemd/system/sockets.target.wants
+ln -s /usr/lib/systemd/system/docker.socket root/etc/systemd/system/sockets.target.wants/
+for unit in containerd docker; do
+  ln -s "/usr/lib/systemd/system/$unit.service" root/etc/systemd/system/multi-user.target.wants/
+done
 
 # root on each machine can log in to the others, as root or as the user `admin`, who may use sudo.
 chroot root sh -e <<'END'

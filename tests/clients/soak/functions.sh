@@ -38,8 +38,7 @@ eventually() {
 signal() {
   case $2 in
   server | agent) pids=$(systemctl show --value --property MainPID "skiff-$2") ;;
-  docker) pids=$(systemctl show --value --property MainPID docker) ;;
-  containerd) pids=$(cat /run/docker/containerd/containerd.pid || true) ;;
+  docker | containerd) pids=$(systemctl show --value --property MainPID "$2") ;;
   dns) pids=$(cat /var/lib/skiff-agent/dns/pid || true) ;;
   volume) pids=$(awk 1 /var/lib/skiff-agent/replicated/*/pid || true) ;;
   watchdog) pids=$(ss -Hxlp src /var/lib/skiff-agent/watchdog | grep -o 'pid=[0-9]*' | cut -d= -f2) ;;

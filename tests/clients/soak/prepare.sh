@@ -2,11 +2,10 @@
 set -e
 head -c 8 /dev/zero >/soak/clock
 cd /etc/systemd/system
-mkdir -p /etc/docker docker.service.d skiff-server.service.d skiff-agent.service.d
+mkdir -p /etc/docker skiff-server.service.d skiff-agent.service.d
 for role in server agent; do
   printf '[Service]\nEnvironment=LD_PRELOAD=/soak/clock.so\n' >"skiff-$role.service.d/clock.conf"
 done
-printf '[Unit]\nAfter=network-online.target\nStartLimitIntervalSec=0\n[Service]\nRestartSec=2\n' >docker.service.d/order.conf
 
 # The links stop working at shutdown, as with ifupdown.
 cat >/soak/down.nft <<END

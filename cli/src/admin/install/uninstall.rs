@@ -23,8 +23,9 @@ use crate::output::error::CliError;
 use crate::output::print;
 
 /// Directories that agents share with each other or with other programs. They are removed if they are empty.
-const SHARED: [&str; 4] = [
+const SHARED: [&str; 5] = [
     record::DIRECTORY,
+    super::units::DOCKER_DROP_INS,
     "/run/wireguard",
     "/var/log/pods",
     "/var/log/containers",

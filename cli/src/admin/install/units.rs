@@ -14,6 +14,9 @@ use crate::output::error::CliError;
 /// Stops after the agent, and before Docker and the network, also if the agent was not running.
 pub(super) const PODS_UNIT: &str = "skiff-pods.service";
 
+/// The directory of drop-ins for Docker's unit.
+pub(super) const DOCKER_DROP_INS: &str = "/etc/systemd/system/docker.service.d";
+
 const NEEDRESTART: &str = "/etc/needrestart/conf.d";
 
 /// The path and text of each file that configures a role's service.
@@ -21,6 +24,9 @@ pub(super) fn all(role: Role) -> Vec<(PathBuf, String)> {
     let mut all = vec![(role.unit_file(), systemd::unit_text(role))];
     if role == Role::Agent {
         all.push((role.unit_file().with_file_name(PODS_UNIT), pods_unit_text()));
+        // Docker's unit gives up after three starts in a minute, so a node would stay down after its disk was full.
+        let text = format!("{HEADER}\n[Unit]\nStartLimitIntervalSec=0\n");
+        all.push((Path::new(DOCKER_DROP_INS).join("skiff.conf"), text));
     }
     if role == Role::Agent && Path::new(NEEDRESTART).is_dir() {
         // Volume processes outlive the agent, so needrestart would find an old library after every restart.
