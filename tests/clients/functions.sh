@@ -75,8 +75,8 @@ spread() { echo "topologySpreadConstraints: [{$1, maxSkew: 1, topologyKey: failu
 # Applies the autoscaler of the Deployment busy, with the fields $1.
 scaler() { object autoscaling/v2 HorizontalPodAutoscaler busy "spec: {scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: busy}, $1}"; }
 
-# Runs the command $1 in the guest whose address is in the file `address`.
-guest() { (exec 3<>"/dev/tcp/$(<address)/23" && echo "exec 2>&1; $1; exit" >&3 && cat <&3); }
+# Runs the command $1 as root on the guest that the file `ssh` configures.
+guest() { ssh -n -F ssh root "$1"; }
 
 # The raw frames of a WebSocket with the protocol $1 to pods/$2, with control characters made visible.
 frames() {

@@ -5,6 +5,9 @@
 
 use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::net::{SocketAddr, UnixListener};
+use std::process::Command;
+
+use crate::skiff::run;
 
 /// Reserves and returns the first candidate that no process, including this one, has reserved. The reservation lasts
 /// until the process exits.
@@ -22,6 +25,15 @@ pub(crate) fn first<T: std::fmt::Display>(
     };
     let found = candidates.into_iter().find(claim);
     found.unwrap_or_else(|| panic!("no {kind} is free"))
+}
+
+/// Reserves the third octet of the subnets 10.96.x.0/24 to 10.98.x.0/24. A test that was killed has released its
+/// reservation, but its link and route may still exist.
+pub(crate) fn subnet() -> u16 {
+    let routes = run(Command::new("ip").args(["-4", "route"])).out;
+    let is_routed =
+        |third: &u16| (96..=98).any(|net| routes.contains(&format!("10.{net}.{third}.")));
+    first("subnet", rotated(0..250).filter(|third| !is_routed(third)))
 }
 
 /// All numbers of a range, starting at an offset derived from the pid, so that a test does not reuse what the previous

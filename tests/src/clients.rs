@@ -9,7 +9,7 @@ use std::process::Command;
 
 use crate::cluster::{Cluster, PODS_MAX};
 use crate::given::BUSYBOX;
-use crate::skiff::{CommandOutput, root, run};
+use crate::skiff::{CommandOutput, root, run, target_dir};
 use crate::wait;
 
 /// The timeout for a client command, so that the test can name a hanging command and clean up.
@@ -21,8 +21,7 @@ const COMMAND_TIMEOUT: &str = "150s";
 /// If the file is missing.
 #[must_use]
 pub fn installed(name: &str) -> PathBuf {
-    let target = std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into());
-    let path = root().join(target).join("clients").join(name);
+    let path = target_dir().join("clients").join(name);
     assert!(
         path.exists(),
         "{name} is not installed: run `cargo xtask test`"

@@ -95,14 +95,14 @@ impl Dockerd {
     }
 
     fn start_in(namespace: Option<PathBuf>, version: Version) -> Self {
-        // Use `/run`, because the path of a Unix socket must be short.
+        // The path of a Unix socket must be short, and `/run` and `/tmp` are often small and in memory.
         let temp_dir = tempfile::Builder::new()
             .prefix("eng")
-            .tempdir_in("/run")
+            .tempdir_in("/var/tmp")
             .expect("a temporary directory");
         if namespace.is_none() {
             let bridge = bridge();
-            let subnet = claim::first("subnet", claim::rotated(0..250));
+            let subnet = claim::subnet();
             run(Command::new("ip").args(["link", "add", &bridge, "type", "bridge"])).ok();
             let address = format!("10.96.{subnet}.1/24");
             run(Command::new("ip").args(["addr", "add", &address, "dev", &bridge])).ok();
@@ -236,8 +236,6 @@ fn launch(
         }
     };
     command.env("PATH", version.path());
-    // Without this, Docker 29 rejects Debian 12's `docker` client.
-    command.env("DOCKER_MIN_API_VERSION", "1.24");
     command
         .arg("--host")
         .arg(format!("unix://{}", path("docker.sock").display()));
@@ -251,6 +249,8 @@ fn launch(
         command.args(["--bridge", &bridge()]);
         command.args(["--iptables=false", "--ip6tables=false"]);
     }
+    // Under systemd, Docker would choose systemd's driver, which needs a slice as the parent.
+    command.args(["--exec-opt", "native.cgroupdriver=cgroupfs"]);
     command.args(["--cgroup-parent", "/skiff-test"]);
     Process::start("dockerd", &mut command, temp_dir.path())
 }

@@ -38,7 +38,7 @@ impl Hosts {
             // Interface names are limited to 15 characters.
             prefix: format!("k{:x}", id & 0xff_ffff),
             count,
-            subnet: claim::first("subnet", claim::rotated(0..250)),
+            subnet: claim::subnet(),
             far,
         };
         hosts.build();
@@ -163,6 +163,28 @@ impl Hosts {
         self.nft(&format!(
             "table {table}; delete table {table}; table {table} {{ {chain}; }}"
         ));
+    }
+
+    /// Makes the switch drop the IPv4 packets that match an nftables expression. `FOREIGN` in it stands for the addresses
+    /// outside the hosts' subnets, such as those of pods. Replaces the earlier filters.
+    pub fn set_filters(&self, filters: &[&str]) {
+        let rules = filters.iter().map(|filter| format!("{filter} drop; "));
+        let foreign = "!= { 10.97.0.0/16, 10.98.0.0/16 }";
+        let rules = rules.collect::<String>().replace("FOREIGN", foreign);
+        let chain = format!("chain c {{ type filter hook forward priority 0; {rules} }}");
+        self.nft(&format!(
+            "table bridge filters; delete table bridge filters; table bridge filters {{ {chain}; }}"
+        ));
+    }
+
+    /// Makes the switch drop a host's packets from and to foreign addresses, as a cloud's source and destination check
+    /// does. Replaces the earlier filters.
+    pub fn check_addresses(&self, number: usize) {
+        let port = port(number);
+        self.set_filters(&[
+            &format!("iifname {port} ip saddr FOREIGN"),
+            &format!("oifname {port} ip daddr FOREIGN"),
+        ]);
     }
 
     /// The number of hosts.

@@ -17,6 +17,7 @@ pub mod dockerd;
 pub mod flood;
 pub mod forward_proxy;
 pub mod given;
+pub mod guest;
 pub mod hosts;
 pub mod installed;
 pub mod kube_apiserver;

@@ -46,6 +46,12 @@ pub fn root() -> &'static Path {
         .expect("tests/ is in the repository")
 }
 
+/// Cargo's build directory.
+#[must_use]
+pub fn target_dir() -> PathBuf {
+    root().join(std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into()))
+}
+
 /// The exit code and output of a finished command.
 #[derive(Debug)]
 pub struct CommandOutput {

@@ -2,6 +2,9 @@
 
 use std::time::{Duration, Instant};
 
+/// The variable with the factor by which a slow machine, such as an emulated one, multiplies all timeouts.
+pub const SLOWDOWN: &str = "SKIFF_TEST_SLOWDOWN";
+
 /// The minimum polling interval.
 const PAUSE: Duration = Duration::from_millis(50);
 
@@ -42,6 +45,7 @@ fn poll<T>(
     limit: Duration,
     mut check: impl FnMut() -> Result<T, String>,
 ) -> T {
+    let limit = limit * slowdown();
     let began = Instant::now();
     loop {
         let checked_at = Instant::now();
@@ -53,8 +57,12 @@ fn poll<T>(
             began.elapsed() < limit,
             "{fact}: timed out after {limit:?}; last seen: {seen}"
         );
-        pause(rest(checked_at.elapsed()));
+        pause(rest(checked_at.elapsed()) * slowdown());
     }
+}
+
+fn slowdown() -> u32 {
+    std::env::var(SLOWDOWN).map_or(1, |factor| factor.parse().expect(SLOWDOWN))
 }
 
 /// Asserts that a condition holds at every poll for the duration `time`.

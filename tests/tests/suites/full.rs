@@ -6,4 +6,5 @@ mod differential;
 mod go;
 mod guest;
 mod java;
+mod stock;
 mod upgrade;

@@ -67,3 +67,18 @@ fn a_kubectl_is_there_and_each_version_once() {
         all.iter().map(|kubectl| kubectl.minor).collect::<Vec<_>>()
     );
 }
+
+mod full {
+    use skiff_tests::hosts::Hosts;
+    use skiff_tests::world::World;
+
+    /// The least that the suites with test hosts need of a machine. A stock machine runs this.
+    #[test]
+    fn two_test_hosts_run_a_pod_each() {
+        let world = World::new(Hosts::new(2), 2, &[]);
+        for (node, pod) in world.pods().iter().enumerate() {
+            assert_eq!(pod.shell("echo runs").unwrap().trim(), "runs");
+            assert!(!world.docker(node).containers(&[], false).is_empty());
+        }
+    }
+}

@@ -1,8 +1,6 @@
 //! Tests of features that this machine's kernel may lack: NFS, WireGuard, and cgroup v2 under systemd. The nodes are
-//! virtual machines with Debian's kernel. The cases are in `tests/clients/guest/`.
+//! emulated stock machines. The cases are in `tests/clients/guest/`.
 
-use std::io::{Read as _, Write as _};
-use std::net::TcpStream;
 use std::path::Path;
 use std::time::Duration;
 
@@ -11,52 +9,62 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::json;
 use skiff_tests::api::Call;
 use skiff_tests::capture::{Capture, Packet};
-use skiff_tests::clients::{fixture, installed, run_table, shell};
+use skiff_tests::clients::{installed, run_table, shell};
 use skiff_tests::cluster::{Cluster, condition};
 use skiff_tests::given::BUSYBOX;
+use skiff_tests::guest::{Debian, Guest, Image};
 use skiff_tests::hosts::Hosts;
+use skiff_tests::wait;
 use skiff_tests::wireguard::{self, WireguardWorld};
 use skiff_tests::world::{BIG, PORT};
-use skiff_tests::{skiff, wait};
 
 const KUBECTL: &str = "kubectl-1.37";
 const BOOT_MAX: Duration = Duration::from_secs(300);
 
 #[test]
 fn pods_of_two_nodes_share_an_nfs_export() {
-    let [node, nfs] = ["guest/node.sh", "guest/nfs.sh"].map(fixture);
-    let script = format!(". {}\n. {}\nexec $AGENT", node.display(), nfs.display());
-    passes(&guests(2, &script), "guest/nfs.txt");
+    let cluster = Cluster::server_on(Hosts::new(3));
+    let guests = [1, 2].map(|number| boot(&cluster, number, Debian::V12));
+    let export = "mkdir /srv/export; echo '/srv/export *(rw,fsid=0,no_root_squash,no_subtree_check)' >/etc/exports
+        exportfs -a";
+    guests[0].root(export).ok();
+    join(&cluster, &guests[0], "");
+    join(&cluster, &guests[1], "");
+    passes(&cluster, &guests[0], "guest/nfs.txt");
 }
 
 #[test]
 fn limits_oom_kills_and_fencing_work_with_cgroup_v2_under_systemd() {
-    let (docker, setup) = (installed("docker-newest/bin"), fixture("guest/systemd.sh"));
-    let script = format!("DOCKER={}\n. {}", docker.display(), setup.display());
-    passes(&guests(1, &script), "guest/systemd.txt");
+    let cluster = Cluster::server_on(Hosts::new(2));
+    let guest = boot(&cluster, 1, Debian::V13);
+    // What an upgrade to the newest Docker package does.
+    let newest = installed("docker-newest/root");
+    guest.copy(&newest, &["usr"], Path::new("/opt/docker"));
+    let upgrade = "cp -r --remove-destination /opt/docker/usr /; systemctl daemon-reload";
+    guest.root(upgrade).ok();
+    guest.reboot();
+    join(&cluster, &guest, "");
+    passes(&cluster, &guest, "guest/systemd.txt");
 }
 
 /// `n1` is the virtual machine. It runs no container, because its network check stands in for a pod.
 #[test]
 fn the_kernels_wireguard_encrypts_pod_traffic() {
-    let mut net = WireguardWorld::new(Hosts::new(2), 1, &[wireguard::FLAG]);
+    let net = WireguardWorld::new(Hosts::new(2), 1, &[wireguard::FLAG]);
     net.install_wireguard_go();
-    let setup = fixture("guest/node.sh");
-    let flag = wireguard::FLAG;
-    let script = format!(". {}\nexec $AGENT {flag}", setup.display());
-    boot(&mut net.world.cluster, 1, &script);
+    let guest = boot(&net.world.cluster, 1, Debian::V12);
+    join(&net.world.cluster, &guest, wireguard::FLAG);
     let (cluster, pod) = (&net.world.cluster, net.world.pods().remove(0));
     let sees = |script: &str, expected: &str| {
         wait::until(script, 2 * BOOT_MAX, || {
-            let seen = in_guest(cluster, script).map_err(|error| error.to_string())?;
+            let seen = guest.root(&format!("set +e; {script}")).out;
             (seen.trim() == expected).then_some(()).ok_or(seen)
         });
     };
     sees("ip -o link show type wireguard | grep -c 'mtu 1420'", "1");
 
     let capture = Capture::start(cluster.hosts());
-    // The script reaches the guest unencrypted, so only its shell may put the marker together.
-    let url = format!("http://{}:{PORT}/big?mar''ker", pod.address);
+    let url = format!("http://{}:{PORT}/big?marker", pod.address);
     let download = format!("curl -sSm 60 --noproxy '*' '{url}' | wc -c");
     sees(&download, &BIG.to_string());
     wait::until("the network checks pass on both nodes", BOOT_MAX, || {
@@ -109,55 +117,28 @@ fn add_peer(cluster: &Cluster, number: u8) -> String {
     path
 }
 
-/// Runs a shell script, which can use `wg`, in the first virtual machine. Returns its output.
-fn in_guest(cluster: &Cluster, script: &str) -> std::io::Result<String> {
-    let mut shell = TcpStream::connect((cluster.hosts().address(1), 23))?;
-    shell.set_read_timeout(Some(BOOT_MAX))?;
-    let tools = installed("wireguard-go/bin");
-    let line = format!(
-        "exec 2>&1; PATH=$PATH:{}; {script}; exit\n",
-        tools.display()
-    );
-    shell.write_all(line.as_bytes())?;
-    let mut output = String::new();
-    shell.read_to_string(&mut output)?;
-    Ok(output)
+/// Boots a virtual machine with Docker in place of a host.
+fn boot(cluster: &Cluster, number: usize, debian: Debian) -> Guest {
+    Guest::boot(cluster.hosts(), number, debian, Image::WithDocker)
 }
 
-/// Starts a server with `count` virtual machines as nodes. Each machine runs `script`, with its agent's command line in
-/// `$AGENT`.
-fn guests(count: usize, script: &str) -> Cluster {
-    let mut cluster = Cluster::server_on(Hosts::new(1 + count));
-    for number in 1..=count {
-        boot(&mut cluster, number, script);
-    }
-    wait::until("the guests are nodes", BOOT_MAX, || {
-        let nodes = cluster.skiff("get nodes").result()?;
-        (nodes.matches(" Ready ").count() == count)
-            .then_some(())
-            .ok_or(nodes)
-    });
+/// Installs an agent on a virtual machine. The command returns when the node is ready.
+fn join(cluster: &Cluster, guest: &Guest, flags: &str) {
+    guest.download_skiff();
+    let args = cluster.agent_args("");
+    let own = args.iter().position(|arg| arg == "--data-dir").unwrap();
+    let install = format!("sudo ./skiff install {} {flags}", args[..own].join(" "));
+    guest.admin(&install).ok();
+}
+
+/// Runs a table of kubectl cases and asserts that all pass. The cases can run commands on `guest`, and read the first
+/// virtual machine's address from the file `address`.
+fn passes(cluster: &Cluster, guest: &Guest, table: &str) {
     cluster.docker.busybox_image(BUSYBOX);
-    cluster
-}
-
-/// Starts a virtual machine on a host. It runs `script`, with its agent's command line in `$AGENT`.
-fn boot(cluster: &mut Cluster, number: usize, script: &str) {
-    let name = format!("n{number}");
-    let (binary, args) = (skiff::binary(), cluster.agent_args(&name).join(" "));
-    let script = format!("AGENT='{} {args}'\n{script}", binary.display());
-    let mut guest = cluster.hosts().command(number, Path::new("sh"));
-    guest.arg("-e").arg(fixture("guest/boot.sh"));
-    guest.arg(installed("guest"));
-    guest.arg(cluster.file(&format!("{name}.sh"), &script));
-    cluster.start_agent(&name, &mut guest);
-}
-
-/// Runs a table of kubectl cases and asserts that all pass. The cases can read the first virtual machine's address from
-/// the file `address`.
-fn passes(cluster: &Cluster, table: &str) {
-    let note = format!("echo {} >address", cluster.hosts().address(1));
-    shell(cluster, KUBECTL, &note).ok();
+    let address = cluster.hosts().address(1);
+    let config = guest.ssh_config();
+    let notes = format!("echo {address} >address; cp {} ssh", config.display());
+    shell(cluster, KUBECTL, &notes).ok();
     let mut rows = run_table(cluster, KUBECTL, table);
     rows.retain(|row| !row.ends_with("| works"));
     assert!(rows.is_empty(), "{}", rows.join("\n"));

@@ -1,6 +1,7 @@
 //! Upgrades a live cluster of three servers and three nodes from a released version, one process at a time, during
 //! continuous writes. No acknowledged write may be lost, no container may restart, and the old CLI must keep working.
 
+mod mounts;
 mod rollback;
 
 use std::collections::BTreeSet;
@@ -34,7 +35,16 @@ fn a_live_cluster_is_upgraded_from_format_8() {
 
 #[test]
 fn a_live_cluster_is_upgraded_from_format_11_while_a_replicated_volume_takes_writes() {
-    let previous = installed("release-11/skiff");
+    upgrade_while_a_replicated_volume_takes_writes("release-11/skiff");
+}
+
+#[test]
+fn a_live_cluster_is_upgraded_from_format_12_while_a_replicated_volume_takes_writes() {
+    upgrade_while_a_replicated_volume_takes_writes("release-12/skiff");
+}
+
+fn upgrade_while_a_replicated_volume_takes_writes(release: &str) {
+    let previous = installed(release);
     let mut world = with_binary(&previous, || old_cluster(Version::from_env()));
     world.cluster.docker.busybox_image(given::BUSYBOX);
     let load = format!("image load {}", given::BUSYBOX);

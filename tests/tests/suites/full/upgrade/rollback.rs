@@ -1,4 +1,4 @@
-//! Runs `skiff upgrade` and its rollback on an installed cluster of the last release, while PostgreSQL takes writes on
+//! Runs `skiff upgrade` and its rollback on an installed cluster of a release, while PostgreSQL takes writes on
 //! a replicated volume.
 
 use std::thread;
@@ -22,12 +22,19 @@ const DISK_MB: u64 = 4096;
 
 #[test]
 fn format_11_is_upgraded_and_rolled_back_with_no_failed_request_or_lost_write() {
+    upgrade_and_roll_back("release-11/skiff");
+}
+
+#[test]
+fn format_12_is_upgraded_and_rolled_back_with_no_failed_request_or_lost_write() {
+    upgrade_and_roll_back("release-12/skiff");
+}
+
+fn upgrade_and_roll_back(release: &str) {
     // Only machines with their own disks have the devices that replicated volumes need.
     let disks = Vec::from_iter((0..3).map(|_| Disk::new(DISK_MB)));
     let machines = Machines::boot_first(Hosts::new(3), 3, disks);
-    let site = with_binary(&installed("release-11/skiff"), || {
-        Site::install_on(machines)
-    });
+    let site = with_binary(&installed(release), || Site::install_on(machines));
     let old = build_id(&site, "skiff");
     site.machines.download_skiff(0);
     let new = build_id(&site, "skiff");

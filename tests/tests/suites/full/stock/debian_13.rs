@@ -1,0 +1,20 @@
+//! Skiff and its own commands on a stock Debian 13.
+
+use skiff_tests::guest::Debian;
+
+use super::{checkout, package};
+
+#[test]
+fn the_demo_installs_docker_and_serves_the_shop() {
+    checkout::the_demo_installs_docker_and_serves_the_shop(Debian::V13);
+}
+
+#[test]
+fn an_installed_site_survives_the_distribution() {
+    package::a_site_survives_the_distribution(Debian::V13);
+}
+
+#[test]
+fn tests_pass_on_the_machines_docker_and_on_test_hosts() {
+    checkout::tests_pass_on_the_machines_docker_and_on_test_hosts(Debian::V13);
+}
