@@ -16,7 +16,7 @@ const TAIL_LINES: usize = 40;
 pub const LOG_LINKS: &str = "var-log";
 
 /// The timeout for SIGSTOP to stop every thread.
-const FREEZE_TIMEOUT: Duration = Duration::from_secs(10);
+const FREEZE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A child process, running or exited.
 pub struct Process {

@@ -128,39 +128,6 @@ impl Site {
 }
 
 #[test]
-fn an_order_survives_a_busy_acme_server_and_a_failed_download() {
-    let site = Site::start();
-    let pebble = site.pebble(false);
-    let front = &pebble.front;
-    site.until_event("ConfigMap skiff-acme in kube-system: not found");
-
-    front.inject(NEW_ORDER, Fault::Problem(429, "rateLimited", Some(7200)));
-    site.use_authority(&pebble);
-    site.until_event("(urn:ietf:params:acme:error:rateLimited); next attempt in 120 minutes");
-
-    front.inject(NEW_ORDER, Fault::Problem(503, "rateLimited", Some(2)));
-    front.inject(CHALLENGE, Fault::LostResponse);
-    front.inject(FINALIZE, Fault::Problem(400, "badNonce", None));
-    front.inject(FINALIZE, Fault::LostResponse);
-    front.inject(CERTIFICATE, Fault::Problem(500, "serverInternal", None));
-    front.inject(
-        CERTIFICATE,
-        Fault::Problem(503, "serverInternal", Some(600)),
-    );
-    site.configure(&json!({"contact": "a@shop.example"}));
-    site.until_event("(urn:ietf:params:acme:error:serverInternal); next attempt in 10 minutes");
-    let orders = front.seen(NEW_ORDER);
-    assert!(orders[2].at - orders[1].at >= Duration::from_secs(2));
-
-    site.configure(&json!({"contact": "b@shop.example"}));
-    site.until_event("Secret web-tls has a certificate for shop.example");
-    let requests = [NEW_ACCOUNT, NEW_ORDER, FINALIZE].map(|path| front.seen(path).len());
-    assert_eq!(requests, [1, 3, 2], "one account, and one certificate");
-    assert_eq!(site.api.get(SECRET)["type"], "kubernetes.io/tls");
-    site.until_trusted_by(&pebble);
-}
-
-#[test]
 fn a_certificate_is_renewed_when_the_acme_server_requests_it_or_is_changed() {
     let mut site = Site::start();
     let staging = site.pebble(false);
@@ -230,5 +197,38 @@ mod full {
         assert_eq!(pebble.front.seen(NEW_ACCOUNT).len(), 2);
         let last = pebble.front.seen(NEW_ORDER).pop().unwrap();
         assert!(last.payload["replaces"].is_null(), "{last:?}");
+    }
+
+    #[test]
+    fn an_order_survives_a_busy_acme_server_and_a_failed_download() {
+        let site = Site::start();
+        let pebble = site.pebble(false);
+        let front = &pebble.front;
+        site.until_event("ConfigMap skiff-acme in kube-system: not found");
+
+        front.inject(NEW_ORDER, Fault::Problem(429, "rateLimited", Some(7200)));
+        site.use_authority(&pebble);
+        site.until_event("(urn:ietf:params:acme:error:rateLimited); next attempt in 120 minutes");
+
+        front.inject(NEW_ORDER, Fault::Problem(503, "rateLimited", Some(2)));
+        front.inject(CHALLENGE, Fault::LostResponse);
+        front.inject(FINALIZE, Fault::Problem(400, "badNonce", None));
+        front.inject(FINALIZE, Fault::LostResponse);
+        front.inject(CERTIFICATE, Fault::Problem(500, "serverInternal", None));
+        front.inject(
+            CERTIFICATE,
+            Fault::Problem(503, "serverInternal", Some(600)),
+        );
+        site.configure(&json!({"contact": "a@shop.example"}));
+        site.until_event("(urn:ietf:params:acme:error:serverInternal); next attempt in 10 minutes");
+        let orders = front.seen(NEW_ORDER);
+        assert!(orders[2].at - orders[1].at >= Duration::from_secs(2));
+
+        site.configure(&json!({"contact": "b@shop.example"}));
+        site.until_event("Secret web-tls has a certificate for shop.example");
+        let requests = [NEW_ACCOUNT, NEW_ORDER, FINALIZE].map(|path| front.seen(path).len());
+        assert_eq!(requests, [1, 3, 2], "one account, and one certificate");
+        assert_eq!(site.api.get(SECRET)["type"], "kubernetes.io/tls");
+        site.until_trusted_by(&pebble);
     }
 }

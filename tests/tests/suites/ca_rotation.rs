@@ -57,58 +57,6 @@ fn ca_rotation_stops_no_container() {
     assert_eq!(container(&cluster, &pod), before, "after the restore");
 }
 
-#[test]
-fn a_backup_from_before_a_ca_rotation_brings_the_agents_back() {
-    DockerCli::default().busybox_image(BUSYBOX);
-    let mut cluster = Cluster::with_agents(1);
-    let node = format!("{}-1", cluster.prefix);
-    let (pod, before) = begin(&cluster);
-    let backup = back_up(&cluster);
-    cluster.skiff("cluster rotate-ca").ok();
-    wait_for_stage(&cluster, "nodes with a new certificate: 1 of 1\n");
-    restore(&mut cluster, &backup, &[]);
-    cluster.agent(&node).kill();
-    cluster.add_agent(&node);
-    wait_for_agent(&cluster);
-    assert_eq!(container(&cluster, &pod), before);
-}
-
-#[test]
-fn a_node_that_could_not_keep_its_new_certificate_is_not_left_behind() {
-    let mut cluster = Cluster::with_agents(1);
-    let node = format!("{}-1", cluster.prefix);
-    let obstacle = cluster.temp_dir().join(&node).join(".ca.crt.new");
-    fs::create_dir(&obstacle).expect("a directory where the agent wants a file");
-    cluster.skiff("cluster rotate-ca").ok();
-    wait::until("the agent has tried", FOLLOWED_MAX, || {
-        let log = cluster.agent(&node).log();
-        log.contains("cannot renew the node's certificate")
-            .then_some(())
-            .ok_or(log)
-    });
-    wait_for_stage(&cluster, "nodes with a new certificate: 0 of 1");
-    fs::remove_dir(&obstacle).expect("clear the way");
-    cluster.agent(&node).kill();
-    cluster.add_agent(&node);
-    wait_for_stage(&cluster, "nodes with a new certificate: 1 of 1\n");
-}
-
-#[test]
-fn a_node_that_was_removed_under_another_ca_comes_back_with_a_new_key() {
-    let mut cluster = Cluster::with_agents(1);
-    let node = format!("{}-1", cluster.prefix);
-    let path = r"{.metadata.annotations.skiff\.io/public-key}";
-    let ask = format!("get node {node} -o jsonpath={path}");
-    let stolen = cluster.skiff(&ask).ok();
-    cluster.agent(&node).kill();
-    cluster.skiff(&format!("node remove {node} --yes")).ok();
-    let backup = back_up(&cluster);
-    restore(&mut cluster, &backup, &["--new-ca"]);
-    cluster.add_agent(&node);
-    let key = wait::until("it is back", FOLLOWED_MAX, || cluster.skiff(&ask).result());
-    assert_ne!(key, stolen);
-}
-
 /// The ID and start time of each container of the pod.
 fn container(cluster: &Cluster, pod: &Value) -> Vec<String> {
     let containers = cluster.containers_of(pod).into_iter();
@@ -164,4 +112,60 @@ fn restore(cluster: &mut Cluster, backup: &Path, options: &[&str]) -> String {
     let told = run(&mut restore).ok();
     cluster.restart_server();
     told
+}
+
+mod full {
+    use super::*;
+
+    #[test]
+    fn a_backup_from_before_a_ca_rotation_brings_the_agents_back() {
+        DockerCli::default().busybox_image(BUSYBOX);
+        let mut cluster = Cluster::with_agents(1);
+        let node = format!("{}-1", cluster.prefix);
+        let (pod, before) = begin(&cluster);
+        let backup = back_up(&cluster);
+        cluster.skiff("cluster rotate-ca").ok();
+        wait_for_stage(&cluster, "nodes with a new certificate: 1 of 1\n");
+        restore(&mut cluster, &backup, &[]);
+        cluster.agent(&node).kill();
+        cluster.add_agent(&node);
+        wait_for_agent(&cluster);
+        assert_eq!(container(&cluster, &pod), before);
+    }
+
+    #[test]
+    fn a_node_that_could_not_keep_its_new_certificate_is_not_left_behind() {
+        let mut cluster = Cluster::with_agents(1);
+        let node = format!("{}-1", cluster.prefix);
+        let obstacle = cluster.temp_dir().join(&node).join(".ca.crt.new");
+        fs::create_dir(&obstacle).expect("a directory where the agent wants a file");
+        cluster.skiff("cluster rotate-ca").ok();
+        wait::until("the agent has tried", FOLLOWED_MAX, || {
+            let log = cluster.agent(&node).log();
+            log.contains("cannot renew the node's certificate")
+                .then_some(())
+                .ok_or(log)
+        });
+        wait_for_stage(&cluster, "nodes with a new certificate: 0 of 1");
+        fs::remove_dir(&obstacle).expect("clear the way");
+        cluster.agent(&node).kill();
+        cluster.add_agent(&node);
+        wait_for_stage(&cluster, "nodes with a new certificate: 1 of 1\n");
+    }
+
+    #[test]
+    fn a_node_that_was_removed_under_another_ca_comes_back_with_a_new_key() {
+        let mut cluster = Cluster::with_agents(1);
+        let node = format!("{}-1", cluster.prefix);
+        let path = r"{.metadata.annotations.skiff\.io/public-key}";
+        let ask = format!("get node {node} -o jsonpath={path}");
+        let stolen = cluster.skiff(&ask).ok();
+        cluster.agent(&node).kill();
+        cluster.skiff(&format!("node remove {node} --yes")).ok();
+        let backup = back_up(&cluster);
+        restore(&mut cluster, &backup, &["--new-ca"]);
+        cluster.add_agent(&node);
+        let key = wait::until("it is back", FOLLOWED_MAX, || cluster.skiff(&ask).result());
+        assert_ne!(key, stolen);
+    }
 }

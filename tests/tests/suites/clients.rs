@@ -17,23 +17,6 @@ fn helm_4() {
     helm("4.3");
 }
 
-#[test]
-fn python_libraries() {
-    // kr8s would choose a port that another test's connection may be using.
-    let address = skiff_tests::cluster::free_address();
-    let (_, port) = address.rsplit_once(':').unwrap();
-    let line =
-        format!("kubectl apply -f web.yaml -f harbour/crds >&2 && python libraries.py {port}");
-    let rows = shell(&cluster(), "python", &line).ok();
-    let mut libraries = BTreeMap::<_, Vec<_>>::new();
-    for (library, step) in rows.lines().map(|row| row.split_once(": ").unwrap()) {
-        libraries.entry(library).or_default().push(step.to_owned());
-    }
-    for (library, steps) in libraries {
-        assert_steps(&format!("Python: {library}"), &steps);
-    }
-}
-
 fn kubectl(version: &str) {
     let steps = run_table(&cluster(), &format!("kubectl-{version}"), "kubectl.txt");
     let purpose = "apply, create, edit, rollout, logs, exec, debug, drain and more";
@@ -53,13 +36,32 @@ fn cluster() -> Cluster {
 }
 
 mod full {
+    use super::*;
+
     #[test]
     fn oldest_kubectl() {
-        super::kubectl("1.27");
+        kubectl("1.27");
     }
 
     #[test]
     fn helm_3() {
-        super::helm("3.17");
+        helm("3.17");
+    }
+
+    #[test]
+    fn python_libraries() {
+        // kr8s would choose a port that another test's connection may be using.
+        let address = skiff_tests::cluster::free_address();
+        let (_, port) = address.rsplit_once(':').unwrap();
+        let line =
+            format!("kubectl apply -f web.yaml -f harbour/crds >&2 && python libraries.py {port}");
+        let rows = shell(&cluster(), "python", &line).ok();
+        let mut libraries = BTreeMap::<_, Vec<_>>::new();
+        for (library, step) in rows.lines().map(|row| row.split_once(": ").unwrap()) {
+            libraries.entry(library).or_default().push(step.to_owned());
+        }
+        for (library, steps) in libraries {
+            assert_steps(&format!("Python: {library}"), &steps);
+        }
     }
 }

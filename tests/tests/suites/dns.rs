@@ -149,23 +149,6 @@ fn names_outlive_the_agent_and_servers_upstream() {
     );
 }
 
-#[test]
-fn a_frozen_dns_server_is_replaced_and_leaves_no_zombie() {
-    let fixture = Fixture::new();
-    let cart = service("cart", json!({}));
-    fixture.cluster.api().create(SERVICES, &cart);
-    let address = fixture.address_of("cart");
-    let question = "cart.default.svc.cluster.local A";
-    fixture.until(question, &address);
-
-    let pid = fixture.pid().trim().parse().unwrap();
-    kill_process(Pid::from_raw(pid).unwrap(), Signal::STOP).unwrap();
-    wait::until("the frozen process is gone", PODS_MAX, || {
-        fs::read_to_string(format!("/proc/{pid}/stat")).map_or(Ok(()), Err)
-    });
-    fixture.until(question, &address);
-}
-
 /// A one-node cluster that uses the test's upstream DNS server.
 struct Fixture {
     cluster: Cluster,
@@ -292,4 +275,25 @@ fn answer(packet: &[u8]) -> Option<Vec<u8>> {
     answer.extend([0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 60, 0, 4]);
     answer.extend(OUTSIDE);
     Some(answer)
+}
+
+mod full {
+    use super::*;
+
+    #[test]
+    fn a_frozen_dns_server_is_replaced_and_leaves_no_zombie() {
+        let fixture = Fixture::new();
+        let cart = service("cart", json!({}));
+        fixture.cluster.api().create(SERVICES, &cart);
+        let address = fixture.address_of("cart");
+        let question = "cart.default.svc.cluster.local A";
+        fixture.until(question, &address);
+
+        let pid = fixture.pid().trim().parse().unwrap();
+        kill_process(Pid::from_raw(pid).unwrap(), Signal::STOP).unwrap();
+        wait::until("the frozen process is gone", PODS_MAX, || {
+            fs::read_to_string(format!("/proc/{pid}/stat")).map_or(Ok(()), Err)
+        });
+        fixture.until(question, &address);
+    }
 }

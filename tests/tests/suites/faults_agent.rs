@@ -174,27 +174,6 @@ fn a_killed_agent_leaves_its_containers_running_and_takes_them_up_again() {
 }
 
 #[test]
-fn containers_that_died_while_the_agent_was_down_are_restarted() {
-    let mut cluster = one_node();
-    let node = format!("{}-1", cluster.prefix);
-    cluster
-        .api()
-        .create(DEPLOYMENTS, &given::deployment("web", 1, FOREVER));
-    let pod = cluster.wait_for_pods("default", "app=web", 1).remove(0);
-    cluster.agent(&node).kill();
-    cluster.docker.kill(&cluster.containers_of(&pod));
-    cluster.add_agent(&node);
-    wait::until("the container runs again", PODS_MAX, || {
-        let pods = cluster.pods("default", "app=web");
-        let ready = |pod: &&Value| condition(pod, "Ready") == "True";
-        match pods.iter().find(ready) {
-            Some(pod) if !cluster.containers_of(pod).is_empty() => Ok(()),
-            _ => Err(pods.iter().map(summary).collect::<String>()),
-        }
-    });
-}
-
-#[test]
 fn pods_survive_a_restart_of_docker() {
     let mut dockerd = Dockerd::start();
     let mut cluster = Cluster::server();
@@ -275,40 +254,6 @@ fn a_second_agent_of_the_same_name_is_turned_away() {
     cluster.wait_for_nodes(1);
 }
 
-#[test]
-fn a_clock_that_is_an_hour_off_does_not_matter() {
-    for shift in ["+1h", "-1h"] {
-        let mut cluster = Cluster::server();
-        cluster.docker.busybox_image(BUSYBOX);
-        let node = format!("{}-1", cluster.prefix);
-        let mut agent = Command::new(binary());
-        agent
-            .env("LD_PRELOAD", libfaketime())
-            .env("FAKETIME", shift);
-        // Shift only the wall clock, because a real clock fault does not affect monotonic time.
-        agent.env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
-        agent.args(cluster.agent_args(&node));
-        cluster.start_agent(&node, &mut agent);
-        cluster.wait_for_nodes(1);
-        let [told, right] =
-            [cluster.agent(&node).log(), cluster.server.log()].map(|log| hour(&log));
-        assert_ne!(told, right, "the agent's own log shows the wrong hour");
-        cluster
-            .api()
-            .create(DEPLOYMENTS, &given::deployment("web", 1, FOREVER));
-        cluster.wait_for_pods("default", "app=web", 1);
-        wait::throughout("the node stays Ready", Duration::from_secs(6), || {
-            let node = cluster.api().get(&format!("/api/v1/nodes/{node}"));
-            let ready = condition(&node, "Ready");
-            if ready == "True" {
-                Ok(())
-            } else {
-                Err(format!("{shift}: Ready is {ready}"))
-            }
-        });
-    }
-}
-
 /// The date and hour of the first line of a log, such as `2026-11-23T04`.
 fn hour(log: &str) -> String {
     let start = log.find("20").expect("a log line has a time");
@@ -378,4 +323,63 @@ fn events_of(cluster: &Cluster, pod: &str) -> Vec<String> {
     items(&cluster.api().get(&path))
         .map(|event| text(&event["message"]))
         .collect()
+}
+
+mod full {
+    use super::*;
+
+    #[test]
+    fn a_clock_that_is_an_hour_off_does_not_matter() {
+        for shift in ["+1h", "-1h"] {
+            let mut cluster = Cluster::server();
+            cluster.docker.busybox_image(BUSYBOX);
+            let node = format!("{}-1", cluster.prefix);
+            let mut agent = Command::new(binary());
+            agent
+                .env("LD_PRELOAD", libfaketime())
+                .env("FAKETIME", shift);
+            // Shift only the wall clock, because a real clock fault does not affect monotonic time.
+            agent.env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
+            agent.args(cluster.agent_args(&node));
+            cluster.start_agent(&node, &mut agent);
+            cluster.wait_for_nodes(1);
+            let [told, right] =
+                [cluster.agent(&node).log(), cluster.server.log()].map(|log| hour(&log));
+            assert_ne!(told, right, "the agent's own log shows the wrong hour");
+            cluster
+                .api()
+                .create(DEPLOYMENTS, &given::deployment("web", 1, FOREVER));
+            cluster.wait_for_pods("default", "app=web", 1);
+            wait::throughout("the node stays Ready", Duration::from_secs(6), || {
+                let node = cluster.api().get(&format!("/api/v1/nodes/{node}"));
+                let ready = condition(&node, "Ready");
+                if ready == "True" {
+                    Ok(())
+                } else {
+                    Err(format!("{shift}: Ready is {ready}"))
+                }
+            });
+        }
+    }
+
+    #[test]
+    fn containers_that_died_while_the_agent_was_down_are_restarted() {
+        let mut cluster = one_node();
+        let node = format!("{}-1", cluster.prefix);
+        cluster
+            .api()
+            .create(DEPLOYMENTS, &given::deployment("web", 1, FOREVER));
+        let pod = cluster.wait_for_pods("default", "app=web", 1).remove(0);
+        cluster.agent(&node).kill();
+        cluster.docker.kill(&cluster.containers_of(&pod));
+        cluster.add_agent(&node);
+        wait::until("the container runs again", PODS_MAX, || {
+            let pods = cluster.pods("default", "app=web");
+            let ready = |pod: &&Value| condition(pod, "Ready") == "True";
+            match pods.iter().find(ready) {
+                Some(pod) if !cluster.containers_of(pod).is_empty() => Ok(()),
+                _ => Err(pods.iter().map(summary).collect::<String>()),
+            }
+        });
+    }
 }

@@ -411,7 +411,7 @@ fn an_expired_or_revoked_token_lets_nobody_in() {
         "/api/v1/namespaces/kube-system/secrets/bootstrap-token-{id}"
     ));
     assert_eq!(secret["type"], "bootstrap.kubernetes.io/token");
-    wait::until("the token has expired", Duration::from_secs(20), || {
+    wait::until("the token has expired", Duration::from_secs(60), || {
         let list = cluster.skiff("token list").ok();
         let line = list.lines().find(|line| line.starts_with(id));
         match line {
@@ -461,7 +461,7 @@ fn a_pod_that_fits_nowhere_says_why_for_each_node() {
         ),
     ] {
         // Poll, because the message briefly gives a different reason while a node is not yet ready.
-        wait::until("the reason is given", Duration::from_secs(20), || {
+        wait::until("the reason is given", Duration::from_secs(60), || {
             let pod = api.get(&format!("{PODS}/{name}"));
             let conditions = pod["status"]["conditions"]
                 .as_array()

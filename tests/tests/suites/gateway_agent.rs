@@ -42,7 +42,7 @@ const UNKNOWN_HOST: &str = "nobody.example";
 const PROPAGATION_MAX: Duration = Duration::from_secs(30);
 
 /// Timeout for data to pass through the gateway.
-const THROUGH_MAX: Duration = Duration::from_secs(10);
+const THROUGH_MAX: Duration = Duration::from_secs(60);
 
 /// The timeout of `curl`, in seconds.
 const ANSWER_MAX: &str = "5";

@@ -22,55 +22,6 @@ use skiff_tests::{given, wait};
 const PASSWORD_FILE: &str = "\u{feff}correct horse\r\n";
 const REPOSITORY: &str = "s3://plain/shop";
 
-#[test]
-fn one_command_brings_the_shop_back_after_all_hosts_are_wiped() {
-    let minio = Minio::start();
-    let acknowledged = {
-        let old = database_hosts(Cluster::server_on(Hosts::new(3)), 3, "old");
-        let cluster = &old.cluster;
-        cluster.skiff(&format!("image load {}", given::SHOP)).ok();
-        cluster.skiff("apply -f manifests/shop").ok();
-        cluster
-            .skiff("scale deployment/front -n shop --replicas 1")
-            .ok();
-        let load = start_database(cluster, "local");
-        schedule(cluster, &minio);
-        let acknowledged = load.acknowledged();
-        cluster.skiff("backup now").ok();
-        acknowledged
-    };
-    let new = database_hosts(Cluster::server_on(Hosts::new(2)), 2, "new");
-    let cluster = &new.cluster;
-    let restore = format!("backup restore --all --from {REPOSITORY}");
-    refuses(with_keys(cluster, &minio, &restore, "wrong"), "password");
-    let said = with_keys(cluster, &minio, &restore, "correct horse");
-    assert!(said.code == 0 && said.err.contains("--resume"), "{said:?}");
-    assert!(
-        said.out.contains("image skiff/shop:v1 restored"),
-        "{said:?}"
-    );
-
-    let database = Client::in_pod(cluster, "shop", "db-0");
-    database.wait_until_up();
-    database.check(&acknowledged).unwrap();
-    for name in ["front", "user", "cart", "order", "payment"] {
-        let address = field(
-            cluster,
-            &format!("service/{name} -n shop"),
-            ".spec.clusterIP",
-        );
-        wait::until("the shop answers", PODS_MAX, || {
-            new.curl(RequestSource::Host(0), &format!("{address}/version"))
-                .output()
-        });
-    }
-    assert!(cluster.skiff("backup schedule").ok().contains("Suspended"));
-    cluster.skiff("backup schedule main --resume").ok();
-    wait_for_a_run(cluster);
-    refuses(cluster.skiff("backup restore --all"), "several sources");
-    check_bucket(cluster, &minio);
-}
-
 mod full {
     use super::*;
 
@@ -197,6 +148,55 @@ mod full {
             println!("{class} {id}: {transactions} transactions, {data}");
             cluster.skiff(&format!("delete namespace {copy}")).ok();
         }
+        check_bucket(cluster, &minio);
+    }
+
+    #[test]
+    fn one_command_brings_the_shop_back_after_all_hosts_are_wiped() {
+        let minio = Minio::start();
+        let acknowledged = {
+            let old = database_hosts(Cluster::server_on(Hosts::new(3)), 3, "old");
+            let cluster = &old.cluster;
+            cluster.skiff(&format!("image load {}", given::SHOP)).ok();
+            cluster.skiff("apply -f manifests/shop").ok();
+            cluster
+                .skiff("scale deployment/front -n shop --replicas 1")
+                .ok();
+            let load = start_database(cluster, "local");
+            schedule(cluster, &minio);
+            let acknowledged = load.acknowledged();
+            cluster.skiff("backup now").ok();
+            acknowledged
+        };
+        let new = database_hosts(Cluster::server_on(Hosts::new(2)), 2, "new");
+        let cluster = &new.cluster;
+        let restore = format!("backup restore --all --from {REPOSITORY}");
+        refuses(with_keys(cluster, &minio, &restore, "wrong"), "password");
+        let said = with_keys(cluster, &minio, &restore, "correct horse");
+        assert!(said.code == 0 && said.err.contains("--resume"), "{said:?}");
+        assert!(
+            said.out.contains("image skiff/shop:v1 restored"),
+            "{said:?}"
+        );
+
+        let database = Client::in_pod(cluster, "shop", "db-0");
+        database.wait_until_up();
+        database.check(&acknowledged).unwrap();
+        for name in ["front", "user", "cart", "order", "payment"] {
+            let address = field(
+                cluster,
+                &format!("service/{name} -n shop"),
+                ".spec.clusterIP",
+            );
+            wait::until("the shop answers", PODS_MAX, || {
+                new.curl(RequestSource::Host(0), &format!("{address}/version"))
+                    .output()
+            });
+        }
+        assert!(cluster.skiff("backup schedule").ok().contains("Suspended"));
+        cluster.skiff("backup schedule main --resume").ok();
+        wait_for_a_run(cluster);
+        refuses(cluster.skiff("backup restore --all"), "several sources");
         check_bucket(cluster, &minio);
     }
 }

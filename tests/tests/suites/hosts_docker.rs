@@ -23,14 +23,6 @@ const OUTSIDE: RequestSource<'_> = RequestSource::Host(3);
 
 const GATEWAY_MODE: &str = "com.docker.network.bridge.gateway_mode_ipv4";
 
-#[test]
-fn the_shop_works_across_hosts_with_ufw() {
-    let shop = Shop::open([Version::from_env(); 3]);
-    shop.works();
-    shop.firewalls[0].run("reload");
-    shop.works();
-}
-
 /// The demo shop application on three nodes with ufw. `n2` is behind a router, so it is reached through VXLAN.
 struct Shop {
     world: World,
@@ -339,5 +331,13 @@ mod full {
             .invoke(&["ps", "--all", "--format", "{{.Names}}"])
             .ok();
         assert!(!names.contains("inspection"), "{names}");
+    }
+
+    #[test]
+    fn the_shop_works_across_hosts_with_ufw() {
+        let shop = Shop::open([Version::from_env(); 3]);
+        shop.works();
+        shop.firewalls[0].run("reload");
+        shop.works();
     }
 }

@@ -397,12 +397,6 @@ impl Scene {
     }
 }
 
-/// An alert that the healthy phase caused later than its short wait would be one too many in the next phase.
-#[test]
-fn each_fault_is_sent_once_across_leader_changes_and_its_recovery_follows() {
-    Scene::start("--after 10s").run(Duration::from_secs(2));
-}
-
 #[test]
 fn targets_are_validated_secret_and_retried() {
     let cluster = Cluster::server();
@@ -566,5 +560,11 @@ mod full {
                 "{name} after {delay:?}"
             );
         }
+    }
+
+    /// An alert that the healthy phase caused later than its short wait would be one too many in the next phase.
+    #[test]
+    fn each_fault_is_sent_once_across_leader_changes_and_its_recovery_follows() {
+        Scene::start("--after 10s").run(Duration::from_secs(2));
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use skiff_tests::docker::{DockerCli, INSTANCE_LABEL};
 use skiff_tests::hosts::Hosts;
 use skiff_tests::machines::Machines;
-use skiff_tests::skiff::{self, root, run};
+use skiff_tests::skiff::{self, run, target_dir};
 use skiff_tests::{installed, wait};
 
 const LIMIT: Duration = Duration::from_secs(120);
@@ -33,9 +33,10 @@ fn three_commands_make_a_cluster_that_serves_the_shop() {
             address(2)
         ),
     ];
-    for command in commands {
-        machines.shell(0, &command).ok();
-    }
+    machines.hosts().check_addresses(2);
+    let [_, second, third] = commands.map(|command| machines.shell(0, &command).ok());
+    assert!(second.contains("on m0 over a direct route."), "{second}");
+    assert!(third.contains("on m0, m1 through VXLAN."), "{third}");
     let status = machines.shell(2, "skiff cluster status").ok();
     assert!(status.contains("tolerates one failure"), "{status}");
     let approved = "skiff get nodes -o name -l node-restriction.kubernetes.io/gateway=true";
@@ -155,67 +156,6 @@ fn refusals(machines: &Machines) {
     assert_unchanged(machines, 0, &before);
 }
 
-#[test]
-fn hand_started_processes_are_taken_over_and_an_agent_is_added() {
-    DockerCli::default().busybox_image(BUSYBOX);
-    let machines = Machines::boot(Hosts::new(2));
-    installed::load_image(&machines, BUSYBOX);
-    start_by_hand(&machines);
-    let state = || {
-        let containers = machines.docker(0).containers(&[INSTANCE_LABEL], false);
-        let started = |id: &String| {
-            machines
-                .docker(0)
-                .inspect(id, "{{.Id}} {{.State.StartedAt}}")
-        };
-        let uid = "skiff get pod kept -o jsonpath={.metadata.uid} \
-                   --kubeconfig state/server/admin.kubeconfig";
-        let started: Vec<String> = containers.iter().map(started).collect();
-        (machines.shell(0, uid).ok(), started)
-    };
-    let before = state();
-    assert_eq!(before.1.len(), 1, "the pod's container");
-
-    machines.shell(0, "skiff install server").ok();
-    let checks = "systemctl is-active skiff-server; systemctl is-active skiff-agent; \
-                  ! systemctl is-enabled old-agent || exit 1; cat /etc/skiff/*.yaml";
-    let files = machines.shell(0, checks).ok();
-    for kept in ["/root/state/server", "0.0.0.0:7443", "name: old", "a=b"] {
-        assert!(files.contains(kept), "{kept}: {files}");
-    }
-    assert!(!files.contains("gateway"), "{files}");
-
-    let address = machines.hosts().address(1);
-    let foreign = format!(
-        r"cp /usr/local/bin/skiff arm; printf '\267' | dd of=arm bs=1 seek=18 conv=notrunc
-          skiff node add admin@{address} --package arm"
-    );
-    let said = machines.shell(0, &foreign).refused();
-    assert!(said.contains("is amd64, but arm is for arm64"), "{said}");
-    let taken = format!("skiff node add admin@{address} -- --name old");
-    let said = machines.shell(0, &taken).refused();
-    assert!(said.contains("the agent failed to start"), "{said}");
-    let add = format!("skiff node add admin@{address} -- --label 'note=it.s' --name new");
-    machines.shell(0, &add).ok();
-    let nodes = machines.shell(0, "skiff get nodes -o name").ok();
-    assert_eq!(nodes, "node/new\nnode/old\n");
-    assert_eq!(state(), before);
-
-    // A unit that was written by hand may have the name of Skiff's own.
-    let same_name = format!(
-        "cp /usr/local/bin/skiff /opt; skiff uninstall; rm -r /etc/skiff
-         printf '[Service]\\nExecStart=/opt/skiff agent --server https://{}:7443 --name new --log warn \
-             --data-dir /var/lib/skiff-agent\\n' >/etc/systemd/system/skiff-agent.service
-         systemctl start skiff-agent; /opt/skiff install agent
-         systemctl show -p Type skiff-agent; cat /etc/skiff/agent.yaml /etc/skiff/agent.service.old",
-        machines.hosts().address(0)
-    );
-    let found = machines.shell(1, &same_name).ok();
-    for kept in ["Type=notify", "log: warn", "ExecStart=/opt/skiff"] {
-        assert!(found.contains(kept), "{kept}: {found}");
-    }
-}
-
 /// Starts a server from a shell and an agent from a unit, and runs a pod.
 fn start_by_hand(machines: &Machines) {
     machines.download_skiff(0);
@@ -269,9 +209,8 @@ fn a_flag_overrides_the_environment_which_overrides_the_file() {
 }
 
 /// Packs the binary under test with `cargo xtask dist`, checks the tarball, and returns the Debian package.
-fn pack(directory: &Path) -> std::path::PathBuf {
-    let target = std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into());
-    let mut dist = Command::new(root().join(target).join("debug/xtask"));
+pub(crate) fn pack(directory: &Path) -> std::path::PathBuf {
+    let mut dist = Command::new(target_dir().join("debug/xtask"));
     // The debug binary is large, so compress it quickly.
     dist.envs([("GZIP", "-1"), ("DPKG_DEB_COMPRESSOR_LEVEL", "1")]);
     run(dist.arg("dist").arg(skiff::binary()).arg(directory)).ok();
@@ -329,7 +268,7 @@ fn assert_unchanged(machines: &Machines, number: usize, before: &[String]) {
             || item.contains("/tmp/systemd-private-")
             || (item.starts_with('/') && base.join(&item[1..]).is_dir() && !item.contains("skiff"))
     };
-    wait::until("nothing of Skiff is left", Duration::from_secs(20), || {
+    wait::until("nothing of Skiff is left", LIMIT, || {
         let mut left = footprint(machines, number);
         left.retain(|item| !before.contains(item) && !is_of_the_system(item));
         match left.is_empty() {
@@ -341,6 +280,28 @@ fn assert_unchanged(machines: &Machines, number: usize, before: &[String]) {
 
 mod full {
     use super::*;
+
+    #[test]
+    fn adding_a_node_fails_until_its_pods_have_a_path() {
+        let machines = Machines::boot(Hosts::new(2));
+        let foreign = "ip saddr FOREIGN";
+        machines.hosts().set_filters(&[foreign, "udp dport 8472"]);
+        machines.download_skiff(0);
+        machines.shell(0, "./skiff install server").ok();
+        let add = format!("skiff node add admin@{}", machines.hosts().address(1));
+        let said = machines.shell(0, &format!("{add} -- --name new")).refused();
+        println!("{said}");
+        for phrase in ["new has joined, but", "on m0: no replies", "Allow 8472/udp"] {
+            assert!(said.contains(phrase), "{said}");
+        }
+        machines.hosts().set_filters(&[foreign]);
+        let said = machines.shell(0, &format!("{add} 2>&1")).ok();
+        println!("{said}");
+        assert!(said.contains("on m0 through VXLAN."), "{said}");
+        wait::until("all is well", LIMIT, || {
+            machines.shell(0, "skiff status >&2").result()
+        });
+    }
 
     #[test]
     fn wireguard_and_a_virtual_ip_survive_a_reboot_and_are_purged() {
@@ -424,5 +385,66 @@ mod full {
         assert!(found.ends_with("node/first\n"), "{found}");
         let purge = "test -d /var/lib/skiff-volumes; skiff uninstall --purge >&2; find /var/lib -name 'skiff*'";
         assert_eq!(machines.shell(0, purge).ok(), "");
+    }
+
+    #[test]
+    fn hand_started_processes_are_taken_over_and_an_agent_is_added() {
+        DockerCli::default().busybox_image(BUSYBOX);
+        let machines = Machines::boot(Hosts::new(2));
+        installed::load_image(&machines, BUSYBOX);
+        start_by_hand(&machines);
+        let state = || {
+            let containers = machines.docker(0).containers(&[INSTANCE_LABEL], false);
+            let started = |id: &String| {
+                machines
+                    .docker(0)
+                    .inspect(id, "{{.Id}} {{.State.StartedAt}}")
+            };
+            let uid = "skiff get pod kept -o jsonpath={.metadata.uid} \
+                       --kubeconfig state/server/admin.kubeconfig";
+            let started: Vec<String> = containers.iter().map(started).collect();
+            (machines.shell(0, uid).ok(), started)
+        };
+        let before = state();
+        assert_eq!(before.1.len(), 1, "the pod's container");
+
+        machines.shell(0, "skiff install server").ok();
+        let checks = "systemctl is-active skiff-server; systemctl is-active skiff-agent; \
+                      ! systemctl is-enabled old-agent || exit 1; cat /etc/skiff/*.yaml";
+        let files = machines.shell(0, checks).ok();
+        for kept in ["/root/state/server", "0.0.0.0:7443", "name: old", "a=b"] {
+            assert!(files.contains(kept), "{kept}: {files}");
+        }
+        assert!(!files.contains("gateway"), "{files}");
+
+        let address = machines.hosts().address(1);
+        let foreign = format!(
+            r"cp /usr/local/bin/skiff arm; printf '\267' | dd of=arm bs=1 seek=18 conv=notrunc
+              skiff node add admin@{address} --package arm"
+        );
+        let said = machines.shell(0, &foreign).refused();
+        assert!(said.contains("is amd64, but arm is for arm64"), "{said}");
+        let taken = format!("skiff node add admin@{address} -- --name old");
+        let said = machines.shell(0, &taken).refused();
+        assert!(said.contains("the agent failed to start"), "{said}");
+        let add = format!("skiff node add admin@{address} -- --label 'note=it.s' --name new");
+        machines.shell(0, &add).ok();
+        let nodes = machines.shell(0, "skiff get nodes -o name").ok();
+        assert_eq!(nodes, "node/new\nnode/old\n");
+        assert_eq!(state(), before);
+
+        // A unit that was written by hand may have the name of Skiff's own.
+        let same_name = format!(
+            "cp /usr/local/bin/skiff /opt; skiff uninstall; rm -r /etc/skiff
+             printf '[Service]\\nExecStart=/opt/skiff agent --server https://{}:7443 --name new --log warn \
+                 --data-dir /var/lib/skiff-agent\\n' >/etc/systemd/system/skiff-agent.service
+             systemctl start skiff-agent; /opt/skiff install agent
+             systemctl show -p Type skiff-agent; cat /etc/skiff/agent.yaml /etc/skiff/agent.service.old",
+            machines.hosts().address(0)
+        );
+        let found = machines.shell(1, &same_name).ok();
+        for kept in ["Type=notify", "log: warn", "ExecStart=/opt/skiff"] {
+            assert!(found.contains(kept), "{kept}: {found}");
+        }
     }
 }

@@ -119,43 +119,6 @@ fn kept_logs_are_shown(
 }
 
 #[test]
-fn a_followed_job_shows_its_retries_and_ends() {
-    let world = nodes(1);
-    let cluster = &world.cluster;
-    // The first pod fails, and leaves a file that makes the second one succeed.
-    let script = "[ -e /state/tried ] && echo second && exit; echo first; : >/state/tried; exit 1";
-    let mut spec = given::pod("sum", script)["spec"].take();
-    spec["restartPolicy"] = "Never".into();
-    spec["volumes"] = json!([{"name": "state", "hostPath": {"path": cluster.temp_dir()}}]);
-    spec["containers"][0]["volumeMounts"] = json!([{"name": "state", "mountPath": "/state"}]);
-    let job = json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "sum"},
-        "spec": {"template": {"spec": spec}}});
-    cluster
-        .api()
-        .create("/apis/batch/v1/namespaces/default/jobs", &job);
-    wait::until("the Job has a pod", PODS_MAX, || {
-        cluster
-            .pods("default", "job-name=sum")
-            .pop()
-            .ok_or_else(String::new)
-    });
-    let mut follower = Follower::start(&cluster.kubeconfig(), "job", "job/sum");
-    assert!(follower.process.ended(2 * PODS_MAX).success());
-    assert_eq!(follower.output(), "first\nsecond\n");
-    cluster.skiff("delete job sum").ok();
-    wait::until("the deleted Job's logs are shown", PODS_MAX, || {
-        let all = cluster.skiff("logs job/sum --deleted").result()?;
-        let lines: Vec<_> = all
-            .lines()
-            .filter_map(|line| line.split(' ').nth(1))
-            .collect();
-        (lines == ["first", "second"])
-            .then_some(())
-            .ok_or(all.clone())
-    });
-}
-
-#[test]
 fn a_collector_finds_the_links_which_go_with_their_containers() {
     let mut world = nodes(2);
     // Both agents use this directory.
@@ -265,6 +228,44 @@ mod full {
         wait::until("the pod's log is kept", PODS_MAX, || {
             let log = cluster.skiff("logs web").result()?;
             log.starts_with("0\n1\n").then_some(()).ok_or(log)
+        });
+    }
+
+    #[test]
+    fn a_followed_job_shows_its_retries_and_ends() {
+        let world = nodes(1);
+        let cluster = &world.cluster;
+        // The first pod fails, and leaves a file that makes the second one succeed.
+        let script =
+            "[ -e /state/tried ] && echo second && exit; echo first; : >/state/tried; exit 1";
+        let mut spec = given::pod("sum", script)["spec"].take();
+        spec["restartPolicy"] = "Never".into();
+        spec["volumes"] = json!([{"name": "state", "hostPath": {"path": cluster.temp_dir()}}]);
+        spec["containers"][0]["volumeMounts"] = json!([{"name": "state", "mountPath": "/state"}]);
+        let job = json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "sum"},
+            "spec": {"template": {"spec": spec}}});
+        cluster
+            .api()
+            .create("/apis/batch/v1/namespaces/default/jobs", &job);
+        wait::until("the Job has a pod", PODS_MAX, || {
+            cluster
+                .pods("default", "job-name=sum")
+                .pop()
+                .ok_or_else(String::new)
+        });
+        let mut follower = Follower::start(&cluster.kubeconfig(), "job", "job/sum");
+        assert!(follower.process.ended(2 * PODS_MAX).success());
+        assert_eq!(follower.output(), "first\nsecond\n");
+        cluster.skiff("delete job sum").ok();
+        wait::until("the deleted Job's logs are shown", PODS_MAX, || {
+            let all = cluster.skiff("logs job/sum --deleted").result()?;
+            let lines: Vec<_> = all
+                .lines()
+                .filter_map(|line| line.split(' ').nth(1))
+                .collect();
+            (lines == ["first", "second"])
+                .then_some(())
+                .ok_or(all.clone())
         });
     }
 }

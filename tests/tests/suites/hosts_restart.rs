@@ -92,40 +92,6 @@ fn requests_through_followers_survive_the_leaders_restart() {
     }
 }
 
-#[test]
-fn servers_find_each_other_when_all_addresses_change() {
-    let mut cluster = Cluster::servers_on(Hosts::new(3));
-    let kept = given::config_map("kept", "a", "b");
-    cluster.api().create(CONFIG_MAPS, &kept);
-    (0..3).for_each(|number| cluster.process(number).kill());
-    let moved = (0..3).map(|number| format!("{}:6443", cluster.hosts().renumber(number)));
-    let moved: Vec<String> = moved.collect();
-    let start = |number: usize| {
-        let mut command = cluster.hosts().command(number, &skiff::binary());
-        command.args(["server", "--advertise", &moved[number], "--data-dir"]);
-        command.arg(cluster.data_of(number));
-        // The other two learn of each other only through the first.
-        if number > 0 {
-            command.args(["--join", &format!("https://{}", moved[0])]);
-        }
-        Process::start(&format!("moved-{number}"), &mut command, cluster.temp_dir())
-    };
-    let _servers = [0, 1, 2].map(start);
-    for number in 0..3 {
-        wait::until("the kubeconfig has the new addresses", SOON, || {
-            let config = fs::read_to_string(cluster.kubeconfig_of(number)).unwrap_or_default();
-            match moved.iter().all(|address| config.contains(address)) {
-                true => Ok(()),
-                false => Err(format!("server {number}")),
-            }
-        });
-        wait_for_voters(&cluster.api_of(number), &moved);
-    }
-    let api = cluster.api_of(2);
-    assert_eq!(api.get(&format!("{CONFIG_MAPS}/kept"))["data"]["a"], "b");
-    api.create(CONFIG_MAPS, &given::config_map("new", "a", "b"));
-}
-
 mod full {
     use super::*;
 
@@ -229,6 +195,40 @@ mod full {
         site.wait_until_healthy(&addresses);
         let traffic = Traffic::new().gateway(&format!("{}:80", addresses[2]), HOST);
         traffic.assert_no_failure("on the new host");
+    }
+
+    #[test]
+    fn servers_find_each_other_when_all_addresses_change() {
+        let mut cluster = Cluster::servers_on(Hosts::new(3));
+        let kept = given::config_map("kept", "a", "b");
+        cluster.api().create(CONFIG_MAPS, &kept);
+        (0..3).for_each(|number| cluster.process(number).kill());
+        let moved = (0..3).map(|number| format!("{}:6443", cluster.hosts().renumber(number)));
+        let moved: Vec<String> = moved.collect();
+        let start = |number: usize| {
+            let mut command = cluster.hosts().command(number, &skiff::binary());
+            command.args(["server", "--advertise", &moved[number], "--data-dir"]);
+            command.arg(cluster.data_of(number));
+            // The other two learn of each other only through the first.
+            if number > 0 {
+                command.args(["--join", &format!("https://{}", moved[0])]);
+            }
+            Process::start(&format!("moved-{number}"), &mut command, cluster.temp_dir())
+        };
+        let _servers = [0, 1, 2].map(start);
+        for number in 0..3 {
+            wait::until("the kubeconfig has the new addresses", SOON, || {
+                let config = fs::read_to_string(cluster.kubeconfig_of(number)).unwrap_or_default();
+                match moved.iter().all(|address| config.contains(address)) {
+                    true => Ok(()),
+                    false => Err(format!("server {number}")),
+                }
+            });
+            wait_for_voters(&cluster.api_of(number), &moved);
+        }
+        let api = cluster.api_of(2);
+        assert_eq!(api.get(&format!("{CONFIG_MAPS}/kept"))["data"]["a"], "b");
+        api.create(CONFIG_MAPS, &given::config_map("new", "a", "b"));
     }
 }
 

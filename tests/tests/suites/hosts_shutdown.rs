@@ -44,13 +44,6 @@ enum Fault {
     CablePulled,
 }
 
-#[test]
-fn a_shutdown_is_as_quick_as_a_power_cut_and_a_restart_disturbs_nothing() {
-    let mut site = Site::new();
-    site.restart_agent();
-    site.compare(&[Fault::UnannouncedShutdown, Fault::Shutdown, Fault::PowerCut]);
-}
-
 mod full {
     use super::*;
 
@@ -106,6 +99,13 @@ mod full {
             let is_out = condition(&pod, "Ready") == "False";
             is_out.then_some(()).ok_or_else(|| summary(&pod))
         });
+    }
+
+    #[test]
+    fn a_shutdown_is_as_quick_as_a_power_cut_and_a_restart_disturbs_nothing() {
+        let mut site = Site::new();
+        site.restart_agent();
+        site.compare(&[Fault::UnannouncedShutdown, Fault::Shutdown, Fault::PowerCut]);
     }
 }
 

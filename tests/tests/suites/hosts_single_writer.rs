@@ -38,17 +38,8 @@ enum Pods {
     ForceDeleted,
 }
 
-#[test]
-fn two_power_cuts_and_a_cable_pull_never_give_two_writers() {
-    let mut site = Site::new();
-    site.survive(Fault::Power, Pods::Stay);
-    site.survive(Fault::Power, Pods::Deleted);
-    site.survive(Fault::Cable, Pods::ForceDeleted);
-    site.a_restore_brings_the_workload_to_another_node();
-}
-
 mod full {
-    use super::{Fault, Pods, Site};
+    use super::*;
 
     #[test]
     fn twenty_power_cuts_never_give_two_writers() {
@@ -64,6 +55,15 @@ mod full {
         let mut site = Site::new();
         site.survive(Fault::DockerStopped, Pods::Stay);
         site.survive(Fault::Cable, Pods::Deleted);
+    }
+
+    #[test]
+    fn two_power_cuts_and_a_cable_pull_never_give_two_writers() {
+        let mut site = Site::new();
+        site.survive(Fault::Power, Pods::Stay);
+        site.survive(Fault::Power, Pods::Deleted);
+        site.survive(Fault::Cable, Pods::ForceDeleted);
+        site.a_restore_brings_the_workload_to_another_node();
     }
 }
 

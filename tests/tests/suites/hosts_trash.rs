@@ -77,63 +77,6 @@ fn deleted_and_unknown_data_is_listed_restored_and_purged() {
     until("the unknown data is purged", || !stray.exists());
 }
 
-#[test]
-fn a_backup_is_point_in_time_and_its_pause_always_ends() {
-    let mut world = World::new(Hosts::new(1), 1, &[]);
-    deploy(&world, WRITER);
-    let file = world.cluster.file("data.tar", "");
-    let backup = format!("volume backup data -n shop --to {file}");
-    let cases = [
-        ("1ms", "not point-in-time, because it needs a pause"),
-        ("0", "allows no pause"),
-        ("5m", "were paused for"),
-    ];
-    for (limit, expected) in cases {
-        limit_pause(&world.cluster, limit);
-        let said = world.cluster.skiff(&backup);
-        assert!(
-            said.code == 0 && said.err.contains(expected),
-            "{limit}: {}",
-            said.err
-        );
-    }
-    let good = fs::read(&file).expect("the backup");
-    limit_pause(&world.cluster, "1ms");
-    let refused = world.cluster.skiff(&backup).refused();
-    assert!(refused.contains("previous backup is kept"), "{refused}");
-    assert!(fs::read(&file).expect("the backup") == good);
-    let unpacked = tempfile::tempdir().expect("a directory");
-    skiff::run(
-        Command::new("tar")
-            .args(["-xf", &file])
-            .current_dir(&unpacked),
-    )
-    .ok();
-    let sizes = Vec::from_iter(
-        (1..=8)
-            .rev()
-            .map(|n| size(&unpacked.path().join(n.to_string()))),
-    );
-    assert!(sizes.is_sorted() && sizes[7] - sizes[0] <= 1, "{sizes:?}");
-
-    let written = live_directory(&world.cluster).join("1");
-    for (limit, signal) in [("5m", Signal::KILL), ("4s", Signal::STOP)] {
-        limit_pause(&world.cluster, limit);
-        wait::until("the agent is stopped during a pause", 3 * PODS_MAX, || {
-            interrupt(&mut world, &backup, signal)
-        });
-        let before = size(&written);
-        until("the pod writes again", || size(&written) > before);
-        world.cluster.agent("n0").kill();
-        world.start_agent(0, &[]);
-        until("the record of the pause is deleted", || {
-            !is_pausing(&world.cluster)
-        });
-    }
-    let pods = world.cluster.wait_for_pods("shop", "app=db", 1);
-    assert_eq!(pods[0]["status"]["containerStatuses"][0]["restartCount"], 0);
-}
-
 mod full {
     use super::*;
 
@@ -188,6 +131,63 @@ mod full {
         until("every image has its second copy", || images() == 6);
         cluster.skiff(&format!("volume purge {unknown}")).ok();
         until("the unknown image is purged", || images() == 5);
+    }
+
+    #[test]
+    fn a_backup_is_point_in_time_and_its_pause_always_ends() {
+        let mut world = World::new(Hosts::new(1), 1, &[]);
+        deploy(&world, WRITER);
+        let file = world.cluster.file("data.tar", "");
+        let backup = format!("volume backup data -n shop --to {file}");
+        let cases = [
+            ("1ms", "not point-in-time, because it needs a pause"),
+            ("0", "allows no pause"),
+            ("5m", "were paused for"),
+        ];
+        for (limit, expected) in cases {
+            limit_pause(&world.cluster, limit);
+            let said = world.cluster.skiff(&backup);
+            assert!(
+                said.code == 0 && said.err.contains(expected),
+                "{limit}: {}",
+                said.err
+            );
+        }
+        let good = fs::read(&file).expect("the backup");
+        limit_pause(&world.cluster, "1ms");
+        let refused = world.cluster.skiff(&backup).refused();
+        assert!(refused.contains("previous backup is kept"), "{refused}");
+        assert!(fs::read(&file).expect("the backup") == good);
+        let unpacked = tempfile::tempdir().expect("a directory");
+        skiff::run(
+            Command::new("tar")
+                .args(["-xf", &file])
+                .current_dir(&unpacked),
+        )
+        .ok();
+        let sizes = Vec::from_iter(
+            (1..=8)
+                .rev()
+                .map(|n| size(&unpacked.path().join(n.to_string()))),
+        );
+        assert!(sizes.is_sorted() && sizes[7] - sizes[0] <= 1, "{sizes:?}");
+
+        let written = live_directory(&world.cluster).join("1");
+        for (limit, signal) in [("5m", Signal::KILL), ("4s", Signal::STOP)] {
+            limit_pause(&world.cluster, limit);
+            wait::until("the agent is stopped during a pause", 3 * PODS_MAX, || {
+                interrupt(&mut world, &backup, signal)
+            });
+            let before = size(&written);
+            until("the pod writes again", || size(&written) > before);
+            world.cluster.agent("n0").kill();
+            world.start_agent(0, &[]);
+            until("the record of the pause is deleted", || {
+                !is_pausing(&world.cluster)
+            });
+        }
+        let pods = world.cluster.wait_for_pods("shop", "app=db", 1);
+        assert_eq!(pods[0]["status"]["containerStatuses"][0]["restartCount"], 0);
     }
 }
 

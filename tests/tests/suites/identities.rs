@@ -40,76 +40,6 @@ fn with(mut args: Vec<String>, flag: &str, value: Option<&Path>) -> Vec<String> 
 }
 
 #[test]
-fn a_removed_node_is_locked_out_and_comes_back_with_a_token_only() {
-    let mut cluster = Cluster::with_agents(1);
-    let name = format!("{}-1", cluster.prefix);
-    let path = format!("/api/v1/nodes/{name}");
-    let thief = || {
-        Api::new(Identity::of_agent(
-            &cluster.temp_dir().join(&name),
-            &cluster.address,
-        ))
-    };
-    assert_eq!(thief().send(&Call::get(&path)).status, 200);
-    let stolen = Identity::of_agent(&cluster.temp_dir().join(&name), &cluster.address);
-    let watching = std::thread::spawn({
-        let thief = thief();
-        move || {
-            thief
-                .try_send(&Call::get("/api/v1/services?watch=true"))
-                .is_ok()
-        }
-    });
-
-    let said = cluster.skiff(&format!("node remove {name}")).ok();
-    assert!(said.contains("would be removed"), "{said}");
-    assert_eq!(
-        thief().send(&Call::get(&path)).status,
-        200,
-        "nothing was changed"
-    );
-    cluster.skiff(&format!("node remove {name} --yes")).ok();
-    let removed = Instant::now();
-    for call in [
-        Call::get(&path),
-        Call::get("/skiff/v1/network/pods"),
-        Call::post("/api/v1/nodes", &json!({"metadata": {"name": name}})),
-        Call::post("/skiff/v1/renew", &json!({"csr": ""})),
-    ] {
-        let answer = thief().send(&call);
-        assert_eq!(answer.status, 401, "{} {}", call.path, answer.text());
-        assert!(
-            answer.message().contains("the node was removed"),
-            "{}",
-            answer.message()
-        );
-    }
-    watching.join().expect("the watch has ended");
-    assert!(removed.elapsed() < SOON, "{:?}", removed.elapsed());
-    let ended = cluster.agent(&name).ended(SOON);
-    assert_eq!(ended.code(), Some(REFUSED));
-    let log = cluster.agent(&name).log();
-    assert!(log.contains("was removed from the cluster"), "{log}");
-    let told = cluster.server.log();
-    let told = told
-        .lines()
-        .filter(|line| line.contains("rejected a certificate"));
-    assert_eq!(told.count(), 1, "the server says it once");
-
-    let without = with(cluster.agent_args(&name), "--token", None);
-    let log = refused(&cluster, "without", &without, SOON);
-    assert!(log.contains("with a new token"), "{log}");
-    assert!(log.lines().count() < 30, "{log}");
-    cluster.add_agent(&name);
-    cluster.wait_for_nodes(1);
-    assert_eq!(
-        Api::new(stolen).send(&Call::get(&path)).status,
-        401,
-        "for good"
-    );
-}
-
-#[test]
 fn a_name_belongs_to_the_machine_that_joined_first() {
     let mut cluster = Cluster::with_agents(1);
     let name = format!("{}-1", cluster.prefix);
@@ -186,4 +116,78 @@ fn a_node_that_was_offline_too_long_rejoins_or_reports_the_remedy() {
         }
     });
     cluster.wait_for_nodes(1);
+}
+
+mod full {
+    use super::*;
+
+    #[test]
+    fn a_removed_node_is_locked_out_and_comes_back_with_a_token_only() {
+        let mut cluster = Cluster::with_agents(1);
+        let name = format!("{}-1", cluster.prefix);
+        let path = format!("/api/v1/nodes/{name}");
+        let thief = || {
+            Api::new(Identity::of_agent(
+                &cluster.temp_dir().join(&name),
+                &cluster.address,
+            ))
+        };
+        assert_eq!(thief().send(&Call::get(&path)).status, 200);
+        let stolen = Identity::of_agent(&cluster.temp_dir().join(&name), &cluster.address);
+        let watching = std::thread::spawn({
+            let thief = thief();
+            move || {
+                thief
+                    .try_send(&Call::get("/api/v1/services?watch=true"))
+                    .is_ok()
+            }
+        });
+
+        let said = cluster.skiff(&format!("node remove {name}")).ok();
+        assert!(said.contains("would be removed"), "{said}");
+        assert_eq!(
+            thief().send(&Call::get(&path)).status,
+            200,
+            "nothing was changed"
+        );
+        cluster.skiff(&format!("node remove {name} --yes")).ok();
+        let removed = Instant::now();
+        for call in [
+            Call::get(&path),
+            Call::get("/skiff/v1/network/pods"),
+            Call::post("/api/v1/nodes", &json!({"metadata": {"name": name}})),
+            Call::post("/skiff/v1/renew", &json!({"csr": ""})),
+        ] {
+            let answer = thief().send(&call);
+            assert_eq!(answer.status, 401, "{} {}", call.path, answer.text());
+            assert!(
+                answer.message().contains("the node was removed"),
+                "{}",
+                answer.message()
+            );
+        }
+        watching.join().expect("the watch has ended");
+        assert!(removed.elapsed() < SOON, "{:?}", removed.elapsed());
+        let ended = cluster.agent(&name).ended(SOON);
+        assert_eq!(ended.code(), Some(REFUSED));
+        let log = cluster.agent(&name).log();
+        assert!(log.contains("was removed from the cluster"), "{log}");
+        let told = cluster.server.log();
+        let told = told
+            .lines()
+            .filter(|line| line.contains("rejected a certificate"));
+        assert_eq!(told.count(), 1, "the server says it once");
+
+        let without = with(cluster.agent_args(&name), "--token", None);
+        let log = refused(&cluster, "without", &without, SOON);
+        assert!(log.contains("with a new token"), "{log}");
+        assert!(log.lines().count() < 30, "{log}");
+        cluster.add_agent(&name);
+        cluster.wait_for_nodes(1);
+        assert_eq!(
+            Api::new(stolen).send(&Call::get(&path)).status,
+            401,
+            "for good"
+        );
+    }
 }

@@ -105,55 +105,6 @@ fn kubectl_reads() {
 }
 
 #[test]
-fn kubectl_watches() {
-    for (cluster, kubectl, ns) in &fresh() {
-        let mut command = kubectl.command();
-        command.args(["get", "pods", "-n", ns, "-w", "-o", "name"]);
-        let watching = Process::start(&format!("watch-{ns}"), &mut command, cluster.temp_dir());
-        let file = cluster.file("pod.json", &given::pod("seen", FOREVER).to_string());
-        kubectl.run(&format!("apply -n {ns} -f {file}")).ok();
-        wait::until("the watch tells of the pod", PODS_MAX, || {
-            let log = watching.log();
-            if log.contains("pod/seen") {
-                Ok(())
-            } else {
-                Err(log)
-            }
-        });
-        let mut command = kubectl.command();
-        command.args(["logs", "-n", ns, "-f", "talker"]);
-        let talk = "i=0; while true; do echo word $i; i=$((i+1)); sleep 1; done";
-        let file = cluster.file("talker.json", &given::pod("talker", talk).to_string());
-        kubectl.run(&format!("apply -n {ns} -f {file}")).ok();
-        kubectl
-            .run(&format!(
-                "wait -n {ns} --for=condition=Ready pod/talker --timeout=60s"
-            ))
-            .ok();
-        let following = Process::start(&format!("logs-{ns}"), &mut command, cluster.temp_dir());
-        wait::until("new lines arrive while it talks", PODS_MAX, || {
-            let log = following.log();
-            if log.contains("word 3") {
-                Ok(())
-            } else {
-                Err(log)
-            }
-        });
-        let last_words = "echo farewell; exit 3";
-        let file = cluster.file("dying.json", &given::pod("dying", last_words).to_string());
-        kubectl.run(&format!("apply -n {ns} -f {file}")).ok();
-        wait::until("the previous life's log is shown", PODS_MAX, || {
-            let said = kubectl.run(&format!("logs -n {ns} -p dying"));
-            if said.out == "farewell\n" {
-                Ok(())
-            } else {
-                Err(said.err)
-            }
-        });
-    }
-}
-
-#[test]
 fn kubectl_writes() {
     for (cluster, kubectl, ns) in &fresh() {
         let map = given::config_map("colours", "sky", "blue");
@@ -292,108 +243,6 @@ fn creates(cluster: &Cluster, kubectl: &Kubectl, ns: &str) {
         .ok();
 }
 
-#[test]
-fn kubectl_rolls_out_and_back() {
-    for (cluster, kubectl, ns) in &fresh() {
-        let deployment = given::deployment("web", 2, FOREVER);
-        let set_deadline = |seconds: u32| {
-            let patch = format!(r#"{{"spec":{{"progressDeadlineSeconds":{seconds}}}}}"#);
-            let line = format!("patch -n {ns} deploy/web -p {patch}");
-            kubectl.run(&line).ok();
-        };
-        let file = cluster.file("web.json", &deployment.to_string());
-        kubectl.run(&format!("apply -n {ns} -f {file}")).ok();
-        kubectl
-            .run(&format!("rollout status -n {ns} deploy/web --timeout=60s"))
-            .ok();
-        kubectl
-            .run(&format!("scale -n {ns} deploy/web --replicas=3"))
-            .ok();
-        cluster.wait_for_pods(ns, "app=web", 3);
-
-        kubectl
-            .run(&format!("rollout restart -n {ns} deploy/web"))
-            .ok();
-        let said = kubectl
-            .run(&format!("rollout status -n {ns} deploy/web --timeout=60s"))
-            .ok();
-        assert!(said.contains("successfully rolled out"), "{said}");
-        // Use a short progress deadline only for the rollout that must fail. On a busy machine, a healthy pod can take
-        // this long to start.
-        set_deadline(2);
-        kubectl
-            .run(&format!("set image -n {ns} deploy/web main={NO_IMAGE}"))
-            .ok();
-        let stalled = kubectl
-            .run(&format!("rollout status -n {ns} deploy/web --timeout=60s"))
-            .refused();
-        assert!(
-            stalled.contains("exceeded its progress deadline"),
-            "{stalled}"
-        );
-        let history = kubectl
-            .run(&format!("rollout history -n {ns} deploy/web"))
-            .ok();
-        assert_eq!(
-            history.trim().lines().count(),
-            5,
-            "three revisions: {history}"
-        );
-        set_deadline(600);
-        kubectl
-            .run(&format!("rollout undo -n {ns} deploy/web"))
-            .ok();
-        kubectl
-            .run(&format!("rollout status -n {ns} deploy/web --timeout=60s"))
-            .ok();
-        let pods = cluster.wait_for_pods(ns, "app=web", 3);
-        assert!(
-            pods.iter()
-                .all(|pod| pod["spec"]["containers"][0]["image"] == BUSYBOX)
-        );
-    }
-}
-
-#[test]
-fn kubectl_drains_a_node() {
-    for (cluster, kubectl, ns) in &fresh() {
-        let file = cluster.file(
-            "web.json",
-            &given::deployment("web", 3, FOREVER).to_string(),
-        );
-        kubectl.run(&format!("apply -n {ns} -f {file}")).ok();
-        cluster.wait_for_pods(ns, "app=web", 3);
-        let nodes = cluster.api().get("/api/v1/nodes");
-        let node = items(&nodes)
-            .map(|node| text(&node["metadata"]["name"]))
-            .next()
-            .expect("a node");
-        kubectl.run(&format!("cordon {node}")).ok();
-        kubectl
-            .run(&format!("drain {node} --ignore-daemonsets --timeout=60s"))
-            .ok();
-        let pods = cluster.wait_for_pods(ns, "app=web", 3);
-        assert!(
-            pods.iter()
-                .all(|pod| text(&pod["spec"]["nodeName"]) != node)
-        );
-        kubectl.run(&format!("uncordon {node}")).ok();
-        let table = kubectl.run(&format!("get node {node}")).ok();
-        assert!(!table.contains("SchedulingDisabled"), "{table}");
-        kubectl
-            .run(&format!("delete -n {ns} deploy/web --timeout=60s"))
-            .ok();
-        wait::until("its pods are gone", Duration::from_secs(30), || {
-            let left = cluster.pods(ns, "app=web").len();
-            if left == 0 {
-                Ok(())
-            } else {
-                Err(format!("{left} are left"))
-            }
-        });
-    }
-}
-
 /// Starts a cluster and creates a namespace for each selected kubectl version.
 fn fresh() -> Vec<(std::rc::Rc<Cluster>, Kubectl, String)> {
     let cluster = std::rc::Rc::new(Cluster::dev(3));
@@ -408,4 +257,159 @@ fn fresh() -> Vec<(std::rc::Rc<Cluster>, Kubectl, String)> {
             (std::rc::Rc::clone(&cluster), kubectl, ns)
         })
         .collect()
+}
+
+mod full {
+    use super::*;
+
+    #[test]
+    fn kubectl_drains_a_node() {
+        for (cluster, kubectl, ns) in &fresh() {
+            let file = cluster.file(
+                "web.json",
+                &given::deployment("web", 3, FOREVER).to_string(),
+            );
+            kubectl.run(&format!("apply -n {ns} -f {file}")).ok();
+            cluster.wait_for_pods(ns, "app=web", 3);
+            let nodes = cluster.api().get("/api/v1/nodes");
+            let node = items(&nodes)
+                .map(|node| text(&node["metadata"]["name"]))
+                .next()
+                .expect("a node");
+            kubectl.run(&format!("cordon {node}")).ok();
+            kubectl
+                .run(&format!("drain {node} --ignore-daemonsets --timeout=60s"))
+                .ok();
+            let pods = cluster.wait_for_pods(ns, "app=web", 3);
+            assert!(
+                pods.iter()
+                    .all(|pod| text(&pod["spec"]["nodeName"]) != node)
+            );
+            kubectl.run(&format!("uncordon {node}")).ok();
+            let table = kubectl.run(&format!("get node {node}")).ok();
+            assert!(!table.contains("SchedulingDisabled"), "{table}");
+            kubectl
+                .run(&format!("delete -n {ns} deploy/web --timeout=60s"))
+                .ok();
+            wait::until("its pods are gone", Duration::from_secs(30), || {
+                let left = cluster.pods(ns, "app=web").len();
+                if left == 0 {
+                    Ok(())
+                } else {
+                    Err(format!("{left} are left"))
+                }
+            });
+        }
+    }
+
+    #[test]
+    fn kubectl_rolls_out_and_back() {
+        for (cluster, kubectl, ns) in &fresh() {
+            let deployment = given::deployment("web", 2, FOREVER);
+            let set_deadline = |seconds: u32| {
+                let patch = format!(r#"{{"spec":{{"progressDeadlineSeconds":{seconds}}}}}"#);
+                let line = format!("patch -n {ns} deploy/web -p {patch}");
+                kubectl.run(&line).ok();
+            };
+            let file = cluster.file("web.json", &deployment.to_string());
+            kubectl.run(&format!("apply -n {ns} -f {file}")).ok();
+            kubectl
+                .run(&format!("rollout status -n {ns} deploy/web --timeout=60s"))
+                .ok();
+            kubectl
+                .run(&format!("scale -n {ns} deploy/web --replicas=3"))
+                .ok();
+            cluster.wait_for_pods(ns, "app=web", 3);
+
+            kubectl
+                .run(&format!("rollout restart -n {ns} deploy/web"))
+                .ok();
+            let said = kubectl
+                .run(&format!("rollout status -n {ns} deploy/web --timeout=60s"))
+                .ok();
+            assert!(said.contains("successfully rolled out"), "{said}");
+            // Use a short progress deadline only for the rollout that must fail. On a busy machine, a healthy pod can take
+            // this long to start.
+            set_deadline(2);
+            kubectl
+                .run(&format!("set image -n {ns} deploy/web main={NO_IMAGE}"))
+                .ok();
+            let stalled = kubectl
+                .run(&format!("rollout status -n {ns} deploy/web --timeout=60s"))
+                .refused();
+            assert!(
+                stalled.contains("exceeded its progress deadline"),
+                "{stalled}"
+            );
+            let history = kubectl
+                .run(&format!("rollout history -n {ns} deploy/web"))
+                .ok();
+            assert_eq!(
+                history.trim().lines().count(),
+                5,
+                "three revisions: {history}"
+            );
+            set_deadline(600);
+            kubectl
+                .run(&format!("rollout undo -n {ns} deploy/web"))
+                .ok();
+            kubectl
+                .run(&format!("rollout status -n {ns} deploy/web --timeout=60s"))
+                .ok();
+            let pods = cluster.wait_for_pods(ns, "app=web", 3);
+            assert!(
+                pods.iter()
+                    .all(|pod| pod["spec"]["containers"][0]["image"] == BUSYBOX)
+            );
+        }
+    }
+
+    #[test]
+    fn kubectl_watches() {
+        for (cluster, kubectl, ns) in &fresh() {
+            let mut command = kubectl.command();
+            command.args(["get", "pods", "-n", ns, "-w", "-o", "name"]);
+            let watching = Process::start(&format!("watch-{ns}"), &mut command, cluster.temp_dir());
+            let file = cluster.file("pod.json", &given::pod("seen", FOREVER).to_string());
+            kubectl.run(&format!("apply -n {ns} -f {file}")).ok();
+            wait::until("the watch tells of the pod", PODS_MAX, || {
+                let log = watching.log();
+                if log.contains("pod/seen") {
+                    Ok(())
+                } else {
+                    Err(log)
+                }
+            });
+            let mut command = kubectl.command();
+            command.args(["logs", "-n", ns, "-f", "talker"]);
+            let talk = "i=0; while true; do echo word $i; i=$((i+1)); sleep 1; done";
+            let file = cluster.file("talker.json", &given::pod("talker", talk).to_string());
+            kubectl.run(&format!("apply -n {ns} -f {file}")).ok();
+            kubectl
+                .run(&format!(
+                    "wait -n {ns} --for=condition=Ready pod/talker --timeout=60s"
+                ))
+                .ok();
+            let following = Process::start(&format!("logs-{ns}"), &mut command, cluster.temp_dir());
+            wait::until("new lines arrive while it talks", PODS_MAX, || {
+                let log = following.log();
+                if log.contains("word 3") {
+                    Ok(())
+                } else {
+                    Err(log)
+                }
+            });
+            let last_words = "echo farewell; exit 3";
+            let file = cluster.file("dying.json", &given::pod("dying", last_words).to_string());
+            kubectl.run(&format!("apply -n {ns} -f {file}")).ok();
+            wait::until("the previous life's log is shown", PODS_MAX, || {
+                let said = kubectl.run(&format!("logs -n {ns} -p dying"));
+                if said.out == "farewell\n" {
+                    Ok(())
+                } else {
+                    Err(said.err)
+                }
+            });
+        }
+    }
 }

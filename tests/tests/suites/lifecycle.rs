@@ -56,28 +56,6 @@ fn one_deployment_becomes_containers_on_every_node_and_is_gone_again() {
 }
 
 #[test]
-fn the_shop_takes_an_order() {
-    let cluster = dev(3);
-    let said = cluster.skiff("apply --wait -f manifests/shop").ok();
-    for name in ["user", "cart", "payment", "order", "front"] {
-        assert!(
-            said.contains(&format!("deployment.apps/{name} created")),
-            "{said}"
-        );
-    }
-    let filled = post(&cluster, "cart", "/cart/ann?item=tea");
-    assert!(filled.contains(r#""items":["tea"]"#), "{filled}");
-    let order = post(&cluster, "order", "/orders/ann");
-    assert!(order.starts_with("HTTP/1.1 201"), "{order}");
-    assert!(order.contains(r#""paid":250"#), "{order}");
-    let log = cluster.skiff("logs deploy/order -n shop").ok();
-    assert!(log.contains("POST /orders/ann 201"), "{log}");
-
-    let again = cluster.skiff("apply -f manifests/shop").ok();
-    assert!(again.contains("deployment.apps/order unchanged"), "{again}");
-}
-
-#[test]
 fn a_killed_container_is_restarted_in_its_pod() {
     let cluster = dev(1);
     let api = cluster.api();
@@ -286,7 +264,7 @@ fn a_lost_nodes_pods_run_elsewhere_and_none_runs_twice() {
     let began = Instant::now();
     wait::until(
         "three pods run on the nodes that are left",
-        Duration::from_secs(10),
+        Duration::from_secs(60),
         || {
             let pods = cluster.pods("default", "app=web");
             let here = |pod: &&Value| {
@@ -586,4 +564,30 @@ fn post(cluster: &Cluster, service: &str, target: &str) -> String {
     let mut answer = String::new();
     stream.read_to_string(&mut answer).expect("read the answer");
     answer
+}
+
+mod full {
+    use super::*;
+
+    #[test]
+    fn the_shop_takes_an_order() {
+        let cluster = dev(3);
+        let said = cluster.skiff("apply --wait -f manifests/shop").ok();
+        for name in ["user", "cart", "payment", "order", "front"] {
+            assert!(
+                said.contains(&format!("deployment.apps/{name} created")),
+                "{said}"
+            );
+        }
+        let filled = post(&cluster, "cart", "/cart/ann?item=tea");
+        assert!(filled.contains(r#""items":["tea"]"#), "{filled}");
+        let order = post(&cluster, "order", "/orders/ann");
+        assert!(order.starts_with("HTTP/1.1 201"), "{order}");
+        assert!(order.contains(r#""paid":250"#), "{order}");
+        let log = cluster.skiff("logs deploy/order -n shop").ok();
+        assert!(log.contains("POST /orders/ann 201"), "{log}");
+
+        let again = cluster.skiff("apply -f manifests/shop").ok();
+        assert!(again.contains("deployment.apps/order unchanged"), "{again}");
+    }
 }

@@ -52,13 +52,6 @@ fn services_and_dns_survive_a_dead_upstream_and_deleted_rules() {
     fixture.rules_that_are_all_gone_are_back_within_seconds();
 }
 
-#[test]
-fn services_and_dns_survive_a_new_node_address_and_dead_agents() {
-    let mut fixture = Fixture::new();
-    fixture.a_node_that_gets_another_address_is_reached_again();
-    fixture.without_an_agent_all_goes_on();
-}
-
 impl Fixture {
     fn new() -> Self {
         let hosts = Hosts::new(NODES);
@@ -244,5 +237,16 @@ fn dig(pod: &Pod, service: &str) -> Result<(String, u64), String> {
     match (address, took) {
         (Some(address), Some(took)) => Ok((address.to_owned(), took)),
         _ => Err(said),
+    }
+}
+
+mod full {
+    use super::*;
+
+    #[test]
+    fn services_and_dns_survive_a_new_node_address_and_dead_agents() {
+        let mut fixture = Fixture::new();
+        fixture.a_node_that_gets_another_address_is_reached_again();
+        fixture.without_an_agent_all_goes_on();
     }
 }

@@ -224,34 +224,38 @@ fn matching(list: &[&str], marks: &[String]) -> String {
     lines.map(|line| format!("{line}\n")).collect()
 }
 
-#[test]
-fn dev_detaches_replicated_volumes_and_keeps_their_data() {
-    let mut cluster = Cluster::dev(2);
-    cluster.docker.busybox_image(given::BUSYBOX);
-    let script = "echo -n x >> /data/starts; exec sleep 86400";
-    let set = given::stateful_set("db", script, "replicated", "64Mi");
-    cluster
-        .api()
-        .create("/apis/apps/v1/namespaces/default/statefulsets", &set);
-    let dirs = ["agents/node-1", "agents/node-2"].map(|dir| cluster.data().join(dir));
-    let found = || {
-        let processes = dirs.iter().flat_map(|dir| copies::processes(dir)).count();
-        (
-            processes,
-            dirs.iter().flat_map(|dir| copies::mounts(dir)).count(),
-        )
-    };
-    let shows = |cluster: &Cluster, line: &str, expected: &str| {
-        wait::until(line, RECOVERY_MAX, || {
-            let said = cluster.skiff(line).result()?;
-            said.contains(expected).then_some(()).ok_or(said)
-        });
-    };
-    shows(&cluster, "exec db-0 -- cat /data/starts", "x");
-    shows(&cluster, "volume ls", "in sync");
-    assert_eq!(found(), (2, 1));
-    assert!(cluster.server.terminate(RECOVERY_MAX).success());
-    assert_eq!(found(), (0, 0));
-    cluster.restart_server();
-    shows(&cluster, "exec db-0 -- cat /data/starts", "xx");
+mod full {
+    use super::*;
+
+    #[test]
+    fn dev_detaches_replicated_volumes_and_keeps_their_data() {
+        let mut cluster = Cluster::dev(2);
+        cluster.docker.busybox_image(given::BUSYBOX);
+        let script = "echo -n x >> /data/starts; exec sleep 86400";
+        let set = given::stateful_set("db", script, "replicated", "64Mi");
+        cluster
+            .api()
+            .create("/apis/apps/v1/namespaces/default/statefulsets", &set);
+        let dirs = ["agents/node-1", "agents/node-2"].map(|dir| cluster.data().join(dir));
+        let found = || {
+            let processes = dirs.iter().flat_map(|dir| copies::processes(dir)).count();
+            (
+                processes,
+                dirs.iter().flat_map(|dir| copies::mounts(dir)).count(),
+            )
+        };
+        let shows = |cluster: &Cluster, line: &str, expected: &str| {
+            wait::until(line, RECOVERY_MAX, || {
+                let said = cluster.skiff(line).result()?;
+                said.contains(expected).then_some(()).ok_or(said)
+            });
+        };
+        shows(&cluster, "exec db-0 -- cat /data/starts", "x");
+        shows(&cluster, "volume ls", "in sync");
+        assert_eq!(found(), (2, 1));
+        assert!(cluster.server.terminate(RECOVERY_MAX).success());
+        assert_eq!(found(), (0, 0));
+        cluster.restart_server();
+        shows(&cluster, "exec db-0 -- cat /data/starts", "xx");
+    }
 }

@@ -58,45 +58,6 @@ fn a_leader_that_is_cut_off_refuses_and_the_others_go_on() {
 }
 
 #[test]
-fn a_cut_in_one_direction_neither_stops_the_cluster_nor_makes_it_flap() {
-    let cluster = Cluster::servers_on(Hosts::new(3));
-    let hosts = cluster.hosts();
-    let leader = cluster.leader();
-    let deaf = (leader + 1) % 3;
-    let all: Vec<_> = (0..3).map(|number| cluster.identity_of(number)).collect();
-    let writers = Writers::start_with_failover(&all, 4, "oneway");
-    hosts.cut(leader, deaf);
-    // Wait long enough for many elections, in case the server that is cut off from the leader can trigger them.
-    wait::pause(Duration::from_secs(5));
-    let before = (writers.count(), term(&cluster));
-    wait::pause(Duration::from_secs(5));
-    let after = (writers.count(), term(&cluster));
-    assert!(after.0 > before.0 + 50, "{before:?} {after:?}");
-    assert!(after.1 <= before.1 + 1, "it flaps: {before:?} {after:?}");
-    hosts.mend(leader, deaf);
-    let acknowledged = writers.stop();
-    cluster.wait_until_all_agree(&acknowledged);
-}
-
-#[test]
-fn cluster_status_finds_the_leader_that_its_first_server_has_lost() {
-    let cluster = Cluster::servers_on(Hosts::new(3));
-    let alone = (cluster.leader() + 1) % 3;
-    cluster.hosts().isolate(alone);
-    let says = |servers: &str, words: &str| {
-        wait::until(words, ELECTION_MAX, || {
-            let line = format!("cluster status --server {servers}");
-            let said = cluster.skiff(&line).result()?;
-            said.contains(words).then_some(()).ok_or(said)
-        });
-    };
-    let first = format!("https://{}", cluster.address_of(alone));
-    says(&first, "There is no leader");
-    let all = format!("{first},{}", cluster.urls());
-    says(&all, "2 of 3 voting servers are up");
-}
-
-#[test]
 fn without_a_quorum_nothing_is_acknowledged_until_the_network_is_back() {
     let cluster = Cluster::servers_on(Hosts::new(3));
     let hosts = cluster.hosts();
@@ -145,4 +106,47 @@ fn without_a_quorum_nothing_is_acknowledged_until_the_network_is_back() {
 fn term(cluster: &Cluster) -> u64 {
     let status = wait::until("a server answers", ELECTION_MAX, || cluster.status());
     status["term"].as_u64().expect("a term")
+}
+
+mod full {
+    use super::*;
+
+    #[test]
+    fn a_cut_in_one_direction_neither_stops_the_cluster_nor_makes_it_flap() {
+        let cluster = Cluster::servers_on(Hosts::new(3));
+        let hosts = cluster.hosts();
+        let leader = cluster.leader();
+        let deaf = (leader + 1) % 3;
+        let all: Vec<_> = (0..3).map(|number| cluster.identity_of(number)).collect();
+        let writers = Writers::start_with_failover(&all, 4, "oneway");
+        hosts.cut(leader, deaf);
+        // Wait long enough for many elections, in case the server that is cut off from the leader can trigger them.
+        wait::pause(Duration::from_secs(5));
+        let before = (writers.count(), term(&cluster));
+        wait::pause(Duration::from_secs(5));
+        let after = (writers.count(), term(&cluster));
+        assert!(after.0 > before.0 + 50, "{before:?} {after:?}");
+        assert!(after.1 <= before.1 + 1, "it flaps: {before:?} {after:?}");
+        hosts.mend(leader, deaf);
+        let acknowledged = writers.stop();
+        cluster.wait_until_all_agree(&acknowledged);
+    }
+
+    #[test]
+    fn cluster_status_finds_the_leader_that_its_first_server_has_lost() {
+        let cluster = Cluster::servers_on(Hosts::new(3));
+        let alone = (cluster.leader() + 1) % 3;
+        cluster.hosts().isolate(alone);
+        let says = |servers: &str, words: &str| {
+            wait::until(words, ELECTION_MAX, || {
+                let line = format!("cluster status --server {servers}");
+                let said = cluster.skiff(&line).result()?;
+                said.contains(words).then_some(()).ok_or(said)
+            });
+        };
+        let first = format!("https://{}", cluster.address_of(alone));
+        says(&first, "There is no leader");
+        let all = format!("{first},{}", cluster.urls());
+        says(&all, "2 of 3 voting servers are up");
+    }
 }

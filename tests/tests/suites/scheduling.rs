@@ -18,66 +18,6 @@ const CLASSES: &str = "/apis/scheduling.k8s.io/v1/priorityclasses";
 const GROUPS: &str = "/apis/scheduling.k8s.io/v1beta1/namespaces/default/podgroups";
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
-#[test]
-fn pods_are_placed_by_their_groups_terms_and_priorities() {
-    let mut world = World::without_nodes(Cluster::server_on(Hosts::new(3)), 3);
-    world.start_agent(0, &[]);
-    let (cluster, api) = (&world.cluster, world.cluster.api());
-    wrong_objects_are_refused(&api);
-    let mut web = given::deployment("web", 3, given::FOREVER);
-    web["metadata"]["annotations"] = json!({"skiff.io/rebalance": "true"});
-    api.create(DEPLOYMENTS, &web);
-    cluster.wait_for_pods("default", "app=web", 3);
-
-    let mut gang = given::deployment("gang", 2, given::FOREVER);
-    let spec = &mut gang["spec"]["template"]["spec"];
-    spec["schedulingGroup"] = json!({"podGroupName": "gang"});
-    spec["affinity"] = away_from_the_gang();
-    api.create(DEPLOYMENTS, &gang);
-    wait_for(&api, PODS, "not found");
-    api.create(GROUPS, &json!({"metadata": {"name": "gang"}, "spec": {"schedulingPolicy": {"gang": {"minCount": 2}}}}));
-    wait_for(&api, GROUPS, "but only 1 fit");
-    assert_eq!(nodes(&cluster.pods("default", "app=gang")), ["", ""]);
-    world.start_agent(1, &[]);
-    let both = nodes(&world.cluster.wait_for_pods("default", "app=gang", 2));
-    assert_eq!(both, ["n0", "n1"]);
-    assert_eq!(
-        condition(
-            &api.get(&format!("{GROUPS}/gang")),
-            "PodGroupInitiallyScheduled"
-        ),
-        "True"
-    );
-
-    let budget = json!({"minAvailable": 2, "selector": {"matchLabels": {"app": "gang"}}});
-    api.create(
-        BUDGETS,
-        &json!({"metadata": {"name": "gang"}, "spec": budget}),
-    );
-    api.create(CLASSES, &json!({"metadata": {"name": "high"}, "value": 9}));
-    let mut urgent = given::pod("urgent", given::FOREVER);
-    urgent["spec"]["priorityClassName"] = "high".into();
-    urgent["spec"]["affinity"] = away_from_the_gang();
-    assert_eq!(api.create(PODS, &urgent)["spec"]["priority"], 9);
-    wait_for(&api, PODS, "No preemption: The disruption budget gang");
-    let relax = Call::merge(
-        &format!("{BUDGETS}/gang"),
-        &json!({"spec": {"minAvailable": 1}}),
-    );
-    assert_eq!(api.send(&relax).status, 200);
-    world.cluster.wait_for_pods("default", "app=urgent", 1);
-    wait_for(&api, EVENTS, "Preempted by pod");
-
-    world.start_agent(2, &[]);
-    wait_for(&api, EVENTS, "Rebalanced");
-    wait::until("each node has a replica", WAIT_MAX, || {
-        let found = nodes(&world.cluster.pods("default", "app=web"));
-        (found == ["n0", "n1", "n2"])
-            .then_some(())
-            .ok_or(format!("{found:?}"))
-    });
-}
-
 fn wrong_objects_are_refused(api: &Api) {
     wait_for(api, CLASSES, "system-node-critical");
     api.create(
@@ -138,4 +78,68 @@ fn wait_for(api: &Api, path: &str, words: &str) {
         let all = api.get(path).to_string();
         all.contains(words).then_some(()).ok_or(all)
     });
+}
+
+mod full {
+    use super::*;
+
+    #[test]
+    fn pods_are_placed_by_their_groups_terms_and_priorities() {
+        let mut world = World::without_nodes(Cluster::server_on(Hosts::new(3)), 3);
+        world.start_agent(0, &[]);
+        let (cluster, api) = (&world.cluster, world.cluster.api());
+        wrong_objects_are_refused(&api);
+        let mut web = given::deployment("web", 3, given::FOREVER);
+        web["metadata"]["annotations"] = json!({"skiff.io/rebalance": "true"});
+        api.create(DEPLOYMENTS, &web);
+        cluster.wait_for_pods("default", "app=web", 3);
+
+        let mut gang = given::deployment("gang", 2, given::FOREVER);
+        let spec = &mut gang["spec"]["template"]["spec"];
+        spec["schedulingGroup"] = json!({"podGroupName": "gang"});
+        spec["affinity"] = away_from_the_gang();
+        api.create(DEPLOYMENTS, &gang);
+        wait_for(&api, PODS, "not found");
+        api.create(GROUPS, &json!({"metadata": {"name": "gang"}, "spec": {"schedulingPolicy": {"gang": {"minCount": 2}}}}));
+        wait_for(&api, GROUPS, "but only 1 fit");
+        assert_eq!(nodes(&cluster.pods("default", "app=gang")), ["", ""]);
+        world.start_agent(1, &[]);
+        let both = nodes(&world.cluster.wait_for_pods("default", "app=gang", 2));
+        assert_eq!(both, ["n0", "n1"]);
+        assert_eq!(
+            condition(
+                &api.get(&format!("{GROUPS}/gang")),
+                "PodGroupInitiallyScheduled"
+            ),
+            "True"
+        );
+
+        let budget = json!({"minAvailable": 2, "selector": {"matchLabels": {"app": "gang"}}});
+        api.create(
+            BUDGETS,
+            &json!({"metadata": {"name": "gang"}, "spec": budget}),
+        );
+        api.create(CLASSES, &json!({"metadata": {"name": "high"}, "value": 9}));
+        let mut urgent = given::pod("urgent", given::FOREVER);
+        urgent["spec"]["priorityClassName"] = "high".into();
+        urgent["spec"]["affinity"] = away_from_the_gang();
+        assert_eq!(api.create(PODS, &urgent)["spec"]["priority"], 9);
+        wait_for(&api, PODS, "No preemption: The disruption budget gang");
+        let relax = Call::merge(
+            &format!("{BUDGETS}/gang"),
+            &json!({"spec": {"minAvailable": 1}}),
+        );
+        assert_eq!(api.send(&relax).status, 200);
+        world.cluster.wait_for_pods("default", "app=urgent", 1);
+        wait_for(&api, EVENTS, "Preempted by pod");
+
+        world.start_agent(2, &[]);
+        wait_for(&api, EVENTS, "Rebalanced");
+        wait::until("each node has a replica", WAIT_MAX, || {
+            let found = nodes(&world.cluster.pods("default", "app=web"));
+            (found == ["n0", "n1", "n2"])
+                .then_some(())
+                .ok_or(format!("{found:?}"))
+        });
+    }
 }

@@ -61,37 +61,6 @@ fn leaders_are_killed_under_load_and_nothing_acknowledged_is_lost() {
 }
 
 #[test]
-fn a_server_that_missed_many_large_writes_catches_up_and_its_log_stays_small() {
-    let disk = SlowDisk::new(Duration::from_millis(50));
-    let mut cluster = Cluster::servers_on_slow_disk(disk, 3);
-    let leader = cluster.leader();
-    let away = (leader + 1) % 3;
-    cluster.process(away).kill();
-    // These writes stay in the leader's log. When the follower catches up, they arrive faster than it can preallocate
-    // log segments.
-    let (value, api) = ("v".repeat(900_000), cluster.api_of(leader));
-    let names: Vec<String> = (0..60).map(|number| format!("large-{number}")).collect();
-    for name in &names {
-        api.create(CONFIG_MAPS, &given::config_map(name, "key", &value));
-    }
-    cluster.start_server_again(away);
-    cluster.wait_for_server(away);
-    let api = cluster.api_of(away);
-    for name in &names {
-        let found = api.get(&format!("{CONFIG_MAPS}/{name}?resourceVersion=0"));
-        assert!(found["data"]["key"] == value.as_str(), "{name}");
-    }
-    let log_bytes: u64 = fs::read_dir(cluster.data_of(away).join("db/log"))
-        .expect("the log's folder")
-        .map(|file| {
-            file.and_then(|file| file.metadata())
-                .map_or(0, |of| of.len())
-        })
-        .sum();
-    assert!(log_bytes < 200 << 20, "54 MB took {log_bytes} bytes of log");
-}
-
-#[test]
 fn all_servers_die_at_once_and_come_back_with_everything() {
     let mut cluster = Cluster::servers(3);
     let writers = Writers::start_with_failover(&everybody(&cluster), WRITERS, "all");
@@ -107,48 +76,6 @@ fn all_servers_die_at_once_and_come_back_with_everything() {
     for number in 0..3 {
         cluster.wait_for_server(number);
     }
-    cluster.wait_until_all_agree(&acknowledged);
-}
-
-#[test]
-fn five_servers_go_on_without_two_and_nothing_acknowledged_is_lost() {
-    let mut cluster = Cluster::servers(5);
-    let writers = Writers::start_with_failover(&everybody(&cluster), WRITERS, "five");
-    go_on(&writers, "with all of them");
-    let leader = cluster.leader();
-    let dead = [leader, (leader + 1) % 5];
-    for number in dead {
-        cluster.process(number).kill();
-    }
-    // Wait for several writes, because a single acknowledgement could have been in flight before the kill.
-    for _ in 0..3 {
-        go_on(&writers, "without two");
-    }
-    let acknowledged = writers.stop();
-    for number in (0..5).filter(|number| !dead.contains(number)) {
-        let list = cluster.api_of(number).get(CONFIG_MAPS);
-        let kept = writers::check(&list, &acknowledged);
-        kept.unwrap_or_else(|why| panic!("server {number}: {why}"));
-    }
-    for number in dead {
-        cluster.start_server_again(number);
-        cluster.wait_for_server(number);
-    }
-    cluster.wait_until_all_agree(&acknowledged);
-}
-
-#[test]
-fn a_leader_that_is_stopped_for_a_while_gives_way_and_follows_when_it_goes_on() {
-    let mut cluster = Cluster::servers(3);
-    let writers = Writers::start_with_failover(&everybody(&cluster), WRITERS, "stop");
-    go_on(&writers, "at first");
-    let leader = cluster.leader();
-    cluster.process(leader).signal(Signal::STOP);
-    go_on(&writers, "without the stopped leader");
-    wait::pause(Duration::from_secs(2));
-    cluster.process(leader).signal(Signal::CONT);
-    go_on(&writers, "with it as a follower");
-    let acknowledged = writers.stop();
     cluster.wait_until_all_agree(&acknowledged);
 }
 
@@ -194,22 +121,6 @@ fn every_server_takes_writes_and_answers_reads_that_see_them() {
             answer.message()
         );
     }
-}
-
-#[test]
-fn agents_connect_to_a_new_server_before_their_next_poll() {
-    let mut cluster = Cluster::servers(1);
-    cluster.add_agent("n1");
-    cluster.wait_for_nodes(1);
-    // An agent fetches the server list a second after it connects, and then not for at least 22 seconds.
-    wait::pause(Duration::from_secs(3));
-    let new = cluster.join_server();
-    let address = cluster.address_of(new);
-    let is_connection = |line: &str| line.contains("connected to") && line.contains(&address);
-    wait::until("the agent connects", Duration::from_secs(15), || {
-        let log = cluster.agent("n1").log();
-        log.lines().any(is_connection).then_some(()).ok_or(log)
-    });
 }
 
 #[test]
@@ -316,48 +227,141 @@ fn removals_that_would_lose_the_quorum_are_refused_with_a_message() {
     cluster.wait_for_voters(2);
 }
 
-#[test]
-fn workloads_do_not_notice_that_the_leader_dies_and_the_cluster_goes_on_working() {
-    DockerCli::default().busybox_image(given::BUSYBOX);
-    let mut cluster = Cluster::servers(3);
-    for number in 1..=2 {
-        // The agents are given only the first server's address, and discover the others.
-        cluster.add_agent(&format!("{}-{number}", cluster.prefix));
-    }
-    cluster.wait_for_nodes(2);
-    cluster.api().create(
-        "/apis/apps/v1/namespaces/default/deployments",
-        &given::deployment("web", 3, given::FOREVER),
-    );
-    let before = cluster.wait_for_pods("default", "app=web", 3);
-    let first = 0;
-    cluster.process(first).kill();
-    let other = cluster.kubeconfig_of(1);
-    let scaled = skiff_tests::skiff::skiff(&other, "scale deployment/web --replicas=4");
-    scaled.ok();
-    let pods = wait::until("four pods are Ready", Duration::from_secs(30), || {
-        let list = cluster
-            .api_of(1)
-            .try_send(&Call::get("/api/v1/namespaces/default/pods"))?
-            .json();
-        let ready = items(&list)
-            .filter(|pod| skiff_tests::cluster::condition(pod, "Ready") == "True")
-            .cloned()
-            .collect::<Vec<_>>();
-        if ready.len() == 4 {
-            Ok(ready)
-        } else {
-            Err(format!("{} are", ready.len()))
+mod full {
+    use super::*;
+
+    #[test]
+    fn five_servers_go_on_without_two_and_nothing_acknowledged_is_lost() {
+        let mut cluster = Cluster::servers(5);
+        let writers = Writers::start_with_failover(&everybody(&cluster), WRITERS, "five");
+        go_on(&writers, "with all of them");
+        let leader = cluster.leader();
+        let dead = [leader, (leader + 1) % 5];
+        for number in dead {
+            cluster.process(number).kill();
         }
-    });
-    for pod in &before {
-        let after = pods
-            .iter()
-            .find(|other| other["metadata"]["uid"] == pod["metadata"]["uid"]);
-        let after = after.unwrap_or_else(|| panic!("{} was replaced", pod["metadata"]["name"]));
-        assert_eq!(after["status"]["containerStatuses"][0]["restartCount"], 0);
+        // Wait for several writes, because a single acknowledgement could have been in flight before the kill.
+        for _ in 0..3 {
+            go_on(&writers, "without two");
+        }
+        let acknowledged = writers.stop();
+        for number in (0..5).filter(|number| !dead.contains(number)) {
+            let list = cluster.api_of(number).get(CONFIG_MAPS);
+            let kept = writers::check(&list, &acknowledged);
+            kept.unwrap_or_else(|why| panic!("server {number}: {why}"));
+        }
+        for number in dead {
+            cluster.start_server_again(number);
+            cluster.wait_for_server(number);
+        }
+        cluster.wait_until_all_agree(&acknowledged);
     }
-    cluster.start_server_again(first);
-    cluster.wait_for_server(first);
-    cluster.wait_for_nodes(2);
+
+    #[test]
+    fn a_server_that_missed_many_large_writes_catches_up_and_its_log_stays_small() {
+        let disk = SlowDisk::new(Duration::from_millis(50));
+        let mut cluster = Cluster::servers_on_slow_disk(disk, 3);
+        let leader = cluster.leader();
+        let away = (leader + 1) % 3;
+        cluster.process(away).kill();
+        // These writes stay in the leader's log. When the follower catches up, they arrive faster than it can preallocate
+        // log segments.
+        let (value, api) = ("v".repeat(900_000), cluster.api_of(leader));
+        let names: Vec<String> = (0..60).map(|number| format!("large-{number}")).collect();
+        for name in &names {
+            api.create(CONFIG_MAPS, &given::config_map(name, "key", &value));
+        }
+        cluster.start_server_again(away);
+        cluster.wait_for_server(away);
+        let api = cluster.api_of(away);
+        for name in &names {
+            let found = api.get(&format!("{CONFIG_MAPS}/{name}?resourceVersion=0"));
+            assert!(found["data"]["key"] == value.as_str(), "{name}");
+        }
+        let log_bytes: u64 = fs::read_dir(cluster.data_of(away).join("db/log"))
+            .expect("the log's folder")
+            .map(|file| {
+                file.and_then(|file| file.metadata())
+                    .map_or(0, |of| of.len())
+            })
+            .sum();
+        assert!(log_bytes < 200 << 20, "54 MB took {log_bytes} bytes of log");
+    }
+
+    #[test]
+    fn agents_connect_to_a_new_server_before_their_next_poll() {
+        let mut cluster = Cluster::servers(1);
+        cluster.add_agent("n1");
+        cluster.wait_for_nodes(1);
+        // An agent fetches the server list a second after it connects, and then not for at least 22 seconds.
+        wait::pause(Duration::from_secs(3));
+        let new = cluster.join_server();
+        let address = cluster.address_of(new);
+        let is_connection = |line: &str| line.contains("connected to") && line.contains(&address);
+        wait::until("the agent connects", Duration::from_secs(15), || {
+            let log = cluster.agent("n1").log();
+            log.lines().any(is_connection).then_some(()).ok_or(log)
+        });
+    }
+
+    #[test]
+    fn a_leader_that_is_stopped_for_a_while_gives_way_and_follows_when_it_goes_on() {
+        let mut cluster = Cluster::servers(3);
+        let writers = Writers::start_with_failover(&everybody(&cluster), WRITERS, "stop");
+        go_on(&writers, "at first");
+        let leader = cluster.leader();
+        cluster.process(leader).signal(Signal::STOP);
+        go_on(&writers, "without the stopped leader");
+        wait::pause(Duration::from_secs(2));
+        cluster.process(leader).signal(Signal::CONT);
+        go_on(&writers, "with it as a follower");
+        let acknowledged = writers.stop();
+        cluster.wait_until_all_agree(&acknowledged);
+    }
+
+    #[test]
+    fn workloads_do_not_notice_that_the_leader_dies_and_the_cluster_goes_on_working() {
+        DockerCli::default().busybox_image(given::BUSYBOX);
+        let mut cluster = Cluster::servers(3);
+        for number in 1..=2 {
+            // The agents are given only the first server's address, and discover the others.
+            cluster.add_agent(&format!("{}-{number}", cluster.prefix));
+        }
+        cluster.wait_for_nodes(2);
+        cluster.api().create(
+            "/apis/apps/v1/namespaces/default/deployments",
+            &given::deployment("web", 3, given::FOREVER),
+        );
+        let before = cluster.wait_for_pods("default", "app=web", 3);
+        let first = 0;
+        cluster.process(first).kill();
+        let other = cluster.kubeconfig_of(1);
+        let scaled = skiff_tests::skiff::skiff(&other, "scale deployment/web --replicas=4");
+        scaled.ok();
+        let pods = wait::until("four pods are Ready", Duration::from_secs(30), || {
+            let list = cluster
+                .api_of(1)
+                .try_send(&Call::get("/api/v1/namespaces/default/pods"))?
+                .json();
+            let ready = items(&list)
+                .filter(|pod| skiff_tests::cluster::condition(pod, "Ready") == "True")
+                .cloned()
+                .collect::<Vec<_>>();
+            if ready.len() == 4 {
+                Ok(ready)
+            } else {
+                Err(format!("{} are", ready.len()))
+            }
+        });
+        for pod in &before {
+            let after = pods
+                .iter()
+                .find(|other| other["metadata"]["uid"] == pod["metadata"]["uid"]);
+            let after = after.unwrap_or_else(|| panic!("{} was replaced", pod["metadata"]["name"]));
+            assert_eq!(after["status"]["containerStatuses"][0]["restartCount"], 0);
+        }
+        cluster.start_server_again(first);
+        cluster.wait_for_server(first);
+        cluster.wait_for_nodes(2);
+    }
 }

@@ -42,18 +42,6 @@ fn pods_must_be_scheduled_once() {
     is_noticed("BindUnguarded", "", &["bound to one node only"]);
 }
 
-#[test]
-fn no_violation_is_found_without_an_injected_bug() {
-    let seeds = std::fs::read_to_string(root().join("lib/sim/seeds.txt")).unwrap();
-    let found_once = seeds.lines().filter_map(|line| line.split('#').next());
-    let lines = found_once
-        .filter(|line| !line.is_empty())
-        .chain(["--seeds 1..3 --servers 1 --faults crash,torn-write,disk-full,slow-disk"]);
-    for line in lines {
-        simulate(line).ok();
-    }
-}
-
 /// Asserts that the given seeds violate no invariant. The seeds are fixed, so a failure is always reproducible.
 fn seeds_find_nothing(workload: &str, seeds: &str) {
     simulate(&format!("--workload {workload} --seeds {seeds}")).ok();
@@ -203,5 +191,17 @@ mod full {
     #[test]
     fn more_seeds_of_one_server_find_nothing() {
         simulate("--seeds 3..6 --servers 1 --faults crash,torn-write,disk-full,slow-disk").ok();
+    }
+
+    #[test]
+    fn no_violation_is_found_without_an_injected_bug() {
+        let seeds = std::fs::read_to_string(root().join("lib/sim/seeds.txt")).unwrap();
+        let found_once = seeds.lines().filter_map(|line| line.split('#').next());
+        let lines = found_once
+            .filter(|line| !line.is_empty())
+            .chain(["--seeds 1..3 --servers 1 --faults crash,torn-write,disk-full,slow-disk"]);
+        for line in lines {
+            simulate(line).ok();
+        }
     }
 }

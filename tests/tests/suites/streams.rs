@@ -56,20 +56,6 @@ fn run_debug_and_proxy_reach_their_pods() {
     new_pods(&scene);
 }
 
-#[test]
-fn sessions_survive_load_and_end_with_their_agent_or_server() {
-    let mut scene = Scene::new();
-    tokio::runtime::Runtime::new()
-        .expect("a runtime")
-        .block_on(async {
-            timeout(2 * PODS_MAX, crowd(&scene.pods(), &scene))
-                .await
-                .expect("in time")
-                .expect("every session answers");
-        });
-    losses(&mut scene);
-}
-
 impl Scene {
     fn new() -> Self {
         let mut cluster = Cluster::servers(3);
@@ -328,4 +314,22 @@ fn losses(scene: &mut Scene) {
     scene.cluster.start_server_again(scene.follower);
     scene.cluster.wait_for_server(scene.follower);
     scene.wait_for_exec();
+}
+
+mod full {
+    use super::*;
+
+    #[test]
+    fn sessions_survive_load_and_end_with_their_agent_or_server() {
+        let mut scene = Scene::new();
+        tokio::runtime::Runtime::new()
+            .expect("a runtime")
+            .block_on(async {
+                timeout(2 * PODS_MAX, crowd(&scene.pods(), &scene))
+                    .await
+                    .expect("in time")
+                    .expect("every session answers");
+            });
+        losses(&mut scene);
+    }
 }

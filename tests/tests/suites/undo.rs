@@ -158,11 +158,6 @@ fn undo_random_sequences(seeds: std::ops::Range<u64>) {
 }
 
 #[test]
-fn any_sequence_of_commands_undone_in_reverse_restores_every_spec() {
-    undo_random_sequences(0..2);
-}
-
-#[test]
 fn an_undo_is_atomic_and_survives_a_leader_change_and_a_damaged_journal_stops_nothing() {
     let mut cluster = Cluster::servers(3);
     let version = |replicas, mode| {
@@ -561,5 +556,10 @@ mod full {
     #[test]
     fn many_more_sequences_are_restored() {
         super::undo_random_sequences(2..60);
+    }
+
+    #[test]
+    fn any_sequence_of_commands_undone_in_reverse_restores_every_spec() {
+        super::undo_random_sequences(0..2);
     }
 }

@@ -31,15 +31,6 @@ struct Fixture {
     before: BTreeMap<String, String>,
 }
 
-#[test]
-fn pods_of_an_unreachable_node_keep_running_and_their_replacements_are_deleted() {
-    let mut fixture = Fixture::new();
-    fixture.an_agent_is_stopped_and_nothing_happens();
-    fixture.an_agent_is_killed_and_its_pods_are_replaced();
-    fixture.a_cable_is_out_and_pods_are_replaced();
-    fixture.all_is_as_before();
-}
-
 impl Fixture {
     fn new() -> Self {
         let world = World::new(Hosts::new(NODES), NODES, &[]);
@@ -209,5 +200,14 @@ mod full {
         }
         world.cluster.wait_for_pods("default", "", NODES);
         world
+    }
+
+    #[test]
+    fn pods_of_an_unreachable_node_keep_running_and_their_replacements_are_deleted() {
+        let mut fixture = Fixture::new();
+        fixture.an_agent_is_stopped_and_nothing_happens();
+        fixture.an_agent_is_killed_and_its_pods_are_replaced();
+        fixture.a_cable_is_out_and_pods_are_replaced();
+        fixture.all_is_as_before();
     }
 }

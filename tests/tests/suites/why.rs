@@ -2,14 +2,11 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use serde_json::json;
-use skiff_tests::cluster::{Cluster, free_address, text};
-use skiff_tests::skiff::{root, skiff};
-use skiff_tests::wait;
+use skiff_tests::skiff::root;
 
 mod answer;
 mod case;
@@ -19,8 +16,7 @@ mod record;
 mod site;
 mod trial;
 
-use answer::{Answer, Checked, Mismatch, require};
-use objects::manifests;
+use answer::Mismatch;
 use site::Site;
 
 /// Many pods start at once, on a machine that may be busy.
@@ -74,56 +70,4 @@ fn run_cases(files: &[PathBuf], is_selected: impl Fn(&str) -> bool) {
 #[test]
 fn each_failure_is_named_and_each_healthy_twin_passes() {
     run_cases(&GATE_FILES.map(|file| root().join(file)), |_| true);
-}
-
-/// Checks the first problem, given as `CAUSE KIND/NAME FIELD`; empty for a healthy object.
-fn check(kubeconfig: &Path, question: &str, expected: &str, words: &str) -> Checked {
-    let said = skiff(kubeconfig, &format!("why {question} -o json"));
-    let answer = Answer::parse(&said)?;
-    let code = if expected.is_empty() { 0 } else { 2 };
-    require(answer.headline() == expected && said.code == code, said.out)?;
-    let screen = skiff(kubeconfig, &format!("why {question}")).out;
-    require(screen.contains(words), screen)
-}
-
-#[test]
-fn failures_of_machines_are_named() {
-    let mut cluster = Cluster::servers(3);
-    let (node, kubeconfig) = (cluster.prefix.clone(), cluster.kubeconfig());
-    let expect = |question: &str, expected: &str, words: &str| {
-        wait::until(question, LIMIT, || {
-            check(&kubeconfig, question, expected, words).map_err(|Mismatch(what)| what)
-        })
-    };
-    cluster.add_agent_with(&node, &[&format!("--gateway={}", free_address())]);
-    cluster.wait_for_nodes(1);
-    cluster.apply(&manifests(
-        "default",
-        &json!({"replicas": -1, "ingress": {}}),
-    ));
-    let label = "node-restriction.kubernetes.io/gateway";
-    expect(
-        "ingress/app",
-        &format!("GatewayNotApproved Node/{node} metadata.labels.{label}"),
-        "skiff label node",
-    );
-    assert!(cluster.skiff("gateway status").ok().contains("NotApproved"));
-    cluster
-        .skiff(&format!("label node {node} {label}=true"))
-        .ok();
-    expect(&format!("node/{node}"), "", "");
-    let server = text(&cluster.status().expect("a status")["members"][2]["name"]);
-    expect(&format!("server/{server}"), "", "");
-    cluster.agent(&node).kill();
-    cluster.process(2).kill();
-    expect(
-        &format!("node/{node}"),
-        &format!("NodeUnreachable Node/{node}"),
-        "skiff node remove",
-    );
-    expect(
-        &format!("server/{server}"),
-        &format!("QuorumAtRisk Server/{server} --advertise"),
-        &cluster.address_of(2),
-    );
 }

@@ -4,44 +4,6 @@ use std::fs;
 
 use super::*;
 
-#[test]
-fn the_advised_restore_brings_back_the_newest_data() {
-    let mut world = World::without_nodes(Cluster::server_on(Hosts::new(2)), 2);
-    start(&mut world, "local");
-    let cluster = &world.cluster;
-    cluster
-        .skiff("volume backup data-db-0 --to node/n0 --every 24h")
-        .ok();
-    write(cluster, "scheduled");
-    // Restore points have times in whole seconds.
-    wait::pause(std::time::Duration::from_secs(1));
-    cluster.skiff("backup now").ok();
-    shows(cluster, "volume ls", "every 24h to node/n0, schedule/main");
-
-    world.cluster.agent("n1").kill();
-    follow(
-        &world.cluster,
-        "why statefulset/db",
-        "data-db-0",
-        "for the backup of",
-    );
-    expect(&world.cluster, "scheduled");
-    shows(
-        &world.cluster,
-        "status --all",
-        "go to the node that has its data",
-    );
-    world
-        .cluster
-        .skiff("volume backup data-db-0 --unschedule")
-        .ok();
-    shows(&world.cluster, "volume ls", "schedule/main");
-
-    supersede_and_restore_the_cluster(&mut world, "volume restore data-db-0");
-    follow_advice(&world.cluster, "for the newer data");
-    expect_no_rival(&world.cluster);
-}
-
 mod full {
     use super::*;
 
@@ -240,6 +202,44 @@ mod full {
         world.cluster.skiff("uncordon n0").ok();
         follow_advice(&world.cluster, "for the backup of");
         expect(&world.cluster, "first");
+    }
+
+    #[test]
+    fn the_advised_restore_brings_back_the_newest_data() {
+        let mut world = World::without_nodes(Cluster::server_on(Hosts::new(2)), 2);
+        start(&mut world, "local");
+        let cluster = &world.cluster;
+        cluster
+            .skiff("volume backup data-db-0 --to node/n0 --every 24h")
+            .ok();
+        write(cluster, "scheduled");
+        // Restore points have times in whole seconds.
+        wait::pause(std::time::Duration::from_secs(1));
+        cluster.skiff("backup now").ok();
+        shows(cluster, "volume ls", "every 24h to node/n0, schedule/main");
+
+        world.cluster.agent("n1").kill();
+        follow(
+            &world.cluster,
+            "why statefulset/db",
+            "data-db-0",
+            "for the backup of",
+        );
+        expect(&world.cluster, "scheduled");
+        shows(
+            &world.cluster,
+            "status --all",
+            "go to the node that has its data",
+        );
+        world
+            .cluster
+            .skiff("volume backup data-db-0 --unschedule")
+            .ok();
+        shows(&world.cluster, "volume ls", "schedule/main");
+
+        supersede_and_restore_the_cluster(&mut world, "volume restore data-db-0");
+        follow_advice(&world.cluster, "for the newer data");
+        expect_no_rival(&world.cluster);
     }
 }
 

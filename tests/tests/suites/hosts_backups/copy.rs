@@ -33,26 +33,6 @@ fn copy_to_staging(cluster: &Cluster) -> String {
 }
 
 #[test]
-fn uninstalling_the_copy_of_a_release_keeps_the_original() {
-    let world = production();
-    let cluster = &world.cluster;
-    let helm = |line: &str| clients::shell(cluster, "helm-4.3", line);
-    helm(INSTALL_CHART).ok();
-    let warnings = copy_to_staging(cluster);
-
-    helm("helm uninstall shop -n staging --ignore-not-found").ok();
-    cluster.skiff("get configmap/settings -n prod").ok();
-    assert!(warnings.contains("Helm"), "{warnings}");
-
-    helm("helm upgrade --install shop ./chart -n staging && helm uninstall shop -n staging").ok();
-    refuses(
-        cluster.skiff("get configmap/settings -n staging"),
-        "not found",
-    );
-    cluster.skiff("get configmap/settings -n prod").ok();
-}
-
-#[test]
 fn a_copy_does_not_write_to_the_original_s_host_path() {
     let world = production();
     let cluster = &world.cluster;
@@ -86,4 +66,29 @@ fn a_copy_does_not_write_to_the_original_s_host_path() {
     );
     let mistaken = cluster.skiff("backup restore ns/prod -n staging --overwrite");
     refuses(mistaken, "outside namespace staging");
+}
+
+mod full {
+    use super::*;
+
+    #[test]
+    fn uninstalling_the_copy_of_a_release_keeps_the_original() {
+        let world = production();
+        let cluster = &world.cluster;
+        let helm = |line: &str| clients::shell(cluster, "helm-4.3", line);
+        helm(INSTALL_CHART).ok();
+        let warnings = copy_to_staging(cluster);
+
+        helm("helm uninstall shop -n staging --ignore-not-found").ok();
+        cluster.skiff("get configmap/settings -n prod").ok();
+        assert!(warnings.contains("Helm"), "{warnings}");
+
+        helm("helm upgrade --install shop ./chart -n staging && helm uninstall shop -n staging")
+            .ok();
+        refuses(
+            cluster.skiff("get configmap/settings -n staging"),
+            "not found",
+        );
+        cluster.skiff("get configmap/settings -n prod").ok();
+    }
 }

@@ -160,11 +160,6 @@ fn fetch_from_pod(site: &Site) {
     );
 }
 
-#[test]
-fn machines_behind_nat_form_an_encrypted_cluster() {
-    install(Layout::Nat, 2);
-}
-
 mod full {
     use super::*;
 
@@ -206,5 +201,10 @@ mod full {
         (0..3).for_each(|number| drop(site.shell(number, "skiff install agent --network vxlan")));
         eventually(&site, "ip route | grep skvx");
         fetch_from_pod(&site);
+    }
+
+    #[test]
+    fn machines_behind_nat_form_an_encrypted_cluster() {
+        install(Layout::Nat, 2);
     }
 }

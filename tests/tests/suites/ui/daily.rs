@@ -55,39 +55,6 @@ fn shop() -> Vec<Value> {
     all
 }
 
-#[test]
-fn a_site_is_repaired_a_disk_explained_and_a_database_cloned() {
-    let mut cluster = Cluster::server();
-    let gateway = free_address();
-    let node = format!("{}-only", cluster.prefix);
-    cluster.docker.busybox_image(given::BUSYBOX);
-    cluster.add_agent_with(&node, &[&format!("--gateway={gateway}")]);
-    cluster.wait_for_nodes(1);
-    cluster
-        .skiff(&format!(
-            "label node {node} node-restriction.kubernetes.io/gateway=true"
-        ))
-        .ok();
-    cluster.apply(&shop());
-    cluster.wait_for_pods("shop", "app=db", 1);
-    let (_ui, origin, code) = start_ui(&cluster.kubeconfig(), cluster.temp_dir());
-    let browser = Browser::start(cluster.temp_dir());
-    browser.open(&format!("{origin}/#login={code}"));
-    let scene = Scene {
-        browser,
-        cluster,
-        gateway,
-    };
-    scene.repair_the_site();
-    scene.application();
-    scene.clone_the_database(&node);
-    scene.find_what_fills_the_disk();
-    scene.secrets_and_jobs();
-    scene.custom_resources();
-    scene.trash();
-    scene.viewer();
-}
-
 impl Scene {
     fn visit_site(&self, status: &str) {
         wait::until("the site answers", PODS_MAX, || {
@@ -428,5 +395,42 @@ impl Scene {
             seen.contains("/application,logs") && seen.contains("/objectpods,yaml"),
             "{seen:?}"
         );
+    }
+}
+
+mod full {
+    use super::*;
+
+    #[test]
+    fn a_site_is_repaired_a_disk_explained_and_a_database_cloned() {
+        let mut cluster = Cluster::server();
+        let gateway = free_address();
+        let node = format!("{}-only", cluster.prefix);
+        cluster.docker.busybox_image(given::BUSYBOX);
+        cluster.add_agent_with(&node, &[&format!("--gateway={gateway}")]);
+        cluster.wait_for_nodes(1);
+        cluster
+            .skiff(&format!(
+                "label node {node} node-restriction.kubernetes.io/gateway=true"
+            ))
+            .ok();
+        cluster.apply(&shop());
+        cluster.wait_for_pods("shop", "app=db", 1);
+        let (_ui, origin, code) = start_ui(&cluster.kubeconfig(), cluster.temp_dir());
+        let browser = Browser::start(cluster.temp_dir());
+        browser.open(&format!("{origin}/#login={code}"));
+        let scene = Scene {
+            browser,
+            cluster,
+            gateway,
+        };
+        scene.repair_the_site();
+        scene.application();
+        scene.clone_the_database(&node);
+        scene.find_what_fills_the_disk();
+        scene.secrets_and_jobs();
+        scene.custom_resources();
+        scene.trash();
+        scene.viewer();
     }
 }

@@ -107,72 +107,6 @@ pub(super) fn helm_is_taken_back(client: &str) {
 }
 
 #[test]
-fn helm_gets_advice_that_works_and_an_uninstall_is_undone() {
-    helm_is_taken_back("helm-4.3");
-}
-
-#[test]
-fn a_version_is_erased_on_all_servers_even_one_that_was_down() {
-    let mut cluster = Cluster::servers(3);
-    let editor = cluster.user("eda", "edit", "default");
-    cluster.apply(&[given::config_map("settings", "mode", "old")]);
-    let before = time(&cluster);
-    cluster.apply(&[given::config_map("settings", "mode", "hunter2")]);
-    let erase = format!("history cm/settings --erase {} --yes", last_id(&cluster));
-    let then = time(&cluster);
-    says(&cluster.skiff(&erase), 1, &["change or delete it first"]);
-    cluster.apply(&[given::config_map("settings", "mode", "new")]);
-    says(&skiff(&editor, &erase), 1, &["forbidden"]);
-    says(
-        &cluster.skiff(erase.trim_end_matches(" --yes")),
-        1,
-        &["nothing was erased"],
-    );
-    let down = if cluster.leader() == 2 { 1 } else { 2 };
-    cluster.process(down).kill();
-    says(
-        &cluster.skiff(&erase),
-        1,
-        &["erased from the journal", "NOT erased yet"],
-    );
-    says(&cluster.skiff("undo --yes"), 1, &["was erased"]);
-    cluster.start_server_again(down);
-    cluster.wait_for_server(down);
-    wait::until(
-        "the server has rewritten a file by itself",
-        PODS_MAX,
-        || {
-            let files = fs::read_dir(cluster.data_of(down).join("db/journal"));
-            let mut files = files
-                .into_iter()
-                .flatten()
-                .flatten()
-                .flat_map(|file| fs::read(file.path()));
-            files
-                .find(|bytes| bytes.starts_with(b"skiffj02"))
-                .ok_or_else(String::new)
-        },
-    );
-    cluster.skiff(&erase).ok();
-    // Without the list, the answers show what the files have.
-    cluster
-        .skiff("delete cm skiff-journal-erasures -n kube-system")
-        .ok();
-    for number in 0..3 {
-        let get =
-            |what: &str, time| cluster.skiff_at(number, &format!("get {what} -o yaml --at {time}"));
-        says(&get("cm/settings", &then), 1, &["was erased"]);
-        says(&get("cm", &then), 0, &["was erased"]);
-        says(&get("cm/settings", &before), 0, &["mode: old"]);
-    }
-    let history = cluster.skiff("history cm/settings").ok();
-    assert!(
-        history.contains("(erased)") && !history.contains("hunter2"),
-        "{history}"
-    );
-}
-
-#[test]
 fn a_new_user_learns_nothing_of_former_users_and_other_namespaces() {
     let cluster = Cluster::server();
     says(
@@ -229,4 +163,75 @@ fn a_new_user_learns_nothing_of_former_users_and_other_namespaces() {
     }
     shows(&cluster, "events -n shop", "a Service in another namespace");
     assert!(!skiff(&viewer, "events -n shop").ok().contains("vault"));
+}
+
+mod full {
+    use super::*;
+
+    #[test]
+    fn helm_gets_advice_that_works_and_an_uninstall_is_undone() {
+        helm_is_taken_back("helm-4.3");
+    }
+
+    #[test]
+    fn a_version_is_erased_on_all_servers_even_one_that_was_down() {
+        let mut cluster = Cluster::servers(3);
+        let editor = cluster.user("eda", "edit", "default");
+        cluster.apply(&[given::config_map("settings", "mode", "old")]);
+        let before = time(&cluster);
+        cluster.apply(&[given::config_map("settings", "mode", "hunter2")]);
+        let erase = format!("history cm/settings --erase {} --yes", last_id(&cluster));
+        let then = time(&cluster);
+        says(&cluster.skiff(&erase), 1, &["change or delete it first"]);
+        cluster.apply(&[given::config_map("settings", "mode", "new")]);
+        says(&skiff(&editor, &erase), 1, &["forbidden"]);
+        says(
+            &cluster.skiff(erase.trim_end_matches(" --yes")),
+            1,
+            &["nothing was erased"],
+        );
+        let down = if cluster.leader() == 2 { 1 } else { 2 };
+        cluster.process(down).kill();
+        says(
+            &cluster.skiff(&erase),
+            1,
+            &["erased from the journal", "NOT erased yet"],
+        );
+        says(&cluster.skiff("undo --yes"), 1, &["was erased"]);
+        cluster.start_server_again(down);
+        cluster.wait_for_server(down);
+        wait::until(
+            "the server has rewritten a file by itself",
+            PODS_MAX,
+            || {
+                let files = fs::read_dir(cluster.data_of(down).join("db/journal"));
+                let mut files = files
+                    .into_iter()
+                    .flatten()
+                    .flatten()
+                    .flat_map(|file| fs::read(file.path()));
+                files
+                    .find(|bytes| bytes.starts_with(b"skiffj02"))
+                    .ok_or_else(String::new)
+            },
+        );
+        cluster.skiff(&erase).ok();
+        // Without the list, the answers show what the files have.
+        cluster
+            .skiff("delete cm skiff-journal-erasures -n kube-system")
+            .ok();
+        for number in 0..3 {
+            let get = |what: &str, time| {
+                cluster.skiff_at(number, &format!("get {what} -o yaml --at {time}"))
+            };
+            says(&get("cm/settings", &then), 1, &["was erased"]);
+            says(&get("cm", &then), 0, &["was erased"]);
+            says(&get("cm/settings", &before), 0, &["mode: old"]);
+        }
+        let history = cluster.skiff("history cm/settings").ok();
+        assert!(
+            history.contains("(erased)") && !history.contains("hunter2"),
+            "{history}"
+        );
+    }
 }
