@@ -9,7 +9,7 @@ prepare() {
   mkdir -p ~/bin ~/.docker/cli-plugins
   ln -s "$SKIFF_BIN" ~/bin/skiff
   ln -s "$BUILDX" ~/.docker/cli-plugins/
-  cp /bin/busybox .
+  cp "$(command -v busybox)" .
   # Like programs and libraries, it compresses to a third.
   { head -c "$(($1 * 333))KB" /dev/urandom; head -c "$(($1 * 667))KB" /dev/zero; } >libraries
   cat >Dockerfile <<'END'

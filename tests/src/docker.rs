@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::skiff::{CommandOutput, run};
+use crate::skiff::{CommandOutput, root, run};
 
 /// The label that identifies the cluster of a container or network.
 pub const INSTANCE_LABEL: &str = "io.skiff.instance";
@@ -158,10 +158,17 @@ impl DockerCli {
     }
 }
 
-fn busybox() -> PathBuf {
-    let candidates = ["/bin/busybox", "/usr/bin/busybox"].map(PathBuf::from);
-    candidates
+/// A static BusyBox: the one that `cargo xtask test` has unpacked, or else the machine's.
+///
+/// # Panics
+/// If there is none.
+#[must_use]
+pub fn busybox() -> PathBuf {
+    let target = std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into());
+    let unpacked = root().join(target).join("clients/busybox/bin/busybox");
+    let is_static = |path: &PathBuf| path.is_file() && run(Command::new("ldd").arg(path)).code != 0;
+    let found = [unpacked, "/bin/busybox".into()]
         .into_iter()
-        .find(|path| path.is_file())
-        .expect("a static busybox is installed")
+        .find(is_static);
+    found.expect("no static busybox is installed: run `cargo xtask test`")
 }

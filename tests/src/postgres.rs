@@ -14,17 +14,15 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
-use crate::docker::DockerCli;
+use crate::docker::{DockerCli, busybox};
 use crate::skiff::{self, run};
-use crate::wait;
+use crate::{clients, wait};
 
 /// The image that [`import_image`] creates.
-pub const IMAGE: &str = "skiff-test-postgres:2";
+pub const IMAGE: &str = "skiff-test-postgres:3";
 /// The time limit for `initdb` or a crash recovery on a loaded machine.
 pub const UP_MAX: Duration = Duration::from_secs(240);
 
-const FILES: &str = "bin/postgres bin/initdb bin/psql bin/pgbench bin/pg_amcheck bin/pg_checksums \
-    bin/pg_test_fsync lib/plpgsql.so lib/amcheck.so lib/dict_snowball.so";
 /// The WAL is limited, so that a claim of 256 MiB is enough for pgbench's scale 1.
 const START: &str = "set -e; if [ ! -d /data/pg ]; then rm -rf /data/new; \
     initdb --no-sync --data-checksums --wal-segsize=4 --auth=trust /data/new; \
@@ -38,44 +36,17 @@ const SUMS: &str = "select (select sum(abalance) from pgbench_accounts), (select
     (select count(*) from pgbench_accounts) - 100000 * (select count(*) from pgbench_branches), \
     (select count(*) from pgbench_history)";
 
-fn installation() -> PathBuf {
-    let versions = fs::read_dir("/usr/lib/postgresql")
-        .into_iter()
-        .flatten()
-        .flatten();
-    let servers = versions
-        .map(|entry| entry.path())
-        .filter(|dir| dir.join("bin/postgres").exists());
-    servers.max().expect("PostgreSQL is installed")
-}
-
-/// Creates [`IMAGE`] from this machine's PostgreSQL and BusyBox, unless it exists.
+/// Creates [`IMAGE`] from the unpacked PostgreSQL and BusyBox, unless it exists.
 pub fn import_image(docker: &DockerCli) {
     if docker.invoke(&["image", "inspect", IMAGE]).code == 0 {
         return;
     }
-    let (home, folder) = (
-        installation(),
-        tempfile::tempdir().expect("a temporary directory"),
-    );
-    let mut files = BTreeSet::from_iter(FILES.split(' ').map(|file| home.join(file)));
-    let libraries = run(Command::new("ldd").args(&files)).ok();
-    let libraries = libraries
-        .split_whitespace()
-        .filter(|word| word.starts_with('/') && !word.ends_with(':'));
-    files.extend(
-        libraries
-            .chain(["/bin/busybox", "/usr/share/zoneinfo/UTC"])
-            .map(PathBuf::from),
-    );
-    files.insert(Path::new("/usr/share/postgresql").join(home.file_name().expect("a version")));
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let root = folder.path().join("root");
-    fs::create_dir_all(root.join("etc")).expect("create etc/");
-    run(Command::new("cp")
-        .args(["-RL", "--parents"])
-        .args(&files)
-        .arg(&root))
-    .ok();
+    let unpacked = clients::installed("postgres/root");
+    run(Command::new("cp").arg("-a").args([&unpacked, &root])).ok();
+    fs::create_dir_all(root.join("bin")).expect("create bin/");
+    fs::copy(busybox(), root.join("bin/busybox")).expect("copy busybox");
     fs::write(
         root.join("etc/passwd"),
         "postgres:x:999:999::/data:/bin/sh\n",
@@ -89,11 +60,8 @@ pub fn import_image(docker: &DockerCli) {
         .args(["-cf", &tar, "."])
         .current_dir(root))
     .ok();
-    let env = format!(
-        "ENV PATH={}/bin:/bin PGHOST=127.0.0.1 TZ=UTC",
-        home.display()
-    );
-    let import = ["import", "-c", &env, "-c", "USER 999:999", &tar, IMAGE];
+    let env = "ENV PATH=/usr/lib/postgresql/15/bin:/bin PGHOST=127.0.0.1 TZ=UTC";
+    let import = ["import", "-c", env, "-c", "USER 999:999", &tar, IMAGE];
     // Docker 20.10 cannot import a stop signal. There PostgreSQL waits for its clients before it stops.
     if docker
         .invoke(&[&import[..], &["-c", "STOPSIGNAL SIGINT"]].concat())
@@ -119,6 +87,8 @@ pub fn stateful_set(name: &str, class: &str, size: &str) -> Value {
 pub struct Client {
     /// The command line that precedes a program's name.
     prefix: Vec<String>,
+    /// The directory of the programs; empty for those on a pod's `PATH`.
+    programs: PathBuf,
     connection: String,
 }
 
@@ -141,6 +111,7 @@ impl Client {
         ];
         Self {
             prefix: prefix.map(str::to_owned).into(),
+            programs: PathBuf::new(),
             connection: "dbname=postgres".into(),
         }
     }
@@ -154,6 +125,7 @@ impl Client {
         );
         Self {
             prefix: Vec::new(),
+            programs: clients::installed("postgres/bin"),
             connection,
         }
     }
@@ -176,7 +148,7 @@ impl Client {
         let mut command = Command::new("timeout");
         command.arg(limit.as_secs().to_string()).args(&self.prefix);
         command
-            .arg(installation().join("bin").join(program))
+            .arg(self.programs.join(program))
             .args(args)
             .arg(&self.connection);
         command

@@ -3,6 +3,7 @@
 use std::process::Command;
 
 use crate::shell::{self, Done, cargo, run};
+use crate::sudo;
 use crate::tools::{self, Need};
 
 /// Benchmarks that run only servers and so do not need Docker.
@@ -34,9 +35,7 @@ const SHIPPED: &str = "--dist";
 /// If a prerequisite is missing, a build fails, or a benchmark fails.
 pub(crate) fn bench(args: &[String]) -> Done {
     let (shipped, args) = split(args);
-    for need in needs(&args) {
-        tools::provide(need)?;
-    }
+    tools::provide_all(&needs(&args))?;
     if args.is_empty() || args.iter().any(|name| name == "instructions") {
         tools::installed("valgrind", "valgrind")?;
     }
@@ -54,7 +53,7 @@ pub(crate) fn bench(args: &[String]) -> Done {
     let mut build = cargo("build --quiet --release --package skiff-engine");
     run(build.args(["--example", "placements"]))?;
     let mut bench = Command::new(shell::target_dir().join("release/bench"));
-    run(bench.args(args).env("SKIFF_BIN", skiff))
+    sudo::run(bench.args(args).env("SKIFF_BIN", skiff))
 }
 
 /// Returns whether `--dist` was given, and the remaining arguments.

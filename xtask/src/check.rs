@@ -1,15 +1,14 @@
 //! `check` and `fix`: static checks to run before the tests. `check` never modifies files.
 
 use crate::deny::CargoDeny;
-use crate::shell::{self, Done, cargo, command, run};
-use crate::{build, tools};
+use crate::shell::{self, Done, Failure, cargo, command, run};
+use crate::{build, counterparts, notices, plan, tools};
 
 /// Shell scripts that are older than the `shellcheck` rule. Do not add to this list.
-const UNCHECKED_SCRIPTS: [&str; 9] = [
+const UNCHECKED_SCRIPTS: [&str; 8] = [
     "tests/clients/functions.sh",
     "tests/clients/guest/boot.sh",
     "tests/clients/guest/install.sh",
-    "tests/clients/guest/systemd.sh",
     "tests/clients/images.sh",
     "tests/clients/late_reader.sh",
     "tests/formats/make.sh",
@@ -22,35 +21,66 @@ const UNCHECKED_SCRIPTS: [&str; 9] = [
 /// # Errors
 /// The failure of the first tool that fails.
 pub(crate) fn check() -> Done {
-    tools::provide(tools::Need::Compiler)?;
+    plan::announced(install)?;
     run(&mut cargo("fmt --all --check"))?;
     shellcheck()?;
     javascript()?;
+    workflows()?;
     dependencies()?;
+    notices::verify()?;
     run(&mut cargo(
         "clippy --quiet --workspace --all-targets -- --deny warnings",
     ))?;
     run(cargo("test --quiet --test tidy").args(build::PACKAGES))
 }
 
-/// Checks the dependencies' licences, sources and bans. Only CI fails if cargo-deny cannot be installed.
+fn install() -> Done {
+    tools::provide(tools::Need::Compiler)?;
+    tools::installed("shellcheck", "shellcheck")?;
+    tools::installed("tsc", "node-typescript")?;
+    tools::installed("eslint", "eslint")?;
+    if plan::is_dry_run() {
+        // Their checks install them, and may do without.
+        CargoDeny::provide()?;
+        actionlint()?;
+    }
+    Ok(())
+}
+
+/// Checks the dependencies' licences, sources and bans.
 fn dependencies() -> Done {
     // The warnings about duplicate versions take thousands of lines.
     const CHECK: &str = "--log-level error check bans licenses sources";
     match CargoDeny::provide() {
         Ok(deny) => run(&mut deny.command(CHECK)),
-        Err(failure) if shell::on_ci() => Err(failure),
-        Err(failure) => {
-            shell::say(&format!(
-                "WARNING: the dependencies are not checked, because cargo-deny cannot be installed: {failure}"
-            ));
-            Ok(())
-        }
+        Err(failure) => unchecked("dependencies", failure),
     }
 }
 
+/// Checks the workflows for GitHub.
+fn workflows() -> Done {
+    if let Err(failure) = actionlint() {
+        return unchecked("workflows", failure);
+    }
+    let files = shell::read(&mut command("find", [".github/workflows", "-type", "f"]))?;
+    let program = counterparts::programs("actionlint").join("actionlint");
+    run(command(&program.to_string_lossy(), []).args(files.lines()))
+}
+
+fn actionlint() -> Done {
+    counterparts::conda_forge("actionlint", "actionlint=1.7.12")
+}
+
+/// Only CI fails if a tool from conda-forge cannot be installed.
+fn unchecked(what: &str, failure: Failure) -> Done {
+    if shell::on_ci() {
+        return Err(failure);
+    }
+    shell::say(&format!("WARNING: the {what} are not checked: {failure}"));
+    Ok(())
+}
+
 fn shellcheck() -> Done {
-    tools::installed("shellcheck", "shellcheck")?;
     let folders = ["tests", "xtask", "manifests", "-name", "*.sh"];
     let found = shell::read(&mut command("find", folders))?;
     let scripts = found
@@ -73,8 +103,6 @@ pub(crate) fn fix() -> Done {
 
 /// Checks the types and lints of the web UI's scripts.
 fn javascript() -> Done {
-    tools::installed("tsc", "node-typescript")?;
-    tools::installed("eslint", "eslint")?;
     run(&mut command("tsc", ["--project", "cli/ui"]))?;
     let mut eslint = command("eslint", ["--format", "unix", "cli/ui/assets"]);
     // Only Debian's own build of Node.js searches the directories of Debian's modules.

@@ -4,7 +4,7 @@ use std::fs;
 use std::process::Command;
 
 use crate::shell::{self, Done, Failure, command};
-use crate::tools;
+use crate::{plan, sudo, tools};
 
 /// A program's name, version, conda-forge package, and the PyPI wheel used as a fallback.
 type Program = [&'static str; 4];
@@ -107,33 +107,43 @@ pub(crate) fn zig() -> Done {
     install("zig", &script)
 }
 
-/// Installs QEMU and a guest kernel with NFS. The guest VM runs this machine's programs, including systemd.
-pub(crate) fn guest() -> Done {
-    if !cfg!(target_arch = "x86_64") {
-        return Err(Failure::Missing("the guest kernel requires x86-64".into()));
-    }
-    tools::installed("qemu-system-x86_64", "qemu-system-x86")?;
-    tools::installed("depmod", "kmod")?;
-    tools::installed("systemctl", "systemd")?;
-    install(
-        "guest",
-        include_str!("../../tests/clients/guest/install.sh"),
-    )
+/// Runs an install script in an empty directory, unless the same script already succeeded at the same path. What it
+/// prints is shown.
+pub(crate) fn install(name: &str, script: &str) -> Done {
+    install_with(name, script, false)
 }
 
-/// Runs an install script in an empty directory, unless the same script already succeeded at the same path.
-pub(crate) fn install(name: &str, script: &str) -> Done {
+/// Like [`install`], for a script that needs root.
+pub(crate) fn install_as_root(name: &str, script: &str) -> Done {
+    install_with(name, script, true)
+}
+
+fn install_with(name: &str, script: &str, needs_root: bool) -> Done {
     let all = shell::target_dir().join("clients");
     // Several checkouts can share the installations through a symbolic link.
-    let dir = all.canonicalize().unwrap_or(all).join(name);
-    let (stamp, recipe) = (dir.join("installed"), format!("{dir:?}\n{script}"));
-    if fs::read_to_string(&stamp).is_ok_and(|done| done == recipe) {
+    let dir = || all.canonicalize().unwrap_or(all.clone()).join(name);
+    let recipe = || format!("{:?}\n{script}", dir());
+    let stamp = all.join(name).join("installed");
+    if fs::read_to_string(&stamp).is_ok_and(|done| done == recipe()) {
         return Ok(());
     }
-    shell::say(&format!("installing {}", dir.display()));
-    let script = format!(r#"rm -rf "$0"; mkdir -p "$0"; cd "$0"; {script}"#);
-    shell::read(command("sh", ["-ec", &script]).arg(&dir)).map_err(|failure| {
-        // The command line is the whole script, which would hide the cause.
+    if needs_root {
+        sudo::require(&format!("installing {name}"))?;
+    }
+    if plan::notes_client(name) {
+        return Ok(());
+    }
+    fs::create_dir_all(&all).map_err(Failure::file(&all))?;
+    shell::say(&format!("installing {}", dir().display()));
+    // The script is in a file, because sudo logs its command line. The user owns the directory, to write the stamp.
+    let file = all.join(format!("{name}.sh"));
+    let start = r#"rm -rf "$1"; mkdir "$1"; chown "$2" "$1"; cd "$1"; set --"#;
+    fs::write(&file, format!("{start}\n{script}")).map_err(Failure::file(&file))?;
+    let mut sh = command("sh", ["-e"]);
+    sh.arg(&file).arg(dir()).arg(sudo::user());
+    let outcome = shell::read(&mut if needs_root { sudo::as_root(&sh) } else { sh });
+    fs::remove_file(&file).map_err(Failure::file(&file))?;
+    let printed = outcome.map_err(|failure| {
         let why = if let Failure::Exit { said, .. } = failure {
             said
         } else {
@@ -141,5 +151,6 @@ pub(crate) fn install(name: &str, script: &str) -> Done {
         };
         Failure::Missing(format!("{name} could not be installed: {why}"))
     })?;
-    fs::write(&stamp, recipe).map_err(Failure::file(&stamp))
+    printed.lines().for_each(shell::say);
+    fs::write(&stamp, recipe()).map_err(Failure::file(&stamp))
 }

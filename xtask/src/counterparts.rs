@@ -3,41 +3,119 @@
 //! changed.
 
 use std::path::PathBuf;
-use std::process::Command;
 
 use crate::clients::{self, CONDA, install};
 use crate::shell::{self, Done};
-use crate::tools;
+use crate::{apt, sudo, tools};
 
-/// Shell code that defines the function `unpack SUITE PACKAGE…`.
-const UNPACK: &str = include_str!("unpack.sh");
+/// Shell code that defines `unpack SUITE PACKAGE…` and related functions. It has the keys with which Debian 12 and 13
+/// sign the archive, from the package `debian-archive-keyring`, because Ubuntu lacks them. Their fingerprints are
+/// `B8B80B5B623EAB6AD8775C45B7C5D7D6350947F8` and `04B54C3CDCA79751B16BC6B5225629DF75B188BD`.
+pub(crate) const UNPACK: &str = concat!(
+    "DEBIAN_KEYS='",
+    include_str!("debian-keys.asc"),
+    "'\n",
+    include_str!("unpack.sh")
+);
+
+/// The newest major version of Docker that the suites have passed on. Raise it after trying the next one.
+const DOCKER_MAJOR_MAX: u32 = 28;
+/// Links Docker's programs. They use the machine's own runc, because their suite's would need a newer libc.
+const LINK_DOCKER: &str = "link containerd containerd-shim-runc-v2 docker-proxy dockerd";
 
 /// The version of nextest that is installed where there is none.
 const NEXTEST: &str = "0.9.100";
 
 /// The releases that the full run upgrades from: each one's storage format and commit.
-const RELEASES: [(u16, &str); 2] = [(8, "5d3b3d4"), (11, "6ef8b6d0")];
+pub(crate) const RELEASES: [(u16, &str); 3] = [(8, "5d3b3d4"), (11, "6ef8b6d0"), (12, "2a676a0f")];
 
-/// Installs dockerd and containerd from a Debian suite into `docker-NAME/bin`. Both use the machine's own runc, because
-/// the suite's runc would need a newer libc.
+/// Installs dockerd and containerd from a Debian suite into `docker-NAME/bin`.
 pub(crate) fn docker(name: &str, suite: &str) -> Done {
     let script = format!(
-        "{UNPACK} unpack {suite} docker.io containerd
-        link containerd containerd-shim-runc-v2 docker-proxy dockerd
-        bin/dockerd --version"
+        "{UNPACK} unpack {suite} docker.io containerd; {LINK_DOCKER}; bin/dockerd --version"
     );
     install(&format!("docker-{name}"), &script)
 }
 
-/// Installs `pebble/bin/pebble` and its DNS server from sid, because Debian 12's version lacks ACME renewal information
-/// (ARI).
-pub(crate) fn pebble() -> Done {
+/// Installs `docker-newest/bin`. Debian's archive keeps no old versions, so a Docker that is too new gives way to that
+/// of an older suite. So does one that the glibc 2.36 of the test machines cannot run.
+pub(crate) fn newest_docker() -> Done {
     let script = format!(
-        "{UNPACK} unpack sid pebble
-        link pebble pebble-challtestsrv
-        bin/pebble -version"
+        r"{UNPACK} is_tested() {{
+          [ $(bin/dockerd --version | grep -oE '[0-9]+' | head -n 1) -le {DOCKER_MAJOR_MAX} ] &&
+            ! grep -qaE 'GLIBC_2\.(3[7-9]|[4-9][0-9])' bin/*
+        }}
+        newest '{LINK_DOCKER} && is_tested' docker.io containerd
+        bin/dockerd --version"
     );
+    install("docker-newest", &script)
+}
+
+/// Installs `pebble/bin/pebble` and its DNS server. Debian 12's version lacks ACME renewal information (ARI).
+pub(crate) fn pebble() -> Done {
+    let script = format!("{UNPACK} newest 'link pebble pebble-challtestsrv' pebble");
     install("pebble", &script)
+}
+
+/// Installs the static `busybox/bin/busybox`. As a system package, it would replace a dynamic `busybox`.
+pub(crate) fn busybox() -> Done {
+    let script = format!(
+        "{UNPACK} unpack bookworm busybox-static || {{
+          echo \"NOTE: Debian's archive is unreachable; using this system's busybox-static\"
+          apt-get -qq download busybox-static
+          dpkg -x ./*.deb root
+        }}
+        link busybox"
+    );
+    install("busybox", &script).or_else(|failure| {
+        // A new machine has no lists to download from.
+        sudo::require("renewing apt's lists").map_err(|_| failure)?;
+        apt::update();
+        install("busybox", &script)
+    })
+}
+
+/// Installs PostgreSQL 15. `postgres/root` is a complete file system for it, and `postgres/bin` has its clients.
+pub(crate) fn postgres() -> Done {
+    let script = format!(
+        "{UNPACK} unpack_with_libraries '^libxslt' bookworm postgresql-15 postgresql-client-15 tzdata
+        cp -L root/usr/share/zoneinfo/UTC .
+        (cd root/usr && rm -r share/doc share/locale share/man share/zoneinfo lib/*/gconv lib/postgresql/15/lib/bitcode)
+        install -D -m 644 UTC root/usr/share/zoneinfo/UTC
+        for program in psql pgbench pg_amcheck; do wrap root/usr/lib/postgresql/15/bin/$program; done
+        bin/psql --version"
+    );
+    install("postgres", &script)
+}
+
+/// Installs `xfsprogs/bin/xfs_io`, unless the machine has one. Debian 13's package enables a timer.
+pub(crate) fn xfs_io() -> Done {
+    if tools::on_path("xfs_io") {
+        return Ok(());
+    }
+    let script = format!(
+        "{UNPACK} unpack_with_libraries '^libicu|^libdevmapper' bookworm xfsprogs
+        wrap root/usr/sbin/xfs_io
+        bin/xfs_io -V"
+    );
+    install("xfsprogs", &script)
+}
+
+/// Installs `chromium/bin/chromedriver`. Chromium starts its own file again, so it must use the machine's libc.
+pub(crate) fn chromium() -> Done {
+    let script = format!(
+        r#"{UNPACK} unpack_with_libraries '^libc6$' bookworm chromium chromium-common chromium-driver fonts-dejavu-core
+        echo "<fontconfig><dir>$PWD/root/usr/share/fonts</dir><cachedir prefix='xdg'>fonts</cachedir></fontconfig>" >fonts.conf
+        libraries=$(printf '%s:' "$PWD"/root/lib/*-linux-gnu "$PWD"/root/usr/lib/*-linux-gnu "$PWD"/root/usr/lib/*/pulseaudio)
+        mkdir bin
+        cp root/usr/bin/chromedriver root/usr/lib/chromium/driver
+        ln -s chromium root/usr/lib/chromium/chrome
+        printf '#!/bin/sh\nexec env LD_LIBRARY_PATH="%s" FONTCONFIG_FILE="%s" "%s" "$@"\n' \
+          "${{libraries%:}}" "$PWD/fonts.conf" "$PWD/root/usr/lib/chromium/driver" >bin/chromedriver
+        chmod +x bin/chromedriver
+        LD_LIBRARY_PATH=${{libraries%:}} root/usr/lib/chromium/chromium --version"#
+    );
+    install("chromium", &script)
 }
 
 /// Installs `prometheus/bin/prometheus` and `promtool` from Debian 13, because Debian 12's build lacks Kubernetes
@@ -51,10 +129,7 @@ pub(crate) fn prometheus() -> Done {
 pub(crate) fn docker_compose() -> Done {
     let script = format!(
         "{CONDA}{UNPACK} conda docker-compose=5.5.1 && exit
-        unpack sid docker-compose
-        mkdir bin
-        find root -type f -name docker-compose -perm -u+x -exec cp {{}} bin/ ';'
-        bin/docker-compose version"
+        newest 'link docker-compose' docker-compose"
     );
     clients::install_from_conda("docker-compose", &script)
 }
@@ -62,8 +137,8 @@ pub(crate) fn docker_compose() -> Done {
 /// Installs `docker-buildx/docker-buildx` from Debian. Docker Compose refuses conda-forge's, which reports no version.
 pub(crate) fn docker_buildx() -> Done {
     let script = format!(
-        "{UNPACK} unpack sid docker-buildx
-        ln -s \"$(find . -type f -name docker-buildx -perm -u+x -print -quit)\" docker-buildx
+        "{UNPACK} newest 'link docker-buildx' docker-buildx
+        ln -s bin/docker-buildx .
         ./docker-buildx version"
     );
     install("docker-buildx", &script)
@@ -79,9 +154,8 @@ pub(crate) fn registry() -> Done {
 pub(crate) fn rsyslog() -> Done {
     let script = format!(
         "{UNPACK} unpack bookworm rsyslog libestr0 libfastjson4 liblognorm5
-        link rsyslogd
         ln -s root/usr/lib/*-linux-gnu* lib
-        LD_LIBRARY_PATH=lib bin/rsyslogd -v"
+        LD_LIBRARY_PATH=lib link rsyslogd"
     );
     install("rsyslog", &script)
 }
@@ -104,7 +178,7 @@ pub(crate) fn wireguard_go() -> Done {
 pub(crate) fn machine() -> Done {
     tools::installed("debootstrap", "debootstrap")?;
     let script = include_str!("../../tests/clients/machine/install.sh");
-    install("machine", &format!("{UNPACK}{script}"))
+    clients::install_as_root("machine", &format!("{UNPACK}{script}"))
 }
 
 /// Installs `minio/bin/minio` from conda-forge. Debian has no S3 server with Object Lock and temporary credentials.
@@ -160,9 +234,9 @@ pub(crate) fn client_go() -> Done {
     install("go", &script)
 }
 
-/// Installs nextest into `nextest/bin`, unless cargo already finds it. Without conda-forge, it is built from source.
+/// Installs nextest into `nextest/bin`, unless it is on `PATH`. Without conda-forge, it is built from source.
 pub(crate) fn nextest() -> Done {
-    if shell::works(&mut shell::cargo("nextest --version")) {
+    if tools::on_path("cargo-nextest") {
         return Ok(());
     }
     let from_source = format!("cargo install --quiet --locked --root . cargo-nextest@{NEXTEST}");
@@ -170,13 +244,9 @@ pub(crate) fn nextest() -> Done {
     clients::install_from_conda("nextest", &script)
 }
 
-/// The command that runs nextest, after [`nextest`].
-pub(crate) fn nextest_command() -> Command {
-    let installed = programs("nextest").join("cargo-nextest");
-    if installed.exists() {
-        return shell::cargo_tool(&installed, "nextest");
-    }
-    shell::cargo("nextest")
+/// The program `cargo-nextest`, after [`nextest`].
+pub(crate) fn nextest_program() -> PathBuf {
+    tools::find("cargo-nextest").unwrap_or_else(|| programs("nextest").join("cargo-nextest"))
 }
 
 /// Installs conda-forge packages, with their programs in `NAME/bin`.
@@ -189,9 +259,12 @@ pub(crate) fn programs(name: &str) -> PathBuf {
     shell::target_dir().join("clients").join(name).join("bin")
 }
 
-/// Builds each release from this repository's history as `release-FORMAT/skiff`.
-pub(crate) fn releases() -> Done {
-    for (format, commit) in RELEASES {
+/// Builds the releases with the wanted formats from this repository's history, as `release-FORMAT/skiff`.
+pub(crate) fn releases(is_wanted: impl Fn(u16) -> bool) -> Done {
+    for (format, commit) in RELEASES
+        .into_iter()
+        .filter(|(format, _)| is_wanted(*format))
+    {
         let script = format!(
             r#"git -C {:?} archive --prefix source/ {commit} >source.tar
             tar -xf source.tar
@@ -205,3 +278,6 @@ pub(crate) fn releases() -> Done {
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests;

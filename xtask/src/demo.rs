@@ -17,16 +17,19 @@ mod spark;
 mod volumes;
 mod writes;
 
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use cluster::Cluster;
 pub(crate) use installation::Installation;
 use load::Load;
-use options::Options;
+pub(crate) use options::Tour;
+use options::{DemoAction, Options};
 
 use crate::shell::{self, Done, Failure, say};
 use crate::tools::{self, Need};
-use crate::{build, phases};
+use crate::{build, phases, plan, sudo};
 
 const NODES: [&str; 3] = ["demo-1", "demo-2", "demo-3"];
 /// The namespace in the shop's manifests.
@@ -36,80 +39,117 @@ const PODS: usize = 9;
 /// Number of pods of the `user` service, which the demo scales.
 const USER_PODS: usize = 2;
 
+/// The command with which xtask runs a tour as root: `AS_ROOT BINARY DIRECTORY ARGUMENTS…`.
+pub(crate) const AS_ROOT: &str = "demo-as-root";
+
 /// Runs the demo. `--keep` leaves the cluster running, and `--stop` stops such a cluster.
 ///
 /// # Errors
 /// If a prerequisite is missing or a step does not have the expected result.
 pub(crate) fn demo(args: &[String]) -> Done {
-    let (is_spark, args) = match args {
-        [first, rest @ ..] if first == "spark" => (true, rest),
-        _ => (false, args),
-    };
     let options = match options::parse(args)? {
-        options::DemoAction::Show(options) => options,
-        options::DemoAction::Stop => return cluster::stop_previous(),
+        DemoAction::Show(options) => options,
+        DemoAction::Stop => return stop(),
     };
+    let prebuilt = shell::prebuilt("SKIFF_BIN")?;
     title("Checking this machine, and installing what is missing");
-    check_machine()?;
-    if options.servers > 1 || is_spark {
+    plan::announced(|| install(&options))?;
+    if prebuilt.is_none() {
+        title("Building Skiff; the first build takes several minutes");
+        phases::timed("build", build::skiff)?;
+    }
+    let binary = prebuilt.unwrap_or_else(build::binary);
+    run_as_root(Installation::new(&binary, shell::root().to_owned())?, args)
+}
+
+/// Runs one tour on `skiff`, and cleans up.
+pub(crate) fn passes(tour: Tour, skiff: Installation) -> Done {
+    let options = Options {
+        tour,
+        ..Options::default()
+    };
+    plan::announced(|| install(&options))?;
+    run_as_root(skiff, &[tour.name().to_owned()])
+}
+
+fn stop() -> Done {
+    sudo::require("stopping the demo")?;
+    if sudo::is_used() {
+        return sudo::run_xtask(&["demo".into(), "--stop".into()]);
+    }
+    cluster::stop_previous()
+}
+
+/// Installs what a tour needs, and builds its images.
+fn install(options: &Options) -> Done {
+    let machine = [Need::Network, Need::Docker];
+    machine
+        .into_iter()
+        .try_for_each(tools::provide)
+        .map_err(|why| {
+            let instead = build::without_docker();
+            Failure::Missing(format!("the demo cannot run: {why}.\n{instead}"))
+        })?;
+    if options.servers > 1 || options.tour == Tour::Spark {
         tools::provide(Need::Kubectl)?;
     }
-    if is_spark {
-        spark::prepare()?;
-    } else {
-        database::prepare()?;
+    match options.tour {
+        Tour::Whole => database::prepare()?,
+        Tour::Spark => spark::prepare()?,
+        Tour::Shop => {}
+        Tour::Server => return Ok(()),
     }
-    title("Building the shop's image and Skiff; the first build takes several minutes");
-    tools::provide(Need::Shop)?;
-    phases::timed("build", build::skiff)?;
-    let skiff = Installation::new(&build::binary(), shell::root().to_owned())?;
-    with_cluster(skiff, &options, |cluster| {
-        start_nodes(cluster)?;
-        match is_spark {
-            true => spark::show(cluster),
-            false => show(cluster),
-        }
-    })
+    tools::provide(Need::Shop)
 }
 
-/// Runs the demo on `skiff`.
-pub(crate) fn passes(skiff: Installation) -> Done {
-    check_machine()?;
-    database::prepare()?;
-    tools::provide(Need::Shop)?;
-    with_cluster(skiff, &Options::default(), |cluster| {
-        start_nodes(cluster)?;
-        show(cluster)
-    })
+fn run_as_root(skiff: Installation, args: &[String]) -> Done {
+    if !sudo::is_used() {
+        return run(skiff, args);
+    }
+    // Root must not be the one to create it.
+    let target = shell::target_dir();
+    std::fs::create_dir_all(&target).map_err(Failure::file(&target))?;
+    let paths = [Path::new(AS_ROOT), skiff.binary(), skiff.directory()];
+    let mut line: Vec<OsString> = paths.into_iter().map(OsString::from).collect();
+    line.extend(args.iter().map(OsString::from));
+    sudo::run_xtask(&line)
 }
 
-/// Runs the demo on `skiff` until the shop has taken an order.
-pub(crate) fn shop_runs(skiff: Installation) -> Done {
-    check_machine()?;
-    tools::provide(Need::Shop)?;
-    with_cluster(skiff, &Options::default(), |cluster| {
-        start_nodes(cluster)?;
-        start_shop(cluster)
+/// Runs the command [`AS_ROOT`].
+pub(crate) fn as_root(args: &[String]) -> Done {
+    let [binary, directory, args @ ..] = args else {
+        return Err(Failure::Usage("use `cargo xtask demo`".to_owned()));
+    };
+    let skiff = Installation::new(Path::new(binary), PathBuf::from(directory))?;
+    run(skiff, args)
+}
+
+fn run(skiff: Installation, args: &[String]) -> Done {
+    let DemoAction::Show(options) = options::parse(args)? else {
+        return cluster::stop_previous();
+    };
+    with_cluster(skiff, &options, |cluster| match options.tour {
+        Tour::Whole => start_nodes(cluster).and_then(|()| show(cluster)),
+        Tour::Shop => start_nodes(cluster).and_then(|()| start_shop(cluster)),
+        Tour::Spark => start_nodes(cluster).and_then(|()| spark::show(cluster)),
+        Tour::Server => server_keeps_data(cluster),
     })
 }
 
 /// Checks that a server without nodes accepts the shop, creates its pods, and has the same ones after it was killed.
-pub(crate) fn server_keeps_data(skiff: Installation) -> Done {
+fn server_keeps_data(cluster: &mut Cluster) -> Done {
     const UIDS: &str = "--output=jsonpath={.items[*].metadata.uid}";
     const PODS_OF_SHOP: [&str; 5] = ["get", "pods", "-n", SHOP, UIDS];
-    check_machine()?;
-    with_cluster(skiff, &Options::default(), |cluster| {
-        cluster.show(&["apply", "-f", "manifests/shop"])?;
-        cluster.until_output("the shop's pods exist", &PODS_OF_SHOP, |uids| {
-            uids.split_whitespace().count() == PODS
-        })?;
-        let before = cluster.read(&PODS_OF_SHOP)?;
-        cluster.kill_server(0);
-        cluster.start_server(0)?;
-        cluster.until_output("the same pods exist", &PODS_OF_SHOP, |uids| uids == before)?;
-        cluster.show(&["create", "namespace", "after-restart"])?;
-        cluster.show(&["get", "deployments,pods", "-n", SHOP])
-    })
+    cluster.show(&["apply", "-f", "manifests/shop"])?;
+    cluster.until_output("the shop's pods exist", &PODS_OF_SHOP, |uids| {
+        uids.split_whitespace().count() == PODS
+    })?;
+    let before = cluster.read(&PODS_OF_SHOP)?;
+    cluster.kill_server(0);
+    cluster.start_server(0)?;
+    cluster.until_output("the same pods exist", &PODS_OF_SHOP, |uids| uids == before)?;
+    cluster.show(&["create", "namespace", "after-restart"])?;
+    cluster.show(&["get", "deployments,pods", "-n", SHOP])
 }
 
 /// Starts the servers, runs `steps`, and cleans up.
@@ -131,18 +171,6 @@ fn with_cluster(
     title("Cleaning up");
     let cleaned = cluster.stop();
     shown.and(cleaned)
-}
-
-/// Checks for root and Docker, and says what can be tried without them.
-fn check_machine() -> Done {
-    let provided = [Need::Network, Need::Docker]
-        .into_iter()
-        .try_for_each(tools::provide);
-    provided.map_err(|why| {
-        let instead = build::without_docker();
-        Failure::Missing(format!("the demo cannot run: {why}.\n{instead}"))
-    })?;
-    tools::provide(Need::Compiler)
 }
 
 fn start_nodes(cluster: &mut Cluster) -> Done {
@@ -210,9 +238,9 @@ fn under_load(cluster: &mut Cluster, load: &Load) -> Done {
     title("A rollout to v2, and back");
     let image = "front=skiff/shop:v2";
     cluster.show(&["set", "image", "deployment/front", "-n", SHOP, image])?;
-    cluster.show(&["rollout", "status", "deployment/front", "-n", SHOP])?;
+    cluster.show_and_wait(&["rollout", "status", "deployment/front", "-n", SHOP])?;
     cluster.show(&["rollout", "undo", "deployment/front", "-n", SHOP])?;
-    cluster.show(&["rollout", "status", "deployment/front", "-n", SHOP])?;
+    cluster.show_and_wait(&["rollout", "status", "deployment/front", "-n", SHOP])?;
     cluster.show(&["rollout", "history", "deployment/front", "-n", SHOP])?;
     wait_for_shop(cluster, PODS)?;
     load.print_stats("front was rolled out and back");

@@ -9,7 +9,7 @@ use std::process::Command;
 use crate::architecture::Architecture;
 use crate::shell::{self, Done, Failure, cargo, read, run};
 use crate::toolchain::Toolchain;
-use crate::tools;
+use crate::{notices, tools};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
@@ -26,6 +26,9 @@ const SYSTEMS: [(&str, Glibc); 4] = [
     ("Ubuntu 24.04", (2, 39)),
     ("Debian 13", (2, 41)),
 ];
+
+/// The newest glibc that a binary from Debian 12 may need: that of RHEL 9.
+const GLIBC_MAX: Glibc = (2, 34);
 
 /// A major and a minor version.
 type Glibc = (u32, u32);
@@ -58,10 +61,32 @@ pub(crate) fn dist(args: &[String]) -> Done {
         Request::Pack { binary, out } => package(binary, out),
         Request::Build(architectures) => {
             let out = shell::target_dir().join("dist/packages");
-            let mut architectures = architectures.into_iter();
-            architectures.try_for_each(|architecture| package(&build(architecture)?, &out))
+            notices::verify()?;
+            let builder = read(&mut shell::command("getconf", ["GNU_LIBC_VERSION"]))?;
+            architectures.into_iter().try_for_each(|architecture| {
+                let binary = build(architecture)?;
+                check_portable(&builder, needed_glibc(&binary)?)?;
+                package(&binary, &out)
+            })
         }
     }
+}
+
+/// Refuses a release that needs a newer glibc than it has to. On other systems than Debian 12, the system decides that.
+fn check_portable(builder: &str, needed: Glibc) -> Done {
+    if builder != "glibc 2.36" || needed <= GLIBC_MAX {
+        return Ok(());
+    }
+    let (major, minor) = needed;
+    Err(Failure::Broken(format!(
+        "the binary needs glibc {major}.{minor}, which RHEL 9 lacks: `objdump -T` shows the functions with that version"
+    )))
+}
+
+fn needed_glibc(binary: &Path) -> Done<Glibc> {
+    tools::installed("readelf", "binutils")?;
+    let versions = read(Command::new("readelf").arg("--version-info").arg(binary))?;
+    Ok(newest_glibc(&versions).unwrap_or(GLIBC_MAX))
 }
 
 fn parse(args: &[String]) -> Done<Request<'_>> {
@@ -127,10 +152,8 @@ fn stem(architecture: Architecture) -> String {
 pub(crate) fn package(binary: &Path, out: &Path) -> Done {
     let architecture = Architecture::of(binary)?;
     architecture.provide_emulator()?;
-    tools::installed("readelf", "binutils")?;
     tools::installed("dpkg-deb", "dpkg")?;
-    let versions = read(Command::new("readelf").arg("--version-info").arg(binary))?;
-    let needed = newest_glibc(&versions).unwrap_or(SYSTEMS[0].1);
+    let needed = needed_glibc(binary)?;
     let glibc = format!("{}.{}", needed.0, needed.1);
     let stage = out.join(format!(".stage-{}", std::process::id()));
     let prefix = stage.join("usr");
@@ -218,12 +241,14 @@ fn fill(prefix: &Path, architecture: Architecture) -> Done {
         "ARCHITECTURE.md",
         "CONTRIBUTING.md",
         "LICENSE",
+        notices::FILE,
         "docs",
         "manifests",
     ];
     read(shell::command("cp", files).arg(absolute(&doc)?))?;
-    let licence = shell::root().join("LICENSE");
-    fs::copy(&licence, doc.join("copyright")).map_err(failed(&licence))?;
+    // A minimal system keeps only this file of a package's documentation.
+    let copyright = read(&mut shell::command("cat", ["LICENSE", notices::FILE]))?;
+    write(&doc.join("copyright"), &format!("{copyright}\n"))?;
     // The modes must not depend on the builder's umask.
     read(
         Command::new("chmod")
@@ -367,6 +392,13 @@ mod tests {
         let newer = "They run on Ubuntu 24.04, Debian 13 and later. WARNING: they do not run on Ubuntu 22.04, Debian 12;";
         assert!(runs_on((2, 39)).starts_with(newer));
         assert!(runs_on((3, 0)).starts_with("WARNING"));
+    }
+
+    #[test]
+    fn a_build_on_debian_12_needs_no_newer_glibc_than_it_has_to() {
+        assert!(check_portable("glibc 2.36", (2, 34)).is_ok());
+        assert!(check_portable("glibc 2.36", (2, 35)).is_err());
+        assert!(check_portable("glibc 2.41", (2, 39)).is_ok());
     }
 
     #[test]

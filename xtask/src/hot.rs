@@ -2,19 +2,18 @@
 //! `cli/hot.txt`. The linker places the listed functions next to each other, which reduces resident memory.
 
 use crate::architecture::Architecture;
-use crate::dist;
 use crate::shell::{self, Done, command};
 use crate::tools::{self, Need};
+use crate::{dist, sudo};
 
 /// Regenerates `cli/hot.txt`.
 ///
 /// # Errors
 /// If Docker, Python or a C compiler is missing, or the machine is not x86-64.
 pub(crate) fn hot() -> Done {
-    tools::provide(Need::Docker)?;
-    tools::provide(Need::Network)?;
+    tools::provide_all(&[Need::Docker, Need::Network])?;
     let skiff = dist::build(Architecture::native()?)?;
     let mut trace = command("python3", ["xtask/src/hot/list.py"]);
-    let list = shell::read(trace.arg(skiff))?;
+    let list = shell::read(&mut sudo::as_root(trace.arg(skiff)))?;
     shell::write("cli/hot.txt", &format!("{list}\n"))
 }

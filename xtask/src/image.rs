@@ -1,55 +1,72 @@
 //! Builds the shop's image, which contains only one static binary. Needs no network.
 
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use crate::shell::{self, Done, Failure, cargo, command, read};
+use crate::shell::{self, Done, Failure, cargo, read};
+use crate::tools::{self, Need};
+use crate::{build, docker, plan};
 
 /// The image tags, two so that a rollout can switch between them. They differ only in `SHOP_VERSION`.
 const VERSIONS: [&str; 2] = ["v1", "v2"];
 /// Image label with the binary's SHA-256, used to skip the import if the binary is unchanged.
 const DIGEST_LABEL: &str = "io.skiff.shop.sha256";
+/// The variable that names a static binary to use instead of building one.
+const PREBUILT: &str = "SKIFF_SHOP_BIN";
 
 /// Builds `skiff/shop:v1` and `skiff/shop:v2`, unless they are up to date.
 ///
 /// # Errors
 /// If the build or the import into Docker fails.
 pub(crate) fn shop() -> Done {
-    let dir = shell::target_dir().join("shop");
-    let host = host_triple()?;
-    let mut build = cargo("build --quiet --release --package skiff-shop");
-    build.args(["--target", &host, "--target-dir"]).arg(&dir);
-    // Link statically, because the image has no shared libraries.
-    shell::run(build.env("RUSTFLAGS", "-C target-feature=+crt-static"))?;
-    let built = dir.join(host).join("release");
-    let sum = read(Command::new("sha256sum").arg(built.join("shop")))?;
+    tools::provide(Need::Docker)?;
+    if plan::is_dry_run() {
+        return Ok(());
+    }
+    let binary = build()?;
+    let sum = read(Command::new("sha256sum").arg(&binary))?;
     let digest = sum.split(' ').next().unwrap_or_default();
     for version in VERSIONS {
         let tag = format!("skiff/shop:{version}");
         let label = format!("{{{{index .Config.Labels \"{DIGEST_LABEL}\"}}}}");
-        let present = read(&mut command(
-            "docker",
-            ["image", "inspect", "--format", &label, &tag],
-        ));
+        let inspect = ["image", "inspect", "--format", &label, &tag];
+        let present = read(&mut docker::command(inspect));
         if present.is_ok_and(|found| found == digest) {
             continue;
         }
-        import(&built, &tag, version, digest)?;
+        import(&binary, &tag, version, digest)?;
     }
     Ok(())
 }
 
+/// Builds the shop's binary, and returns its path. It is static, because the image has no shared libraries.
+pub(crate) fn build() -> Done<PathBuf> {
+    if let Some(given) = shell::prebuilt(PREBUILT)? {
+        let libraries = read(Command::new("ldd").arg(&given)).unwrap_or_default();
+        if libraries.contains(".so") {
+            return Err(Failure::Usage(format!("${PREBUILT} is not static")));
+        }
+        return Ok(given);
+    }
+    let dir = shell::target_dir().join("shop");
+    let host = build::host_triple()?;
+    let mut build = cargo("build --quiet --release --package skiff-shop");
+    build.args(["--target", &host, "--target-dir"]).arg(&dir);
+    shell::run(build.env("RUSTFLAGS", "-C target-feature=+crt-static"))?;
+    Ok(dir.join(host).join("release/shop"))
+}
+
 /// Creates the image with `docker import`, which needs no build context, cache or builder.
-fn import(dir: &std::path::Path, tag: &str, version: &str, digest: &str) -> Done {
+fn import(binary: &Path, tag: &str, version: &str, digest: &str) -> Done {
     shell::say(&format!("image {tag}"));
     let mut tar = Command::new("tar")
-        .args(["--create", "--owner=0", "--group=0", "--directory"])
-        .arg(dir)
-        .arg("shop")
+        .args(["--create", "--owner=0", "--group=0", "--mode=755"])
+        .args(["--absolute-names", "--transform=s,.*,shop,"])
+        .arg(binary)
         .stdout(Stdio::piped())
         .spawn()
         .map_err(Failure::start("tar"))?;
-    let mut import = Command::new("docker");
-    import.arg("import");
+    let mut import = docker::command(["import"]);
     for change in [
         "ENTRYPOINT [\"/shop\"]".to_owned(),
         // A numeric UID, because the image has no `/etc/passwd`.
@@ -77,14 +94,4 @@ fn import(dir: &std::path::Path, tag: &str, version: &str, digest: &str) -> Done
         }
     }
     Ok(())
-}
-
-/// The host's target triple, whose standard library is always installed.
-fn host_triple() -> Done<String> {
-    let about = read(Command::new("rustc").arg("-vV"))?;
-    about
-        .lines()
-        .find_map(|line| line.strip_prefix("host: "))
-        .map(str::to_owned)
-        .ok_or_else(|| Failure::Missing("`rustc -vV` did not print a host triple".to_owned()))
 }

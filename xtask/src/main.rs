@@ -1,6 +1,7 @@
 //! `cargo xtask COMMAND`: the development commands used by developers, the README and CI. It has no dependencies, so
 //! that it builds quickly.
 
+mod apt;
 mod architecture;
 mod bench;
 mod build;
@@ -10,16 +11,25 @@ mod counterparts;
 mod demo;
 mod deny;
 mod dist;
+mod docker;
+mod full;
 mod hot;
 mod image;
+mod notices;
+mod parts;
 mod phases;
+mod plan;
 mod prerequisites;
+mod record;
 mod release;
 mod runner;
 mod schema;
+mod selection;
 mod shell;
 mod sim;
 mod soak;
+mod stock;
+mod sudo;
 mod suites;
 mod table;
 mod test;
@@ -38,10 +48,17 @@ usage: cargo xtask COMMAND
                    run a demo on this machine: a server, three agents, a shop and some failures;
                    --servers 3 also kills the leader during a stream of writes;
                    --keep leaves it running, `demo --stop` stops it
+  demo shop        only start the shop; `demo server` only restarts a server that has its objects
   demo spark       run Spark's Pi example in cluster mode, next to the shop
-  test [--full] [ARGS…]
-                   test every feature; --full adds old clients, Java, emulated machines, most
-                   seeds, older versions of Docker and release-check; ARGS go to the test runner
+  test [--unit] [-p PACKAGE]… [ARGS…]
+                   test every feature; --unit needs neither root nor Docker; ARGS go to the test
+                   runner, and a suite's name such as `lifecycle::` builds no unit tests
+  test --full [--part NAME]…
+                   add old clients, Java, emulated machines, most seeds, older versions of Docker and
+                   release-check: the named parts, or those that have not passed on this commit
+  test --full ARGS…
+                   like `test ARGS…`, with the modules named `full`
+  parts [--names]  show the parts of the full run, and on which commit each has passed
   build            build target/debug/skiff, as the demo and the tests do
   check            check formatting, lints, dependency rules and tidy rules; changes no files
   fix              apply the automatic fixes of clippy and rustfmt
@@ -68,7 +85,8 @@ usage: cargo xtask COMMAND
                    ones; --list shows all; --plant INVARIANT adds a bug that must be caught
   schema [VERSION] regenerate lib/api/schema.txt and the fields' descriptions from the Kubernetes sources (1.37)
   hot              regenerate cli/hot.txt (functions run while idle); use it when `bench memory` grows
-  clients          install the clients and servers that the tests need into target/clients
+  notices          regenerate THIRD-PARTY.txt, the licence notices that the packages carry
+  clients [SUITE]… install what the named suites need, or all suites of the full run
   image            build the demo shop's images skiff/shop:v1 and :v2";
 
 fn main() -> ExitCode {
@@ -87,17 +105,21 @@ fn run(args: &[String]) -> Done {
         Some((command, rest)) => (command.as_str(), rest),
         None => ("help", args),
     };
+    shell::slowdown()?;
     match command {
         "bench" => bench::bench(rest),
         "build" => build::skiff(),
         "check" => phases::timed("check", check::check),
-        "clients" => test::install_all(),
+        "clients" => test::install(rest),
         "demo" => demo::demo(rest),
+        demo::AS_ROOT => demo::as_root(rest),
         "dist" => dist::dist(rest),
         "fix" => check::fix(),
         "hot" => hot::hot(),
-        "image" => image::shop(),
-        "release-check" => release::check(rest),
+        "image" => tools::provide_all(&[tools::Need::Shop]),
+        "notices" => notices::generate(),
+        "parts" => full::show(rest),
+        "release-check" => release::check(rest).map(drop),
         "schema" => schema::schema(rest),
         "sim" => sim::sim(rest),
         "soak" => soak::soak(rest),

@@ -3,14 +3,18 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
+use crate::counterparts::RELEASES;
+use crate::plan::Plan;
+use crate::runner::Listing;
 use crate::shell::{Done, Failure};
-use crate::suites::{BINARIES, SUITES, Suite, is_full_only};
+use crate::suites::{BINARIES, SUITES};
 use crate::tools::{self, Need};
 
 /// The suites that cannot run here, each with its first missing prerequisite.
 pub(crate) type Skipped = BTreeMap<&'static str, String>;
 
 /// The prerequisites of one test run.
+#[derive(Clone)]
 pub(crate) struct Prerequisites {
     /// Each suite of the run, with its needs.
     suites: Vec<(&'static str, Vec<Need>)>,
@@ -19,23 +23,45 @@ pub(crate) struct Prerequisites {
 }
 
 impl Prerequisites {
-    /// Those of the gate, or of the full run.
-    pub(crate) fn new(is_full: bool) -> Self {
-        let with_needs = |(name, needs): Suite| {
-            let older = (is_full && needs.contains(&Need::Nodes)).then_some(Need::Docker26);
-            (name, needs.iter().copied().chain(older).collect())
-        };
+    /// Those of the rows of `SUITES` and `BINARIES` for which `is_selected` holds.
+    pub(crate) fn new(is_selected: impl Fn(&str) -> bool) -> Self {
         let all = SUITES.iter().copied().chain(BINARIES);
-        let selected = all.filter(|(name, _)| is_full || !is_full_only(name));
+        let selected = all.filter(|(name, _)| is_selected(name));
         Self {
-            suites: selected.map(with_needs).collect(),
+            suites: selected
+                .map(|(name, needs)| (name, needs.to_vec()))
+                .collect(),
             verdicts: BTreeMap::new(),
         }
     }
 
-    /// Leaves only the suites for which `is_selected` holds.
-    pub(crate) fn retain(&mut self, is_selected: impl Fn(&str) -> bool) {
-        self.suites.retain(|(name, _)| is_selected(name));
+    /// Those of the listed tests, with only the released versions that they use.
+    pub(crate) fn of(listing: &Listing) -> Self {
+        let mut prerequisites = Self::new(|row| !listing.tests_of(row).is_empty());
+        for (name, needs) in &mut prerequisites.suites {
+            if needs.contains(&Need::Releases) {
+                needs.retain(|need| *need != Need::Releases);
+                needs.extend(listing.tests_of(name).into_iter().map(release));
+            }
+        }
+        prerequisites
+    }
+
+    /// Adds a need to every suite.
+    pub(crate) fn add(&mut self, need: Need) {
+        for (_, needs) in &mut self.suites {
+            needs.push(need);
+        }
+    }
+
+    /// What [`Self::install`] would do, and the installation of nextest.
+    pub(crate) fn plan(&self, with_nextest: bool) -> Plan {
+        Plan::of(|| {
+            if with_nextest {
+                tools::provide(Need::Nextest)?;
+            }
+            self.clone().install()
+        })
     }
 
     /// The number of suites in the run.
@@ -72,6 +98,14 @@ impl Prerequisites {
     }
 }
 
+/// The released version that a test uses: the one in its name, as in `upgraded_from_format_11`, or else the last.
+fn release(test: &str) -> Need {
+    let rest = test.split_once("format_").map(|(_, rest)| rest);
+    let named = rest.and_then(|rest| rest.split(['_', ':']).next()?.parse().ok());
+    let [.., (last, _)] = RELEASES;
+    Need::Release(named.unwrap_or(last))
+}
+
 fn why_missing(need: Need) -> Done<Option<String>> {
     match tools::provide(need) {
         Ok(()) => Ok(None),
@@ -96,4 +130,31 @@ fn of_machine(needs: &[Need]) -> Vec<Need> {
     };
     let needed = includes.into_iter().filter(is_needed);
     needed.map(|(basic, _)| basic).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_releases_that_the_tests_name_are_built() {
+        let cases: [(&str, &[Need]); 3] = [
+            ("from_format_8", &[Need::Release(8)]),
+            (
+                "format_11_is from_format_12",
+                &[Need::Release(11), Need::Release(12)],
+            ),
+            (
+                "a_rollback",
+                &[Need::Release(RELEASES[RELEASES.len() - 1].0)],
+            ),
+        ];
+        for (tests, expected) in cases {
+            let lines = format!(" {tests}").replace(' ', "\n    full::upgrade::");
+            let found = Prerequisites::of(&Listing(format!("skiff-tests::suites:{lines}")));
+            let mut needs = found.suites[0].1.clone();
+            needs.retain(|need| matches!(need, Need::Release(_) | Need::Releases));
+            assert_eq!(needs, expected, "{tests}");
+        }
+    }
 }

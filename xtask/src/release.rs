@@ -6,13 +6,13 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::architecture::Architecture;
-use crate::demo::{self, Installation};
+use crate::demo::{self, Installation, Tour};
 use crate::deny::CargoDeny;
 use crate::phases::timed;
 use crate::shell::{self, Done, Failure, cargo, command, read, run};
 use crate::toolchain::Toolchain;
 use crate::tools::{self, Need};
-use crate::{build, clients, counterparts, dist};
+use crate::{build, clients, counterparts, dist, sudo};
 
 /// The target for which the command line alone is compiled.
 const MACOS: &str = "aarch64-apple-darwin";
@@ -21,7 +21,7 @@ const MACOS: &str = "aarch64-apple-darwin";
 type Step = (&'static str, fn(&Path) -> Done<Outcome>);
 
 /// The steps, the quickest first.
-const STEPS: [Step; 9] = [
+pub(crate) const STEPS: [Step; 9] = [
     ("advisories", |_| advisories()),
     ("doctests", |_| doctests()),
     ("macos", |_| macos()),
@@ -33,8 +33,12 @@ const STEPS: [Step; 9] = [
     ("cargo-install", cargo_install),
 ];
 
+/// The steps that run no demo.
+const WITHOUT_ROOT: [&str; 4] = ["advisories", "doctests", "macos", "minimum-rust"];
+
 /// The result of a step that did not fail.
-enum Outcome {
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Outcome {
     Passed,
     /// The step could not check anything, for this reason.
     Unchecked(&'static str),
@@ -44,8 +48,11 @@ enum Outcome {
 ///
 /// # Errors
 /// If a name is unknown, or a step fails.
-pub(crate) fn check(names: &[String]) -> Done {
+pub(crate) fn check(names: &[String]) -> Done<Outcome> {
     let steps = select(names)?;
+    if steps.iter().any(|(name, _)| !WITHOUT_ROOT.contains(name)) {
+        sudo::ask_early();
+    }
     tools::provide(Need::Compiler)?;
     let scratch = std::env::temp_dir().join(format!("skiff-release-{}", std::process::id()));
     fs::create_dir(&scratch).map_err(Failure::file(&scratch))?;
@@ -53,10 +60,14 @@ pub(crate) fn check(names: &[String]) -> Done {
     let outcomes = Vec::from_iter(steps.into_iter().map(run_step));
     let removed = fs::remove_dir_all(&scratch).map_err(Failure::file(&scratch));
     let mut failed = Vec::new();
+    let mut overall = Outcome::Passed;
     for (name, outcome) in outcomes {
         let verdict = match outcome {
             Ok(Outcome::Passed) => "passed".to_owned(),
-            Ok(Outcome::Unchecked(why)) => format!("WARNING: NOT CHECKED: {why}"),
+            Ok(Outcome::Unchecked(why)) => {
+                overall = Outcome::Unchecked(why);
+                format!("WARNING: NOT CHECKED: {why}")
+            }
             Err(failure) => {
                 failed.push(name);
                 format!("FAILED: {failure}")
@@ -65,7 +76,7 @@ pub(crate) fn check(names: &[String]) -> Done {
         shell::say(&format!("release check {name}: {verdict}"));
     }
     if failed.is_empty() {
-        return removed;
+        return removed.map(|()| overall);
     }
     Err(Failure::Broken(format!(
         "to repeat what failed: cargo xtask release-check {}",
@@ -132,25 +143,25 @@ fn deb(scratch: &Path) -> Done<Outcome> {
     let package = packages(scratch, native)?.join(dist::deb(native));
     let root = scratch.join("deb");
     read(command("dpkg-deb", ["--extract"]).args([&package, &root]))?;
-    demo::shop_runs(installed_in(&root.join("usr"))?)?;
+    demo::passes(Tour::Shop, installed_in(&root.join("usr"))?)?;
     Ok(Outcome::Passed)
 }
 
 /// The tarball's binary runs the tarball's shop.
 fn tarball(scratch: &Path) -> Done<Outcome> {
-    demo::shop_runs(unpack(scratch, Architecture::native()?)?)?;
+    demo::passes(Tour::Shop, unpack(scratch, Architecture::native()?)?)?;
     Ok(Outcome::Passed)
 }
 
 /// The demo passes on the tarball's binary.
 fn shipped_demo(scratch: &Path) -> Done<Outcome> {
-    demo::passes(unpack(scratch, Architecture::native()?)?)?;
+    demo::passes(Tour::Whole, unpack(scratch, Architecture::native()?)?)?;
     Ok(Outcome::Passed)
 }
 
 /// The arm64 tarball's binary works as a server and as the command line.
 fn arm64(scratch: &Path) -> Done<Outcome> {
-    demo::server_keeps_data(unpack(scratch, Architecture::Arm64)?)?;
+    demo::passes(Tour::Server, unpack(scratch, Architecture::Arm64)?)?;
     Ok(Outcome::Passed)
 }
 
@@ -165,7 +176,10 @@ fn cargo_install(scratch: &Path) -> Done<Outcome> {
     clean_own_crates(&build)?;
     run(install.arg("--target-dir").arg(build).current_dir(scratch))?;
     read(command("cp", ["-r", "manifests"]).arg(&root))?;
-    demo::shop_runs(Installation::new(&root.join("bin/skiff"), root)?)?;
+    demo::passes(
+        Tour::Shop,
+        Installation::new(&root.join("bin/skiff"), root)?,
+    )?;
     Ok(Outcome::Passed)
 }
 

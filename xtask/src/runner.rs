@@ -1,88 +1,146 @@
-//! Runs a selection of the tests with nextest, and prints the slowest.
+//! Lists and runs tests with nextest, and prints the slowest. After the build it never calls cargo, so that it can run as
+//! root for a user who is not.
 
-use crate::shell::{self, Done, run};
-use crate::suites::BINARIES;
-use crate::{build, counterparts, times};
+use std::fs;
+use std::path::PathBuf;
+use std::process::Command;
 
-/// Which tests to run.
-pub(crate) struct Selection {
-    /// The suites to run. If empty, all suites and all other tests run.
-    pub(crate) suites: Vec<&'static str>,
-    /// The suites to skip. `full` matches every module with that name.
-    pub(crate) excluded: Vec<&'static str>,
-    /// The Docker version of the test hosts; `None` for the default.
-    pub(crate) docker: Option<&'static str>,
+use crate::build::{self, Scope};
+use crate::selection::{self, Selection};
+use crate::shell::{self, Done, Failure};
+use crate::{counterparts, sudo, times};
+
+/// The options of `nextest run` without a value that `nextest list` refuses.
+const ONLY_FOR_RUN: [&str; 4] = [
+    "--no-capture",
+    "--nocapture",
+    "--fail-fast",
+    "--no-fail-fast",
+];
+
+/// nextest, with a description of the test binaries.
+pub(crate) struct Runner {
+    /// The directory of that description, which is removed with this value.
+    directory: PathBuf,
 }
 
-impl Selection {
-    /// Runs the tests; `args` go to the runner.
-    pub(crate) fn run(&self, args: &[String]) -> Done {
-        let profile = if shell::on_ci() { "ci" } else { "default" };
-        let mut nextest = counterparts::nextest_command();
-        nextest.args(["run", "--tests", "--profile", profile]);
-        nextest.args(build::PACKAGES);
-        nextest.args(with_filter(&filter(&self.suites, &self.excluded), args));
-        nextest.env("CARGO_TERM_COLOR", "never");
-        nextest.env("SKIFF_BIN", build::binary());
-        nextest.envs(self.docker.map(|docker| ("SKIFF_TEST_DOCKER", docker)));
-        if !self.excluded.contains(&"full") {
-            nextest.env("SKIFF_TEST_OLD_KUBECTL", "1");
+impl Runner {
+    /// Describes the tests of `scope`, which are already built.
+    pub(crate) fn new(scope: &Scope) -> Done<Self> {
+        let name = format!("target/nextest/build-{}", std::process::id());
+        let runner = Self {
+            directory: shell::root().join(name),
+        };
+        fs::create_dir_all(&runner.directory).map_err(Failure::file(&runner.directory))?;
+        let mut binaries = nextest("list --list-type binaries-only --message-format json");
+        binaries.args(scope.targets());
+        let mut packages = shell::cargo("metadata --locked --format-version 1 --filter-platform");
+        packages.arg(build::host_triple()?);
+        for (name, mut command) in [("binaries", binaries), ("cargo", packages)] {
+            let path = runner.directory.join(name);
+            fs::write(&path, shell::read(&mut command)?).map_err(Failure::file(&path))?;
         }
-        // The path is set in `.config/nextest.toml`. A report of an earlier run must not be taken for this one's.
-        let report = shell::root().join(format!("target/nextest/{profile}/times.xml"));
-        std::fs::remove_file(&report).unwrap_or_default();
-        let outcome = run(&mut nextest);
-        times::print_slowest(&report);
-        outcome
+        Ok(runner)
     }
+
+    /// The tests that are selected.
+    pub(crate) fn list(&self, selection: &Selection) -> Done<Listing> {
+        let mut args = selection.args.clone();
+        args.retain(|arg| !ONLY_FOR_RUN.contains(&arg.as_str()));
+        let mut list = self.command("list --message-format=human");
+        shell::read(list.args(with_filter(&selection.filter, &args))).map(Listing)
+    }
+
+    /// Runs the tests of `selection` that are also in `filter`. Of a user's, only those with prerequisites run as root.
+    pub(crate) fn run(&self, selection: &Selection, filter: &str) -> Done {
+        let report = shell::root().join(format!("target/nextest/{}/times.xml", profile()));
+        // An interrupted run must not leave a directory of root's.
+        let directory = report.parent().unwrap_or(&report);
+        fs::create_dir_all(directory).map_err(Failure::file(directory))?;
+        let run = |filter: &str, as_root: bool| {
+            let mut nextest = self.run_command(selection, filter);
+            // The path is set in `.config/nextest.toml`. A report of an earlier run must not be taken for this one's.
+            fs::remove_file(&report).unwrap_or_default();
+            let outcome = if as_root {
+                sudo::run(&nextest)
+            } else {
+                shell::run(&mut nextest)
+            };
+            times::print_slowest(&report);
+            outcome
+        };
+        if !sudo::is_used() || selection.scope == Scope::Suites {
+            return run(filter, true);
+        }
+        let privileged = selection::with_prerequisites();
+        let as_user = run(&format!("({filter}) and not ({privileged})"), false);
+        as_user.and(run(&format!("({filter}) and ({privileged})"), true))
+    }
+
+    fn run_command(&self, selection: &Selection, filter: &str) -> Command {
+        let mut nextest = self.command("run");
+        nextest.args(["--profile", profile()]);
+        // One of the two runs may be empty.
+        nextest.args(sudo::is_used().then_some("--no-tests=pass"));
+        nextest.args(with_filter(filter, &selection.args));
+        nextest.env("SKIFF_BIN", build::binary());
+        nextest.envs(selection.docker.map(|docker| ("SKIFF_TEST_DOCKER", docker)));
+        nextest.envs(selection.is_full.then_some(("SKIFF_TEST_OLD_KUBECTL", "1")));
+        nextest
+    }
+
+    fn command(&self, args: &str) -> Command {
+        let mut nextest = nextest(args);
+        for name in ["binaries", "cargo"] {
+            nextest.arg(format!("--{name}-metadata"));
+            nextest.arg(self.directory.join(name));
+        }
+        nextest
+    }
+}
+
+impl Drop for Runner {
+    fn drop(&mut self) {
+        fs::remove_dir_all(&self.directory).unwrap_or_default();
+    }
+}
+
+fn nextest(args: &str) -> Command {
+    let program = counterparts::nextest_program();
+    let mut nextest = shell::cargo_tool(&program, &format!("nextest {args}"));
+    nextest.env("CARGO_TERM_COLOR", "never");
+    nextest
+}
+
+fn profile() -> &'static str {
+    if shell::on_ci() { "ci" } else { "default" }
 }
 
 /// The output of `nextest list`: each binary's ID, followed by its selected tests, which are indented.
-pub(crate) struct Listing(String);
+pub(crate) struct Listing(pub(crate) String);
 
 impl Listing {
-    /// The tests that `args` select.
-    pub(crate) fn of(args: &[String]) -> Done<Self> {
-        let mut nextest = counterparts::nextest_command();
-        nextest.args(["list", "--tests", "--message-format=human"]);
-        nextest.args(build::PACKAGES).args(args);
-        shell::read(nextest.env("CARGO_TERM_COLOR", "never")).map(Self)
+    pub(crate) fn is_empty(&self) -> bool {
+        !self.0.lines().any(|line| line.starts_with(' '))
     }
 
-    /// Whether a test belongs to this row of `SUITES` or `BINARIES`.
-    pub(crate) fn includes(&self, suite: &str) -> bool {
+    /// The tests that belong to this row of `SUITES` or `BINARIES`.
+    pub(crate) fn tests_of(&self, row: &str) -> Vec<&str> {
         let mut binary = String::new();
-        self.0.lines().any(|line| {
+        let mut lines: Vec<&str> = self.0.lines().map(str::trim).collect();
+        lines.retain(|line| {
             if let Some(id) = line.strip_suffix(':') {
                 // A library's ID is its package's name.
                 binary = id.rsplit(':').next().unwrap_or(id).replace('-', "_");
                 return false;
             }
-            let in_module = line.trim().starts_with(&format!("{suite}::"));
-            binary == suite || (binary == "suites" && in_module)
-        })
-    }
-}
-
-/// Builds a nextest filterset that selects `suites` without `excluded`.
-fn filter(suites: &[&str], excluded: &[&str]) -> String {
-    let any = |names: &[&str]| {
-        let each = names.iter().map(|name| match *name {
-            "full" => "test(/(^|::)full::/)".to_owned(),
-            name if BINARIES.iter().any(|(binary, _)| *binary == name) => {
-                format!("binary(={name})")
+            match binary.as_str() {
+                "suites" => line.starts_with(&format!("{row}::")),
+                selection::REPOSITORY => binary == row && line.starts_with("tests::"),
+                _ => binary == row,
             }
-            name => format!("(binary(=suites) and test(/^{name}::/))"),
         });
-        each.collect::<Vec<_>>().join(" or ")
-    };
-    let chosen = match suites {
-        [] => "all()".to_owned(),
-        _ => any(suites),
-    };
-    match excluded {
-        [] => chosen,
-        _ => format!("({chosen}) and not ({})", any(excluded)),
+        lines
     }
 }
 
@@ -121,7 +179,7 @@ mod tests {
 
     #[test]
     fn a_listing_includes_the_suites_of_its_tests() {
-        let listing = "skiff-network::rules:\n    loads\nskiff-repository:\n    dns::unit\n\
+        let listing = "skiff-network::rules:\n    loads\nskiff-repository:\n    dns::unit\n    tests::a\n\
                        skiff-tests::suites:\n    clients::full::old\n    full::go::runs\n    undo_more::x";
         let listing = Listing(listing.to_owned());
         let cases = [
@@ -133,17 +191,8 @@ mod tests {
         ];
         for (suites, expected) in cases {
             for suite in suites.split(' ') {
-                assert_eq!(listing.includes(suite), expected, "{suite}");
+                assert_eq!(!listing.tests_of(suite).is_empty(), expected, "{suite}");
             }
         }
-    }
-
-    #[test]
-    fn a_filter_names_suites_by_their_modules() {
-        assert_eq!(filter(&[], &[]), "all()");
-        assert_eq!(
-            filter(&["dns"], &["rules", "full"]),
-            "((binary(=suites) and test(/^dns::/))) and not (binary(=rules) or test(/(^|::)full::/))"
-        );
     }
 }

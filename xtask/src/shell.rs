@@ -3,6 +3,13 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::LazyLock;
+use std::time::Duration;
+
+/// The variable whose value multiplies every timeout, for emulated machines.
+pub(crate) const SLOWDOWN: &str = "SKIFF_TEST_SLOWDOWN";
+/// The largest slowdown. With more, a hanging step would not end for days.
+const SLOWDOWN_MAX: u32 = 1000;
 
 /// The result of an xtask step.
 pub(crate) type Done<T = ()> = Result<T, Failure>;
@@ -87,12 +94,22 @@ pub(crate) fn run(command: &mut Command) -> Done {
     start(command)?.wait()
 }
 
+/// Like [`run`], for a `command` that only wraps the `plain` one, which is printed instead.
+pub(crate) fn run_as(plain: &Command, command: &mut Command) -> Done {
+    let is_sudo = command.get_program() == "sudo";
+    let prefix = if is_sudo { "sudo " } else { "" };
+    start_as(format!("{prefix}{}", shown(plain)), command)?.wait()
+}
+
 /// Like [`run`], but does not wait.
 ///
 /// # Errors
 /// [`Failure::Start`].
 pub(crate) fn start(command: &mut Command) -> Done<Running> {
-    let line = shown(command);
+    start_as(shown(command), command)
+}
+
+fn start_as(line: String, command: &mut Command) -> Done<Running> {
     say(&format!("$ {line}"));
     let child = command.spawn().map_err(Failure::start(&line))?;
     Ok(Running { line, child })
@@ -196,11 +213,48 @@ pub(crate) fn cargo_tool(program: &Path, args: &str) -> Command {
     cargo
 }
 
-/// The repository's root.
+/// The repository's root: the checkout that contains the current directory, or else the one that xtask was built in.
 pub(crate) fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
-        .parent()
-        .unwrap_or(Path::new("."))
+    static ROOT: LazyLock<PathBuf> = LazyLock::new(|| {
+        let current = std::env::current_dir().unwrap_or_default();
+        let is_root = |directory: &&Path| directory.join("xtask/Cargo.toml").is_file();
+        let built_in = Path::new(env!("CARGO_MANIFEST_DIR")).parent();
+        let found = current.ancestors().find(is_root).or(built_in);
+        found.unwrap_or(Path::new(".")).to_owned()
+    });
+    &ROOT
+}
+
+/// The factor in [`SLOWDOWN`].
+///
+/// # Errors
+/// [`Failure::Usage`] if it is invalid.
+pub(crate) fn slowdown() -> Done<u32> {
+    let text = std::env::var(SLOWDOWN).unwrap_or_default();
+    if text.is_empty() {
+        return Ok(1);
+    }
+    let factor = text.parse().ok();
+    let factor = factor.filter(|factor| (1..=SLOWDOWN_MAX).contains(factor));
+    factor.ok_or_else(|| {
+        Failure::Usage(format!(
+            "{SLOWDOWN} must be a whole number from 1 to {SLOWDOWN_MAX}, not `{text}`"
+        ))
+    })
+}
+
+/// A timeout or a polling interval, multiplied by the [`slowdown`].
+pub(crate) fn scaled(time: Duration) -> Duration {
+    time * slowdown().unwrap_or(1)
+}
+
+/// The file that a variable names in place of a build, as an absolute path.
+pub(crate) fn prebuilt(variable: &str) -> Done<Option<PathBuf>> {
+    let Some(given) = std::env::var_os(variable).map(PathBuf::from) else {
+        return Ok(None);
+    };
+    let found = given.canonicalize().map(Some);
+    found.map_err(|why| Failure::Usage(format!("${variable}: {}: {why}", given.display())))
 }
 
 /// Cargo's target directory, as an absolute path. Cargo runs in the repository's root.
@@ -231,6 +285,6 @@ fn shown(command: &Command) -> String {
     clippy::disallowed_methods,
     reason = "another program's progress can only be polled"
 )]
-pub(crate) fn pause(time: std::time::Duration) {
+pub(crate) fn pause(time: Duration) {
     std::thread::sleep(time);
 }

@@ -4,22 +4,16 @@ use std::process::Command;
 
 use crate::shell::{self, Done, cargo, run};
 use crate::tools::{self, Need};
-use crate::{build, counterparts, suites};
+use crate::{build, sudo, suites};
 
 /// Runs the campaign with `args`, on `$SKIFF_BIN` or else on the build of the tests.
 ///
 /// # Errors
 /// If a prerequisite is missing, or an invariant is violated.
 pub(crate) fn soak(args: &[String]) -> Done {
-    tools::provide(Need::Compiler)?;
-    suites::SOAK.iter().copied().try_for_each(tools::provide)?;
-    match std::env::var("SKIFF_TEST_DOCKER").as_deref() {
-        Ok("system") => counterparts::docker("20", "bookworm")?,
-        Ok("26") => tools::provide(Need::Docker26)?,
-        Ok(_) | Err(_) => {}
-    }
+    tools::provide_all(&[&[Need::Compiler], suites::SOAK].concat())?;
     run(cargo("build --locked --bin skiff --bin soak --test tidy").args(build::PACKAGES))?;
-    let binary = std::env::var_os("SKIFF_BIN").unwrap_or_else(|| build::binary().into());
+    let binary = shell::prebuilt("SKIFF_BIN")?.unwrap_or_else(build::binary);
     let mut soak = Command::new(shell::target_dir().join("debug/soak"));
-    run(soak.args(args).env("SKIFF_BIN", binary))
+    sudo::run(soak.args(args).env("SKIFF_BIN", binary))
 }

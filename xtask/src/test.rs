@@ -3,74 +3,122 @@
 
 use std::fmt::Write as _;
 
+use crate::build::{self, SUITES_PACKAGE, Scope};
 use crate::phases::timed;
 use crate::prerequisites::{Prerequisites, Skipped};
-use crate::runner::{Listing, Selection};
+use crate::runner::Runner;
+use crate::selection::{self, Request, Selection};
 use crate::shell::{self, Done, Failure};
-use crate::suites::{SUITES, Suite};
+use crate::suites::{BINARIES, SUITES, is_full_only};
 use crate::tools::{self, Need};
-use crate::{build, release};
+use crate::{full, sudo};
 
-/// Flag that adds the slow tests, the multi-host suites on older Docker versions, and the release checks.
-const FULL: &str = "--full";
-/// The older Docker versions for `--full`. `system` is the machine's own, 20.10 on Debian 12.
-const OLDER_DOCKERS: [&str; 2] = ["26", "system"];
-
-/// Runs the tests. Arguments other than `--full` are passed to the test runner.
+/// Runs the tests that `args` select.
 ///
 /// # Errors
 /// If the build or a test fails, or if a suite cannot run.
 pub(crate) fn test(args: &[String]) -> Done {
-    let is_full = args.iter().any(|arg| arg == FULL);
-    let args: Vec<String> = args.iter().filter(|arg| *arg != FULL).cloned().collect();
-    let mut prerequisites = Prerequisites::new(is_full);
-    tools::provide(Need::Compiler)?;
-    let skipped = if args.is_empty() {
-        announce(&prerequisites.check_machine()?)?;
-        tools::provide(Need::Nextest)?;
-        timed("build", || build_and_install(&mut prerequisites))?
-    } else {
-        tools::provide(Need::Nextest)?;
-        install_selected(&mut prerequisites, &args)?
-    };
-    let outcome = run_all(is_full, &skipped, &args);
-    if !skipped.is_empty() {
-        shell::say(&report(&skipped));
+    match selection::parse(args)? {
+        Request::Gate => gate(),
+        Request::Parts(names) => full::run(&names),
+        Request::Tests(selection) => {
+            let expected = Prerequisites::new(|row| selection.may_include(row));
+            expected.plan(false).ask_for_password();
+            build(&selection.scope)?;
+            run(&selection)
+        }
     }
-    shell::say(&conclude(outcome, skipped.len(), prerequisites.suites())?);
-    Ok(())
 }
 
-/// Installs everything that the suites of the full run need.
-pub(crate) fn install_all() -> Done {
-    tools::provide(Need::Nextest)?;
-    let skipped = Prerequisites::new(true).install()?;
+/// Installs what the named suites need, or else everything for the full run.
+pub(crate) fn install(names: &[String]) -> Done {
+    let is_known = |name: &&String| SUITES.iter().chain(&BINARIES).any(|(row, _)| row == name);
+    if let Some(name) = names.iter().find(|name| !is_known(name)) {
+        let text = format!("unknown suite `{name}`; xtask/src/suites.rs lists them");
+        return Err(Failure::Usage(text));
+    }
+    // The row `SUITE::full` has only what it adds to `SUITE`.
+    let is_named = |row: &str| {
+        names
+            .iter()
+            .any(|name| name == row || *name == format!("{row}::full"))
+    };
+    let mut prerequisites = Prerequisites::new(|row| names.is_empty() || is_named(row));
+    prerequisites.plan(names.is_empty()).announce();
+    if names.is_empty() {
+        tools::provide(Need::Nextest)?;
+    }
+    let skipped = prerequisites.install()?;
     if skipped.is_empty() {
         return Ok(());
     }
     Err(Failure::Missing(report(&skipped)))
 }
 
-/// Does both at once: the build needs the processors, and the installation mostly the network.
-fn build_and_install(prerequisites: &mut Prerequisites) -> Done<Skipped> {
-    let building = shell::start(&mut build::tests())?;
-    let skipped = timed("install", || prerequisites.install())?;
-    announce(&skipped)?;
-    building.wait()?;
-    Ok(skipped)
+fn gate() -> Done {
+    let selection = Selection::gate();
+    let mut prerequisites = Prerequisites::new(|row| !is_full_only(row));
+    prerequisites.plan(true).announce();
+    tools::provide(Need::Compiler)?;
+    announce(&prerequisites.check_machine()?)?;
+    tools::provide(Need::Nextest)?;
+    // Both at once: the build needs the processors, and the installation mostly the network.
+    let skipped = timed("build", || {
+        let building = shell::start(&mut selection.scope.command())?;
+        let skipped = timed("install", || prerequisites.install())?;
+        announce(&skipped)?;
+        building.wait().map(|()| skipped)
+    })?;
+    let runner = Runner::new(&selection.scope)?;
+    run_others(&runner, &selection, &skipped, prerequisites.suites())
 }
 
-/// Builds first, because only the test binaries know which tests `args` select, and installs what those need.
-fn install_selected(prerequisites: &mut Prerequisites, args: &[String]) -> Done<Skipped> {
-    timed("build", || shell::run(&mut build::tests()))?;
-    match Listing::of(args) {
-        Ok(listing) => prerequisites.retain(|suite| listing.includes(suite)),
+/// Provides the tools, and builds the tests of `scope`.
+pub(crate) fn build(scope: &Scope) -> Done {
+    tools::provide_all(&[Need::Compiler, Need::Nextest])?;
+    timed("build", || {
+        if matches!(scope, Scope::Packages(names) if names.iter().any(|name| name == SUITES_PACKAGE))
+        {
+            build::skiff()?;
+        }
+        shell::run(&mut scope.command())
+    })
+}
+
+/// After [`build`], installs what the selected tests need, and runs them. Only the binaries know which those are.
+pub(crate) fn run(selection: &Selection) -> Done {
+    let runner = Runner::new(&selection.scope)?;
+    let mut prerequisites = match runner.list(selection) {
+        Ok(listing) if listing.is_empty() => {
+            return Err(Failure::Usage("no test is selected".to_owned()));
+        }
+        Ok(listing) => Prerequisites::of(&listing),
         // Some options of `nextest run` are unknown to `nextest list`.
-        Err(why) => shell::say(&format!("installing for all suites, because {why}")),
+        Err(why) if !selection.args.is_empty() => {
+            shell::say(&format!("the selected tests are not known, because {why}"));
+            let is_wanted = |row: &str| selection.is_full || !is_full_only(row);
+            Prerequisites::new(|row| selection.may_include(row) && is_wanted(row))
+        }
+        Err(why) => return Err(why),
+    };
+    if selection.docker == Some("26") {
+        prerequisites.add(Need::Docker26);
     }
+    prerequisites.plan(false).announce();
     let skipped = timed("install", || prerequisites.install())?;
     announce(&skipped)?;
-    Ok(skipped)
+    run_others(&runner, selection, &skipped, prerequisites.suites())
+}
+
+/// Runs the tests that are not skipped, and prints the verdict.
+fn run_others(runner: &Runner, selection: &Selection, skipped: &Skipped, suites: usize) -> Done {
+    let excluded: Vec<String> = skipped.keys().map(|row| selection::of_row(row)).collect();
+    let filter = selection::without(&selection.filter, &excluded);
+    let outcome = timed("tests", || runner.run(selection, &filter));
+    if !skipped.is_empty() {
+        shell::say(&report(skipped));
+    }
+    conclude(outcome, skipped.len(), suites).map(|line| shell::say(&line))
 }
 
 /// Says early what will be skipped. On CI, that ends the run.
@@ -82,7 +130,7 @@ fn announce(skipped: &Skipped) -> Done {
         return Err(Failure::Missing(report(skipped)));
     }
     shell::say(&report(skipped));
-    if !tools::is_root() || tools::provide(Need::Docker).is_err() {
+    if !(sudo::is_root() || sudo::is_used()) {
         shell::say(&build::without_docker());
     }
     Ok(())
@@ -106,6 +154,7 @@ fn report(skipped: &Skipped) -> String {
 fn conclude(outcome: Done, skipped: usize, suites: usize) -> Done<String> {
     let count = format!("{skipped} of {suites} suites were skipped");
     match outcome {
+        Ok(()) if suites == 0 => Ok("PASSED".to_owned()),
         Ok(()) if skipped == 0 => Ok(format!("PASSED: {count}")),
         Ok(()) => Err(Failure::Missing(format!(
             "INCOMPLETE: the tests that ran passed, but {count}"
@@ -115,36 +164,6 @@ fn conclude(outcome: Done, skipped: usize, suites: usize) -> Done<String> {
             Err(Failure::Broken(format!("FAILED: see above; {count}")))
         }
     }
-}
-
-/// Runs all test phases, even after a failure, and returns the first failure.
-fn run_all(is_full: bool, skipped: &Skipped, args: &[String]) -> Done {
-    let mut excluded: Vec<&str> = skipped.keys().copied().collect();
-    excluded.extend((!is_full).then_some("full"));
-    let all = Selection {
-        suites: Vec::new(),
-        excluded,
-        docker: None,
-    };
-    let mut outcome = timed("tests", || all.run(args));
-    if is_full && args.is_empty() {
-        let benchmarks = || shell::run(&mut shell::cargo("test --workspace --bin bench"));
-        outcome = outcome.and(timed("unit tests of the benchmarks", benchmarks));
-        let on_nodes = |(name, needs): &Suite| needs.contains(&Need::Nodes).then_some(*name);
-        let mut again = Selection {
-            suites: SUITES.iter().filter_map(on_nodes).collect(),
-            ..all
-        };
-        // The `full` tests choose their own Docker version or do not depend on one.
-        again.excluded.push("full");
-        for docker in OLDER_DOCKERS {
-            again.docker = Some(docker);
-            let phase = format!("tests on Docker {docker}");
-            outcome = outcome.and(timed(&phase, || again.run(&[])));
-        }
-        outcome = outcome.and(release::check(&[]));
-    }
-    outcome
 }
 
 #[cfg(test)]

@@ -1,21 +1,11 @@
-//! Prerequisites of the tests and the demo. As root on Debian they are installed automatically; otherwise the error
-//! tells the user what to do.
+//! Prerequisites of the tests and the demo. On Debian and Ubuntu they are installed automatically, as root or through
+//! sudo; otherwise the error tells the user what to do.
 
-use std::fs::File;
-use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
 
-use crate::shell::{self, Done, Failure, command, run};
-use crate::{clients, counterparts, image};
-
-/// How long a newly started Docker daemon may take to respond.
-const DOCKER_START_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// Whether this process has run `apt-get update`.
-static ARE_LISTS_UPDATED: AtomicBool = AtomicBool::new(false);
+pub(crate) use crate::apt::install;
+use crate::shell::{self, Done, Failure, command};
+use crate::{apt, clients, counterparts, docker, image, plan, stock, sudo};
 
 /// A prerequisite of a test suite or an xtask command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -42,8 +32,8 @@ pub(crate) enum Need {
     Spark,
     /// Dask.
     Dask,
-    /// A QEMU virtual machine with a different kernel.
-    Guest,
+    /// Emulated machines with a stock Debian 12 and 13.
+    Stock,
     /// A static BusyBox, from which test images are built.
     Busybox,
     /// Permission to mount file systems, and the ext4 tools.
@@ -62,10 +52,12 @@ pub(crate) enum Need {
     Hosts,
     /// Permission to change nftables rules, and `nft`.
     Network,
-    /// Test hosts that run pods, each with Debian's newest Docker.
+    /// Test hosts that run pods, each with the Docker that `SKIFF_TEST_DOCKER` names.
     Nodes,
     /// [`Need::Nodes`], and test hosts that boot systemd and run sshd.
     Machines,
+    /// The newest Docker that Debian has and Skiff is tested with.
+    DockerNewest,
     /// Docker 26, from Debian 13.
     Docker26,
     /// Pebble, Let's Encrypt's ACME server for tests.
@@ -106,6 +98,8 @@ pub(crate) enum Need {
     WireguardGo,
     /// Released versions of Skiff, to upgrade from.
     Releases,
+    /// The released version with this storage format.
+    Release(u16),
     /// nginx, as a benchmark baseline.
     Nginx,
     /// `HAProxy`, as a benchmark baseline.
@@ -120,31 +114,32 @@ pub(crate) fn provide(need: Need) -> Done {
     match need {
         Need::Compiler => installed("cc", "build-essential"),
         Need::Nextest => counterparts::nextest(),
-        Need::Docker => docker(),
+        Need::Docker => docker::provide(),
         Need::Shop => image::shop(),
-        Need::Kubectl => installed("kubectl", "kubernetes-client").or_else(|_| clients::common()),
+        Need::Kubectl => kubectl(),
         Need::Clients => clients::common(),
         Need::OldKubectl => clients::with(clients::OLD_KUBECTL),
         Need::OldHelm => clients::with(clients::OLD_HELM),
         Need::ClientGo => counterparts::client_go(),
         Need::Spark => clients::spark(),
         Need::Dask => clients::dask(),
-        Need::Guest => clients::guest(),
-        Need::Busybox => busybox(),
+        Need::Stock => stock::provide(),
+        Need::Busybox => counterparts::busybox(),
         Need::Mounts => mounts(),
-        Need::SecondDocker => root("starting a second Docker daemon"),
+        Need::SecondDocker => sudo::require("starting a second Docker daemon"),
         Need::Faketime => installed("faketime", "faketime"),
-        Need::Chromium => installed("chromedriver", "chromium-driver"),
+        Need::Chromium => chromium(),
         Need::Restic => {
             installed("restic", "restic").and_then(|()| installed("python3", "python3"))
         }
-        Need::Dig => installed("dig", "dnsutils"),
+        Need::Dig => installed("dig", "bind9-dnsutils"),
         Need::Curl => installed("curl", "curl"),
         Need::Jq => installed("jq", "jq"),
         Need::Hosts => hosts(),
         Need::Network => network(),
         Need::Nodes => nodes(),
-        Need::Machines => nodes().and_then(|()| counterparts::machine()),
+        Need::Machines => machines(),
+        Need::DockerNewest => counterparts::newest_docker(),
         Need::Docker26 => counterparts::docker("26", "trixie"),
         Need::Pebble => counterparts::pebble(),
         Need::DockerCompose => counterparts::docker_compose(),
@@ -157,81 +152,48 @@ pub(crate) fn provide(need: Need) -> Done {
         Need::KubeApiserver => counterparts::kube_apiserver(),
         Need::Controllers => counterparts::controllers(),
         Need::Cni => counterparts::cni(),
-        Need::Postgres => postgres(),
+        Need::Postgres => counterparts::postgres(),
         Need::Redis => installed("redis-check-rdb", "redis-tools"),
-        Need::PowerCuts => mounts().and_then(|()| installed("xfs_io", "xfsprogs")),
+        Need::PowerCuts => mounts().and_then(|()| counterparts::xfs_io()),
         Need::Ufw => counterparts::ufw(),
         Need::WireguardGo => counterparts::wireguard_go(),
-        Need::Releases => counterparts::releases(),
-        Need::Nginx => installed("nginx", "nginx-light"),
-        Need::Haproxy => installed("haproxy", "haproxy"),
+        Need::Releases => counterparts::releases(|_| true),
+        Need::Release(wanted) => counterparts::releases(|format| format == wanted),
+        Need::Nginx => apt::installed_without_service("nginx", "nginx-light"),
+        Need::Haproxy => apt::installed_without_service("haproxy", "haproxy"),
     }
 }
 
-fn docker() -> Done {
-    installed("docker", "docker.io")?;
-    if docker_responds() {
-        return Ok(());
-    }
-    if !is_root() {
-        return Err(Failure::Missing(
-            "Docker is not responding: start it (systemctl start docker) and make sure that you have \
-                 access (`docker info` must work)"
-                .to_owned(),
-        ));
-    }
-    start_docker()
+/// Lists what these prerequisites lack, and then provides them.
+pub(crate) fn provide_all(needs: &[Need]) -> Done {
+    plan::announced(|| needs.iter().copied().try_for_each(provide))
 }
 
-/// Starts Docker through systemd, or directly if there is no systemd (as in a container).
-fn start_docker() -> Done {
-    if Path::new("/run/systemd/system").exists() {
-        run(&mut command("systemctl", ["start", "docker"]))?;
-    } else {
-        let path = std::env::temp_dir().join("dockerd.log");
-        let file = Failure::file(&path);
-        let log = File::create(&path).map_err(file)?;
-        let errors = log.try_clone().map_err(file)?;
-        shell::say(&format!("starting dockerd; its log is {}", path.display()));
-        let mut dockerd = command("dockerd", []);
-        dockerd
-            .stdin(Stdio::null())
-            .stdout(log)
-            .stderr(errors)
-            .process_group(0);
-        dockerd.spawn().map_err(Failure::start("dockerd"))?;
+fn kubectl() -> Done {
+    // Ubuntu has no such package.
+    if on_path("kubectl") || is_debian() {
+        return installed("kubectl", "kubernetes-client").or_else(|_| clients::common());
     }
-    let began = Instant::now();
-    while !docker_responds() {
-        if began.elapsed() > DOCKER_START_TIMEOUT {
-            return Err(Failure::Missing(format!(
-                "Docker did not respond within {} s of starting",
-                DOCKER_START_TIMEOUT.as_secs()
-            )));
-        }
-        shell::pause(Duration::from_millis(200));
-    }
-    Ok(())
+    clients::common()
 }
 
-fn docker_responds() -> bool {
-    shell::works(&mut command(
-        "docker",
-        ["version", "--format", "{{.Server.Version}}"],
-    ))
+fn chromium() -> Done {
+    // Ubuntu's package installs a snap, which brings services.
+    if on_path("chromedriver") || is_debian() {
+        return installed("chromedriver", "chromium-driver");
+    }
+    counterparts::chromium()
 }
 
-fn busybox() -> Done {
-    if shell::works(&mut command("busybox", ["true"])) {
-        return Ok(());
-    }
-    installed("busybox", "busybox-static")
+fn is_debian() -> bool {
+    apt::system("ID") == "debian"
 }
 
 fn mounts() -> Done {
-    root("mounting a file system")?;
+    sudo::require("mounting a file system")?;
     installed("mkfs.ext4", "e2fsprogs")?;
-    if shell::works(&mut command("losetup", ["--find"])) {
+    installed("losetup", "mount")?;
+    if plan::is_dry_run() || shell::works(&mut sudo::as_root(&command("losetup", ["--find"]))) {
         return Ok(());
     }
     Err(Failure::Missing(
@@ -240,7 +202,7 @@ fn mounts() -> Done {
 }
 
 fn hosts() -> Done {
-    root("creating network namespaces")?;
+    sudo::require("creating network namespaces")?;
     installed("ip", "iproute2")?;
     installed("sysctl", "procps")?;
     installed("nft", "nftables")
@@ -250,22 +212,28 @@ fn nodes() -> Done {
     [Need::Hosts, Need::Docker, Need::Busybox, Need::Curl]
         .into_iter()
         .try_for_each(provide)?;
-    counterparts::docker("newest", "sid")
+    match docker_of_hosts().as_str() {
+        "system" => Ok(()),
+        "26" => provide(Need::Docker26),
+        _ => provide(Need::DockerNewest),
+    }
 }
 
-fn postgres() -> Done {
-    let mut versions = std::fs::read_dir("/usr/lib/postgresql")
-        .into_iter()
-        .flatten()
-        .flatten();
-    if versions.any(|version| version.path().join("bin/postgres").exists()) {
-        return Ok(());
+fn machines() -> Done {
+    nodes()?;
+    if docker_of_hosts() == "system" {
+        // A test machine is a Debian 12.
+        counterparts::docker("20", "bookworm")?;
     }
-    install("postgres", "postgresql")
+    counterparts::machine()
+}
+
+fn docker_of_hosts() -> String {
+    std::env::var("SKIFF_TEST_DOCKER").unwrap_or_default()
 }
 
 fn network() -> Done {
-    root("setting up nftables rules for Services")?;
+    sudo::require("setting up nftables rules for Services")?;
     installed("nft", "nftables")
 }
 
@@ -277,46 +245,23 @@ pub(crate) fn installed(program: &str, package: &str) -> Done {
     install(program, package)
 }
 
-/// Installs the Debian `package` that provides the missing `program`.
-pub(crate) fn install(program: &str, package: &str) -> Done {
-    if !is_root() || !on_path("apt-get") {
-        return Err(Failure::Missing(format!(
-            "`{program}` is not installed: on Debian, run `sudo apt-get install {package}`"
-        )));
-    }
-    if !ARE_LISTS_UPDATED.swap(true, Ordering::Relaxed) {
-        // One unreachable source fails the update, but the package may come from another.
-        if let Err(failure) = apt_get(&["update"]) {
-            shell::say(&failure.to_string());
-        }
-    }
-    apt_get(&["install", "--no-install-recommends", package]).map_err(|failure| {
-        Failure::Missing(format!("`{program}` could not be installed: {failure}"))
-    })
-}
-
-fn apt_get(args: &[&str]) -> Done {
-    let mut apt = command("apt-get", ["--yes", "--quiet"]);
-    apt.args(args).env("DEBIAN_FRONTEND", "noninteractive");
-    run(apt.stdout(Stdio::null()))
-}
-
 pub(crate) fn on_path(program: &str) -> bool {
+    find(program).is_some()
+}
+
+/// The path of a program on the [`search_path`].
+pub(crate) fn find(program: &str) -> Option<PathBuf> {
+    let mut paths = search_path().into_iter().map(|dir| dir.join(program));
+    paths.find(|path| path.is_file())
+}
+
+/// `PATH`, and the sbin directories, which only root's has.
+pub(crate) fn search_path() -> Vec<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
-    // The sbin directories are not on every user's PATH, but their programs can still be run.
     let more = ["/usr/sbin", "/sbin"].map(PathBuf::from);
-    std::env::split_paths(&path)
-        .chain(more)
-        .any(|dir| dir.join(program).is_file())
+    std::env::split_paths(&path).chain(more).collect()
 }
 
-fn root(what: &str) -> Done {
-    if is_root() {
-        return Ok(());
-    }
-    Err(Failure::Missing(format!("{what} requires root")))
-}
-
-pub(crate) fn is_root() -> bool {
-    shell::read(Command::new("id").arg("-u")).is_ok_and(|uid| uid == "0")
+pub(crate) fn has_systemd() -> bool {
+    Path::new("/run/systemd/system").exists()
 }

@@ -121,6 +121,28 @@ fn the_client_has_no_crate_of_the_server_or_of_a_node() {
 }
 
 #[test]
+fn one_package_has_the_features_of_the_shared_build() {
+    let features = |packages: &str| -> BTreeSet<String> {
+        let command = format!("tree {packages} --prefix none --format {{p}}:{{f}}");
+        let tree = cargo(&command.split(' ').collect::<Vec<_>>());
+        // Nothing can depend on a package without a library.
+        let is_program = |line: &&str| {
+            ["skiff ", "skiff-shop ", "xtask "]
+                .iter()
+                .any(|name| line.starts_with(name))
+        };
+        let libraries = tree
+            .lines()
+            .filter(|line| !line.is_empty() && !is_program(line));
+        libraries.map(|line| line.replace(" (*)", "")).collect()
+    };
+    let shared = features("--workspace --exclude skiff-bench");
+    let own = features("--package skiff-features");
+    let lacking = shared.difference(&own);
+    assert_none(lacking.map(|line| format!("tests/features/Cargo.toml lacks {line}")));
+}
+
+#[test]
 fn dependencies_between_crates_only_go_down() {
     let allowed = [
         ("api", ""),

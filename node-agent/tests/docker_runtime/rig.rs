@@ -27,7 +27,6 @@ use skiff_node_agent::runtime::{
 };
 
 pub(crate) const SOCKET: &str = "/var/run/docker.sock";
-const BUSYBOX: [&str; 2] = ["/bin/busybox", "/usr/bin/busybox"];
 /// Timeout for all waits, long enough for a heavily loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Interval at which waits list the containers again, in case a Docker event was missed.
@@ -60,7 +59,10 @@ impl Rig {
             Path::new(SOCKET).exists(),
             "Docker is not running: run `cargo xtask test`"
         );
-        let busybox = BUSYBOX.iter().map(Path::new).find(|path| path.exists());
+        // `cargo xtask test` puts a static one first.
+        let path = std::env::var_os("PATH").unwrap_or_default();
+        let mut files = std::env::split_paths(&path).map(|folder| folder.join("busybox"));
+        let busybox = files.find(|file| file.exists());
         let busybox = busybox.expect("busybox-static is not installed: run `cargo xtask test`");
         let instance = format!("skiff-test-{test}-{:08x}", rand::random::<u32>());
         let image = format!("{instance}:1");
@@ -71,7 +73,7 @@ impl Rig {
             network: network(),
             instance,
         };
-        import(busybox, &rig.instance).await;
+        import(&busybox, &rig.instance).await;
         rig.runtime.prepare(&rig.network).await.unwrap();
         rig
     }

@@ -13,6 +13,8 @@ use crate::table::Table;
 
 /// Timeout for each step of the demo. On two cores, most take a few seconds.
 const STEP_TIMEOUT: Duration = Duration::from_secs(120);
+/// Timeout for a rollout.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(300);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// API port of the first server. Further servers use the following ports.
 const PORT: u16 = 16443;
@@ -118,10 +120,10 @@ impl Cluster {
         let began = Instant::now();
         while let Err(failure) = request::get(port, path) {
             self.all_alive()?;
-            if began.elapsed() > STEP_TIMEOUT {
+            if began.elapsed() > shell::scaled(STEP_TIMEOUT) {
                 return Err(failure);
             }
-            shell::pause(POLL_INTERVAL);
+            shell::pause(shell::scaled(POLL_INTERVAL));
         }
         Ok(())
     }
@@ -159,6 +161,16 @@ impl Cluster {
     /// Runs a `skiff` command and shows it with its output.
     pub(super) fn show(&self, args: &[&str]) -> Done {
         run(&mut self.skiff(args))
+    }
+
+    /// Like [`Self::show`], for a command that has `--timeout`.
+    pub(super) fn show_and_wait(&self, args: &[&str]) -> Done {
+        let seconds = shell::scaled(WAIT_TIMEOUT).as_secs();
+        let mut waiting = self.skiff(args);
+        shell::run_as(
+            &self.skiff(args),
+            waiting.arg(format!("--timeout={seconds}s")),
+        )
     }
 
     /// Runs a `skiff` command and returns its output.
@@ -205,14 +217,14 @@ impl Cluster {
                 return Ok(());
             }
             self.all_alive()?;
-            if began.elapsed() > STEP_TIMEOUT {
+            if began.elapsed() > shell::scaled(STEP_TIMEOUT) {
                 let seen = seen.unwrap_or_else(|failure| failure.to_string());
-                let after = STEP_TIMEOUT.as_secs();
+                let after = shell::scaled(STEP_TIMEOUT).as_secs();
                 return Err(Failure::Broken(format!(
                     "timed out after {after} s waiting until {fact}:\n{seen}"
                 )));
             }
-            shell::pause(POLL_INTERVAL);
+            shell::pause(shell::scaled(POLL_INTERVAL));
         }
     }
 
@@ -240,7 +252,7 @@ impl Cluster {
 
     /// Leaves the cluster running and prints how to use it.
     pub(super) fn keep(mut self) -> Done {
-        let kubeconfig = self.kubeconfig(self.active_server);
+        let kubeconfig = self.kubeconfig_of_user()?;
         self.spawn(
             "ui",
             &[
@@ -273,6 +285,17 @@ impl Cluster {
             self.skiff.binary().display()
         ));
         Ok(())
+    }
+
+    /// A kubeconfig that can be read by the user who has called sudo, if any.
+    fn kubeconfig_of_user(&self) -> Done<PathBuf> {
+        let admin = self.kubeconfig(self.active_server);
+        let Ok(user) = std::env::var("SUDO_UID") else {
+            return Ok(admin);
+        };
+        let copy = self.demo_dir.join("kubeconfig");
+        read(command("install", ["--mode=600", "--owner", &user]).args([&admin, &copy]))?;
+        Ok(copy)
     }
 
     /// Kills all processes and removes all containers, networks and files.
@@ -395,10 +418,10 @@ fn remove_all(list: &[&str], remove: &[&str]) -> Done {
             return Ok(());
         }
         let removed = read(Command::new("docker").args(remove).args(found));
-        if removed.is_err() && began.elapsed() > STEP_TIMEOUT {
+        if removed.is_err() && began.elapsed() > shell::scaled(STEP_TIMEOUT) {
             return removed.map(drop);
         }
-        shell::pause(POLL_INTERVAL);
+        shell::pause(shell::scaled(POLL_INTERVAL));
     }
 }
 

@@ -6,7 +6,7 @@ use std::process::Stdio;
 use super::cluster::{Cluster, kill_process};
 use super::{title, volumes};
 use crate::shell::{Done, Failure, command, read, say};
-use crate::tools;
+use crate::{plan, sudo, tools};
 
 /// Script that builds the Redis image. Debian's `redis-tools` contains the server under another name and, unlike
 /// `redis-server`, starts no service.
@@ -24,9 +24,12 @@ const COUNT_ORDERS: [&str; 6] = ["exec", "db-0", "--", "redis-cli", "llen", "ord
 
 pub(super) fn prepare() -> Done {
     // Agents look for the tools when they start. `start` reports what is missing.
-    volumes::provide().ok();
+    tools::provide(tools::Need::Mounts).ok();
     tools::provide(tools::Need::Redis)?;
-    read(&mut command("bash", ["-c", IMAGE])).map(drop)
+    if plan::is_dry_run() {
+        return Ok(());
+    }
+    read(&mut sudo::as_root(&command("bash", ["-c", IMAGE]))).map(drop)
 }
 
 pub(super) fn start(cluster: &mut Cluster) -> Done {
@@ -41,7 +44,7 @@ pub(super) fn start(cluster: &mut Cluster) -> Done {
     }
     let path = cluster.demo_dir().join("database.yaml");
     fs::write(&path, manifest).map_err(Failure::file(&path))?;
-    cluster.show(&["apply", "--wait", "-f", &path.display().to_string()])?;
+    cluster.show_and_wait(&["apply", "--wait", "-f", &path.display().to_string()])?;
     cluster.show(&["get", "statefulsets,pvc,cronjobs"])
 }
 

@@ -29,6 +29,10 @@ impl Installation {
         &self.binary
     }
 
+    pub(super) fn directory(&self) -> &Path {
+        &self.directory
+    }
+
     /// The command that runs the binary in the directory.
     pub(super) fn command(&self, args: &[&str]) -> Command {
         let mut command = self.architecture.command(&self.binary);

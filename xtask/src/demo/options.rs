@@ -2,7 +2,7 @@
 
 use crate::shell::{Done, Failure};
 
-const USAGE: &str = "demo [spark] takes --servers 1|3|5 and --keep, or --stop alone";
+const USAGE: &str = "demo [shop|server|spark] takes --servers 1|3|5 and --keep, or --stop alone";
 
 /// The action that the arguments request.
 #[derive(Debug, PartialEq, Eq)]
@@ -13,9 +13,34 @@ pub(super) enum DemoAction {
     Stop,
 }
 
+/// What the demo shows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Tour {
+    /// The shop, a database and failures.
+    Whole,
+    /// The shop, until it has taken an order.
+    Shop,
+    /// A server without nodes, which is killed.
+    Server,
+    /// Spark, next to the shop.
+    Spark,
+}
+
+impl Tour {
+    pub(super) const fn name(self) -> &'static str {
+        match self {
+            Self::Whole => "whole",
+            Self::Shop => "shop",
+            Self::Server => "server",
+            Self::Spark => "spark",
+        }
+    }
+}
+
 /// Options for running the demo.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Options {
+    pub(super) tour: Tour,
     /// Number of servers. Always odd, because adding a server to make it even would not tolerate more failures.
     pub(super) servers: usize,
     /// Leave everything running at the end.
@@ -25,6 +50,7 @@ pub(super) struct Options {
 impl Default for Options {
     fn default() -> Self {
         Self {
+            tour: Tour::Whole,
             servers: 1,
             keep: false,
         }
@@ -52,6 +78,10 @@ pub(super) fn parse(args: &[String]) -> Done<DemoAction> {
                     _ => return Err(usage()),
                 }
             }
+            name if first => {
+                let mut tours = [Tour::Whole, Tour::Shop, Tour::Server, Tour::Spark].into_iter();
+                options.tour = tours.find(|tour| tour.name() == name).ok_or_else(usage)?;
+            }
             _ => return Err(usage()),
         }
         first = false;
@@ -65,12 +95,21 @@ mod tests {
 
     #[test]
     fn one_server_unless_told_otherwise() {
-        let show = |servers, keep| Some(DemoAction::Show(Options { servers, keep }));
+        let tour = |tour, servers, keep| {
+            Some(DemoAction::Show(Options {
+                tour,
+                servers,
+                keep,
+            }))
+        };
+        let show = |servers, keep| tour(Tour::Whole, servers, keep);
         let cases = [
             ("", show(1, false)),
             ("--keep", show(1, true)),
             ("--servers 3", show(3, false)),
             ("--keep --servers 5", show(5, true)),
+            ("shop --keep", tour(Tour::Shop, 1, true)),
+            ("--keep shop", None),
             ("--stop", Some(DemoAction::Stop)),
             ("--stop --keep", None),
             ("--keep --stop", None),

@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::time::Duration;
 
-use crate::shell::{Done, Failure};
+use crate::shell::{self, Done, Failure};
 
 /// Connect and read timeout; a real user would give up after this long.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -28,8 +28,8 @@ pub(super) fn post(port: u16, target: &str) -> Done<String> {
 fn send(method: &str, port: u16, target: &str) -> Done<String> {
     let exchange = || -> std::io::Result<String> {
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
-        let mut stream = TcpStream::connect_timeout(&address, TIMEOUT)?;
-        stream.set_read_timeout(Some(TIMEOUT))?;
+        let mut stream = TcpStream::connect_timeout(&address, shell::scaled(TIMEOUT))?;
+        stream.set_read_timeout(Some(shell::scaled(TIMEOUT)))?;
         let head = format!(
             "{method} {target} HTTP/1.1\r\nhost: shop\r\ncontent-length: 0\r\n\
              connection: close\r\n\r\n"

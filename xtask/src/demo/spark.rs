@@ -5,18 +5,20 @@ use std::process::Command;
 
 use super::cluster::Cluster;
 use super::{PODS, title, wait_for_shop};
-use crate::clients;
-use crate::shell::{self, Done, Failure, command, read, run, say};
+use crate::shell::{self, Done, Failure, command, read, say};
+use crate::{clients, plan, sudo};
 
 const IMAGE: &str = "skiff-demo/spark:4.3";
 
-/// Installs Spark and builds its image from this machine's Java and Python.
+/// Installs Spark (500 MB) and builds its image from this machine's Java and Python.
 pub(super) fn prepare() -> Done {
-    title("Installing Spark (500 MB) and building its image");
     clients::common()?;
     clients::spark()?;
+    if plan::is_dry_run() {
+        return Ok(());
+    }
     let mut make = command("bash", ["xtask/src/demo/spark/image.sh", IMAGE]);
-    run(make.arg(shell::target_dir().join("clients/spark/pyspark")))
+    sudo::run(make.arg(shell::target_dir().join("clients/spark/pyspark")))
 }
 
 pub(super) fn show(cluster: &mut Cluster) -> Done {

@@ -20,7 +20,6 @@ pub(super) fn provide() -> Done {
             ))
         })?;
     }
-    tools::installed("losetup", "mount")?;
     tools::provide(Need::Mounts)
 }
 

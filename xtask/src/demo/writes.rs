@@ -9,12 +9,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use crate::clients;
 use crate::shell::{self, Done, Failure, read};
 
 /// Interval between writes.
 const WRITE_INTERVAL: Duration = Duration::from_millis(100);
 /// kubectl's timeout for one write, after which the next server is tried.
-const ATTEMPT_MAX: &str = "--request-timeout=1s";
+const ATTEMPT_MAX: Duration = Duration::from_secs(1);
 /// Name of the ConfigMap that is written.
 const OBJECT: &str = "beat";
 /// The manifest of the initial ConfigMap.
@@ -116,7 +117,12 @@ fn write(kubeconfigs: &[PathBuf], stop: &AtomicBool) -> WriteStats {
 }
 
 fn kubectl(kubeconfig: &Path) -> Command {
-    let mut kubectl = shell::command("kubectl", [ATTEMPT_MAX, "--namespace=default"]);
+    let timeout = format!(
+        "--request-timeout={}s",
+        shell::scaled(ATTEMPT_MAX).as_secs()
+    );
+    let mut kubectl = clients::kubectl();
+    kubectl.args([&timeout, "--namespace=default"]);
     kubectl.env("KUBECONFIG", kubeconfig);
     kubectl
 }
