@@ -63,7 +63,7 @@ impl Lab {
     }
 
     fn prepare(&self, machine: usize) {
-        let script = r#"cp -r "$0" "$1"; cp "$(command -v docker)" /bin/busybox "$1"
+        let script = r#"cp -r "$0" "$1"; cp "$(command -v docker)" "$(command -v busybox)" "$1"
             cc -shared -fPIC -o "$1/clock.so" "$0/clock.c""#;
         let mut copy = Command::new("sh");
         copy.args(["-ec", script]).arg(fixture("soak"));

@@ -99,6 +99,11 @@ fn rule(options: &[&str], table: &Table) -> Rule {
             }
             "--comment" => continue,
             "-m" if PLAIN_MATCHES.contains(&value) => continue,
+            // ufw drops packets with an IPv6 routing header, which an ordinary client does not send.
+            "-m" if value == "rt" => {
+                rule.conditions.push(Condition::is(Field::State, "invalid"));
+                continue;
+            }
             "-p" => Field::Protocol,
             "-i" => Field::Link,
             "-s" => Field::Source,

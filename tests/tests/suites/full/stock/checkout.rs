@@ -28,7 +28,7 @@ pub(super) fn the_demo_installs_docker_and_serves_the_shop(debian: Debian) {
 
     let shown = in_checkout(&guest, "SKIFF_SHOP_BIN=~/shop ~/xtask demo shop");
     println!("{shown}");
-    let (plan, tour) = shown.split_once("apt-get").unwrap();
+    let (plan, tour) = shown.split_once("apt-get").expect("an installation");
     assert!(plan.contains("docker.io"), "{plan}");
     assert!(tour.contains("\"tea\""), "{tour}");
 
@@ -44,12 +44,16 @@ pub(super) fn tests_pass_on_the_machines_docker_and_on_test_hosts(debian: Debian
     let hosts = Hosts::new(2);
     let guest = Guest::boot(&hosts, 1, debian, Image::WithDocker);
     copy_checkout(&guest);
-    guest.copy_program(&std::env::current_exe().unwrap(), "suites");
+    guest.copy_program(&std::env::current_exe().expect("the own path"), "suites");
     in_checkout(&guest, "~/xtask clients pods");
     // The guest has no route to Debian's mirror.
     let docker = installed("docker-newest");
     let clients = root().join("target/clients");
-    guest.copy(docker.parent().unwrap(), &["docker-newest"], &clients);
+    guest.copy(
+        docker.parent().expect("a directory"),
+        &["docker-newest"],
+        &clients,
+    );
     for test in [
         "pods::containers_have_their_images_user_but_not_its_health_check",
         "harness::full::two_test_hosts_run_a_pod_each",

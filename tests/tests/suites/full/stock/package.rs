@@ -48,9 +48,9 @@ pub(super) fn a_site_survives_the_distribution(debian: Debian) {
 }
 
 fn install(guest: &Guest, machines: &Machines) {
-    let packages = tempfile::tempdir().unwrap();
+    let packages = tempfile::tempdir().expect("a temporary directory");
     let deb = pack(packages.path());
-    let deb = deb.file_name().unwrap().to_str().unwrap();
+    let deb = deb.file_name().expect("a file").to_str().expect("text");
     guest.copy(packages.path(), &[deb], Path::new("/home/admin"));
     let install = format!(
         "{APT} update; {APT} install ./{deb}; {APT} install --no-install-recommends nfs-kernel-server
@@ -72,7 +72,7 @@ fn read_pods_with_curl(guest: &Guest) {
     let add = "skiff user add monitor --read-only --curl monitor.pem";
     let line = guest.root(add).ok();
     let pods = line.replace("/skiff/v1/status", "/api/v1/namespaces/default/pods");
-    let listed: Value = serde_json::from_str(&guest.root(&pods).ok()).unwrap();
+    let listed: Value = serde_json::from_str(&guest.root(&pods).ok()).expect("JSON");
     assert_eq!(listed["items"][0]["metadata"]["labels"]["app"], "site");
     assert_eq!(listed["items"][0]["status"]["phase"], "Running");
 }

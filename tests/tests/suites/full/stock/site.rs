@@ -20,9 +20,9 @@ pub(crate) fn start(guest: &Guest) {
     guest.root(export).ok();
     let docker = DockerCli::default();
     docker.busybox_image(BUSYBOX);
-    let directory = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().expect("a temporary directory");
     let archive = directory.path().join("image.tar");
-    let save = ["save", "--output", archive.to_str().unwrap(), BUSYBOX];
+    let save = ["save", "--output", archive.to_str().expect("text"), BUSYBOX];
     docker.invoke(&save).ok();
     let home = Path::new("/home/admin");
     guest.copy(directory.path(), &["image.tar"], home);
