@@ -17,7 +17,8 @@ async fn the_catalog_comes_back_whole_but_without_its_revision() {
         "spec": {"clusterIP": "10.43.0.9", "sessionAffinity": "ClientIP", "ports": [{"port": 80}]}});
     let slice = json!({"metadata": meta, "addressType": "IPv4", "ports": [{"port": 8080}],
         "endpoints": [{"addresses": ["10.42.0.2"]}]});
-    let node = json!({"metadata": {"name": "n"}, "spec": {"podCIDR": "10.42.0.0/24"}});
+    let node = json!({"metadata": {"name": "n"}, "spec": {"podCIDR": "10.42.0.0/24"},
+        "status": {"addresses": [{"type": "InternalIP", "address": "192.0.2.1"}]}});
     let mut catalog = Catalog::default();
     catalog.apply(Kind::Service, Event::Applied(service));
     catalog.apply(Kind::EndpointSlice, Event::Applied(slice));
