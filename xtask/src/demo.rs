@@ -179,7 +179,7 @@ fn start_nodes(cluster: &mut Cluster) -> Done {
         cluster.start_agent(node)?;
     }
     all_nodes_ready(cluster)?;
-    cluster.show(&["get", "nodes"])?;
+    cluster.show_patiently(&["get", "nodes"])?;
     if cluster.servers() > 1 {
         cluster.show(&["cluster", "status"])?;
     }
@@ -189,10 +189,10 @@ fn start_nodes(cluster: &mut Cluster) -> Done {
 
 fn start_shop(cluster: &mut Cluster) -> Done {
     title("The shop: five services from one directory of manifests");
-    cluster.show(&["apply", "-f", "manifests/shop"])?;
+    cluster.show_patiently(&["apply", "-f", "manifests/shop"])?;
     wait_for_shop(cluster, PODS)?;
-    cluster.show(&["get", "pods", "-n", SHOP, "-o", "wide"])?;
-    cluster.show(&["get", "services,ingresses", "-n", SHOP])?;
+    cluster.show_patiently(&["get", "pods", "-n", SHOP, "-o", "wide"])?;
+    cluster.show_patiently(&["get", "services,ingresses", "-n", SHOP])?;
 
     title("Requests through the gateway; the services find each other by DNS name");
     let gateway = cluster.gateway();

@@ -163,6 +163,17 @@ impl Cluster {
         run(&mut self.skiff(args))
     }
 
+    /// Like [`Self::show`], for a command that is safe to repeat. The CLI gives up on a server that is silent for a few
+    /// seconds, as one on an emulated machine is while pods start. So it gets as many tries as the slowdown.
+    pub(super) fn show_patiently(&self, args: &[&str]) -> Done {
+        for _ in 1..shell::slowdown()? {
+            if self.show(args).is_ok() {
+                return Ok(());
+            }
+        }
+        self.show(args)
+    }
+
     /// Like [`Self::show`], for a command that has `--timeout`.
     pub(super) fn show_and_wait(&self, args: &[&str]) -> Done {
         let seconds = shell::scaled(WAIT_TIMEOUT).as_secs();
