@@ -69,8 +69,8 @@ fn install(guest: &Guest, machines: &Machines) {
 }
 
 fn read_pods_with_curl(guest: &Guest) {
-    let add = "skiff user add monitor --read-only --curl monitor.pem";
-    let line = guest.root(add).ok();
+    let add = "rm -f monitor.pem; skiff user add monitor --read-only --curl monitor.pem";
+    let line = guest.eventually(add);
     let pods = line.replace("/skiff/v1/status", "/api/v1/namespaces/default/pods");
     let listed: Value = serde_json::from_str(&guest.root(&pods).ok()).expect("JSON");
     assert_eq!(listed["items"][0]["metadata"]["labels"]["app"], "site");

@@ -27,8 +27,8 @@ pub(crate) fn start(guest: &Guest) {
     let home = Path::new("/home/admin");
     guest.copy(directory.path(), &["image.tar"], home);
     guest.copy(&fixture("guest"), &["site.yaml"], home);
-    let apply = "sudo skiff image load image.tar; sudo skiff apply -f site.yaml";
-    guest.admin(apply).ok();
+    // The CLI gives up on a server that is silent for a few seconds, as an emulated one can be.
+    guest.eventually("cd /home/admin; skiff image load image.tar; skiff apply -f site.yaml");
     // The files are old enough for any rule of systemd-tmpfiles.
     let write = format!(
         "for v in {ALL}; do mkdir -p /v/$v/in && echo $v >/v/$v/in/word && busybox touch -d 2020-01-01 /v/$v/in/word || exit; done"
