@@ -3,6 +3,7 @@
 
 pub mod affinity;
 pub mod eject;
+pub mod hang;
 pub mod limit;
 pub mod pick;
 pub mod retry;

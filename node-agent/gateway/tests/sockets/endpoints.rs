@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::Duration;
 
 use crate::protocols::upgrade_request;
 use crate::rig::{Answer, Rig, SOON, Upstream, ask, full, get, ingress};
@@ -233,6 +234,30 @@ async fn metrics_are_served() {
     let status: serde_json::Value = serde_json::from_str(&status).unwrap();
     assert_eq!(status["routes"][0]["requests"], 1);
     assert_eq!(status["upstreams"][0]["endpoints"][0]["ejected"], false);
+    rig.end().await;
+}
+
+#[tokio::test]
+async fn a_request_that_hangs_until_its_client_leaves_has_failed() {
+    let silent = Upstream::start(|_| std::future::pending::<Response<crate::rig::Body>>());
+    let silent = silent.await;
+    let mut rig = Rig::start().await;
+    rig.objects(&[ingress("a", "web", json!({}))], &[]);
+    rig.services(&[("web", None, &[silent.address])]).await;
+    let address = rig.http;
+    let leave = async |accept: &str| {
+        let mut client = TcpStream::connect(address).await.unwrap();
+        let request = format!("GET / HTTP/1.1\r\nhost: h\r\naccept: {accept}\r\n\r\n");
+        client.write_all(request.as_bytes()).await.unwrap();
+        tokio::time::sleep(Duration::from_secs(3)).await;
+    };
+    leave("text/event-stream").await;
+    leave("*/*").await;
+    let mut found = Vec::new();
+    for _ in 0..2 {
+        found = failures(&mut rig).await;
+    }
+    assert_eq!(found, [("web".to_owned(), 1, RouteFault::Timeout)]);
     rig.end().await;
 }
 

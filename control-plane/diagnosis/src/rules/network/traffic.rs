@@ -94,7 +94,9 @@ impl Classifier<'_> {
                 logs,
             ),
             RouteFault::Timeout => (
-                format!("The response of {who} takes longer than the route's timeout."),
+                format!(
+                    "The response of {who} takes longer than the route's timeout, or than its clients wait."
+                ),
                 format!("If it needs that long, raise gateway.skiff.io/response-timeout. {logs}"),
             ),
             RouteFault::Protocol => (

@@ -1,6 +1,7 @@
 //! Sends a request to an endpoint, and retries at another endpoint if the retry policy allows it.
 
 mod failed;
+mod waiting;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,11 +15,13 @@ use skiff_api::observation::RouteFault;
 use tokio::time::{Instant, sleep};
 
 use self::failed::{Failed, client_error, endpoint_removed, failed, not_connected};
+use self::waiting::Waiting;
 use super::retry_copy::RetryCopy;
 use super::{LocalResponse, RequestRecord, Tunnel, headers, is_failure, times};
 use crate::balance::affinity::Affinity;
 use crate::balance::eject::Outcome;
 use crate::balance::retry::{self, Failure, RetryContext};
+use crate::balance::{Tick, hang};
 use crate::live::LiveRoute;
 use crate::serve::Worker;
 use crate::serve::body::{Payload, Progress, Reply, Source};
@@ -95,10 +98,12 @@ impl Attempts<'_> {
             tries += 1;
             let may_repeat = progress.is_none() && retry::is_idempotent(&method);
             let spare = (may_repeat && tries <= settings.retries).then(|| RetryCopy::of(&next));
+            let waiting = self.wait(record, &lease, &next, progress, times.0);
             let sent = match lease.protocol {
                 Protocol::Http1 => self.once_http1(&lease, next, progress, fresh).await,
                 Protocol::Http2 => self.once_http2(&lease, next, progress, fresh).await,
             };
+            waiting.end(sent.is_ok());
             let failed = match sent {
                 Ok(response) => {
                     let bad = is_failure(response.status());
@@ -132,6 +137,24 @@ impl Attempts<'_> {
             record.retried();
             fresh |= failed.failure == Failure::Stale;
             avoid = failed.is_endpoint_fault.then_some(lease.endpoint.address);
+        }
+    }
+
+    fn wait<'a>(
+        &self,
+        record: &'a mut RequestRecord,
+        lease: &'a Lease,
+        request: &Request<Payload>,
+        body: Option<&'a Progress>,
+        began: Tick,
+    ) -> Waiting<'a> {
+        Waiting {
+            record: Some(record),
+            endpoint: &lease.endpoint,
+            clock: self.worker.shared.clock,
+            began,
+            body,
+            is_stream: hang::asks_for_stream(request.headers()),
         }
     }
 

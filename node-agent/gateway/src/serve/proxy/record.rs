@@ -17,6 +17,9 @@ use crate::metrics;
 use crate::outcomes::{FailedRequest, Outcomes};
 use crate::serve::{Activity, StallPeriod};
 
+/// The status that nginx logs for a request whose client has left.
+const CLIENT_LEFT: u16 = 499;
+
 /// Tracks one request. Its connection counts as busy until this value is dropped.
 pub(crate) struct RequestRecord {
     connection: Arc<Connection>,
@@ -153,6 +156,20 @@ impl RequestRecord {
             self.failed(fault);
         }
         self.count(code);
+    }
+
+    /// Counts a request that got no response while its client waited, like one that has timed out.
+    pub(super) fn hung(&mut self) {
+        self.failed(RouteFault::Timeout);
+        self.count(StatusCode::GATEWAY_TIMEOUT);
+    }
+
+    /// Logs that the client has left before the response began.
+    pub(super) fn abandoned(&mut self) {
+        if let Some(entry) = &mut self.entry {
+            entry.status = CLIENT_LEFT;
+            entry.reason = Some("client-left");
+        }
     }
 
     /// Counts body bytes sent to the client.

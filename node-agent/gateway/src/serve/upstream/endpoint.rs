@@ -9,6 +9,7 @@ use super::h2::{Http2Connection, Stream};
 use super::http1::Http1Connection;
 use crate::balance::Tick;
 use crate::balance::eject::{self, History, Outcome};
+use crate::balance::hang::Answers;
 use crate::balance::pick::Load;
 use crate::locks::lock;
 
@@ -35,6 +36,10 @@ pub(crate) struct Endpoint {
     ejected_until: AtomicU64,
     history: Mutex<History>,
     retired: AtomicBool,
+    /// When its last response began.
+    answered_at: AtomicU64,
+    /// The longest time that it has taken for a response, in milliseconds.
+    slowest_ms: AtomicU64,
     /// One pool per worker, because a connection is bound to the runtime that created it.
     kept: Box<[Mutex<IdlePool>]>,
     shared: Box<[Mutex<Vec<Http2Connection>>]>,
@@ -50,6 +55,8 @@ impl Endpoint {
             ejected_until: AtomicU64::new(0),
             history: Mutex::default(),
             retired: AtomicBool::new(false),
+            answered_at: AtomicU64::new(0),
+            slowest_ms: AtomicU64::new(0),
             kept: (0..workers).map(|_| Mutex::default()).collect(),
             shared: (0..workers).map(|_| Mutex::default()).collect(),
         }
@@ -60,6 +67,24 @@ impl Endpoint {
             open: self.open.load(Ordering::Relaxed),
             since: self.since,
             ejected_until: self.ejected_until.load(Ordering::Relaxed),
+        }
+    }
+
+    /// Notes a response to a request that was sent at `began`. Most responses write nothing.
+    pub(crate) fn record_answer(&self, began: Tick, now: Tick) {
+        let raise = |known: &AtomicU64, value| {
+            if known.load(Ordering::Relaxed) < value {
+                known.fetch_max(value, Ordering::Relaxed);
+            }
+        };
+        raise(&self.answered_at, now);
+        raise(&self.slowest_ms, now.saturating_sub(began));
+    }
+
+    pub(crate) fn answers(&self) -> Answers {
+        Answers {
+            last: self.answered_at.load(Ordering::Relaxed),
+            slowest_ms: self.slowest_ms.load(Ordering::Relaxed),
         }
     }
 
