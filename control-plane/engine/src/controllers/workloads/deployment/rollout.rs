@@ -3,7 +3,7 @@
 
 use serde_json::{Value, json};
 use skiff_api::json::int;
-use skiff_api::{Key, Kind, Millis, Object, Phase};
+use skiff_api::{Key, Kind, Millis, Object};
 
 use super::history::{self, DESIRED, MAX_REPLICAS};
 use super::limits::{RolloutLimits, is_recreate};
@@ -280,14 +280,13 @@ fn parts<'s>(
     (new, old.iter_mut().map(|set| &mut set.size).collect())
 }
 
-/// Whether a ReplicaSet still has a pod that may be running, including a terminating one.
+/// Whether a ReplicaSet still has a pod that may be running, including a terminating one. A pod on an unreachable node
+/// counts only if it is fenced or writes exclusive data, because the ReplicaSet replaces any other.
 fn still_runs(state: &State, set: &OwnedReplicaSet) -> bool {
+    let mut pods = set.pods(state).into_iter().filter_map(Object::pod);
     set.count("replicas") > 0
         || set.size.writers > 0
-        || set.pods(state).into_iter().any(|pod| {
-            let phase = pod.pod().map(|view| view.phase);
-            phase.is_some_and(|phase: Phase| !phase.is_terminal())
-        })
+        || pods.any(|pod| !pod.phase.is_terminal() && (!pod.lost || pod.fenced))
 }
 
 fn scaling(set: &str, (from, to): (i64, i64)) -> String {

@@ -180,6 +180,23 @@ fn a_rollout_has_no_more_writers_than_its_surge_allows() {
 }
 
 #[test]
+fn a_recreation_does_not_wait_for_a_lost_pod_that_was_replaced() {
+    let spec = json!({"strategy": {"type": "Recreate"}, "template": template(claim("many"))});
+    let (mut world, key, pod) = running(Kind::Deployment, spec);
+    lose(&mut world, &pod);
+    world.set_image(&key, "two");
+    for replacement in world.list(Kind::Pod) {
+        if *replacement.key() != pod && replacement.meta().deletion.is_some() {
+            world.apply(vec![Write::remove(&replacement)]);
+        }
+    }
+    world.settle();
+    let pods = world.list(Kind::Pod);
+    let image = |pod: &Object| pod.to_value()["spec"]["containers"][0]["image"].clone();
+    assert_eq!(pods.iter().filter(|pod| image(pod) == "two").count(), 1);
+}
+
+#[test]
 fn replicas_share_a_claim_and_only_the_missing_one_is_made() {
     let spec = json!({"replicas": 3, "template": template(claim("once"))});
     let (mut world, _, pod) = running(Kind::Deployment, spec);
