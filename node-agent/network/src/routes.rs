@@ -13,6 +13,7 @@ mod pairs;
 mod syncer;
 #[cfg(test)]
 mod tests;
+mod unreachable;
 pub mod wireguard;
 
 use std::collections::BTreeMap;

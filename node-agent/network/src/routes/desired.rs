@@ -6,6 +6,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use super::pairs::{Machines, Pair};
+use super::unreachable::Unreachable;
 use super::{Link, Mac, Mode, Overlay, PeerRoute, PeerRoutes, Route, link_of, overhead, pods_mtu};
 use crate::catalog::{Catalog, Cidr, Node, trial_addresses};
 use crate::routes::wireguard::{self, KEY_ANNOTATION, Peer, Peers, PublicKey, Tunnel};
@@ -54,21 +55,16 @@ pub struct DesiredRoutes {
 
 impl DesiredRoutes {
     /// Adds the VXLAN entries of a node, and returns the next hop that leads to it.
-    fn tunnel_to(&mut self, node: &Node, address: IpAddr, range: Cidr) -> Result<Hop, String> {
+    fn tunnel_to(&mut self, node: &Node, address: IpAddr, range: Cidr) -> Result<Hop, Unreachable> {
         let mac = annotation(node, VTEP).and_then(|text| text.parse().ok());
-        let mac: Mac =
-            mac.ok_or("the node has not published the MAC address of its VXLAN device yet")?;
+        let mac: Mac = mac.ok_or(Unreachable::NoMac)?;
         // A node that claimed another node's MAC address would receive that node's packets.
         if mac != Mac::of(address) {
-            return Err(format!(
-                "the node's VXLAN MAC address {mac} is not the one derived from its IP address {address}"
-            ));
+            return Err(Unreachable::ForeignMac { mac, address });
         }
         // Two IPv6 addresses can fold to the same MAC address. Only the first node gets a route.
         if is_mac_taken(self, mac, address) {
-            return Err(format!(
-                "another node already uses the VXLAN MAC address {mac}"
-            ));
+            return Err(Unreachable::MacTaken(mac));
         }
         // Use the range's network address, which no pod ever has.
         let gateway = range.address;
@@ -157,7 +153,7 @@ pub fn desired(catalog: &Catalog, me: &LocalNode, links: &[Link]) -> DesiredRout
         let name = Arc::clone(&node.name);
         match planner.add(node, address, range) {
             Ok(peer) => _ = planner.desired.peers.insert(name, peer),
-            Err(why) => _ = planner.desired.unreachable.insert(name, why),
+            Err(why) => _ = planner.desired.unreachable.insert(name, why.to_string()),
         }
     }
     let mut desired = planner.desired;
@@ -183,7 +179,7 @@ struct Planner<'a> {
 
 impl Planner<'_> {
     /// Adds what is needed to reach a node's pods. The error says why they cannot be reached.
-    fn add(&mut self, node: &Node, address: IpAddr, range: Cidr) -> Result<PeerRoute, String> {
+    fn add(&mut self, node: &Node, address: IpAddr, range: Cidr) -> Result<PeerRoute, Unreachable> {
         let me = self.me;
         let pair = self.machines.pair(address);
         let is_own = |pair: &Pair<'_>| pair.own.name == me.name && pair.other.name == node.name;
@@ -203,7 +199,7 @@ impl Planner<'_> {
         let hop = match peer_path(node, address, me, self.links)? {
             // The servers refuse a key that another node has, so only an administrator can cause this.
             PeerPath::Wireguard { key } if self.shared_keys.contains(&key) => {
-                return Err("another node has the same WireGuard key".to_owned());
+                return Err(Unreachable::KeyTaken);
             }
             PeerPath::Wireguard { key } => {
                 let endpoint = Some(SocketAddr::new(address, wireguard::PORT));
@@ -216,7 +212,7 @@ impl Planner<'_> {
             PeerPath::Direct(direct) => direct,
             PeerPath::Either(direct) => match pair.zip(pair.and_then(Pair::has_passed)) {
                 None if pair.is_none() && node.direct.is_some() => {
-                    return Err("this node has no pod CIDR yet".to_owned());
+                    return Err(Unreachable::NoOwnRange);
                 }
                 None => direct,
                 Some((pair, has_passed)) => {
@@ -283,18 +279,16 @@ fn key_of(node: &Node) -> Option<PublicKey> {
 }
 
 /// The path between two nodes of which at least one uses WireGuard. It never falls back to an unencrypted one.
-fn encrypted_path(node: &Node, me: &LocalNode) -> Result<PeerPath, String> {
+fn encrypted_path(node: &Node, me: &LocalNode) -> Result<PeerPath, Unreachable> {
     let plain = match (me.mode, mode_of(node)) {
         (Mode::Wireguard, Mode::Wireguard) => {
-            let key = key_of(node).ok_or("the node has not published a valid WireGuard key")?;
+            let key = key_of(node).ok_or(Unreachable::NoKey)?;
             return Ok(PeerPath::Wireguard { key });
         }
         (Mode::Wireguard, _) => &node.name,
         (Mode::Auto | Mode::Direct | Mode::Vxlan, _) => &me.name,
     };
-    Err(format!(
-        "only one of the two nodes uses WireGuard; start the agent of {plain} with --network wireguard"
-    ))
+    Err(Unreachable::Unencrypted(Arc::clone(plain)))
 }
 
 /// The pod CIDRs that overlap another node's. They get no route, because it is unclear which node owns them.
@@ -320,17 +314,13 @@ fn validate(
     range: Cidr,
     contested: &BTreeSet<Cidr>,
     me: &LocalNode,
-) -> Result<(), String> {
+) -> Result<(), Unreachable> {
     let LocalNode { pods, services, .. } = me;
     if !pods.covers(&range) {
-        return Err(format!(
-            "the node's pod CIDR {range} is outside the cluster's pod CIDR {pods}"
-        ));
+        return Err(Unreachable::RangeOutside { range, pods: *pods });
     }
     if contested.contains(&range) {
-        return Err(format!(
-            "the node's pod CIDR {range} overlaps that of another node"
-        ));
+        return Err(Unreachable::RangeTaken(range));
     }
     let is_broadcast = matches!(address, IpAddr::V4(v4) if v4.is_broadcast());
     let is_invalid = address.is_unspecified()
@@ -340,7 +330,7 @@ fn validate(
         || pods.contains(address)
         || services.contains(address);
     if is_invalid {
-        return Err(format!("{address} is not a valid node address"));
+        return Err(Unreachable::InvalidAddress(address));
     }
     Ok(())
 }
@@ -369,7 +359,7 @@ fn peer_path(
     address: IpAddr,
     me: &LocalNode,
     links: &[Link],
-) -> Result<PeerPath, String> {
+) -> Result<PeerPath, Unreachable> {
     let shared = shared_link(address, me, links);
     let theirs = mode_of(node);
     if me.mode == Mode::Wireguard || theirs == Mode::Wireguard {
@@ -386,20 +376,14 @@ fn peer_path(
         });
     }
     let refusing = match (me.mode, theirs) {
-        (Mode::Direct, _) => Some(&*me.name),
-        (_, Mode::Direct) => Some(&*node.name),
+        (Mode::Direct, _) => Some(Arc::clone(&me.name)),
+        (_, Mode::Direct) => Some(Arc::clone(&node.name)),
         (Mode::Auto | Mode::Vxlan | Mode::Wireguard, _) => None,
     };
     if let Some(refusing) = refusing {
         return Err(match shared {
-            Some(_) => {
-                format!(
-                    "node {refusing} uses only direct routes, but the other node uses only VXLAN"
-                )
-            }
-            None => format!(
-                "{address} is not on a link shared with this node, and node {refusing} does not use VXLAN"
-            ),
+            Some(_) => Unreachable::ModesDiffer(refusing),
+            None => Unreachable::NoSharedLink { address, refusing },
         });
     }
     Ok(PeerPath::Tunnel)
