@@ -54,8 +54,8 @@ pub(crate) use backups::{
 pub(crate) use clone::{CloneArgs, DrillArgs};
 pub(crate) use cluster::{BackupArgs, ClusterCommand};
 pub(crate) use compose::{
-    ComposeCommand, ComposeLogsArgs, ConvertArgs, DeployArgs, DownArgs, ProjectArgs, ServicesArgs,
-    TargetArgs, UpArgs,
+    ComposeCommand, ComposeLogsArgs, ConvertArgs, DeployArgs, DownArgs, ProjectArgs, ReleasesArgs,
+    RollbackArgs, ServicesArgs, TargetArgs, UpArgs,
 };
 pub(crate) use create::{CreateKind, DataArgs, NewObject, SecretKind};
 pub(crate) use diagnose::{HistoryArgs, Moment, PlanArgs, UiArgs, UndoCommandArgs, WhyArgs};
@@ -155,6 +155,10 @@ pub(crate) enum Command {
     Machine(Box<MachineCommand>),
     /// Build a directory's Dockerfile, run it on the cluster, and print its URL
     Deploy(DeployArgs),
+    /// List the releases of a project, with their commits and outcomes
+    Releases(ReleasesArgs),
+    /// Return a project to the code and settings of an earlier release
+    Rollback(RollbackArgs),
     /// Run or convert a Compose file
     #[command(subcommand)]
     Compose(ComposeCommand),

@@ -7,7 +7,8 @@
 //! | `item`, `diagnostic` | read values and report every field that is not converted |
 //! | `convert` | pure conversion to objects |
 //! | `placement` | finds out from the cluster where a project's data is |
-//! | `up`, `down` | apply the objects in dependency order, and delete them |
+//! | `up`, `down` | make a release of the objects, and delete them |
+//! | `source`, `releases`, `rollback` | find a release's commit, list the releases, and return to one |
 //! | `deploy` | makes a project of one service from a Dockerfile |
 //! | `inspect` | `ps` and `logs` |
 
@@ -22,6 +23,9 @@ mod load;
 mod marks;
 mod placement;
 mod project;
+pub(crate) mod releases;
+pub(crate) mod rollback;
+mod source;
 mod text;
 mod up;
 
@@ -62,17 +66,13 @@ const FIELD_ORDER: [&str; 8] = [
 pub(crate) async fn run(connection: &Connection, command: &ComposeCommand) -> Result<(), CliError> {
     match command {
         ComposeCommand::Convert(args) => show(connection, args),
-        ComposeCommand::Up(args) => {
-            let project = Project::read(&args.target.project)?;
-            let cluster = connect::connect(connection)?;
-            Box::pin(up::run(&cluster, &project, args)).await
-        }
+        ComposeCommand::Up(args) => Box::pin(up::run(connection, args)).await,
         ComposeCommand::Ps(args) => inspect::ps(&connect::connect(connection)?, args).await,
         ComposeCommand::Logs(args) => inspect::logs(&connect::connect(connection)?, args).await,
         ComposeCommand::Down(args) => {
             let name = ProjectName::of(&args.project)?;
             let cluster = connect::connect(connection)?;
-            down::run(&cluster, &name, args).await
+            Box::pin(down::run(cluster, &name, args)).await
         }
     }
 }

@@ -14,6 +14,7 @@ pub(crate) mod expose;
 pub(crate) mod get;
 pub(crate) mod history;
 pub(crate) mod logs;
+pub(crate) mod operation;
 pub(crate) mod patch;
 pub(crate) mod plan;
 pub(crate) mod rollout;

@@ -39,6 +39,7 @@ mod list;
 pub mod listener;
 mod metrics;
 mod openapi;
+mod operation;
 mod options;
 mod owner;
 mod pages;

@@ -141,6 +141,7 @@ impl DesiredPod {
             first.has_readiness |= skiff_node_contract::compose::Options::of(&wire)
                 .image_health
                 .is_some();
+            first.has_readiness |= skiff_node_contract::answer::Check::of(&wire).is_some();
         }
         Some(Self {
             pod,

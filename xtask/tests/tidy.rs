@@ -142,40 +142,49 @@ fn one_package_has_the_features_of_the_shared_build() {
     assert_none(lacking.map(|line| format!("tests/features/Cargo.toml lacks {line}")));
 }
 
+/// Each crate with those that it may use.
+const ALLOWED: &[(&str, &str)] = &[
+    ("api", ""),
+    ("conn-limit", ""),
+    ("shop", ""),
+    ("streams", ""),
+    ("util", ""),
+    ("client", "api"),
+    ("engine", "api"),
+    ("diagnosis", "api engine"),
+    ("backup", "api engine"),
+    ("upgrade", "util"),
+    (
+        "operations",
+        "api client diagnosis engine node-contract util",
+    ),
+    (
+        "ui",
+        "api client diagnosis engine node-contract operations streams util",
+    ),
+    ("store", "api engine util"),
+    ("repository", "api"),
+    ("image", "api"),
+    ("node-contract", "api"),
+    ("replication", "api conn-limit util"),
+    ("network", "api client conn-limit node-contract util"),
+    (
+        "gateway",
+        "api client conn-limit network node-contract util",
+    ),
+    (
+        "node-agent",
+        "api client conn-limit gateway image network node-contract replication repository streams upgrade util",
+    ),
+    (
+        "control-plane",
+        "api backup client conn-limit diagnosis engine image repository store streams upgrade util",
+    ),
+];
+
 #[test]
 fn dependencies_between_crates_only_go_down() {
-    let allowed = [
-        ("api", ""),
-        ("conn-limit", ""),
-        ("shop", ""),
-        ("streams", ""),
-        ("util", ""),
-        ("client", "api"),
-        ("engine", "api"),
-        ("diagnosis", "api engine"),
-        ("backup", "api engine"),
-        ("upgrade", "util"),
-        ("ui", "api client diagnosis engine streams util"),
-        ("store", "api engine util"),
-        ("repository", "api"),
-        ("image", "api"),
-        ("node-contract", "api"),
-        ("replication", "api conn-limit util"),
-        ("network", "api client conn-limit node-contract util"),
-        (
-            "gateway",
-            "api client conn-limit network node-contract util",
-        ),
-        (
-            "node-agent",
-            "api client conn-limit gateway image network node-contract replication repository streams upgrade util",
-        ),
-        (
-            "control-plane",
-            "api backup client conn-limit diagnosis engine image repository store streams upgrade util",
-        ),
-    ];
-    let up = allowed.iter().flat_map(|(name, below)| {
+    let up = ALLOWED.iter().flat_map(|(name, below)| {
         let package = &format!("skiff-{name}");
         let is_allowed = |other: &str| other == *name || below.split(' ').any(|one| one == other);
         let tree = cargo(&[
@@ -202,7 +211,8 @@ fn dependencies_between_crates_only_go_down() {
 }
 
 /// The directories directly in each crate's `src/`, lowest layer first.
-const LAYERS: [(&str, &str); 13] = [
+const LAYERS: [(&str, &str); 14] = [
+    ("operations", "objects release"),
     ("cli/ui", "widgets dialogs pages"),
     ("cli", "args output client verbs compose admin daemon"),
     (

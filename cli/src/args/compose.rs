@@ -1,11 +1,11 @@
-//! Arguments of `skiff compose` and `skiff deploy`.
+//! Arguments of `skiff compose`, `deploy`, `releases` and `rollback`.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
 
-use super::parse_duration;
+use super::{VersionFormat, parse_duration};
 
 /// Subcommands of `skiff compose`.
 #[derive(Clone, Debug, Subcommand)]
@@ -117,6 +117,12 @@ pub(crate) struct DeployArgs {
     /// File of variables, which are stored in a Secret; may be repeated [default: the values of last time]
     #[arg(long = "env-file", value_name = "FILE")]
     pub env_files: Vec<PathBuf>,
+    /// Variable to set, which is stored in a Secret and kept; without a value, that of this shell; may be repeated
+    #[arg(short, long = "env", value_name = "NAME=VALUE")]
+    pub env: Vec<String>,
+    /// Command that runs once in the new image before it replaces the old one; '' removes it [default: as last time]
+    #[arg(long, value_name = "COMMAND")]
+    pub migrate: Option<String>,
     /// Platform to build for and to run on, such as linux/arm64 [default: as last time, at first that of most nodes]
     #[arg(long, value_name = "PLATFORM")]
     pub platform: Option<String>,
@@ -165,6 +171,49 @@ pub(crate) struct ReleaseArgs {
     /// Build and show the plan, but change nothing in the cluster; exit with 3 if something would not run
     #[arg(long)]
     pub dry_run: bool,
+    /// Maximum time to wait for the services to become ready
+    #[arg(long, value_name = "TIME", default_value = "5m", value_parser = parse_duration)]
+    pub timeout: Duration,
+    /// Keep watching for errors and restarts this long after the services are ready
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    pub watch: Option<Duration>,
+    /// Go on although this may harm the project, and accept any answer of the new version
+    #[arg(long)]
+    pub force: bool,
+}
+
+/// Arguments of `skiff releases`.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct ReleasesArgs {
+    /// Release to show in full, with its images and the output of its migrations
+    #[arg(value_name = "NUMBER")]
+    pub number: Option<u32>,
+    /// Project [default: that of this directory, or the only one in the namespace]
+    #[arg(short, long, value_name = "NAME", env = "COMPOSE_PROJECT_NAME")]
+    pub project_name: Option<String>,
+    /// Output format
+    #[arg(short, long, value_name = "FORMAT")]
+    pub output: Option<VersionFormat>,
+}
+
+/// Arguments of `skiff rollback`.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct RollbackArgs {
+    /// Release to return to [default: the last good one that differs from what runs]
+    #[arg(value_name = "NUMBER")]
+    pub number: Option<u32>,
+    /// Project [default: that of this directory, or the only one in the namespace]
+    #[arg(short, long, value_name = "NAME", env = "COMPOSE_PROJECT_NAME")]
+    pub project_name: Option<String>,
+    /// Only show the plan
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Do not ask for confirmation, which is asked only on a terminal
+    #[arg(short, long)]
+    pub yes: bool,
+    /// Go on although this may harm the project, and accept any answer of that release
+    #[arg(long)]
+    pub force: bool,
     /// Maximum time to wait for the services to become ready
     #[arg(long, value_name = "TIME", default_value = "5m", value_parser = parse_duration)]
     pub timeout: Duration,

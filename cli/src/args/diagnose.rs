@@ -97,7 +97,7 @@ pub(crate) struct UndoCommandArgs {
     /// Only show the plan
     #[arg(long)]
     pub dry_run: bool,
-    /// Maximum time to wait for objects that are still being deleted
+    /// Maximum time to wait for objects that are still being deleted, and for the services of a release
     #[arg(long, value_name = "TIME", default_value = "2m", value_parser = parse_duration)]
     pub timeout: Duration,
     /// Output format of the plan

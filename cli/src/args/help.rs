@@ -12,7 +12,7 @@ use super::absent::is_absent;
 pub(super) const GROUPS: [(&str, &str); 9] = [
     (
         "Daily work",
-        "deploy status why logs plan apply undo history ui compose",
+        "deploy releases rollback status why logs plan apply undo history ui compose",
     ),
     ("Inspect", "get describe events top explain wait"),
     (

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use serde_json::Value;
 use skiff_api::manifest::{self, Document, Place};
 use skiff_api::{Key, Kind, Resource, Scope, Status};
+use skiff_operations::objects::write::{Desired, Form};
 
 use crate::client::connect::Cluster;
 use crate::client::discover;
@@ -198,6 +199,11 @@ impl Manifest {
                 message: format!("{} ({})", CliError::Client(source), hints.join("; ")),
             },
         }
+    }
+
+    /// The object as `apply` writes it.
+    pub(crate) fn desired(&self) -> Desired {
+        Desired::new(self.key.clone(), self.value.clone(), Form::Manifest)
     }
 
     fn hints(&self, status: &Status) -> Vec<String> {

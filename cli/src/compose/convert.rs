@@ -11,6 +11,7 @@ mod names;
 mod networks;
 mod pod;
 mod ports;
+mod pre_start;
 mod resources;
 mod route;
 mod service;
@@ -21,11 +22,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use serde_json::Value;
+use skiff_operations::release::Until;
 
 pub(super) use environment::VARIABLES;
 pub(super) use image::{Build, Image};
-pub(super) use route::{HTTP, Route};
-pub(super) use volumes::{EXTERNAL, SELECTED_NODE, VOLUME};
+pub(super) use pre_start::PRECEDES;
+pub(super) use route::Route;
+pub(super) use volumes::{EXTERNAL, VOLUME};
 
 use super::diagnostic::{Diagnostics, KeyPath};
 use super::files::{self, PathReader};
@@ -64,8 +67,10 @@ pub(super) struct Target {
     pub pull_secrets: BTreeMap<String, String>,
     /// Whether the cluster has its own ACME server, which may certify private names.
     pub has_own_acme: bool,
-    /// Variables that every service gets as if from an `env_file`.
+    /// Variables that every service gets as if from its last `env_file`.
     pub variables: Variables,
+    /// The services whose versions do not overlap on a volume, whatever the file says.
+    pub exclusive: BTreeSet<String>,
 }
 
 /// The inputs of a conversion other than the Compose file.
@@ -110,7 +115,7 @@ struct Shared<'r> {
 
 impl Shared<'_> {
     /// Whether a service waits for the service `name` to reach this state.
-    fn is_awaited(&self, name: &str, until: DependencyCondition) -> bool {
+    fn is_awaited(&self, name: &str, until: Until) -> bool {
         self.dependencies
             .iter()
             .any(|one| one.name == name && one.until == until)
@@ -135,17 +140,6 @@ pub(super) struct Step {
     pub after: Vec<Dependency>,
 }
 
-/// The state that a dependency must reach (`depends_on.condition`).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum DependencyCondition {
-    /// Its container is running.
-    Started,
-    /// Its health check succeeds.
-    Ready,
-    /// It has exited successfully.
-    Done,
-}
-
 /// A service that has not been converted yet.
 struct Draft<'r> {
     /// The name in the cluster.
@@ -161,7 +155,7 @@ struct Draft<'r> {
 #[derive(Clone, Debug)]
 pub(super) struct Dependency {
     pub name: String,
-    pub until: DependencyCondition,
+    pub until: Until,
     /// Whether it is an error if the dependency is missing, disabled or fails.
     pub is_required: bool,
     /// Whether the service is restarted when the dependency changes.
@@ -186,6 +180,9 @@ pub(super) fn convert(file: Value, context: &Context<'_>, remarks: &Diagnostics)
         file.error("no services found; in a version 1 file, put everything under `services:`");
         return Conversion::default();
     };
+    if let Some(jobs) = file.take("jobs") {
+        jobs.error("not supported; use `pre_start` for a migration, and a CronJob for a schedule");
+    }
     file.finish();
     let mut drafts = sort_by_dependencies(drafts(services.fields(), context, &mut shared), remarks);
     mount::inherit(&mut drafts);
@@ -197,11 +194,21 @@ pub(super) fn convert(file: Value, context: &Context<'_>, remarks: &Diagnostics)
             .written
             .extend(written.map(|path| context.absolute(path)));
     }
-    let step = |draft: Draft<'_>| Step {
-        after: draft.after.clone(),
-        unit: service::unit(draft, context, &mut shared),
-    };
-    let steps = drafts.into_iter().map(step).collect();
+    let names = BTreeSet::from_iter(drafts.iter().map(|draft| draft.name.clone()));
+    let mut steps = Vec::new();
+    for draft in drafts {
+        let spot = draft.fields.spot.clone();
+        let after = draft.after.clone();
+        let (hooks, unit) = service::unit(draft, context, &mut shared);
+        if let Some(hook) = hooks.iter().find(|hook| names.contains(&hook.name)) {
+            let text = format!(
+                "a step of pre_start is named {}, like a service; rename that",
+                hook.name
+            );
+            remarks.error(&spot, text);
+        }
+        steps.extend(pre_start::in_order(hooks, Step { unit, after }));
+    }
     let objects = [
         shared.volumes.into_claims(),
         shared.contents.into_objects(),
@@ -277,16 +284,16 @@ fn drafts<'r>(
 
 fn dependencies(service: &mut Fields<'_>, context: &Context<'_>) -> Vec<Dependency> {
     let read = |text: &str| match text {
-        "service_started" => Some(DependencyCondition::Started),
-        "service_healthy" => Some(DependencyCondition::Ready),
-        "service_completed_successfully" => Some(DependencyCondition::Done),
+        "service_started" => Some(Until::Started),
+        "service_healthy" => Some(Until::Ready),
+        "service_completed_successfully" => Some(Until::Done),
         _ => None,
     };
     let mut after = Vec::new();
     for (name, item) in service.take_fields("depends_on").into_items() {
         let mut fields = item.clone().fields();
         let condition = fields.take("condition");
-        let until = condition.map_or(Some(DependencyCondition::Started), |condition| {
+        let until = condition.map_or(Some(Until::Started), |condition| {
             condition.read("a condition such as service_healthy", read)
         });
         let is_required = fields
@@ -294,8 +301,8 @@ fn dependencies(service: &mut Fields<'_>, context: &Context<'_>) -> Vec<Dependen
             .is_none_or(|required| required.is_on());
         let restarts = fields.take_switch("restart");
         fields.finish();
-        let until = until.unwrap_or(DependencyCondition::Started);
-        if until != DependencyCondition::Started && !context.target.is_up {
+        let until = until.unwrap_or(Until::Started);
+        if until != Until::Started && !context.target.is_up {
             item.warn(
                 "manifests have no start order, so this service may restart until its dependency is up; \
                      `skiff compose up` waits instead",
@@ -323,7 +330,7 @@ fn add_implied_dependencies(service: &Fields<'_>, after: &mut Vec<Dependency>) {
             .and_then(|mode| mode.strip_prefix("service:"));
         for name in listed.chain(shared).map(text::name) {
             if after.iter().all(|other| other.name != name) {
-                let (until, restarts) = (DependencyCondition::Started, field == "links");
+                let (until, restarts) = (Until::Started, field == "links");
                 after.push(Dependency {
                     name,
                     until,

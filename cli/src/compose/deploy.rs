@@ -1,56 +1,95 @@
 //! `skiff deploy`: runs a directory with a Dockerfile as a Compose project of one service. What the flags leave out is
-//! taken from the running version.
+//! taken from the current release.
 
 use std::path::{Path, PathBuf};
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
+use serde::Deserialize as _;
 use serde_json::{Value, json};
+use skiff_api::k8s_openapi::api::core::v1::{EnvVar, Secret};
 use skiff_api::{Key, Kind};
+use skiff_operations::objects::merge::LAST_APPLIED;
+use skiff_operations::release::Basis;
+use skiff_operations::release::view::{Route, Template, is_workload};
 
+use super::convert::PRECEDES;
 use super::load::Variables;
 use super::project::{self, Project, ProjectName};
 use super::{marks, text, up};
 use crate::args::{Connection, DeployArgs, TargetArgs, UpArgs};
-use crate::client::connect;
 use crate::json;
 use crate::output::error::CliError;
 use crate::output::print;
 
 /// Pod annotation that marks the pods of this command. Its value is the last `--port`, if there was one.
 const GIVEN_PORT: &str = "compose.skiff.io/deploy-port";
+/// A command with one of these needs a shell.
+const SHELL_CHARACTERS: [char; 10] = ['&', '|', ';', '<', '>', '$', '`', '*', '(', '\n'];
 
 /// Runs `skiff deploy`.
 pub(crate) async fn run(connection: &Connection, args: &DeployArgs) -> Result<(), CliError> {
-    let dir = directory(&args.dir)?;
-    let name = name(args, &dir)?;
-    let id = ProjectName::new(&name, &name);
-    let cluster = connect::connect(connection)?;
-    let existing = marks::existing(&cluster, &id).await?;
-    let is_from_file = |(key, object): &(Key, Value)| {
-        [Kind::Deployment, Kind::Pod].contains(&key.kind)
-            && json::at(marks::pod(object), "/metadata/annotations")
-                .get(GIVEN_PORT)
-                .is_none()
-    };
-    if existing.iter().any(is_from_file) {
-        return Err(CliError::Usage(format!(
-            "{name} runs from a Compose file; update it with `skiff compose up --build`, or choose another --name"
-        )));
-    }
-    let kept = match args.env_files[..] {
-        [] => variables(&existing, &name)?,
-        _ => Variables::new(),
-    };
-    let project = Project::single(id, dir, service(args, &name, &existing)?, kept);
-    let args = UpArgs {
+    let up = UpArgs {
         target: TargetArgs::default(),
         remove_orphans: false,
         build: true,
         with_registry_auth: false,
         release: args.release.clone(),
     };
-    Box::pin(up::run(&cluster, &project, &args)).await
+    let read = || {
+        let dir = directory(&args.dir)?;
+        Ok((name(args, &dir)?, dir, given_variables(&args.env)?))
+    };
+    let (name, dir, given) = up::or_refused(connection, &up, read()).await?;
+    let id = ProjectName::new(&name, &name);
+    let project = |basis: &Basis| {
+        check_origin(basis, &name)?;
+        let mut variables = match args.env_files[..] {
+            [] => variables(basis, &name)?,
+            _ => Variables::new(),
+        };
+        variables.extend(given.clone());
+        let inherited = basis.inherited().map(|one| one.migrate.clone());
+        let migrate = args.migrate.clone().or(inherited).unwrap_or_default();
+        let service = service(args, &name, basis, &migrate)?;
+        let mut project = Project::single(id.clone(), dir.clone(), service, variables);
+        project.migrate = migrate;
+        Ok(project)
+    };
+    let request = up::Request {
+        id: &id,
+        dir: &dir,
+        args: &up,
+        project: &project,
+    };
+    Box::pin(request.run(connection)).await
+}
+
+fn check_origin(basis: &Basis, name: &str) -> Result<(), CliError> {
+    let is_from_file = |(key, object): &(Key, Value)| {
+        is_workload(key)
+            && marks::label(object, PRECEDES).is_none()
+            && !Template::of(object).annotations.contains_key(GIVEN_PORT)
+    };
+    if basis.live.iter().any(is_from_file) {
+        return Err(CliError::Usage(format!(
+            "{name} runs from a Compose file; update it with `skiff compose up --build`, or choose another --name"
+        )));
+    }
+    Ok(())
+}
+
+/// The variables of `--env`.
+fn given_variables(words: &[String]) -> Result<Variables, CliError> {
+    let read = |word: &String| match word.split_once('=') {
+        Some(("", _)) => Err(CliError::usage("--env needs a name before the =")),
+        Some((name, value)) => Ok((name.to_owned(), value.to_owned())),
+        None => match std::env::var(word) {
+            Ok(value) => Ok((word.clone(), value)),
+            Err(_) => Err(CliError::Usage(format!(
+                "--env {word} has no value, and this shell has no such variable"
+            ))),
+        },
+    };
+    words.iter().map(read).collect()
 }
 
 fn directory(given: &Path) -> Result<PathBuf, CliError> {
@@ -74,89 +113,92 @@ fn directory(given: &Path) -> Result<PathBuf, CliError> {
     Ok(dir)
 }
 
+/// The name of a directory's application without `--name`.
+pub(super) fn default_name(dir: &Path) -> Option<String> {
+    let own = dir.file_name()?.to_string_lossy();
+    (own.is_ascii() && own.contains(char::is_alphanumeric)).then(|| text::name(&own))
+}
+
 fn name(args: &DeployArgs, dir: &Path) -> Result<String, CliError> {
-    let own = dir.file_name().unwrap_or_default().to_string_lossy();
-    match &args.name {
-        Some(name) if text::name(name) == *name => Ok(name.clone()),
-        None if own.is_ascii() && own.contains(char::is_alphanumeric) => Ok(text::name(&own)),
-        Some(_) | None => Err(CliError::usage(
-            "give a --name of at most 63 lowercase letters, digits and inner dashes",
-        )),
-    }
+    let name = match &args.name {
+        Some(name) => Some(name.clone()).filter(|name| text::name(name) == *name),
+        None => default_name(dir),
+    };
+    name.ok_or_else(|| {
+        CliError::usage("give a --name of at most 63 lowercase letters, digits and inner dashes")
+    })
 }
 
 /// The service, as a Compose file would have it.
-fn service(args: &DeployArgs, name: &str, existing: &[(Key, Value)]) -> Result<Value, CliError> {
-    let workload = marks::find(existing, &[Kind::Deployment], name);
-    let ingress = marks::find(existing, &[Kind::Ingress], name);
-    let mut hosts = Vec::from_iter(
-        args.hosts
-            .iter()
-            .map(String::as_str)
-            .filter(|host| !host.is_empty()),
-    );
-    let mut https = !args.no_https;
-    if args.hosts.is_empty() {
-        hosts.extend(
-            json::items(ingress, "/spec/rules")
-                .iter()
-                .map(|rule| json::text(rule, "/host")),
-        );
-        https &= json::len(ingress, "/spec/tls") > 0;
-    }
-    let port = args.port.or_else(|| {
-        json::annotation(marks::pod(workload), GIVEN_PORT)
-            .parse()
-            .ok()
-    });
-    let replicas = args
-        .replicas
-        .map_or_else(|| json::at(workload, "/spec/replicas").clone(), Value::from);
+fn service(args: &DeployArgs, name: &str, basis: &Basis, migrate: &str) -> Result<Value, CliError> {
+    let object = |kind| basis.object(kind, name).unwrap_or(&Value::Null);
+    let route = Route::of(object(Kind::Ingress));
+    let (mut hosts, https) = match args.hosts[..] {
+        [] => (route.hosts, !args.no_https && !route.certified.is_empty()),
+        _ => (args.hosts.clone(), !args.no_https),
+    };
+    hosts.retain(|host| !host.is_empty());
+    let annotations = Template::of(object(Kind::Deployment)).annotations;
+    let port = args
+        .port
+        .or_else(|| annotations.get(GIVEN_PORT)?.parse().ok());
+    let replicas = args.replicas.map(i64::from);
+    let replicas = replicas.or(basis.replicas(name).map(i64::from));
     let mut files = Vec::new();
     for file in &args.env_files {
-        files.push(
-            std::path::absolute(file)
-                .map_err(CliError::file("find", file))?
-                .display()
-                .to_string(),
-        );
+        let path = std::path::absolute(file).map_err(CliError::file("find", file))?;
+        files.push(path.display().to_string());
     }
+    let steps = match migrate.trim() {
+        "" => json!([]),
+        _ if migrate.contains(SHELL_CHARACTERS) => json!([{"command": ["/bin/sh", "-c", migrate]}]),
+        _ => json!([{"command": migrate}]),
+    };
     Ok(json!({
         // The name alone could be that of the base image.
         "image": format!("skiff-deploy/{name}"),
         "build": {"context": "."},
         "platform": args.platform,
         "env_file": files,
+        "pre_start": steps,
         "annotations": {GIVEN_PORT: port},
         "deploy": {"replicas": replicas},
         "x-skiff": {"host": hosts, "port": port, "https": https},
     }))
 }
 
-/// The variables that the running version got from files.
-fn variables(existing: &[(Key, Value)], name: &str) -> Result<Variables, CliError> {
-    let workload = marks::find(existing, &[Kind::Deployment], name);
+/// The variables that this command has given the current release, with the values that they have there. Someone may
+/// have replaced one by hand.
+fn variables(basis: &Basis, name: &str) -> Result<Variables, CliError> {
+    let workload = basis.object(Kind::Deployment, name).unwrap_or(&Value::Null);
+    let applied = serde_json::from_str(json::annotation(workload, LAST_APPLIED));
+    let listed = |workload: &Value| {
+        let template = Template::of(workload);
+        template.container().and_then(|one| one.env.clone())
+    };
+    let own = listed(&applied.unwrap_or_default()).unwrap_or_default();
     let mut all = Variables::new();
-    for variable in json::items(marks::container(workload), "/env") {
-        let reference = json::at(variable, "/valueFrom/secretKeyRef");
-        let secret = json::text(reference, "/name");
-        if !secret.starts_with(&format!("{name}-env-")) {
-            continue;
+    for variable in listed(workload).unwrap_or_default() {
+        if own.iter().any(|one| one.name == variable.name) {
+            let value = value_of(basis, &variable)?;
+            all.insert(variable.name, value);
         }
-        let data = json::at(marks::find(existing, &[Kind::Secret], secret), "/data");
-        let encoded = data
-            .get(json::text(reference, "/key"))
-            .and_then(Value::as_str);
-        let value = encoded.and_then(|text| String::from_utf8(STANDARD.decode(text).ok()?).ok());
-        let lost = || {
-            CliError::Usage(format!(
-                "the variables in the Secret {secret} are missing; pass --env-file again"
-            ))
-        };
-        all.insert(
-            json::text(variable, "/name").to_owned(),
-            value.ok_or_else(lost)?,
-        );
     }
     Ok(all)
+}
+
+fn value_of(basis: &Basis, variable: &EnvVar) -> Result<String, CliError> {
+    let Some(source) = &variable.value_from else {
+        return Ok(variable.value.clone().unwrap_or_default());
+    };
+    let stored = source.secret_key_ref.as_ref().and_then(|reference| {
+        let secret = Secret::deserialize(basis.object(Kind::Secret, &reference.name)?).ok()?;
+        String::from_utf8(secret.data?.remove(&reference.key)?.0).ok()
+    });
+    stored.ok_or_else(|| {
+        let name = &variable.name;
+        CliError::Usage(format!(
+            "the value of {name} is missing from the application's Secret; pass --env-file again"
+        ))
+    })
 }

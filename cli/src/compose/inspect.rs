@@ -40,7 +40,7 @@ async fn selector(cluster: &Cluster, args: &ServicesArgs) -> Result<String, CliE
     let project = ProjectName::of(&args.project)?;
     let mut running = Vec::new();
     for kind in [Kind::Deployment, Kind::Pod] {
-        let found = marks::of_kind(cluster, &project, kind).await?;
+        let found = marks::project(cluster, &project).of_kind(kind).await?;
         running.extend(
             found
                 .iter()

@@ -4,86 +4,37 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use serde_json::Value;
 use skiff_api::{Key, Kind};
-use skiff_client::ListOptions;
+use skiff_operations::objects::write::{Desired, Form};
+use skiff_operations::release;
+pub(super) use skiff_operations::release::view::pod;
 
 use super::convert::Conversion;
-use super::diagnostic::KeyPath;
-use super::project::{Project, ProjectName};
+use super::project::ProjectName;
 use super::text;
 use crate::client::connect::Cluster;
-use crate::client::input::Manifest;
 use crate::json;
-use crate::output::error::CliError;
+use crate::verbs::operation;
 
 /// Label on every object that `up` creates. Its value is the project name.
 pub(super) const LABEL: &str = skiff_diagnosis::applications::COMPOSE_PROJECT;
 
-/// Label that distinguishes objects from those of storage format 8, whose project may have had another name.
-const VERSION: &str = "compose.skiff.io/version";
-
 /// Pod annotation that holds a hash of the objects whose change replaces the pod.
 const FILES: &str = "compose.skiff.io/files";
-
-/// The kinds of a service's own objects, in deletion order. Workloads come first, so that their pods still have
-/// Services while they terminate.
-pub(super) const SERVICE_KINDS: [Kind; 5] = [
-    Kind::Deployment,
-    Kind::Pod,
-    Kind::Ingress,
-    Kind::Service,
-    Kind::NetworkPolicy,
-];
-
-/// The kinds that services mount.
-const MOUNTED_KINDS: [Kind; 3] = [Kind::ConfigMap, Kind::Secret, Kind::PersistentVolumeClaim];
 
 /// The value of an object's label.
 pub(super) fn label<'a>(object: &'a Value, key: &str) -> Option<&'a str> {
     json::at(object, "/metadata/labels").get(key)?.as_str()
 }
 
-/// A Deployment's pod template, or else the object itself.
-pub(super) fn pod(workload: &Value) -> &Value {
-    workload.pointer("/spec/template").unwrap_or(workload)
-}
-
-/// The objects of a project, in deletion order.
-pub(super) async fn existing(
-    cluster: &Cluster,
-    project: &ProjectName,
-) -> Result<Vec<(Key, Value)>, CliError> {
-    let mut all = Vec::new();
-    for kind in SERVICE_KINDS.into_iter().chain(MOUNTED_KINDS) {
-        let found = match of_kind(cluster, project, kind).await {
-            // Only a project with a host name needs this right.
-            Err(error) if kind == Kind::Ingress && error.is(skiff_api::Reason::Forbidden) => {
-                continue;
-            }
-            found => found?,
-        };
-        all.extend(
-            found
-                .into_iter()
-                .map(|object| (json::key(kind, &object), object)),
-        );
+/// A project in the cluster, whose operations print their progress.
+pub(super) fn project(cluster: &Cluster, id: &ProjectName) -> release::Project {
+    release::Project {
+        client: cluster.client.clone(),
+        namespace: cluster.namespace.clone(),
+        name: text::label(&id.name),
+        former: text::label(&id.former),
+        observer: operation::printer(),
     }
-    Ok(all)
-}
-
-/// A project's objects of one kind.
-pub(super) async fn of_kind(
-    cluster: &Cluster,
-    project: &ProjectName,
-    kind: Kind,
-) -> Result<Vec<Value>, skiff_client::ClientError> {
-    let name = text::label(&project.name);
-    let former = text::label(&project.former);
-    let options = ListOptions::labels(format!("{LABEL} in ({name},{former})"));
-    let mut found = cluster
-        .list(kind, Some(&cluster.namespace), &options)
-        .await?;
-    found.retain(|object| label(object, LABEL) == Some(&name) || label(object, VERSION).is_none());
-    Ok(found)
 }
 
 /// One of the existing objects; null if there is none.
@@ -99,30 +50,21 @@ pub(super) fn container(workload: &Value) -> &Value {
     json::at(pod(workload), "/spec/containers/0")
 }
 
-/// Turns a service's objects into manifests with the namespace and the project label.
-pub(super) fn manifests(
-    project: &Project,
-    namespace: &str,
-    objects: &[Value],
-    service: &str,
-) -> Vec<Manifest> {
-    let place = project.place(&KeyPath::default().at("services").at(service));
-    let manifest = |object: &Value| {
+/// Gives objects the namespace and the project's label.
+pub(super) fn desired(id: &ProjectName, namespace: &str, objects: &[Value]) -> Vec<Desired> {
+    let desired = |object: &Value| {
         let version = json::text(object, "/apiVersion");
         let kind = Kind::find(version, json::text(object, "/kind"))?;
         let mut value = object.clone();
         let meta = json::map_at(&mut value, "metadata")?;
         meta.insert("namespace".to_owned(), namespace.into());
         let labels = json::map_at(value.get_mut("metadata")?, "labels")?;
-        labels.insert(LABEL.to_owned(), text::label(&project.id.name).into());
-        labels.insert(VERSION.to_owned(), "2".into());
-        Some(Manifest {
-            place: place.clone(),
-            key: Key::new(kind, namespace, json::name(object)),
-            value,
-        })
+        labels.insert(LABEL.to_owned(), text::label(&id.name).into());
+        labels.insert(release::LABEL_VERSION.to_owned(), "2".into());
+        let key = Key::new(kind, namespace, json::name(object));
+        Some(Desired::new(key, value, Form::Generated))
     };
-    objects.iter().filter_map(manifest).collect()
+    objects.iter().filter_map(desired).collect()
 }
 
 /// Annotates each service's pods with a hash of their ConfigMaps and Secrets, because single-file mounts are not updated

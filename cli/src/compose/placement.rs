@@ -9,9 +9,10 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 use skiff_api::{Key, Kind, Reason};
 use skiff_client::{ListOptions, Patch, WriteOptions};
+use skiff_engine::policy::volume::SELECTED_NODE;
 use skiff_node_contract::host::{self, DIRECTORIES, SYSCTLS, VOLUMES};
 
-use super::convert::{Conversion, SELECTED_NODE, Target, VOLUME};
+use super::convert::{Conversion, Target, VOLUME};
 use super::project::{Project, ProjectName};
 use super::{marks, text};
 use crate::args::TargetArgs;

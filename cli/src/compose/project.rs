@@ -74,11 +74,13 @@ impl ProjectName {
 }
 
 /// A loaded Compose project.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Project {
     pub id: ProjectName,
     /// Variables that the services get as if from an `env_file`.
     pub kept_variables: Variables,
+    /// The command of `skiff deploy --migrate`.
+    pub migrate: String,
     pub dir: PathBuf,
     value: Value,
     variables: Variables,
@@ -128,6 +130,7 @@ impl Project {
         Ok(Self {
             id,
             kept_variables: Variables::new(),
+            migrate: String::new(),
             dir,
             value,
             variables,
@@ -148,6 +151,7 @@ impl Project {
             value: serde_json::json!({"services": {&id.name: service}}),
             id,
             kept_variables,
+            migrate: String::new(),
             dir,
             variables: environment(),
             profiles: Vec::new(),

@@ -73,6 +73,10 @@ fn converted_for(files: Files<'_>, profiles: &[&str], target: Target) -> (Conver
         read_path: &look,
     };
     let conversion = convert::convert(value, &context, &remarks);
+    for step in &conversion.steps {
+        let template = skiff_operations::release::view::Template::of(&step.unit.objects[0]);
+        assert!(template.container().is_some(), "a release cannot read it");
+    }
     let remarks = remarks.into_list().into_iter().map(|remark| {
         let is_error = remark.severity == Severity::Error;
         let mark = if is_error { "! " } else { "" };

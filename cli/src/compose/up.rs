@@ -1,326 +1,301 @@
-//! `skiff compose up` and `skiff deploy`: builds a project's images, converts it, starts each service as soon as its
-//! dependencies allow, and waits until all are ready. The cluster changes only after all builds and checks have passed.
+//! `skiff compose up` and `skiff deploy`: builds a project's images, converts it, and hands the objects to a release.
+//! The project's objects change only after all builds and checks have passed.
 
 mod docker;
 mod images;
 mod logins;
 mod platform;
-mod progress;
 mod push;
 mod replace;
 mod routes;
+mod target;
 
-use std::collections::BTreeMap;
+use std::path::Path;
 use std::time::Duration;
 
-use serde_json::Value;
-use skiff_api::{Key, Kind};
-use tokio::time::{Instant, sleep};
+use serde_json::{Value, json};
+use skiff_api::k8s_openapi::api::core::v1::{ContainerPort, Pod};
+use skiff_api::{Key, Kind, Reason};
+use skiff_engine::policy::release::{Action, Source};
+use skiff_operations::objects::write::{Desired, Form, Reach};
+use skiff_operations::release::{self, Attempt, Basis, Intent, Options, Running};
+use tokio::time::Instant;
 
-use super::convert::{Conversion, Dependency, DependencyCondition, SELECTED_NODE, Step, Target};
-use super::marks;
+use super::convert::{self, Conversion};
 use super::placement::{self, HostData};
-use super::project::Project;
-use crate::args::{DryRun, UpArgs};
-use crate::client::connect::Cluster;
-use crate::client::input::Manifest;
+use super::project::{Project, ProjectName};
+use super::{marks, source};
+use crate::args::{Connection, DryRun, UpArgs};
+use crate::client::connect::{self, Cluster};
 use crate::client::resource;
-use crate::json;
-use crate::output::error::{CliError, EXIT_TIMEOUT};
+use crate::output::error::CliError;
 use crate::output::print;
-use crate::output::table::non_empty_or;
-use crate::verbs::rollout::POLL_INTERVAL;
-use crate::verbs::rollout::state::State;
-use crate::verbs::{apply, plan};
-use progress::Snapshot;
+use crate::verbs::{apply, operation, plan};
 
-/// How long to wait for new claims to be bound. After that, their pods report what is wrong.
-const BINDING_WAIT: Duration = Duration::from_secs(30);
+/// How long a command that has already failed tries to say so in the cluster.
+const REFUSAL_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The manifests of the services that have not been applied yet.
-type Pending<'a> = BTreeMap<&'a str, Vec<Manifest>>;
+/// A deployment that has not begun.
+pub(super) struct Request<'a> {
+    pub id: &'a ProjectName,
+    pub dir: &'a Path,
+    pub args: &'a UpArgs,
+    /// Gives the project, which may keep settings of the current release.
+    pub project: &'a dyn Fn(&Basis) -> Result<Project, CliError>,
+}
+
+/// A project whose images are built.
+struct Prepared<'a> {
+    project: Project,
+    conversion: Conversion,
+    target: release::Target,
+    images: images::Built<'a>,
+    /// The contact address, if ACME is yet to be set up.
+    contact: Option<String>,
+}
 
 /// Runs `skiff compose up`.
-pub(super) async fn run(
-    cluster: &Cluster,
-    project: &Project,
+pub(super) async fn run(connection: &Connection, args: &UpArgs) -> Result<(), CliError> {
+    let read = || {
+        let project = Project::read(&args.target.project)?;
+        project.check(&convert::Target {
+            is_up: true,
+            ..convert::Target::default()
+        })?;
+        Ok(project)
+    };
+    let project = or_refused(connection, args, read()).await?;
+    let request = Request {
+        id: &project.id,
+        dir: &project.dir,
+        args,
+        project: &|_| Ok(project.clone()),
+    };
+    Box::pin(request.run(connection)).await
+}
+
+/// Passes on the result of a step outside the attempt. A failure is noted in the cluster, for a later `undo`.
+pub(super) async fn or_refused<T>(
+    connection: &Connection,
     args: &UpArgs,
-) -> Result<(), CliError> {
-    let existing = marks::existing(cluster, &project.id).await?;
-    let mut target = placement::target(cluster, project, &existing, &args.target).await?;
-    let contact = routes::prepare(cluster, project, &mut target, args).await?;
-    let draft = project.check(&target)?;
-    let mut images = images::Images::new(cluster, project, &existing);
-    target.images = Box::pin(images.prepare(&draft, args.build)).await?;
-    let logins = logins::prepare(project, &draft.steps, &existing, &mut target, args).await?;
-    let mut conversion = project.convert(&target)?;
-    conversion.shared.extend(logins);
-    marks::annotate_hashes(&mut conversion);
-    let release = Release::new(cluster, project, args, &conversion, &target);
-    replace::check_others(cluster, project, &release.wanted(), &existing).await?;
-    let namespace = release.missing_namespace().await?;
-    if args.release.dry_run {
-        return release.forecast(namespace, &existing, images.names()).await;
+    result: Result<T, CliError>,
+) -> Result<T, CliError> {
+    if result.is_err() && !args.release.dry_run {
+        tokio::time::timeout(REFUSAL_TIMEOUT, Box::pin(note_refusal(connection)))
+            .await
+            .ok();
     }
-    Box::pin(images.send()).await?;
-    if let Some(contact) = contact {
-        routes::accept_terms(cluster, &contact).await?;
-    }
-    apply::all(cluster, namespace.as_slice(), DryRun::None).await?;
-    Box::pin(release.apply(existing)).await
+    result
 }
 
-/// The objects of a project, ready to be applied.
-struct Release<'a> {
-    cluster: &'a Cluster,
-    project: &'a Project,
-    args: &'a UpArgs,
-    steps: &'a [Step],
-    shared: Vec<Manifest>,
-    pending: Pending<'a>,
+/// If the namespace does not exist, the note goes to that of the kubeconfig.
+async fn note_refusal(connection: &Connection) -> Option<()> {
+    let cluster = connect::connect(connection).ok()?;
+    let noted = release::note_refusal(&cluster.client, &cluster.namespace).await;
+    noted
+        .err()
+        .filter(skiff_client::ClientError::is_not_found)?;
+    let unnamed = Connection {
+        namespace: None,
+        ..connection.clone()
+    };
+    let namespace = connect::config(&unnamed).ok()?.namespace;
+    release::note_refusal(&cluster.client, &namespace)
+        .await
+        .ok()
 }
 
-impl<'a> Release<'a> {
-    fn new(
-        cluster: &'a Cluster,
-        project: &'a Project,
-        args: &'a UpArgs,
-        conversion: &'a Conversion,
-        target: &Target,
-    ) -> Self {
-        let manifests = |objects: &[Value], service: &str| {
-            marks::manifests(project, &cluster.namespace, objects, service)
-        };
-        let mut shared = manifests(&conversion.shared, "");
-        // An existing claim may have been resized or moved, or be shared with another project.
-        shared.retain(|one| {
-            one.key.kind != Kind::PersistentVolumeClaim || !target.claims.contains(&*one.key.name)
-        });
-        let units = conversion.steps.iter().map(|step| &step.unit);
-        let pending = units
-            .map(|unit| (&*unit.name, manifests(&unit.objects, &unit.name)))
-            .collect();
-        Self {
-            cluster,
-            project,
-            args,
-            steps: &conversion.steps,
-            shared,
-            pending,
+impl Request<'_> {
+    pub(super) async fn run(&self, connection: &Connection) -> Result<(), CliError> {
+        let cluster = connect::connect(connection)?;
+        let source = source::of(self.dir).await;
+        if self.args.release.dry_run {
+            return Box::pin(self.forecast(&cluster, &source)).await;
         }
+        let begun = Box::pin(self.begin(&cluster, source)).await;
+        let (mut attempt, prepared) = or_refused(connection, self.args, begun).await?;
+        let basis = attempt.basis().clone();
+        let released = Box::pin(self.release(&cluster, &basis, &mut attempt, prepared)).await;
+        let number = attempt.release.number;
+        let message = released.as_ref().err().map(CliError::line);
+        let message = message.unwrap_or_default();
+        attempt.end(message.trim_start_matches("error: ")).await;
+        let (prepared, running) = released?;
+        print::note(&format!("Release {number} of {} is current.", self.id.name));
+        let announced = self.announce(&cluster, &prepared, &running, &basis).await;
+        or_refused(connection, self.args, announced).await
     }
 
-    fn wanted(&self) -> Vec<&Manifest> {
-        self.shared
-            .iter()
-            .chain(self.pending.values().flatten())
-            .collect()
-    }
-
-    async fn missing_namespace(&self) -> Result<Option<Manifest>, CliError> {
-        let key = Key::cluster(Kind::Namespace, &self.cluster.namespace);
-        let is_missing = match self.cluster.client.get_opt::<Value>(&key).await {
-            Err(error) if error.is(skiff_api::Reason::Forbidden) => false,
-            found => found?.is_none(),
-        };
-        Ok(is_missing.then(|| Manifest {
-            place: self.project.place(&Default::default()),
-            value: serde_json::json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": key.name}}),
-            key,
-        }))
-    }
-
-    async fn forecast(
+    /// Says where each service can be reached.
+    async fn announce(
         &self,
-        namespace: Option<Manifest>,
-        existing: &[(Key, Value)],
-        images: Vec<String>,
+        cluster: &Cluster,
+        prepared: &Prepared<'_>,
+        running: &[Running],
+        basis: &Basis,
     ) -> Result<(), CliError> {
-        let mut leaving = replace::orphans(self.project, existing, self.args.remove_orphans);
-        for (service, wanted) in &self.pending {
-            leaving.extend(
-                existing
-                    .iter()
-                    .filter(|one| replace::is_leaving(service, wanted, one)),
-            );
-        }
-        let deleted = Vec::from_iter(leaving.into_iter().map(|(key, _)| key.clone()));
-        let manifests = Vec::from_iter(
-            namespace
-                .into_iter()
-                .chain(self.wanted().into_iter().cloned()),
-        );
-        plan::dry_run(self.cluster, &manifests, &deleted, images).await
-    }
-
-    async fn apply(mut self, existing: Vec<(Key, Value)>) -> Result<(), CliError> {
-        let Self {
-            cluster, project, ..
-        } = self;
         let deadline = Instant::now() + self.args.release.timeout;
-        let wanted = self.wanted().into_iter().map(|one| &one.value);
-        let objects = wanted.chain(existing.iter().map(|(_, object)| object));
-        HostData::of(objects, &cluster.namespace)
-            .record(cluster, &project.id)
-            .await?;
-        let orphans = replace::orphans(project, &existing, self.args.remove_orphans);
-        super::down::remove(cluster, &orphans, deadline).await?;
-        if self.steps.is_empty() {
-            return Ok(());
-        }
-        apply::all(cluster, &self.shared, DryRun::None).await?;
-        until_bound(cluster, &self.shared, deadline).await?;
-        let workloads =
-            Vec::from_iter(self.pending.values().filter_map(|all| all.first().cloned()));
-        let snapshot = self.start(existing.clone(), deadline).await?;
-        for workload in &workloads {
-            snapshot.check_current(workload)?;
-            print::line(&format!(
-                "{} ready",
-                resource::display(workload.key.kind, &workload.key.name)
-            ))?;
-        }
-        replace::remove_old_variables(cluster, &existing, deadline).await?;
-        for step in self.steps {
-            print_addresses(&snapshot, &step.unit.name)?;
-            if snapshot.is_scaled_to_zero(&step.unit.name) {
-                print::note(&format!(
-                    "{} has 0 replicas, so nothing runs.",
-                    step.unit.name
-                ));
-            } else {
-                routes::announce(cluster, project, step, &existing, deadline).await?;
+        for (step, running) in prepared.conversion.steps.iter().zip(running) {
+            let name = &step.unit.name;
+            print_addresses(name, running)?;
+            if running.is_stopped {
+                print::note(&format!("{name} has 0 replicas, so nothing runs."));
+            } else if step.unit.precedes.is_none() {
+                routes::announce(cluster, &prepared.project, step, &basis.live, deadline).await?;
             }
         }
         Ok(())
     }
 
-    /// Applies the services and waits until all of them are ready.
-    async fn start(
-        &mut self,
-        mut existing: Vec<(Key, Value)>,
-        deadline: Instant,
-    ) -> Result<Snapshot, CliError> {
-        let Self { cluster, steps, .. } = *self;
-        let mut progress = print::Progress::default();
-        let mut warnings = progress::Warnings::default();
-        loop {
-            let snapshot = Snapshot::read(cluster, steps).await?;
-            let free = startable(steps, &self.pending, &snapshot);
-            for name in &free {
-                progress.clear();
-                let manifests = self.pending.remove(*name).unwrap_or_default();
-                replace::prepare(cluster, name, &manifests, &mut existing, deadline).await?;
-                apply::all(cluster, &manifests, DryRun::None).await?;
-            }
-            if !free.is_empty() {
-                continue;
-            }
-            let mut waiting = None;
-            let mut failed = None;
-            for name in steps
-                .iter()
-                .map(|step| &*step.unit.name)
-                .filter(|name| !self.pending.contains_key(name))
-            {
-                match self.state(&snapshot, name) {
-                    State::Done(_) => continue,
-                    State::Waiting(why) => waiting = waiting.or(Some((name, why))),
-                    State::Failed(why) => failed = failed.or(Some((name, why))),
-                }
-                warnings.show(cluster, &snapshot, name, &mut progress).await;
-            }
-            let is_late = Instant::now() >= deadline;
-            match (waiting, failed) {
-                (None, None) => return Ok(snapshot),
-                // A failure does not keep the services from starting that do not depend on it.
-                (waiting, Some((name, why)))
-                    if waiting.is_none() || self.pending.is_empty() || is_late =>
-                {
-                    progress.clear();
-                    return Err(CliError::Failed(
-                        snapshot.explain(cluster, name, &why).await,
-                    ));
-                }
-                (Some((name, why)), _) if is_late => {
-                    progress.clear();
-                    return Err(self.timed_out(name, &snapshot.explain(cluster, name, &why).await));
-                }
-                (waiting, _) => progress.show(&waiting.unwrap_or_default().1),
-            }
-            sleep(POLL_INTERVAL).await;
+    /// Records the attempt. A namespace is created for that only after the build has succeeded.
+    async fn begin<'a>(
+        &self,
+        cluster: &'a Cluster,
+        source: Source,
+    ) -> Result<(Attempt, Option<Prepared<'a>>), CliError> {
+        let mut prepared = None;
+        if let Some(namespace) = missing_namespace(cluster).await? {
+            prepared = Some(Box::pin(self.prepare(cluster, &Basis::default(), &source)).await?);
+            let change = namespace.write(&cluster.client, Reach::Store).await?;
+            apply::print_change(&namespace.key, change, DryRun::None)?;
         }
+        let intent = Intent {
+            action: Action::Deploy,
+            source,
+        };
+        let project = marks::project(cluster, self.id);
+        let attempt = Attempt::begin(&project, intent, self.args.release.timeout).await?;
+        // Another command may have made the first release meanwhile.
+        let is_first = attempt.release.number == 1;
+        Ok((attempt, prepared.filter(|_| is_first)))
     }
 
-    fn state(&self, snapshot: &Snapshot, name: &str) -> State {
-        let mut dependencies = self.steps.iter().flat_map(|step| &step.after);
-        let completion =
-            dependencies.find(|one| one.name == name && one.until == DependencyCondition::Done);
-        match snapshot.state(
-            name,
-            completion.map_or(DependencyCondition::Ready, |one| one.until),
-        ) {
-            // A service of a Compose file may exit until another one has started.
-            State::Waiting(_) if !self.project.has_file() && snapshot.keeps_exiting(name) => {
-                State::Failed(format!("the new version of {name} keeps exiting"))
-            }
-            state @ (State::Done(_) | State::Waiting(_) | State::Failed(_)) => state,
+    async fn prepare<'a>(
+        &self,
+        cluster: &'a Cluster,
+        basis: &Basis,
+        source: &Source,
+    ) -> Result<Prepared<'a>, CliError> {
+        let project = &(self.project)(basis)?;
+        let args = self.args;
+        let existing = &basis.live;
+        if !args.release.force {
+            let checked = basis.check_source(source);
+            checked.map_err(skiff_operations::Error::from)?;
         }
+        let mut known = placement::target(cluster, project, existing, &args.target).await?;
+        let contact = routes::prepare(cluster, project, &mut known, args).await?;
+        let draft = project.check(&known)?;
+        let mut images = images::Images::new(cluster, project, basis);
+        known.images = Box::pin(images.prepare(&draft, args.build)).await?;
+        let logins = logins::prepare(project, &draft.steps, existing, &mut known, args).await?;
+        target::keep_former_rules(project, &mut known, existing)?;
+        let mut conversion = project.convert(&known)?;
+        conversion.shared.extend(logins);
+        marks::annotate_hashes(&mut conversion);
+        let images = images.finish();
+        let mut target = target::of(&project.id, &conversion, &known);
+        target.leaving = replace::orphans(project, &target, existing, args.remove_orphans);
+        target.built = images.names();
+        replace::check_others(cluster, project, &target, existing).await?;
+        Ok(Prepared {
+            project: project.clone(),
+            conversion,
+            target,
+            images,
+            contact,
+        })
     }
 
-    fn timed_out(&self, name: &str, cause: &str) -> CliError {
-        let seconds = self.args.release.timeout.as_secs();
-        CliError::Timeout {
-            message: format!("service {name} is not ready after {seconds}s: {cause}"),
-            code: EXIT_TIMEOUT,
+    async fn forecast(&self, cluster: &Cluster, source: &Source) -> Result<(), CliError> {
+        let basis = Box::pin(marks::project(cluster, self.id).preview()).await?;
+        let prepared = Box::pin(self.prepare(cluster, &basis, source)).await?;
+        if !self.args.release.force {
+            let checked = basis.check_data(&prepared.target);
+            checked.map_err(skiff_operations::Error::from)?;
         }
+        let (mut question, recreated) = prepared.target.question(&basis.live);
+        for key in recreated {
+            let name = resource::display(key.kind, &key.name);
+            print::note(&format!("{name} would be created again."));
+        }
+        let namespace = missing_namespace(cluster).await?;
+        let creation = namespace.and_then(|namespace| namespace.request(None));
+        question.requests.splice(..0, creation);
+        plan::dry_run(cluster, &question).await
+    }
+
+    async fn release<'a>(
+        &self,
+        cluster: &'a Cluster,
+        basis: &Basis,
+        attempt: &mut Attempt,
+        prepared: Option<Prepared<'a>>,
+    ) -> Result<(Prepared<'a>, Vec<Running>), CliError> {
+        let args = &self.args.release;
+        let prepared = match prepared {
+            Some(prepared) => prepared,
+            None => Box::pin(self.prepare(cluster, basis, &attempt.release.source)).await?,
+        };
+        let project = &prepared.project;
+        attempt.release.migrate.clone_from(&project.migrate);
+        let target = &prepared.target;
+        if let Some(kept) = basis.inherited().filter(|_| prepared.images.are_all_kept()) {
+            attempt.release.source = kept.source.clone();
+        }
+        let located = |error| target::locate(error, project, target);
+        Box::pin(attempt.check(target, args.force))
+            .await
+            .map_err(located)?;
+        Box::pin(prepared.images.send()).await?;
+        if let Some(contact) = &prepared.contact {
+            routes::accept_terms(cluster, contact).await?;
+        }
+        let guarded = Cluster {
+            client: attempt.project().client.clone(),
+            namespace: cluster.namespace.clone(),
+            ..*cluster
+        };
+        let wanted = target.objects().map(|one| &one.value);
+        let objects = wanted.chain(basis.live.iter().map(|(_, object)| object));
+        let data = HostData::of(objects, &cluster.namespace);
+        data.record(&guarded, &project.id).await?;
+        let options = Options {
+            timeout: args.timeout,
+            watch: args.watch.unwrap_or_default(),
+            is_patient: project.has_file(),
+            checks_answers: !args.force,
+        };
+        let running = Box::pin(attempt.run(target, options)).await;
+        let running = running.map_err(|failure| located(operation::explain(failure)))?;
+        replace::remove_old_variables(attempt.project(), &basis.live).await;
+        Ok((prepared, running))
     }
 }
 
-/// Waits until the new claims have their volumes on the chosen node. Before that, a pod could take one elsewhere.
-async fn until_bound(
-    cluster: &Cluster,
-    shared: &[Manifest],
-    deadline: Instant,
-) -> Result<(), CliError> {
-    let deadline = deadline.min(Instant::now() + BINDING_WAIT);
-    for claim in shared
-        .iter()
-        .filter(|one| !json::annotation(&one.value, SELECTED_NODE).is_empty())
-    {
-        while Instant::now() < deadline
-            && json::text(&cluster.client.get(&claim.key).await?, "/status/phase") != "Bound"
-        {
-            sleep(POLL_INTERVAL).await;
-        }
-    }
-    Ok(())
-}
-
-/// The pending services whose dependencies are met.
-fn startable<'a>(steps: &'a [Step], pending: &Pending<'_>, snapshot: &Snapshot) -> Vec<&'a str> {
-    let is_met = |one: &Dependency| match snapshot.state(&one.name, one.until) {
-        _ if pending.contains_key(&*one.name) => false,
-        State::Done(_) => true,
-        State::Waiting(_) => false,
-        State::Failed(_) => !one.is_required,
+async fn missing_namespace(cluster: &Cluster) -> Result<Option<Desired>, CliError> {
+    let key = Key::cluster(Kind::Namespace, &cluster.namespace);
+    let is_missing = match cluster.client.get_opt::<Value>(&key).await {
+        Err(error) if error.is(Reason::Forbidden) => false,
+        found => found?.is_none(),
     };
-    let free = steps
-        .iter()
-        .filter(|step| pending.contains_key(&*step.unit.name) && step.after.iter().all(is_met));
-    free.map(|step| &*step.unit.name).collect()
+    let value = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": key.name}});
+    Ok(is_missing.then(|| Desired::new(key, value, Form::Manifest)))
 }
 
 /// Where a port is published, if it is.
-fn address(pod: &Value, port: &Value) -> Option<String> {
-    let number = Some(json::int(port, "/hostPort")).filter(|number| *number != 0)?;
-    let protocol = if json::text(port, "/protocol") == "UDP" {
-        "/udp"
-    } else {
-        ""
+fn address(pod: &Pod, port: &ContainerPort) -> Option<String> {
+    let number = port.host_port.filter(|number| *number != 0)?;
+    let protocol = match port.protocol.as_deref() {
+        Some("UDP") => "/udp",
+        _ => "",
     };
-    let node = non_empty_or(json::text(pod, "/status/hostIP"), "its node");
-    Some(match json::text(port, "/hostIP") {
+    let node = pod
+        .status
+        .as_ref()
+        .and_then(|status| status.host_ip.as_deref());
+    let node = node.unwrap_or("its node");
+    Some(match port.host_ip.as_deref().unwrap_or_default() {
         "" | "0.0.0.0" => format!(
             "{node}:{number}{protocol} and at the node's other addresses, including public ones"
         ),
@@ -330,12 +305,12 @@ fn address(pod: &Value, port: &Value) -> Option<String> {
 }
 
 /// Prints the addresses of a service's published ports.
-fn print_addresses(snapshot: &Snapshot, name: &str) -> Result<(), CliError> {
-    for pod in snapshot.pods(name) {
-        for port in json::items(pod, "/spec/containers/0/ports") {
-            if let Some(address) = address(pod, port) {
-                print::line(&format!("{name} listens at {address}"))?;
-            }
+fn print_addresses(name: &str, running: &Running) -> Result<(), CliError> {
+    for pod in &running.pods {
+        let containers = pod.spec.iter().flat_map(|spec| spec.containers.first());
+        let ports = containers.flat_map(|one| &one.ports).flatten();
+        for address in ports.filter_map(|port| address(pod, port)) {
+            print::line(&format!("{name} listens at {address}"))?;
         }
     }
     Ok(())

@@ -5,23 +5,16 @@ mod wait;
 
 pub(crate) use wait::{follow, until_ready};
 
-use serde_json::Value;
 use skiff_api::Key;
-use skiff_client::{ClientError, Patch};
+use skiff_operations::objects::merge::LAST_APPLIED;
+use skiff_operations::objects::write::{Change, Reach};
 
 use crate::args::{ApplyArgs, DryRun};
 use crate::client::connect::Cluster;
 use crate::client::input::{self, Manifest};
-use crate::client::{merge, resource};
-use crate::json;
+use crate::client::resource;
 use crate::output::error::CliError;
 use crate::output::print;
-
-/// The field manager name of `kubectl apply`. Skiff uses it too, so both tools own the same fields.
-pub(super) const MANAGER: &str = "kubectl-client-side-apply";
-
-/// Maximum number of attempts for an object that is being modified concurrently.
-const CONFLICTS_MAX: usize = 5;
 
 /// Runs `skiff apply`.
 pub(crate) async fn run(cluster: &Cluster, args: &ApplyArgs) -> Result<(), CliError> {
@@ -51,13 +44,7 @@ pub(crate) async fn all(
     for manifest in manifests {
         match apply(cluster, manifest, dry_run).await {
             Ok(change) => {
-                let name = resource::display(manifest.key.kind, &manifest.key.name);
-                let word = match change {
-                    Change::Created => "created",
-                    Change::Configured => "configured",
-                    Change::Unchanged => "unchanged",
-                };
-                print::line(&format!("{name} {word}{}", dry_run.suffix()))?;
+                print_change(&manifest.key, change, dry_run)?;
                 applied.push(manifest.key.clone());
             }
             // Like kubectl, continue with the other objects after an invalid one.
@@ -71,12 +58,15 @@ pub(crate) async fn all(
     outcome.map(|()| applied)
 }
 
-/// The result of applying one object.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Change {
-    Created,
-    Configured,
-    Unchanged,
+/// Prints the result of applying one object.
+pub(crate) fn print_change(key: &Key, change: Change, dry_run: DryRun) -> Result<(), CliError> {
+    let name = resource::display(key.kind, &key.name);
+    if change == Change::Adopted {
+        print::warning(&format!(
+            "resource {name} is missing the {LAST_APPLIED} annotation that apply requires; it will be added"
+        ));
+    }
+    print::line(&format!("{name} {}{}", change.word(), dry_run.suffix()))
 }
 
 async fn apply(
@@ -84,82 +74,11 @@ async fn apply(
     manifest: &Manifest,
     dry_run: DryRun,
 ) -> Result<Change, CliError> {
-    for attempt in 1.. {
-        match attempt_apply(cluster, manifest, dry_run).await {
-            Err(error) if attempt < CONFLICTS_MAX && is_race(&error) => {}
-            result => return result.map_err(|error| manifest.failed(error)),
-        }
-    }
-    Ok(Change::Unchanged)
-}
-
-/// Whether another client modified or created the object between this command's read and its write.
-fn is_race(error: &ClientError) -> bool {
-    use skiff_api::Reason::{AlreadyExists, Conflict};
-    error.is(Conflict) || error.is(AlreadyExists)
-}
-
-async fn attempt_apply(
-    cluster: &Cluster,
-    manifest: &Manifest,
-    dry_run: DryRun,
-) -> Result<Change, ClientError> {
-    let (client, key) = (&cluster.client, &manifest.key);
-    let options = dry_run.strict_options(MANAGER);
-    let Some(current) = client.get_opt::<Value>(key).await? else {
-        if dry_run != DryRun::Client {
-            let namespace = Some(&*key.namespace);
-            let desired = merge::to_create(&manifest.value);
-            let _: Value = client
-                .create(key.kind, namespace, &desired, &options)
-                .await?;
-        }
-        return Ok(Change::Created);
+    let reach = match dry_run {
+        DryRun::None => Reach::Store,
+        DryRun::Client => Reach::Client,
+        DryRun::Server => Reach::Admission,
     };
-    let last = json::annotation(&current, merge::LAST_APPLIED);
-    if last.is_empty() {
-        print::warning(&format!(
-            "resource {} is missing the {} annotation that apply requires; it will be added",
-            resource::display(key.kind, &key.name),
-            merge::LAST_APPLIED,
-        ));
-    }
-    let mut patch = patch_for(manifest, &current);
-    if patch.as_object().is_none_or(serde_json::Map::is_empty) {
-        return Ok(Change::Unchanged);
-    }
-    if dry_run == DryRun::Client {
-        return Ok(Change::Configured);
-    }
-    // The patch replaces some lists entirely, so it is valid only for the revision that it was computed from.
-    let revision = json::text(&current, "/metadata/resourceVersion");
-    if let Some(meta) = json::map_at(&mut patch, "metadata") {
-        meta.insert("resourceVersion".into(), revision.into());
-    }
-    // Only built-in kinds support strategic merge patches.
-    let patch = if key.kind.is_custom() {
-        Patch::Merge(patch)
-    } else {
-        Patch::Strategic(patch)
-    };
-    let after: Value = client.patch(key, None, &patch, &options).await?;
-    let same = json::text(&after, "/metadata/resourceVersion") == revision;
-    Ok(if same && dry_run == DryRun::None {
-        Change::Unchanged
-    } else {
-        Change::Configured
-    })
-}
-
-/// The three-way patch that applies a manifest to the current object.
-pub(super) fn patch_for(manifest: &Manifest, current: &Value) -> Value {
-    let last = json::annotation(current, merge::LAST_APPLIED);
-    let desired = merge::with_last_applied(&manifest.value, last);
-    let original: Option<Value> = serde_json::from_str(last).ok();
-    merge::patch(
-        manifest.key.kind.schema(),
-        original.as_ref(),
-        &desired,
-        current,
-    )
+    let written = manifest.desired().write(&cluster.client, reach).await;
+    written.map_err(|error| manifest.failed(error))
 }

@@ -5,7 +5,8 @@ use std::time::Duration;
 use serde_json::Value;
 use skiff_api::Key;
 use skiff_client::{ClientError, DeleteOptions, Propagation};
-use tokio::time::{Instant, sleep};
+use skiff_operations::objects::delete::until_gone;
+use tokio::time::Instant;
 
 use crate::args::{DeleteArgs, DryRun};
 use crate::client::connect::Cluster;
@@ -54,7 +55,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &DeleteArgs) -> Result<(), CliE
     if args.wait && args.dry_run == DryRun::None {
         let deadline = (!args.timeout.is_zero()).then(|| Instant::now() + args.timeout);
         for (key, uid) in leaving {
-            until_gone(cluster, &key, &uid, deadline).await?;
+            until_gone(&cluster.client, &key, &uid, deadline).await?;
         }
     }
     outcome
@@ -114,33 +115,4 @@ async fn delete(cluster: &Cluster, args: &DeleteArgs, key: &Key) -> Result<Strin
     let answer = cluster.client.delete(key, &options).await?;
     let uid = json::text(&answer, "/metadata/uid");
     Ok(non_empty_or(uid, json::text(&answer, "/details/uid")).to_owned())
-}
-
-/// Waits until an object is gone or has been replaced by one with a different UID.
-pub(crate) async fn until_gone(
-    cluster: &Cluster,
-    key: &Key,
-    uid: &str,
-    deadline: Option<Instant>,
-) -> Result<(), CliError> {
-    loop {
-        let Some(object) = cluster.client.get_opt::<Value>(key).await? else {
-            return Ok(());
-        };
-        let now = json::text(&object, "/metadata/uid");
-        if !uid.is_empty() && now != uid {
-            return Ok(());
-        }
-        if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
-            let name = resource::display(key.kind, &key.name);
-            let mut message = format!("timed out waiting for {name} to be deleted");
-            let finalizers = Vec::from_iter(json::texts(&object, "/metadata/finalizers"));
-            if !finalizers.is_empty() {
-                message += "; it is blocked by the finalizers ";
-                message += &finalizers.join(", ");
-            }
-            return Err(CliError::Timeout { message, code: 1 });
-        }
-        sleep(POLL_INTERVAL).await;
-    }
 }

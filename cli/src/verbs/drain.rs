@@ -15,7 +15,6 @@ use crate::client::connect::Cluster;
 use crate::json;
 use crate::output::error::CliError;
 use crate::output::print;
-use crate::verbs::delete;
 
 /// Delay before retrying an eviction that a disruption budget rejected.
 const EVICTION_RETRY_INTERVAL: Duration = Duration::from_secs(2);
@@ -121,7 +120,13 @@ async fn drain_node(
     }
     for pod in &steps.evict {
         let key = json::key(Kind::Pod, pod);
-        delete::until_gone(cluster, &key, json::text(pod, "/metadata/uid"), deadline).await?;
+        skiff_operations::objects::delete::until_gone(
+            &cluster.client,
+            &key,
+            json::text(pod, "/metadata/uid"),
+            deadline,
+        )
+        .await?;
         print::line(&format!("pod/{} evicted", key.name))?;
     }
     Ok(())

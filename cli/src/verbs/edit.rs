@@ -5,10 +5,10 @@ use std::path::Path;
 use serde_json::Value;
 use skiff_api::{Kind, manifest};
 use skiff_client::Patch;
+use skiff_operations::objects::merge;
 
 use crate::args::{DryRun, EditArgs};
 use crate::client::connect::Cluster;
-use crate::client::merge;
 use crate::client::resource::{self, Filter};
 use crate::json;
 use crate::output::error::CliError;

@@ -4,15 +4,15 @@ use http::Method;
 use serde_json::{Value, json};
 use skiff_api::{Key, Subresource, protocol};
 use skiff_client::Request;
-use skiff_client::request::{collection_path, object_path};
+use skiff_client::request::object_path;
 use skiff_diagnosis::plan::{self, Plan, Question, Scenario};
+use skiff_operations::objects::delete;
 
-use super::apply::{MANAGER, patch_for};
 use super::history::needs_upgrade;
 use crate::args::{PlanArgs, VersionFormat};
 use crate::client::connect::Cluster;
 use crate::client::input::{self, Manifest};
-use crate::client::{merge, resource};
+use crate::client::resource;
 use crate::output::error::CliError;
 use crate::output::print;
 
@@ -40,7 +40,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &PlanArgs) -> Result<(), CliErr
         ));
     }
     for word in &args.delete {
-        others.push(delete_request(&key_of(word)?));
+        others.push(delete::request(&key_of(word)?));
     }
     let manifests = if args.files.is_empty() {
         Vec::new()
@@ -68,40 +68,13 @@ pub(crate) async fn run(cluster: &Cluster, args: &PlanArgs) -> Result<(), CliErr
 }
 
 /// Prints the forecast for a `--dry-run`, which fails only if something would not run.
-pub(crate) async fn dry_run(
-    cluster: &Cluster,
-    manifests: &[Manifest],
-    deleted: &[Key],
-    images: Vec<String>,
-) -> Result<(), CliError> {
-    let mut requests = Vec::from_iter(deleted.iter().map(delete_request));
-    for manifest in manifests {
-        match deleted.contains(&manifest.key) {
-            true => print::note(&format!(
-                "{} would be created again.",
-                resource::display(manifest.key.kind, &manifest.key.name)
-            )),
-            false => requests.extend(apply_request(cluster, manifest).await?),
-        }
-    }
-    let scenario = Scenario {
-        images,
-        ..Scenario::default()
-    };
-    let plan = forecast(cluster, &Question { requests, scenario }).await?;
+pub(crate) async fn dry_run(cluster: &Cluster, question: &Question) -> Result<(), CliError> {
+    let plan = forecast(cluster, question).await?;
     show(&plan, None)?;
     if plan.has_problems() {
         return Err(CliError::Planned(EXIT_WOULD_NOT_RUN));
     }
     Ok(())
-}
-
-fn delete_request(key: &Key) -> plan::Request {
-    plan::Request::new(
-        "DELETE",
-        object_path(key, None),
-        &json!({"propagationPolicy": "Background"}),
-    )
 }
 
 async fn apply_requests(
@@ -143,35 +116,12 @@ async fn apply_request(
     cluster: &Cluster,
     manifest: &Manifest,
 ) -> Result<Option<plan::Request>, CliError> {
-    let (key, options) = (
-        &manifest.key,
-        format!("?fieldManager={MANAGER}&fieldValidation=Strict"),
-    );
-    let Some(current) = cluster
-        .client
-        .get_opt::<Value>(key)
-        .await
-        .map_err(|error| manifest.failed(error))?
-    else {
-        let path = collection_path(key.kind, Some(&key.namespace)) + &options;
-        return Ok(Some(plan::Request::new(
-            "POST",
-            path,
-            &merge::to_create(&manifest.value),
-        )));
-    };
-    let patch = patch_for(manifest, &current);
-    let mut request = plan::Request::new("PATCH", object_path(key, None) + &options, &patch);
-    if !key.kind.is_custom() {
-        request.content_type = "application/strategic-merge-patch+json".into();
-    }
-    Ok(patch
-        .as_object()
-        .is_some_and(|fields| !fields.is_empty())
-        .then_some(request))
+    let live = cluster.client.get_opt::<Value>(&manifest.key).await;
+    let live = live.map_err(|error| manifest.failed(error))?;
+    Ok(manifest.desired().request(live.as_ref()))
 }
 
-pub(super) fn show(plan: &Plan, format: Option<VersionFormat>) -> Result<(), CliError> {
+pub(crate) fn show(plan: &Plan, format: Option<VersionFormat>) -> Result<(), CliError> {
     if let Some(format) = format {
         return print::document(format, &json!(plan));
     }

@@ -1,11 +1,7 @@
 //! `skiff rollout`: watches and controls the rollout of a Deployment, StatefulSet or DaemonSet.
 
-pub(crate) mod blocking;
 mod history;
-pub(crate) mod state;
 mod status;
-
-use std::time::Duration;
 
 use serde_json::{Value, json};
 use skiff_api::{Key, Kind};
@@ -18,8 +14,7 @@ use crate::json;
 use crate::output::error::CliError;
 use crate::output::{age, print};
 
-/// Interval between polls of a rollout: short enough to look live, long enough to be cheap.
-pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(250);
+pub(crate) use skiff_operations::objects::POLL_INTERVAL;
 
 /// The field manager name of `kubectl rollout`.
 const MANAGER: &str = "kubectl-rollout";

@@ -8,10 +8,12 @@ use skiff_api::finding::Reference;
 use skiff_api::{Key, Kind, Millis, protocol};
 use skiff_client::{ClientError, Request, request::about};
 use skiff_diagnosis::plan::{ObjectChange, Plan};
-use skiff_engine::journal::Verb;
 use skiff_engine::journal::undo::STILL_DELETING;
+use skiff_engine::journal::{CommandView, Verb};
+use skiff_operations::release::{Goal, Project, Return, Rollback, Undo};
 
 use super::history::{needs_upgrade, object_key, server_time};
+use super::operation;
 use crate::args::UndoCommandArgs;
 use crate::client::connect::Cluster;
 use crate::output::error::CliError;
@@ -115,7 +117,7 @@ impl Subject {
     }
 
     /// Asks for the plan, and waits for objects that are still being deleted.
-    async fn plan(&mut self, cluster: &Cluster, timeout: Duration) -> Result<Plan, CliError> {
+    async fn plan(&mut self, cluster: &Cluster, timeout: Duration) -> Result<Plan, ClientError> {
         let began = Instant::now();
         let mut notice =
             Some("Waiting for the deletion to finish, so that the objects can be created again.");
@@ -129,7 +131,7 @@ impl Subject {
                     }
                     notice.take().into_iter().for_each(print::note)
                 }
-                planned => return planned.map_err(needs_upgrade),
+                planned => return planned,
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
@@ -164,7 +166,61 @@ fn check_return(
 
 pub(crate) async fn run(cluster: &Cluster, args: &UndoCommandArgs) -> Result<(), CliError> {
     let mut subject = Subject::of(cluster, args).await?;
-    let plan = subject.plan(cluster, args.timeout).await?;
+    let answer = subject.plan(cluster, args.timeout).await;
+    match Undo::of(&cluster.client, &answer, operation::printer()).await? {
+        Undo::Journal => reverse(cluster, subject, answer.map_err(needs_upgrade)?, args).await,
+        Undo::Refused => {
+            print::note("The failed deployment has left nothing to take back.");
+            args.output.map_or(Ok(()), |format| {
+                super::plan::show(&Plan::default(), Some(format))
+            })
+        }
+        Undo::Release {
+            project,
+            goal,
+            command,
+        } => Box::pin(roll_back(cluster, project, goal, *command, args)).await,
+    }
+}
+
+/// Undoes a release.
+async fn roll_back(
+    cluster: &Cluster,
+    mut project: Project,
+    goal: Goal,
+    command: CommandView,
+    args: &UndoCommandArgs,
+) -> Result<(), CliError> {
+    let id = command.id;
+    let Rollback { to, mut plan } = Box::pin(project.plan_rollback(goal)).await?;
+    plan.undoes = Some(command);
+    super::plan::show(&plan, args.output)?;
+    check_plan(&plan, id, named_namespace(cluster), args)?;
+    if args.dry_run {
+        return Ok(());
+    }
+    let asks = !args.yes && to != Return::Nothing;
+    if asks && !print::confirm(&to.question(&project.name), "nothing was undone")? {
+        return Err(CliError::usage("nothing was undone"));
+    }
+    if args.output.is_some() {
+        // Standard output has only the plan.
+        project.observer = std::sync::Arc::new(drop);
+    }
+    operation::roll_back(&project, to, args.timeout, false).await?;
+    if to != Return::Nothing {
+        print::note(&format!("Command {id} is undone."));
+    }
+    Ok(())
+}
+
+/// Reverses the writes in the journal.
+async fn reverse(
+    cluster: &Cluster,
+    mut subject: Subject,
+    plan: Plan,
+    args: &UndoCommandArgs,
+) -> Result<(), CliError> {
     super::plan::show(&plan, args.output)?;
     let question;
     let result;

@@ -8,6 +8,8 @@ use crate::access::Access;
 pub(crate) enum Action {
     Write(Write),
     Command(Command),
+    /// Returns a project to one of its releases.
+    Rollback,
 }
 
 /// An action that consists of API requests, and has a plan.
@@ -40,7 +42,8 @@ pub(crate) enum Command {
 }
 
 /// Each action with its path and its label.
-const NAMES: [(Action, &str, &str); 16] = [
+const NAMES: [(Action, &str, &str); 17] = [
+    (Action::Rollback, "rollback", "Roll back"),
     (Action::Write(Write::Scale), "scale", "Scale"),
     (Action::Write(Write::Restart), "restart", "Restart"),
     (Action::Write(Write::Drain), "drain", "Drain"),
@@ -100,10 +103,17 @@ impl Action {
 
     /// Whether the user may do it to an object.
     pub(crate) fn is_allowed(self, access: &Access, key: &Key) -> bool {
-        let Self::Write(write) = self else {
-            return access.is_admin();
-        };
         let any = |kind| Key::new(kind, &key.namespace, "");
+        let write = match self {
+            Self::Write(write) => write,
+            Self::Command(_) => return access.is_admin(),
+            Self::Rollback => {
+                let written = [Kind::ConfigMap, Kind::Secret, Kind::Deployment];
+                return written
+                    .into_iter()
+                    .all(|kind| access.may("patch", &any(kind), ""));
+            }
+        };
         match write {
             Write::Scale => access.may("patch", key, "scale"),
             Write::Restart | Write::Uncordon => access.may("patch", key, ""),

@@ -3,6 +3,7 @@
 mod commands;
 mod drain;
 mod editor;
+mod rollback;
 mod writes;
 
 use maud::{Markup, html};
@@ -10,7 +11,7 @@ use skiff_api::finding::Reference;
 use tokio::sync::watch;
 
 pub use self::writes::to_request;
-use crate::action::Action;
+use crate::action::{Action, Write};
 use crate::api::Api;
 use crate::link::Link;
 
@@ -70,6 +71,8 @@ pub(crate) async fn respond(api: &Api, form: &Link, browser: &watch::Sender<Mark
         ("" | "back", _) if !dialog.inputs().0.is_empty() => {
             dialog.open(form.get("step").is_empty()).await
         }
+        (_, Action::Rollback) => Box::pin(dialog.roll_back()).await,
+        (_, Action::Write(Write::Undo)) => Box::pin(dialog.undo()).await,
         ("apply", Action::Write(write)) => Box::pin(dialog.apply(write)).await,
         ("apply", Action::Command(command)) => dialog.run(command).await,
         (_, Action::Write(write)) => Box::pin(dialog.forecast(write)).await,
@@ -94,6 +97,7 @@ impl Dialog<'_> {
         match self.action {
             Action::Write(write) => writes::inputs(write, &self.form),
             Action::Command(command) => commands::inputs(command, &self.form),
+            Action::Rollback => html! {},
         }
     }
 

@@ -9,6 +9,7 @@ mod logs;
 mod machines;
 mod object;
 mod overview;
+mod releases;
 mod specifics;
 
 use std::collections::BTreeSet;

@@ -15,6 +15,7 @@ use skiff_api::{Key, Kind, Labels, Object};
 use skiff_engine::Viewer;
 use skiff_engine::object::owners::{self, WORKLOADS};
 use skiff_engine::object::references::{config_references, mentions};
+use skiff_engine::policy::release::{self, Release};
 
 use crate::rules::helm::RELEASE as HELM_RELEASE;
 
@@ -22,6 +23,8 @@ pub use self::urls::{Route, routes};
 
 /// The label of a Compose project's objects, with its name.
 pub const COMPOSE_PROJECT: &str = "compose.skiff.io/project";
+/// The [`Application::origin`] of a project.
+pub const COMPOSE: &str = "Compose";
 /// The period that [`Traffic`] covers.
 pub const TRAFFIC_WINDOW: Duration = Duration::from_secs(300);
 /// The most workloads that are read. Each is parsed.
@@ -53,7 +56,7 @@ pub struct Application {
     pub members: BTreeSet<Reference>,
     /// Where clients outside the cluster reach it.
     pub routes: Vec<Route>,
-    /// The label `app.kubernetes.io/version` of its first workload that has one.
+    /// A project's current release, or the label `app.kubernetes.io/version` of its first workload that has one.
     pub version: Option<String>,
     /// The images of its workloads' containers.
     pub images: BTreeSet<String>,
@@ -100,6 +103,7 @@ pub fn list(
             room -= 1;
         }
         group.add_marked();
+        group.add_releases();
         group.add_services(traffic);
         group.add_ingresses(gateways);
         group.add_autoscalers();
@@ -147,7 +151,7 @@ pub fn pod_count(kind: Kind, workload: &Value) -> Count {
 /// The project or release that has marked an object as its own.
 fn mark_of(object: &Object) -> Option<Identity> {
     if let Some(project) = object.meta().labels.get(COMPOSE_PROJECT) {
-        return Some((project.into(), "Compose".into()));
+        return Some((project.into(), COMPOSE.into()));
     }
     let value = mentions(object, HELM_RELEASE).then(|| object.to_value())?;
     let release = Some(annotation(&value, HELM_RELEASE)).filter(|name| !name.is_empty())?;
@@ -289,6 +293,22 @@ impl<'a> Grouping<'a> {
                 {
                     self.add(&identity, object.key());
                 }
+            }
+        }
+    }
+
+    /// A project's version is its current release. Its record is a member, because findings are about that.
+    fn add_releases(&mut self) {
+        if !self.viewer.may_list(Kind::ConfigMap, self.namespace) {
+            return;
+        }
+        for (object, record) in release::records(&self.viewer.state, Some(self.namespace)) {
+            let project = object.meta().labels.get(release::LABEL).unwrap_or_default();
+            let identity = (project.to_owned(), COMPOSE.to_owned());
+            if self.applications.contains_key(&identity) {
+                let application = self.add(&identity, object.key());
+                let version = record.current().map(Release::version);
+                application.version = version.or(application.version.take());
             }
         }
     }

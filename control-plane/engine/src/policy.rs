@@ -18,6 +18,7 @@ pub mod proxy;
 pub mod queue;
 pub mod quota;
 pub mod refused;
+pub mod release;
 pub mod replicated;
 pub(crate) mod runtime_class;
 pub mod service_account;

@@ -164,7 +164,7 @@ impl Call {
             user: self.who.user.to_string(),
             session: short(header("kubectl-session").unwrap_or("")),
             program: short(header("kubectl-command").unwrap_or_else(|| owner::program(self))),
-            undoes: 0,
+            undoes: self.undoes().map_or(0, |id| id.0),
         })
     }
 

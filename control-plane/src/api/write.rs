@@ -84,6 +84,7 @@ impl Call {
         dry_run: bool,
         operation: Operation<'_>,
     ) -> Result<Decided, Refused> {
+        self.check_operation(state).await?;
         let request = write::Request {
             state,
             stamp: Stamp::draw(&mut stamper()),

@@ -25,6 +25,10 @@ pub const APPROVED: &str = "node-restriction.kubernetes.io/gateway";
 /// The Ingress annotation that, when set to `true`, requests certificates from an ACME server.
 pub const ACME: &str = "gateway.skiff.io/acme";
 
+/// The annotation with the request that a new pod must answer before it gets those of the gateways. A release sets it
+/// on a Deployment, whose newest pods then inherit it. It is also the type of the pod condition with the result.
+pub const FIRST_ANSWER: &str = "skiff.io/first-answer";
+
 /// The status that a gateway reports about itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]

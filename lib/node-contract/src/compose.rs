@@ -179,3 +179,10 @@ pub fn is_service(pod: &Pod) -> bool {
         .flatten();
     names.any(|(name, _)| name.starts_with("compose.skiff.io/"))
 }
+
+/// The name of the Compose service that a pod runs.
+#[must_use]
+pub fn service_name(pod: &Pod) -> Option<&str> {
+    let name = pod.metadata.labels.as_ref()?.get("app")?;
+    is_service(pod).then_some(name)
+}

@@ -2,6 +2,7 @@
 //! an interface that only Linux has.
 
 pub mod alias;
+pub mod answer;
 pub mod compose;
 pub mod host;
 pub mod sysctl;

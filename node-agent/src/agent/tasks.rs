@@ -245,11 +245,7 @@ impl Agent {
         let statuses = Statuses::default();
         let cpus = usize::try_from(self.facts.docker.cpus).unwrap_or(1).max(1);
         let starts = self.config.starts_max.unwrap_or(cpus * 2).max(1);
-        let (runtime, wake) = (&self.runtime, &inputs.wake);
-        let probes = Probes::new(Arc::clone(runtime), events.clone(), Arc::clone(wake));
-        let exits = probes.exit_recorder();
-        let listen = listen(Arc::clone(runtime), exits, Arc::clone(wake));
-        self.tasks.spawn(listen);
+        let probes = self.start_probes(&events, &inputs.wake);
         let tools = Arc::new(PodServices {
             fence: Arc::clone(&self.fence),
             runtime: Arc::clone(&self.runtime),
@@ -296,6 +292,16 @@ impl Agent {
         self.tasks
             .spawn(async move { events::send(outbox, servers, &node).await });
         pressure
+    }
+
+    fn start_probes(&mut self, events: &events::Events, wake: &Arc<Notify>) -> Probes {
+        let runtime = Arc::clone(&self.runtime);
+        let catalog = self.catalog.clone();
+        let probes = Probes::new(runtime, events.clone(), catalog, Arc::clone(wake));
+        let exits = probes.exit_recorder();
+        let listen = listen(Arc::clone(&self.runtime), exits, Arc::clone(wake));
+        self.tasks.spawn(listen);
+        probes
     }
 
     /// Starts the tasks that act on the reconciler's view.

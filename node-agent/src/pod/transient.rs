@@ -194,6 +194,8 @@ pub struct ProbeResults {
     pub ready: bool,
     /// Set if the liveness or startup probe has failed.
     pub failure: Option<ProbeFailure>,
+    /// The latest result of the check of its first answer.
+    pub answer: Option<skiff_node_contract::answer::Answer>,
 }
 
 /// A probe failure that requires killing the container.
@@ -215,6 +217,7 @@ impl Health {
             started: !part.has_startup,
             ready: !part.has_startup && !part.has_readiness,
             failure: None,
+            answer: None,
         };
         let mut verdict = self.verdicts.get(id).cloned().unwrap_or_else(unknown);
         let hooked = self.hooked.contains(id);

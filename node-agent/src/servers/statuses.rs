@@ -170,8 +170,14 @@ fn null_missing_texts(of: &mut Value) {
     }
 }
 
-/// The condition types that the agent sets on every pod.
-const PERMANENT_TYPES: [&str; 4] = ["Initialized", "Ready", "ContainersReady", "PodScheduled"];
+/// The condition types that the agent sets and never removes.
+const PERMANENT_TYPES: [&str; 5] = [
+    "Initialized",
+    "Ready",
+    "ContainersReady",
+    "PodScheduled",
+    skiff_api::gateway::FIRST_ANSWER,
+];
 
 /// The condition types that exist only while a resize is pending or in progress.
 pub(crate) const RESIZE_TYPES: [&str; 2] = ["PodResizePending", "PodResizeInProgress"];

@@ -3,6 +3,7 @@
 mod exec;
 mod grpc;
 mod http;
+pub(super) mod visit;
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;

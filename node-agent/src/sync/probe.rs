@@ -1,6 +1,7 @@
 //! Schedules probes and evaluates their results. One task per container runs its probes and writes the results to
 //! shared state that the reconciler reads. The threshold counting is pure.
 
+mod answer;
 mod image;
 mod results;
 mod tally;
@@ -10,8 +11,9 @@ use std::time::Duration;
 
 use skiff_api::fault::{Fault, ProbeKind};
 use skiff_api::k8s_openapi::api::core::v1::{Container, Probe};
+use skiff_network::Catalog;
 use skiff_node_contract::compose::HealthTiming;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 pub use results::{ExitRecorder, HookGuard, Hooks, Probes};
@@ -85,6 +87,7 @@ struct Prober {
     /// When the prober was created.
     created_at: Instant,
     events: Events,
+    catalog: watch::Receiver<Arc<Catalog>>,
     results: Arc<ProbeResultStore>,
     /// Notified when a ready container must pass its readiness probe again immediately.
     recheck: Arc<Notify>,
@@ -112,6 +115,7 @@ impl Prober {
             }
         };
         let readiness = async {
+            Box::pin(self.until_answered()).await;
             match &self.container.readiness_probe {
                 Some(probe) => self.watch_readiness(probe, known.ready).await,
                 None => loop {

@@ -2,6 +2,7 @@
 
 mod compose;
 mod images;
+mod releases;
 
 use serde_json::json;
 use skiff_tests::developer::{Developer, HOST};
@@ -42,7 +43,7 @@ fn deploy_with_https(developer: &Developer) -> Pebble {
         says 'app is served at https://app.example.org' $deploy
         says 'deployment.apps/app unchanged' skiff deploy -n shop
         says v1-secret get https://app.example.org
-        says 'delete Namespace' skiff undo --dry-run
+        says 'delete Deployment' skiff undo --dry-run
         says kubernetes.io/arch skiff get deployment app -n shop -o yaml
         fails 'no node has the platform' skiff deploy -n shop --platform linux/s390x
         says secretKeyRef skiff get deployment,pod -n shop -o yaml
@@ -95,7 +96,7 @@ fn a_broken_version_does_not_serve(developer: &Developer) {
         fails 'the last words' skiff deploy -n shop --port 4000 --env-file ../vars
         grep 'The previous version keeps serving' ~/output
         says v2-secret get app.example.org
-        skiff undo -n shop --yes
+        says 'has left nothing' skiff undo -n shop --yes
         skiff rollout status deployment/app -n shop --timeout 2m
         says v2-secret get app.example.org",
     );

@@ -17,7 +17,7 @@ use crate::args::{CloneArgs, DrillArgs};
 use crate::client::connect::Cluster;
 use crate::output::error::CliError;
 use crate::output::{age, print, table::Table};
-use crate::verbs::{apply, delete, session::exec};
+use crate::verbs::{apply, session::exec};
 
 /// The default of `--timeout`.
 const TIMEOUT: Duration = Duration::from_secs(300);
@@ -164,7 +164,13 @@ async fn restore(
     settings: &Settings,
 ) -> Result<super::restore::Report, CliError> {
     if let Some(previous) = remove(clone, original).await? {
-        delete::until_gone(clone, &previous, "", Some(Instant::now() + DELETION_MAX)).await?;
+        skiff_operations::objects::delete::until_gone(
+            &clone.client,
+            &previous,
+            "",
+            Some(Instant::now() + DELETION_MAX),
+        )
+        .await?;
     }
     let args = CloneArgs {
         original: original.to_owned(),

@@ -74,7 +74,7 @@ fn signal(text: &str) -> Option<String> {
     Some(format!("SIG{}", name.trim_start_matches("SIG")))
 }
 
-fn security(service: &mut Fields<'_>, options: &mut Options) -> ObjectBuilder {
+pub(super) fn security(service: &mut Fields<'_>, options: &mut Options) -> ObjectBuilder {
     let mut security = ObjectBuilder::default();
     if let Some(user) = service.take("user") {
         let text = user.text().unwrap_or_default();

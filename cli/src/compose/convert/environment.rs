@@ -25,10 +25,11 @@ pub(super) fn variables(
         let own = || own.iter().find(|(key, _)| key == name)?.1.text();
         context.variables.get(name).cloned().or_else(own)
     };
-    let mut all = context.target.variables.clone();
+    let mut all = Variables::new();
     for item in service.take_items("env_file") {
         read_file(&item, context, &outer, &mut all);
     }
+    all.extend(context.target.variables.clone());
     for (name, item) in &own {
         match item.text() {
             Some(value) => all.insert(name.clone(), value),

@@ -64,6 +64,16 @@ pub(crate) struct Build {
     pub bases: Vec<(String, String)>,
 }
 
+impl Build {
+    /// Whether both would build the same image.
+    pub(crate) fn is_like(&self, other: &Self) -> bool {
+        self.context == other.context
+            && self.flags == other.flags
+            && self.inline == other.inline
+            && self.bases == other.bases
+    }
+}
+
 /// Consumes `image`, `pull_policy` and `build`. `secrets` are the project's definitions.
 pub(super) fn take(
     draft: &mut Draft<'_>,

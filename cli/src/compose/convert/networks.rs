@@ -129,7 +129,9 @@ impl Networks {
         routed: Option<u16>,
     ) -> Option<Value> {
         let mut published = ports::published(ports);
-        published.extend(routed.map(|_| json!({"port": super::HTTP, "protocol": "TCP"})));
+        published.extend(
+            routed.map(|_| json!({"port": skiff_node_contract::answer::PORT, "protocol": "TCP"})),
+        );
         if published.is_empty() || !self.needs_isolation() {
             return None;
         }

@@ -2,6 +2,8 @@
 
 use serde_json::{Value, json};
 use skiff_api::gateway::ACME;
+use skiff_node_contract::answer::PORT as HTTP;
+use skiff_operations::release::CHECK;
 
 use super::build::ObjectBuilder;
 use super::item::{Fields, Item};
@@ -9,8 +11,6 @@ use super::ports::Port;
 use super::{Context, Draft, names, text};
 use crate::json;
 
-/// The name of the port that receives requests. Each version of a service may give it another number.
-pub(crate) const HTTP: &str = "http";
 /// Top-level domains for which no public CA issues certificates.
 const PRIVATE: [&str; 10] = [
     "arpa",
@@ -35,6 +35,20 @@ pub(crate) struct Route {
     pub certified: Vec<String>,
     pub wants_https: bool,
     pub port: Option<u16>,
+    /// The path of its first answer, or `false`.
+    check: Option<String>,
+}
+
+/// What decides whether two versions of a service may run at once.
+#[derive(Clone, Copy)]
+pub(super) struct Sharing {
+    /// What they can never share.
+    pub obstacle: Option<&'static str>,
+    pub writes_data: bool,
+    /// Whether it has several pods anyway.
+    pub is_replicated: bool,
+    /// Whether it runs as an older version of Skiff has converted it.
+    pub stays_exclusive: bool,
 }
 
 impl Route {
@@ -72,8 +86,14 @@ impl Route {
             };
             fields.error(format!("{found} exposed; name the one for HTTP with `skiff deploy --port`, or with `port` in x-skiff"));
         }
+        let check = fields.take("check").and_then(|item| {
+            if hosts.is_empty() {
+                item.error("needs a host; use a healthcheck for a service without one");
+            }
+            item.read("a path such as /health, or false", check)
+        });
         for (_, item) in fields.into_items() {
-            item.error("x-skiff has only host, port and https");
+            item.error("x-skiff has only host, port, https and check");
         }
         let certified = hosts
             .iter()
@@ -83,6 +103,7 @@ impl Route {
             hosts,
             wants_https,
             port,
+            check,
         }
     }
 
@@ -134,6 +155,9 @@ impl Route {
             .map(|host| json!({"host": host, "http": {"paths": paths}}));
         let mut meta = ObjectBuilder::default();
         meta.set("name", service).put_in("labels", "app", service);
+        if let Some(check) = &self.check {
+            meta.put_in("annotations", CHECK, check.as_str());
+        }
         let mut spec = ObjectBuilder::default();
         spec.set("rules", Vec::from_iter(rules));
         if !self.certified.is_empty() {
@@ -149,9 +173,8 @@ impl Route {
         ]
     }
 
-    /// Consumes `update_config`. Returns whether a new version starts before the old one stops. `exclusive` is what two
-    /// versions cannot share.
-    pub(super) fn starts_first(&self, deploy: &mut Fields<'_>, exclusive: Option<&str>) -> bool {
+    /// Consumes `update_config`. Returns whether a new version starts before the old one stops.
+    pub(super) fn starts_first(&self, deploy: &mut Fields<'_>, sharing: Sharing) -> bool {
         let mut update = deploy.take_fields("update_config");
         let order = |text: &str| {
             ["start-first", "stop-first"]
@@ -162,12 +185,25 @@ impl Route {
             .take("order")
             .and_then(|item| item.read("start-first or stop-first", order));
         let is_wanted = asked.unwrap_or(!self.hosts.is_empty());
-        if let Some(what) = exclusive.filter(|_| is_wanted) {
-            update.warn(format!("an update interrupts the service, because it has {what}; `order: stop-first` accepts that"));
+        // Files often share `start-first` through an anchor, so it is not enough for a service without a host name.
+        let may_share = !self.hosts.is_empty() && (asked == Some(true) || sharing.is_replicated);
+        let volume = (sharing.writes_data && !may_share).then_some("a writable volume");
+        let obstacle = sharing.obstacle.or(volume);
+        if let Some(what) = obstacle.filter(|_| is_wanted) {
+            let hint = match sharing.obstacle.is_none() && !self.hosts.is_empty() {
+                true => ", and `order: start-first` lets two versions share the volume",
+                false => "",
+            };
+            update.warn(format!("an update interrupts the service, because it has {what}; `order: stop-first` accepts that{hint}"));
         }
         update.finish();
-        is_wanted && exclusive.is_none()
+        is_wanted && obstacle.is_none() && !(sharing.writes_data && sharing.stays_exclusive)
     }
+}
+
+fn check(text: &str) -> Option<String> {
+    let is_path = text.starts_with('/') && text.parse::<http::uri::PathAndQuery>().is_ok();
+    (is_path || text == "false").then(|| text.to_owned())
 }
 
 fn host(text: &str) -> Option<String> {

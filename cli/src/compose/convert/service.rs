@@ -2,19 +2,19 @@
 //! names.
 
 use serde_json::{Value, json};
+use skiff_api::exclusive::EXCLUSIVE_VOLUMES;
 use skiff_node_contract::compose::{ANNOTATION, Options};
+use skiff_operations::release::view::IMAGE_DIGEST;
 
 use super::build::ObjectBuilder;
 use super::item::Fields;
 use super::pod::NetworkMode;
+use super::route::Sharing;
 use super::storage::Storage;
 use super::{
-    Build, Context, DependencyCondition, Draft, Route, Shared, container, environment, health,
-    image, networks, pod, ports, resources,
+    Build, Context, Draft, Route, Shared, Until, container, environment, health, image, networks,
+    pod, ports, pre_start, resources,
 };
-
-/// Pod annotation that replaces the pods when another image is loaded under the same name.
-const IMAGE_DIGEST: &str = "compose.skiff.io/image";
 
 /// How long a new version must be ready, so that one which exits at once does not count.
 const READY_SECONDS: u32 = 2;
@@ -66,6 +66,8 @@ pub(crate) struct ConvertedService {
     pub is_on_node: bool,
     pub build: Option<Build>,
     pub route: Route,
+    /// For a step of `pre_start`, its service.
+    pub precedes: Option<String>,
 }
 
 /// The parts of a service's pod.
@@ -75,8 +77,8 @@ struct Template {
     options: Options,
     is_on_node: bool,
     has_health_check: bool,
-    /// What two versions cannot use at the same time.
-    exclusive: Option<&'static str>,
+    /// Whether it writes to a volume that outlives its pod.
+    writes_data: bool,
 }
 
 impl Template {
@@ -102,7 +104,7 @@ impl Template {
         );
         let mut container = container::take(draft, context, &mut options, &mut shared.variables);
         let service = &mut draft.fields;
-        let must_be_healthy = shared.is_awaited(&draft.name, DependencyCondition::Ready);
+        let must_be_healthy = shared.is_awaited(&draft.name, Until::Ready);
         let probe = health::take(service, must_be_healthy, &mut options);
         container.set("readinessProbe", probe.clone());
         container.set("resources", resources::take(service, deploy, &mut options));
@@ -119,7 +121,7 @@ impl Template {
             options,
             is_on_node: storage.is_on_node,
             has_health_check: probe.is_some(),
-            exclusive: writes.then_some("a writable volume"),
+            writes_data: writes,
         }
     }
 
@@ -183,12 +185,12 @@ fn writes_data(storage: &Storage) -> bool {
     storage.volumes.iter().filter(is_lasting).any(is_written)
 }
 
-/// Converts a whole service.
+/// Converts a whole service, and the steps of its `pre_start`.
 pub(super) fn unit(
     mut draft: Draft<'_>,
     context: &Context<'_>,
     shared: &mut Shared<'_>,
-) -> ConvertedService {
+) -> (Vec<ConvertedService>, ConvertedService) {
     let name = draft.name.clone();
     let mode = NetworkMode::take(&mut draft.fields);
     let mut deploy = draft.fields.take_fields("deploy");
@@ -200,24 +202,29 @@ pub(super) fn unit(
         &mut template.container,
         &mut template.pod,
     );
-    let must_complete = shared.is_awaited(&name, DependencyCondition::Done);
+    let must_complete = shared.is_awaited(&name, Until::Done);
     let has_count = deploy.peek("replicas").is_some();
     let (run, replicas) = workload(&mut draft.fields, &mut deploy, must_complete);
     let ports = ports::take(&mut draft.fields);
     let is_pending = context.target.is_up && !context.target.images.contains_key(&name);
     let route = Route::take(&mut draft, context, &ports, is_pending);
-    if mode == NetworkMode::Host || ports.iter().any(|port| port.outside.is_some()) {
-        template.exclusive = Some("a port on its host");
-    } else if run != RestartMode::Always {
-        template.exclusive = Some("a restart policy other than always");
-    }
-    let starts_first = route.starts_first(&mut deploy, template.exclusive);
+    let sharing = Sharing {
+        obstacle: obstacle(mode, &ports, run),
+        writes_data: template.writes_data,
+        is_replicated: replicas.is_some_and(|count| count > 1),
+        stays_exclusive: context.target.exclusive.contains(&name),
+    };
+    let starts_first = route.starts_first(&mut deploy, sharing);
     template.listen(&ports, &route, starts_first);
     if replicas.is_none() && !starts_first {
         template.options.own_names = shared.names.exclusive(&name);
     }
     let is_on_node = template.is_on_node;
-    let (meta, pod) = template.finish(&mut draft, context, shared);
+    let (mut meta, pod) = template.finish(&mut draft, context, shared);
+    let hooks = pre_start::take(&mut draft, &meta, &pod, mode, is_on_node, context);
+    if starts_first && sharing.writes_data {
+        meta.put_in("annotations", EXCLUSIVE_VOLUMES, "");
+    }
     finish(draft.fields, deploy);
     let replicas = replicas.or(has_count.then_some(1));
     let ready_seconds = (starts_first || build.is_some()).then_some(READY_SECONDS);
@@ -234,13 +241,23 @@ pub(super) fn unit(
             .published_ports_policy(&name, &ports, route.published()),
     );
     objects.extend((mode == NetworkMode::None).then(|| networks::disconnect(&name)));
-    ConvertedService {
+    let unit = ConvertedService {
         name,
         objects,
         is_on_node,
         build,
         route,
+        precedes: None,
+    };
+    (hooks, unit)
+}
+
+/// What two versions of a service can never use at the same time.
+fn obstacle(mode: NetworkMode, ports: &[ports::Port], run: RestartMode) -> Option<&'static str> {
+    if mode == NetworkMode::Host || ports.iter().any(|port| port.outside.is_some()) {
+        return Some("a port on its host");
     }
+    (run != RestartMode::Always).then_some("a restart policy other than always")
 }
 
 /// Warns about the fields of a service that were not converted.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
+use skiff_engine::policy::volume::SELECTED_NODE;
 use skiff_node_contract::host::VOLUMES;
 
 use super::build::ObjectBuilder;
@@ -14,9 +15,6 @@ pub(crate) const VOLUME: &str = "compose.skiff.io/volume";
 
 /// The annotation on the claim of an external volume, which `down` never deletes.
 pub(crate) const EXTERNAL: &str = "compose.skiff.io/external";
-
-/// The claim annotation with the node that stores the volume.
-pub(crate) const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 
 /// The size that a new claim requests. It is not enforced; exceeding it causes a warning.
 const SIZE: &str = "10Gi";

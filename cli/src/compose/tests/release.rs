@@ -32,7 +32,12 @@ fn versions_overlap_only_if_that_is_wanted_and_possible() {
         ("HOST, volumes: ['v:/v']", "Recreate"),
         ("HOST, volumes: ['/srv:/v']", "Recreate"),
         ("HOST, volumes: ['v:/v:ro', /cache]", "RollingUpdate"),
+        ("HOST, volumes: ['v:/v'], scale: 2", "RollingUpdate"),
+        ("HOST, volumes: ['v:/v'], FIRST", "RollingUpdate"),
+        ("volumes: ['v:/v'], FIRST", "Recreate"),
+        ("volumes: ['v:/v'], scale: 2, FIRST", "Recreate"),
     ] {
+        let fields = fields.replace("FIRST", "deploy: {update_config: {order: start-first}}");
         let (converted, _) = up(
             &fields.replace("HOST", "x-skiff: {host: a.org, port: 80}"),
             "",
@@ -55,6 +60,11 @@ fn a_route_needs_a_name_and_one_port() {
         ),
         ("x-skiff: {host: 10.0.0.1, port: 1}", "not a host name"),
         ("x-skiff: {hots: a.org}", "has only host"),
+        ("x-skiff: {host: a.org, port: 1, check: up}", "not a path"),
+        ("x-skiff: {check: /up}", "needs a host"),
+        ("pre_start: [{user: root}]", "a command is required"),
+        ("pre_start: [{command: a, per_replica: true}]", "runs once"),
+        ("pre_start: [{command: a, volumes: [b]}]", "a step has only"),
     ] {
         let (_, remarks) = up(fields, "");
         assert!(
@@ -94,4 +104,40 @@ fn the_fields_of_a_build_become_flags() {
     );
     assert_eq!(build.variables[0].1, "t0k3n");
     assert_eq!(build.bases, [("y".into(), "b-c".into())]);
+}
+
+#[test]
+fn the_steps_of_pre_start_run_in_order_before_their_service() {
+    let fields = "x-skiff: {host: a.org, port: 80}, entrypoint: serve, user: app, environment: {A: one}, volumes: ['v:/v'], \
+        pre_start: [{command: chown app /v, user: '0'}, {command: [migrate], image: b, environment: [A=two]}]";
+    let (converted, _) = up(fields, "");
+    let order = converted.steps.iter().map(|step| {
+        let after = Vec::from_iter(step.after.iter().map(|one| one.name.as_str()));
+        format!("{} {after:?}", step.unit.name)
+    });
+    assert_eq!(
+        Vec::from_iter(order),
+        [
+            "web-pre-start-1 []",
+            r#"web-pre-start-2 ["web-pre-start-1"]"#,
+            r#"web ["web-pre-start-1", "web-pre-start-2"]"#
+        ]
+    );
+    let pod = |step: usize| &converted.steps[step].unit.objects[0];
+    assert_eq!(pod(0)["metadata"]["labels"]["app"], "web-pre-start-1");
+    let first = &pod(0)["spec"]["containers"][0];
+    assert_eq!(first["args"], json!(["chown", "app", "/v"]));
+    assert_eq!(first["securityContext"], json!({"runAsUser": 0}));
+    assert_eq!(first["volumeMounts"][0]["mountPath"], "/v");
+    assert!(first["command"].is_null() && first["startupProbe"].is_null());
+    let second = &pod(1)["spec"]["containers"][0];
+    assert_eq!(second["image"], "b");
+    assert_eq!(second["env"], json!([{"name": "A", "value": "two"}]));
+}
+
+#[test]
+fn jobs_are_refused() {
+    let file = "{services: {a: {image: a}}, jobs: {b: {image: b}}}";
+    let (_, remarks) = converted_for(&[("compose.yaml", file)], &[], Target::default());
+    assert!(remarks[0].starts_with('!'), "{remarks:?}");
 }

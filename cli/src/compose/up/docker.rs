@@ -102,13 +102,6 @@ impl LocalImage {
         }
     }
 
-    /// The image that was built earlier, if Docker has it.
-    pub(super) async fn existing(build: &Build, service: &str) -> Option<Self> {
-        let image = Self::new(build, service);
-        output(&["tag", "--", &build.tag, &image.tag]).await?;
-        image.inspect().await.ok()
-    }
-
     /// Builds an image in the directory `dir`, with further flags.
     pub(super) async fn build(
         build: &Build,

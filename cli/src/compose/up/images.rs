@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 use skiff_api::image::ImageName;
 use skiff_api::image::record::{Catalog, Delivery, Outcome, Record};
-use skiff_api::{Key, Kind};
+use skiff_engine::policy::release;
+use skiff_operations::release::Basis;
 
 use super::docker::{LocalImage, is_build_of};
 use super::platform::{self, Wishes, architecture};
 use crate::client::connect::Cluster;
 use crate::client::images::{self, Sender};
-use crate::compose::convert::{Build, Conversion, HTTP, Image, Step};
+use crate::compose::convert::{Build, Conversion, Image, Step};
 use crate::compose::marks;
 use crate::compose::project::Project;
 use crate::json;
@@ -19,13 +20,21 @@ use crate::output::error::CliError;
 use crate::output::print;
 
 /// The images of one `up`.
-pub(super) struct Images<'a> {
+pub(super) struct Images<'a, 'b> {
     cluster: &'a Cluster,
-    project: &'a Project,
-    existing: &'a [(Key, Value)],
+    project: &'b Project,
+    basis: &'b Basis,
+    result: Built<'a>,
+}
+
+/// The images that one `up` has built.
+pub(super) struct Built<'a> {
+    cluster: &'a Cluster,
     catalog: Option<Catalog>,
     /// The images to send, by service.
-    built: BTreeMap<String, LocalImage>,
+    images: BTreeMap<String, LocalImage>,
+    /// Whether a service keeps the build of an earlier release.
+    has_kept: bool,
 }
 
 /// The image that a service names in its Compose file.
@@ -60,19 +69,24 @@ fn build_order(steps: &[Step]) -> Result<Vec<(&Step, &Build)>, CliError> {
     Ok(order)
 }
 
-impl<'a> Images<'a> {
-    pub(super) fn new(
-        cluster: &'a Cluster,
-        project: &'a Project,
-        existing: &'a [(Key, Value)],
-    ) -> Self {
+impl<'a, 'b> Images<'a, 'b> {
+    pub(super) fn new(cluster: &'a Cluster, project: &'b Project, basis: &'b Basis) -> Self {
+        let result = Built {
+            cluster,
+            catalog: None,
+            images: BTreeMap::new(),
+            has_kept: false,
+        };
         Self {
             cluster,
             project,
-            existing,
-            catalog: None,
-            built: BTreeMap::new(),
+            basis,
+            result,
         }
+    }
+
+    pub(super) fn finish(self) -> Built<'a> {
+        self.result
     }
 
     /// Returns the image of each service. It changes nothing in the cluster.
@@ -89,11 +103,11 @@ impl<'a> Images<'a> {
             let kept = if is_forced {
                 None
             } else {
-                self.unbuilt(step, build).await?
+                self.unbuilt(step, build, steps).await?
             };
             let image = match kept {
                 Some(image) => image,
-                None => self.build(step, build, draft, is_forced).await?,
+                None => self.build(step, build, draft).await?,
             };
             by_tag.insert(ImageName::parse(&build.tag).canonical(), image.clone());
             all.insert(step.unit.name.clone(), image);
@@ -124,30 +138,63 @@ impl<'a> Images<'a> {
         })
     }
 
-    /// The image of a service without `--build`; `None` if the cluster has none.
-    async fn unbuilt(&mut self, step: &Step, build: &Build) -> Result<Option<Image>, CliError> {
+    /// The current release's image for a service.
+    fn released(&self, service: &str) -> Option<&'b release::Image> {
+        self.basis.inherited()?.images.get(service)
+    }
+
+    /// The current release's build for a service. A new service gets that of another with the same `build`, so that
+    /// both run the same source.
+    fn released_build(
+        &self,
+        step: &Step,
+        build: &Build,
+        steps: &[Step],
+    ) -> Option<&'b release::Image> {
+        let of = |step: &Step| {
+            let other = step
+                .unit
+                .build
+                .as_ref()
+                .filter(|other| other.is_like(build))?;
+            let released = self.released(&step.unit.name)?;
+            is_build_of(&released.name, &other.tag).then_some(released)
+        };
+        let is_new = !build.is_named && self.released(&step.unit.name).is_none();
+        let own = self.released(&step.unit.name);
+        // A service may have kept another's build in an earlier release.
+        let is_shared =
+            |own: &&release::Image| steps.iter().filter_map(of).any(|one| one.name == own.name);
+        let shared = || steps.iter().find_map(of).filter(|_| is_new);
+        of(step).or(own.filter(is_shared)).or_else(shared)
+    }
+
+    /// The image of a service without `--build`; `None` if the project has none for it.
+    async fn unbuilt(
+        &mut self,
+        step: &Step,
+        build: &Build,
+        steps: &[Step],
+    ) -> Result<Option<Image>, CliError> {
         let service = &step.unit.name;
-        let workload = marks::find(self.existing, &[Kind::Deployment, Kind::Pod], service);
         let mut image = self.loaded(step, &build.tag).await?;
-        let running = json::text(marks::container(workload), "/image");
-        if image.digest.is_none() && running.is_empty() && !build.is_named {
+        let kept = self.released_build(step, build, steps);
+        if image.digest.is_none() && kept.is_none() && !build.is_named {
             return Ok(None);
         }
-        let ports = json::items(marks::container(workload), "/ports").iter();
-        let routed = ports.filter(|port| json::text(port, "/name") == HTTP);
-        image.ports = routed
-            .filter_map(|port| json::int(port, "/containerPort").try_into().ok())
-            .collect();
+        let released = kept.or(self.released(service));
+        image.ports = Vec::from_iter(released.and_then(|one| one.port));
         let pulls = |workload: &Value| {
             json::text(marks::container(workload), "/imagePullPolicy") == "Always"
         };
-        if is_build_of(running, &build.tag)
+        if let Some(kept) = kept
             && !step.unit.objects.first().is_some_and(pulls)
-            && (image.digest.is_none() || self.is_newer(running, &build.tag).await?)
+            && (image.digest.is_none() || self.is_newer(&kept.name, &build.tag).await?)
         {
-            image.built = Some(running.to_owned());
-            image.arch = architecture(workload).map(str::to_owned);
+            image.built = Some(kept.name.clone());
+            image.arch.clone_from(&kept.arch);
             image.digest = None;
+            self.result.has_kept = true;
         }
         print::note(&format!(
             "The image of {service} is not rebuilt; --build deploys changes to its source."
@@ -167,16 +214,16 @@ impl<'a> Images<'a> {
     }
 
     async fn catalog(&mut self) -> Result<&Catalog, CliError> {
-        if self.catalog.is_none() {
+        if self.result.catalog.is_none() {
             let found = images::catalog(&self.cluster.client).await;
             if found.as_ref().is_err_and(images::is_unavailable) {
                 print::note(
                     "Deploying a build needs the cluster role skiff:image-loader, and servers of this version.",
                 );
             }
-            self.catalog = Some(found?);
+            self.result.catalog = Some(found?);
         }
-        Ok(self.catalog.get_or_insert_default())
+        Ok(self.result.catalog.get_or_insert_default())
     }
 
     /// Chooses the platform of a build, and says so if only some nodes have it.
@@ -188,7 +235,6 @@ impl<'a> Images<'a> {
     ) -> Result<String, CliError> {
         let service = &step.unit.name;
         let platforms = self.catalog().await?.platforms.clone();
-        let running = marks::find(self.existing, &[Kind::Deployment, Kind::Pod], service);
         let workload = step.unit.objects.first().unwrap_or(&Value::Null);
         let of_data = match platforms.len() > 1 {
             true => platform::of_data(self.cluster, workload, &draft.shared).await?,
@@ -198,7 +244,7 @@ impl<'a> Images<'a> {
             listed: &build.platforms,
             required: architecture(workload),
             of_data: of_data.as_deref(),
-            running: architecture(running),
+            running: self.released(service).and_then(|one| one.arch.as_deref()),
             builder: platform::BUILDER,
         };
         let platform = wishes.choose(&platforms, service)?;
@@ -213,7 +259,6 @@ impl<'a> Images<'a> {
         step: &Step,
         build: &Build,
         draft: &Conversion,
-        is_forced: bool,
     ) -> Result<Image, CliError> {
         let service = &step.unit.name;
         let platform = &self.platform(step, build, draft).await?;
@@ -226,22 +271,8 @@ impl<'a> Images<'a> {
                 .map_or("", named);
             flags.push(format!("--build-context={name}=docker-image://{tag}"));
         }
-        let earlier = if is_forced {
-            None
-        } else {
-            let found = LocalImage::existing(build, service).await;
-            found.filter(|local| platform::is_for(platform, &local.architecture))
-        };
-        let local = if let Some(local) = earlier {
-            print::note(&format!(
-                "Using this machine's image {}; --build builds it again.",
-                build.tag
-            ));
-            local
-        } else {
-            print::note(&format!("Building {service} for {platform}"));
-            LocalImage::build(build, service, &self.project.dir, &flags).await?
-        };
+        print::note(&format!("Building {service} for {platform}"));
+        let local = LocalImage::build(build, service, &self.project.dir, &flags).await?;
         if !platform::is_for(platform, &local.architecture) {
             return Err(CliError::Failed(format!(
                 "Docker has built {service} for {} instead of {platform}; nothing was deployed",
@@ -254,13 +285,20 @@ impl<'a> Images<'a> {
             digest: None,
             arch: Some(local.architecture.clone()),
         };
-        self.built.insert(service.clone(), local);
+        self.result.images.insert(service.clone(), local);
         Ok(image)
+    }
+}
+
+impl Built<'_> {
+    /// Whether the source is still that of an earlier release.
+    pub(super) fn are_all_kept(&self) -> bool {
+        self.has_kept && self.images.is_empty()
     }
 
     /// The names of the built images in the cluster.
     pub(super) fn names(&self) -> Vec<String> {
-        self.built
+        self.images
             .values()
             .map(|local| local.name.clone())
             .collect()
@@ -281,7 +319,7 @@ impl<'a> Images<'a> {
             .values()
             .sum::<usize>()
             .clamp(1, skiff_engine::policy::images::COPIES_MIN);
-        for local in self.built.values() {
+        for local in self.images.values() {
             match catalog
                 .items
                 .iter()

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 use skiff_api::{Key, Kind, Reason};
+use skiff_engine::policy::volume::SELECTED_NODE;
 
 use crate::client::connect::Cluster;
-use crate::compose::convert::SELECTED_NODE;
 use crate::compose::marks;
 use crate::json;
 use crate::output::error::CliError;

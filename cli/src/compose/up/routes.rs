@@ -5,6 +5,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use skiff_api::{Key, Kind, Reason, protocol};
 use skiff_client::{ListOptions, Patch, Request, WriteOptions};
+use skiff_operations::objects::{POLL_INTERVAL, blocking};
 use tokio::time::{Instant, sleep};
 
 use crate::args::UpArgs;
@@ -15,7 +16,6 @@ use crate::compose::{marks, text};
 use crate::json;
 use crate::output::error::{CliError, EXIT_TIMEOUT};
 use crate::output::print;
-use crate::verbs::rollout::{POLL_INTERVAL, blocking};
 
 /// How long an Ingress may take to get the gateways' addresses.
 const ADDRESS_WAIT: Duration = Duration::from_secs(30);
@@ -235,7 +235,7 @@ async fn until_addressed(cluster: &Cluster, key: &Key) -> Result<Value, CliError
     }
     let state = format!("{} runs, but no gateway serves it", key.name);
     Err(CliError::Failed(
-        blocking::explained(cluster, key, &state).await,
+        blocking::explained(&cluster.client, key, &state).await,
     ))
 }
 
@@ -248,7 +248,7 @@ async fn check_owner(cluster: &Cluster, key: &Key, route: &Route) -> Result<(), 
         return Ok(());
     };
     let state = format!("an Ingress of another namespace has the host name {host} too");
-    if let Some(problem) = blocking::first(cluster, key)
+    if let Some(problem) = blocking::first(&cluster.client, key)
         .await
         .filter(|one| one.is_alarming())
     {

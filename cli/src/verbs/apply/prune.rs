@@ -5,11 +5,12 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 use skiff_api::{Key, Kind, LabelSelector, Labels, Scope};
 use skiff_client::{DeleteOptions, ListOptions, Propagation};
+use skiff_operations::objects::merge;
 
 use crate::args::{ApplyArgs, DryRun};
 use crate::client::connect::Cluster;
 use crate::client::input::Manifest;
-use crate::client::{merge, resource};
+use crate::client::resource;
 use crate::json;
 use crate::output::error::CliError;
 use crate::output::print;

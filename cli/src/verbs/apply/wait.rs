@@ -6,6 +6,8 @@ use std::time::Duration;
 use serde_json::Value;
 use skiff_api::{Key, Kind};
 use skiff_client::{Event, ListOptions};
+use skiff_operations::objects::blocking;
+use skiff_operations::objects::rollout::{self, State};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::client::connect::Cluster;
@@ -13,8 +15,7 @@ use crate::client::resource;
 use crate::json;
 use crate::output::error::{CliError, EXIT_TIMEOUT};
 use crate::output::print::{self, Progress};
-use crate::verbs::rollout::state::{self, State};
-use crate::verbs::rollout::{POLL_INTERVAL, blocking};
+use crate::verbs::rollout::POLL_INTERVAL;
 
 /// Waits until all workloads and pods in `applied` are ready, then prints a line for each.
 pub(crate) async fn until_ready(
@@ -65,7 +66,7 @@ async fn warn_about_routes(cluster: &Cluster, applied: &[Key]) {
         .iter()
         .filter(|key| matches!(key.kind, Kind::Service | Kind::Ingress))
     {
-        if let Some(problem) = blocking::first(cluster, key)
+        if let Some(problem) = blocking::first(&cluster.client, key)
             .await
             .filter(|one| one.is_alarming())
         {
@@ -94,7 +95,7 @@ async fn poll<'a>(
     let mut first: Option<Unready<'a>> = None;
     for key in keys {
         let object = read(cluster, key, jobs).await?;
-        let (why, has_failed) = match state::evaluate(key.kind, &object) {
+        let (why, has_failed) = match rollout::evaluate(key.kind, &object) {
             State::Done(_) => continue,
             State::Failed(why) => (why, true),
             State::Waiting(why) => (why, false),
@@ -138,7 +139,7 @@ async fn final_state(cluster: &Cluster, key: &Key, seen: &Value) -> Option<Value
         .watch(key.kind, Some(&*key.namespace), options)
         .from_revision(json::text(seen, "/metadata/resourceVersion"));
     let mut job = seen.clone();
-    while matches!(state::evaluate(key.kind, &job), State::Waiting(_)) {
+    while matches!(rollout::evaluate(key.kind, &job), State::Waiting(_)) {
         let event = Box::pin(timeout(EVENT_TIMEOUT, watcher.next())).await;
         job = match event.ok()?.ok()? {
             Event::Applied(job) => job,
@@ -158,7 +159,7 @@ impl Unready<'_> {
 
     /// Why the object is not ready, followed by its first problem.
     async fn with_cause(&self, cluster: &Cluster) -> String {
-        blocking::explained(cluster, self.key, &self.why).await
+        blocking::explained(&cluster.client, self.key, &self.why).await
     }
 }
 

@@ -92,7 +92,7 @@ impl Sheet {
     /// Adds a map such as labels or annotations, one entry per line, with `between` separating key and value.
     pub(super) fn map(&mut self, name: &str, object: &Value, pointer: &str, between: &str) {
         let values = json::entries(object, pointer)
-            .filter(|(key, _)| *key != crate::client::merge::LAST_APPLIED)
+            .filter(|(key, _)| *key != skiff_operations::objects::merge::LAST_APPLIED)
             .map(|(key, value)| format!("{key}{between}{}", value.as_str().unwrap_or_default()))
             .collect();
         self.list(0, name, values);

@@ -2,10 +2,11 @@
 
 use serde_json::Value;
 use skiff_api::Key;
+use skiff_operations::objects::blocking;
+use skiff_operations::objects::rollout::{self, State};
 use tokio::time::{Instant, sleep};
 
-use super::state::{self, State};
-use super::{POLL_INTERVAL, blocking, workloads};
+use super::{POLL_INTERVAL, workloads};
 use crate::args::StatusArgs;
 use crate::client::connect::Cluster;
 use crate::output::error::{CliError, EXIT_TIMEOUT};
@@ -30,17 +31,17 @@ async fn follow(
     let mut next_question = Instant::now();
     loop {
         let workload: Value = cluster.client.get(key).await?;
-        let waiting = match state::evaluate(key.kind, &workload) {
+        let waiting = match rollout::evaluate(key.kind, &workload) {
             State::Done(text) => return print::line(&text),
             State::Failed(why) => {
                 return Err(CliError::Failed(
-                    blocking::explained(cluster, key, &why).await,
+                    blocking::explained(&cluster.client, key, &why).await,
                 ));
             }
             State::Waiting(text) => text,
         };
         if next_question <= Instant::now() {
-            problem = blocking::first(cluster, key)
+            problem = blocking::first(&cluster.client, key)
                 .await
                 .filter(|one| !one.is_passing());
             next_question = Instant::now() + blocking::INTERVAL;
@@ -59,7 +60,7 @@ async fn follow(
         }
         if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
             let kind = key.kind.info().singular;
-            let why = blocking::explained(cluster, key, &waiting).await;
+            let why = blocking::explained(&cluster.client, key, &waiting).await;
             return Err(CliError::Timeout {
                 message: format!("timed out waiting for {kind} {:?}: {why}", key.name),
                 code: EXIT_TIMEOUT,

@@ -135,7 +135,7 @@ async fn fix(api: &Api, form: &Link) -> Outcome<Vec<plan::Request>> {
     Ok(repair.ok_or(Invalid::FixGone)?.requests)
 }
 
-fn undo(form: &Link) -> Outcome<Request> {
+pub(super) fn undo(form: &Link) -> Outcome<Request> {
     Ok(Request::new(Method::POST, protocol::UNDO)
         .query("id", form.get("id").parse::<u64>()?.to_string()))
 }

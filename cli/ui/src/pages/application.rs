@@ -14,8 +14,9 @@ use skiff_diagnosis::applications::{Application, Applications, pod_count};
 use skiff_diagnosis::{status::Status, why::Explanation};
 use skiff_engine::journal::CommandView;
 use skiff_engine::object::owners::WORKLOADS;
+use skiff_engine::policy::release;
 
-use super::{backups, data, logs, overview};
+use super::{backups, data, logs, overview, releases};
 use crate::action::Write;
 use crate::api::{Api, Fetched, Items, key_of, status_of};
 use crate::link::Link;
@@ -267,9 +268,12 @@ fn controllers(
 }
 
 async fn variables(view: View<'_>, loaded: &Loaded) -> Fetched<Markup> {
-    let keys = members(&loaded.application, |kind| {
+    let mut keys = members(&loaded.application, |kind| {
         matches!(kind, Kind::ConfigMap | Kind::Secret)
     });
+    let application = &loaded.application;
+    let record = release::key(Kind::ConfigMap, &application.namespace, &application.name);
+    keys.retain(|key| *key != record);
     let configs = view.api.objects(&keys).await?;
     let mut sources = Table::new(&["Object", ""]);
     for key in &keys {
@@ -315,7 +319,9 @@ async fn deployments(view: View<'_>, loaded: &Loaded) -> Fetched<Markup> {
                 .map(|shown| card(&format!("Rollout of {}", key.name), &shown)),
         );
     }
+    let releases = releases::render(view, application).await?;
     Ok(html! {
+        @if let Some(releases) = releases { (releases) }
         @if !commands.is_empty() { (card("Commands", &reports::commands(view, &commands))) }
         @for rollout in rollouts { (rollout) }
     })

@@ -8,6 +8,7 @@ mod drills;
 mod extensions;
 mod images;
 mod machines;
+mod releases;
 mod replication;
 mod storage;
 
@@ -40,6 +41,7 @@ impl Classifier<'_> {
             all.extend(extensions::find(state));
             all.extend(backups::find(state, self.now));
             all.extend(drills::find(state, self.now));
+            all.extend(releases::find(state, self.now));
             all.extend(alerts::failing(state));
             all.extend(machines::quorum(state, self.observed));
             all.extend(machines::upgrade(self.observed));

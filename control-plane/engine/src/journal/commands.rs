@@ -98,14 +98,14 @@ impl Past<'_> {
     /// The newest commands with wanted entries, newest first. Only those entries are included.
     fn group(&self, mut is_wanted: impl FnMut(&Entry<'_>, &Author<&str>) -> bool) -> Vec<Recorded> {
         let (mut all, mut open): (Vec<Recorded>, BTreeMap<Author, usize>) = Default::default();
-        // An undo is atomic, so its entries are adjacent. This is its oldest revision so far, and its author.
+        // The oldest revision of each undo so far, and its author.
         let mut undos: Vec<(u64, Author)> = Vec::new();
         let horizon = self.scan(|entry| {
             let Some(author) = &entry.author else {
                 return true;
             };
             if author.undoes != 0 {
-                undos.pop_if(|(_, last)| last.session == author.session);
+                undos.retain(|(_, known)| known.session != author.session);
                 undos.push((entry.revision.0, author.clone().into()));
             }
             if !is_wanted(entry, author) {

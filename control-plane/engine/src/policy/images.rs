@@ -12,6 +12,7 @@ use skiff_api::image::record::{Assignment, Catalog, Entry, Record};
 use skiff_api::json::{items, text};
 use skiff_api::{Key, Kind, Object};
 
+use super::release::{self, Outcome, Release};
 use crate::object::references::mentions;
 use crate::state::stamp::Stamper;
 use crate::{Draft, State, Write};
@@ -92,7 +93,7 @@ pub fn assignment(state: &State, node: &str) -> Assignment {
     }
 }
 
-/// The canonical names of the images that pods and workloads use or can be rolled back to. `template_of` gives the
+/// The canonical names of the images that pods, workloads and releases use or can be rolled back to. `template_of` gives the
 /// pointer to a kind's pod template.
 #[must_use]
 pub fn needed(state: &State, template_of: fn(Kind) -> Option<&'static str>) -> BTreeSet<String> {
@@ -111,6 +112,12 @@ pub fn needed(state: &State, template_of: fn(Kind) -> Option<&'static str>) -> B
         for object in state.list(kind, None).filter(|one| !is_covered(one)) {
             names.extend(of_template(&object.to_value(), template));
         }
+    }
+    for (_, record) in release::records(state, None) {
+        let is_kept = |one: &&Release| matches!(one.outcome, Outcome::Succeeded | Outcome::Running);
+        let images = record.items.iter().filter(is_kept);
+        let images = images.flat_map(|one| one.images.values());
+        names.extend(images.map(|image| ImageName::parse(&image.name).canonical()));
     }
     names
 }

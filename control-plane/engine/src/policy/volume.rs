@@ -21,7 +21,7 @@ pub const CLAIM_PROTECTION: &str = "kubernetes.io/pvc-protection";
 /// The finalizer that keeps a volume while it is bound, and until its data is removed.
 pub(crate) const VOLUME_PROTECTION: &str = "kubernetes.io/pv-protection";
 /// Claim annotation with the node chosen for the claim's first pod.
-pub(crate) const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
+pub const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 const DEFAULT_CLASS: &str = "storageclass.kubernetes.io/is-default-class";
 /// The legacy claim annotation that preceded `spec.storageClassName`.
 const OLD_CLASS: &str = "volume.beta.kubernetes.io/storage-class";

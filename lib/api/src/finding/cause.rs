@@ -74,6 +74,8 @@ pub enum Cause {
     PodNotReady,
     /// A workload cannot finish its rollout.
     RolloutStuck,
+    /// A release was interrupted or has failed, and has not been taken back.
+    ReleaseUnfinished,
     /// A Job has failed.
     JobFailed,
     /// A Service has no ready pod.
@@ -323,6 +325,7 @@ impl Cause {
             Self::PodPending => "Pod pending",
             Self::PodNotReady => "Pod not ready",
             Self::RolloutStuck => "Rollout stuck",
+            Self::ReleaseUnfinished => "Release unfinished",
             Self::JobFailed => "Job failed",
             Self::ServiceWithoutEndpoints => "Service without endpoints",
             Self::LoadBalancerPending => "Load balancer pending",

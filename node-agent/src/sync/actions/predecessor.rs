@@ -4,6 +4,7 @@
 
 use serde_json::json;
 use skiff_api::exclusive::{Data, EXCLUSIVE_VOLUMES, is_listed, written};
+use skiff_node_contract::compose::service_name;
 
 use super::ActionInputs;
 use crate::pod::DesiredPod;
@@ -23,7 +24,7 @@ pub(super) fn wait(inputs: &ActionInputs<'_>, pod: &DesiredPod) -> Option<String
     let mut neighbours = alive.filter(|observed| observed.pod.namespace == pod.pod.namespace);
     neighbours.find_map(|observed| {
         let data = match inputs.desired.get(&observed.pod.uid) {
-            Some(other) if other.deletion.is_none() => return None,
+            Some(other) if other.deletion.is_none() || are_partners(pod, other) => return None,
             Some(other) => {
                 let spec = json!(other.wire.spec);
                 let mut all = written(&spec).map(|(_, data)| data);
@@ -37,4 +38,10 @@ pub(super) fn wait(inputs: &ActionInputs<'_>, pod: &DesiredPod) -> Option<String
             observed.pod.name
         ))
     })
+}
+
+/// Whether two pods run different Compose services. Those share a volume on purpose, and neither replaces the other.
+fn are_partners(one: &DesiredPod, other: &DesiredPod) -> bool {
+    let names = service_name(&one.wire).zip(service_name(&other.wire));
+    names.is_some_and(|(one, other)| one != other)
 }

@@ -564,11 +564,13 @@ fn probes_and_new_images_end_containers() {
             message: "liveness".into(),
             grace: Some(Duration::from_secs(3)),
         }),
+        answer: None,
     };
     let unstarted = ProbeResults {
         started: false,
         ready: false,
         failure: None,
+        answer: None,
     };
     let cases = [
         (

@@ -135,7 +135,7 @@ pub(super) async fn check(
 }
 
 /// Opens an HTTP/2 connection. It stays open until the returned task handle is dropped.
-async fn connect(
+pub(super) async fn connect(
     address: SocketAddr,
 ) -> Result<(SendRequest<Full<Bytes>>, AbortOnDropHandle<()>), HandlerError> {
     let stream = super::dial(&address.to_string()).await?;

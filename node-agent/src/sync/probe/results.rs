@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use skiff_api::Millis;
 use skiff_api::k8s_openapi::api::core::v1::PodCondition;
-use tokio::sync::Notify;
+use skiff_network::Catalog;
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -120,6 +121,7 @@ struct Task {
 pub struct Probes {
     runtime: Arc<dyn Runtime>,
     events: Events,
+    catalog: watch::Receiver<Arc<Catalog>>,
     results: Arc<ProbeResultStore>,
     tasks: BTreeMap<ContainerId, Task>,
 }
@@ -127,7 +129,12 @@ pub struct Probes {
 impl Probes {
     /// Creates an empty set. `wake` is notified when a probe result changes.
     #[must_use]
-    pub fn new(runtime: Arc<dyn Runtime>, events: Events, wake: Arc<Notify>) -> Self {
+    pub fn new(
+        runtime: Arc<dyn Runtime>,
+        events: Events,
+        catalog: watch::Receiver<Arc<Catalog>>,
+        wake: Arc<Notify>,
+    ) -> Self {
         let results = Arc::new(ProbeResultStore {
             health: Mutex::default(),
             wake,
@@ -137,6 +144,7 @@ impl Probes {
         Self {
             runtime,
             events,
+            catalog,
             results,
             tasks: BTreeMap::new(),
         }
@@ -270,6 +278,7 @@ impl Probes {
             age: now.since(started_at),
             created_at: Instant::now(),
             events: self.events.clone(),
+            catalog: self.catalog.clone(),
             results: Arc::clone(&self.results),
             recheck: Arc::default(),
         };
@@ -313,5 +322,6 @@ fn known(pod: &DesiredPod, part: &ContainerSummary, id: &ContainerId) -> ProbeRe
         started: started || !part.has_startup,
         ready: ready || (!part.has_readiness && (started || !part.has_startup)),
         failure: None,
+        answer: None,
     }
 }

@@ -1,5 +1,6 @@
 //! Computes the pod conditions that the agent owns. Other conditions are read for readiness gates but never changed.
 
+use skiff_api::gateway::FIRST_ANSWER;
 use skiff_api::k8s_openapi::api::core::v1::{PodCondition, PodSpec};
 
 use super::{StatusInputs, time};
@@ -43,7 +44,8 @@ pub(super) fn conditions(
         is_wanted || !RESIZE_TYPES.contains(&one.type_.as_str())
     });
     let lasting = permanent(&inputs.pod.spec(), progress, &conditions);
-    for wanted in lasting.into_iter().chain(temporary) {
+    let answer = first_answer(inputs);
+    for wanted in lasting.into_iter().chain(temporary).chain(answer) {
         set(&mut conditions, wanted, inputs);
     }
     conditions
@@ -95,6 +97,21 @@ fn permanent(
         of("ContainersReady", unready),
         of("PodScheduled", None),
     ]
+}
+
+/// The result of the check in the running container. Without one, the condition stays as it is.
+fn first_answer(inputs: &StatusInputs<'_>) -> Option<DesiredPodCondition> {
+    let mut results = inputs
+        .observed
+        .all()
+        .filter_map(|container| inputs.health.verdicts.get(&container.id));
+    let answer = results.find_map(|results| results.answer.as_ref())?;
+    Some(DesiredPodCondition {
+        kind: FIRST_ANSWER,
+        holds: answer.has_passed,
+        reason: answer.grade.reason(),
+        message: answer.message.clone(),
+    })
 }
 
 fn resize_conditions(

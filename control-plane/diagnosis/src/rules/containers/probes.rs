@@ -5,7 +5,8 @@ use std::time::Duration;
 use serde_json::Value;
 use skiff_api::fault::{Fault, ProbeFault, ProbeKind};
 use skiff_api::finding::Cause;
-use skiff_api::json::{at, int, text};
+use skiff_api::gateway::FIRST_ANSWER;
+use skiff_api::json::{at, condition, int, text};
 
 use super::{Condition, Container, deepen, with_output};
 use crate::observe::Run;
@@ -72,6 +73,9 @@ impl Container<'_> {
         if self.is_init {
             return Some(self.unfinished(ran));
         }
+        if let Some(problem) = self.held_back(ran) {
+            return Some(problem);
+        }
         let kind = if self.status["started"] == false {
             ProbeKind::Startup
         } else {
@@ -120,6 +124,28 @@ impl Container<'_> {
                 problem
             },
         )
+    }
+
+    /// A pod of a release that has not passed the check of its first answer.
+    fn held_back(&self, ran: Duration) -> Option<Problem> {
+        let check =
+            condition(&self.pod.value, FIRST_ANSWER).filter(|one| one["status"] == "False")?;
+        let answer = text(check, "/message");
+        if ran < PATIENCE {
+            return Some(self.pod.starting().seen(answer));
+        }
+        let summary =
+            "The new version gets no requests, because it answers worse than the previous one.";
+        let problem = Problem::new(
+            Cause::ReadinessProbeFailing,
+            self.pod.source.key(),
+            "",
+            summary,
+        );
+        let problem = problem
+            .seen(answer)
+            .fix("Deploy a fix, or run `skiff rollback`.");
+        Some(with_output(problem, &self.output(Run::Newest)))
     }
 
     fn hanging_hook(&self) -> Option<Problem> {

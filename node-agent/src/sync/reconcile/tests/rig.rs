@@ -286,7 +286,13 @@ impl Rig {
         };
         let mut synced = skiff_network::Catalog::default();
         synced.synced = true;
-        let probes = Probes::new(Arc::clone(&runtime), events.clone(), Arc::clone(&wake));
+        let catalog = tokio::sync::watch::channel(Arc::default()).1;
+        let probes = Probes::new(
+            Arc::clone(&runtime),
+            events.clone(),
+            catalog,
+            Arc::clone(&wake),
+        );
         self.endings = Some((probes.exit_recorder(), Arc::clone(&wake)));
         let means = ImageManagerDeps {
             runtime: Arc::clone(&runtime),

@@ -3,6 +3,7 @@
 
 use serde_json::Value;
 use skiff_api::Key;
+use skiff_api::gateway::FIRST_ANSWER;
 use skiff_api::json::annotation;
 
 use super::rollout::{OwnedReplicaSet, Rollout, annotations};
@@ -10,7 +11,7 @@ use crate::controllers::workloads::workload::is_deleted;
 
 /// The annotation with a Deployment's revision number. On a ReplicaSet, it holds the latest revision that used that
 /// ReplicaSet.
-pub(super) const REVISION: &str = "deployment.kubernetes.io/revision";
+pub(super) const REVISION: &str = crate::policy::release::REVISION;
 /// The annotation that lists a ReplicaSet's earlier revision numbers. A rollback to the ReplicaSet gives it a new
 /// number.
 const REVISION_HISTORY: &str = "deployment.kubernetes.io/revision-history";
@@ -20,7 +21,8 @@ pub(super) const DESIRED: &str = "deployment.kubernetes.io/desired-replicas";
 pub(super) const MAX_REPLICAS: &str = "deployment.kubernetes.io/max-replicas";
 
 /// The Deployment annotations that are not copied to its ReplicaSets.
-const NOT_INHERITED: [&str; 8] = [
+const NOT_INHERITED: [&str; 9] = [
+    FIRST_ANSWER,
     super::rollback::GOOD,
     super::rollback::RESTORED,
     "kubectl.kubernetes.io/last-applied-configuration",

@@ -5,13 +5,16 @@
 
 use serde_json::Value;
 use skiff_api::fault::Refusal;
+use skiff_api::gateway::FIRST_ANSWER;
 use skiff_api::{Key, Kind, Millis, Model, Object, json};
 
 use super::{ExclusiveData, Workload, reload};
 use crate::kinds::{self, limits};
 use crate::policy::quota::Quotas;
 use crate::policy::refused::Refused;
-use crate::policy::{node_admission, pod_security, priority, runtime_class, service_account};
+use crate::policy::{
+    node_admission, pod_security, priority, release, runtime_class, service_account,
+};
 use crate::state::stamp::digest;
 use crate::{Draft, Stamper, State, Write};
 
@@ -59,6 +62,9 @@ impl Workload<'_> {
             .owned_by(self.owner)
             .with_template(template);
         reload::use_copies(&mut pod.value);
+        if let Some(check) = release::first_answer(self.state, self.owner) {
+            pod.annotate(FIRST_ANSWER, Some(&check));
+        }
         pod
     }
 

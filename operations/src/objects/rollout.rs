@@ -3,11 +3,11 @@
 use serde_json::Value;
 use skiff_api::Kind;
 
-use crate::json;
+use skiff_api::json;
 
 /// The rollout state of a workload, with a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum State {
+pub enum State {
     /// The workload is ready or complete.
     Done(String),
     /// The rollout is in progress.
@@ -17,7 +17,7 @@ pub(crate) enum State {
 }
 
 /// The rollout state of an object. Kinds without readiness are always done.
-pub(crate) fn evaluate(kind: Kind, object: &Value) -> State {
+pub fn evaluate(kind: Kind, object: &Value) -> State {
     match kind {
         Kind::Deployment => deployment(object),
         Kind::ReplicaSet | Kind::ReplicationController => replica_set(kind, object),
@@ -68,6 +68,11 @@ fn deployment(object: &Value) -> State {
         ));
     }
     State::Done(format!("deployment {name:?} successfully rolled out"))
+}
+
+/// Whether a Deployment has pods of its latest spec.
+pub(crate) fn has_updated_pods(deployment: &Value) -> bool {
+    !is_status_stale(deployment) && json::int(deployment, "/status/updatedReplicas") > 0
 }
 
 /// Whether the controller has not yet seen the latest spec.

@@ -21,12 +21,7 @@ struct Versions<'v, T: ?Sized> {
 
 /// The strategic merge patch that updates the live object (`current`) to match the new manifest (`modified`), given the
 /// last applied manifest (`original`). An empty map if nothing changes.
-pub(crate) fn patch(
-    of: Type<'_>,
-    original: Option<&Value>,
-    modified: &Value,
-    current: &Value,
-) -> Value {
+pub fn patch(of: Type<'_>, original: Option<&Value>, modified: &Value, current: &Value) -> Value {
     let none = Fields::new();
     let versions = Versions {
         original: original.and_then(Value::as_object).unwrap_or(&none),

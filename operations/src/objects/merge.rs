@@ -4,17 +4,17 @@ mod three_way;
 
 use serde_json::{Map, Value};
 
-use crate::json;
+use skiff_api::json;
 
-pub(crate) use three_way::patch;
+pub use three_way::patch;
 
 /// The annotation in which `apply` stores the manifest. kubectl uses the same one, so both tools can apply the same
 /// object.
-pub(crate) const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
+pub const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
 /// The value of the last-applied annotation for a manifest. If the manifest itself has that annotation, it is left out.
 /// The encoding matches kubectl's byte for byte, so neither tool sees a change in what the other wrote.
-pub(crate) fn last_applied(manifest: &Value) -> String {
+pub fn last_applied(manifest: &Value) -> String {
     let mut manifest = manifest.clone();
     if let Some(meta) = json::map_at(&mut manifest, "metadata") {
         let annotations = meta
@@ -34,7 +34,7 @@ pub(crate) fn last_applied(manifest: &Value) -> String {
 
 /// Returns the manifest with its last-applied annotation set. `last` is the annotation on the live object. If `last`
 /// encodes the same JSON, it is kept, so that a difference in formatting does not count as a change.
-pub(crate) fn with_last_applied(manifest: &Value, last: &str) -> Value {
+pub fn with_last_applied(manifest: &Value, last: &str) -> Value {
     let mut text = last_applied(manifest);
     let read = |text: &str| serde_json::from_str::<Value>(text).ok();
     if text != last && read(last).is_some_and(|last| Some(last) == read(&text)) {
@@ -50,7 +50,7 @@ pub(crate) fn with_last_applied(manifest: &Value, last: &str) -> Value {
 }
 
 /// The object that the first apply creates. As in kubectl, it lacks the null fields, which a later apply would remove.
-pub(crate) fn to_create(manifest: &Value) -> Value {
+pub fn to_create(manifest: &Value) -> Value {
     fn remove_nulls(value: &mut Value) {
         if let Value::Object(fields) = value {
             fields.retain(|_, field| !field.is_null());
@@ -65,7 +65,7 @@ pub(crate) fn to_create(manifest: &Value) -> Value {
 }
 
 /// The merge patch (RFC 7386) from one value to another; `None` if they are equal.
-pub(crate) fn diff(from: &Value, to: &Value) -> Option<Value> {
+pub fn diff(from: &Value, to: &Value) -> Option<Value> {
     if from == to {
         return None;
     }

@@ -1,0 +1,171 @@
+//! Converts the steps of `pre_start` to pods that run once, one after the other, before their service starts. Each is
+//! the service's pod without its ports, names and checks.
+
+use serde_json::{Map, Value, json};
+use skiff_node_contract::compose::{ANNOTATION, Options};
+use skiff_operations::release::Until;
+
+use super::build::ObjectBuilder;
+use super::item::{Fields, Item};
+use super::pod::NetworkMode;
+use super::service::ConvertedService;
+use super::{Context, Dependency, Draft, Route, Step, container, networks, text};
+use crate::json;
+
+/// The label of a step's pod. Its value is the service's name.
+pub(crate) const PRECEDES: &str = "compose.skiff.io/pre-start-of";
+
+/// The fields of a service's container that a step does not inherit.
+const NOT_INHERITED: [&str; 7] = [
+    "args",
+    "command",
+    "ports",
+    "readinessProbe",
+    "startupProbe",
+    "stdin",
+    "tty",
+];
+
+/// Consumes `pre_start`. `meta` and `spec` are those of the service's pod.
+pub(super) fn take(
+    draft: &mut Draft<'_>,
+    meta: &ObjectBuilder,
+    spec: &ObjectBuilder,
+    mode: NetworkMode,
+    is_on_node: bool,
+    context: &Context<'_>,
+) -> Vec<ConvertedService> {
+    let mut steps = Vec::new();
+    for (index, item) in draft.fields.take_items("pre_start").into_iter().enumerate() {
+        if !context.target.is_up {
+            item.warn("manifests have no start order, so the service does not wait for this step; `skiff compose up` does");
+        }
+        let name = text::distinct_name(&format!("{}-pre-start-{}", draft.name, index + 1));
+        let mut meta = meta.clone();
+        meta.set("name", name.as_str());
+        meta.put_in("labels", "app", name.as_str());
+        meta.put_in("labels", PRECEDES, draft.name.as_str());
+        let mut objects = vec![pod(item.fields(), meta, spec.clone())];
+        objects.extend((mode == NetworkMode::None).then(|| networks::disconnect(&name)));
+        steps.push(ConvertedService {
+            name,
+            objects,
+            is_on_node,
+            build: None,
+            route: Route::default(),
+            precedes: Some(draft.name.clone()),
+        });
+    }
+    steps
+}
+
+fn pod(mut step: Fields<'_>, mut meta: ObjectBuilder, mut spec: ObjectBuilder) -> Value {
+    let inherited = Value::from(meta.clone());
+    let inherited = json!({"metadata": inherited});
+    let options = serde_json::from_str(json::annotation(&inherited, ANNOTATION));
+    let mut options = Options {
+        own_names: Vec::new(),
+        image_health: None,
+        ..options.unwrap_or_default()
+    };
+    spec.set("restartPolicy", "Never");
+    let mut spec = Value::from(spec);
+    if let Some(Value::Object(container)) = spec.pointer_mut("/containers/0") {
+        change(container, &mut step, &mut options);
+    }
+    if let Some(item) = step.take("per_replica").filter(Item::is_on) {
+        item.error("not supported; a step runs once for the service");
+    }
+    // An unknown field may be what makes the step safe.
+    for (name, item) in step.into_items() {
+        if !name.starts_with("x-") {
+            item.error(
+                "a step has only command, image, user, privileged, working_dir and environment",
+            );
+        }
+    }
+    meta.put_in("annotations", ANNOTATION, json!(options).to_string());
+    json!({"apiVersion": "v1", "kind": "Pod", "metadata": Value::from(meta), "spec": spec})
+}
+
+/// Makes the service's container that of a step.
+fn change(container: &mut Map<String, Value>, step: &mut Fields<'_>, options: &mut Options) {
+    container.retain(|name, _| !NOT_INHERITED.contains(&name.as_str()));
+    let mut own = ObjectBuilder::default();
+    let words = step.take("command").map(Item::command).unwrap_or_default();
+    match step.take_text("image") {
+        Some(image) => {
+            _ = own
+                .set("image", image)
+                .set("imagePullPolicy", "IfNotPresent")
+        }
+        None if words.is_empty() => step.error("a command is required"),
+        None => {}
+    }
+    own.set("args", Vec::from_iter(words.into_iter().map(text::literal)));
+    own.set("workingDir", step.take_text("working_dir"));
+    own.set("env", variables(container.remove("env"), step));
+    let mut security = container
+        .remove("securityContext")
+        .unwrap_or_else(|| json!({}));
+    if let Some(fields) = security.as_object_mut() {
+        if step.peek("user").is_some() {
+            options.user = None;
+            fields.retain(|name, _| !name.starts_with("runAs"));
+        }
+        extend(fields, container::security(step, options));
+    }
+    own.set("securityContext", security);
+    extend(container, own);
+}
+
+fn extend(fields: &mut Map<String, Value>, more: ObjectBuilder) {
+    if let Value::Object(more) = more.into() {
+        fields.extend(more);
+    }
+}
+
+/// The service's variables, overridden by the step's.
+fn variables(inherited: Option<Value>, step: &mut Fields<'_>) -> Vec<Value> {
+    let mut all: Vec<Value> =
+        serde_json::from_value(inherited.unwrap_or_default()).unwrap_or_default();
+    let listed = step.take("environment");
+    let pairs = match listed {
+        Some(list) if list.value.is_array() => {
+            let pair = |text: String| {
+                let (name, value) = text.split_once('=')?;
+                Some((name.to_owned(), value.to_owned()))
+            };
+            list.texts().into_iter().filter_map(pair).collect()
+        }
+        Some(map) => {
+            let items = map.fields().into_items().into_iter();
+            items
+                .filter_map(|(name, item)| Some((name, item.text()?)))
+                .collect()
+        }
+        None => Vec::new(),
+    };
+    for (name, value) in pairs {
+        all.retain(|one| one.get("name").is_none_or(|own| *own != name));
+        all.push(json!({"name": name, "value": text::literal(value)}));
+    }
+    all
+}
+
+/// A service after its steps. The first step waits for what the service depends on.
+pub(super) fn in_order(hooks: Vec<ConvertedService>, mut service: Step) -> Vec<Step> {
+    let mut steps = Vec::new();
+    for unit in hooks {
+        let after = service.after.clone();
+        service.after.push(Dependency {
+            name: unit.name.clone(),
+            until: Until::Done,
+            is_required: true,
+            restarts: false,
+        });
+        steps.push(Step { unit, after });
+    }
+    steps.push(service);
+    steps
+}

@@ -1,0 +1,98 @@
+//! `skiff releases`: prints the record of a project's releases.
+
+use serde_json::json;
+use skiff_engine::policy::release::Release;
+use skiff_operations::release::Project;
+
+use super::project::{self, ProjectName};
+use super::{deploy, marks, text};
+use crate::args::{Connection, ProjectArgs, ReleasesArgs};
+use crate::client::connect::{self, Cluster};
+use crate::output::error::CliError;
+use crate::output::table::{Table, non_empty_or};
+use crate::output::{age, print};
+
+/// Runs `skiff releases`.
+pub(crate) async fn run(connection: &Connection, args: &ReleasesArgs) -> Result<(), CliError> {
+    let cluster = connect::connect(connection)?;
+    let project = find(&cluster, args.project_name.as_deref()).await?;
+    let mut record = project.releases().await?;
+    let current = record.current().map(|one| one.number);
+    let state = project.standing(&record).await?;
+    if let Some(number) = args.number {
+        record.items.retain(|one| one.number == number);
+        if record.items.is_empty() {
+            let name = &project.name;
+            return Err(CliError::Usage(format!(
+                "project {name} has no release {number}"
+            )));
+        }
+    }
+    if let Some(format) = args.output {
+        let document = json!({"project": project.name, "current": current, "state": state, "items": record.items});
+        return print::document(format, &document);
+    }
+    let mut table = Table::new(&["RELEASE", "COMMIT", "BY", "AGE", "OUTCOME"]);
+    for release in &record.items {
+        table.row(vec![
+            release.number.to_string(),
+            non_empty_or(&release.source.short(), "<none>").to_owned(),
+            non_empty_or(&release.user, "<unknown>").to_owned(),
+            age::since(&release.time, age::now()),
+            release.describe((Some(release.number) == current).then_some(state)),
+        ]);
+    }
+    let none = format!(
+        "Project {} has no release in namespace {}",
+        project.name, project.namespace
+    );
+    print::table(&table, &none)?;
+    match args.number.and(record.items.first()) {
+        Some(release) => print_details(release),
+        None => Ok(()),
+    }
+}
+
+fn print_details(release: &Release) -> Result<(), CliError> {
+    if !release.message.is_empty() {
+        print::line(&format!("\n{}", release.message))?;
+    }
+    if !release.images.is_empty() {
+        print::line("\nImages:")?;
+    }
+    for (service, image) in &release.images {
+        print::line(&format!("  {service}: {}", image.name))?;
+    }
+    for migration in &release.migrations {
+        print::line(&format!("\n{}:", migration.describe()))?;
+        for line in migration.output.lines() {
+            print::line(&format!("  {line}"))?;
+        }
+    }
+    Ok(())
+}
+
+/// The named project, else that of the current directory, else the only one in the namespace.
+pub(super) async fn find(cluster: &Cluster, named: Option<&str>) -> Result<Project, CliError> {
+    if let Some(name) = named.filter(|name| !name.is_empty()) {
+        return Ok(marks::project(cluster, &ProjectName::new(name, name)));
+    }
+    let here = std::env::current_dir().unwrap_or_default();
+    let known = Project::all_in(&cluster.client, &cluster.namespace).await?;
+    let deployed = deploy::default_name(&here).filter(|name| known.contains(&text::label(name)));
+    let has_file =
+        |dir: &std::path::Path| project::NAMES.iter().any(|name| dir.join(name).is_file());
+    let name = match (deployed, known.as_slice()) {
+        (Some(name), _) if !has_file(&here) => ProjectName::new(&name, &name),
+        _ if here.ancestors().any(has_file) => ProjectName::of(&ProjectArgs::default())?,
+        (_, [only]) => ProjectName::new(only, only),
+        _ => {
+            return Err(CliError::Usage(format!(
+                "name the project with -p; those with releases in namespace {} are: {}",
+                cluster.namespace,
+                non_empty_or(&known.join(", "), "none")
+            )));
+        }
+    };
+    Ok(marks::project(cluster, &name))
+}

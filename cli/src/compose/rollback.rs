@@ -1,0 +1,38 @@
+//! `skiff rollback`: shows the plan, asks, and waits until the earlier release runs.
+
+use std::io::IsTerminal as _;
+
+use skiff_operations::release::Goal;
+
+use super::releases;
+use crate::args::{Connection, RollbackArgs};
+use crate::client::connect;
+use crate::output::error::CliError;
+use crate::output::print;
+use crate::verbs::{operation, plan};
+
+/// Runs `skiff rollback`.
+pub(crate) async fn run(connection: &Connection, args: &RollbackArgs) -> Result<(), CliError> {
+    let cluster = connect::connect(connection)?;
+    let project = releases::find(&cluster, args.project_name.as_deref()).await?;
+    let goal = args.number.map_or(Goal::Previous, Goal::Number);
+    let rollback = Box::pin(project.plan_rollback(goal)).await?;
+    let asks = !args.yes && std::io::stdin().is_terminal();
+    if asks || args.dry_run {
+        plan::show(&rollback.plan, None)?;
+    } else {
+        rollback
+            .plan
+            .notes
+            .iter()
+            .for_each(|note| print::note(note));
+    }
+    let question = rollback.to.question(&project.name);
+    if args.dry_run {
+        return Ok(());
+    }
+    if asks && !print::confirm(&question, "nothing was changed")? {
+        return Err(CliError::usage("nothing was changed"));
+    }
+    operation::roll_back(&project, rollback.to, args.timeout, args.force).await
+}

@@ -1,0 +1,119 @@
+//! Prints the progress of an operation, and turns its errors into the CLI's.
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use skiff_operations::objects::blocking;
+use skiff_operations::release::{Failure, Project, Return};
+use skiff_operations::{Diagnosis, Error, Fault, Observer, Progress};
+
+use super::{apply, why};
+use crate::args::DryRun;
+use crate::client::resource;
+use crate::output::error::{CliError, EXIT_TIMEOUT};
+use crate::output::print;
+
+/// An observer that prints each event.
+pub(crate) fn printer() -> Observer {
+    let line = Mutex::new(print::Progress::default());
+    Arc::new(move |progress| {
+        let mut line = line.lock().unwrap_or_else(PoisonError::into_inner);
+        if !matches!(progress, Progress::Waiting(_)) {
+            line.clear();
+        }
+        // A reader that has closed the output must not leave a release half done.
+        drop(show(progress, &mut line));
+    })
+}
+
+fn show(progress: Progress, line: &mut print::Progress) -> Result<(), CliError> {
+    match progress {
+        Progress::Written(key, change) => apply::print_change(&key, change, DryRun::None)?,
+        Progress::Deleted(key) => {
+            print::line(&format!(
+                "{} deleted",
+                resource::display(key.kind, &key.name)
+            ))?;
+        }
+        Progress::Ready(key) => {
+            print::line(&format!("{} ready", resource::display(key.kind, &key.name)))?;
+        }
+        Progress::Waiting(why) => line.show(&why),
+        Progress::Adopted(number) => print::note(&format!(
+            "What runs now is in no release, and is recorded as release {number}."
+        )),
+        Progress::Problem {
+            service,
+            has_completed: true,
+            ..
+        } => print::warning(&format!(
+            "service {service}: it has exited and is restarted; if it should run once, set `restart: \"no\"`"
+        )),
+        Progress::Problem {
+            service, problem, ..
+        } => print::warning(&format!("service {service}: {}", blocking::line(&problem))),
+        Progress::BadAnswer { service, message } => print::warning(&format!(
+            "service {service}: {message}; that is accepted, because no running version does better"
+        )),
+        Progress::Unchecked(what) => print::warning(&what),
+        Progress::Failing(diagnosis) => show_diagnosis(&diagnosis),
+        Progress::TakingBack(number) => print::note(&format!("Returning to release {number}.")),
+    }
+    Ok(())
+}
+
+fn show_diagnosis(diagnosis: &Diagnosis) {
+    if let Some(explanation) = &diagnosis.explanation {
+        print::note(&why::screen(explanation));
+    }
+    if let Some((pod, output)) = &diagnosis.output {
+        print::note(&format!("The last output of pod {pod}:\n{output}"));
+    }
+}
+
+/// Returns a project to a release, or to before its first.
+pub(crate) async fn roll_back(
+    project: &Project,
+    to: Return,
+    timeout: Duration,
+    force: bool,
+) -> Result<(), CliError> {
+    let done = Box::pin(project.carry_out(to, timeout, force)).await;
+    print::note(&done.map_err(explain)?);
+    Ok(())
+}
+
+/// Prints what runs after a failed release, and returns its error.
+pub(crate) fn explain(failure: Box<Failure>) -> Error {
+    failure.advice().iter().for_each(|line| print::note(line));
+    failure.error
+}
+
+impl From<Error> for CliError {
+    fn from(error: Error) -> Self {
+        let message = error.to_string();
+        match error {
+            Error::Request(source) | Error::Write { source, .. } => Self::Client(source),
+            Error::Refused(_) | Error::Damaged { .. } => Self::Usage(message),
+            Error::NotDeleted { key, finalizers } => {
+                let name = resource::display(key.kind, &key.name);
+                let mut message = format!("timed out waiting for {name} to be deleted");
+                if !finalizers.is_empty() {
+                    message += "; it is blocked by the finalizers ";
+                    message += &finalizers.join(", ");
+                }
+                Self::Timeout { message, code: 1 }
+            }
+            Error::Busy(_)
+            | Error::Migrating(_)
+            | Error::Service {
+                fault: Fault::Timeout(..),
+                ..
+            } => Self::Timeout {
+                message,
+                code: EXIT_TIMEOUT,
+            },
+            Error::TakenOver | Error::Service { .. } => Self::Failed(message),
+        }
+    }
+}

@@ -1,0 +1,374 @@
+//! The record of a project's releases, and the lease of the command that works on the project. Clients write both. The
+//! servers read them to keep images, to report an unfinished release, and to refuse a command that has been replaced.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use skiff_api::gateway::FIRST_ANSWER;
+use skiff_api::json::annotation;
+use skiff_api::{Key, Kind, Millis, Object};
+
+use crate::State;
+use crate::object::owners;
+use crate::object::references::mentions;
+
+/// The label of the objects that hold a project's releases. Its value is that of the project's label.
+pub const LABEL: &str = "compose.skiff.io/releases-of";
+/// What the names of the record and the lease begin with.
+pub const PREFIX: &str = "releases.";
+/// The annotation that numbers the versions of a Deployment, on it and on its ReplicaSets.
+pub const REVISION: &str = "deployment.kubernetes.io/revision";
+/// The query parameter `NAME/HOLDER`. A write with it is refused unless that Lease of its namespace has that holder.
+pub const LEASE_PARAMETER: &str = "lease";
+/// The query parameter with the ID of the command that a write undoes.
+pub const UNDOES_PARAMETER: &str = "undoes";
+/// How long a lease lasts after its last renewal.
+pub const LEASE_DURATION: Duration = Duration::from_secs(15);
+
+/// The releases of a project, oldest first. Fields are only ever added.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Record {
+    /// The last good releases, and the last failed attempts.
+    pub items: Vec<Release>,
+}
+
+/// One numbered version of a project, or an attempt at one. It holds no secret value.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Release {
+    /// Counts from 1, and is never used twice.
+    pub number: u32,
+    /// What has made it.
+    pub action: Action,
+    /// For a rollback, the release that it has returned to.
+    pub returns_to: Option<u32>,
+    /// Who has made it; empty if it was adopted.
+    pub user: String,
+    /// When it began, in RFC 3339.
+    pub time: String,
+    /// Where it was made. A clone's record also has the releases of its original.
+    pub namespace: String,
+    /// The cluster's revision before its first write. The ID of its command in the journal is the next higher one.
+    pub revision: u64,
+    /// What it was built from.
+    pub source: Source,
+    /// How it has ended.
+    pub outcome: Outcome,
+    /// The last step that it has begun.
+    pub step: Step,
+    /// Why it has failed, for people.
+    pub message: String,
+    /// The image of each service.
+    pub images: BTreeMap<String, Image>,
+    /// The command of `skiff deploy --migrate`.
+    pub migrate: String,
+    /// The one-time steps that it has started.
+    pub migrations: Vec<Migration>,
+    /// The number of pods that a service had before this release changed it.
+    pub replicas_before: BTreeMap<String, i32>,
+    /// The Secrets that hold its objects, in order. Only a good release has them.
+    pub content: Vec<String>,
+    /// The objects that an unfinished attempt may have left changed, as `KIND/NAME`, each with the digest of the
+    /// manifest that it wrote; an empty one if it deleted the object.
+    pub left: BTreeMap<String, String>,
+}
+
+/// What has made a release.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Action {
+    /// `skiff deploy` or `skiff compose up`.
+    #[default]
+    Deploy,
+    /// `skiff rollback` or `skiff undo`.
+    Rollback,
+    /// A person or an older version of Skiff has changed the objects, and a later command has recorded them.
+    Adopted,
+}
+
+/// How a release has ended.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Outcome {
+    /// Its command has not recorded an end.
+    #[default]
+    Running,
+    /// All its services became ready.
+    Succeeded,
+    /// It has failed, and was not taken back completely, unless it had changed nothing.
+    Failed,
+    /// It has failed, and the previous release was seen to run again.
+    TakenBack,
+    /// Its command has ended without a result.
+    Interrupted,
+}
+
+/// How the stored objects relate to the current release. It is found out on request, and never recorded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub enum Standing {
+    /// They are its objects.
+    Current,
+    /// An attempt, a person or an older version of Skiff has changed them.
+    Changed,
+    /// Its services have been removed.
+    Down,
+}
+
+/// The steps of a release, in order.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Step {
+    /// Builds and sends images.
+    #[default]
+    Build,
+    /// Refuses what can be foreseen to fail.
+    Check,
+    /// Runs the one-time steps.
+    Migrate,
+    /// Replaces the pods.
+    Switch,
+    /// Compares errors and restarts with those before.
+    Watch,
+}
+
+/// The Git checkout that a release was made from. The texts are empty if they are unknown.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Source {
+    /// The commit's ID.
+    pub commit: String,
+    /// Whether the checkout differed from the commit.
+    pub has_changes: bool,
+    /// The host and path of the remote, such as `example.com/team/shop`.
+    pub repository: String,
+}
+
+/// The image of a service.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Image {
+    /// Its name. That of a build ends in the digest of its content.
+    pub name: String,
+    /// The digest of an image that was loaded under its name.
+    pub digest: Option<String>,
+    /// The architecture that its pods require.
+    pub arch: Option<String>,
+    /// The port that receives requests.
+    pub port: Option<u16>,
+}
+
+/// One run of a one-time step.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Migration {
+    /// The name of its pod.
+    pub name: String,
+    /// Whether it has succeeded; `None` if its end was not seen.
+    pub succeeded: Option<bool>,
+    /// The end of its output.
+    pub output: String,
+}
+
+/// A ConfigMap with a record.
+#[derive(Deserialize)]
+struct Stored {
+    data: Data,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Data {
+    releases: String,
+}
+
+/// A command's Lease.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub struct Lease {
+    spec: LeaseSpec,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct LeaseSpec {
+    holder_identity: String,
+    renew_time: String,
+}
+
+/// The key of a project's record, a ConfigMap, or of its Lease.
+#[must_use]
+pub fn key(kind: Kind, namespace: &str, project: &str) -> Key {
+    let plain = project.replace(['_', '.'], "-");
+    let name = match plain == project {
+        true => format!("{PREFIX}{plain}"),
+        false => format!(
+            "{PREFIX}{plain}.{:08x}",
+            crc32fast::hash(project.as_bytes())
+        ),
+    };
+    Key::new(kind, namespace, &name)
+}
+
+impl Record {
+    /// Reads a ConfigMap.
+    ///
+    /// # Errors
+    /// If it holds no record.
+    pub fn read(config_map: &serde_json::Value) -> Result<Self, serde_json::Error> {
+        serde_json::from_str(&Stored::deserialize(config_map)?.data.releases)
+    }
+
+    /// The `data` of its ConfigMap.
+    #[must_use]
+    pub fn to_data(&self) -> serde_json::Value {
+        let releases = serde_json::json!(self).to_string();
+        serde_json::json!(Data { releases })
+    }
+
+    /// The good releases, newest first.
+    pub fn good(&self) -> impl Iterator<Item = &Release> {
+        let all = self.items.iter().rev();
+        all.filter(|one| one.outcome == Outcome::Succeeded)
+    }
+
+    /// The last good release.
+    #[must_use]
+    pub fn current(&self) -> Option<&Release> {
+        self.good().next()
+    }
+
+    /// The attempts since the last good release, newest first.
+    pub fn attempts(&self) -> impl Iterator<Item = &Release> {
+        let all = self.items.iter().rev();
+        all.take_while(|one| one.outcome != Outcome::Succeeded)
+    }
+
+    /// The last attempt that has ended and left something behind, unless a command is at work.
+    #[must_use]
+    pub fn unfinished(&self) -> Option<&Release> {
+        let last = self.items.last()?;
+        let found = self.attempts().find(|one| !one.left.is_empty());
+        found.filter(|_| last.outcome != Outcome::Running)
+    }
+
+    /// Marks the attempts without an end as interrupted. Call it when no command has the lease.
+    pub fn interrupt(&mut self) {
+        for release in &mut self.items {
+            if release.outcome == Outcome::Running {
+                release.outcome = Outcome::Interrupted;
+            }
+        }
+    }
+}
+
+impl Release {
+    /// How it came about and ended, in a few words. The current release has a `standing`.
+    #[must_use]
+    pub fn describe(&self, standing: Option<Standing>) -> String {
+        let step = self.step;
+        let rest = match self.left.is_empty() {
+            true => "",
+            false => ", runs in part",
+        };
+        let outcome = match (self.outcome, standing) {
+            (Outcome::Running, _) => format!("in progress: {step:?}"),
+            (Outcome::Succeeded, None) => "succeeded".to_owned(),
+            (Outcome::Succeeded, Some(Standing::Current)) => "current".to_owned(),
+            (Outcome::Succeeded, Some(Standing::Changed)) => {
+                "current, but changed since".to_owned()
+            }
+            (Outcome::Succeeded, Some(Standing::Down)) => "current, but down".to_owned(),
+            (Outcome::Failed, _) => format!("failed at {step:?}{rest}"),
+            (Outcome::TakenBack, _) => format!("failed at {step:?}, taken back"),
+            (Outcome::Interrupted, _) => format!("interrupted at {step:?}{rest}"),
+        };
+        match (self.action, self.returns_to) {
+            (Action::Rollback, Some(number)) => format!("{outcome} (rollback to {number})"),
+            (Action::Adopted, _) => format!("{outcome} (adopted)"),
+            (Action::Deploy | Action::Rollback, _) => outcome,
+        }
+    }
+
+    /// Its number and commit, as in `7 (1a2b3c4+)`.
+    #[must_use]
+    pub fn version(&self) -> String {
+        match self.source.short().as_str() {
+            "" => self.number.to_string(),
+            commit => format!("{} ({commit})", self.number),
+        }
+    }
+}
+
+impl Migration {
+    /// Its name and how it has ended.
+    #[must_use]
+    pub fn describe(&self) -> String {
+        let end = match self.succeeded {
+            Some(true) => "has succeeded",
+            Some(false) => "has failed",
+            None => "was not seen to end",
+        };
+        format!("{} {end}", self.name)
+    }
+}
+
+impl Source {
+    /// The abbreviated commit, with `+` if the checkout had changes.
+    #[must_use]
+    pub fn short(&self) -> String {
+        let mark = if self.has_changes { "+" } else { "" };
+        format!("{:.7}{mark}", self.commit)
+    }
+}
+
+impl Lease {
+    fn stored(state: &State, key: &Key) -> Option<Self> {
+        serde_json::from_value(state.get(key)?.to_value()).ok()
+    }
+
+    /// The user, followed by `#` and the command's own random text.
+    #[must_use]
+    pub fn holder(&self) -> &str {
+        &self.spec.holder_identity
+    }
+
+    /// Whether its command has renewed it in time.
+    #[must_use]
+    pub fn is_live(&self, now: Millis) -> bool {
+        let renewed = Millis::parse(&self.spec.renew_time);
+        renewed.is_some_and(|at| now.since(at).max(at.since(now)) < LEASE_DURATION)
+    }
+}
+
+/// Whether the value of [`LEASE_PARAMETER`] names the current holder of a Lease.
+#[must_use]
+pub fn holds_lease(state: &State, namespace: &str, parameter: &str) -> bool {
+    let (name, holder) = parameter.split_once('/').unwrap_or_default();
+    let lease = Lease::stored(state, &Key::new(Kind::Lease, namespace, name));
+    lease.is_some_and(|lease| lease.holder() == holder)
+}
+
+/// The readable records in a namespace or in all, each with its ConfigMap.
+pub fn records<'a>(
+    state: &'a State,
+    namespace: Option<&'a str>,
+) -> impl Iterator<Item = (&'a Object, Record)> {
+    let all = state.list(Kind::ConfigMap, namespace);
+    let labelled = all.filter(|one| one.meta().labels.get(LABEL).is_some());
+    labelled.filter_map(|one| Some((one, Record::read(&one.to_value()).ok()?)))
+}
+
+/// Whether a command is at work on the project of a record.
+#[must_use]
+pub fn is_held(state: &State, record: &Key, now: Millis) -> bool {
+    let key = Key::new(Kind::Lease, &record.namespace, &record.name);
+    Lease::stored(state, &key).is_some_and(|lease| lease.is_live(now))
+}
+
+/// The check for a workload's next pod. Only the newest ReplicaSet of a Deployment has one, so the running version
+/// replaces its pods without.
+pub(crate) fn first_answer(state: &State, set: &Object) -> Option<String> {
+    let deployment = owners::parent(state, set).filter(|one| mentions(one, FIRST_ANSWER))?;
+    let deployment = deployment.to_value();
+    let is_newest = annotation(&deployment, REVISION) == annotation(&set.to_value(), REVISION);
+    let check = annotation(&deployment, FIRST_ANSWER);
+    (is_newest && !check.is_empty()).then(|| check.to_owned())
+}

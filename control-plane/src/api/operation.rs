@@ -1,0 +1,32 @@
+//! The query parameters by which a write says that it is a step of an operation, such as a release.
+
+use skiff_api::{Reason, Revision};
+use skiff_engine::State;
+use skiff_engine::policy::release::{LEASE_PARAMETER, UNDOES_PARAMETER, holds_lease};
+
+use super::Call;
+use crate::http::response::{Refused, refuse};
+
+impl Call {
+    /// The command that this write helps to undo.
+    pub(super) fn undoes(&self) -> Option<Revision> {
+        self.query.get(UNDOES_PARAMETER)?.parse().ok().map(Revision)
+    }
+
+    /// Refuses the write of an operation that has lost its lease, or that may not undo the command that it names.
+    pub(super) async fn check_operation(&self, state: &State) -> Result<(), Refused> {
+        let namespace = self.target.namespace.as_deref().unwrap_or_default();
+        let lease = self.query.get(LEASE_PARAMETER);
+        if lease.is_some_and(|lease| !holds_lease(state, namespace, lease)) {
+            let message = "another command has taken over the project";
+            return Err(refuse(Reason::Expired, message));
+        }
+        let Some(id) = self.undoes().filter(|_| self.author().is_some()) else {
+            return Ok(());
+        };
+        let viewer = self.who.viewer(state.clone());
+        let found = self.api.analyze(&viewer, move |past| past.command(id));
+        Box::pin(found).await??;
+        Ok(())
+    }
+}

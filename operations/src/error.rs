@@ -1,0 +1,186 @@
+//! Why an operation fails or is refused.
+
+use std::time::Duration;
+
+use skiff_api::exclusive::Data;
+use skiff_api::finding::Reference;
+use skiff_api::{Key, Reason};
+use skiff_client::ClientError;
+
+/// Why an operation has failed.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// A request has failed.
+    #[error(transparent)]
+    Request(ClientError),
+    /// The server has refused an object.
+    #[error("cannot write {}", Reference::from(key))]
+    Write {
+        /// The object.
+        key: Key,
+        /// The server's answer.
+        source: ClientError,
+    },
+    /// It was refused before it changed anything.
+    #[error(transparent)]
+    Refused(#[from] Refusal),
+    /// Another command still works on the project.
+    #[error("a command of {0} still works on the project; see `skiff releases`")]
+    Busy(String),
+    /// A migration of an earlier command has not ended.
+    #[error(
+        "the migration in pod {0} still runs; wait for it, or end it with `skiff delete pod {0}`"
+    )]
+    Migrating(String),
+    /// This command did not renew its lease in time.
+    #[error("another command has taken over the project; see `skiff releases`")]
+    TakenOver,
+    /// A stored record cannot be read.
+    #[error(
+        "{} is missing or damaged; to start the project's releases anew, delete the ConfigMap {record}",
+        Reference::from(key)
+    )]
+    Damaged {
+        /// The ConfigMap or Secret.
+        key: Key,
+        /// The name of the record.
+        record: String,
+    },
+    /// An object still exists at the deadline.
+    #[error("timed out waiting for {} to be deleted", Reference::from(key))]
+    NotDeleted {
+        /// The object.
+        key: Key,
+        /// Its finalizers.
+        finalizers: Vec<String>,
+    },
+    /// A service does not work.
+    #[error("{}{}", fault.describe(service), cause.as_ref().map(|cause| format!("; {cause}")).unwrap_or_default())]
+    Service {
+        /// Its name.
+        service: String,
+        /// What was observed.
+        fault: Fault,
+        /// The diagnosis, on one line.
+        cause: Option<String>,
+    },
+}
+
+/// How a service has failed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Fault {
+    /// Its workload or its node reports a failure, with this message.
+    Reported(String),
+    /// Its new version exits again and again.
+    KeepsExiting,
+    /// Its new version has exited after it was ready.
+    Restarted,
+    /// Its new version answers worse than the running one. The text is the request and its result.
+    BadAnswer(String),
+    /// The requests of its visitors fail, which they did not before.
+    RouteFailing,
+    /// Someone else has changed its workload meanwhile.
+    Replaced,
+    /// It is not ready after this time. The text says what was awaited.
+    Timeout(Duration, String),
+}
+
+/// Why an operation does not begin.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Refusal {
+    /// The project was made from other sources.
+    #[error(
+        "the project was released from the repository {running}, and this is {own}; choose another name or namespace, or replace it with --force"
+    )]
+    OtherRepository {
+        /// That of the current release.
+        running: String,
+        /// That of this command.
+        own: String,
+    },
+    /// A service would stop for good.
+    #[error(
+        "{service} would stop, and its new version could not start: {reason}. --force goes on anyway"
+    )]
+    CannotStart {
+        /// The service.
+        service: String,
+        /// What the forecast says.
+        reason: String,
+    },
+    /// A service would start on other data.
+    #[error(
+        "{service} has its data at {mount} in the {before}, and would get the {after} instead; --force leaves that data behind"
+    )]
+    DataLeftBehind {
+        /// The service.
+        service: String,
+        /// The path in its container.
+        mount: String,
+        /// What is mounted there now.
+        before: Data,
+        /// What would be.
+        after: Data,
+    },
+    /// An image's name has other content now.
+    #[error(
+        "the image {0} has been replaced since that release; load the former one under that name and deploy it, or go on with --force"
+    )]
+    ImageReplaced(String),
+    /// There is no earlier release.
+    #[error("the project has no earlier release that differs; see `skiff releases`")]
+    NoEarlierRelease,
+    /// The number is not that of a good release.
+    #[error("release {0} has not succeeded, or is no longer kept; see `skiff releases`")]
+    NoSuchRelease(u32),
+    /// A clone's record has the releases of its original.
+    #[error("release {0} was made in namespace {1}, and has its host names")]
+    OtherNamespace(u32, String),
+    /// The release to undo is not the current one.
+    #[error(
+        "the project has changed since release {0}; choose a release from `skiff releases` for `skiff rollback`"
+    )]
+    Superseded(u32),
+}
+
+impl From<ClientError> for Error {
+    fn from(error: ClientError) -> Self {
+        match error.is(Reason::Expired) {
+            true => Self::TakenOver,
+            false => Self::Request(error),
+        }
+    }
+}
+
+impl Error {
+    pub(crate) fn writing(key: &Key, source: ClientError) -> Self {
+        if source.is(Reason::Expired) {
+            return Self::TakenOver;
+        }
+        let key = key.clone();
+        Self::Write { key, source }
+    }
+}
+
+impl Fault {
+    fn describe(&self, service: &str) -> String {
+        match self {
+            Self::Reported(message) => message.clone(),
+            Self::KeepsExiting => format!("the new version of {service} keeps exiting"),
+            Self::Restarted => format!("the new version of {service} has exited after its start"),
+            Self::BadAnswer(answer) => {
+                format!(
+                    "the new version of {service} answers worse than the previous one: {answer}"
+                )
+            }
+            Self::RouteFailing => format!("requests to the new version of {service} fail"),
+            Self::Replaced => format!(
+                "another command has replaced this version of {service}; see `skiff history`"
+            ),
+            Self::Timeout(time, awaited) => {
+                let seconds = time.as_secs();
+                format!("service {service} is not ready after {seconds}s: {awaited}")
+            }
+        }
+    }
+}

@@ -1,0 +1,38 @@
+//! Writes, deletes and judges single objects, for operations and for the commands that work on objects.
+
+pub mod blocking;
+pub mod delete;
+pub mod merge;
+pub mod rollout;
+pub mod write;
+
+use std::time::Duration;
+
+use skiff_client::ClientError;
+use tokio::time::{Instant, sleep};
+
+/// How often a wait reads its objects again.
+pub const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// How long an operation outlasts servers that do not answer. An election takes a few seconds.
+const OUTAGE_MAX: Duration = Duration::from_secs(30);
+
+/// Repeats requests that are safe to repeat while the servers are unreachable or have no leader.
+pub(crate) async fn persist<T, F>(mut requests: impl FnMut() -> F) -> Result<T, ClientError>
+where
+    F: Future<Output = Result<T, ClientError>>,
+{
+    let began = Instant::now();
+    loop {
+        match Box::pin(requests()).await {
+            Err(error) if may_pass(&error) && began.elapsed() < OUTAGE_MAX => {
+                sleep(POLL_INTERVAL).await;
+            }
+            result => return result,
+        }
+    }
+}
+
+fn may_pass(error: &ClientError) -> bool {
+    let status = error.status();
+    status.is_none_or(|status| matches!(status.code, 429 | 503 | 504))
+}

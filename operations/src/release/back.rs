@@ -1,0 +1,243 @@
+//! Decides which release to return to, and which writes bring it back. They return code and settings. They never touch
+//! a claim, and never run a one-time step. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+use skiff_api::json::map_at;
+use skiff_api::{Key, Kind};
+use skiff_engine::policy::release::{Outcome, Record, Release};
+
+use super::basis::{Basis, KEPT};
+use super::project::SERVICE_KINDS;
+use super::snapshot::{Snapshot, id, is_config};
+use super::target::{Role, Service, Target};
+use super::view::{Any, Template, is_workload, service_of};
+use super::{Stored, find};
+use crate::Refusal;
+use crate::objects::write::{Desired, Form};
+
+/// The type of a Secret with a registry's login. An older one may have expired.
+const LOGIN: &str = "kubernetes.io/dockerconfigjson";
+
+/// What the user wants back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Goal {
+    /// The current release if an attempt has left something, or else the last one before it that differs.
+    Previous,
+    /// The release with this number.
+    Number(u32),
+    /// What ran before the release with this number, which may have failed.
+    Before(u32),
+}
+
+/// What a [`Goal`] comes to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Return {
+    /// The release with this number.
+    To(u32),
+    /// Nothing ran before, so the services are removed.
+    Removal,
+    /// A failed attempt has left nothing.
+    Nothing,
+}
+
+/// The release that a rollback, or a chain of them, has brought back; else the release itself.
+fn origin(record: &Record, release: &Release) -> u32 {
+    let mut number = release.number;
+    for one in record.good() {
+        if one.number == number {
+            number = one.returns_to.unwrap_or(number);
+        }
+    }
+    number
+}
+
+pub(super) fn choose(basis: &Basis, goal: Goal) -> Result<Return, Refusal> {
+    let record = &basis.record;
+    let has_leftovers = record.attempts().any(|one| !one.left.is_empty());
+    let found = match (goal, record.current()) {
+        (Goal::Number(number), _) => {
+            let found = record.good().find(|one| one.number == number);
+            found.ok_or(Refusal::NoSuchRelease(number))?
+        }
+        (Goal::Previous, None) => return Err(Refusal::NoEarlierRelease),
+        (Goal::Previous, Some(current)) if has_leftovers => current,
+        (Goal::Previous, Some(current)) => {
+            let origin = origin(record, current);
+            let is_earlier = |one: &&Release| one.number < origin && one.content != current.content;
+            let found = record.good().find(is_earlier);
+            found.ok_or(Refusal::NoEarlierRelease)?
+        }
+        (Goal::Before(number), _) => match before(record, number, has_leftovers)? {
+            Ok(release) => release,
+            Err(other) => return Ok(other),
+        },
+    };
+    if found.namespace != basis.namespace {
+        return Err(Refusal::OtherNamespace(
+            found.number,
+            found.namespace.clone(),
+        ));
+    }
+    Ok(Return::To(found.number))
+}
+
+/// The release that undoing another returns to, or what happens instead.
+fn before(
+    record: &Record,
+    number: u32,
+    has_leftovers: bool,
+) -> Result<Result<&Release, Return>, Refusal> {
+    let mut all = record.items.iter();
+    let undone = all.find(|one| one.number == number);
+    let undone = undone.ok_or(Refusal::NoSuchRelease(number))?;
+    if undone.outcome != Outcome::Succeeded {
+        if !has_leftovers || record.attempts().all(|one| one.number != number) {
+            return Ok(Err(Return::Nothing));
+        }
+        return Ok(record.current().ok_or(Return::Removal));
+    }
+    let is_running = |current: &Release| {
+        current.content == undone.content || origin(record, current) == origin(record, undone)
+    };
+    if !record.current().is_some_and(is_running) {
+        return Err(Refusal::Superseded(number));
+    }
+    let is_earlier = |one: &&Release| one.number < number && one.content != undone.content;
+    match record.good().find(is_earlier) {
+        Some(former) => Ok(Ok(former)),
+        None if record.good().count() < KEPT => Ok(Err(Return::Removal)),
+        None => Err(Refusal::NoEarlierRelease),
+    }
+}
+
+/// The numbers of pods that the releases after one have changed, as they were before. A scale by hand stays.
+pub(super) fn replicas_after<'a>(
+    releases: impl DoubleEndedIterator<Item = &'a Release>,
+    number: u32,
+) -> BTreeMap<String, i32> {
+    let has_acted = |one: &&Release| one.outcome != Outcome::TakenBack;
+    let later = releases.rev().take_while(|one| one.number != number);
+    let changes = later.filter(has_acted);
+    changes
+        .flat_map(|one| one.replicas_before.clone())
+        .collect()
+}
+
+/// What brings a snapshot back.
+pub(super) struct Restoration<'a> {
+    pub(super) snapshot: &'a Snapshot,
+    pub(super) namespace: &'a str,
+    pub(super) live: &'a [Stored],
+    /// The services whose number of pods changes too.
+    pub(super) replicas: BTreeMap<String, i32>,
+    /// The services that stay as they are.
+    pub(super) kept: &'a BTreeSet<String>,
+}
+
+impl Restoration<'_> {
+    pub(super) fn target(&self) -> Target {
+        let mut target = Target::default();
+        let mut own = BTreeMap::<String, Vec<Desired>>::new();
+        let needed = self.needed_by_kept();
+        for (key, object) in self.snapshot.iter(self.namespace) {
+            let is_login = Any::of(object).secret_type == LOGIN && find(self.live, &key).is_some();
+            match service_of(object) {
+                Some(service) if self.kept.contains(&service) => {}
+                Some(service) => own
+                    .entry(service)
+                    .or_default()
+                    .push(self.desired(key, object)),
+                None if is_login || is_config(&key) && needed.objects.contains_key(&id(&key)) => {}
+                None => target.shared.push(self.desired(key, object)),
+            }
+        }
+        for (name, mut objects) in own {
+            objects.retain(|one| !self.would_run_again(one));
+            objects.sort_by_key(|one| !is_workload(&one.key));
+            if !objects.first().is_some_and(|one| is_workload(&one.key)) {
+                target.shared.extend(objects);
+                continue;
+            }
+            target.services.push(Service {
+                name,
+                objects,
+                after: Vec::new(),
+                role: Role::Lasting,
+            });
+        }
+        let leaving = self.live.iter().filter(|one| self.is_leaving(one));
+        target.leaving = leaving.map(|(key, _)| key.clone()).collect();
+        target
+    }
+
+    /// The stored objects, with only those ConfigMaps and Secrets that the kept services use.
+    fn needed_by_kept(&self) -> Snapshot {
+        let is_needed = |(key, _): &&Stored| !is_workload(key) || self.kept.contains(&*key.name);
+        Snapshot::of(&Vec::from_iter(self.live.iter().filter(is_needed).cloned()))
+    }
+
+    fn desired(&self, key: Key, object: &Value) -> Desired {
+        let mut value = object.clone();
+        let recorded = || {
+            let is_missing = find(self.live, &key).is_none();
+            self.snapshot
+                .replicas
+                .get(&*key.name)
+                .filter(|_| is_missing)
+        };
+        if key.kind == Kind::Deployment
+            && let Some(replicas) = self.replicas.get(&*key.name).or_else(recorded)
+            && let Some(spec) = map_at(&mut value, "spec")
+        {
+            spec.insert("replicas".into(), (*replicas).into());
+        }
+        Desired::new(key, value, Form::Copy)
+    }
+
+    /// Whether it is a pod whose work may be done.
+    fn would_run_again(&self, wanted: &Desired) -> bool {
+        if wanted.key.kind != Kind::Pod {
+            return false;
+        }
+        let phase = find(self.live, &wanted.key).map(|pod| Any::of(pod).status.phase);
+        match Any::of(&wanted.value).spec.restart_policy.as_str() {
+            "Never" => phase.as_deref() != Some("Running"),
+            _ => phase.as_deref() == Some("Succeeded"),
+        }
+    }
+
+    /// Whether the snapshot lacks a stored object. A failed pod stays for its logs, and a migration runs to its end.
+    fn is_leaving(&self, (key, object): &Stored) -> bool {
+        let view = Any::of(object);
+        let is_migrating = view.spec.restart_policy == "Never" && view.status.phase == "Running";
+        SERVICE_KINDS.contains(&key.kind)
+            && !self.snapshot.objects.contains_key(&id(key))
+            && service_of(object).is_none_or(|service| !self.kept.contains(&service))
+            && !is_migrating
+            && view.status.phase != "Failed"
+    }
+}
+
+/// The services that a failed release does not take back by itself. An exclusive one may have changed its files for the
+/// new image. One whose image was loaded again under the same name has no former image.
+pub(super) fn kept(
+    snapshot: &Snapshot,
+    live: &[Stored],
+    started: &BTreeSet<String>,
+) -> BTreeSet<String> {
+    let is_kept = |(key, object): &&Stored| {
+        let Some(former) = snapshot.objects.get(&id(key)).filter(|_| is_workload(key)) else {
+            return false;
+        };
+        let new = Template::of(object);
+        let image = new.image();
+        let former = Template::of(former).image();
+        let is_reloaded = image.name == former.name && image.digest != former.digest;
+        let has_opened = new.is_exclusive() && started.contains(&*key.name);
+        is_reloaded && !Any::of(object).starts_first() || image.name != former.name && has_opened
+    };
+    let kept = live.iter().filter(is_kept);
+    kept.map(|(key, _)| key.name.to_string()).collect()
+}

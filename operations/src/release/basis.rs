@@ -1,0 +1,192 @@
+//! What a command starts from: the record, the current release and the stored objects. Tells what unfinished attempts
+//! have left from what someone else has changed, and adopts the latter as a release. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+use skiff_api::json::annotation;
+use skiff_api::{Key, Kind};
+use skiff_engine::policy::release::{Action, Image, Outcome, Record, Release, Standing, Step};
+
+use super::snapshot::{self, Snapshot, id};
+use super::view::{Any, Template, is_workload};
+use super::{Stored, find};
+use crate::objects::merge::LAST_APPLIED;
+use crate::objects::write::copy;
+
+/// How many good releases are kept, and how many failed attempts besides.
+pub(super) const KEPT: usize = 10;
+
+/// A project before a command changes it.
+#[derive(Clone, Debug, Default)]
+pub struct Basis {
+    /// Its releases.
+    pub record: Record,
+    /// Its objects, in the order in which they are deleted.
+    pub live: Vec<Stored>,
+    pub(super) namespace: String,
+    /// The objects of the current release.
+    pub(super) snapshot: Snapshot,
+}
+
+/// What [`Release::left`] has for a stored object, or for a missing one.
+pub(super) fn mark(live: Option<&Value>) -> String {
+    let manifest = live.map(|object| annotation(object, LAST_APPLIED));
+    manifest.map_or_else(String::new, |text| snapshot::digest(text.as_bytes()))
+}
+
+impl Basis {
+    /// Whether none of its services exists, as after `down`.
+    #[must_use]
+    pub fn is_down(&self) -> bool {
+        let is_service = |(key, object): &Stored| is_workload(key) && !Any::of(object).has_ended();
+        !self.live.iter().any(is_service)
+    }
+
+    /// An object of the current release. Before the first one, that is what a failed attempt has left.
+    #[must_use]
+    pub fn object(&self, kind: Kind, name: &str) -> Option<&Value> {
+        let key = Key::new(kind, &self.namespace, name);
+        match self.record.current() {
+            Some(_) => self.snapshot.objects.get(&id(&key)),
+            None => find(&self.live, &key),
+        }
+    }
+
+    /// The release whose images and settings the next one keeps: the current one, or else the last attempt that has
+    /// left something.
+    #[must_use]
+    pub fn inherited(&self) -> Option<&Release> {
+        let mut attempts = self.record.attempts();
+        let first = || attempts.find(|one| !one.left.is_empty());
+        self.record.current().or_else(first)
+    }
+
+    /// The number of a service's pods, if it exists.
+    #[must_use]
+    pub fn replicas(&self, service: &str) -> Option<i32> {
+        let key = Key::new(Kind::Deployment, &self.namespace, service);
+        Any::of(find(&self.live, &key)?).spec.replicas
+    }
+
+    pub(super) fn standing(&self) -> Standing {
+        let has_leftovers = self.record.attempts().any(|one| !one.left.is_empty());
+        if self.is_down() {
+            Standing::Down
+        } else if has_leftovers || self.without_leftovers().objects != self.snapshot.objects {
+            Standing::Changed
+        } else {
+            Standing::Current
+        }
+    }
+
+    /// Whether an unfinished attempt has left this object changed.
+    pub(super) fn is_left(&self, key: &Key) -> bool {
+        let id = id(key);
+        let mut attempts = self.record.attempts();
+        attempts.any(|one| one.left.contains_key(&id))
+    }
+
+    pub(super) fn next_number(&self) -> u32 {
+        let numbers = self.record.items.iter().map(|one| one.number);
+        numbers.max().unwrap_or(0).saturating_add(1)
+    }
+
+    /// Keeps of each attempt's list only what it has really left, and drops the oldest releases.
+    pub(super) fn settle(&mut self) {
+        let is_down = self.is_down();
+        let mut seen = BTreeSet::new();
+        let mut is_recent = true;
+        for release in self.record.items.iter_mut().rev() {
+            is_recent &= release.outcome != Outcome::Succeeded;
+            release.left.retain(|id, written| {
+                let Some(key) = snapshot::key(&self.namespace, id).filter(|_| is_recent) else {
+                    return false;
+                };
+                let live = find(&self.live, &key);
+                let copied = live.map(|object| copy(key.kind, object));
+                mark(live) == *written
+                    && copied.as_ref() != self.snapshot.objects.get(id)
+                    && live.map_or(!is_down, |one| Any::of(one).status.phase != "Failed")
+                    && seen.insert(id.clone())
+            });
+        }
+        self.prune();
+    }
+
+    fn prune(&mut self) {
+        let (mut good, mut failed) = (0, 0);
+        self.record.items.reverse();
+        self.record.items.retain(|release| {
+            let count = match release.outcome == Outcome::Succeeded {
+                true => &mut good,
+                false => &mut failed,
+            };
+            *count += 1;
+            *count <= KEPT || !release.left.is_empty()
+        });
+        self.record.items.reverse();
+    }
+
+    /// Makes a release of what someone else has changed since the last one. Returns whether there was any. Call it after
+    /// [`Self::settle`]. `record` is the name of the record, and `base` has the time and the revision.
+    pub(super) fn adopt(&mut self, record: &str, base: Release) -> bool {
+        let found = self.without_leftovers();
+        let current = self.record.current();
+        let is_known = current.is_some_and(|one| one.namespace == self.namespace)
+            && found.objects == self.snapshot.objects;
+        if self.is_down() || !found.has_workloads() || is_known {
+            return false;
+        }
+        let mut release = Release {
+            number: self.next_number(),
+            action: Action::Adopted,
+            namespace: self.namespace.clone(),
+            outcome: Outcome::Succeeded,
+            step: Step::Switch,
+            images: self.images(),
+            content: Vec::from_iter(found.pack(record).into_iter().map(|(name, _)| name)),
+            ..base
+        };
+        if let Some(current) = current {
+            release.migrate.clone_from(&current.migrate);
+            release.source.repository = current.source.repository.clone();
+            if release.images == current.images {
+                release.source = current.source.clone();
+            }
+        }
+        self.snapshot = found;
+        // What the attempts have left is not part of it, so they must stay the latest entries.
+        let is_settled = |one: &Release| one.left.is_empty();
+        let at = self.record.items.iter().take_while(|one| is_settled(one));
+        self.record.items.insert(at.count(), release);
+        true
+    }
+
+    /// The stored objects, with the current release's in place of those that attempts have left.
+    fn without_leftovers(&self) -> Snapshot {
+        let mut found = self.snapshot.clone();
+        found.objects.retain(|id, _| {
+            // A pod ends by itself, and an unused Secret is deleted after a while.
+            let may_vanish = |key: &Key| key.kind == Kind::Pod || snapshot::is_config(key);
+            let key = snapshot::key(&self.namespace, id);
+            key.is_some_and(|key| may_vanish(&key) || self.is_left(&key))
+        });
+        let others = self.live.iter().filter(|(key, _)| !self.is_left(key));
+        others.for_each(|one| found.add(one));
+        found.drop_unused();
+        found
+    }
+
+    /// The current release's images, and those of the workloads that someone else has written.
+    pub(super) fn images(&self) -> BTreeMap<String, Image> {
+        let current = self.record.current();
+        let mut images = current.map(|one| one.images.clone()).unwrap_or_default();
+        for (key, object) in &self.live {
+            if is_workload(key) && !self.is_left(key) && Any::of(object).status.phase != "Failed" {
+                images.insert(key.name.to_string(), Template::of(object).image());
+            }
+        }
+        images
+    }
+}

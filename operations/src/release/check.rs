@@ -1,0 +1,134 @@
+//! The step Check: refuses before the first write what can be foreseen to do harm.
+
+use http::Method;
+use serde_json::Value;
+use skiff_api::exclusive::Data;
+use skiff_api::{Kind, protocol};
+use skiff_client::Request;
+use skiff_diagnosis::plan::Plan;
+use skiff_engine::policy::release::Source;
+
+use super::basis::Basis;
+use super::find;
+use super::project::Project;
+use super::target::{Service, Target};
+use super::view::Template;
+use crate::objects::persist;
+use crate::objects::write::Reach;
+use crate::{Error, Progress, Refusal};
+
+impl Basis {
+    /// Refuses to replace the project with the sources of another repository. An unknown one passes.
+    ///
+    /// # Errors
+    /// [`Refusal::OtherRepository`].
+    pub fn check_source(&self, source: &Source) -> Result<(), Refusal> {
+        let running = self.record.current().map(|one| &one.source.repository);
+        let own = &source.repository;
+        match running.filter(|running| !running.is_empty() && !own.is_empty() && *running != own) {
+            Some(running) => Err(Refusal::OtherRepository {
+                running: running.clone(),
+                own: own.clone(),
+            }),
+            None => Ok(()),
+        }
+    }
+
+    /// Refuses to mount other data where a service writes its own now.
+    ///
+    /// # Errors
+    /// [`Refusal::DataLeftBehind`].
+    pub fn check_data(&self, target: &Target) -> Result<(), Refusal> {
+        for service in &target.services {
+            let recorded = self.object(Kind::Deployment, &service.name);
+            let running = service
+                .workload()
+                .and_then(|one| find(&self.live, &one.key));
+            let before = running.or(recorded).unwrap_or(&Value::Null);
+            let mut wanted = service.template().data();
+            for (mount, before) in Template::of(before).data() {
+                // After `down`, a user may have moved a directory into a claim on purpose.
+                let is_left = |after: &Data| {
+                    *after != before && (running.is_some() || matches!(after, Data::HostPath(_)))
+                };
+                if let Some(after) = wanted.remove(&mount).filter(is_left) {
+                    return Err(Refusal::DataLeftBehind {
+                        service: service.name.clone(),
+                        mount,
+                        before,
+                        after,
+                    });
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The first service that the plan stops without a successor.
+pub(super) fn stops_for_good(plan: &Plan, services: &[&Service]) -> Option<Refusal> {
+    services.iter().find_map(|service| {
+        let workload = (&service.workload()?.key).into();
+        let mut counts = plan.availability.iter();
+        counts.find(|one| one.workload == workload && one.before > 0 && one.after == 0)?;
+        let pending = plan.pending.iter().find(|one| one.workload == workload);
+        let blocked = plan.blocked.iter().find(|one| one.object == workload);
+        let reason = pending.map(|one| &one.reason);
+        let reason = reason.or(blocked.map(|one| &one.message))?;
+        Some(Refusal::CannotStart {
+            service: service.name.clone(),
+            reason: reason.trim_end_matches('.').to_owned(),
+        })
+    })
+}
+
+impl Project {
+    /// The leader's forecast for a target.
+    pub(super) async fn forecast(&self, basis: &Basis, target: &Target) -> Result<Plan, Error> {
+        let (question, _) = target.question(&basis.live);
+        let request =
+            Request::new(Method::POST, protocol::PLAN).json("application/json", &question)?;
+        Ok(persist(|| self.client.json(request.clone())).await?)
+    }
+
+    /// Has the server check each write, so that an invalid object stops the release before the valid ones are written.
+    pub(super) async fn check_objects(&self, basis: &Basis, target: &Target) -> Result<(), Error> {
+        for wanted in target.objects() {
+            let is_written = match find(&basis.live, &wanted.key) {
+                Some(live) => {
+                    target.patched(&basis.live, &wanted.key).is_some() && wanted.differs_from(live)
+                }
+                None => true,
+            };
+            if is_written {
+                let checked = persist(|| wanted.write(&self.client, Reach::Admission)).await;
+                checked.map_err(|error| Error::writing(&wanted.key, error))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Refuses to stop a service whose successor cannot start.
+    pub(super) async fn check_plan(&self, basis: &Basis, target: &Target) -> Result<(), Error> {
+        let stops_first = |service: &&Service| {
+            let mut running = basis.live.iter().map(|(key, _)| key);
+            running.any(|key| key.kind == Kind::Deployment && *key.name == *service.name)
+                && !service.starts_first()
+                && service.starts_pods(&basis.live)
+        };
+        let stopping = Vec::from_iter(target.services.iter().filter(stops_first));
+        if stopping.is_empty() {
+            return Ok(());
+        }
+        let why = match self.forecast(basis, target).await {
+            Ok(plan) if plan.settled => {
+                return stops_for_good(&plan, &stopping).map_or(Ok(()), |one| Err(one.into()));
+            }
+            Ok(_) => "the forecast did not finish".to_owned(),
+            Err(error) => error.to_string(),
+        };
+        let unchecked = format!("cannot tell whether the new pods can start: {why}");
+        self.tell(Progress::Unchecked(unchecked));
+        Ok(())
+    }
+}

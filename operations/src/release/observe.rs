@@ -1,0 +1,240 @@
+//! Reads how far the services of a release have come, and what a failed one has to show.
+
+use std::time::Duration;
+
+use serde::Deserialize;
+use serde_json::Value;
+use skiff_api::finding::Cause;
+use skiff_api::json::annotation;
+use skiff_api::k8s_openapi::api::core::v1::{ContainerStatus, Pod};
+use skiff_api::{Key, Kind, Millis, Subresource, protocol};
+use skiff_client::request::{about, object_path};
+use skiff_client::{ClientError, ListOptions, Request};
+use skiff_diagnosis::Problem;
+use skiff_diagnosis::why::Explanation;
+use skiff_engine::policy::release::REVISION;
+use skiff_node_contract::answer::Answer;
+use skiff_node_contract::compose::NO_HEALTH_CHECK;
+
+use super::judge::Seen;
+use super::project::Project;
+use super::target::{Role, Service};
+use super::view::{APP, Any};
+use crate::Diagnosis;
+use crate::objects::blocking;
+use crate::objects::rollout::{self, State};
+
+/// After this many restarts, which take about ten seconds, a new version counts as broken.
+const RESTARTS_MAX: i32 = 2;
+/// A version that has exited within this time was not stable.
+const STABLE_TIME: Duration = Duration::from_secs(600);
+/// How many lines of a pod's output are shown and recorded, and how many bytes of them at most.
+const OUTPUT_LINES: &str = "20";
+const OUTPUT_BYTES_MAX: usize = 2048;
+const TEMPLATE_HASH: &str = "pod-template-hash";
+
+/// The workloads and pods of some services at one time.
+#[derive(Default)]
+pub(super) struct Observed {
+    deployments: Vec<Value>,
+    sets: Vec<Value>,
+    pods: Vec<(Pod, Value)>,
+    /// The Events about health checks that do not exist.
+    events: Vec<Event>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Event {
+    involved_object: Involved,
+    message: String,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Involved {
+    uid: Option<String>,
+}
+
+fn label<'a>(pod: &'a Pod, name: &str) -> Option<&'a str> {
+    Some(pod.metadata.labels.as_ref()?.get(name)?)
+}
+
+fn container(pod: &Pod) -> Option<&ContainerStatus> {
+    pod.status.as_ref()?.container_statuses.as_ref()?.first()
+}
+
+fn phase(pod: &Pod) -> Option<&str> {
+    pod.status.as_ref()?.phase.as_deref()
+}
+
+/// The exit code and the time of the end before a container's last start.
+fn last_exit(pod: &Pod) -> Option<(i32, Millis)> {
+    let exit = container(pod)?.last_state.as_ref()?.terminated.as_ref()?;
+    let at = exit.finished_at.as_ref()?.0.as_millisecond();
+    Some((exit.exit_code, Millis(at)))
+}
+
+impl Observed {
+    pub(super) async fn read(project: &Project, services: &[Service]) -> Result<Self, ClientError> {
+        if services.is_empty() {
+            return Ok(Self::default());
+        }
+        let client = &project.client;
+        let scope = Some(project.namespace.as_str());
+        let names = Vec::from_iter(services.iter().map(|service| service.name.as_str()));
+        let own = ListOptions::labels(format!("{APP} in ({})", names.join(",")));
+        let deployments = project.of_kind(Kind::Deployment).await?;
+        let sets = client.list(Kind::ReplicaSet, scope, &own).await?.items;
+        let pods = client.list::<Value>(Kind::Pod, scope, &own).await?.items;
+        let typed = |pod: Value| Some((Pod::deserialize(&pod).ok()?, pod));
+        // Events only end a wait early, so a user who may not read them loses nothing else.
+        let unchecked = ListOptions::field(format!("reason={NO_HEALTH_CHECK}"));
+        let events = client.list(Kind::Event, scope, &unchecked).await;
+        Ok(Self {
+            deployments,
+            sets,
+            pods: pods.into_iter().filter_map(typed).collect(),
+            events: events.map(|list| list.items).unwrap_or_default(),
+        })
+    }
+
+    /// A service's Deployment or pod.
+    pub(super) fn workload(&self, service: &str) -> Option<(Kind, &Value)> {
+        let deployments = self.deployments.iter().map(|one| (Kind::Deployment, one));
+        let mut all = deployments.chain(self.pods.iter().map(|(_, one)| (Kind::Pod, one)));
+        all.find(|(_, object)| skiff_api::json::name(object) == service)
+    }
+
+    /// A service's pods of any version.
+    pub(super) fn all_pods<'a>(&'a self, service: &'a str) -> impl Iterator<Item = &'a Pod> {
+        let pods = self.pods.iter().map(|(pod, _)| pod);
+        pods.filter(move |pod| {
+            label(pod, APP) == Some(service) && pod.metadata.deletion_timestamp.is_none()
+        })
+    }
+
+    /// The pods of a service's newest version.
+    pub(super) fn pods<'a>(&'a self, service: &'a str) -> Vec<&'a Pod> {
+        let Some((Kind::Deployment, deployment)) = self.workload(service) else {
+            return self.all_pods(service).collect();
+        };
+        let is_newest = |set: &&Value| {
+            let labels = Any::of(set).metadata.labels;
+            labels.get(APP).is_some_and(|name| name == service)
+                && annotation(set, REVISION) == annotation(deployment, REVISION)
+        };
+        let newest = self.sets.iter().find(is_newest);
+        let hash = newest.and_then(|set| Any::of(set).metadata.labels.remove(TEMPLATE_HASH));
+        // Under `Recreate`, the revision changes only when the old pods are gone.
+        let hash = hash.filter(|_| rollout::has_updated_pods(deployment));
+        let is_own = |pod: &&Pod| hash.is_some() && label(pod, TEMPLATE_HASH) == hash.as_deref();
+        self.all_pods(service).filter(is_own).collect()
+    }
+
+    pub(super) fn see(&self, service: &Service) -> Seen {
+        let pods = self.pods(&service.name);
+        let containers = Vec::from_iter(pods.iter().filter_map(|pod| container(pod)));
+        let is_down = |one: &ContainerStatus| {
+            let state = one.state.as_ref();
+            state.is_none_or(|state| state.running.is_none())
+        };
+        let answers = pods.iter().filter_map(|pod| Answer::of(pod));
+        Seen {
+            state: self.state(service, &pods),
+            has_started: pods
+                .iter()
+                .any(|pod| matches!(phase(pod), Some("Running" | "Succeeded" | "Failed"))),
+            is_serving: containers.iter().any(|one| one.ready),
+            restarts: containers.iter().map(|one| one.restart_count).sum(),
+            keeps_exiting: containers
+                .iter()
+                .any(|one| one.restart_count >= RESTARTS_MAX && is_down(one)),
+            answer: answers.min_by_key(|answer| (answer.has_passed, answer.grade)),
+        }
+    }
+
+    fn state(&self, service: &Service, pods: &[&Pod]) -> State {
+        let name = &service.name;
+        let Some((kind, object)) = self.workload(name) else {
+            return State::Waiting(format!("Waiting for {name} to be created..."));
+        };
+        let view = Any::of(object);
+        let is_own = |event: &&Event| {
+            let mut uids = pods.iter().map(|pod| &pod.metadata.uid);
+            uids.any(|uid| *uid == event.involved_object.uid)
+        };
+        match (
+            rollout::evaluate(kind, object),
+            self.events.iter().find(is_own),
+        ) {
+            (State::Waiting(_), Some(event)) => {
+                State::Failed(format!("service {name}: {}", event.message))
+            }
+            (State::Done(_), _) if service.role != Role::Lasting && !view.has_ended() => {
+                State::Waiting(format!("Waiting for {name} to complete..."))
+            }
+            (State::Failed(why), _) if kind == Kind::Pod => {
+                State::Failed(format!("{why}; see `skiff logs {name}`"))
+            }
+            // kubectl's wording blames the old pods.
+            (State::Waiting(_), _) if view.starts_first() => State::Waiting(format!(
+                "Waiting for the new version of {name} to take over..."
+            )),
+            (state, _) => state,
+        }
+    }
+
+    /// Whether one of a service's containers has exited lately.
+    pub(super) fn is_unstable(&self, service: &str, now: Millis) -> bool {
+        let ready = |pod: &&Pod| Answer::of(pod).is_none_or(|answer| answer.has_passed);
+        let mut exits = self.all_pods(service).filter(ready).filter_map(last_exit);
+        exits.any(|(_, at)| now.since(at) < STABLE_TIME)
+    }
+
+    /// Whether a service's container was restarted after it had exited with 0.
+    pub(super) fn has_completed(&self, service: &str) -> bool {
+        let exit = self.pods(service).into_iter().find_map(last_exit);
+        exit.is_some_and(|(code, _)| code == 0)
+    }
+}
+
+impl Project {
+    /// The end of a pod's output.
+    pub(super) async fn output(&self, pod: &str) -> String {
+        let path = object_path(&self.key(Kind::Pod, pod), Some(Subresource::Log));
+        let request = Request::get(path).query("tailLines", OUTPUT_LINES);
+        let log = self.client.bytes(request).await.unwrap_or_default();
+        let end = log.get(log.len().saturating_sub(OUTPUT_BYTES_MAX)..);
+        String::from_utf8_lossy(end.unwrap_or_default()).into_owned()
+    }
+
+    /// Why the requests of an Ingress fail, if they do.
+    pub(super) async fn route_problem(&self, ingress: &Key) -> Option<Problem> {
+        let problems = blocking::all(&self.client, ingress).await;
+        problems.into_iter().find(|problem| {
+            let is_of_pod = problem.chain.iter().any(|one| one.kind == "Pod");
+            problem.is_alarming() && (problem.cause == Cause::RouteFailing || is_of_pod)
+        })
+    }
+
+    /// Explains an object. Adds the output of `pod` if the explanation has none.
+    pub(super) async fn diagnose(&self, key: Option<&Key>, pod: Option<String>) -> Diagnosis {
+        let explanation: Option<Explanation> = match key {
+            Some(key) => self.client.json(about(protocol::WHY, key)).await.ok(),
+            None => None,
+        };
+        let explanation = explanation.filter(|found| !found.problems.is_empty());
+        let problem = explanation
+            .as_ref()
+            .and_then(|found| found.problems.first());
+        let output = match pod.filter(|_| problem.is_none_or(|one| one.log.is_empty())) {
+            Some(pod) => Some((pod.clone(), self.output(&pod).await)),
+            None => None,
+        };
+        Diagnosis {
+            explanation,
+            output: output.filter(|(_, text)| !text.is_empty()),
+        }
+    }
+}

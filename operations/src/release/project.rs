@@ -1,0 +1,91 @@
+//! Finds the objects of a project by their label.
+
+use serde_json::Value;
+use skiff_api::{Key, Kind, Reason, json};
+use skiff_client::{Client, ClientError, ListOptions};
+use skiff_diagnosis::applications::COMPOSE_PROJECT;
+use skiff_engine::policy::release;
+
+use super::Stored;
+use super::view::Any;
+use crate::objects::persist;
+use crate::{Observer, Progress};
+
+/// The label that tells objects from those of storage format 8, whose project may have had another name.
+pub const LABEL_VERSION: &str = "compose.skiff.io/version";
+
+/// The kinds of a service's own objects, in deletion order. Workloads come first, so that their pods still have
+/// Services while they terminate.
+pub const SERVICE_KINDS: [Kind; 5] = [
+    Kind::Deployment,
+    Kind::Pod,
+    Kind::Ingress,
+    Kind::Service,
+    Kind::NetworkPolicy,
+];
+
+/// The kinds that services mount.
+const MOUNTED_KINDS: [Kind; 3] = [Kind::ConfigMap, Kind::Secret, Kind::PersistentVolumeClaim];
+
+/// A project in a cluster.
+#[derive(Clone)]
+pub struct Project {
+    /// The caller's connection.
+    pub client: Client,
+    /// Its namespace.
+    pub namespace: String,
+    /// The value of its label.
+    pub name: String,
+    /// That value up to storage format 8.
+    pub former: String,
+    /// Receives the progress of operations on it.
+    pub observer: Observer,
+}
+
+impl Project {
+    /// Its objects, in deletion order.
+    ///
+    /// # Errors
+    /// If a request fails.
+    pub async fn objects(&self) -> Result<Vec<Stored>, ClientError> {
+        let mut all = Vec::new();
+        for kind in SERVICE_KINDS.into_iter().chain(MOUNTED_KINDS) {
+            let found = match persist(|| self.of_kind(kind)).await {
+                // Only a project with a host name needs this right.
+                Err(error) if kind == Kind::Ingress && error.is(Reason::Forbidden) => continue,
+                found => found?,
+            };
+            all.extend(found.into_iter().map(|one| (json::key(kind, &one), one)));
+        }
+        Ok(all)
+    }
+
+    /// Its objects of one kind.
+    ///
+    /// # Errors
+    /// If the request fails.
+    pub async fn of_kind(&self, kind: Kind) -> Result<Vec<Value>, ClientError> {
+        let Self { name, former, .. } = self;
+        let options = ListOptions::labels(format!("{COMPOSE_PROJECT} in ({name},{former})"));
+        let listed = self.client.list(kind, Some(&self.namespace), &options);
+        let mut found: Vec<Value> = listed.await?.items;
+        found.retain(|object| {
+            let labels = Any::of(object).metadata.labels;
+            labels.get(COMPOSE_PROJECT) == Some(name) || !labels.contains_key(LABEL_VERSION)
+        });
+        Ok(found)
+    }
+
+    pub(super) fn key(&self, kind: Kind, name: &str) -> Key {
+        Key::new(kind, &self.namespace, name)
+    }
+
+    /// The key of its record or of its lease.
+    pub(super) fn own_key(&self, kind: Kind) -> Key {
+        release::key(kind, &self.namespace, &self.name)
+    }
+
+    pub(super) fn tell(&self, progress: Progress) {
+        (self.observer)(progress);
+    }
+}

@@ -1,0 +1,120 @@
+//! The objects of one release, and their stored form. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use flate2::Compression;
+use flate2::read::GzDecoder;
+use flate2::write::GzEncoder;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use skiff_api::{Key, Kind, json};
+use skiff_engine::object::references::config_references;
+
+use super::Stored;
+use super::view::{self, Any};
+use crate::objects::write::copy;
+
+/// The bytes in one Secret, which holds at most 1 MiB.
+const PART_BYTES_MAX: usize = 900 << 10;
+/// The most that a stored snapshot may expand to.
+const EXPANDED_BYTES_MAX: u64 = 256 << 20;
+
+/// Copies of a project's objects, without its claims and its pods that have ended. It holds secret values.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Snapshot {
+    /// By [`id`].
+    pub(super) objects: BTreeMap<String, Value>,
+    /// The number of pods of each Deployment.
+    pub(super) replicas: BTreeMap<String, i32>,
+}
+
+/// How a record names an object.
+pub(super) fn id(key: &Key) -> String {
+    format!("{}/{}", key.kind.info().name, key.name)
+}
+
+/// The key of the object with an [`id`].
+pub(super) fn key(namespace: &str, id: &str) -> Option<Key> {
+    let (kind, name) = id.split_once('/')?;
+    Some(Key::new(Kind::by_name(kind)?, namespace, name))
+}
+
+/// A short digest, which tells versions apart.
+pub(super) fn digest(bytes: &[u8]) -> String {
+    let mut text = hex::encode(ring::digest::digest(&ring::digest::SHA256, bytes));
+    text.truncate(16);
+    text
+}
+
+pub(super) fn is_config(key: &Key) -> bool {
+    matches!(key.kind, Kind::ConfigMap | Kind::Secret)
+}
+
+impl Snapshot {
+    /// The stored objects as they are.
+    pub(super) fn of(live: &[Stored]) -> Self {
+        let mut snapshot = Self::default();
+        live.iter().for_each(|one| snapshot.add(one));
+        snapshot.drop_unused();
+        snapshot
+    }
+
+    pub(super) fn add(&mut self, (key, object): &Stored) {
+        let view = Any::of(object);
+        if key.kind == Kind::PersistentVolumeClaim || view.has_ended() {
+            return;
+        }
+        self.objects.insert(id(key), copy(key.kind, object));
+        if let Some(replicas) = view.spec.replicas {
+            self.replicas.insert(key.name.to_string(), replicas);
+        }
+    }
+
+    /// The objects with their keys in a namespace.
+    pub(super) fn iter<'a>(&'a self, namespace: &'a str) -> impl Iterator<Item = (Key, &'a Value)> {
+        let all = self.objects.iter();
+        all.filter_map(move |(id, object)| Some((key(namespace, id)?, object)))
+    }
+
+    /// Removes the ConfigMaps and Secrets that no workload refers to.
+    pub(super) fn drop_unused(&mut self) {
+        let mut used = BTreeSet::new();
+        for (_, workload) in self.iter("").filter(|(key, _)| view::is_workload(key)) {
+            let pod = view::pod(workload);
+            for (kind, pointer) in config_references(pod) {
+                used.insert(Key::new(kind, "", json::text(pod, &pointer)));
+            }
+            let logins = view::Template::of(workload).spec.image_pull_secrets;
+            let logins = logins.into_iter().flatten();
+            used.extend(logins.map(|one| Key::new(Kind::Secret, "", &one.name)));
+        }
+        let is_used = |key: Key| !is_config(&key) || used.contains(&key);
+        self.objects
+            .retain(|id, _| key("", id).is_some_and(is_used));
+    }
+
+    pub(super) fn has_workloads(&self) -> bool {
+        self.iter("").any(|(key, _)| view::is_workload(&key))
+    }
+
+    /// The name and the bytes of each Secret that stores it. Equal snapshots share their Secrets.
+    pub(super) fn pack(&self, record: &str) -> Vec<(String, Vec<u8>)> {
+        let text = serde_json::json!(self).to_string();
+        let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+        // Writing to memory does not fail.
+        let written = std::io::Write::write_all(&mut encoder, text.as_bytes());
+        let bytes = written.and_then(|()| encoder.finish()).unwrap_or_default();
+        let digest = digest(text.as_bytes());
+        let parts = bytes.chunks(PART_BYTES_MAX).enumerate();
+        let named =
+            parts.map(|(index, part)| (format!("{record}.{digest}.{index}"), part.to_vec()));
+        named.collect()
+    }
+
+    /// Reads the joined bytes of its Secrets.
+    pub(super) fn unpack(bytes: &[u8]) -> Option<Self> {
+        let text = std::io::Read::take(GzDecoder::new(bytes), EXPANDED_BYTES_MAX);
+        serde_json::from_reader(std::io::BufReader::new(text)).ok()
+    }
+}

@@ -1,0 +1,197 @@
+//! Reads and writes a project's record, a ConfigMap, and the objects of its releases, which are in Secrets.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use skiff_api::{Key, Kind, Reason};
+use skiff_client::{ClientError, DeleteOptions, ListOptions, Patch, WriteOptions};
+use skiff_engine::policy::release::{LABEL, Record, Release, Standing};
+
+use super::basis::Basis;
+use super::lease::Clock;
+use super::project::Project;
+use super::snapshot::Snapshot;
+use super::view::{Any, Template};
+use crate::Error;
+use crate::objects::persist;
+
+#[derive(Deserialize)]
+struct Part {
+    data: PartData,
+}
+
+#[derive(Deserialize)]
+struct PartData {
+    objects: String,
+}
+
+impl Project {
+    /// Its record. If no command is at work, the attempts without an end show as interrupted.
+    ///
+    /// # Errors
+    /// If a request fails, or the record is damaged.
+    pub async fn releases(&self) -> Result<Record, Error> {
+        // A command records its end before it frees the lease, so the lease is read first.
+        let was_held = self.is_held().await?;
+        let mut record = self.record().await?;
+        if !was_held && !self.is_held().await? {
+            record.interrupt();
+        }
+        Ok(record)
+    }
+
+    /// What a command would start from now. It writes nothing.
+    ///
+    /// # Errors
+    /// If a request fails, or the record is damaged.
+    pub async fn preview(&self) -> Result<Basis, Error> {
+        let mut basis = self.basis().await?;
+        let adopted = Release {
+            time: Clock::read(&self.client).await?.now().rfc3339(),
+            ..Release::default()
+        };
+        basis.adopt(&self.own_key(Kind::ConfigMap).name, adopted);
+        Ok(basis)
+    }
+
+    /// Compares the stored objects with the current release. For a user who may not read Secrets, only the images.
+    ///
+    /// # Errors
+    /// If a request fails, or the record is damaged.
+    pub async fn standing(&self, record: &Record) -> Result<Standing, Error> {
+        let basis = match self.basis().await {
+            Err(Error::Request(error)) if error.is(Reason::Forbidden) => {
+                let deployments = self.of_kind(Kind::Deployment).await?;
+                return Ok(standing_by_images(record, &deployments));
+            }
+            basis => basis?,
+        };
+        Ok(basis.standing())
+    }
+
+    /// The names of the projects with a record in a namespace.
+    ///
+    /// # Errors
+    /// If the request fails.
+    pub async fn all_in(
+        client: &skiff_client::Client,
+        namespace: &str,
+    ) -> Result<Vec<String>, ClientError> {
+        let options = ListOptions::labels(LABEL);
+        let listed = client.list(Kind::ConfigMap, Some(namespace), &options);
+        let records: Vec<Value> = listed.await?.items;
+        let name = |record| Any::of(record).metadata.labels.remove(LABEL);
+        Ok(records.iter().filter_map(name).collect())
+    }
+
+    async fn record(&self) -> Result<Record, Error> {
+        let key = self.own_key(Kind::ConfigMap);
+        match persist(|| self.client.get_opt::<Value>(&key)).await? {
+            Some(stored) => Record::read(&stored).map_err(|_| self.damaged(&key)),
+            None => Ok(Record::default()),
+        }
+    }
+
+    /// The record and the objects, for a command that has the lease or writes nothing.
+    pub(super) async fn basis(&self) -> Result<Basis, Error> {
+        let mut record = self.record().await?;
+        record.interrupt();
+        let snapshot = match record.current() {
+            Some(current) => self.snapshot(current).await?,
+            None => Snapshot::default(),
+        };
+        let mut basis = Basis {
+            record,
+            live: self.objects().await?,
+            namespace: self.namespace.clone(),
+            snapshot,
+        };
+        basis.settle();
+        Ok(basis)
+    }
+
+    pub(super) async fn snapshot(&self, release: &Release) -> Result<Snapshot, Error> {
+        let mut bytes = Vec::new();
+        let mut key = self.own_key(Kind::ConfigMap);
+        for name in &release.content {
+            key = self.key(Kind::Secret, name);
+            let stored = persist(|| self.client.get_opt::<Value>(&key)).await?;
+            let part = stored.and_then(|secret| Part::deserialize(secret).ok());
+            let part = part.and_then(|part| STANDARD.decode(part.data.objects).ok());
+            bytes.extend(part.ok_or_else(|| self.damaged(&key))?);
+        }
+        Snapshot::unpack(&bytes).ok_or_else(|| self.damaged(&key))
+    }
+
+    fn damaged(&self, key: &Key) -> Error {
+        Error::Damaged {
+            key: key.clone(),
+            record: self.own_key(Kind::ConfigMap).name.to_string(),
+        }
+    }
+
+    /// Stores the objects of a release. Returns the names of their Secrets.
+    pub(super) async fn save_snapshot(&self, snapshot: &Snapshot) -> Result<Vec<String>, Error> {
+        let mut names = Vec::new();
+        for (name, bytes) in snapshot.pack(&self.own_key(Kind::ConfigMap).name) {
+            let data = json!({"objects": STANDARD.encode(bytes)});
+            let key = self.key(Kind::Secret, &name);
+            persist(|| self.put(&key, &data)).await?;
+            names.push(name);
+        }
+        Ok(names)
+    }
+
+    pub(super) async fn save_record(&self, record: &Record) -> Result<(), Error> {
+        let key = self.own_key(Kind::ConfigMap);
+        let data = record.to_data();
+        Ok(persist(|| self.put(&key, &data)).await?)
+    }
+
+    async fn put(&self, key: &Key, data: &Value) -> Result<(), ClientError> {
+        let metadata = json!({"name": key.name, "labels": {LABEL: self.name}});
+        let kind = key.kind.info().name;
+        let object = json!({"apiVersion": "v1", "kind": kind, "metadata": metadata, "data": data});
+        let options = WriteOptions::default();
+        let patch = Patch::Merge(object.clone());
+        let _: Value = match self.client.patch(key, None, &patch, &options).await {
+            Err(error) if error.is(Reason::NotFound) => {
+                let namespace = Some(&*key.namespace);
+                let created = self.client.create(key.kind, namespace, &object, &options);
+                created.await?
+            }
+            patched => patched?,
+        };
+        Ok(())
+    }
+
+    /// Deletes the Secrets of the releases that are no longer kept.
+    pub(super) async fn collect(&self, record: &Record) -> Result<(), ClientError> {
+        let options = ListOptions::labels(format!("{LABEL}={}", self.name));
+        let listed = self
+            .client
+            .list(Kind::Secret, Some(&self.namespace), &options);
+        let secrets: Vec<Value> = listed.await?.items;
+        for name in secrets.iter().map(|secret| Any::of(secret).metadata.name) {
+            if record.items.iter().all(|one| !one.content.contains(&name)) {
+                let key = self.key(Kind::Secret, &name);
+                self.client.delete(&key, &DeleteOptions::default()).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn standing_by_images(record: &Record, deployments: &[Value]) -> Standing {
+    let is_released = |deployment: &Value| {
+        let name = Any::of(deployment).metadata.name;
+        let image = record.current().and_then(|one| one.images.get(&name));
+        image == Some(&Template::of(deployment).image())
+    };
+    match deployments {
+        [] => Standing::Down,
+        _ if deployments.iter().all(is_released) => Standing::Current,
+        _ => Standing::Changed,
+    }
+}

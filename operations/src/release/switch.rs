@@ -1,0 +1,364 @@
+//! The steps Migrate, Switch and Watch: writes each service when its dependencies are met, and follows all of them
+//! until they are ready or one has failed.
+
+mod report;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use skiff_api::k8s_openapi::api::core::v1::Pod;
+use skiff_api::{Key, Kind};
+use skiff_engine::policy::release::Step;
+use skiff_engine::policy::volume::SELECTED_NODE;
+use skiff_node_contract::answer::{Answer, Check, Grade};
+use tokio::time::{Instant, sleep};
+
+use super::attempt::{Attempt, Options};
+use super::judge::{Judge, Verdict};
+use super::observe::Observed;
+use super::project::Project;
+use super::target::{Dependency, Role, Service, Target, Until};
+use super::view::{Any, is_workload};
+use super::{Stored, order};
+use crate::objects::write::{Desired, Reach};
+use crate::objects::{POLL_INTERVAL, delete, persist};
+use crate::{Error, Fault, Progress};
+
+/// How long to wait for new claims to be bound. After that, their pods report what is wrong.
+const BINDING_WAIT: Duration = Duration::from_secs(30);
+
+/// A service after a good release.
+#[derive(Debug)]
+pub struct Running {
+    /// Its Deployment or pod.
+    pub workload: Key,
+    /// Its pods.
+    pub pods: Vec<Pod>,
+    /// Whether it is scaled to zero.
+    pub is_stopped: bool,
+}
+
+/// One pass from the stored objects to a target.
+pub(super) struct Switch<'a> {
+    project: Project,
+    target: &'a Target,
+    options: Options,
+    /// The objects before the first write.
+    live: Vec<Stored>,
+    began: Instant,
+    /// The services that have not been written, with what they wait for.
+    pending: BTreeMap<&'a str, Vec<Dependency>>,
+    verdicts: BTreeMap<&'a str, Verdict>,
+    checks: BTreeMap<&'a str, Check>,
+    /// The services whose routes worked before, and are therefore watched.
+    watched: Vec<&'a Service>,
+    reports: report::Reports,
+    pub(super) judge: Judge,
+    pub(super) observed: Observed,
+}
+
+impl<'a> Switch<'a> {
+    /// Notes how the services do before they change.
+    pub(super) async fn prepare(
+        attempt: &Attempt,
+        target: &'a Target,
+        options: Options,
+    ) -> Result<Self, Error> {
+        let basis = attempt.basis();
+        let project = attempt.project().clone();
+        let mut switch = Self {
+            observed: persist(|| Observed::read(&project, &target.services)).await?,
+            project,
+            target,
+            options,
+            live: basis.live.clone(),
+            began: Instant::now(),
+            pending: BTreeMap::new(),
+            verdicts: BTreeMap::new(),
+            checks: BTreeMap::new(),
+            watched: Vec::new(),
+            reports: report::Reports::default(),
+            judge: Judge::default(),
+        };
+        switch.judge.is_patient = options.is_patient;
+        for service in &target.services {
+            let is_left = service
+                .workload()
+                .is_some_and(|one| basis.is_left(&one.key));
+            if service.role == Role::Lasting && (is_left || service.starts_pods(&basis.live)) {
+                switch.note_change(service, attempt.now()).await;
+            }
+        }
+        let names = target.services.iter().map(|one| one.name.as_str());
+        let waits = order::dependencies(&target.services, &switch.judge.replaced);
+        switch.pending = names.zip(waits).collect();
+        Ok(switch)
+    }
+
+    async fn note_change(&mut self, service: &'a Service, now: skiff_api::Millis) {
+        let name = &service.name;
+        let program = service.template().program();
+        self.judge.changed.insert(name.clone(), program);
+        let is_running = |(key, object): &Stored| {
+            is_workload(key) && *key.name == **name && !Any::of(object).has_ended()
+        };
+        let mut former = Grade::NoAnswer;
+        if self.live.iter().any(is_running) {
+            self.judge.replaced.insert(name.clone());
+            if self.observed.is_unstable(name, now) {
+                self.judge.unstable.insert(name.clone());
+            }
+            if self.has_working_route(service).await {
+                self.watched.push(service);
+                former = self.former_answer(service);
+            }
+        }
+        let check = service.first_answer(&self.live, former);
+        if let Some(check) = check.filter(|_| self.options.checks_answers) {
+            self.checks.insert(name, check);
+        }
+    }
+
+    async fn has_working_route(&self, service: &Service) -> bool {
+        let ingress = service.ingress().map(|one| &one.key);
+        match ingress.filter(|key| super::find(&self.live, key).is_some()) {
+            Some(key) if self.options.checks_answers => {
+                self.project.route_problem(key).await.is_none()
+            }
+            Some(_) | None => false,
+        }
+    }
+
+    /// What a version that stops first has answered at its own release. The node asks any other itself.
+    fn former_answer(&self, service: &Service) -> Grade {
+        let answers = self.observed.all_pods(&service.name).filter_map(Answer::of);
+        let passed = answers.filter(|answer| answer.has_passed && !service.starts_first());
+        let grades = passed.map(|answer| answer.grade);
+        let asked = grades.filter(|grade| *grade != Grade::HealthCheck);
+        asked.max().unwrap_or_default()
+    }
+
+    fn deadline(&self) -> Instant {
+        self.began + self.options.timeout
+    }
+
+    /// Writes the target, and waits until its services are ready.
+    pub(super) async fn run(&mut self, attempt: &mut Attempt) -> Result<Vec<Running>, Error> {
+        let leaving = self.live.iter();
+        let leaving = leaving.filter(|(key, _)| self.target.leaving.contains(key));
+        self.delete(leaving.collect()).await?;
+        for wanted in &self.target.shared {
+            self.write(wanted).await?;
+        }
+        self.until_bound().await?;
+        loop {
+            self.observe(attempt).await?;
+            let startable = self.startable();
+            for service in &startable {
+                self.start(service, attempt).await?;
+            }
+            if startable.is_empty() {
+                if self.has_ended(attempt).await? {
+                    return self.running();
+                }
+                sleep(POLL_INTERVAL).await;
+            }
+        }
+    }
+
+    async fn write(&self, wanted: &Desired) -> Result<(), Error> {
+        let written = persist(|| wanted.write(&self.project.client, Reach::Store)).await;
+        let change = written.map_err(|error| Error::writing(&wanted.key, error))?;
+        self.project
+            .tell(Progress::Written(wanted.key.clone(), change));
+        Ok(())
+    }
+
+    async fn delete(&self, objects: Vec<&Stored>) -> Result<(), Error> {
+        let Project {
+            client, observer, ..
+        } = &self.project;
+        delete::all(client, &objects, self.deadline(), observer).await
+    }
+
+    /// Waits until the new claims have their volumes on the chosen node. Before that, a pod could take one elsewhere.
+    async fn until_bound(&self) -> Result<(), Error> {
+        let deadline = self.deadline().min(Instant::now() + BINDING_WAIT);
+        let is_placed = |one: &&Desired| {
+            let annotations = Any::of(&one.value).metadata.annotations;
+            annotations.contains_key(SELECTED_NODE)
+        };
+        for claim in self.target.shared.iter().filter(is_placed) {
+            while Instant::now() < deadline {
+                let stored: Any = persist(|| self.project.client.get(&claim.key)).await?;
+                if stored.status.phase == "Bound" {
+                    break;
+                }
+                sleep(POLL_INTERVAL).await;
+            }
+        }
+        Ok(())
+    }
+
+    async fn observe(&mut self, attempt: &mut Attempt) -> Result<(), Error> {
+        attempt.check_lease()?;
+        let services = &self.target.services;
+        self.observed = persist(|| Observed::read(&self.project, services)).await?;
+        for service in services {
+            let name = service.name.as_str();
+            if self.pending.contains_key(name) {
+                continue;
+            }
+            let seen = self.observed.see(service);
+            let verdict = self.judge.judge(name, &seen, self.began.elapsed());
+            if !matches!(verdict, Verdict::Waiting(_)) {
+                attempt
+                    .end_migration(name, verdict == Verdict::Ready)
+                    .await?;
+            }
+            self.verdicts.insert(name, verdict);
+        }
+        Ok(())
+    }
+
+    /// The pending services whose dependencies are met. Nothing more starts once a release that can be taken back has
+    /// failed.
+    fn startable(&self) -> Vec<&'a Service> {
+        if self.failure().is_some() && !self.judge.replaced.is_empty() {
+            return Vec::new();
+        }
+        let services = &self.target.services;
+        let has_started = |name: &str| {
+            let service = services.iter().find(|one| one.name == name);
+            service.is_some_and(|service| self.observed.see(service).has_started)
+        };
+        let is_met = |one: &Dependency| match self.verdicts.get(one.name.as_str()) {
+            None => false,
+            Some(_) if one.until == Until::Started && has_started(&one.name) => true,
+            Some(Verdict::Ready) => true,
+            Some(Verdict::Waiting(_)) => false,
+            Some(Verdict::Failed(_)) => !one.is_required,
+        };
+        let is_free = |service: &&Service| {
+            let after = self.pending.get(service.name.as_str());
+            after.is_some_and(|after| after.iter().all(is_met))
+        };
+        services.iter().filter(is_free).collect()
+    }
+
+    async fn start(&mut self, service: &'a Service, attempt: &mut Attempt) -> Result<(), Error> {
+        let name = service.name.as_str();
+        self.pending.remove(name);
+        match service.role {
+            Role::Lasting if self.judge.changed.contains_key(name) => {
+                attempt.reach(Step::Switch).await?
+            }
+            Role::OneTime | Role::PreStart if service.starts_pods(&self.live) => {
+                attempt.begin_migration(name).await?;
+            }
+            Role::Lasting | Role::OneTime | Role::PreStart => {}
+        }
+        let displaced = self
+            .live
+            .iter()
+            .filter(|one| service.displaces(one) && !self.target.leaving.contains(&one.0));
+        self.delete(displaced.collect()).await?;
+        let check = self.checks.get(name);
+        for wanted in &service.objects {
+            let check = check.filter(|_| wanted.key.kind == Kind::Deployment);
+            let wanted = Desired {
+                first_answer: check.map(|check| json!(check).to_string()),
+                ..wanted.clone()
+            };
+            self.write(&wanted).await?;
+        }
+        self.replace_held_pods(name, check).await
+    }
+
+    /// Deletes the pods of this same version that an earlier attempt holds back with another check.
+    async fn replace_held_pods(&self, service: &str, check: Option<&Check>) -> Result<(), Error> {
+        let is_held = |pod: &&Pod| {
+            Answer::of(pod).is_some_and(|answer| !answer.has_passed)
+                && Check::of(pod).as_ref() != check
+        };
+        for pod in self.observed.pods(service).into_iter().filter(is_held) {
+            let name = pod.metadata.name.as_deref().unwrap_or_default();
+            let key = self.project.key(Kind::Pod, name);
+            let options = skiff_client::DeleteOptions::default();
+            match self.project.client.delete(&key, &options).await {
+                Err(error) if !error.is_not_found() => return Err(error.into()),
+                Ok::<Value, _>(_) | Err(_) => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// The first service that has failed.
+    fn failure(&self) -> Option<(&'a Service, Fault)> {
+        self.target.services.iter().find_map(|service| {
+            match self.verdicts.get(service.name.as_str())? {
+                Verdict::Failed(fault) => Some((service, fault.clone())),
+                Verdict::Ready | Verdict::Waiting(_) => None,
+            }
+        })
+    }
+
+    /// The first service that is on its way.
+    fn awaited(&self) -> Option<(&'a Service, String)> {
+        self.target.services.iter().find_map(|service| {
+            match self.verdicts.get(service.name.as_str())? {
+                Verdict::Waiting(why) => Some((service, why.clone())),
+                Verdict::Ready | Verdict::Failed(_) => None,
+            }
+        })
+    }
+
+    /// Whether all services are ready and have been watched.
+    async fn has_ended(&mut self, attempt: &mut Attempt) -> Result<bool, Error> {
+        let is_late = Instant::now() >= self.deadline() + self.reports.watched_for();
+        // In a first release, a failure does not keep the services from starting that do not depend on it.
+        let may_start_more = !self.pending.is_empty() && self.judge.replaced.is_empty() && !is_late;
+        match (self.failure(), self.awaited()) {
+            (Some((service, fault)), awaited) if awaited.is_none() || !may_start_more => {
+                Err(self.fail(service, fault).await)
+            }
+            (_, Some((service, why))) if is_late => {
+                let fault = Fault::Timeout(self.options.timeout, why);
+                Err(self.fail(service, fault).await)
+            }
+            (_, Some((_, why))) => {
+                self.warn_of_problems().await;
+                self.project.tell(Progress::Waiting(why));
+                Ok(false)
+            }
+            (_, None) => self.watch(attempt).await,
+        }
+    }
+
+    /// The services whose new version has run.
+    pub(super) fn started(&self) -> BTreeSet<String> {
+        let written = self.target.services.iter();
+        let written = written.filter(|one| !self.pending.contains_key(one.name.as_str()));
+        let started = written.filter(|one| self.observed.see(one).has_started);
+        started.map(|one| one.name.clone()).collect()
+    }
+
+    /// Whether visitors have reached the new version, and still can at each of its host names.
+    pub(super) fn serves_visitors(&self) -> bool {
+        let is_routed =
+            |one: &&Service| one.ingress().is_some() && self.judge.changed.contains_key(&one.name);
+        let routed = Vec::from_iter(self.target.services.iter().filter(is_routed));
+        let serves =
+            |one: &&Service| self.judge.has_served(&one.name) && self.observed.see(one).is_serving;
+        !routed.is_empty() && routed.iter().all(serves)
+    }
+
+    /// The Deployments that have been given a check.
+    pub(super) fn checked(&self) -> Vec<Key> {
+        let names = self.checks.keys();
+        let written = names.filter(|name| !self.pending.contains_key(*name));
+        let keys = written.map(|name| self.project.key(Kind::Deployment, name));
+        keys.collect()
+    }
+}

@@ -1,0 +1,206 @@
+//! Watches the routes of a release, and says what was seen: problems on the way, the answers, and a failure's cause.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde_json::Value;
+use skiff_api::Kind;
+use skiff_api::json::annotation;
+use skiff_engine::policy::release::Step;
+use skiff_node_contract::answer::Grade;
+use tokio::time::Instant;
+
+use super::{Running, Switch};
+use crate::objects::blocking;
+use crate::objects::merge::LAST_APPLIED;
+use crate::objects::write::Desired;
+use crate::release::attempt::Attempt;
+use crate::release::judge::Verdict;
+use crate::release::target::Service;
+use crate::release::view::{Any, Template};
+use crate::{Error, Fault, Progress};
+
+/// How long a route must fail. The gateways report every two seconds, so a shorter failure may be the old version's.
+const ROUTE_FAILURE_MIN: Duration = Duration::from_secs(5);
+
+/// When the leader is asked next.
+#[derive(Default)]
+pub(super) struct Reports {
+    /// For each service; `None` after its warning.
+    problems_due: BTreeMap<String, Option<Instant>>,
+    routes_due: Option<Instant>,
+    watching_since: Option<Instant>,
+    failing_since: Option<Instant>,
+}
+
+impl Reports {
+    pub(super) fn watched_for(&self) -> Duration {
+        let since = self.watching_since;
+        since.map_or(Duration::ZERO, |since| since.elapsed())
+    }
+}
+
+impl Switch<'_> {
+    /// Warns once about each service that has a problem.
+    pub(super) async fn warn_of_problems(&mut self) {
+        for service in &self.target.services {
+            let name = &service.name;
+            let is_awaited = matches!(self.verdicts.get(name.as_str()), Some(Verdict::Waiting(_)));
+            let due = self.reports.problems_due.entry(name.clone());
+            let due = due.or_insert(Some(Instant::now()));
+            let is_due = due.is_some_and(|due| Instant::now() >= due);
+            let has_pods = !self.observed.pods(name).is_empty();
+            let Some(workload) = service
+                .workload()
+                .filter(|_| is_awaited && is_due && has_pods)
+            else {
+                continue;
+            };
+            let problem = blocking::first(&self.project.client, &workload.key).await;
+            let Some(problem) = problem.filter(|one| one.is_alarming()) else {
+                *due = Some(Instant::now() + blocking::INTERVAL);
+                continue;
+            };
+            *due = None;
+            self.project.tell(Progress::Problem {
+                service: name.clone(),
+                problem: Box::new(problem),
+                has_completed: self.observed.has_completed(name),
+            });
+        }
+    }
+
+    /// Whether the services, which are all ready, have been watched for long enough.
+    pub(super) async fn watch(&mut self, attempt: &mut Attempt) -> Result<bool, Error> {
+        let time = self.options.watch;
+        if self.reports.watching_since.is_none() && !time.is_zero() {
+            attempt.reach(Step::Watch).await?;
+        }
+        self.reports.watching_since.get_or_insert_with(Instant::now);
+        let is_over = self.reports.watched_for() >= time;
+        let is_suspect = self.reports.failing_since.is_some();
+        let is_due = self
+            .reports
+            .routes_due
+            .is_none_or(|due| Instant::now() >= due);
+        if is_due || is_over && !is_suspect {
+            self.reports.routes_due = Some(Instant::now() + blocking::INTERVAL);
+            self.check_routes().await?;
+        }
+        if is_over && self.reports.failing_since.is_none() {
+            return Ok(true);
+        }
+        let watching = "Watching the new version for errors and restarts...";
+        self.project.tell(Progress::Waiting(watching.to_owned()));
+        Ok(false)
+    }
+
+    async fn check_routes(&mut self) -> Result<(), Error> {
+        for service in self.watched.clone() {
+            let Some(ingress) = service.ingress() else {
+                continue;
+            };
+            if self.project.route_problem(&ingress.key).await.is_some() {
+                let since = self.reports.failing_since.get_or_insert_with(Instant::now);
+                return match since.elapsed() >= ROUTE_FAILURE_MIN {
+                    true => Err(self.fail(service, Fault::RouteFailing).await),
+                    false => Ok(()),
+                };
+            }
+        }
+        self.reports.failing_since = None;
+        Ok(())
+    }
+
+    /// Reports what a failed service's pods show.
+    pub(super) async fn fail(&self, service: &Service, fault: Fault) -> Error {
+        let subject = match fault {
+            Fault::RouteFailing => service.ingress(),
+            // The node has seen the cause itself.
+            Fault::BadAnswer(_) | Fault::Replaced => None,
+            Fault::Reported(_) | Fault::KeepsExiting | Fault::Restarted | Fault::Timeout(..) => {
+                service.workload()
+            }
+        };
+        let pods = self.observed.pods(&service.name);
+        let pod = pods.first().and_then(|pod| pod.metadata.name.clone());
+        let diagnosis = self
+            .project
+            .diagnose(subject.map(|one| &one.key), pod)
+            .await;
+        let problems = diagnosis.explanation.iter();
+        let cause = problems.flat_map(|found| &found.problems).next();
+        let cause = cause.map(blocking::line);
+        self.project.tell(Progress::Failing(Box::new(diagnosis)));
+        Error::Service {
+            service: service.name.clone(),
+            fault,
+            cause,
+        }
+    }
+
+    /// The services after the release. Fails if one that has become ready is not the one that was written.
+    pub(super) fn running(&self) -> Result<Vec<Running>, Error> {
+        let mut all = Vec::new();
+        for service in &self.target.services {
+            let name = &service.name;
+            let Some((wanted, (_, live))) = service.workload().zip(self.observed.workload(name))
+            else {
+                continue;
+            };
+            if is_replaced(wanted, live) {
+                return Err(Error::Service {
+                    service: name.clone(),
+                    fault: Fault::Replaced,
+                    cause: None,
+                });
+            }
+            let is_stopped = Any::of(live).spec.replicas == Some(0);
+            if wanted.key.kind == Kind::Deployment && !is_stopped {
+                self.report_answer(service);
+            }
+            all.push(Running {
+                workload: wanted.key.clone(),
+                pods: self.observed.pods(name).into_iter().cloned().collect(),
+                is_stopped,
+            });
+        }
+        Ok(all)
+    }
+
+    fn report_answer(&self, service: &Service) {
+        let name = &service.name;
+        let pods = self.observed.pods(name);
+        let mut checks = pods
+            .iter()
+            .map(|pod| skiff_node_contract::answer::Check::of(pod));
+        if !self.checks.contains_key(name.as_str()) || checks.all(|check| check.is_none()) {
+            return;
+        }
+        match self.observed.see(service).answer {
+            Some(answer) if answer.grade >= Grade::Answered => {}
+            Some(answer) => self.project.tell(Progress::BadAnswer {
+                service: name.clone(),
+                message: answer.message,
+            }),
+            None => self.project.tell(Progress::Unchecked(format!(
+                "the first answer of {name} was not checked, because its node has an older version of Skiff"
+            ))),
+        }
+    }
+}
+
+fn is_replaced(wanted: &Desired, live: &Value) -> bool {
+    let spec = |manifest: &str| {
+        let manifest: Value = serde_json::from_str(manifest).unwrap_or_default();
+        manifest.get("spec").cloned()
+    };
+    let own = Template::of(&wanted.value);
+    // A webhook may rewrite the name of an image that is pulled.
+    let policy = own
+        .container()
+        .and_then(|one| one.image_pull_policy.as_deref());
+    let has_other_image = own.image().name != Template::of(live).image().name;
+    policy == Some("Never") && has_other_image
+        || spec(annotation(live, LAST_APPLIED)) != spec(&wanted.last_applied())
+}

@@ -1,0 +1,225 @@
+//! What should run after a release, and how that differs from the stored objects. Pure.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+use skiff_api::json::annotation;
+use skiff_api::{Key, Kind};
+use skiff_diagnosis::plan::{Question, Scenario};
+use skiff_engine::policy::release::Image;
+use skiff_node_contract::answer::{Check, Grade};
+
+use super::project::SERVICE_KINDS;
+use super::snapshot::{digest, id, is_config};
+use super::view::{Any, Route, Template, service_of};
+use super::{Stored, find};
+use crate::objects::delete;
+use crate::objects::merge::LAST_APPLIED;
+use crate::objects::write::Desired;
+
+/// The annotation of a service's Ingress with the path of its first answer, or `false`.
+pub const CHECK: &str = "compose.skiff.io/check";
+const BACKEND_PROTOCOL: &str = "nginx.ingress.kubernetes.io/backend-protocol";
+
+/// The objects of a release.
+#[derive(Clone, Debug, Default)]
+pub struct Target {
+    /// What must exist before the services start.
+    pub shared: Vec<Desired>,
+    /// The services, each after those that it depends on.
+    pub services: Vec<Service>,
+    /// The objects of the services that are removed first.
+    pub leaving: Vec<Key>,
+    /// The built images that are sent before it starts.
+    pub built: Vec<String>,
+}
+
+/// One service of a release.
+#[derive(Clone, Debug)]
+pub struct Service {
+    /// Its name in the cluster.
+    pub name: String,
+    /// Its objects, starting with the workload.
+    pub objects: Vec<Desired>,
+    /// The services that it waits for.
+    pub after: Vec<Dependency>,
+    /// Whether it runs once.
+    pub role: Role,
+}
+
+/// How long a service runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    /// Nothing waits for its end.
+    Lasting,
+    /// Others wait for its end. It runs in each release.
+    OneTime,
+    /// A step of `pre_start`. It runs unless it has just succeeded with the same settings.
+    PreStart,
+}
+
+/// A service that another waits for.
+#[derive(Clone, Debug)]
+pub struct Dependency {
+    /// Its name in the cluster.
+    pub name: String,
+    /// What it must reach.
+    pub until: Until,
+    /// Whether its failure keeps the other from starting.
+    pub is_required: bool,
+}
+
+/// The state that a dependency must reach.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Until {
+    /// Its container is running.
+    Started,
+    /// Its health check succeeds.
+    Ready,
+    /// It has exited successfully.
+    Done,
+}
+
+impl Service {
+    /// Its Deployment or its pod.
+    #[must_use]
+    pub fn workload(&self) -> Option<&Desired> {
+        self.objects.first()
+    }
+
+    pub(super) fn template(&self) -> Template {
+        let workload = self.workload();
+        workload.map_or_else(Template::default, |one| Template::of(&one.value))
+    }
+
+    pub(super) fn starts_first(&self) -> bool {
+        let workload = self.workload();
+        workload.is_some_and(|one| Any::of(&one.value).starts_first())
+    }
+
+    pub(super) fn ingress(&self) -> Option<&Desired> {
+        let mut all = self.objects.iter();
+        all.find(|one| one.key.kind == Kind::Ingress)
+    }
+
+    /// Whether a stored object must be deleted before the service is written: the service no longer has it, or it
+    /// cannot be updated.
+    pub(super) fn displaces(&self, (key, object): &Stored) -> bool {
+        let Some(wanted) = self.objects.iter().find(|one| one.key == *key) else {
+            return SERVICE_KINDS.contains(&key.kind)
+                && service_of(object).is_some_and(|name| name == self.name);
+        };
+        let view = Any::of(object);
+        if key.kind == Kind::Service {
+            return (view.spec.cluster_ip == "None")
+                != (Any::of(&wanted.value).spec.cluster_ip == "None");
+        }
+        let is_done = self.role == Role::PreStart && view.status.phase == "Succeeded";
+        let has_changed = || annotation(object, LAST_APPLIED) != wanted.last_applied();
+        key.kind == Kind::Pod && (view.has_ended() && !is_done || has_changed())
+    }
+
+    /// Whether writing it starts new pods.
+    pub(super) fn starts_pods(&self, live: &[Stored]) -> bool {
+        let Some(wanted) = self.workload() else {
+            return false;
+        };
+        match live.iter().find(|(key, _)| *key == wanted.key) {
+            Some(stored) if wanted.key.kind == Kind::Pod => self.displaces(stored),
+            Some((_, stored)) => wanted.differs_from(stored),
+            None => true,
+        }
+    }
+
+    /// The first request for its new pods. `former` is what the version that stops first has answered.
+    pub(super) fn first_answer(&self, live: &[Stored], former: Grade) -> Option<Check> {
+        let ingress = self.ingress()?;
+        let mut route = Route::of(&ingress.value);
+        let path = route.annotations.remove(CHECK);
+        let stored = find(live, &ingress.key).unwrap_or(&ingress.value);
+        let protocol = annotation(stored, BACKEND_PROTOCOL);
+        let host = route.hosts.into_iter().next()?;
+        (path.as_deref() != Some("false")).then(|| Check {
+            service: route.service,
+            https: route.certified.contains(&host),
+            host,
+            path,
+            http2: protocol.eq_ignore_ascii_case("grpc"),
+            former,
+        })
+    }
+}
+
+impl Target {
+    /// All objects that are written.
+    pub fn objects(&self) -> impl Iterator<Item = &Desired> {
+        let own = self.services.iter().flat_map(|service| &service.objects);
+        self.shared.iter().chain(own)
+    }
+
+    /// Whether a stored object is deleted, for good or to be created again.
+    pub(super) fn deletes(&self, stored: &Stored) -> bool {
+        let mut services = self.services.iter();
+        self.leaving.contains(&stored.0) || services.any(|service| service.displaces(stored))
+    }
+
+    /// The stored object that a write would patch.
+    pub(super) fn patched<'a>(&self, live: &'a [Stored], key: &Key) -> Option<&'a Value> {
+        let stored = live.iter().find(|(own, _)| own == key)?;
+        (!self.deletes(stored)).then_some(&stored.1)
+    }
+
+    /// The objects that it changes, in the form of `Release::left`.
+    pub(super) fn marks(&self, live: &[Stored]) -> BTreeMap<String, String> {
+        let deleted = live.iter().filter(|stored| self.deletes(stored));
+        let mut marks = BTreeMap::from_iter(deleted.map(|(key, _)| (id(key), String::new())));
+        for wanted in self.objects() {
+            let key = &wanted.key;
+            // A new claim, ConfigMap or Secret has no effect until a workload refers to it.
+            let has_effect = match self.patched(live, key) {
+                Some(stored) => key.kind != Kind::Pod && wanted.differs_from(stored),
+                None => !is_config(key) && key.kind != Kind::PersistentVolumeClaim,
+            };
+            if has_effect {
+                marks.insert(id(key), digest(wanted.last_applied().as_bytes()));
+            }
+        }
+        marks
+    }
+
+    pub(super) fn images(&self) -> BTreeMap<String, Image> {
+        let services = self.services.iter();
+        let images = services.map(|service| (service.name.clone(), service.template().image()));
+        images.collect()
+    }
+
+    /// The numbers of pods that it changes, as they are now.
+    pub(super) fn replicas_before(&self, live: &[Stored]) -> BTreeMap<String, i32> {
+        let changed = self.services.iter().filter_map(|service| {
+            let wanted = service.workload()?;
+            let before = Any::of(find(live, &wanted.key)?).spec.replicas?;
+            let after = Any::of(&wanted.value).spec.replicas?;
+            (before != after).then(|| (service.name.clone(), before))
+        });
+        changed.collect()
+    }
+
+    /// The question for its forecast, and the objects that it would create again, which a forecast cannot show.
+    #[must_use]
+    pub fn question(&self, live: &[Stored]) -> (Question, Vec<Key>) {
+        let deleted = Vec::from_iter(live.iter().filter(|stored| self.deletes(stored)));
+        let mut requests = Vec::from_iter(deleted.iter().map(|(key, _)| delete::request(key)));
+        let mut recreated = Vec::new();
+        for wanted in self.objects() {
+            match deleted.iter().any(|(key, _)| *key == wanted.key) {
+                true => recreated.push(wanted.key.clone()),
+                false => requests.extend(wanted.request(find(live, &wanted.key))),
+            }
+        }
+        let scenario = Scenario {
+            images: self.built.clone(),
+            ..Scenario::default()
+        };
+        (Question { requests, scenario }, recreated)
+    }
+}

@@ -1,0 +1,97 @@
+//! Tests the verdicts about a service over time.
+
+use std::time::Duration;
+
+use skiff_node_contract::answer::{Answer, Grade};
+
+use crate::Fault;
+use crate::objects::rollout::State;
+use crate::release::judge::{Judge, Seen, Verdict};
+
+fn seen(word: &str) -> Seen {
+    let answer = |grade| Answer {
+        grade,
+        has_passed: false,
+        message: String::new(),
+    };
+    let is_ready = matches!(word, "ready" | "restarted");
+    Seen {
+        state: match is_ready {
+            true => State::Done(String::new()),
+            false => State::Waiting(String::new()),
+        },
+        has_started: true,
+        is_serving: is_ready,
+        restarts: i32::from(word == "restarted"),
+        keeps_exiting: word == "crashing",
+        answer: match word {
+            "500" => Some(answer(Grade::ServerError)),
+            "503" => Some(answer(Grade::Unavailable)),
+            _ => None,
+        },
+    }
+}
+
+#[test]
+fn a_version_fails_only_if_nothing_else_explains_it() {
+    let bad = || Some(Fault::BadAnswer(String::new()));
+    // Each step is the second, the service and what is seen. The last step's verdict counts.
+    let cases = [
+        ("an error that passes", "0 web 500, 9 web 500", None),
+        ("an error that stays", "0 web 500, 20 web 500", bad()),
+        ("a slow start", "0 web 503, 200 web 503", None),
+        ("no boot", "9 web crashing", Some(Fault::KeepsExiting)),
+        ("a first start", "9 new crashing", None),
+        (
+            "the worker is no excuse",
+            "0 worker ready, 9 web crashing",
+            Some(Fault::KeepsExiting),
+        ),
+        ("the database starts", "0 db ready, 9 web crashing", None),
+        (
+            "it has started",
+            "0 db ready, 70 web crashing",
+            Some(Fault::KeepsExiting),
+        ),
+        (
+            "an exit",
+            "0 web ready, 9 web restarted",
+            Some(Fault::Restarted),
+        ),
+        (
+            "an exit with the database",
+            "0 web ready, 1 db ready, 9 web restarted, 70 web restarted",
+            None,
+        ),
+        (
+            "it has always exited",
+            "0 worker ready, 9 worker restarted",
+            None,
+        ),
+    ];
+    for (name, steps, expected) in cases {
+        let mut judge = Judge::default();
+        let images = [
+            ("web", "app"),
+            ("worker", "app"),
+            ("new", "app"),
+            ("db", "pg"),
+        ];
+        judge.changed = images
+            .map(|(name, image)| (name.into(), image.into()))
+            .into();
+        judge.replaced = ["web", "worker", "db"].map(str::to_owned).into();
+        judge.unstable.insert("worker".into());
+        judge.is_patient = true;
+        let mut fault = None;
+        for step in steps.split(", ") {
+            let words = Vec::from_iter(step.split(' '));
+            let now = Duration::from_secs(words[0].parse().unwrap());
+            fault = match judge.judge(words[1], &seen(words[2]), now) {
+                Verdict::Failed(fault) => Some(fault),
+                Verdict::Ready | Verdict::Waiting(_) => None,
+            };
+        }
+        assert_eq!(fault, expected, "{name}");
+    }
+}

@@ -1,0 +1,216 @@
+//! Typed views of a project's objects, whether they are manifests, copies or stored.
+
+use std::collections::BTreeMap;
+
+use serde::Deserialize;
+use serde_json::Value;
+use skiff_api::exclusive::{Data, EXCLUSIVE_VOLUMES, written};
+use skiff_api::k8s_openapi::api::core::v1::{Container, PodSpec, PodTemplateSpec};
+use skiff_api::k8s_openapi::api::networking::v1::Ingress;
+use skiff_api::{Key, Kind};
+use skiff_engine::policy::release::Image;
+use skiff_node_contract::answer::PORT;
+
+/// The pod annotation that replaces the pods when another image is loaded under the same name.
+pub const IMAGE_DIGEST: &str = "compose.skiff.io/image";
+/// The label of a service's pods, with its name.
+pub(super) const APP: &str = "app";
+
+type Texts = BTreeMap<String, String>;
+
+/// The fields that releases read of an object of any kind.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Any {
+    pub(super) metadata: Metadata,
+    pub(super) spec: Spec,
+    pub(super) status: Status,
+    #[serde(rename = "type")]
+    pub(super) secret_type: String,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Metadata {
+    pub(super) name: String,
+    pub(super) labels: Texts,
+    pub(super) annotations: Texts,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(super) struct Spec {
+    pub(super) replicas: Option<i32>,
+    pub(super) strategy: Strategy,
+    pub(super) restart_policy: String,
+    #[serde(rename = "clusterIP")]
+    pub(super) cluster_ip: String,
+    selector: Selector,
+    pod_selector: Selector,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Strategy {
+    #[serde(rename = "type")]
+    name: String,
+}
+
+/// A Service's selector, or a label selector.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Selector {
+    app: Option<String>,
+    match_labels: Texts,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Status {
+    pub(super) phase: String,
+}
+
+impl Any {
+    pub(super) fn of(object: &Value) -> Self {
+        Self::deserialize(object).unwrap_or_default()
+    }
+
+    /// Whether it is a Deployment whose new pods start before the old ones stop.
+    pub(super) fn starts_first(&self) -> bool {
+        self.spec.strategy.name == "RollingUpdate"
+    }
+
+    /// Whether it is a pod that has ended.
+    pub(super) fn has_ended(&self) -> bool {
+        matches!(self.status.phase.as_str(), "Succeeded" | "Failed")
+    }
+}
+
+/// The name of the service that an object belongs to, unless it is shared.
+#[must_use]
+pub fn service_of(object: &Value) -> Option<String> {
+    let Any {
+        mut metadata,
+        mut spec,
+        ..
+    } = Any::of(object);
+    let selected = spec.selector.match_labels.remove(APP);
+    selected
+        .or(spec.selector.app)
+        .or(spec.pod_selector.match_labels.remove(APP))
+        .or(metadata.labels.remove(APP))
+}
+
+/// Whether an object is the Deployment or the pod of a service.
+#[must_use]
+pub fn is_workload(key: &Key) -> bool {
+    matches!(key.kind, Kind::Deployment | Kind::Pod)
+}
+
+/// A Deployment's pod template, or else the object itself.
+#[must_use]
+pub fn pod(workload: &Value) -> &Value {
+    workload.pointer("/spec/template").unwrap_or(workload)
+}
+
+/// The pods of a service.
+#[derive(Debug, Default)]
+pub struct Template {
+    /// Their annotations.
+    pub annotations: Texts,
+    /// Their spec.
+    pub spec: PodSpec,
+}
+
+impl Template {
+    /// Reads a Deployment or a pod. Anything else has no containers.
+    #[must_use]
+    pub fn of(workload: &Value) -> Self {
+        let read = PodTemplateSpec::deserialize(pod(workload)).unwrap_or_default();
+        let annotations = read.metadata.and_then(|meta| meta.annotations);
+        Self {
+            annotations: annotations.unwrap_or_default(),
+            spec: read.spec.unwrap_or_default(),
+        }
+    }
+
+    /// The service's container.
+    #[must_use]
+    pub fn container(&self) -> Option<&Container> {
+        self.spec.containers.first()
+    }
+
+    /// Its image.
+    #[must_use]
+    pub fn image(&self) -> Image {
+        let container = self.container();
+        let mut ports = container.into_iter().flat_map(|one| &one.ports).flatten();
+        let port = ports.find(|port| port.name.as_deref() == Some(PORT));
+        let selector = self.spec.node_selector.as_ref();
+        let name = container.and_then(|one| one.image.clone());
+        Image {
+            name: name.unwrap_or_default(),
+            digest: self.annotations.get(IMAGE_DIGEST).cloned(),
+            arch: selector.and_then(|all| all.get("kubernetes.io/arch").cloned()),
+            port: port.and_then(|port| port.container_port.try_into().ok()),
+        }
+    }
+
+    /// What is equal for services that run the same program: the digest in the name of a build, or else the name.
+    pub(super) fn program(&self) -> String {
+        let name = self.image().name;
+        let end = name.rsplit([':', '-']).next().unwrap_or_default();
+        let is_digest = end.len() == 16 && end.bytes().all(|digit| digit.is_ascii_hexdigit());
+        if is_digest { end.to_owned() } else { name }
+    }
+
+    /// The data that it writes, by the path in its container.
+    pub(super) fn data(&self) -> BTreeMap<String, Data> {
+        let spec = serde_json::json!(self.spec);
+        let volumes = Vec::from_iter(written(&spec));
+        let mounts = self.container().and_then(|one| one.volume_mounts.as_ref());
+        let data = mounts.into_iter().flatten().filter_map(|mount| {
+            let is_mounted = |volume: &Value| skiff_api::json::text(volume, "/name") == mount.name;
+            let (_, data) = volumes.iter().find(|(volume, _)| is_mounted(volume))?;
+            Some((mount.mount_path.clone(), data.clone()))
+        });
+        data.collect()
+    }
+
+    /// Whether it writes data on which two versions must not overlap.
+    pub(super) fn is_exclusive(&self) -> bool {
+        let listed = self.annotations.get(EXCLUSIVE_VOLUMES);
+        listed.is_none_or(|list| !list.is_empty()) && !self.data().is_empty()
+    }
+}
+
+/// How visitors reach a service.
+#[derive(Debug, Default)]
+pub struct Route {
+    /// Its host names.
+    pub hosts: Vec<String>,
+    /// Those with a certificate.
+    pub certified: Vec<String>,
+    /// The Service with its ready pods.
+    pub(super) service: String,
+    pub(super) annotations: Texts,
+}
+
+impl Route {
+    /// Reads an Ingress.
+    #[must_use]
+    pub fn of(ingress: &Value) -> Self {
+        let ingress = Ingress::deserialize(ingress).unwrap_or_default();
+        let spec = ingress.spec.unwrap_or_default();
+        let rules = spec.rules.unwrap_or_default();
+        let mut paths = rules.iter().flat_map(|rule| &rule.http);
+        let backend = paths.find_map(|http| http.paths.first()?.backend.service.as_ref());
+        let sections = spec.tls.into_iter().flatten();
+        Self {
+            service: backend.map(|one| one.name.clone()).unwrap_or_default(),
+            hosts: rules.iter().filter_map(|rule| rule.host.clone()).collect(),
+            certified: sections.filter_map(|tls| tls.hosts).flatten().collect(),
+            annotations: ingress.metadata.annotations.unwrap_or_default(),
+        }
+    }
+}

@@ -1,0 +1,143 @@
+//! Bad versions, rollbacks and interrupted commands, while a visitor sends requests.
+
+use skiff_tests::clients::fixture;
+use skiff_tests::developer::Developer;
+
+/// A developer with the project of `tests/clients/release.sh`, whose first release serves.
+fn released(nodes: usize) -> Developer {
+    let mut developer = Developer::start(&[], 1);
+    developer.join(0..nodes);
+    run(
+        &developer,
+        "project; says 'Release 1 of app' skiff compose up",
+    );
+    developer
+}
+
+fn run(developer: &Developer, script: &str) {
+    let functions = fixture("release.sh");
+    let shown = developer.ok(&format!(". {}; {script}", functions.display()));
+    println!("{shown}");
+}
+
+#[test]
+fn a_bad_version_fails_no_request_and_a_rollback_runs_no_migration() {
+    let developer = released(1);
+    let traffic = super::requests(&developer, "app.test");
+    run(
+        &developer,
+        "version v2 500; exits 2 'GET http://app.test/ gets 500' skiff compose up --build
+        cat ~/output; grep 'KeyError: price' ~/output; grep 'changes of web-pre-start-1' ~/output
+        outcome 2 'failed at Switch, taken back'
+        says 'has left nothing' skiff undo --yes
+        serves v1-a
+        version v3; skiff compose up --build; serves v3-a
+        says 'migrated to v3' skiff releases 3
+        says 'release 1, as release 4' skiff undo --yes; serves v1-a
+        migrated v1 v2 v3
+        echo WORD=-b >.env; skiff compose up; serves v1-b
+        migrated v1 v2 v3 v1
+        skiff releases",
+    );
+    traffic.assert_no_failure("the releases");
+}
+
+mod full {
+    use super::*;
+
+    #[test]
+    fn each_kind_of_failure_ends_as_the_command_says() {
+        let developer = released(2);
+        let traffic = super::super::requests(&developer, "app.test");
+        run(
+            &developer,
+            r#"up='skiff compose up --build'
+            version v2 no-boot; exits 2 'No module named stripe' $up; cat ~/output
+            version v3 bad-migration; exits 2 'relation "orders"' $up; cat ~/output
+            outcome 3 'failed at Migrate, taken back'
+            rm main.sh; exits 2 'the build of' $up
+            says 'has left nothing' skiff undo --yes
+            exits 1 missing.yaml $up -f missing.yaml
+            says 'has left nothing' skiff undo --yes
+            serves v1-a
+            version v5 slow; $up; serves v5-a
+            version v6 bad-worker; exits 2 'Release 6 stays' $up; cat ~/output; serves v6-a
+            outcome 6 'failed at Switch, runs in part'
+            skiff undo --yes; serves v5-a
+            says 'All is well' skiff status"#,
+        );
+        traffic.assert_no_failure("the releases");
+        let traffic = super::super::requests(&developer, "app.test");
+        run(
+            &developer,
+            "up='skiff compose up --build --watch 1m'
+            sed -i /pre_start/d compose.yaml
+            version v8 dies; exits 2 'has exited after its start' $up; cat ~/output
+            grep 'except for worker' ~/output; serves v5-a
+            version v9 500-later; exits 2 'requests to the new version of web fail' $up; cat ~/output
+            serves v5-a
+            skiff rollback; outcome 10 'current .rollback to 7.'",
+        );
+        drop(traffic);
+    }
+
+    #[test]
+    fn a_command_that_is_killed_or_frozen_is_taken_over() {
+        let developer = released(1);
+        let traffic = super::super::requests(&developer, "app.test");
+        run(
+            &developer,
+            r#"until_shown() { until "${@:2}" 2>&1 | grep -q "$1"; do sleep 0.5; done; }
+            version v2 slow-migration
+            skiff compose up --build >~/first 2>&1 & first=$!
+            until_shown v2 skiff exec deploy/web -- /busybox cat /uploads/migrations
+            kill -STOP $first
+            version v3; says 'Waiting for a command of' skiff compose up --build
+            kill -CONT $first; if wait $first; then exit 1; fi
+            grep 'has taken over' ~/first; serves v3-a
+            outcome 2 'interrupted at Migrate'; outcome 3 current
+            version v4 500
+            skiff compose up --build >~/first 2>&1 & first=$!
+            until_shown 'gets 500' cat ~/first; kill -9 $first
+            until_shown 'Release 4 of project app was interrupted' skiff status
+            skiff status || true; skiff why deploy/web || true
+            serves v3-a; migrated v1 v2 v3 v4
+            skiff compose up; serves v3-a
+            says 'All is well' skiff status"#,
+        );
+        traffic.assert_no_failure("the interruptions");
+    }
+
+    #[test]
+    fn what_others_change_is_kept_and_harm_is_refused() {
+        let developer = released(1);
+        run(
+            &developer,
+            r#"version branch; docker buildx build -qt app-web .
+            skiff compose down; outcome 1 'current, but down'
+            skiff compose up; serves v1-a
+            skiff scale deploy/web --replicas 2
+            skiff patch deploy/web -p '{"spec":{"template":{"spec":{"containers":[{"name":"web","env":[{"name":"WORD","value":"-hand","valueFrom":null}]}]}}}}'
+            skiff rollout status deploy/web; outcome 2 'current, but changed since'
+            says 'recorded as release 3' skiff compose up; serves v1-a
+            skiff rollback; serves v1-hand
+            says 2/2 skiff get deploy/web
+            skiff cordon n0; echo WORD=-b >.env
+            exits 1 'worker would stop' skiff compose up
+            skiff uncordon n0
+            sed -i 's/uploads:/other:/' compose.yaml
+            exits 1 'leaves that data behind' skiff compose up
+            skiff compose down; rm compose.yaml
+            git init -q; git remote add origin git@example.com:a/shop.git; git add main.sh
+            git -c user.name=a -c user.email=a@example.com commit -qm one
+            deploy='skiff deploy --name api'
+            $deploy --host api.test --env WORD=-env --migrate '/busybox true'
+            says "$(git rev-parse --short=7 HEAD)+" skiff releases -p api
+            skiff patch deploy/api -p '{"spec":{"template":{"spec":{"containers":[{"name":"api","env":[{"name":"WORD","value":"-hand","valueFrom":null}]}]}}}}'
+            version v2; says api-pre-start-1 $deploy; says v2-hand get api.test
+            git remote set-url origin https://example.com/a/blog
+            exits 1 'from the repository example.com/a/shop' $deploy
+            $deploy --force"#,
+        );
+    }
+}
