@@ -185,6 +185,12 @@ impl Observed {
         }
     }
 
+    /// The pod of a service's newest version that has restarted most often, or else one that is not ready.
+    pub(super) fn worst_pod<'a>(&'a self, service: &'a str) -> Option<&'a Pod> {
+        let trouble = |pod: &&Pod| container(pod).map(|one| (one.restart_count, !one.ready));
+        self.pods(service).into_iter().max_by_key(trouble)
+    }
+
     /// Whether one of a service's containers has exited lately.
     pub(super) fn is_unstable(&self, service: &str, now: Millis) -> bool {
         let ready = |pod: &&Pod| Answer::of(pod).is_none_or(|answer| answer.has_passed);
@@ -202,8 +208,13 @@ impl Observed {
 impl Project {
     /// The end of a pod's output.
     pub(super) async fn output(&self, pod: &str) -> String {
+        self.log(pod, false).await
+    }
+
+    async fn log(&self, pod: &str, of_previous_run: bool) -> String {
         let path = object_path(&self.key(Kind::Pod, pod), Some(Subresource::Log));
         let request = Request::get(path).query("tailLines", OUTPUT_LINES);
+        let request = request.query("previous", of_previous_run.to_string());
         let log = self.client.bytes(request).await.unwrap_or_default();
         let end = log.get(log.len().saturating_sub(OUTPUT_BYTES_MAX)..);
         String::from_utf8_lossy(end.unwrap_or_default()).into_owned()
@@ -219,7 +230,7 @@ impl Project {
     }
 
     /// Explains an object. Adds the output of `pod` if the explanation has none.
-    pub(super) async fn diagnose(&self, key: Option<&Key>, pod: Option<String>) -> Diagnosis {
+    pub(super) async fn diagnose(&self, key: Option<&Key>, pod: Option<&Pod>) -> Diagnosis {
         let explanation: Option<Explanation> = match key {
             Some(key) => self.client.json(about(protocol::WHY, key)).await.ok(),
             None => None,
@@ -229,7 +240,11 @@ impl Project {
             .as_ref()
             .and_then(|found| found.problems.first());
         let output = match pod.filter(|_| problem.is_none_or(|one| one.log.is_empty())) {
-            Some(pod) => Some((pod.clone(), self.output(&pod).await)),
+            Some(pod) => {
+                let name = pod.metadata.name.clone().unwrap_or_default();
+                let log = self.log(&name, last_exit(pod).is_some()).await;
+                Some((name, log))
+            }
             None => None,
         };
         Diagnosis {

@@ -53,6 +53,8 @@ pub(super) struct Switch<'a> {
     checks: BTreeMap<&'a str, Check>,
     /// The services whose routes worked before, and are therefore watched.
     watched: Vec<&'a Service>,
+    /// What the services with a working route had answered before.
+    pub(super) grades: BTreeMap<String, Grade>,
     reports: report::Reports,
     pub(super) judge: Judge,
     pub(super) observed: Observed,
@@ -78,6 +80,7 @@ impl<'a> Switch<'a> {
             verdicts: BTreeMap::new(),
             checks: BTreeMap::new(),
             watched: Vec::new(),
+            grades: BTreeMap::new(),
             reports: report::Reports::default(),
             judge: Judge::default(),
         };
@@ -111,7 +114,14 @@ impl<'a> Switch<'a> {
             }
             if self.has_working_route(service).await {
                 self.watched.push(service);
-                former = self.former_answer(service);
+                let grade = self.former_answer(service);
+                self.grades.insert(name.clone(), grade);
+                // The node asks a version that still runs itself.
+                former = if service.starts_first() {
+                    former
+                } else {
+                    grade
+                };
             }
         }
         let check = service.first_answer(&self.live, former);
@@ -130,10 +140,28 @@ impl<'a> Switch<'a> {
         }
     }
 
-    /// What a version that stops first has answered at its own release. The node asks any other itself.
+    /// Makes the pods of a returning release answer as well as they did before the failed one.
+    pub(super) fn expect(&mut self, grades: &BTreeMap<String, Grade>) {
+        for service in &self.target.services {
+            let check = grades.get(&service.name);
+            let check = check.and_then(|grade| service.first_answer(&self.live, *grade));
+            self.checks
+                .extend(check.map(|check| (service.name.as_str(), check)));
+        }
+    }
+
+    /// Lets the pods that the checks hold back start again without one.
+    pub(super) async fn free_held_pods(&self) -> Result<(), Error> {
+        for service in self.checks.keys() {
+            self.replace_held_pods(service, None).await?;
+        }
+        Ok(())
+    }
+
+    /// What the running version has answered at its own release.
     fn former_answer(&self, service: &Service) -> Grade {
         let answers = self.observed.all_pods(&service.name).filter_map(Answer::of);
-        let passed = answers.filter(|answer| answer.has_passed && !service.starts_first());
+        let passed = answers.filter(|answer| answer.has_passed);
         let grades = passed.map(|answer| answer.grade);
         let asked = grades.filter(|grade| *grade != Grade::HealthCheck);
         asked.max().unwrap_or_default()

@@ -1,6 +1,7 @@
 //! Every page and action of the web UI, in real Chromium.
 
 mod daily;
+mod releases;
 
 use std::process::Command;
 

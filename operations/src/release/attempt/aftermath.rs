@@ -177,8 +177,14 @@ impl Attempt {
         };
         let step = self.release.step;
         let mut switch = Switch::prepare(self, &target, options).await?;
+        switch.expect(&failed.grades);
         let result = Box::pin(switch.run(self)).await;
         self.release.step = step;
+        self.remove_checks(&switch.checked()).await?;
+        if result.is_err() {
+            // The previous version is the best that there is, even if it no longer answers as it did.
+            switch.free_held_pods().await?;
+        }
         result.map(|_| kept)
     }
 }

@@ -1,6 +1,6 @@
 //! Watches the routes of a release, and says what was seen: problems on the way, the answers, and a failure's cause.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde_json::Value;
@@ -28,6 +28,8 @@ const ROUTE_FAILURE_MIN: Duration = Duration::from_secs(5);
 pub(super) struct Reports {
     /// For each service; `None` after its warning.
     problems_due: BTreeMap<String, Option<Instant>>,
+    /// The services whose last diagnosis had a problem.
+    suspects: BTreeSet<String>,
     routes_due: Option<Instant>,
     watching_since: Option<Instant>,
     failing_since: Option<Instant>,
@@ -41,7 +43,7 @@ impl Reports {
 }
 
 impl Switch<'_> {
-    /// Warns once about each service that has a problem.
+    /// Warns once about each service that has a problem twice in a row. A pod may wait a moment for its predecessor.
     pub(super) async fn warn_of_problems(&mut self) {
         for service in &self.target.services {
             let name = &service.name;
@@ -57,7 +59,12 @@ impl Switch<'_> {
                 continue;
             };
             let problem = blocking::first(&self.project.client, &workload.key).await;
-            let Some(problem) = problem.filter(|one| one.is_alarming()) else {
+            let problem = problem.filter(|one| one.is_alarming());
+            let was_suspect = self.reports.suspects.remove(name);
+            self.reports
+                .suspects
+                .extend(problem.as_ref().map(|_| name.clone()));
+            let Some(problem) = problem.filter(|_| was_suspect) else {
                 *due = Some(Instant::now() + blocking::INTERVAL);
                 continue;
             };
@@ -116,18 +123,13 @@ impl Switch<'_> {
     pub(super) async fn fail(&self, service: &Service, fault: Fault) -> Error {
         let subject = match fault {
             Fault::RouteFailing => service.ingress(),
-            // The node has seen the cause itself.
-            Fault::BadAnswer(_) | Fault::Replaced => None,
-            Fault::Reported(_) | Fault::KeepsExiting | Fault::Restarted | Fault::Timeout(..) => {
-                service.workload()
-            }
+            // The diagnosis knows no more than the fault says.
+            Fault::BadAnswer(_) | Fault::Restarted | Fault::Replaced => None,
+            Fault::Reported(_) | Fault::KeepsExiting | Fault::Timeout(..) => service.workload(),
         };
-        let pods = self.observed.pods(&service.name);
-        let pod = pods.first().and_then(|pod| pod.metadata.name.clone());
-        let diagnosis = self
-            .project
-            .diagnose(subject.map(|one| &one.key), pod)
-            .await;
+        let subject = subject.map(|one| &one.key);
+        let pod = self.observed.worst_pod(&service.name);
+        let diagnosis = self.project.diagnose(subject, pod).await;
         let problems = diagnosis.explanation.iter();
         let cause = problems.flat_map(|found| &found.problems).next();
         let cause = cause.map(blocking::line);

@@ -73,7 +73,7 @@ mod full {
             "up='skiff compose up --build --watch 1m'
             sed -i /pre_start/d compose.yaml
             version v8 dies; exits 2 'has exited after its start' $up; cat ~/output
-            grep 'except for worker' ~/output; serves v5-a
+            grep 'out of luck' ~/output; grep 'except for worker' ~/output; serves v5-a
             version v9 500-later; exits 2 'requests to the new version of web fail' $up; cat ~/output
             serves v5-a
             skiff rollback; outcome 10 'current .rollback to 7.'",
