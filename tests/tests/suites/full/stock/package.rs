@@ -94,15 +94,17 @@ fn reload_systemd(guest: &Guest) {
     guest.eventually(&is_set);
 }
 
-/// Debian's unit gives up after three starts in a minute. Nothing starts Docker by hand afterwards.
+/// Debian's unit gives up after three starts in a minute. Nothing starts Docker by hand afterwards. A writer takes the
+/// space that Docker's stop and Skiff's ballast free, because Docker would start with that.
 fn fail_docker_on_a_full_disk(guest: &Guest) {
-    let fill = "mkdir /filler; cd /filler; n=0
+    let fill = "systemctl stop docker.socket docker; mkdir /filler; cd /filler; n=0
         for size in 1G 100M 10M 1M 64K 4K; do while fallocate -l $size $((n += 1)); do :; done; done
-        systemctl restart --no-block docker";
+        systemd-run --unit filler sh -c 'while sleep 1; do cat /dev/zero >>/filler/rest; done'
+        sleep 15; systemctl start --no-block docker";
     guest.root(fill).ok();
     let show = "systemctl show --value docker -p";
     guest.eventually(&format!("[ $({show} NRestarts) -gt 3 ]"));
     assert_eq!(guest.root(&format!("{show} StartLimitBurst")).ok(), "3\n");
-    guest.root("rm -r /filler").ok();
+    guest.root("systemctl stop filler; rm -r /filler").ok();
     guest.eventually("systemctl is-active docker");
 }
