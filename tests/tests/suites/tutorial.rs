@@ -90,6 +90,7 @@ impl Session {
         page.replace("127.0.0.1:6443", &self.api)
             .replace(":8080", &port())
             .replace("hello-app", &self.app)
+            .replace("/bin/busybox", "\"$(command -v busybox)\"")
     }
 
     /// The images that `skiff deploy` and `skiff compose up` build.

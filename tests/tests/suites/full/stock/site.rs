@@ -39,9 +39,10 @@ pub(crate) fn start(guest: &Guest) {
 
 /// Waits until the gateway reaches the site, and asserts that these volumes have their files.
 pub(crate) fn assert_serves(guest: &Guest, volumes: &str, when: &str) {
-    let curl = "curl -sS -m 60 -o /dev/null -w '%{http_code}' http://localhost/nfs/in/word";
-    guest.eventually(&format!("{curl} | grep -x '200\\|404'"));
-    let read = format!("for v in {volumes}; do curl -sS -m 200 http://localhost/$v/in/word; done");
+    // After a disturbance, an emulated pod can be unready again for a while. curl repeats a 503, but not a 404.
+    let curl = "curl -sSf -m 200 --retry 100 --retry-delay 5 --retry-connrefused";
+    let read =
+        format!("for v in {volumes}; do {curl} http://localhost/$v/in/word || echo lost; done");
     let words = guest.eventually(&read);
     assert_eq!(words.replace('\n', " ").trim(), volumes, "{when}");
 }
