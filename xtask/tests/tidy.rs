@@ -418,6 +418,7 @@ fn sources() -> Vec<Source> {
         "control-plane",
         "lib",
         "node-agent",
+        "operations",
         "tests",
         "xtask",
     ]

@@ -61,7 +61,7 @@ pub(crate) async fn all(
 /// Prints the result of applying one object.
 pub(crate) fn print_change(key: &Key, change: Change, dry_run: DryRun) -> Result<(), CliError> {
     let name = resource::display(key.kind, &key.name);
-    if change == Change::Adopted {
+    if matches!(change, Change::Adopted { .. }) {
         print::warning(&format!(
             "resource {name} is missing the {LAST_APPLIED} annotation that apply requires; it will be added"
         ));

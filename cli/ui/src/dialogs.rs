@@ -93,6 +93,12 @@ fn close(label: &str) -> Markup {
 }
 
 impl Dialog<'_> {
+    /// A client whose writes are one command in the journal.
+    fn client(&self) -> skiff_client::Client {
+        let program = format!("skiff ui {}", self.action.path());
+        self.api.client.for_command(&program)
+    }
+
     fn inputs(&self) -> Markup {
         match self.action {
             Action::Write(write) => writes::inputs(write, &self.form),

@@ -63,8 +63,11 @@ pub enum Change {
     Created,
     /// It has changed.
     Configured,
-    /// It has changed, and had never been applied before.
-    Adopted,
+    /// It had never been applied before.
+    Adopted {
+        /// Whether the server has stored a change.
+        has_changed: bool,
+    },
     /// It was as wanted.
     Unchanged,
 }
@@ -92,8 +95,8 @@ impl Change {
     pub const fn word(self) -> &'static str {
         match self {
             Self::Created => "created",
-            Self::Configured | Self::Adopted => "configured",
-            Self::Unchanged => "unchanged",
+            Self::Configured | Self::Adopted { has_changed: true } => "configured",
+            Self::Unchanged | Self::Adopted { has_changed: false } => "unchanged",
         }
     }
 }
@@ -214,12 +217,13 @@ impl Desired {
         let Some(mut patch) = self.patch(&live) else {
             return Ok(Change::Unchanged);
         };
-        let change = match annotation(&live, LAST_APPLIED) {
-            "" => Change::Adopted,
-            _ => Change::Configured,
+        let change = |has_changed| match annotation(&live, LAST_APPLIED) {
+            "" => Change::Adopted { has_changed },
+            _ if has_changed => Change::Configured,
+            _ => Change::Unchanged,
         };
         if reach == Reach::Client {
-            return Ok(change);
+            return Ok(change(true));
         }
         // The patch replaces some lists entirely, so it is valid only for the revision that it was computed from.
         if let Some(meta) = map_at(&mut patch, "metadata") {
@@ -231,10 +235,9 @@ impl Desired {
             false => Patch::Strategic(patch),
         };
         let after: Value = client.patch(key, None, &patch, &options).await?;
-        match reach == Reach::Store && revision(&after) == revision(&live) {
-            true => Ok(Change::Unchanged),
-            false => Ok(change),
-        }
+        Ok(change(
+            reach != Reach::Store || revision(&after) != revision(&live),
+        ))
     }
 }
 

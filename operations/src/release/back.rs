@@ -55,7 +55,7 @@ fn origin(record: &Record, release: &Release) -> u32 {
 
 pub(super) fn choose(basis: &Basis, goal: Goal) -> Result<Return, Refusal> {
     let record = &basis.record;
-    let has_leftovers = record.attempts().any(|one| !one.left.is_empty());
+    let has_leftovers = basis.has_leftovers();
     let found = match (goal, record.current()) {
         (Goal::Number(number), _) => {
             let found = record.good().find(|one| one.number == number);

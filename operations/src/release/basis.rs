@@ -70,14 +70,18 @@ impl Basis {
     }
 
     pub(super) fn standing(&self) -> Standing {
-        let has_leftovers = self.record.attempts().any(|one| !one.left.is_empty());
         if self.is_down() {
             Standing::Down
-        } else if has_leftovers || self.without_leftovers().objects != self.snapshot.objects {
+        } else if self.has_leftovers() || self.without_leftovers().objects != self.snapshot.objects
+        {
             Standing::Changed
         } else {
             Standing::Current
         }
+    }
+
+    pub(super) fn has_leftovers(&self) -> bool {
+        self.record.attempts().any(|one| !one.left.is_empty())
     }
 
     /// Whether an unfinished attempt has left this object changed.
@@ -166,12 +170,14 @@ impl Basis {
     /// The stored objects, with the current release's in place of those that attempts have left.
     fn without_leftovers(&self) -> Snapshot {
         let mut found = self.snapshot.clone();
-        found.objects.retain(|id, _| {
-            // A pod ends by itself, and an unused Secret is deleted after a while.
-            let may_vanish = |key: &Key| key.kind == Kind::Pod || snapshot::is_config(key);
-            let key = snapshot::key(&self.namespace, id);
-            key.is_some_and(|key| may_vanish(&key) || self.is_left(&key))
-        });
+        // An attempt may have ended before it created an object, as after `down`. A pod ends by itself, and an unused
+        // Secret is deleted after a while.
+        let is_unfinished = self.has_leftovers();
+        let may_lack =
+            |key: Key| is_unfinished || key.kind == Kind::Pod || snapshot::is_config(&key);
+        found
+            .objects
+            .retain(|id, _| snapshot::key(&self.namespace, id).is_some_and(may_lack));
         let others = self.live.iter().filter(|(key, _)| !self.is_left(key));
         others.for_each(|one| found.add(one));
         found.drop_unused();

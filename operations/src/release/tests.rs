@@ -278,6 +278,7 @@ fn running_services_wait_for_the_migration_and_the_first_answer() {
         service("migrate", "app", &["db"]),
         service("cache", "redis", &[]),
         service("web", "app", &["cache"]),
+        service("admin", "app", &["migrate"]),
         service("worker", "app", &[]),
         service("new", "app", &[]),
     ];
@@ -286,7 +287,15 @@ fn running_services_wait_for_the_migration_and_the_first_answer() {
     let waits = waits.map(|all| Vec::from_iter(all.into_iter().map(|one| one.name)).join(" "));
     assert_eq!(
         Vec::from_iter(waits),
-        ["", "db", "migrate", "cache migrate", "migrate web", ""]
+        [
+            "",
+            "db",
+            "migrate",
+            "cache migrate",
+            "migrate",
+            "migrate web",
+            ""
+        ]
     );
 }
 

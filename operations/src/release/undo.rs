@@ -6,7 +6,7 @@ use skiff_api::{Key, Kind, protocol};
 use skiff_client::{Client, ClientError, Request};
 use skiff_diagnosis::plan::Plan;
 use skiff_engine::journal::CommandView;
-use skiff_engine::policy::release::{LABEL, PREFIX, Record, UNDOES_PARAMETER};
+use skiff_engine::policy::release::{Action, LABEL, PREFIX, Record, UNDOES_PARAMETER};
 
 use super::back::Goal;
 use super::project::Project;
@@ -68,22 +68,10 @@ impl Undo {
             Ok(plan) => plan.undoes.clone(),
             Err(error) => refused_command(client, error).await?,
         };
-        let Some(command) = command.filter(|one| one.program != DOWN_PROGRAM) else {
+        let Some((command, action)) = command.and_then(with_action) else {
             return Ok(Self::Journal);
         };
-        let is_own = [
-            "skiff deploy",
-            "skiff compose",
-            "skiff rollback",
-            "skiff undo",
-            "skiff ui rollback",
-            "skiff ui undo",
-        ]
-        .contains(&command.program.as_str());
-        let written = command
-            .objects
-            .iter()
-            .filter(|one| is_own && one.kind == "ConfigMap");
+        let written = command.objects.iter().filter(|one| one.kind == "ConfigMap");
         let mut written = written.filter(|one| one.name == REFUSED || one.name.starts_with(PREFIX));
         let key = match written.next() {
             None => return Ok(Self::Journal),
@@ -93,6 +81,14 @@ impl Undo {
         let stored: Value = client.get(&key).await?;
         let record = Record::read(&stored).unwrap_or_default();
         let number = number_of(&record, command.id).ok_or(Refusal::NoEarlierRelease)?;
+        // An undo by the server may also have written the record.
+        if !record
+            .items
+            .iter()
+            .any(|one| one.number == number && one.action == action)
+        {
+            return Ok(Self::Journal);
+        }
         let name = Any::of(&stored)
             .metadata
             .labels
@@ -111,6 +107,16 @@ impl Undo {
             command: Box::new(command),
         })
     }
+}
+
+/// A command that can make a release, with the action that it records.
+fn with_action(command: CommandView) -> Option<(CommandView, Action)> {
+    let action = match command.program.strip_prefix("skiff ")? {
+        "deploy" | "compose" => Action::Deploy,
+        "rollback" | "undo" | "ui rollback" | "ui undo" => Action::Rollback,
+        _ => return None,
+    };
+    Some((command, action))
 }
 
 /// The command that a refusal is about. A later change of its record is such a refusal.

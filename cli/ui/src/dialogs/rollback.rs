@@ -25,7 +25,7 @@ impl Dialog<'_> {
             .map_err(|_| Invalid::NoObject)?;
         let name = self.form.get("project");
         let project = Project {
-            client: self.api.client.for_command("skiff ui rollback"),
+            client: self.client(),
             namespace: key.namespace.to_string(),
             name: name.to_owned(),
             former: name.to_owned(),
@@ -35,7 +35,7 @@ impl Dialog<'_> {
     }
 
     pub(super) async fn undo(&self) -> Outcome<()> {
-        let client = self.api.client.for_command("skiff ui undo");
+        let client = self.client();
         let answer = client
             .json(writes::undo(&self.form)?.query("dryRun", "All"))
             .await;

@@ -238,10 +238,7 @@ impl Dialog<'_> {
     }
 
     pub(super) async fn apply(&self, write: Write) -> Outcome<()> {
-        let client = self
-            .api
-            .client
-            .for_command(&format!("skiff ui {}", self.action.path()));
+        let client = self.client();
         let mut all = Vec::from_iter(
             requests(self.api, write, &self.form, true)
                 .await?

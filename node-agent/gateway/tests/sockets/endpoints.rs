@@ -249,7 +249,12 @@ async fn a_request_that_hangs_until_its_client_leaves_has_failed() {
         let mut client = TcpStream::connect(address).await.unwrap();
         let request = format!("GET / HTTP/1.1\r\nhost: h\r\naccept: {accept}\r\n\r\n");
         client.write_all(request.as_bytes()).await.unwrap();
-        tokio::time::sleep(Duration::from_secs(3)).await;
+        let patience = Duration::from_secs(3);
+        assert!(
+            tokio::time::timeout(patience, client.read_u8())
+                .await
+                .is_err()
+        );
     };
     leave("text/event-stream").await;
     leave("*/*").await;
