@@ -69,12 +69,12 @@ serves() {
 # migrated VERSION...: these migrations have run, and no others.
 migrated() {
   skiff exec deploy/web -- /busybox cat /uploads/migrations | xargs >~/output
-  [ "$(<~/output)" = "$*" ] || unexpected "$*" migrations
+  [ "$(cat ~/output)" = "$*" ] || unexpected "$*" migrations
 }
 
 # exits CODE TEXT COMMAND...
 exits() {
-  local code=0
+  code=0
   (shift 2; "$@") >~/output 2>&1 || code=$?
   if [ "$code" != "$1" ] || ! grep -qF -- "$2" ~/output; then unexpected "$@" "(exit code $code)"; fi
 }

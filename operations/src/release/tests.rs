@@ -375,7 +375,8 @@ proptest! {
             }
             let all = Vec::from_iter(expected.iter().cycle().take(3).cloned());
             prop_assert_eq!(world.kept_images(), all);
-            prop_assert!(world.basis.record.good().count() <= basis::KEPT);
+            // An adoption drops nothing, so that a rollback finds the release that was listed just before it.
+            prop_assert!(world.basis.record.good().count() <= basis::KEPT + 1);
             released.push(expected);
         }
     }

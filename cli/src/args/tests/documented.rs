@@ -255,7 +255,7 @@ fn every_documented_command_line_parses() {
 #[test]
 fn every_command_line_in_a_message_parses() {
     let root = definition();
-    let places = "cli control-plane node-agent lib";
+    let places = "cli control-plane node-agent lib operations";
     assert_valid(places, 400, |path, text| match extension(path) {
         "rs" => source(text, &root),
         _ => Vec::new(),
