@@ -2,8 +2,10 @@
 set -e
 image() { docker image inspect "$1" || tar -ch $2 | docker import --change "CMD $3" - "$1"; }
 
-serve='echo ahoy >index.html; busybox httpd; trap exit TERM; busybox sleep 86400 & wait'
-image skiff-test/httpd:1 "$(command -v busybox)" "[\"busybox\", \"sh\", \"-c\", \"$serve\"]"
+# The image has BusyBox at the same path as this machine, which need not be in a container's PATH.
+box=$(command -v busybox)
+serve="echo ahoy >index.html; $box httpd; trap exit TERM; $box sleep 86400 & wait"
+image skiff-test/httpd:1 "$box" "[\"$box\", \"sh\", \"-c\", \"$serve\"]"
 
 # Python, with only the modules and libraries that the webhook loads.
 python=$(realpath "$(command -v python)")
