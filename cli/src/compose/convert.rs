@@ -330,12 +330,11 @@ fn add_implied_dependencies(service: &Fields<'_>, after: &mut Vec<Dependency>) {
             .and_then(|mode| mode.strip_prefix("service:"));
         for name in listed.chain(shared).map(text::name) {
             if after.iter().all(|other| other.name != name) {
-                let (until, restarts) = (Until::Started, field == "links");
                 after.push(Dependency {
                     name,
-                    until,
+                    until: Until::Started,
                     is_required: true,
-                    restarts,
+                    restarts: field == "links",
                 });
             }
         }
