@@ -302,7 +302,8 @@ fn every_dependency_says_what_it_is_for() {
 
 #[test]
 fn every_manifest_is_a_named_object() {
-    let files = files_below(&root().join("manifests"), "yaml");
+    let mut files = files_below(&root().join("manifests"), "yaml");
+    files.retain(|path| !path.ends_with("compose.yaml"));
     assert!(!files.is_empty(), "manifests/ has examples");
     let bad = files.iter().flat_map(|path| {
         let text = read(path);

@@ -1,0 +1,5 @@
+"""Runs Django's commands, such as `migrate`."""
+
+from django.core.management import execute_from_command_line
+
+execute_from_command_line()
