@@ -120,8 +120,8 @@ impl Project {
         let key = self.own_key(Kind::Lease);
         let revision = loop {
             let other = match persist(|| take(&self.client, &key, &holder, clock)).await {
-                Ok(Ok(revision)) => break revision,
-                Ok(Err(other)) => other,
+                Ok(Outcome::Taken { revision }) => break revision,
+                Ok(Outcome::Busy { user }) => user,
                 Err(error) if error.is(Reason::Conflict) || error.is(Reason::AlreadyExists) => {
                     continue;
                 }
@@ -150,13 +150,18 @@ impl Project {
     }
 }
 
-/// Returns the revision of the lease, or else the user who has it.
+/// The result of one attempt to take the lease.
+enum Outcome {
+    Taken { revision: u64 },
+    Busy { user: String },
+}
+
 async fn take(
     client: &Client,
     key: &Key,
     holder: &str,
     clock: Clock,
-) -> Result<Result<u64, String>, ClientError> {
+) -> Result<Outcome, ClientError> {
     let options = WriteOptions::default();
     let mut wanted = object(key, holder, clock.now());
     let taken: Answer = match client.get_opt::<Value>(key).await? {
@@ -168,7 +173,8 @@ async fn take(
             let lease = Lease::deserialize(&stored).unwrap_or_default();
             if lease.holder() != holder && lease.is_live(clock.now()) {
                 let (user, _) = lease.holder().rsplit_once('#').unwrap_or_default();
-                return Ok(Err(user.to_owned()));
+                let user = user.to_owned();
+                return Ok(Outcome::Busy { user });
             }
             let read = Answer::deserialize(&stored).unwrap_or_default().metadata;
             if let Some(metadata) = skiff_api::json::map_at(&mut wanted, "metadata") {
@@ -177,7 +183,9 @@ async fn take(
             client.replace(key, None, &wanted, &options).await?
         }
     };
-    Ok(Ok(taken.metadata.resource_version.parse().unwrap_or(0)))
+    let revision = serde_json::from_str(&taken.metadata.resource_version);
+    let revision = revision.map_err(ClientError::Decode)?;
+    Ok(Outcome::Taken { revision })
 }
 
 /// Asks for the time anew, because this machine's monotonic clock stops while it sleeps.
