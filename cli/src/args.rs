@@ -59,7 +59,7 @@ pub(crate) use compose::{
 };
 pub(crate) use create::{CreateKind, DataArgs, NewObject, SecretKind};
 pub(crate) use diagnose::{HistoryArgs, Moment, PlanArgs, UiArgs, UndoCommandArgs, WhyArgs};
-pub(crate) use gateways::{GatewayCommand, GatewayShowArgs};
+pub(crate) use gateways::{GatewayCommand, GatewayShowArgs, HostArgs, ShareArgs};
 pub(crate) use image::{ImageCommand, LoadArgs, docker_host};
 pub(crate) use node::{NodeCommand, RebootArgs, RemoveNodeArgs};
 pub(crate) use read::{
@@ -180,7 +180,7 @@ pub(crate) enum Command {
     Backup(BackupsArgs),
     /// Copy a namespace with its data into an isolated, temporary one
     Clone(CloneArgs),
-    /// Show gateways and their routes
+    /// Show gateways and their routes, and manage host names
     #[command(subcommand)]
     Gateway(GatewayCommand),
     /// Load images onto nodes

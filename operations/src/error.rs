@@ -108,6 +108,14 @@ pub enum Refusal {
         /// What the forecast says.
         reason: String,
     },
+    /// Something else has a port that a service publishes.
+    #[error("{service} could not start, because {reason}; publish another port")]
+    PortTaken {
+        /// The service.
+        service: String,
+        /// What has the port, and where.
+        reason: String,
+    },
     /// A service would start on other data.
     #[error(
         "{service} has its data at {mount} in the {before}, and would get the {after} instead; --force leaves that data behind"

@@ -1,5 +1,6 @@
-//! `skiff gateway`: shows the gateways and their routes.
+//! `skiff gateway`: shows the gateways and their routes, and manages host names.
 
+pub(super) mod hosts;
 #[cfg(feature = "node")]
 mod routes;
 mod status;
@@ -15,5 +16,8 @@ pub(crate) async fn run(connection: &Connection, command: GatewayCommand) -> Res
         GatewayCommand::Status(args) => status::run(&cluster, &args).await,
         #[cfg(feature = "node")]
         GatewayCommand::Routes(args) => routes::run(&cluster, &args).await,
+        GatewayCommand::Hosts(args) => hosts::list(&cluster, &args).await,
+        GatewayCommand::Transfer(args) => hosts::transfer(&cluster, &args).await,
+        GatewayCommand::Share(args) => hosts::share(&cluster, &args).await,
     }
 }

@@ -71,6 +71,8 @@ pub(super) struct Target {
     pub variables: Variables,
     /// The services whose versions do not overlap on a volume, whatever the file says.
     pub exclusive: BTreeSet<String>,
+    /// Set if the namespace is a clone.
+    pub clone: Option<skiff_engine::policy::backup::clones::CloneHosts>,
 }
 
 /// The inputs of a conversion other than the Compose file.

@@ -1,6 +1,7 @@
 //! `skiff compose up` and `skiff deploy`: builds a project's images, converts it, and hands the objects to a release.
 //! The project's objects change only after all builds and checks have passed.
 
+mod clone;
 mod docker;
 mod images;
 mod logins;
@@ -184,6 +185,7 @@ impl Request<'_> {
             checked.map_err(skiff_operations::Error::from)?;
         }
         let mut known = placement::target(cluster, project, existing, &args.target).await?;
+        known.clone = clone::hosts(cluster).await?;
         let contact = routes::prepare(cluster, project, &mut known, args).await?;
         let draft = project.check(&known)?;
         let mut images = images::Images::new(cluster, project, basis);
@@ -197,6 +199,9 @@ impl Request<'_> {
         let mut target = target::of(&project.id, &conversion, &known);
         target.leaving = replace::orphans(project, &target, existing, args.remove_orphans);
         target.built = images.names();
+        if known.clone.is_some() && !args.release.force {
+            clone::check(&cluster.namespace, &target)?;
+        }
         replace::check_others(cluster, project, &target, existing).await?;
         Ok(Prepared {
             project: project.clone(),

@@ -7,6 +7,7 @@ mod effects;
 mod lines;
 mod nodes;
 mod outages;
+mod ports;
 mod simulation;
 #[cfg(test)]
 mod tests;
@@ -62,6 +63,9 @@ pub struct Plan {
     pub preempted: Vec<Pods>,
     /// The pods that would not be scheduled or started.
     pub pending: Vec<Pods>,
+    /// The workloads whose pods would stay pending because something else has their host port.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ports_taken: Vec<Remark>,
     /// Other things that would not run or finish.
     pub blocked: Vec<Remark>,
     /// What would stop working, or could not start its next pod.

@@ -73,6 +73,7 @@ pub(crate) struct Classifier<'a> {
     indexes: network::Indexes,
     findings: cluster::Findings,
     scheduler: OnceCell<schedule::Cluster>,
+    host_names: OnceCell<skiff_api::gateway::host_names::Owners>,
 }
 
 /// What the examination of one object has found.
@@ -126,6 +127,7 @@ impl<'a> Classifier<'a> {
             indexes: network::Indexes::default(),
             findings: cluster::Findings::default(),
             scheduler: OnceCell::new(),
+            host_names: OnceCell::new(),
         }
     }
 

@@ -140,7 +140,9 @@ pub fn controllers() -> Vec<Controller> {
         network::endpoint_slice::CONTROLLER,
         network::endpoints::CONTROLLER,
         network::endpoint_mirror::CONTROLLER,
+        network::host_names::CONTROLLER,
         cluster::aggregation::CONTROLLER,
+        cluster::clone_bindings::CONTROLLER,
     ]
 }
 

@@ -7,6 +7,7 @@ pub mod built_in_roles;
 pub mod defects;
 pub mod escalation;
 pub mod extension;
+pub mod host_names;
 pub mod images;
 pub mod ingress_class;
 pub mod network;

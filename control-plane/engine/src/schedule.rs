@@ -50,7 +50,7 @@ use crate::state::State;
 const NAME: &str = "default-scheduler";
 
 /// The kinds whose changes a [`Cluster`] must observe.
-pub const KINDS: [Kind; 9] = [
+pub const KINDS: [Kind; 10] = [
     Kind::Node,
     Kind::Pod,
     Kind::Namespace,
@@ -60,6 +60,7 @@ pub const KINDS: [Kind; 9] = [
     Kind::PodGroup,
     Kind::Job,
     Kind::PodDisruptionBudget,
+    Kind::Service,
 ];
 
 /// For each node, in name order, whether the pod fits there and if not, why.

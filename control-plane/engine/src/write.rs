@@ -2,7 +2,7 @@
 //! refuses it.
 //!
 //! The order is Kubernetes': mutating policies and webhooks, defaults, field ownership, validation, authorization of the
-//! change (with the RBAC escalation check), validating policies and webhooks, then Service addresses and quota.
+//! change (with the RBAC escalation check), validating policies and webhooks, then Service addresses, host names and quota.
 //!
 //! This module performs no I/O. [`begin`] returns a [`Step`] when webhooks must be called. [`Admitted::finish`] takes a
 //! fresh state as an argument, so that the caller can first take the lock for address and quota allocation.
@@ -16,13 +16,14 @@ mod update;
 mod webhooks;
 
 use serde_json::Value;
-use skiff_api::{Key, Object, Reason, Resource, Status, Subresource};
+use skiff_api::{Key, Kind, Object, Reason, Resource, Status, Subresource};
 
 pub use self::admitted::{Admitted, Decision};
 pub use self::update::{applies_scale, view};
 pub use self::webhooks::{Phase, WebhookCall, apply_mutating_policies, apply_policies};
 use crate::admit::ownership::Writer;
 use crate::admit::{self, DeleteOptions};
+use crate::policy::backup::clones;
 use crate::policy::escalation::escalation;
 use crate::rbac::{Policy, Subject};
 use crate::{Stamp, State};
@@ -171,6 +172,15 @@ impl Request<'_> {
             writer: self.writer,
             custom: Some(self.of).filter(|of| of.kind().is_custom()),
         }
+    }
+
+    /// Keeps an Ingress of a clone from the original's host names.
+    fn confine(&self, namespace: &str, value: &mut Value) -> Result<(), Status> {
+        if self.of.kind() == Kind::Ingress {
+            let warning = clones::confine_ingress(self.state, namespace, value)?;
+            self.requester.warn(Vec::from_iter(warning));
+        }
+        Ok(())
     }
 
     fn authorize(&self, change: Change<'_>) -> Result<(), Status> {

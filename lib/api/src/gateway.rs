@@ -2,6 +2,7 @@
 //! which Ingresses Skiff serves.
 
 mod class;
+pub mod host_names;
 mod login;
 
 use std::net::SocketAddr;

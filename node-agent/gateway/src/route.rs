@@ -26,7 +26,7 @@ use crate::balance::Rate;
 
 pub use build::{build, login_secrets, tls_secrets, warnings};
 pub use canary_rules::CanaryRules;
-pub use class::{elsewhere, is_ours};
+pub use class::{elsewhere, is_ours, permitted};
 pub use extras::{AddressRules, BasicAuth, Cors, Extras, Session};
 pub use path::{Ambiguous, without_dots};
 pub use pattern::Pattern;

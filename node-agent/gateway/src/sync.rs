@@ -47,7 +47,7 @@ pub type Pair = Result<(Vec<u8>, Vec<u8>), Arc<str>>;
 /// instead.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Objects {
-    /// All Ingresses, including those of other controllers.
+    /// All Ingresses, including those of other controllers, without what their namespaces may not serve.
     pub ingresses: Vec<Ingress>,
     /// All IngressClasses.
     pub classes: Vec<IngressClass>,

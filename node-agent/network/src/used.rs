@@ -14,7 +14,7 @@ const METADATA: [&str; 8] = [
     "deletionTimestamp",
 ];
 
-/// Parses a Service, EndpointSlice, NetworkPolicy, Ingress or IngressClass.
+/// Parses a Service, EndpointSlice, NetworkPolicy, Ingress, IngressClass or Namespace.
 ///
 /// # Errors
 /// The deserializer's message.

@@ -82,6 +82,24 @@ pub(super) fn stops_for_good(plan: &Plan, services: &[&Service]) -> Option<Refus
     })
 }
 
+/// The first service whose published port something else has.
+pub(super) fn lacks_port(plan: &Plan, services: &[&Service]) -> Option<Refusal> {
+    services.iter().find_map(|service| {
+        let workload = (&service.workload()?.key).into();
+        let taken = plan.ports_taken.iter().find(|one| one.object == workload)?;
+        Some(Refusal::PortTaken {
+            service: service.name.clone(),
+            reason: taken.message.clone(),
+        })
+    })
+}
+
+fn publishes_a_port(service: &Service) -> bool {
+    let containers = service.template().spec.containers;
+    let mut ports = containers.iter().flat_map(|one| &one.ports).flatten();
+    ports.any(|port| port.host_port.is_some())
+}
+
 impl Project {
     /// The leader's forecast for a target.
     pub(super) async fn forecast(&self, basis: &Basis, target: &Target) -> Result<Plan, Error> {
@@ -108,21 +126,27 @@ impl Project {
         Ok(())
     }
 
-    /// Refuses to stop a service whose successor cannot start.
+    /// Refuses a port that is taken, and to stop a service whose successor cannot start.
     pub(super) async fn check_plan(&self, basis: &Basis, target: &Target) -> Result<(), Error> {
         let stops_first = |service: &&Service| {
             let mut running = basis.live.iter().map(|(key, _)| key);
             running.any(|key| key.kind == Kind::Deployment && *key.name == *service.name)
                 && !service.starts_first()
-                && service.starts_pods(&basis.live)
         };
-        let stopping = Vec::from_iter(target.services.iter().filter(stops_first));
-        if stopping.is_empty() {
+        let starting = target
+            .services
+            .iter()
+            .filter(|one| one.starts_pods(&basis.live));
+        let stopping = Vec::from_iter(starting.clone().filter(stops_first));
+        let publishing = Vec::from_iter(starting.filter(|one| publishes_a_port(one)));
+        if stopping.is_empty() && publishing.is_empty() {
             return Ok(());
         }
         let why = match self.forecast(basis, target).await {
             Ok(plan) if plan.settled => {
-                return stops_for_good(&plan, &stopping).map_or(Ok(()), |one| Err(one.into()));
+                let refusal =
+                    lacks_port(&plan, &publishing).or_else(|| stops_for_good(&plan, &stopping));
+                return refusal.map_or(Ok(()), |one| Err(one.into()));
             }
             Ok(_) => "the forecast did not finish".to_owned(),
             Err(error) => error.to_string(),

@@ -2,6 +2,7 @@
 
 mod compose;
 mod images;
+mod owners;
 mod releases;
 
 use serde_json::json;

@@ -6,10 +6,12 @@ pub(super) mod clone;
 mod confine;
 mod execute;
 mod fill;
+mod host_names;
 mod images;
 mod isolate;
 mod plan;
 mod rewrite;
+mod rights;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -216,10 +218,10 @@ async fn restore(
         clone::check_complete(&source.backup, &drill.args.original)?;
     }
     let mut warnings = Vec::new();
-    if let Some(clone) = clone
-        && let Some(Value::Array(objects)) = source.list.get_mut("items")
-    {
-        warnings = clone.apply(objects);
+    if let Some(Value::Array(objects)) = source.list.get_mut("items") {
+        restore.use_todays_rights(objects).await?;
+        restore.keep_owners_of_host_names(objects).await?;
+        warnings.extend(clone.iter().flat_map(|clone| clone.apply(objects)));
     }
     let mut plan = Inputs {
         scope,

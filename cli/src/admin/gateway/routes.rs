@@ -2,6 +2,7 @@
 
 use k8s_openapi::api::networking::v1::{Ingress, IngressClass};
 use serde_json::{Value, json};
+use skiff_api::gateway::host_names::{Owners, names};
 use skiff_api::json::{items, texts};
 use skiff_api::{Kind, Reason, WireType, protocol};
 use skiff_client::{ClientError, Event, ListOptions, Request};
@@ -28,6 +29,8 @@ struct Inputs {
     ingresses: Vec<Ingress>,
     classes: Vec<IngressClass>,
     catalog: Catalog,
+    /// The host names that an Ingress does not serve, because another namespace owns them.
+    refused: Vec<(IngressRef, String)>,
     /// The hosts that Ingresses outside the listed namespace use too.
     shared_hosts: Vec<String>,
 }
@@ -35,6 +38,10 @@ struct Inputs {
 /// Lists the objects of one namespace, or of all.
 async fn inputs(cluster: &Cluster, namespace: Option<&str>) -> Result<Inputs, ClientError> {
     let all = ListOptions::default();
+    let owners = match namespace {
+        None => super::hosts::owners(&cluster.client).await?,
+        Some(_) => Owners::default(),
+    };
     let (classes, shared_hosts) = match namespace {
         None => (
             cluster.list(Kind::IngressClass, None, &all).await?,
@@ -53,9 +60,20 @@ async fn inputs(cluster: &Cluster, namespace: Option<&str>) -> Result<Inputs, Cl
         let objects = cluster.list(kind, namespace, &all).await?;
         catalog.apply(kind, Event::Restarted(objects));
     }
+    let classes = typed(&classes);
+    let mut ingresses: Vec<Ingress> = typed(&ingresses);
+    let mut refused = Vec::new();
+    for ingress in ingresses.iter().filter(|one| route::is_ours(one, &classes)) {
+        let ingress_ref = IngressRef::of(ingress);
+        let mut foreign = names(ingress);
+        foreign.retain(|host| !owners.allows(host, &ingress_ref.namespace));
+        refused.extend(foreign.into_iter().map(|host| (ingress_ref.clone(), host)));
+    }
+    ingresses = route::permitted(ingresses, &classes, &owners);
     Ok(Inputs {
-        ingresses: typed(&ingresses),
-        classes: typed(&classes),
+        ingresses,
+        classes,
+        refused,
         catalog,
         shared_hosts,
     })
@@ -91,6 +109,11 @@ pub(crate) async fn run(cluster: &Cluster, args: &GatewayShowArgs) -> Result<(),
         print::warning(&format!(
             "{}: {}: {}",
             note.ingress, note.reason, note.message
+        ));
+    }
+    for (ingress, host) in inputs.refused.iter().filter(|(one, _)| is_shown(one)) {
+        print::warning(&format!(
+            "{ingress}: DuplicateRoute: {host} belongs to another namespace"
         ));
     }
     for host in &inputs.shared_hosts {

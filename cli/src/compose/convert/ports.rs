@@ -33,7 +33,15 @@ pub(super) struct HostPort {
 }
 
 /// Consumes a service's `ports` and `expose`.
-pub(super) fn take(service: &mut Fields<'_>) -> Vec<Port> {
+pub(super) fn take_for(service: &mut Fields<'_>, target: &super::Target) -> Vec<Port> {
+    let mut ports = take(service);
+    if target.clone.is_some() && unpublish(&mut ports) {
+        service.warn("a clone publishes no ports, because it would compete for them; use `skiff port-forward`");
+    }
+    ports
+}
+
+fn take(service: &mut Fields<'_>) -> Vec<Port> {
     const WHAT: &str = "a port such as 8080:80 or 127.0.0.1:53:53/udp";
     let mut ports: Vec<Port> = Vec::new();
     for item in service.take_items("ports") {
@@ -82,6 +90,20 @@ pub(super) fn take(service: &mut Fields<'_>) -> Vec<Port> {
         }
     }
     ports
+}
+
+/// Makes the ports reachable only inside the cluster. Returns whether any was published.
+fn unpublish(ports: &mut Vec<Port>) -> bool {
+    let was_published = ports.iter().any(|port| port.outside.is_some());
+    for port in std::mem::take(ports) {
+        if !ports.iter().any(|other| same_inside(other, &port)) {
+            ports.push(Port {
+                outside: None,
+                ..port
+            });
+        }
+    }
+    was_published
 }
 
 fn same_inside(a: &Port, b: &Port) -> bool {

@@ -61,8 +61,12 @@ impl Route {
     ) -> Self {
         let mut fields = draft.fields.take_fields("x-skiff");
         let host = |item: &Item<'_>| item.read("a host name such as shop.example.com", host);
-        let hosts = Vec::from_iter(fields.take_items("host").iter().filter_map(host));
-        let wants_https = fields.take("https").is_none_or(|item| item.is_on());
+        let mut hosts = Vec::from_iter(fields.take_items("host").iter().filter_map(host));
+        let mut wants_https = fields.take("https").is_none_or(|item| item.is_on());
+        if let Some(clone) = &context.target.clone {
+            hosts = hosts.iter().map(|host| clone.derive(host)).collect();
+            wants_https &= !hosts.iter().any(|host| clone.is_derived(host));
+        }
         let mut ports = Vec::from_iter(
             listed
                 .iter()

@@ -205,7 +205,7 @@ pub(super) fn unit(
     let must_complete = shared.is_awaited(&name, Until::Done);
     let has_count = deploy.peek("replicas").is_some();
     let (run, replicas) = workload(&mut draft.fields, &mut deploy, must_complete);
-    let ports = ports::take(&mut draft.fields);
+    let ports = ports::take_for(&mut draft.fields, context.target);
     let is_pending = context.target.is_up && !context.target.images.contains_key(&name);
     let route = Route::take(&mut draft, context, &ports, is_pending);
     let sharing = Sharing {

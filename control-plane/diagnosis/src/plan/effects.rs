@@ -209,6 +209,8 @@ impl Report<'_> {
                 (Some(_), Some(_), _) => continue,
             };
             *group.entry((&pod.workload, node, reason)).or_default() += 1;
+            let unplaced = pod.last.as_ref().filter(|_| to == Some(""));
+            self.taken_port(&pod.workload, unplaced);
         }
         let plan = &mut self.plan;
         [plan.started, plan.stopped, plan.preempted, plan.pending] =
@@ -223,6 +225,12 @@ impl Report<'_> {
                     })
                     .collect()
             });
+    }
+
+    fn taken_port(&mut self, workload: &Key, pod: Option<&Object>) {
+        let taken = pod.and_then(|pod| super::ports::taken(&self.run.state, workload, pod));
+        let known = &mut self.plan.ports_taken;
+        known.extend(taken.filter(|one| !known.contains(one)));
     }
 
     /// Notes what is lost with a pod that stops.

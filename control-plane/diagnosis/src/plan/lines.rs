@@ -126,7 +126,10 @@ impl Plan {
             (
                 "Would not run",
                 true,
-                pending.chain(remarks(&self.blocked)).collect(),
+                pending
+                    .chain(remarks(&self.ports_taken))
+                    .chain(remarks(&self.blocked))
+                    .collect(),
             ),
             ("Would break", true, outages.collect()),
             ("Would keep old values", true, outdated.collect()),

@@ -76,6 +76,7 @@ fn pods_that_are_not_placed_or_created_are_explained() {
         ("a taint", vec![(Kind::Node, "n1", json!({"spec": {"taints": [{"key": "a", "effect": "NoSchedule"}]}})), web(on_first())], "NodeTainted"),
         ("a full node", vec![(Kind::Deployment, "web", workload("web", 21, on_first()))], "NodesFull"),
         ("a host port", vec![(Kind::Deployment, "web", workload("web", 2, port.clone()))], "HostPortTaken"),
+        ("the gateway's port", vec![(Kind::Node, "n1", json!({"metadata": {"annotations": {"network.skiff.io/gateway": "0.0.0.0:1"}}})), web(port.clone())], "HostPortTaken"),
         ("a host port in a rollout", vec![web(port), (Kind::Deployment, "web", changed(json!({})))], "HostPortTaken fix"),
         ("affinity", vec![web(json!({"affinity": {"podAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [term]}}}))], "PodAffinity fix"),
         ("no zones", vec![web(json!({"topologySpreadConstraints": [{"maxSkew": 1, "topologyKey": "zone", "whenUnsatisfiable": "DoNotSchedule"}]}))], "TopologySpread fix"),

@@ -2,6 +2,7 @@
 
 pub(crate) mod aggregation;
 pub mod api_service;
+pub(crate) mod clone_bindings;
 pub(crate) mod definition;
 pub(crate) mod event_limit;
 pub(crate) mod events;

@@ -7,5 +7,6 @@ pub(crate) mod certificates;
 pub(crate) mod endpoint_mirror;
 pub(crate) mod endpoint_slice;
 pub(crate) mod endpoints;
+pub(crate) mod host_names;
 pub(crate) mod ingress_status;
 pub(crate) mod node_cidr;

@@ -21,10 +21,12 @@ const MAINTAINED: [&str; 9] = [
     "metadata.deletionGracePeriodSeconds",
 ];
 /// Fields that only record how an object was written. They are carried over if possible, and never shown.
-const BOOKKEEPING: [&str; 3] = [
+const BOOKKEEPING: [&str; 5] = [
     "metadata.managedFields",
     "metadata.annotations.kubectl.kubernetes.io/last-applied-configuration",
     "metadata.annotations.skiff.io/charged-at",
+    "metadata.annotations.skiff.io/first-answer",
+    "metadata.annotations.skiff.io/host-names",
 ];
 /// The longest value that is shown on a line, in characters.
 const SHOWN_MAX: usize = 200;

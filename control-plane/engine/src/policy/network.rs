@@ -11,6 +11,7 @@
 mod allocate;
 mod choose;
 pub mod floating;
+pub mod port_table;
 mod ports;
 mod range;
 

@@ -3,8 +3,9 @@
 
 use serde_json::Value;
 use skiff_api::json::{at, int, text};
-use skiff_api::{Key, Kind, Object, Phase, PodView, Requests, quantity};
+use skiff_api::{HostPort, Key, Kind, Object, Phase, PodView, Requests, quantity};
 
+use super::network::port_table::PortTable;
 use super::node_affinity::Affinity;
 use super::priority::SYSTEM;
 use crate::State;
@@ -57,7 +58,8 @@ fn misfit(state: &State, uncommitted: &[Object], pod: &Value) -> Option<(String,
         })
         .collect();
     let mut taken = others.iter().flat_map(|other| &other.host_ports);
-    if taken.any(|taken| own.host_ports.iter().any(|port| port.collides_with(taken))) {
+    let has_rival = taken.any(|taken| own.host_ports.iter().any(|port| port.collides_with(taken)));
+    if has_rival || is_reserved(state, name, &object, &own.host_ports) {
         return failed(
             "NodePorts",
             "node(s) didn't have free ports for the requested pod ports",
@@ -68,6 +70,16 @@ fn misfit(state: &State, uncommitted: &[Object], pod: &Value) -> Option<(String,
         return None;
     }
     shortage(&own.requests, &others, allocatable)
+}
+
+/// Whether Skiff or a Service has one of a pod's host ports on the node.
+fn is_reserved(state: &State, node: &str, pod: &Object, ports: &[HostPort]) -> bool {
+    if ports.is_empty() {
+        return false;
+    }
+    let table = PortTable::read(state);
+    let holder = table.fixed_holder(node, &pod.key().namespace, &pod.meta().labels, ports);
+    holder.is_some()
 }
 
 fn shortage(own: &Requests, others: &[&PodView], allocatable: &Value) -> Option<(String, String)> {

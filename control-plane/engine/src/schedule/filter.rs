@@ -11,6 +11,7 @@ use super::topology::{Domains, Tally, When};
 use super::verdict::{Unfit, Verdict};
 use super::volumes::Volumes;
 use crate::State;
+use crate::policy::network::port_table::PortTable;
 
 /// The cluster state for one scheduling pass, with a cache of topology domains and available volumes that is filled on
 /// first use.
@@ -18,6 +19,7 @@ pub(super) struct Snapshot<'a> {
     pub(super) state: &'a State,
     domains: BTreeMap<Box<str>, Rc<Domains>>,
     pool: Option<Pool>,
+    ports: Option<Rc<PortTable<'a>>>,
 }
 
 impl<'a> Snapshot<'a> {
@@ -26,12 +28,18 @@ impl<'a> Snapshot<'a> {
             state,
             domains: BTreeMap::new(),
             pool: None,
+            ports: None,
         }
     }
 
     pub(super) fn domains(&mut self, cluster: &Cluster, key: &str) -> Rc<Domains> {
         let read = || Rc::new(Domains::read(cluster, key));
         self.domains.entry(key.into()).or_insert_with(read).clone()
+    }
+
+    fn ports(&mut self) -> Rc<PortTable<'a>> {
+        let read = || Rc::new(PortTable::read(self.state));
+        self.ports.get_or_insert_with(read).clone()
     }
 
     pub(super) fn pool(&mut self) -> &Pool {
@@ -45,6 +53,8 @@ pub(super) struct Filter<'a> {
     state: &'a State,
     pub(super) demand: &'a Demand,
     pub(super) volumes: Volumes,
+    /// Only for pods with host ports.
+    ports: Option<Rc<PortTable<'a>>>,
     pub(super) tallies: Vec<Tally<'a>>,
 }
 
@@ -63,13 +73,28 @@ impl<'a> Filter<'a> {
             state: snapshot.state,
             demand,
             volumes: Volumes::read(cluster, snapshot, &demand.claims)?,
+            ports: (!demand.ports.is_empty()).then(|| snapshot.ports()),
             tallies: Tally::all(cluster, snapshot, demand, when),
         })
     }
 
-    /// Why a node is excluded regardless of the pods on it: cordon, taints, affinity or volumes.
+    /// Why a node is excluded regardless of the pods on it: cordon, taints, affinity, volumes, or a port of
+    /// Skiff or a Service.
     pub(super) fn excludes(&self, slot: Slot, node: &Node) -> Option<Unfit> {
-        static_mismatch(node, self.demand).or_else(|| self.volumes.excludes(slot, node))
+        static_mismatch(node, self.demand)
+            .or_else(|| self.volumes.excludes(slot, node))
+            .or_else(|| self.reserved_port(node))
+    }
+
+    fn reserved_port(&self, node: &Node) -> Option<Unfit> {
+        let Demand {
+            id, labels, ports, ..
+        } = self.demand;
+        let holder = self
+            .ports
+            .as_ref()?
+            .fixed_holder(&node.name, &id.namespace, labels, ports);
+        holder.map(|_| Unfit::Ports)
     }
 
     /// Whether the next pod fits on a node.

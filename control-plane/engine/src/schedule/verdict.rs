@@ -18,7 +18,7 @@ pub enum Unfit {
     },
     /// The node does not match the pod's node selector or required node affinity.
     Affinity,
-    /// Another pod uses a host port that the pod needs.
+    /// Another pod, a Service or Skiff uses a host port that the pod needs.
     Ports,
     /// The node has too little of a resource left.
     Insufficient {

@@ -1,10 +1,10 @@
-//! The last step of the write path: allocates Service addresses and quota, and builds the guarded write.
+//! The last step of the write path: allocates Service addresses, host names and quota, and builds the guarded write.
 
 use skiff_api::{Kind, Object, Status, Subresource};
 
 use super::{Request, Step};
-use crate::policy::network;
 use crate::policy::quota::Quotas;
+use crate::policy::{host_names, network};
 use crate::{State, Write, admit};
 
 /// The result of a request that was not refused.
@@ -101,7 +101,7 @@ impl<'a> Admitted<'a> {
         }
     }
 
-    /// Whether the request allocates addresses, ports or quota. Two such requests must not be finished on the same
+    /// Whether the request allocates addresses, ports, host names or quota. Two such requests must not be finished on the same
     /// state. The caller must therefore take a lock, read the state for [`Self::finish`], and hold the lock until the
     /// write is applied.
     #[must_use]
@@ -112,7 +112,7 @@ impl<'a> Admitted<'a> {
     /// Allocates from `state` and builds the write.
     ///
     /// # Errors
-    /// 403 if a quota is exceeded, 422 if a requested address or port is not available, 500 if a range is full.
+    /// 403 if a quota is exceeded or a host name is taken, 422 if a requested address or port is not available, 500 if a range is full.
     pub fn finish(self, state: &State) -> Result<Decision, Status> {
         let state = self.allocates.then_some(state);
         let mut decision = match self.pending {
@@ -154,10 +154,11 @@ impl<'a> Admitted<'a> {
 fn allocates(request: &Request<'_>, object: &Object) -> bool {
     let key = object.key();
     matches!(request.part, None | Some(Subresource::Resize))
-        && (key.kind == Kind::Service || Quotas::limit(request.state, &key.namespace, key.kind))
+        && (matches!(key.kind, Kind::Service | Kind::Ingress)
+            || Quotas::limit(request.state, &key.namespace, key.kind))
 }
 
-/// Gives a Service its addresses and ports, and reserves quota for any object. Does nothing without a state.
+/// Gives a Service its addresses and ports, checks an Ingress's names, and reserves quota for any object. Does nothing without a state.
 fn allocate(
     state: Option<&State>,
     old: Option<&Object>,
@@ -168,6 +169,8 @@ fn allocate(
     };
     if new.kind() == Kind::Service {
         new = network::allocate(state, new)?;
+    } else if new.kind() == Kind::Ingress {
+        host_names::admit(state, old, &new)?;
     }
     let key = new.key();
     let mut quotas = Quotas::read(state, &key.namespace);

@@ -49,6 +49,7 @@ fn after_mutation<'a>(
 ) -> Result<Step<'a>, Status> {
     let (kind, state) = (request.of.kind(), request.state);
     set_requestor(request, &mut value);
+    request.confine(namespace, &mut value)?;
     let duplicates = kinds::metadata::remove_duplicate_owners(&mut value);
     request.requester.warn(Vec::from_iter(duplicates));
     request.requester.warn(kinds::warnings(kind, &value));

@@ -38,6 +38,7 @@ pub(super) fn update<'a>(
         let duplicates = kinds::metadata::remove_duplicate_owners(&mut value);
         request.requester.warn(Vec::from_iter(duplicates));
         if part.is_none() {
+            request.confine(&key.namespace, &mut value)?;
             request.requester.warn(old_defects);
             request.requester.warn(kinds::warnings(of.kind(), &value));
         }

@@ -110,7 +110,7 @@ pub enum Cause {
     GatewayNotApproved,
     /// No controller serves an Ingress's class.
     WrongIngressClass,
-    /// An older Ingress has the same host and path.
+    /// Another Ingress has the same host and path, or another namespace owns the host name.
     DuplicateRoute,
     /// The gateway ignores or refuses a part of an Ingress.
     NotHonoured,

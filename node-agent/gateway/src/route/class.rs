@@ -2,12 +2,26 @@
 //! `skiff_api`.
 
 use k8s_openapi::api::networking::v1::{Ingress, IngressClass};
+use skiff_api::gateway::host_names::Owners;
 use skiff_api::gateway::{self, Class, DEFAULT_CLASS, OLD_CLASS};
 
 /// Whether Skiff's gateways serve an Ingress.
 #[must_use]
 pub fn is_ours(ingress: &Ingress, classes: &[IngressClass]) -> bool {
     elsewhere(ingress, classes).is_none()
+}
+
+/// Removes from the Ingresses that Skiff serves what their namespaces may not use.
+#[must_use]
+pub fn permitted(
+    ingresses: Vec<Ingress>,
+    classes: &[IngressClass],
+    owners: &Owners,
+) -> Vec<Ingress> {
+    let (ours, others) = ingresses.into_iter().partition(|one| is_ours(one, classes));
+    let mut all = owners.restrict(ours);
+    all.extend::<Vec<Ingress>>(others);
+    all
 }
 
 /// Why Skiff's gateways do not serve an Ingress; `None` if they do.

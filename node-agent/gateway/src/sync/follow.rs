@@ -1,4 +1,4 @@
-//! Watches Ingresses and IngressClasses, and fetches the Secrets that they refer to. A node may get such a Secret but
+//! Watches Ingresses, IngressClasses and the Namespaces that own their host names, and fetches the Secrets that they refer to. A node may get such a Secret but
 //! not watch it, so Secrets are polled. A newly referenced Secret is fetched immediately.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -6,8 +6,10 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use k8s_openapi::api::core::v1::Namespace;
 use k8s_openapi::api::networking::v1::{Ingress, IngressClass};
 use serde_json::Value;
+use skiff_api::gateway::host_names::Owners;
 use skiff_api::gateway::{PASSWORDS, password_map};
 use skiff_api::{Key, Kind, WireType};
 use skiff_client::{Client, Event};
@@ -20,12 +22,13 @@ use tokio::time::{MissedTickBehavior, interval};
 use super::{File, Name, Objects, Pair};
 use crate::route;
 
-const KINDS: [Kind; 2] = [Kind::Ingress, Kind::IngressClass];
+const KINDS: [Kind; 3] = [Kind::Ingress, Kind::IngressClass, Kind::Namespace];
 
 #[derive(Default)]
 struct ObjectCache {
     ingresses: BTreeMap<ServiceKey, Ingress>,
     classes: BTreeMap<ServiceKey, IngressClass>,
+    namespaces: BTreeMap<ServiceKey, Namespace>,
     secrets: BTreeMap<Name, Pair>,
     passwords: BTreeMap<Name, File>,
 }
@@ -70,13 +73,18 @@ impl ObjectCache {
             apply_event(&mut self.ingresses, kind, event);
         } else if kind == Kind::IngressClass {
             apply_event(&mut self.classes, kind, event);
+        } else if kind == Kind::Namespace {
+            apply_event(&mut self.namespaces, kind, event);
         }
     }
 
     fn objects(&self) -> Objects {
+        let classes = Vec::from_iter(self.classes.values().cloned());
+        let owners = Owners::read(self.namespaces.values().map(|one| &one.metadata));
+        let ingresses = self.ingresses.values().cloned().collect();
         Objects {
-            ingresses: self.ingresses.values().cloned().collect(),
-            classes: self.classes.values().cloned().collect(),
+            ingresses: route::permitted(ingresses, &classes, &owners),
+            classes,
             secrets: self.secrets.clone(),
             passwords: self.passwords.clone(),
             synced: true,

@@ -4,7 +4,7 @@ use skiff_tests::clients::fixture;
 use skiff_tests::developer::Developer;
 
 /// A developer with the project of `tests/clients/release.sh`, whose first release serves.
-fn released(nodes: usize) -> Developer {
+pub(super) fn released(nodes: usize) -> Developer {
     let mut developer = Developer::start(&[], 1);
     developer.join(0..nodes);
     run(
@@ -14,7 +14,7 @@ fn released(nodes: usize) -> Developer {
     developer
 }
 
-fn run(developer: &Developer, script: &str) {
+pub(super) fn run(developer: &Developer, script: &str) {
     let functions = fixture("release.sh");
     let shown = developer.ok(&format!(". {}; {script}", functions.display()));
     println!("{shown}");

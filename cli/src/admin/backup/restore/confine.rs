@@ -6,7 +6,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 use skiff_api::json::{self, text};
 use skiff_api::{Kind, volume::inventory::RETENTION};
-use skiff_engine::policy::backup::clones::{CLONE_OF, DRILL_OF, TTL};
+use skiff_engine::policy::backup::clones::{CLONE_OF, CloneHosts, DRILL_OF, TTL};
 use skiff_engine::policy::{network::Range, replicated::CONVERTED};
 
 use super::clone::Purpose;
@@ -20,14 +20,6 @@ const NAME: &str = "skiff-clone";
 const PRIORITY: i32 = -1000;
 const ANNOTATIONS: &str = "/metadata/annotations";
 const NAMESPACE_LABEL: &str = "kubernetes.io/metadata.name";
-/// Parts of the annotations that claim the original's host names, redirect to them, or need a certificate.
-const HOST_ANNOTATIONS: [&str; 5] = [
-    "acme",
-    "cert-manager",
-    "external-dns",
-    "redirect",
-    "server-alias",
-];
 
 /// How a clone is kept apart.
 pub(super) struct Confinement<'a> {
@@ -130,10 +122,8 @@ impl Confinement<'_> {
                 .filter_map(|one| one.pointer_mut("/ephemeral/volumeClaimTemplate"))
                 .for_each(make_local);
         }
-        if matches!(kind, Kind::Service | Kind::Ingress)
-            && let Some(Value::Object(all)) = object.pointer_mut(ANNOTATIONS)
-        {
-            all.retain(|key, _| !HOST_ANNOTATIONS.iter().any(|part| key.contains(part)));
+        if matches!(kind, Kind::Service | Kind::Ingress) {
+            CloneHosts::remove_annotations(object);
         }
         match kind {
             Kind::Deployment if json::int(object, "/spec/replicas") > 1 => {
@@ -158,7 +148,11 @@ impl Confinement<'_> {
                 return Some("is of type ClusterIP".into());
             }
             Kind::Ingress => {
-                return Some(format!("serves {}, without TLS", self.derive_hosts(object)));
+                let hosts = CloneHosts::new(&self.args.new).confine(object);
+                return Some(format!("serves {}, without TLS", hosts.join(", ")));
+            }
+            Kind::RoleBinding => {
+                set(object, "/metadata/labels", CLONE_OF, &*self.args.original);
             }
             _ => {}
         }
@@ -200,24 +194,6 @@ impl Confinement<'_> {
             }
             Value::Null | Value::Bool(_) | Value::Number(_) => {}
         }
-    }
-
-    /// Returns the new hosts. They have two more labels, so that no wildcard of the original matches them.
-    fn derive_hosts(&self, ingress: &mut Value) -> String {
-        remove(ingress, "/spec", &["tls", "defaultBackend"]);
-        let new = &self.args.new;
-        let mut hosts = Vec::new();
-        for rule in each(ingress, "/spec/rules") {
-            let old = text(rule, "/host");
-            let host = match old.strip_prefix("*.") {
-                Some(domain) => format!("*.{new}.clone.{domain}"),
-                None if old.is_empty() => format!("{new}.clone.localhost"),
-                None => format!("{new}.clone.{old}"),
-            };
-            set(rule, "", "host", host.as_str());
-            hosts.push(host);
-        }
-        hosts.join(", ")
     }
 
     fn network_policy(&self) -> Value {

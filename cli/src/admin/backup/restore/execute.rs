@@ -10,7 +10,7 @@ use skiff_api::{Key, Kind, Reason, Subresource};
 use skiff_client::{Patch, WriteOptions};
 
 use super::plan::{self, Item, Stage, label};
-use super::{Restore, fill, rewrite};
+use super::{Restore, fill, host_names, rewrite, rights};
 use crate::admin::backup::is_temporary;
 use crate::output::error::CliError;
 use crate::output::print;
@@ -165,6 +165,9 @@ impl Restore<'_> {
                 "backup schedule {name} is restored as suspended; unless this is a rehearsal, run `skiff backup schedule {name} --resume`"
             ));
         }
+        if !self.scope.is_renamed() {
+            self.report.warnings.extend(rights::warning(key, &object));
+        }
         self.report.created.insert(label(key));
         Ok(object)
     }
@@ -227,7 +230,8 @@ impl Restore<'_> {
             && !item.is_dependency
             && annotation(&live, rewrite::UNFINISHED).is_empty();
         let mut is_changed = false;
-        if let Some(mut new) = rewrite::replacement(&item.key, &item.object, &live, overwrite) {
+        let replacement = rewrite::replacement(&item.key, &item.object, &live, overwrite);
+        if let Some(mut new) = replacement.or_else(|| host_names::updated(&item.object, &live)) {
             let options = WriteOptions {
                 dry_run: self.args.dry_run,
                 ..WriteOptions::default()

@@ -5,14 +5,13 @@
     reason = "JSON indexing: a missing field reads as null and is created on write"
 )]
 
-use std::path::Path;
-
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
-use skiff_api::json::{self, at, items, text};
+use skiff_api::json::{self, at};
 use skiff_api::{Key, Kind};
 use skiff_engine::controllers::network::addresses::requests_address;
+use skiff_engine::policy::backup::clones::shared;
 
 use super::rewrite::{self, each, remove};
 
@@ -22,11 +21,6 @@ const HELM_RECORD: &str = "sh.helm.release.v1.";
 const HELM_NAMESPACE: &str = "/metadata/annotations/meta.helm.sh~1release-namespace";
 /// A label that no node has. A DaemonSet has no replica count, so it is stopped by selecting this label.
 const NO_NODE: &str = "skiff.io/stopped-copy";
-/// Directories with the sockets of the node's daemons. A read-only mount does not prevent connections to a socket.
-const SOCKET_DIRECTORIES: [&str; 2] = ["/run", "/var/run"];
-/// The fields of a pod that give it a namespace of its node.
-const HOST_NAMESPACES: [&str; 3] = ["hostNetwork", "hostPID", "hostIPC"];
-
 /// The fields that a Service of type ClusterIP must not have.
 const BALANCER_FIELDS: [&str; 5] = [
     "allocateLoadBalancerNodePorts",
@@ -35,19 +29,6 @@ const BALANCER_FIELDS: [&str; 5] = [
     "loadBalancerClass",
     "loadBalancerSourceRanges",
 ];
-
-/// Something outside the namespace, through which a pod could change what the original uses.
-#[derive(Debug, thiserror::Error)]
-enum Shared<'a> {
-    #[error("it could write to the host path {0}")]
-    HostPath(&'a str),
-    #[error("it could write to the NFS share {server}:{path}")]
-    Nfs { server: &'a str, path: &'a str },
-    #[error("it could connect to a socket at the host path {0}")]
-    Socket(&'a str),
-    #[error("it has {0}")]
-    HostNamespace(&'a str),
-}
 
 /// Why the copy must not have an object, if that is so.
 pub(super) fn reason_to_omit(key: &Key, original: &Value) -> Option<String> {
@@ -113,46 +94,6 @@ pub(super) fn make_internal(service: &mut Value) {
         "/metadata/annotations",
         &["service.beta.kubernetes.io/load-balancer-source-ranges"],
     );
-}
-
-/// The first thing that a pod spec would share with the original.
-fn shared(spec: &Value) -> Option<Shared<'_>> {
-    let volume = items(spec, "/volumes")
-        .iter()
-        .find_map(|volume| shared_volume(spec, volume));
-    let namespace = HOST_NAMESPACES
-        .into_iter()
-        .find(|field| spec[*field] == true);
-    volume.or(namespace.map(Shared::HostNamespace))
-}
-
-fn shared_volume<'a>(spec: &Value, volume: &'a Value) -> Option<Shared<'a>> {
-    let containers = items(spec, "/containers")
-        .iter()
-        .chain(items(spec, "/initContainers"));
-    let is_writable = containers
-        .flat_map(|container| items(container, "/volumeMounts"))
-        .any(|mount| mount["name"] == volume["name"] && !json::flag(mount, "/readOnly"));
-    if volume["hostPath"].is_object() {
-        let path = text(volume, "/hostPath/path");
-        if text(volume, "/hostPath/type") == "Socket" || may_have_socket(path) {
-            return Some(Shared::Socket(path));
-        }
-        return is_writable.then_some(Shared::HostPath(path));
-    }
-    let is_shared =
-        volume["nfs"].is_object() && is_writable && !json::flag(volume, "/nfs/readOnly");
-    is_shared.then(|| Shared::Nfs {
-        server: text(volume, "/nfs/server"),
-        path: text(volume, "/nfs/path"),
-    })
-}
-
-fn may_have_socket(path: &str) -> bool {
-    let overlaps = |directory| {
-        Path::new(path).starts_with(directory) || Path::new(directory).starts_with(path)
-    };
-    path.ends_with(".sock") || SOCKET_DIRECTORIES.into_iter().any(overlaps)
 }
 
 /// Makes a workload run no pod. Returns what the user does to start it.

@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
+use skiff_api::gateway::host_names::HOST_NAMES;
 use skiff_api::json::{self, at, items, text};
 use skiff_api::{Key, Kind};
 use skiff_engine::policy::backup::{NAMESPACE, SCHEDULE};
@@ -233,7 +234,8 @@ pub(super) fn replacement(
     let has_settings = |one: &Value| {
         let mut labels = json::entries(one, "/metadata/labels");
         labels.any(|(key, _)| key != "kubernetes.io/metadata.name")
-            || json::len(one, ANNOTATIONS) + json::len(one, "/imagePullSecrets") > 0
+            || json::entries(one, ANNOTATIONS).any(|(key, _)| key != HOST_NAMES)
+            || json::len(one, "/imagePullSecrets") > 0
             || !one["automountServiceAccountToken"].is_null()
     };
     let is_replaced = match (key.kind, &*key.name) {

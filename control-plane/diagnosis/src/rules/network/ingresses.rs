@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 use skiff_api::finding::{Cause, Finding, Reference};
+use skiff_api::gateway::host_names::Owners;
 use skiff_api::gateway::{self, Elsewhere};
 use skiff_api::json::{self, annotation, at, items, text};
 use skiff_api::{Key, Kind, Object};
 use skiff_engine::object::references::mentions;
-use skiff_engine::policy::ingress_class;
+use skiff_engine::policy::{host_names, ingress_class};
 
 use super::Client;
 use crate::edit::Edit;
@@ -59,7 +60,8 @@ impl Classifier<'_> {
             None => {
                 client = Client::Gateways;
                 failures.extend(self.gateways(key, has_address));
-                failures.extend(self.duplicate(ingress, &value, &classes));
+                let foreign = self.foreign_name(key, &value);
+                failures.extend(foreign.or_else(|| self.duplicate(ingress, &value, &classes)));
                 failures.extend(self.missing_login(key, &value));
                 (failures, others) = failures
                     .into_iter()
@@ -153,7 +155,22 @@ impl Classifier<'_> {
             .or(Some(none))
     }
 
-    /// A host and path that an older Ingress has too, and sends elsewhere.
+    fn owners(&self) -> &Owners {
+        self.host_names
+            .get_or_init(|| host_names::recorded(self.state))
+    }
+
+    /// A rule for a host name that belongs to another namespace.
+    fn foreign_name(&self, key: &Key, value: &Value) -> Option<Problem> {
+        let is_allowed = |host| self.owners().allows(host, &key.namespace);
+        let (pointer, (host, ..)) = routes(value).find(|(_, (host, ..))| !is_allowed(host))?;
+        let summary = format!("{host} belongs to another namespace, so this rule is not served.");
+        let remedy = host_names::remedy(host, &key.namespace);
+        let problem = Problem::new(Cause::DuplicateRoute, key, &field_of(&pointer), summary);
+        Some(problem.fix(format!("Remove the rule, or change its host. {remedy}.")))
+    }
+
+    /// A host and path that an Ingress of the name's owner or an older one has too, and sends elsewhere.
     fn duplicate(
         &self,
         ingress: &Object,
@@ -176,11 +193,16 @@ impl Classifier<'_> {
             .find_map(|(pointer, route)| {
                 let (host, path, _) = route;
                 let all = self.state.list(Kind::Ingress, None);
-                let mut older = all.filter(|one| {
-                    (one.meta().created, one.key()) < (ingress.meta().created, key)
-                        && mentions(one, host)
+                let rank = |one: &Object| {
+                    let is_guest = !self.owners().is_owner(host, &one.key().namespace);
+                    (is_guest, one.meta().created, one.key().clone())
+                };
+                let mut preferred = all.filter(|one| {
+                    mentions(one, host)
+                        && rank(one) < rank(ingress)
+                        && self.owners().allows(host, &one.key().namespace)
                 });
-                let winner = older.find(|one| {
+                let winner = preferred.find(|one| {
                     let theirs = one.to_value();
                     let is_same = |other: &str| {
                         one.key().namespace == key.namespace
@@ -196,7 +218,7 @@ impl Classifier<'_> {
                         Reference::from(one.key()).to_string()
                     });
                 let summary = format!(
-                    "The older {name} also has {host}/{}, so this rule is not served.",
+                    "The {name} also has {host}/{} and takes precedence, so this rule is not served.",
                     path.trim_start_matches('/')
                 );
                 Some(

@@ -7,6 +7,7 @@ use skiff_api::finding::{Cause, Reference};
 use skiff_api::json::{at, entries, items, text};
 use skiff_api::{Kind, LabelSelector, Object, quantity};
 use skiff_engine::object::owners;
+use skiff_engine::policy::network::port_table::{Holder, PortTable};
 use skiff_engine::policy::volume::{bound_volume, claims_of};
 use skiff_engine::schedule::{Unfit, Verdict};
 
@@ -73,7 +74,7 @@ const fn wording(unfit: &Unfit) -> (Cause, &'static str, &'static str, &'static 
         Unfit::TooManyPods | Unfit::Insufficient { .. } => (Cause::NodesFull, "", "The nodes run as many pods as they allow.", "Add a node, or run fewer pods"),
         Unfit::Affinity => (Cause::NoMatchingNode, "/spec/affinity/nodeAffinity", "No node has the labels that the pod requires.", "Label a node, or correct the rule"),
         Unfit::Taint { .. } => (Cause::NodeTainted, "/spec/tolerations", "The pod does not tolerate the taints of the nodes.", "Remove the taint, or add a toleration"),
-        Unfit::Ports => (Cause::HostPortTaken, "/spec/containers/0/ports", "Another pod has its host port on each possible node.", "Use another hostPort, or a Service"),
+        Unfit::Ports => (Cause::HostPortTaken, "/spec/containers/0/ports", "Its host port is taken on each possible node.", "Use another hostPort, or a Service"),
         Unfit::PodAffinity => (Cause::PodAffinity, "/spec/affinity/podAffinity", "No node runs the pods that this pod must be near.", "Start those pods, or make the rule preferred"),
         Unfit::PodAntiAffinity => (Cause::PodAntiAffinity, "/spec/affinity/podAntiAffinity", "Each possible node already runs a pod that this pod must not be near.", "Add a node, or make the rule preferred and set maxUnavailable to 1"),
         Unfit::OthersAntiAffinity => (Cause::PodAntiAffinity, "/metadata/labels", "Each possible node runs a pod whose anti-affinity repels this pod.", "Add a node, or change that pod's rule or this pod's labels"),
@@ -133,22 +134,17 @@ impl Pod<'_> {
     }
 
     fn port_holder(&self, node: &str) -> Option<String> {
-        let own = &self.object.pod()?.host_ports;
-        self.rules.state.pods_on(node).find_map(|other| {
-            let theirs = &other
-                .pod()
-                .filter(|view| !view.phase.is_terminal())?
-                .host_ports;
-            let port = own
-                .iter()
-                .find(|port| theirs.iter().any(|one| one.collides_with(port)))?;
-            let owner = Reference::from(
-                self.rules
-                    .get(owners::top(self.rules.state, other).key())?
-                    .key(),
-            );
-            Some(format!("On {node}, {owner} has port {}.", port.number))
-        })
+        let state = self.rules.state;
+        let (port, holder) = PortTable::read(state).holder(node, self.object)?;
+        let visible = match &holder {
+            Holder::Object(key) => self.rules.get(owners::top(state, state.get(key)?).key()),
+            Holder::Skiff(_) => None,
+        };
+        let name = match visible {
+            Some(owner) => Reference::from(owner.key()).to_string(),
+            None => holder.seen_from(&self.object.key().namespace),
+        };
+        Some(format!("On {node}, {name} has port {port}."))
     }
 
     /// A term of the pod affinity that no pod of the namespace matches.

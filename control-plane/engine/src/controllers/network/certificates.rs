@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use skiff_api::gateway::{ACME, elsewhere};
 use skiff_api::{Key, Kind, Millis, Object};
 
-use crate::policy::ingress_class;
+use crate::policy::{host_names, ingress_class};
 use crate::state::State;
 use crate::state::command::Write;
 use crate::state::draft::Draft;
@@ -235,22 +235,12 @@ fn refusal(state: &State, ingress: &Object, hosts: &BTreeSet<String>) -> Option<
             "{host} needs a DNS-01 challenge, which Skiff does not support"
         ));
     }
-    let age = |ingress: &Object| (ingress.meta().created, ingress.key().clone());
-    let (namespace, own) = (&ingress.key().namespace, age(ingress));
-    let mut others = state.list(Kind::Ingress, None);
-    others.find_map(|other| {
-        if other.key().namespace == *namespace || age(other) > own {
-            return None;
-        }
-        let value = other.to_value();
-        let rules = value["spec"]["rules"].as_array().into_iter().flatten();
-        let mut theirs = rules.filter_map(|rule| rule["host"].as_str());
-        let host = theirs.find(|host| hosts.contains(*host))?;
-
-        Some(format!(
-            "{host} belongs to an older Ingress of another namespace"
-        ))
-    })
+    let ingresses = host_names::served(state, state.list(Kind::Ingress, None));
+    let mut owners = host_names::recorded(state);
+    owners.adopt(&ingresses);
+    let namespace = &ingress.key().namespace;
+    let foreign = hosts.iter().find(|host| !owners.allows(host, namespace))?;
+    Some(format!("{foreign} belongs to another namespace"))
 }
 
 fn host_list(hosts: &BTreeSet<String>) -> String {
@@ -400,7 +390,7 @@ mod tests {
             (json!([{"hosts": ["a.example"]}]), ""),
             (
                 json!([{"hosts": ["taken.example"], "secretName": "s"}]),
-                "s=taken.example: taken.example belongs to an older Ingress of another namespace",
+                "s=taken.example: taken.example belongs to another namespace",
             ),
         ];
         world.put(

@@ -1,12 +1,19 @@
 //! The marks of a namespace that `skiff clone` or a restore drill has created.
 
+mod hosts;
+mod shared;
+
 use skiff_api::json::annotation;
 use skiff_api::volume::inventory::parse_retention;
 use skiff_api::{Key, Kind, Millis, Object};
 
+pub use self::hosts::CloneHosts;
+pub(crate) use self::hosts::confine_ingress;
+pub use self::shared::{Shared, shared};
 use crate::State;
 
-/// Namespace label: the name of the original. Without it, a namespace is no clone.
+/// Namespace label: the name of the original. Without it, a namespace is no clone. On a RoleBinding of a clone, it means
+/// that users keep the binding only while they have it in the original.
 pub const CLONE_OF: &str = "skiff.io/clone-of";
 /// Namespace label: the same, on the clone of a drill.
 pub const DRILL_OF: &str = "skiff.io/drill-of";
@@ -15,6 +22,12 @@ pub const TTL: &str = "skiff.io/clone-ttl";
 
 pub(crate) fn is_clone(namespace: &Object) -> bool {
     namespace.meta().labels.get(CLONE_OF).is_some()
+}
+
+/// The name of a clone's original; `None` for any other namespace.
+pub(crate) fn original<'a>(state: &'a State, namespace: &str) -> Option<&'a str> {
+    let found = state.get(&Key::cluster(Kind::Namespace, namespace))?;
+    found.meta().labels.get(CLONE_OF)
 }
 
 /// Whether a namespace is the clone of a drill.

@@ -10,6 +10,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use serde_json::{Value, json};
 use skiff_api::{Cause, Key, Kind, Malformed, Object, Reason, ServiceView, Status};
 
+use super::port_table::PortTable;
 use super::{API_SERVICE, Settings, ports};
 use crate::state::State;
 use crate::state::stamp::digest;
@@ -49,16 +50,20 @@ pub fn allocate(state: &State, service: Object) -> Result<Object, Status> {
 
 /// All Services except the one whose IP and node ports are being allocated.
 pub(super) struct OtherServices<'a> {
+    state: &'a State,
+    but: &'a Key,
     views: Vec<&'a ServiceView>,
     /// The node ports that the excepted Service already has.
     pub(super) held: &'a [u16],
 }
 
 impl<'a> OtherServices<'a> {
-    fn of(state: &'a State, but: &Key) -> Self {
+    fn of(state: &'a State, but: &'a Key) -> Self {
         let services = state.list(Kind::Service, None);
         let others = services.filter(|service| service.key() != but);
         Self {
+            state,
+            but,
             views: others.filter_map(Object::service).collect(),
             held: state
                 .get(but)
@@ -76,11 +81,12 @@ impl<'a> OtherServices<'a> {
         .collect()
     }
 
+    /// The ports that these Services, or anything else, have on the nodes.
     pub(super) fn ports(&self) -> BTreeSet<u16> {
-        let all = self.views.iter().flat_map(|view| &view.node_ports);
-        all.copied()
-            .filter(|port| !self.held.contains(port))
-            .collect()
+        let mut all = PortTable::read(self.state).numbers_without(self.but);
+        all.extend(self.views.iter().flat_map(|view| &view.node_ports));
+        all.retain(|port| !self.held.contains(port));
+        all
     }
 }
 

@@ -7,18 +7,15 @@ use std::net::Ipv4Addr;
 use serde_json::{Value, json};
 use skiff_api::address::{POOL, Report};
 use skiff_api::json::{int, items, text};
-use skiff_api::{Key, Kind};
+use skiff_api::{HostPort, Key, Kind};
 
 use super::hosts::Host;
 use super::{Balanced, Output, ServerHost};
+use crate::policy::network::port_table::{TUNNELS, is_public, pod_with};
 use crate::state::State;
 
-/// Ports that no Service gets on any node, even while nothing listens there.
-const RESERVED: [(Port<'static>, &str); 3] = [
-    ((22, "TCP"), "SSH"),
-    ((8472, "UDP"), "VXLAN"),
-    ((51871, "UDP"), "WireGuard"),
-];
+/// No Service gets this port on any node, even while nothing listens there.
+const SSH: Port<'static> = (22, "TCP");
 
 /// Maximum number of nodes that an Event names.
 const NAMES_MAX: usize = 5;
@@ -69,7 +66,7 @@ pub(super) fn publish(
             match host.report {
                 Some(report) if !report.is_supported => continue,
                 Some(report) => ports.retain(|port| {
-                    let user = user(report, *port);
+                    let user = user(out.state, host, report, *port);
                     if let Some(user) = user {
                         busy.entry((*port, user)).or_default().push(host.name);
                     }
@@ -121,8 +118,10 @@ fn owners<'a>(services: &[&'a Balanced<'_>]) -> BTreeMap<Port<'a>, &'a Key> {
 }
 
 fn reserved(port: Port<'_>) -> Option<&'static str> {
-    let found = RESERVED.iter().find(|(own, _)| *own == port);
-    found.map(|(_, user)| *user)
+    let tunnel = TUNNELS.iter().find(|(number, _)| (*number, "UDP") == port);
+    tunnel
+        .map(|(_, user)| *user)
+        .or((port == SSH).then_some("SSH"))
 }
 
 /// Why no node can serve this port of the Service.
@@ -163,8 +162,11 @@ fn cluster_conflict(
 }
 
 /// What uses a port on a node's machine.
-fn user(report: &Report, (number, protocol): Port<'_>) -> Option<&'static str> {
+fn user(state: &State, host: &Host<'_>, report: &Report, port: Port<'_>) -> Option<&'static str> {
+    let is_same = |taken: &HostPort| (taken.number, &*taken.protocol) == port && is_public(taken);
+    let (number, protocol) = port;
     match protocol {
+        _ if pod_with(state, host.name, is_same).is_some() => Some("a pod as its host port"),
         "TCP" if report.gateway_ports.contains(&number) => Some("Skiff's gateway"),
         "TCP" if report.tcp_ports.contains(&number) => Some("another program"),
         "UDP" if report.udp_ports.contains(&number) => Some("another program"),

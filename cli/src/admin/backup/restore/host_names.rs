@@ -1,0 +1,102 @@
+//! Brings back the owners and guests of host names. A restore never takes a name that has an owner today, and a copy of
+//! a namespace gets none of its original's.
+
+use serde_json::Value;
+use skiff_api::gateway::host_names::{HOST_NAMES, Owners, Record, encode};
+use skiff_api::k8s_openapi::api::core::v1::Namespace;
+use skiff_api::k8s_openapi::api::networking::v1::Ingress;
+use skiff_api::{Kind, WireType, json};
+
+use super::{Restore, plan};
+use crate::admin::gateway::hosts;
+use crate::output::error::CliError;
+
+impl Restore<'_> {
+    /// Changes the records in the Namespaces of a backup.
+    pub(super) async fn keep_owners_of_host_names(
+        &self,
+        objects: &mut [Value],
+    ) -> Result<(), CliError> {
+        let mut all = Record::new();
+        if !self.scope.is_renamed() {
+            all = at_the_time(objects);
+            all.extend(hosts::owners(self.client).await?.all().clone());
+        }
+        for namespace in objects.iter_mut().filter(|one| is(one, Kind::Namespace)) {
+            let mut own = all.clone();
+            own.retain(|_, one| one.owner == json::name(namespace));
+            set(namespace, encode(&own));
+        }
+        Ok(())
+    }
+}
+
+fn is(object: &Value, kind: Kind) -> bool {
+    plan::kind_of(object, &[]) == Some(kind)
+}
+
+fn all_of<T: WireType>(objects: &[Value], kind: Kind) -> Vec<T> {
+    let chosen = objects.iter().filter(|one| is(one, kind));
+    chosen
+        .filter_map(|one| skiff_api::typed(one).ok())
+        .collect()
+}
+
+/// The record of a backup. One of Skiff 0.2.0 has none, so its shared names are found from its Ingresses. Without their
+/// guests, those could not be restored.
+fn at_the_time(objects: &[Value]) -> Record {
+    let namespaces = all_of::<Namespace>(objects, Kind::Namespace);
+    let recorded = Owners::read(namespaces.iter().map(|one| &one.metadata));
+    let mut ingresses = all_of::<Ingress>(objects, Kind::Ingress);
+    ingresses.sort_by_key(|one| one.metadata.creation_timestamp.clone());
+    let mut adopted = recorded.clone();
+    adopted.adopt(&ingresses);
+    let mut all = adopted.all().clone();
+    all.retain(|host, one| recorded.all().contains_key(host) || !one.guests.is_empty());
+    all
+}
+
+/// Sets or removes the record of a Namespace.
+fn set(namespace: &mut Value, record: Option<String>) {
+    let Some(record) = record else {
+        super::rewrite::remove(namespace, "/metadata/annotations", &[HOST_NAMES]);
+        return;
+    };
+    let metadata = namespace.get_mut("metadata");
+    if let Some(annotations) = metadata.and_then(|meta| json::map_at(meta, "annotations")) {
+        annotations.insert(HOST_NAMES.into(), record.into());
+    }
+}
+
+/// An existing Namespace with the record of the restored one; `None` if it has that already, or is no Namespace.
+pub(super) fn updated(restored: &Value, live: &Value) -> Option<Value> {
+    let record = json::annotation(restored, HOST_NAMES);
+    let differs = !record.is_empty() && record != json::annotation(live, HOST_NAMES);
+    let mut new = (differs && is(live, Kind::Namespace)).then(|| live.clone())?;
+    set(&mut new, Some(record.to_owned()));
+    Some(new)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_backup_without_a_record_keeps_its_shared_names() {
+        let ingress = |namespace, year, host, path| {
+            let paths = json!([{"path": path, "pathType": "Prefix", "backend": {}}]);
+            json!({"apiVersion": "networking.k8s.io/v1", "kind": "Ingress",
+                "metadata": {"namespace": namespace, "creationTimestamp": format!("{year}-01-01T00:00:00Z")},
+                "spec": {"rules": [{"host": host, "http": {"paths": paths}}]}})
+        };
+        let objects = [
+            ingress("blog", 2021, "a.test", "/blog"),
+            ingress("shop", 2020, "a.test", "/"),
+            ingress("shop", 2020, "b.test", "/"),
+        ];
+        let expected = json!({"a.test": {"owner": "shop", "guests": ["blog"]}});
+        assert_eq!(json!(at_the_time(&objects)), expected);
+    }
+}

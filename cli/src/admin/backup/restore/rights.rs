@@ -1,0 +1,142 @@
+//! Keeps old data from bringing old rights with it. A copy of a namespace gets the roles and bindings that its original
+//! has today, and a drill none for anyone outside it.
+
+use serde_json::Value;
+use skiff_api::k8s_openapi::api::rbac::v1::Subject;
+use skiff_api::{Key, Kind, json};
+use skiff_client::ListOptions;
+
+use super::clone::Purpose;
+use super::{Restore, Scope, plan};
+use crate::output::error::CliError;
+
+const KINDS: [Kind; 2] = [Kind::Role, Kind::RoleBinding];
+
+impl Restore<'_> {
+    /// Changes the objects of a backup, if they are restored under another name.
+    pub(super) async fn use_todays_rights(&self, objects: &mut Vec<Value>) -> Result<(), CliError> {
+        let Scope::Namespace { from, to } = self.scope else {
+            return Ok(());
+        };
+        let original = Key::cluster(Kind::Namespace, from);
+        // Without its original, a restored namespace takes its place.
+        if from == to
+            || (self.clone.is_none() && self.client.get_opt::<Value>(&original).await?.is_none())
+        {
+            return Ok(());
+        }
+        let mut today = Vec::new();
+        if self
+            .clone
+            .is_none_or(|clone| clone.purpose != Purpose::Drill)
+        {
+            for kind in KINDS {
+                let all = ListOptions::default();
+                let listed = self.client.list::<Value>(kind, Some(from), &all).await?;
+                today.extend(listed.items);
+            }
+        }
+        replace(objects, from, today);
+        Ok(())
+    }
+}
+
+fn key(object: &Value) -> Option<Key> {
+    let kind = plan::kind_of(object, &[]).filter(|kind| KINDS.contains(kind))?;
+    Some(json::key(kind, object))
+}
+
+fn subjects(binding: &Value) -> Vec<Subject> {
+    skiff_api::typed(json::at(binding, "/subjects")).unwrap_or_default()
+}
+
+/// Replaces a namespace's roles and bindings with those of `today`. A binding that exists only in the backup keeps the
+/// namespace's own ServiceAccounts, which the programs of that time may need.
+fn replace(objects: &mut Vec<Value>, namespace: &str, today: Vec<Value>) {
+    let current = Vec::from_iter(today.iter().filter_map(key));
+    objects.retain_mut(|object| {
+        let Some(key) = key(object).filter(|key| *key.namespace == *namespace) else {
+            return true;
+        };
+        if current.contains(&key) {
+            return false;
+        }
+        key.kind == Kind::Role || keep_own_accounts(object, namespace)
+    });
+    objects.extend(today);
+}
+
+/// Removes the other subjects, and returns whether any is left.
+fn keep_own_accounts(binding: &mut Value, namespace: &str) -> bool {
+    let mut own = subjects(binding);
+    own.retain(|one| {
+        one.kind == "ServiceAccount" && one.namespace.as_deref().unwrap_or(namespace) == namespace
+    });
+    if let Value::Object(fields) = binding {
+        fields.insert("subjects".into(), serde_json::json!(own));
+    }
+    !own.is_empty()
+}
+
+/// The warning for a binding that a restore creates again, if it names people.
+pub(super) fn warning(key: &Key, binding: &Value) -> Option<String> {
+    if !matches!(key.kind, Kind::RoleBinding | Kind::ClusterRoleBinding) {
+        return None;
+    }
+    let people = subjects(binding)
+        .into_iter()
+        .filter(|one| one.kind != "ServiceAccount");
+    let names = Vec::from_iter(people.map(|one| one.name)).join(", ");
+    let warning = format!(
+        "{} gives {names} the rights that they had at the time of the backup",
+        plan::label(key)
+    );
+    (!names.is_empty()).then_some(warning)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn binding(namespace: &str, name: &str, members: &[&str]) -> Value {
+        let subject = |name: &&str| match name.split_once('/') {
+            Some((namespace, name)) => {
+                json!({"kind": "ServiceAccount", "namespace": namespace, "name": name})
+            }
+            None => json!({"kind": "User", "name": name}),
+        };
+        json!({"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "RoleBinding",
+            "metadata": {"namespace": namespace, "name": name}, "roleRef": {"kind": "ClusterRole", "name": "edit"},
+            "subjects": Vec::from_iter(members.iter().map(subject))})
+    }
+
+    #[test]
+    fn a_copy_has_today_s_users_and_its_own_accounts() {
+        let mut objects = vec![
+            binding("shop", "removed", &["bob"]),
+            binding("shop", "changed", &["ann", "bob"]),
+            binding("shop", "accounts", &["bob", "ci/runner", "shop/app"]),
+            binding("blog", "removed", &["bob"]),
+        ];
+        let today = [
+            binding("shop", "changed", &["ann"]),
+            binding("shop", "new", &["eve"]),
+        ];
+        replace(&mut objects, "shop", today.to_vec());
+        let kept = [
+            binding("shop", "accounts", &["shop/app"]),
+            binding("blog", "removed", &["bob"]),
+        ];
+        assert_eq!(objects, [kept, today].concat());
+    }
+
+    #[test]
+    fn a_restored_binding_names_its_people() {
+        let key = Key::new(Kind::RoleBinding, "shop", "team");
+        let told = warning(&key, &binding("shop", "team", &["bob", "shop/app"]));
+        assert!(told.unwrap().contains(" gives bob the rights"));
+        assert_eq!(warning(&key, &binding("shop", "team", &["shop/app"])), None);
+    }
+}

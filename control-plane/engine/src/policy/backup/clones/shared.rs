@@ -1,0 +1,74 @@
+//! Finds what a pod of a copied namespace would share with the original.
+
+use std::path::Path;
+
+use serde_json::Value;
+use skiff_api::json::{self, items, text};
+
+/// Directories with the sockets of the node's daemons. A read-only mount does not prevent connections to a socket.
+const SOCKET_DIRECTORIES: [&str; 2] = ["/run", "/var/run"];
+/// The fields of a pod that give it a namespace of its node.
+const HOST_NAMESPACES: [&str; 3] = ["hostNetwork", "hostPID", "hostIPC"];
+
+/// Something outside the namespace, through which a pod could change what the original uses.
+#[derive(Debug, thiserror::Error)]
+pub enum Shared<'a> {
+    /// A directory of the node.
+    #[error("it could write to the host path {0}")]
+    HostPath(&'a str),
+    /// An export.
+    #[error("it could write to the NFS share {server}:{path}")]
+    Nfs {
+        /// The NFS server.
+        server: &'a str,
+        /// The exported directory.
+        path: &'a str,
+    },
+    /// A daemon of the node.
+    #[error("it could connect to a socket at the host path {0}")]
+    Socket(&'a str),
+    /// The node's network, processes or shared memory.
+    #[error("it has {0}")]
+    HostNamespace(&'a str),
+}
+
+/// The first thing that a pod spec would share with the original.
+#[must_use]
+pub fn shared(spec: &Value) -> Option<Shared<'_>> {
+    let volume = items(spec, "/volumes")
+        .iter()
+        .find_map(|volume| shared_volume(spec, volume));
+    let namespace = HOST_NAMESPACES
+        .into_iter()
+        .find(|field| spec[*field] == true);
+    volume.or(namespace.map(Shared::HostNamespace))
+}
+
+fn shared_volume<'a>(spec: &Value, volume: &'a Value) -> Option<Shared<'a>> {
+    let containers = items(spec, "/containers")
+        .iter()
+        .chain(items(spec, "/initContainers"));
+    let is_writable = containers
+        .flat_map(|container| items(container, "/volumeMounts"))
+        .any(|mount| mount["name"] == volume["name"] && !json::flag(mount, "/readOnly"));
+    if volume["hostPath"].is_object() {
+        let path = text(volume, "/hostPath/path");
+        if text(volume, "/hostPath/type") == "Socket" || may_have_socket(path) {
+            return Some(Shared::Socket(path));
+        }
+        return is_writable.then_some(Shared::HostPath(path));
+    }
+    let is_shared =
+        volume["nfs"].is_object() && is_writable && !json::flag(volume, "/nfs/readOnly");
+    is_shared.then(|| Shared::Nfs {
+        server: text(volume, "/nfs/server"),
+        path: text(volume, "/nfs/path"),
+    })
+}
+
+fn may_have_socket(path: &str) -> bool {
+    let overlaps = |directory| {
+        Path::new(path).starts_with(directory) || Path::new(directory).starts_with(path)
+    };
+    path.ends_with(".sock") || SOCKET_DIRECTORIES.into_iter().any(overlaps)
+}

@@ -1,0 +1,104 @@
+//! Finds the owners of host names in the state, and refuses an Ingress that adds a name of another namespace.
+
+use std::collections::BTreeSet;
+
+use serde::Deserialize;
+use skiff_api::gateway::host_names::{Owners, names};
+use skiff_api::gateway::{OLD_CLASS, elsewhere};
+use skiff_api::k8s_openapi::api::networking::v1::Ingress;
+use skiff_api::k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use skiff_api::{Kind, Object, Status};
+
+use super::backup::clones;
+use super::ingress_class;
+use crate::State;
+use crate::object::references::mentions;
+
+#[derive(Default, Deserialize)]
+struct Any {
+    metadata: ObjectMeta,
+}
+
+/// The metadata of a Namespace.
+pub(crate) fn metadata(namespace: &Object) -> ObjectMeta {
+    let read = serde_json::from_slice::<Any>(namespace.body());
+    read.unwrap_or_default().metadata
+}
+
+/// The owners that the Namespaces have on record, which gateways go by.
+#[must_use]
+pub fn recorded(state: &State) -> Owners {
+    let namespaces = Vec::from_iter(state.list(Kind::Namespace, None).map(metadata));
+    Owners::read(&namespaces)
+}
+
+/// Those of the Ingresses that Skiff serves, in the order in which they get a free name: by age, with a clone's last.
+pub(crate) fn served<'a>(
+    state: &State,
+    ingresses: impl Iterator<Item = &'a Object>,
+) -> Vec<Ingress> {
+    let mut ingresses = Vec::from_iter(ingresses);
+    ingresses.sort_by_cached_key(|one| {
+        let is_clone = clones::original(state, &one.key().namespace).is_some();
+        (is_clone, one.meta().created, one.key())
+    });
+    let listed = ingress_class::list(state);
+    let classes = ingress_class::read(&listed);
+    let parse = |one: &Object| serde_json::from_slice::<Ingress>(one.body()).ok();
+    let typed = ingresses.into_iter().filter_map(parse);
+    typed
+        .filter(|one| elsewhere(class(one), &classes).is_none())
+        .collect()
+}
+
+fn class(ingress: &Ingress) -> Option<&str> {
+    let field = ingress.spec.as_ref()?.ingress_class_name.as_ref();
+    let annotated = || ingress.metadata.annotations.as_ref()?.get(OLD_CLASS);
+    field.or_else(annotated).map(String::as_str)
+}
+
+fn served_names(state: &State, ingress: Option<&Object>) -> BTreeSet<String> {
+    let ours = served(state, ingress.into_iter());
+    ours.iter().flat_map(names).collect()
+}
+
+/// Checks the names that a write adds to an Ingress. Two such writes must not be checked on the same state.
+pub(crate) fn admit(state: &State, old: Option<&Object>, new: &Object) -> Result<(), Status> {
+    let added = &served_names(state, Some(new)) - &served_names(state, old);
+    if added.is_empty() {
+        return Ok(());
+    }
+    let mut owners = recorded(state);
+    // The controller may not have recorded the newest Ingresses yet.
+    let has_added_name = |one: &&Object| added.iter().any(|host| mentions(one, host));
+    let rivals = state.list(Kind::Ingress, None).filter(has_added_name);
+    owners.adopt(&served(state, rivals));
+    let namespace = &new.key().namespace;
+    let Some(host) = added.iter().find(|host| !owners.allows(host, namespace)) else {
+        return Ok(());
+    };
+    // The sender need not have access to the owner, so the message does not name it.
+    let why = format!(
+        "the host name {host} belongs to another namespace than {namespace}; see `skiff gateway hosts`. {}",
+        remedy(host, namespace)
+    );
+    Err(Status::forbidden(Kind::Ingress, &new.key().name, &why))
+}
+
+/// Whether an Ingress could have this host name.
+#[must_use]
+pub fn is_valid(host: &str) -> bool {
+    crate::object::names::host(host).is_empty()
+}
+
+/// The commands that let a namespace use a name, as a sentence without its period.
+#[must_use]
+pub fn remedy(host: &str, namespace: &str) -> String {
+    let host = match host.starts_with('*') {
+        true => format!("'{host}'"),
+        false => host.to_owned(),
+    };
+    format!(
+        "An administrator moves it with `skiff gateway transfer {host} {namespace}`, or allows other paths of it with `skiff gateway share {host} {namespace}`"
+    )
+}
