@@ -77,8 +77,7 @@ pub(super) async fn share(cluster: &Cluster, args: &ShareArgs) -> Result<(), Cli
         cluster.client.get::<Value>(&guest).await?;
     }
     let shared = |before: Option<&Ownership>| {
-        let unowned =
-            || CliError::Failed(format!("{host} has no owner; see `skiff gateway hosts`"));
+        let unowned = || CliError::Usage(format!("{host} has no owner; see `skiff gateway hosts`"));
         let mut after = before.cloned().ok_or_else(unowned)?;
         if after.owner == *to {
             return Err(CliError::Usage(format!(

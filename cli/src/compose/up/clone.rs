@@ -23,7 +23,7 @@ pub(super) fn check(namespace: &str, target: &Target) -> Result<(), CliError> {
     for service in &target.services {
         let pod = service.workload().map(|one| view::pod(&one.value));
         if let Some(cause) = pod.and_then(|pod| shared(json::at(pod, "/spec"))) {
-            return Err(CliError::Failed(format!(
+            return Err(CliError::Usage(format!(
                 "{namespace} is a clone, and {} could change what the original uses, because {cause}; \
                  use a named volume or a read-only mount, or pass --force if the original does not use it",
                 service.name

@@ -151,7 +151,7 @@ mod tests {
         let mut world = World::new(1);
         world.put(namespace("pr", json!({CLONE_OF: "shop"})));
         world.put(ingress("pr", "shop.test"));
-        world.wait(60);
+        world.now = world.now.after(std::time::Duration::from_secs(60));
         world.put(namespace("shop", json!({})));
         world.put(ingress("shop", "shop.test"));
         world.settle();
