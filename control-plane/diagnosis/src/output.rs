@@ -72,11 +72,30 @@ pub(crate) struct Output {
     pub(crate) is_missing: bool,
 }
 
+/// The phrases that are error codes. Each also occurs inside other words, as in `ModuleNotFoundError`.
+const CODES: [&str; 7] = [
+    "eacces",
+    "eisdir",
+    "enoent",
+    "enospc",
+    "enotfound",
+    "eperm",
+    "erofs",
+];
+
+fn has_phrase(line: &str, phrase: &str) -> bool {
+    if !CODES.contains(&phrase) {
+        return line.contains(phrase);
+    }
+    let mut words = line.split(|one: char| !one.is_ascii_alphanumeric());
+    words.any(|word| word == phrase)
+}
+
 fn complaints_in(line: &str) -> Vec<Complaint> {
     let line = line.to_lowercase();
     let matching = PHRASES
         .iter()
-        .filter(|(_, phrases)| phrases.split('|').any(|one| line.contains(one)));
+        .filter(|(_, phrases)| phrases.split('|').any(|one| has_phrase(&line, one)));
     let mut found = Vec::from_iter(matching.map(|(complaint, _)| *complaint));
     // A program goes on after a warning, but it may wait for a connection that it has warned about.
     if line
@@ -252,6 +271,31 @@ mod tests {
                 ["db"],
                 "{line}"
             );
+        }
+    }
+
+    #[test]
+    fn an_error_code_counts_only_as_a_whole_word() {
+        for (line, complaint, expected) in [
+            (
+                "ModuleNotFoundError: No module named 'stripe'",
+                Complaint::Unresolved,
+                false,
+            ),
+            (
+                "TemplateNotFound: 'index.html'",
+                Complaint::Unresolved,
+                false,
+            ),
+            (
+                "RolePermission is deprecated",
+                Complaint::Unprivileged,
+                false,
+            ),
+            ("DatabaseAccessError", Complaint::Denied, false),
+            ("Errno::EACCES (/data)", Complaint::Denied, true),
+        ] {
+            assert_eq!(Output::read(line).has(complaint), expected, "{line}");
         }
     }
 

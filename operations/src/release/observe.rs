@@ -175,7 +175,8 @@ impl Observed {
                 State::Waiting(format!("Waiting for {name} to complete..."))
             }
             (State::Failed(why), _) if kind == Kind::Pod => {
-                State::Failed(format!("{why}; see `skiff logs {name}`"))
+                let namespace = skiff_api::json::namespace(object);
+                State::Failed(format!("{why}; see `skiff logs {name} -n {namespace}`"))
             }
             // kubectl's wording blames the old pods.
             (State::Waiting(_), _) if view.starts_first() => State::Waiting(format!(
