@@ -5,6 +5,7 @@ from rq import Worker
 
 django.setup()
 
-from store.jobs import queue  # noqa: E402 (it imports models, which need the setup)
+# This imports models, which need the setup.
+from store.jobs import queue
 
 Worker([queue], connection=queue.connection).work()

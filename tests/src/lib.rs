@@ -36,6 +36,7 @@ pub mod simulated;
 pub mod skiff;
 pub mod slowdisk;
 pub mod soak;
+pub mod stand_ins;
 pub mod steady;
 pub mod storage_hosts;
 pub mod traffic;

@@ -1,5 +1,6 @@
 //! The fault campaign: three machines run a reference stack through faults that a seed chooses, and four invariants
 //! judge what a client and a neighbour outside the cluster see. No fault reaches beyond the test's own machines.
+//! The release campaign runs on the same machines, with the same faults.
 
 mod checks;
 mod claims;
@@ -7,15 +8,16 @@ mod damage;
 mod faults;
 mod lab;
 mod plant;
+mod releases;
 mod round;
 mod schedule;
 
 use std::fmt;
+use std::str::FromStr;
 use std::time::{Duration, Instant};
 
-pub use self::faults::table;
 use self::lab::Lab;
-pub use self::plant::Plant;
+use self::plant::Plant;
 use self::round::Round;
 
 /// What to run.
@@ -27,22 +29,43 @@ pub struct Options {
     pub duration: Duration,
     /// Rounds to run instead of random ones, as the timeline prints them: `NAME[@MACHINE][+NAME[@MACHINE]][:SECONDS]`.
     pub rounds: Vec<String>,
-    /// A bug that an invariant must catch.
-    pub plant: Option<Plant>,
+    /// The invariant that must catch a planted bug.
+    pub plant: Option<Invariant>,
+    /// Whether this is the release campaign, which the remaining options are for.
+    pub is_of_releases: bool,
+    /// The number of random steps.
+    pub step_count: usize,
+    /// Steps to take instead of random ones, as the timeline prints them: `NAME[/SECONDS/ROUND]`.
+    pub steps: Vec<String>,
+    /// Whether the steps' faults are left out.
+    pub is_without_faults: bool,
 }
 
-/// A promise that holds through every fault.
+/// A promise that holds through every fault and every release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Invariant {
     /// No acknowledged write is lost, no claim has two writers, no one-time Job runs twice, and no pod is killed that
     /// the fault should spare.
     Safe,
-    /// `skiff status` names a lasting fault, and reports nothing soon after it.
+    /// `skiff status` names a lasting fault or an unfinished release, and reports nothing soon after it. A failed
+    /// release prints its program's error.
     Honest,
     /// The stack serves despite one faulty machine, and all of it works soon after a fault, without a command.
     Heals,
     /// The neighbour reaches only what was published.
     Closed,
+    /// After exit code 0, that version serves. After a failure, the former one does, unless the command said otherwise.
+    Serves,
+    /// Without a fault, no step fails a request, except `down` and a version that dies after it has answered.
+    Available,
+    /// Only a version that was released in a namespace runs there.
+    Released,
+    /// A migration runs at most once for a release.
+    Once,
+    /// Only production answers at its host name, and a deployment that asks for that name elsewhere creates nothing.
+    Owned,
+    /// `skiff releases` has each command's outcome, and the commit that runs.
+    Recorded,
 }
 
 /// A broken invariant.
@@ -61,6 +84,36 @@ impl Invariant {
             evidence,
         })
     }
+
+    /// Whether the release campaign waits for it to hold. The others are about what has already happened.
+    const fn can_recover(self) -> bool {
+        matches!(
+            self,
+            Self::Honest | Self::Heals | Self::Serves | Self::Recorded
+        )
+    }
+}
+
+impl FromStr for Invariant {
+    type Err = String;
+
+    fn from_str(name: &str) -> Result<Self, String> {
+        match name {
+            "safe" => Ok(Self::Safe),
+            "honest" => Ok(Self::Honest),
+            "heals" => Ok(Self::Heals),
+            "closed" => Ok(Self::Closed),
+            "serves" => Ok(Self::Serves),
+            "available" => Ok(Self::Available),
+            "released" => Ok(Self::Released),
+            "once" => Ok(Self::Once),
+            "owned" => Ok(Self::Owned),
+            "recorded" => Ok(Self::Recorded),
+            _ => Err(format!(
+                "there is no invariant `{name}`; CONTRIBUTING.md lists all"
+            )),
+        }
+    }
 }
 
 impl fmt::Display for Violation {
@@ -78,10 +131,16 @@ impl Options {
         let mut options = Self {
             seed: 1,
             duration: Duration::from_secs(1800),
+            step_count: 50,
             ..Self::default()
         };
+        let mut flags = Vec::new();
         while let Some(flag) = args.next() {
-            let value = args.next().unwrap_or_default();
+            let is_switch = matches!(flag.as_str(), "--releases" | "--no-faults");
+            let value = (!is_switch)
+                .then(|| args.next())
+                .flatten()
+                .unwrap_or_default();
             let number = || {
                 value
                     .parse::<u64>()
@@ -92,17 +151,53 @@ impl Options {
                 "--minutes" => options.duration = Duration::from_secs(number()?.saturating_mul(60)),
                 "--plant" => options.plant = Some(value.parse()?),
                 "--fault" => options.rounds.extend(value.split(',').map(str::to_owned)),
+                "--releases" => options.is_of_releases = true,
+                "--steps" => options.step_count = number()?.try_into().unwrap_or(usize::MAX),
+                "--step" => options.steps.extend(value.split(',').map(str::to_owned)),
+                "--no-faults" => options.is_without_faults = true,
                 _ => return Err(format!("unknown flag `{flag}`; see `cargo xtask help`")),
             }
+            flags.push(flag);
         }
-        for round in &options.rounds {
+        options.check(&flags)?;
+        Ok(options)
+    }
+
+    fn check(&self, flags: &[String]) -> Result<(), String> {
+        let (foreign, reason) = match self.is_of_releases {
+            true => (&["--minutes", "--fault"][..], "does not work with"),
+            false => (&["--steps", "--step", "--no-faults"][..], "needs"),
+        };
+        if let Some(flag) = flags.iter().find(|flag| foreign.contains(&flag.as_str())) {
+            return Err(format!("{flag} {reason} --releases"));
+        }
+        let has_bug = |invariant: &Invariant| match self.is_of_releases {
+            true => plant::in_releases(*invariant).is_some(),
+            false => Plant::of(*invariant).is_some(),
+        };
+        if let Some(invariant) = self.plant.filter(|invariant| !has_bug(invariant)) {
+            return Err(format!("--plant {invariant:?} is for the other campaign"));
+        }
+        for round in &self.rounds {
             round.parse::<schedule::Plan>()?;
         }
-        Ok(options)
+        for step in &self.steps {
+            step.parse::<releases::Turn>()?;
+        }
+        Ok(())
     }
 }
 
-/// Runs a campaign, prints its timeline, and returns the number of faults.
+/// The faults with their causes, or the steps of the release campaign.
+#[must_use]
+pub fn table(is_of_releases: bool) -> String {
+    match is_of_releases {
+        true => releases::table(),
+        false => faults::table(),
+    }
+}
+
+/// Runs a campaign, prints its timeline, and returns the number of its faults or steps.
 ///
 /// # Errors
 /// The first violation. The machines' logs are then kept in `target/soak/`.
@@ -111,9 +206,12 @@ impl Options {
 /// If the cluster cannot be set up, or a fault cannot be injected.
 pub fn run(options: &Options) -> Result<usize, Violation> {
     let mut lab = Lab::start(options.seed);
-    let outcome = campaign(&mut lab, options);
+    let (outcome, unit) = match options.is_of_releases {
+        true => (releases::campaign(&mut lab, options), "steps"),
+        false => (campaign(&mut lab, options), "faults"),
+    };
     match &outcome {
-        Ok(faults) => lab.note(&format!("seed {} passed {faults} faults", options.seed)),
+        Ok(count) => lab.note(&format!("seed {} passed {count} {unit}", options.seed)),
         Err(violation) => {
             lab.note(&format!("seed {} FAILED: {violation}", options.seed));
             lab.keep_logs();
@@ -125,7 +223,7 @@ pub fn run(options: &Options) -> Result<usize, Violation> {
 fn campaign(lab: &mut Lab, options: &Options) -> Result<usize, Violation> {
     let load = lab.deploy();
     let began = Instant::now();
-    let planted = options.plant.map(|plant| plant.apply(lab));
+    let planted = options.plant.and_then(Plant::of).map(|bug| bug.apply(lab));
     let named = Vec::from_iter(options.rounds.iter().map(String::as_str).chain(planted));
     let is_random = named.is_empty();
     let random = schedule::random(options.seed)

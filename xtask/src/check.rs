@@ -16,6 +16,11 @@ const UNCHECKED_SCRIPTS: [&str; 8] = [
     "xtask/src/demo/spark/image.sh",
 ];
 
+/// The directories whose Python is linted. The other scripts are older than that rule.
+const PYTHON: [&str; 3] = [EXAMPLE, "tests/clients/applications", "tests/clients/soak"];
+/// The Python whose types are checked too.
+const EXAMPLE: &str = "manifests/django";
+
 /// Checks formatting, lints, dependency rules and the `tidy` rules.
 ///
 /// # Errors
@@ -25,6 +30,7 @@ pub(crate) fn check() -> Done {
     run(&mut cargo("fmt --all --check"))?;
     shellcheck()?;
     javascript()?;
+    python()?;
     workflows()?;
     dependencies()?;
     notices::verify()?;
@@ -43,6 +49,7 @@ fn install() -> Done {
         // Their checks install them, and may do without.
         CargoDeny::provide()?;
         actionlint()?;
+        python_tools()?;
     }
     Ok(())
 }
@@ -69,6 +76,28 @@ fn workflows() -> Done {
 
 fn actionlint() -> Done {
     counterparts::conda_forge("actionlint", "actionlint=1.7.12")
+}
+
+/// Lints the Python, and checks the example's types. Its libraries are not installed, so they count as untyped.
+fn python() -> Done {
+    if let Err(failure) = python_tools() {
+        return unchecked("Python programs", failure);
+    }
+    let tool = |name: &str| {
+        let program = counterparts::programs("python-checks").join(name);
+        command(&program.to_string_lossy(), [])
+    };
+    run(tool("ruff")
+        .args(["check", "--quiet", "--no-cache"])
+        .args(PYTHON))?;
+    let rules = ["--disallow-untyped-defs", "--ignore-missing-imports"];
+    run(tool("mypy")
+        .args(rules)
+        .args(["--cache-dir=/dev/null", EXAMPLE]))
+}
+
+fn python_tools() -> Done {
+    counterparts::conda_forge("python-checks", "ruff=0.16 mypy=2.3")
 }
 
 /// Only CI fails if a tool from conda-forge cannot be installed.

@@ -88,6 +88,23 @@ pub(crate) fn postgres() -> Done {
     install("postgres", &script)
 }
 
+/// Installs what `tests/clients/stand-ins/import.sh` makes into images like the official `python`, `postgres` and `redis`.
+pub(crate) fn stand_ins() -> Done {
+    busybox()?;
+    postgres()?;
+    let script = include_str!("../../tests/clients/stand-ins/install.sh");
+    install("stand-ins", &format!("{UNPACK}{script}"))
+}
+
+/// Unpacks Python's gRPC and WebSocket libraries into `python-servers/root`, as a layer for the stand-in of `python`.
+pub(crate) fn python_servers() -> Done {
+    let script = format!(
+        "{UNPACK} unpack_with_libraries '^libc6$|^libssl' bookworm python3-grpcio python3-six python3-websockets
+        rm -r root/usr/share"
+    );
+    install("python-servers", &script)
+}
+
 /// Installs `xfsprogs/bin/xfs_io`, unless the machine has one. Debian 13's package enables a timer.
 pub(crate) fn xfs_io() -> Done {
     if tools::on_path("xfs_io") {

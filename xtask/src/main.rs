@@ -64,7 +64,7 @@ usage: cargo xtask COMMAND
   fix              apply the automatic fixes of clippy and rustfmt
   bench [NAME]…    boot, memory, api, api3, roles, pods, deploy, rollout, outage, services, gateway, failover,
                    streams, volume, slowdisk, journal, plan, network, schedule, scale, fairness (all, if none is named);
-                   baseline and status compare with the build --binary FILE; --nodes N of scale (5000);
+                   baseline, deploy and status compare with the build --binary FILE; --nodes N of scale (5000);
                    --json FILE, --kills N of failover (30),
                    --minutes N of slowdisk (10), --outages N (20), --rounds N of gateway and volume (5),
                    --megabytes N of streams (1000); httproute needs --bundle FILE with Gateway API's CRDs;
@@ -83,6 +83,9 @@ usage: cargo xtask COMMAND
   soak [--seed N] [--minutes N] [--fault NAME]
                    inject random faults into three test machines for 30 minutes, or only the named
                    ones; --list shows all; --plant INVARIANT adds a bug that must be caught
+  soak --releases [--seed N] [--steps N] [--no-faults] [--step NAME]
+                   take 50 random steps of a developer there, a quarter of them with a fault, or only
+                   the named ones; --list and --plant work as above
   schema [VERSION] regenerate lib/api/schema.txt and the fields' descriptions from the Kubernetes sources (1.37)
   hot              regenerate cli/hot.txt (functions run while idle); use it when `bench memory` grows
   notices          regenerate THIRD-PARTY.txt, the licence notices that the packages carry

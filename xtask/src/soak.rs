@@ -1,4 +1,4 @@
-//! `soak`: builds Skiff, and runs the fault campaign of `tests/src/soak.rs` on three test machines.
+//! `soak`: builds Skiff, and runs a campaign of `tests/src/soak.rs` on three test machines.
 
 use std::process::Command;
 

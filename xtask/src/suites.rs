@@ -5,8 +5,9 @@ use crate::tools::Need::{self, *};
 /// A suite's module name and its prerequisites.
 pub(crate) type Suite = (&'static str, &'static [Need]);
 
-/// What the fault campaign needs.
-pub(crate) const SOAK: &[Need] = &[Machines, PowerCuts, Postgres, S3, Ufw];
+/// What the campaigns of faults and of releases need.
+#[rustfmt::skip]
+pub(crate) const SOAK: &[Need] = &[Machines, PowerCuts, Postgres, S3, Ufw, DockerNewest, Buildx, StandIns];
 
 /// All suites; `tidy` checks that none is missing. A `SUITE::full` row lists the additional prerequisites of that
 /// suite's `full` module.
@@ -53,6 +54,8 @@ pub(crate) const SUITES: &[Suite] = &[
     ("hosts_address::full", &[Machines]),
     ("hosts_backups", &[Nodes, Mounts, Shop, Curl, S3, Restic, Postgres, Clients]),
     ("hosts_deploy", &[Nodes, DockerNewest, Buildx, Pebble, Registry]),
+    ("hosts_deploy::full::applications", &[StandIns, PythonServers]),
+    ("hosts_deploy::full::previous_version", &[StandIns, Releases]),
     ("hosts_docker", &[Nodes, Shop, Ufw, Registry]),
     ("hosts_docker::full", &[DockerNewest, Docker26]),
     ("hosts_edge", &[Machines, WireguardGo, Busybox, Curl]),

@@ -90,6 +90,10 @@ pub(crate) enum Need {
     Postgres,
     /// Redis, from a package that starts no service.
     Redis,
+    /// Stand-ins for the official images that `manifests/django` uses, and Git for its versions.
+    StandIns,
+    /// Python's gRPC and WebSocket libraries.
+    PythonServers,
     /// [`Need::Mounts`], and `xfs_io`, which shuts a file system down as a power cut does.
     PowerCuts,
     /// The ufw firewall.
@@ -154,6 +158,8 @@ pub(crate) fn provide(need: Need) -> Done {
         Need::Cni => counterparts::cni(),
         Need::Postgres => counterparts::postgres(),
         Need::Redis => installed("redis-check-rdb", "redis-tools"),
+        Need::StandIns => installed("git", "git").and_then(|()| counterparts::stand_ins()),
+        Need::PythonServers => counterparts::python_servers(),
         Need::PowerCuts => mounts().and_then(|()| counterparts::xfs_io()),
         Need::Ufw => counterparts::ufw(),
         Need::WireguardGo => counterparts::wireguard_go(),

@@ -1,12 +1,13 @@
-//! Runs the fault campaign with the arguments of `cargo xtask soak`.
+//! Runs the fault campaign or the release campaign with the arguments of `cargo xtask soak`.
 
 use std::process::ExitCode;
 
 use skiff_tests::soak::{self, Options};
 
 fn main() -> ExitCode {
-    if std::env::args().any(|arg| arg == "--list") {
-        print!("{}", soak::table());
+    let has = |flag| std::env::args().any(|arg| arg == flag);
+    if has("--list") {
+        print!("{}", soak::table(has("--releases")));
         return ExitCode::SUCCESS;
     }
     match Options::parse(std::env::args().skip(1)) {

@@ -203,17 +203,8 @@ impl Lab {
 
     /// What the machine's pod of `slow` has logged to its claim: each run's ID, and its step.
     pub(super) fn steps(&self, machine: usize) -> Vec<(String, String)> {
-        let volumes = fs::read_dir(
-            self.machines
-                .data_disk(machine)
-                .path()
-                .join("skiff-agent/volumes"),
-        );
-        let log = volumes
-            .into_iter()
-            .flatten()
-            .flatten()
-            .find_map(|one| fs::read(one.path().join("steps")).ok());
+        let mut volumes = self.volumes(machine);
+        let log = volumes.find_map(|one| fs::read(one.join("steps")).ok());
         let log = log.expect("the claim of `slow` has its log");
         // A full disk or a power cut tears lines.
         let parse = |line: &str| {

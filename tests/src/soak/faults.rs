@@ -54,6 +54,16 @@ pub(super) enum Property {
     Damages,
     /// Before the round, the machine gets this StatefulSet with a replicated claim, which must keep its data.
     Claim(&'static str),
+    /// It acts on a pod or on the replicated volume of the reference stack.
+    Stack,
+}
+
+impl Fault {
+    /// Whether the release campaign, which runs another stack, must leave it out.
+    pub(super) fn needs_reference_stack(&self) -> bool {
+        let needs = |one: &Property| matches!(one, Evicts | Damages | Claim(_) | Stack);
+        self.properties.iter().any(needs)
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -73,7 +83,7 @@ impl Step {
 }
 
 use Layer::{Docker, Machine, Network, Resources, Skiff};
-use Property::{Claim, Damages, Evicts, Graceful, Hooked, Lasting, ShiftsTime, Spares};
+use Property::{Claim, Damages, Evicts, Graceful, Hooked, Lasting, ShiftsTime, Spares, Stack};
 use Step::{Call, Script};
 
 const PRUNE_IMAGES: &str =
@@ -112,7 +122,7 @@ const FIREWALL: &str = "NetworkCheckFailed NodeNotReady";
 #[rustfmt::skip]
 pub(super) const FAULTS: &[Fault] = &[
     row("disk-full-by-pod", Resources, Script("fill_from_pod worker filler /"), FREE_DISK, "DiskFilling", &[Evicts, Spares]),
-    row("disk-full-by-claim", Resources, Script("fill_from_pod slow filler /data"), FREE_DISK, "DiskFilling", &[Lasting, Spares]),
+    row("disk-full-by-claim", Resources, Script("fill_from_pod slow filler /data"), FREE_DISK, "DiskFilling", &[Lasting, Spares, Stack]),
     row("disk-full-by-host", Resources, Script("fill_from_host filler"), FREE_DISK, "DiskFilling", &[Lasting, Spares]),
     row("disk-full-with-exits", Resources, Script("fill_from_host filler; sleep 5; crash site; crash worker; crash db"), FREE_DISK,
         "DiskFilling", &[Lasting, Spares]),
@@ -144,7 +154,7 @@ pub(super) const FAULTS: &[Fault] = &[
     row("image-copies-damaged", Docker, Script("damage_image_copies"), Script(PRUNE_IMAGES), "ImagePullFailing ImageCopiesLow", &[Spares]),
     row("containers-removed", Docker, Script("docker rm -f $(container db) $(container site) $(container once) || true"), NOTHING, "", &[Spares]),
     row("job-pruned-unseen", Skiff, Script("systemctl stop skiff-agent; finish_job; docker container prune -f"), START_AGENT,
-        "AgentRestarting", &[Lasting, Spares]),
+        "AgentRestarting", &[Lasting, Spares, Stack]),
 
     row("server-killed", Skiff, Script("signal KILL server"), NOTHING, "QuorumAtRisk", &[Spares]),
     row("server-frozen", Skiff, Script("signal STOP server"), Script("signal CONT server"), "QuorumAtRisk", &[Lasting, Spares]),
@@ -154,11 +164,11 @@ pub(super) const FAULTS: &[Fault] = &[
     row("agent-restarted", Skiff, Script("systemctl restart --no-block skiff-agent"), NOTHING, "AgentRestarting", &[Spares]),
     row("dns-killed", Skiff, Script("signal KILL dns"), NOTHING, "NetworkCheckFailed", &[Spares]),
     row("dns-frozen", Skiff, Script("signal STOP dns"), NOTHING, "NetworkCheckFailed", &[Spares]),
-    row("volume-killed", Skiff, Script("signal KILL volume"), NOTHING, "VolumeDegraded VolumeUnavailable", &[Spares]),
-    row("volume-frozen", Skiff, Script("signal STOP volume"), Script("signal CONT volume"), "VolumeDegraded VolumeUnavailable", &[Spares]),
-    row("volume-read-only", Skiff, Script("abort_volumes"), NOTHING, "VolumeReadOnly VolumeDegraded VolumeUnavailable", &[Spares]),
-    row("watchdog-killed", Skiff, Script("signal KILL watchdog"), NOTHING, "", &[Spares]),
-    row("watchdog-frozen", Skiff, Script("signal STOP watchdog"), Script("signal CONT watchdog"), "", &[Spares]),
+    row("volume-killed", Skiff, Script("signal KILL volume"), NOTHING, "VolumeDegraded VolumeUnavailable", &[Spares, Stack]),
+    row("volume-frozen", Skiff, Script("signal STOP volume"), Script("signal CONT volume"), "VolumeDegraded VolumeUnavailable", &[Spares, Stack]),
+    row("volume-read-only", Skiff, Script("abort_volumes"), NOTHING, "VolumeReadOnly VolumeDegraded VolumeUnavailable", &[Spares, Stack]),
+    row("watchdog-killed", Skiff, Script("signal KILL watchdog"), NOTHING, "", &[Spares, Stack]),
+    row("watchdog-frozen", Skiff, Script("signal STOP watchdog"), Script("signal CONT watchdog"), "", &[Spares, Stack]),
 
     row("reboot", Machine, Script("systemctl --no-block start reboot.target"), Call(boot), DOWN, &[Lasting, Graceful, Hooked]),
     row("reboot-without-agent", Machine, Script("systemctl stop skiff-agent; systemctl --no-block start reboot.target"), Call(boot),
@@ -192,7 +202,7 @@ pub(super) const FAULTS: &[Fault] = &[
     },
     Fault {
         blocked_by: Some("the commands need a quorum, which a second fault may take"),
-        ..row("host-replaced", Machine, Call(Lab::lose), Call(Lab::replace), DOWN, &[Lasting])
+        ..row("host-replaced", Machine, Call(Lab::lose), Call(Lab::replace), DOWN, &[Lasting, Stack])
     },
 ];
 
@@ -245,8 +255,7 @@ fn pause_link(lab: &mut Lab, at: usize) {
 }
 
 /// One line for each fault, with its causes or the reason why it is left out.
-#[must_use]
-pub fn table() -> String {
+pub(super) fn table() -> String {
     let line = |fault: &Fault| match fault.blocked_by {
         Some(why) => format!("{:28}left out: {why}\n", fault.name),
         None => format!("{:28}{}\n", fault.name, fault.causes),

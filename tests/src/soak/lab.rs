@@ -1,13 +1,16 @@
 //! The campaign's machines, their cluster and its reference stack. A fourth host on the public link is the client and
 //! the neighbour. All images are loaded ones. The bucket is outside the cluster, and never fails.
 
+use std::cell::LazyCell;
 use std::fs;
 use std::os::unix::fs::FileExt;
+use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
+use super::faults::Fault;
 use crate::bucket::{self, Minio, Proxy};
 use crate::clients::fixture;
 use crate::hosts::Hosts;
@@ -31,7 +34,7 @@ pub(super) struct Lab {
     pub operator: usize,
     /// The machines on which ufw is enabled.
     pub firewalls: [Option<Ufw>; 3],
-    minio: Minio,
+    minio: LazyCell<Minio>,
     seed: u64,
     began: Instant,
 }
@@ -42,7 +45,7 @@ impl Lab {
         let lab = Self {
             began: Instant::now(),
             machines: Machines::boot_with_disks(hosts, MACHINES.len(), DISK_MB),
-            minio: Minio::start(),
+            minio: LazyCell::new(Minio::start),
             operator: 0,
             firewalls: Default::default(),
             seed,
@@ -69,6 +72,46 @@ impl Lab {
         copy.args(["-ec", script]).arg(fixture("soak"));
         run(copy.arg(self.machines.path(machine, "/soak"))).ok();
         self.shell(machine, ". /soak/prepare.sh").ok();
+    }
+
+    /// Makes a machine without any of these faults the operator.
+    pub(super) fn spare_operator(&mut self, faults: &[(&Fault, usize)]) {
+        let is_spared = |machine: &usize| faults.iter().all(|(_, at)| at != machine);
+        let spared = MACHINES.into_iter().find(is_spared);
+        self.operator = spared.expect("a machine without a fault");
+    }
+
+    /// Injects each fault into its machine.
+    pub(super) fn inject(&mut self, faults: &[(&Fault, usize)]) {
+        for (fault, machine) in faults {
+            fault.inject.run(self, *machine);
+            self.note(&format!("  injected {} on m{machine}", fault.name));
+        }
+    }
+
+    /// Call it again and again while the faults last.
+    pub(super) fn repeat(&mut self, faults: &[(&Fault, usize)]) {
+        for (fault, machine) in faults {
+            fault.repeat.run(self, *machine);
+        }
+    }
+
+    pub(super) fn lift(&mut self, faults: &[(&Fault, usize)]) {
+        for (fault, machine) in faults.iter().rev() {
+            fault.lift.run(self, *machine);
+        }
+        self.note("  lifted");
+    }
+
+    /// The directories of a machine's local volumes.
+    pub(super) fn volumes(&self, machine: usize) -> impl Iterator<Item = PathBuf> {
+        let disk = self.machines.data_disk(machine).path();
+        let entries = fs::read_dir(disk.join("skiff-agent/volumes"));
+        entries
+            .into_iter()
+            .flatten()
+            .flatten()
+            .map(|one| one.path())
     }
 
     /// Turns a machine off for good. The campaign keeps its record of the Jobs that have run there.
@@ -237,22 +280,26 @@ impl Lab {
         );
     }
 
-    pub(super) fn keep_logs(&self) {
-        let directory = skiff::root().join(format!("target/soak/{}", self.seed));
+    fn log_directory(&self) -> PathBuf {
+        skiff::root().join(format!("target/soak/{}", self.seed))
+    }
+
+    /// Writes a file to the directory of the logs.
+    pub(super) fn keep(&self, name: &str, text: &str) {
+        let directory = self.log_directory();
         fs::create_dir_all(&directory).expect("create the directory of the logs");
+        fs::write(directory.join(name), text).expect("write a log");
+    }
+
+    pub(super) fn keep_logs(&self) {
         for machine in MACHINES {
-            let journal = self
-                .shell(machine, "journalctl --no-pager --no-hostname --merge")
-                .out;
-            fs::write(directory.join(format!("m{machine}.log")), journal).expect("write a log");
+            let journal = self.shell(machine, "journalctl --no-pager --no-hostname --merge");
+            self.keep(&format!("m{machine}.log"), &journal.out);
         }
-        let script = "for line in 'status --all' 'get pods -o wide' 'volume ls' 'get events' 'get nodes,pods,pv -o yaml'
+        let script = "for line in 'status --all' 'get pods -A -o wide' 'volume ls' 'get events -A' 'get nodes,pods,pv -A -o yaml'
             do timeout 20 skiff $line 2>&1 || true; done";
-        fs::write(
-            directory.join("cluster.txt"),
-            self.shell(self.operator, script).out,
-        )
-        .expect("write a log");
+        self.keep("cluster.txt", &self.shell(self.operator, script).out);
+        let directory = self.log_directory();
         self.note(&format!("the logs are in {}", directory.display()));
     }
 }

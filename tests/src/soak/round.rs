@@ -54,11 +54,7 @@ impl<'a> Round<'a> {
                 .iter()
                 .map(|(fault, target)| (*fault, machines[*target as usize])),
         );
-        let is_spared = |machine: &usize| faults.iter().all(|(_, at)| at != machine);
-        lab.operator = MACHINES
-            .into_iter()
-            .find(is_spared)
-            .expect("a machine without a fault");
+        lab.spare_operator(&faults);
         let first = faults[0].1;
         let pod = |app: &str| wait::until("the pods run", SETUP_MAX, || lab.pod(app, first));
         let mut round = Self {
@@ -84,17 +80,9 @@ impl<'a> Round<'a> {
                 round.lab.stop_idle_pod();
             }
         }
-        for (fault, machine) in &round.faults {
-            fault.inject.run(round.lab, *machine);
-            round
-                .lab
-                .note(&format!("  injected {} on m{machine}", fault.name));
-        }
+        round.lab.inject(&round.faults);
         round.watch(plan.length)?;
-        for (fault, machine) in round.faults.iter().rev() {
-            fault.lift.run(round.lab, *machine);
-        }
-        round.lab.note("  lifted");
+        round.lab.lift(&round.faults);
         round.recover()
     }
 
@@ -128,9 +116,7 @@ impl<'a> Round<'a> {
             }) {
                 return Ok(());
             }
-            for (fault, machine) in &self.faults {
-                fault.repeat.run(self.lab, *machine);
-            }
+            self.lab.repeat(&self.faults);
             wait::pause(POLL);
         }
     }

@@ -31,18 +31,23 @@ pub(super) struct Plan {
 }
 
 /// A number below `end` that depends only on its arguments, on every machine and compiler.
-fn draw(seed: u64, purpose: &str, index: usize, end: u16) -> u16 {
+pub(super) fn draw(seed: u64, purpose: &str, index: usize, end: u16) -> u16 {
     let hash = digest(&SHA256, format!("{seed} {purpose} {index}").as_bytes());
     u16::from_le_bytes([hash.as_ref()[0], hash.as_ref()[1]]) % end
 }
 
-/// Endless rounds, in which every fault occurs once before any is repeated.
-pub(super) fn random(seed: u64) -> impl Iterator<Item = Plan> {
-    let mut deck = (0..).flat_map(move |pass| {
+/// Endless faults, of which each occurs once before any is repeated.
+pub(super) fn deck(seed: u64) -> impl Iterator<Item = &'static Fault> {
+    (0..).flat_map(move |pass| {
         let mut all = Vec::from_iter(FAULTS.iter().filter(|one| one.blocked_by.is_none()));
         all.sort_by_cached_key(|one| draw(seed, one.name, pass, u16::MAX));
         all
-    });
+    })
+}
+
+/// Endless rounds with the faults of the [`deck`].
+pub(super) fn random(seed: u64) -> impl Iterator<Item = Plan> {
+    let mut deck = deck(seed);
     (0..).map(move |round| {
         let draw = |purpose: &str, end: u16| draw(seed, purpose, round, end);
         // The primary has the most to lose, so it is chosen twice as often.

@@ -22,7 +22,7 @@ fn a_directory_is_served_over_https_and_its_image_belongs_to_the_cluster() {
 }
 
 /// Pebble runs on the host of the server, and validates through its gateway.
-fn deploy_with_https(developer: &Developer) -> Pebble {
+fn start_pebble(developer: &Developer) -> Pebble {
     let cluster = &developer.world.cluster;
     let (pebble, root) = netns::inside(&cluster.hosts().namespace_file(0), || {
         let pebble = Pebble::start(["127.0.0.1:80", "127.0.0.1:443"], false);
@@ -32,6 +32,11 @@ fn deploy_with_https(developer: &Developer) -> Pebble {
     let _path = cluster.file("developer/root.pem", &root);
     cluster.apply(&[json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "skiff-acme", "namespace": "kube-system"},
         "data": {"directory": pebble.directory(), "ca.crt": pebble.ca}})]);
+    pebble
+}
+
+fn deploy_with_https(developer: &Developer) -> Pebble {
+    let pebble = start_pebble(developer);
     developer.ok(r#"printf '\xef\xbb\xbfWORD="-secret"\r\n' >../vars
         deploy='skiff deploy -n shop --host app.example.org --env-file ../vars'
         fails --acme-email $deploy
@@ -104,6 +109,9 @@ fn a_broken_version_does_not_serve(developer: &Developer) {
 }
 
 mod full {
+    mod applications;
+    mod previous_version;
+
     use super::*;
 
     #[test]

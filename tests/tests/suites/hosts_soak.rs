@@ -1,5 +1,7 @@
 //! The fault campaign: a short run for the gate, the rounds that once failed, and a planted bug for each invariant.
 
+mod releases;
+
 use skiff_tests::soak::{self, Options, Violation};
 
 fn campaign(line: &str) -> Result<usize, Violation> {

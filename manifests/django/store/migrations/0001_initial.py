@@ -5,7 +5,7 @@ from django.db import migrations, models
 
 class Migration(migrations.Migration):
     initial = True
-    operations = [
+    operations = (
         migrations.CreateModel(
             name="Order",
             fields=[
@@ -13,4 +13,4 @@ class Migration(migrations.Migration):
                 ("item", models.CharField(max_length=100)),
             ],
         ),
-    ]
+    )
