@@ -90,7 +90,9 @@ const BENCHES: [Bench; 31] = [
         rows.unwrap_or_default()
     }),
     bench("plan", |options| diagnostics::large(options.pods)),
-    bench("deploy", |options| deploy::rows(options.rounds)),
+    bench("deploy", |options| {
+        deploy::rows(options.rounds, options.binary.as_deref())
+    }),
     bench("rollout", |_| rollout::rows()),
     bench("outage", |options| outage::rows(options.outages)),
     bench("services", |_| services::rows()),

@@ -29,7 +29,7 @@ pub(crate) struct Options {
     pub(crate) json: Option<PathBuf>,
     /// The file with Gateway API's CRDs, for `httproute`.
     pub(crate) bundle: Option<PathBuf>,
-    /// Another build of Skiff, for `baseline`, `instructions`, `status` and `volume`.
+    /// Another build of Skiff, for `baseline`, `deploy`, `instructions`, `status` and `volume`.
     pub(crate) binary: Option<PathBuf>,
     /// The duration of each part of `slowdisk`, in minutes.
     pub(crate) minutes: u32,
