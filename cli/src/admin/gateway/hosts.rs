@@ -5,6 +5,7 @@ use skiff_api::gateway::host_names::{HOST_NAMES, Owners, Ownership, encode, reco
 use skiff_api::k8s_openapi::api::core::v1::Namespace;
 use skiff_api::{Key, Kind, Reason};
 use skiff_client::{Client, ClientError, ListOptions, Patch, WriteOptions};
+use skiff_engine::journal::undo::HOST_NAME_PROGRAM;
 
 use crate::args::{GatewayShowArgs, HostArgs, ShareArgs};
 use crate::client::connect::Cluster;
@@ -105,6 +106,7 @@ async fn change(
     host: &str,
     changed: impl Fn(Option<&Ownership>) -> Result<Ownership, CliError>,
 ) -> Result<Option<Ownership>, CliError> {
+    let client = &client.for_command(HOST_NAME_PROGRAM);
     for _ in 0..ATTEMPTS {
         let namespaces = namespaces(client).await?;
         let before = read(&namespaces).all().get(host).cloned();

@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
+use serde::Deserialize;
 use serde_json::{Value, json};
 use skiff_api::{Key, Kind, Reason, protocol};
 use skiff_client::{ListOptions, Patch, Request, WriteOptions};
+use skiff_engine::policy::host_names;
 use skiff_operations::objects::{POLL_INTERVAL, blocking};
 use tokio::time::{Instant, sleep};
 
@@ -48,6 +50,7 @@ pub(super) async fn prepare(
     let orphans_of = args.remove_orphans.then(|| text::label(&project.id.name));
     check_hosts(cluster, &steps, orphans_of).await?;
     let inputs = inputs(cluster).await?;
+    check_refused(&inputs, &steps, &cluster.namespace)?;
     target.has_own_acme = json::flag(&inputs, "/acme/ownDirectory");
     let needs_none = project
         .check(target)?
@@ -88,6 +91,16 @@ pub(super) async fn prepare(
         )));
     }
     Ok(Some(contact))
+}
+
+/// Refuses a host name that the namespace has lost. The server checks only the names that an Ingress adds.
+fn check_refused(inputs: &Value, steps: &[Step], namespace: &str) -> Result<(), CliError> {
+    let refused = Vec::<String>::deserialize(&inputs["refusedHosts"]).unwrap_or_default();
+    let mut hosts = steps.iter().flat_map(|step| &step.unit.route.hosts);
+    match hosts.find(|host| refused.contains(host)) {
+        Some(host) => Err(CliError::Usage(host_names::refusal(host, namespace))),
+        None => Ok(()),
+    }
 }
 
 /// Refuses a host name that leads to another service of the namespace, unless that is about to be removed as an orphan.

@@ -26,6 +26,8 @@ const CONFLICTS_MAX: usize = 20;
 pub const STILL_DELETING: &str = "StillDeleting";
 /// The program of a command that returns an object to a past time.
 pub const RETURN_PROGRAM: &str = "skiff undo --to";
+/// The program of a command that changes who may use a host name. A controller moves that record afterwards.
+pub const HOST_NAME_PROGRAM: &str = "skiff gateway transfer or share";
 
 const CUT: &str = "The journal begins at this command, so its first writes may be missing.";
 
@@ -225,6 +227,9 @@ impl Past<'_> {
 
 /// Why a program's commands cannot be undone.
 fn irreversible(program: &str) -> Option<&'static str> {
+    if program == HOST_NAME_PROGRAM {
+        return Some("run `skiff gateway transfer` or `skiff gateway share` again to reverse it");
+    }
     let name = program.strip_prefix("skiff ")?;
     IRREVERSIBLE
         .contains(&name)

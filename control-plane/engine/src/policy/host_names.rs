@@ -62,6 +62,17 @@ fn served_names(state: &State, ingress: Option<&Object>) -> BTreeSet<String> {
     ours.iter().flat_map(names).collect()
 }
 
+/// The names in a namespace's Ingresses that it may not use, as after a transfer.
+#[must_use]
+pub fn refused(state: &State, namespace: &str) -> BTreeSet<String> {
+    let owners = recorded(state);
+    let ingresses = served(state, state.list(Kind::Ingress, Some(namespace)));
+    let hosts = ingresses.iter().flat_map(names);
+    hosts
+        .filter(|host| !owners.allows(host, namespace))
+        .collect()
+}
+
 /// Checks the names that a write adds to an Ingress. Two such writes must not be checked on the same state.
 pub(crate) fn admit(state: &State, old: Option<&Object>, new: &Object) -> Result<(), Status> {
     let added = &served_names(state, Some(new)) - &served_names(state, old);
@@ -77,12 +88,17 @@ pub(crate) fn admit(state: &State, old: Option<&Object>, new: &Object) -> Result
     let Some(host) = added.iter().find(|host| !owners.allows(host, namespace)) else {
         return Ok(());
     };
-    // The sender need not have access to the owner, so the message does not name it.
-    let why = format!(
+    let why = refusal(host, namespace);
+    Err(Status::forbidden(Kind::Ingress, &new.key().name, &why))
+}
+
+/// Why a namespace cannot use a name. The reader need not have access to the owner, so it does not name that.
+#[must_use]
+pub fn refusal(host: &str, namespace: &str) -> String {
+    format!(
         "the host name {host} belongs to another namespace than {namespace}; see `skiff gateway hosts`. {}",
         remedy(host, namespace)
-    );
-    Err(Status::forbidden(Kind::Ingress, &new.key().name, &why))
+    )
 }
 
 /// Whether an Ingress could have this host name.

@@ -1,6 +1,7 @@
 //! `GET /skiff/v1/network/routes?namespace=N` returns what `skiff gateway routes` needs from outside a namespace:
-//! `{"ingressClasses": […], "sharedHosts": […], "acme": {…}}`. A shared host is one that an Ingress in another namespace names too;
-//! nothing else about that Ingress is revealed. It needs `list` on `ingresses/routes` in the namespace.
+//! `{"ingressClasses": […], "sharedHosts": […], "refusedHosts": […], "acme": {…}}`. A shared host is one that an Ingress in
+//! another namespace names too; nothing else about that Ingress is revealed. A refused one belongs to another namespace.
+//! It needs `list` on `ingresses/routes` in the namespace.
 
 use std::collections::BTreeSet;
 
@@ -11,6 +12,7 @@ use axum::{Extension, Router};
 use serde_json::{Value, json};
 use skiff_api::json::{items, text};
 use skiff_api::{Kind, Object, protocol};
+use skiff_engine::policy::host_names;
 use skiff_engine::{State, rbac::Action};
 use skiff_store::Store;
 
@@ -43,6 +45,7 @@ async fn inputs(
     Ok(response::ok(&json!({
         "ingressClasses": classes.collect::<Vec<Value>>(),
         "sharedHosts": shared_hosts(&state, namespace),
+        "refusedHosts": host_names::refused(&state, namespace),
         "acme": acme(&state),
     })))
 }

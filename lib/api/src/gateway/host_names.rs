@@ -105,6 +105,7 @@ impl Owners {
     pub fn adopt<'a>(&mut self, ingresses: impl IntoIterator<Item = &'a Ingress>) {
         let mut adopted = Record::new();
         let mut taken = BTreeSet::new();
+        let mut with_default = BTreeSet::new();
         for ingress in ingresses {
             let namespace = namespace(ingress);
             let mut added = BTreeSet::new();
@@ -117,7 +118,10 @@ impl Owners {
                 if self.0.contains_key(&host) {
                     continue;
                 }
-                let adds_a_path = added.contains(&host);
+                let serves_the_rest = has_default_backend(ingress)
+                    && !taken.contains(&Route::root(&host))
+                    && with_default.insert(host.clone());
+                let adds_a_path = added.contains(&host) || serves_the_rest;
                 let ownership = adopted.entry(host);
                 let ownership = ownership.or_insert_with(|| Ownership::of(namespace));
                 if adds_a_path && ownership.owner != namespace {
@@ -128,19 +132,25 @@ impl Owners {
         self.0.extend(adopted);
     }
 
-    /// Removes from the Ingresses the names that their namespaces may not use, and from a guest's the paths that the
-    /// owner has. An Ingress that loses all its rules is left out, because it would otherwise serve all hosts.
+    /// Removes from the Ingresses the names that their namespaces may not use, and the paths and certificates
+    /// that the owner has. An Ingress that loses all its rules is left out, because it would otherwise serve all hosts.
     #[must_use]
     pub fn restrict(&self, mut ingresses: Vec<Ingress>) -> Vec<Ingress> {
         let mut owned = BTreeSet::new();
+        let mut with_certificate = BTreeSet::new();
         for ingress in &ingresses {
-            let namespace = namespace(ingress);
-            owned.extend(routes(ingress).filter(|one| self.is_owner(&one.host, namespace)));
+            let is_own = |host: &str| self.is_owner(host, namespace(ingress));
+            owned.extend(routes(ingress).filter(|one| is_own(&one.host)));
+            with_certificate.extend(certified(ingress).filter(|host| is_own(host)).cloned());
         }
         ingresses.retain_mut(|ingress| {
             let had_rules = rules(ingress).next().is_some();
             self.remove_foreign_names(ingress);
             self.remove_owners_paths(ingress, &owned);
+            let namespace = namespace(ingress).to_owned();
+            remove_certificates(ingress, |host| {
+                with_certificate.contains(host) && !self.is_owner(host, &namespace)
+            });
             !had_rules || rules(ingress).next().is_some()
         });
         ingresses
@@ -157,22 +167,10 @@ impl Owners {
         if let Some(value) = annotations.and_then(|all| all.get_mut(ALIASES)) {
             *value = kept.join(",");
         }
-        let Some(spec) = &mut ingress.spec else {
-            return;
-        };
-        if let Some(rules) = &mut spec.rules {
+        if let Some(rules) = ingress.spec.as_mut().and_then(|spec| spec.rules.as_mut()) {
             rules.retain(|rule| host(rule).is_none_or(|host| !foreign.contains(&host)));
         }
-        if let Some(sections) = &mut spec.tls {
-            // A section without hosts would apply to every name.
-            sections.retain_mut(|section| match &mut section.hosts {
-                Some(hosts) if !hosts.is_empty() => {
-                    hosts.retain(|host| !foreign.contains(host));
-                    !hosts.is_empty()
-                }
-                Some(_) | None => true,
-            });
-        }
+        remove_certificates(ingress, |host| foreign.contains(host));
     }
 
     fn remove_owners_paths(&self, ingress: &mut Ingress, owned: &BTreeSet<Route>) {
@@ -188,6 +186,20 @@ impl Owners {
     }
 }
 
+fn remove_certificates(ingress: &mut Ingress, is_removed: impl Fn(&str) -> bool) {
+    let Some(sections) = ingress.spec.as_mut().and_then(|spec| spec.tls.as_mut()) else {
+        return;
+    };
+    // A section without hosts would apply to every name.
+    sections.retain_mut(|section| match &mut section.hosts {
+        Some(hosts) if !hosts.is_empty() => {
+            hosts.retain(|host| !is_removed(host));
+            !hosts.is_empty()
+        }
+        Some(_) | None => true,
+    });
+}
+
 /// What two rules must have in common to compete for the same requests.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Route {
@@ -197,6 +209,15 @@ struct Route {
 }
 
 impl Route {
+    /// The route that takes all requests.
+    fn root(host: &str) -> Self {
+        Self {
+            host: host.to_owned(),
+            path: String::new(),
+            is_exact: false,
+        }
+    }
+
     fn of(host: &str, rule: &HTTPIngressPath) -> Self {
         let is_exact = rule.path_type == "Exact";
         let mut path = rule.path.as_deref().unwrap_or_default();
@@ -218,6 +239,17 @@ fn routes(ingress: &Ingress) -> impl Iterator<Item = Route> {
 
 fn rules(ingress: &Ingress) -> impl Iterator<Item = &IngressRule> {
     ingress.spec.iter().flat_map(|spec| &spec.rules).flatten()
+}
+
+fn has_default_backend(ingress: &Ingress) -> bool {
+    let spec = ingress.spec.as_ref();
+    spec.is_some_and(|spec| spec.default_backend.is_some())
+}
+
+/// The host names that an Ingress has a certificate for.
+fn certified(ingress: &Ingress) -> impl Iterator<Item = &String> {
+    let sections = ingress.spec.iter().flat_map(|spec| &spec.tls).flatten();
+    sections.flat_map(|section| &section.hosts).flatten()
 }
 
 fn host(rule: &IngressRule) -> Option<String> {
@@ -303,6 +335,28 @@ mod tests {
         let expected = json!({"a": {"owner": "shop", "guests": ["blog"]},
             "b": {"owner": "one", "guests": ["two"]}, "c": {"owner": "three"}});
         assert_eq!(json!(owners.all()), expected);
+    }
+
+    #[test]
+    fn a_default_backend_is_a_share_only_if_requests_reach_it() {
+        for (owner, is_guest) in [("one a/api", true), ("one a/", false)] {
+            let spec = json!({"rules": [{"host": "a"}], "defaultBackend": {}});
+            let other = json!({"metadata": {"namespace": "two"}, "spec": spec});
+            let mut owners = Owners::default();
+            owners.adopt(&[ingress(owner), crate::typed(&other).unwrap()]);
+            assert_eq!(owners.allows("a", "two"), is_guest, "{owner}");
+        }
+    }
+
+    #[test]
+    fn the_owners_certificate_comes_first() {
+        let mut stranger = json!(ingress("other b/"));
+        stranger["spec"]["tls"] = json!([{"hosts": ["a", "b"]}]);
+        let stranger: Ingress = crate::typed(&stranger).unwrap();
+        let hosts =
+            |all| json!(shared_with_blog().restrict(all))[0]["spec"]["tls"][0]["hosts"].take();
+        assert_eq!(hosts(vec![stranger.clone()]), json!(["a", "b"]));
+        assert_eq!(hosts(vec![stranger, ingress("shop a/")]), json!(["b"]));
     }
 
     #[test]

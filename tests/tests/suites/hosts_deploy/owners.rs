@@ -47,6 +47,8 @@ END
             soon 'belongs to another namespace' skiff why ingress/guest -n blog
             says 'belongs to another namespace' skiff gateway routes
             skiff gateway transfer app.test blog; soon v7 get app.test
+            exits 1 'again to reverse it' skiff undo --yes
+            exits 1 'skiff gateway transfer app.test default' skiff compose up
             skiff backup restore namespace/default; says v7 get app.test
             skiff delete namespace blog; soon v1-a get app.test"#;
         run(&developer, &format!("{SOON}; {script}"));

@@ -1,8 +1,10 @@
 //! Brings back the owners and guests of host names. A restore never takes a name that has an owner today, and a copy of
 //! a namespace gets none of its original's.
 
+use std::collections::BTreeSet;
+
 use serde_json::Value;
-use skiff_api::gateway::host_names::{HOST_NAMES, Owners, Record, encode};
+use skiff_api::gateway::host_names::{HOST_NAMES, Owners, Record, encode, names};
 use skiff_api::k8s_openapi::api::core::v1::Namespace;
 use skiff_api::k8s_openapi::api::networking::v1::Ingress;
 use skiff_api::{Kind, WireType, json};
@@ -42,8 +44,8 @@ fn all_of<T: WireType>(objects: &[Value], kind: Kind) -> Vec<T> {
         .collect()
 }
 
-/// The record of a backup. One of Skiff 0.2.0 has none, so its shared names are found from its Ingresses. Without their
-/// guests, those could not be restored.
+/// The record of a backup. One of Skiff 0.2.0 has none, so the names that several namespaces use are found from its
+/// Ingresses. Otherwise, the order of the restore would decide their owners.
 fn at_the_time(objects: &[Value]) -> Record {
     let namespaces = all_of::<Namespace>(objects, Kind::Namespace);
     let recorded = Owners::read(namespaces.iter().map(|one| &one.metadata));
@@ -51,8 +53,14 @@ fn at_the_time(objects: &[Value]) -> Record {
     ingresses.sort_by_key(|one| one.metadata.creation_timestamp.clone());
     let mut adopted = recorded.clone();
     adopted.adopt(&ingresses);
+    let mut contested = BTreeSet::new();
+    for ingress in &ingresses {
+        let namespace = ingress.metadata.namespace.as_deref().unwrap_or_default();
+        let hosts = names(ingress).into_iter();
+        contested.extend(hosts.filter(|host| !adopted.is_owner(host, namespace)));
+    }
     let mut all = adopted.all().clone();
-    all.retain(|host, one| recorded.all().contains_key(host) || !one.guests.is_empty());
+    all.retain(|host, _| recorded.all().contains_key(host) || contested.contains(host));
     all
 }
 
@@ -95,8 +103,11 @@ mod tests {
             ingress("blog", 2021, "a.test", "/blog"),
             ingress("shop", 2020, "a.test", "/"),
             ingress("shop", 2020, "b.test", "/"),
+            ingress("default", 2021, "c.test", "/"),
+            ingress("shop", 2020, "c.test", "/"),
         ];
-        let expected = json!({"a.test": {"owner": "shop", "guests": ["blog"]}});
+        let expected =
+            json!({"a.test": {"owner": "shop", "guests": ["blog"]}, "c.test": {"owner": "shop"}});
         assert_eq!(json!(at_the_time(&objects)), expected);
     }
 }
