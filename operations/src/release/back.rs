@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 use skiff_api::json::map_at;
 use skiff_api::{Key, Kind};
-use skiff_engine::policy::release::{Outcome, Record, Release};
+use skiff_engine::policy::release::{Action, Outcome, Record, Release};
 
 use super::basis::{Basis, KEPT};
 use super::project::SERVICE_KINDS;
@@ -105,9 +105,12 @@ fn before(
         return Err(Refusal::Superseded(number));
     }
     let is_earlier = |one: &&Release| one.number < number && one.content != undone.content;
+    // Nothing is known about the time before a release that was adopted, or before the oldest of those that are kept.
+    let is_adopted = |one: &Release| one.number < number && one.action == Action::Adopted;
+    let is_complete = record.good().count() < KEPT && !record.good().any(is_adopted);
     match record.good().find(is_earlier) {
         Some(former) => Ok(Ok(former)),
-        None if record.good().count() < KEPT => Ok(Err(Return::Removal)),
+        None if is_complete => Ok(Err(Return::Removal)),
         None => Err(Refusal::NoEarlierRelease),
     }
 }
@@ -172,6 +175,26 @@ impl Restoration<'_> {
         target
     }
 
+    /// The target without what is as wanted, so that a service which a failed release did not touch cannot delay its
+    /// return.
+    pub(super) fn changes(&self) -> Target {
+        let differs = |wanted: &Desired| {
+            let stored = self.lasting(&wanted.key);
+            stored.is_none_or(|stored| wanted.differs_from(stored))
+        };
+        let mut target = self.target();
+        target.shared.retain(differs);
+        target
+            .services
+            .retain(|service| service.objects.iter().any(differs));
+        target
+    }
+
+    /// A stored object, unless it is being deleted.
+    fn lasting(&self, key: &Key) -> Option<&Value> {
+        find(self.live, key).filter(|object| !Any::of(object).is_deleted())
+    }
+
     /// The stored objects, with only those ConfigMaps and Secrets that the kept services use.
     fn needed_by_kept(&self) -> Snapshot {
         let is_needed = |(key, _): &&Stored| !is_workload(key) || self.kept.contains(&*key.name);
@@ -181,7 +204,7 @@ impl Restoration<'_> {
     fn desired(&self, key: Key, object: &Value) -> Desired {
         let mut value = object.clone();
         let recorded = || {
-            let is_missing = find(self.live, &key).is_none();
+            let is_missing = self.lasting(&key).is_none();
             self.snapshot
                 .replicas
                 .get(&*key.name)

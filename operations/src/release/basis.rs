@@ -137,8 +137,7 @@ impl Basis {
     pub(super) fn adopt(&mut self, record: &str, base: Release) -> bool {
         let found = self.without_leftovers();
         let current = self.record.current();
-        let is_known = current.is_some_and(|one| one.namespace == self.namespace)
-            && found.objects == self.snapshot.objects;
+        let is_known = self.has_own_release() && found.objects == self.snapshot.objects;
         if self.is_down() || !found.has_workloads() || is_known {
             return false;
         }
@@ -167,14 +166,22 @@ impl Basis {
         true
     }
 
+    /// Whether the current release was made in this namespace, and not in the original of a clone.
+    fn has_own_release(&self) -> bool {
+        let current = self.record.current();
+        current.is_some_and(|one| one.namespace == self.namespace)
+    }
+
     /// The stored objects, with the current release's in place of those that attempts have left.
     fn without_leftovers(&self) -> Snapshot {
         let mut found = self.snapshot.clone();
         // An attempt may have ended before it created an object, as after `down`. A pod ends by itself, and an unused
-        // Secret is deleted after a while.
+        // Secret is deleted after a while. A clone never has the pods of its original.
         let is_unfinished = self.has_leftovers();
-        let may_lack =
-            |key: Key| is_unfinished || key.kind == Kind::Pod || snapshot::is_config(&key);
+        let may_lack = |key: Key| match key.kind == Kind::Pod {
+            true => self.has_own_release(),
+            false => is_unfinished || snapshot::is_config(&key),
+        };
         found
             .objects
             .retain(|id, _| snapshot::key(&self.namespace, id).is_some_and(may_lack));

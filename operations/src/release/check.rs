@@ -94,12 +94,6 @@ pub(super) fn lacks_port(plan: &Plan, services: &[&Service]) -> Option<Refusal> 
     })
 }
 
-fn publishes_a_port(service: &Service) -> bool {
-    let containers = service.template().spec.containers;
-    let mut ports = containers.iter().flat_map(|one| &one.ports).flatten();
-    ports.any(|port| port.host_port.is_some())
-}
-
 impl Project {
     /// The leader's forecast for a target.
     pub(super) async fn forecast(&self, basis: &Basis, target: &Target) -> Result<Plan, Error> {
@@ -138,7 +132,7 @@ impl Project {
             .iter()
             .filter(|one| one.starts_pods(&basis.live));
         let stopping = Vec::from_iter(starting.clone().filter(stops_first));
-        let publishing = Vec::from_iter(starting.filter(|one| publishes_a_port(one)));
+        let publishing = Vec::from_iter(starting.filter(|one| one.publishes_a_port()));
         if stopping.is_empty() && publishing.is_empty() {
             return Ok(());
         }

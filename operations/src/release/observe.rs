@@ -7,13 +7,13 @@ use serde_json::Value;
 use skiff_api::finding::Cause;
 use skiff_api::json::annotation;
 use skiff_api::k8s_openapi::api::core::v1::{ContainerStatus, Pod};
-use skiff_api::{Key, Kind, Millis, Subresource, protocol};
+use skiff_api::{Key, Kind, Millis, Reason, Subresource, protocol};
 use skiff_client::request::{about, object_path};
 use skiff_client::{ClientError, ListOptions, Request};
 use skiff_diagnosis::Problem;
 use skiff_diagnosis::why::Explanation;
 use skiff_engine::policy::release::REVISION;
-use skiff_node_contract::answer::Answer;
+use skiff_node_contract::answer::{Answer, Check, Grade, PORT};
 use skiff_node_contract::compose::NO_HEALTH_CHECK;
 
 use super::judge::Seen;
@@ -31,6 +31,8 @@ const STABLE_TIME: Duration = Duration::from_secs(600);
 /// How many lines of a pod's output are shown and recorded, and how many bytes of them at most.
 const OUTPUT_LINES: &str = "20";
 const OUTPUT_BYTES_MAX: usize = 2048;
+/// How long a running pod is asked for its answer. One that speaks no HTTP/1 takes all of it.
+const ANSWER_WAIT: Duration = Duration::from_secs(3);
 const TEMPLATE_HASH: &str = "pod-template-hash";
 
 /// The workloads and pods of some services at one time.
@@ -112,6 +114,13 @@ impl Observed {
         pods.filter(move |pod| {
             label(pod, APP) == Some(service) && pod.metadata.deletion_timestamp.is_none()
         })
+    }
+
+    /// The name of one of a service's ready pods.
+    pub(super) fn ready_pod<'a>(&'a self, service: &'a str) -> Option<&'a str> {
+        let is_ready = |pod: &&Pod| container(pod).is_some_and(|one| one.ready);
+        let pod = self.all_pods(service).find(is_ready)?;
+        pod.metadata.name.as_deref()
     }
 
     /// The pods of a service's newest version.
@@ -219,6 +228,24 @@ impl Project {
         let log = self.client.bytes(request).await.unwrap_or_default();
         let end = log.get(log.len().saturating_sub(OUTPUT_BYTES_MAX)..);
         String::from_utf8_lossy(end.unwrap_or_default()).into_owned()
+    }
+
+    /// Grades a pod's answer through the API's proxy. That sends the pod's address as the host name, so a program that
+    /// checks the name may be graded too low.
+    pub(super) async fn ask(&self, pod: &str, check: &Check) -> Grade {
+        let key = self.key(Kind::Pod, &format!("{pod}:{PORT}"));
+        let proxy = object_path(&key, Some(Subresource::Proxy));
+        let path = check.path().split('?').next().unwrap_or_default();
+        let request = Request::get(format!("{proxy}{path}")).accept("*/*");
+        match tokio::time::timeout(ANSWER_WAIT, self.client.stream(request)).await {
+            Ok(Ok(_)) => Grade::Answered,
+            // The client gives this reason to a response that is not the API's own.
+            Ok(Err(error)) if error.is(Reason::InternalError) => {
+                let code = error.status().map(|status| status.code);
+                code.map_or(Grade::NoAnswer, |code| check.grade(code, ""))
+            }
+            Ok(Err(_)) | Err(_) => Grade::NoAnswer,
+        }
     }
 
     /// Why the requests of an Ingress fail, if they do.

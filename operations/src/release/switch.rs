@@ -46,6 +46,8 @@ pub(super) struct Switch<'a> {
     options: Options,
     /// The objects before the first write.
     live: Vec<Stored>,
+    /// The UIDs of the changed services' pods at that time.
+    former_pods: BTreeSet<Option<String>>,
     began: Instant,
     /// The services that have not been written, with what they wait for.
     pending: BTreeMap<&'a str, Vec<Dependency>>,
@@ -75,6 +77,7 @@ impl<'a> Switch<'a> {
             target,
             options,
             live: basis.live.clone(),
+            former_pods: BTreeSet::new(),
             began: Instant::now(),
             pending: BTreeMap::new(),
             verdicts: BTreeMap::new(),
@@ -103,6 +106,9 @@ impl<'a> Switch<'a> {
         let name = &service.name;
         let program = service.template().program();
         self.judge.changed.insert(name.clone(), program);
+        let pods = self.observed.all_pods(name);
+        self.former_pods
+            .extend(pods.map(|pod| pod.metadata.uid.clone()));
         let is_running = |(key, object): &Stored| {
             is_workload(key) && *key.name == **name && !Any::of(object).has_ended()
         };
@@ -114,7 +120,7 @@ impl<'a> Switch<'a> {
             }
             if self.has_working_route(service).await {
                 self.watched.push(service);
-                let grade = self.former_answer(service);
+                let grade = self.former_answer(service).await;
                 self.grades.insert(name.clone(), grade);
                 // The node asks a version that still runs itself.
                 former = if service.starts_first() {
@@ -158,13 +164,20 @@ impl<'a> Switch<'a> {
         Ok(())
     }
 
-    /// What the running version has answered at its own release.
-    fn former_answer(&self, service: &Service) -> Grade {
+    /// What the running version has answered at its own release. If it stops first and its pods have started without
+    /// a check, as after a failover, one of them is asked.
+    async fn former_answer(&self, service: &Service) -> Grade {
         let answers = self.observed.all_pods(&service.name).filter_map(Answer::of);
         let passed = answers.filter(|answer| answer.has_passed);
         let grades = passed.map(|answer| answer.grade);
         let asked = grades.filter(|grade| *grade != Grade::HealthCheck);
-        asked.max().unwrap_or_default()
+        let check = service.first_answer(&self.live, Grade::NoAnswer);
+        match (asked.max(), check, self.observed.ready_pod(&service.name)) {
+            (None, Some(check), Some(pod)) if !service.starts_first() => {
+                self.project.ask(pod, &check).await
+            }
+            (known, ..) => known.unwrap_or_default(),
+        }
     }
 
     fn deadline(&self) -> Instant {
@@ -372,11 +385,17 @@ impl<'a> Switch<'a> {
         started.map(|one| one.name.clone()).collect()
     }
 
-    /// Whether visitors have reached the new version, and still can at each of its host names.
+    /// Whether visitors have reached the new version, and still can at each of its host names. In a project without
+    /// those, its published ports count.
     pub(super) fn serves_visitors(&self) -> bool {
-        let is_routed =
-            |one: &&Service| one.ingress().is_some() && self.judge.changed.contains_key(&one.name);
-        let routed = Vec::from_iter(self.target.services.iter().filter(is_routed));
+        let services = &self.target.services;
+        let has_host_names = services.iter().any(|one| one.ingress().is_some());
+        let is_public = |one: &&Service| match has_host_names {
+            true => one.ingress().is_some(),
+            false => one.publishes_a_port(),
+        };
+        let is_changed = |one: &&Service| self.judge.changed.contains_key(&one.name);
+        let routed = Vec::from_iter(services.iter().filter(is_public).filter(is_changed));
         let serves =
             |one: &&Service| self.judge.has_served(&one.name) && self.observed.see(one).is_serving;
         !routed.is_empty() && routed.iter().all(serves)

@@ -102,14 +102,23 @@ impl Service {
         all.find(|one| one.key.kind == Kind::Ingress)
     }
 
-    /// Whether a stored object must be deleted before the service is written: the service no longer has it, or it
-    /// cannot be updated.
+    pub(super) fn publishes_a_port(&self) -> bool {
+        let containers = self.template().spec.containers;
+        let mut ports = containers.iter().flat_map(|one| &one.ports).flatten();
+        ports.any(|port| port.host_port.is_some())
+    }
+
+    /// Whether a stored object must be gone before the service is written: the service no longer has it, it cannot be
+    /// updated, or it is being deleted.
     pub(super) fn displaces(&self, (key, object): &Stored) -> bool {
         let Some(wanted) = self.objects.iter().find(|one| one.key == *key) else {
             return SERVICE_KINDS.contains(&key.kind)
                 && service_of(object).is_some_and(|name| name == self.name);
         };
         let view = Any::of(object);
+        if view.is_deleted() {
+            return true;
+        }
         if key.kind == Kind::Service {
             return (view.spec.cluster_ip == "None")
                 != (Any::of(&wanted.value).spec.cluster_ip == "None");
@@ -125,8 +134,8 @@ impl Service {
             return false;
         };
         match live.iter().find(|(key, _)| *key == wanted.key) {
-            Some(stored) if wanted.key.kind == Kind::Pod => self.displaces(stored),
-            Some((_, stored)) => wanted.differs_from(stored),
+            Some(stored) if self.displaces(stored) => true,
+            Some((key, stored)) => key.kind != Kind::Pod && wanted.differs_from(stored),
             None => true,
         }
     }

@@ -251,6 +251,47 @@ fn an_older_command_is_adopted_once() {
 }
 
 #[test]
+fn undo_never_removes_a_project_that_was_adopted() {
+    let mut world = World::new();
+    world.write(&version("old"), 3);
+    world.deploy("old", 3);
+    let refused = Err(Refusal::NoEarlierRelease);
+    assert_eq!(world.roll_back(Goal::Before(2)), refused);
+}
+
+#[test]
+fn a_service_that_is_being_deleted_is_created_again() {
+    let mut world = World::new();
+    world.deploy("a", 3);
+    let Basis { snapshot, live, .. } = &mut world.basis;
+    let (key, worker) = live.last_mut().unwrap();
+    let key = key.clone();
+    worker["metadata"]["deletionTimestamp"] = json!("2027-01-01T00:00:00Z");
+    let restoration = Restoration {
+        snapshot,
+        namespace: NAMESPACE,
+        live,
+        replicas: Default::default(),
+        kept: &BTreeSet::new(),
+    };
+    for target in [restoration.changes(), version("a")] {
+        assert_eq!(target.question(live).1.last(), Some(&key));
+        assert!(target.services.last().unwrap().starts_pods(live));
+    }
+}
+
+#[test]
+fn a_clone_adopts_no_pod_of_its_original() {
+    let mut world = World::new();
+    world.deploy("a", 3);
+    let pod = "Pod/relay".to_owned();
+    world.basis.snapshot.objects.insert(pod.clone(), json!({}));
+    world.basis.record.items[0].namespace = "original".into();
+    assert!(world.open());
+    assert!(!world.basis.snapshot.objects.contains_key(&pod));
+}
+
+#[test]
 fn a_database_that_has_run_keeps_its_new_image() {
     let target = |image| Target {
         services: vec![service("db", image, &[]), service("worker", image, &[])],

@@ -30,9 +30,10 @@ pub(super) struct Any {
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, rename_all = "camelCase")]
 pub(super) struct Metadata {
     pub(super) name: String,
+    deletion_timestamp: Option<String>,
     pub(super) labels: Texts,
     pub(super) annotations: Texts,
 }
@@ -78,6 +79,11 @@ impl Any {
     /// Whether it is a Deployment whose new pods start before the old ones stop.
     pub(super) fn starts_first(&self) -> bool {
         self.spec.strategy.name == "RollingUpdate"
+    }
+
+    /// Whether its deletion has begun.
+    pub(super) const fn is_deleted(&self) -> bool {
+        self.metadata.deletion_timestamp.is_some()
     }
 
     /// Whether it is a pod that has ended.

@@ -9,8 +9,6 @@ use skiff_util::Chain;
 use super::{Attempt, Options};
 use crate::release::back::{self, Restoration};
 use crate::release::switch::Switch;
-use crate::release::target::{Service, Target};
-use crate::release::{Stored, find};
 use crate::{Error, Fault, Progress};
 
 /// The least time that the previous release gets to run again, however short the timeout was.
@@ -168,7 +166,7 @@ impl Attempt {
             replicas: back::replicas_after(releases, number),
             kept: &kept,
         };
-        let target = only_changes(restoration.target(), &basis.live);
+        let target = restoration.changes();
         let options = Options {
             timeout: options.timeout.max(RETURN_TIME_MIN),
             watch: Duration::ZERO,
@@ -187,15 +185,4 @@ impl Attempt {
         }
         result.map(|_| kept)
     }
-}
-
-/// Leaves out what is as wanted, so that a service which the release did not touch cannot delay its return.
-fn only_changes(mut target: Target, live: &[Stored]) -> Target {
-    let differs = |wanted: &crate::objects::write::Desired| {
-        find(live, &wanted.key).is_none_or(|stored| wanted.differs_from(stored))
-    };
-    let changes = |service: &Service| service.objects.iter().any(differs);
-    target.shared.retain(differs);
-    target.services.retain(changes);
-    target
 }

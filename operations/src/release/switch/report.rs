@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde_json::Value;
 use skiff_api::Kind;
 use skiff_api::json::annotation;
+use skiff_api::k8s_openapi::api::core::v1::Pod;
 use skiff_engine::policy::release::Step;
 use skiff_node_contract::answer::Grade;
 use tokio::time::Instant;
@@ -173,10 +174,8 @@ impl Switch<'_> {
     fn report_answer(&self, service: &Service) {
         let name = &service.name;
         let pods = self.observed.pods(name);
-        let mut checks = pods
-            .iter()
-            .map(|pod| skiff_node_contract::answer::Check::of(pod));
-        if !self.checks.contains_key(name.as_str()) || checks.all(|check| check.is_none()) {
+        let is_new = |pod: &&Pod| !self.former_pods.contains(&pod.metadata.uid);
+        if !self.checks.contains_key(name.as_str()) || !pods.iter().any(is_new) {
             return;
         }
         match self.observed.see(service).answer {
@@ -186,7 +185,7 @@ impl Switch<'_> {
                 message: answer.message,
             }),
             None => self.project.tell(Progress::Unchecked(format!(
-                "the first answer of {name} was not checked, because its node has an older version of Skiff"
+                "the first answer of {name} was not checked, because its node or the leader has an older version of Skiff"
             ))),
         }
     }

@@ -82,6 +82,18 @@ mod full {
     }
 
     #[test]
+    fn a_site_that_stops_first_is_checked_also_after_its_pod_was_replaced() {
+        let developer = released(1);
+        run(
+            &developer,
+            r#"sed -i '/start-first/d; /pre_start/d' compose.yaml; skiff compose up
+            skiff delete pod -l app=web; skiff rollout status deploy/web
+            version v2 500; exits 2 'gets 500' skiff compose up --build; cat ~/output
+            grep 'except for' ~/output; skiff rollback; serves v1-a"#,
+        );
+    }
+
+    #[test]
     fn a_command_that_is_killed_or_frozen_is_taken_over() {
         let developer = released(1);
         let traffic = super::super::requests(&developer, "app.test");

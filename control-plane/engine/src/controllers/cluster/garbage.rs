@@ -2,7 +2,8 @@
 //! their dependents. Its keys are objects of any kind.
 //!
 //! - Background: the owner is removed first, and dependents without another owner follow.
-//! - Foreground: the owner stays, marked as deleted, until its blocking dependents are gone.
+//! - Foreground: the owner stays, marked as deleted, until its blocking dependents are gone. A ReplicaSet does not wait
+//!   for a pod that it would replace.
 //! - Orphan: the owner stays until its dependents no longer refer to it.
 
 use std::collections::BTreeSet;
@@ -14,6 +15,7 @@ use crate::admit::deletion::{self, DeletionMode, remove_finalizer};
 use crate::controllers::{Controller, Reconciliation, delete, keys_of};
 use crate::state::apply::Change;
 
+use crate::controllers::workloads::exclusive::ExclusiveData;
 use crate::controllers::workloads::workload::is_deleted;
 use crate::state::State;
 use crate::state::draft::Draft;
@@ -188,10 +190,20 @@ fn foreground(state: &State, owner: &Object, stamper: &mut Stamper, result: &mut
         result.writes.extend(write);
     }
     result.requeue_if_written(stamper.at());
-    let blocks = |dependent: &&Object| blocks(dependent, uid) && !waits_for(state, dependent, uid);
+    let is_abandoned =
+        |dependent: &Object| owner.kind() == Kind::ReplicaSet && is_replaceable(state, dependent);
+    let blocks = |dependent: &&Object| {
+        blocks(dependent, uid) && !is_abandoned(dependent) && !waits_for(state, dependent, uid)
+    };
     if !dependents.iter().any(blocks) {
         result.writes.push(remove_finalizer(owner, FOREGROUND));
     }
+}
+
+/// Whether it is a pod on an unreachable node that its ReplicaSet would replace. Its end may never be confirmed.
+fn is_replaceable(state: &State, pod: &Object) -> bool {
+    let data = || ExclusiveData::of(state, &pod.key().namespace, &pod.to_value());
+    pod.pod().is_some_and(|view| view.lost && !view.fenced) && !data().is_held_by(pod)
 }
 
 fn blocks(dependent: &Object, owner: &Uid) -> bool {

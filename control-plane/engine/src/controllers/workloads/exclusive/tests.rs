@@ -197,6 +197,25 @@ fn a_recreation_does_not_wait_for_a_lost_pod_that_was_replaced() {
 }
 
 #[test]
+fn a_foreground_deletion_waits_for_a_lost_pod_only_if_it_writes_exclusive_data() {
+    for (name, remaining) in [("many", 0), ("once", 1)] {
+        let spec = json!({"template": template(claim(name))});
+        let (mut world, key, pod) = running(Kind::Deployment, spec);
+        lose(&mut world, &pod);
+        let meta =
+            json!({"deletionTimestamp": world.now.rfc3339(), "finalizers": ["foregroundDeletion"]});
+        world.patch(&key, json!({"metadata": meta}));
+        for replacement in world.list(Kind::Pod) {
+            if *replacement.key() != pod {
+                world.apply(vec![Write::remove(&replacement)]);
+            }
+        }
+        world.settle();
+        assert_eq!(world.list(Kind::Deployment).len(), remaining, "{name}");
+    }
+}
+
+#[test]
 fn replicas_share_a_claim_and_only_the_missing_one_is_made() {
     let spec = json!({"replicas": 3, "template": template(claim("once"))});
     let (mut world, _, pod) = running(Kind::Deployment, spec);
