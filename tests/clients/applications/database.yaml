@@ -12,15 +12,17 @@ x-shared: &shared
 services:
   db:
     <<: *shared
-    # The server inherits the lock, so each start logs whether another server still runs.
+    # Each start logs whether another server has yet to end.
     entrypoint:
       - sh
       - -c
       - |
         cd /var/lib/postgresql/data
-        exec 9>>starts
-        if flock -n 9; then echo alone; else echo twice; fi >&9
-        exec docker-entrypoint.sh postgres
+        if mkdir running; then echo alone; else echo twice; fi >>starts
+        docker-entrypoint.sh postgres &
+        trap 'kill $$!; wait' TERM
+        wait
+        rmdir running
     # With this signal, it waits for the sidecar's session before it stops.
     stop_signal: SIGTERM
     stop_grace_period: 1m

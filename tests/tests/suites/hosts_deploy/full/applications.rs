@@ -67,7 +67,7 @@ fn servers_without_a_plain_page_deploy_and_update() {
         let output = deploy(&developer, kind, "v2", "");
         developer.ok(&format!("says 'v2{status}' {client}"));
         let has_warning = output.contains("no running version does better");
-        let answers_badly = matches!(kind, "grpc" | "installer");
+        let answers_badly = kind == "installer";
         assert_eq!(has_warning, answers_badly, "{kind}: {output}");
     }
     deploy(&developer, "installer", "v2", "--env INSTALLED=yes");
