@@ -13,9 +13,12 @@ container() { docker ps --quiet --filter "label=io.skiff.container=$1" | head -1
 # in_pod NAME SCRIPT: runs a script in the background in a container.
 in_pod() { docker exec --detach "$(container "$1")" sh -c "$2"; }
 
+# send SIGNAL PID. Docker and systemd give 0 for a process that has ended, and `kill 0` would reach the campaign itself.
+send() { if [ "${2:-0}" != 0 ]; then kill "-$1" "$2" || true; fi; }
+
 # crash NAME: kills the main process of a container, if it runs here.
 crash() {
-  for id in $(container "$1"); do kill -KILL "$(docker inspect --format '{{.State.Pid}}' "$id")"; done
+  for id in $(container "$1"); do send KILL "$(docker inspect --format '{{.State.Pid}}' "$id")"; done
 }
 
 # live_restore true|false
@@ -43,9 +46,7 @@ signal() {
   volume) pids=$(awk 1 /var/lib/skiff-agent/replicated/*/pid || true) ;;
   watchdog) pids=$(ss -Hxlp src /var/lib/skiff-agent/watchdog | grep -o 'pid=[0-9]*' | cut -d= -f2) ;;
   esac
-  for pid in $pids; do
-    if [ "$pid" != 0 ]; then kill "-$1" "$pid" || true; fi
-  done
+  for pid in $pids; do send "$1" "$pid"; done
 }
 
 # Prints a script that fills the disk of the directory $1 in steps, and keeps it full for at most ten minutes.
