@@ -92,9 +92,10 @@ impl Draft {
         self
     }
 
-    /// Adds a controller reference to `owner`, keeping the existing owner references.
+    /// Makes `owner` the controller, with exactly one reference. The references to other owners stay.
     #[must_use]
     pub fn owned_by(mut self, owner: &Object) -> Self {
+        self = self.released_by(&owner.meta().uid);
         let info = owner.kind().info();
         let reference = json!({
             "apiVersion": info.api_version(),
@@ -112,7 +113,7 @@ impl Draft {
         self
     }
 
-    /// Removes the owner reference with this UID.
+    /// Removes all owner references with this UID.
     #[must_use]
     pub fn released_by(mut self, owner: &Uid) -> Self {
         self.retain("ownerReferences", |entry| entry["uid"] != owner.as_str());

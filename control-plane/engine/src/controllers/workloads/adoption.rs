@@ -34,7 +34,7 @@ pub(crate) fn claim<'a>(
         let orphans = state.uncontrolled(kind, &owner.key().namespace);
         for orphan in orphans.filter(|orphan| orphan.meta().deletion.is_none()) {
             if selector.matches(&orphan.meta().labels) {
-                result.change(Draft::of(orphan).released_by(uid).owned_by(owner));
+                result.change(Draft::of(orphan).owned_by(owner));
             }
         }
     }

@@ -4,7 +4,7 @@
 use serde_json::{Value, json};
 use skiff_api::json::{entries, items, name, namespace, text};
 use skiff_api::volume::replicated::image;
-use skiff_api::{Key, Kind, Object};
+use skiff_api::{Key, Kind, Object, Owner};
 
 use super::{StatefulSetPods, ordinal};
 use crate::controllers::workloads::workload::{Workload, is_deleted};
@@ -20,8 +20,7 @@ pub(super) fn provide(set: &mut Workload<'_>, pod: &mut Value) -> Option<Vec<Obj
     for template in items(set.spec, "/volumeClaimTemplates") {
         let claim_name = format!("{}-{}", name(template), name(pod));
         let key = Key::new(CLAIM, namespace(pod), &claim_name);
-        let is_predecessor =
-            |owner: &skiff_api::Owner| &*owner.kind == "Pod" && &*owner.name == name(pod);
+        let is_predecessor = |owner: &Owner| &*owner.kind == "Pod" && &*owner.name == name(pod);
         match set.state.get(&key) {
             Some(claim) if is_deleted(claim) || claim.meta().owners.iter().any(is_predecessor) => {
                 let why = format!("persistentvolumeclaim {claim_name} is being deleted");
@@ -61,21 +60,42 @@ pub(super) fn sync_owners(set: &mut Workload<'_>, members: &StatefulSetPods<'_>)
             let wanted = pod
                 .filter(|_| goes_with_pod)
                 .or((policy["whenDeleted"] == "Delete").then_some(set.owner));
-            let had = claim.meta().controller().map(|owner| &owner.uid);
-            // Do not adopt a claim that no pod of the set uses: its name may match by coincidence.
-            let is_ours = had.map_or(pod.is_some(), |uid| {
-                pod.into_iter()
-                    .chain([set.owner])
-                    .any(|one| one.meta().uid == *uid)
-            });
-            if is_ours && had != wanted.map(|owner| &owner.meta().uid) {
-                let draft = had.into_iter().fold(Draft::of(claim), Draft::released_by);
-                set.result
-                    .change(wanted.into_iter().fold(draft, Draft::owned_by));
+            if let Some(draft) = with_owner(claim, set.owner, pod, wanted) {
+                set.result.change(draft);
             }
         }
     }
     set.result.writes.len() == before
+}
+
+/// The claim with `wanted` as its controller, and no other reference to the set or the pod; `None` if it needs no change.
+/// The garbage collector follows every reference, also one that is not the controller's.
+fn with_owner(
+    claim: &Object,
+    set: &Object,
+    pod: Option<&Object>,
+    wanted: Option<&Object>,
+) -> Option<Draft> {
+    let is_ours = |reference: &&Owner| {
+        let mut owners = pod.into_iter().chain([set]);
+        owners.any(|owner| owner.meta().uid == reference.uid)
+    };
+    let references = Vec::from_iter(claim.meta().owners.iter().filter(is_ours));
+    let is_foreign = claim.meta().controller().is_some_and(|one| !is_ours(&one));
+    // Do not adopt a claim that no pod of the set uses: its name may match by coincidence.
+    let is_used = pod.is_some() || !references.is_empty();
+    let wanted = wanted.filter(|_| is_used && !is_foreign);
+    let is_right = match (references.as_slice(), wanted) {
+        ([], None) => true,
+        ([only], Some(owner)) => only.controller && only.uid == owner.meta().uid,
+        _ => false,
+    };
+    if is_right {
+        return None;
+    }
+    let uids = references.iter().map(|reference| &reference.uid);
+    let released = uids.fold(Draft::of(claim), Draft::released_by);
+    Some(wanted.into_iter().fold(released, Draft::owned_by))
 }
 
 /// Whether a replacement for this new pod could run on another node. Only such pods are fenced (stopped when their node

@@ -147,6 +147,57 @@ fn claims_stay_unless_the_policy_says_otherwise() {
 }
 
 #[test]
+fn a_retained_claim_survives_whatever_became_of_its_references() {
+    type Edit = fn(&mut Vec<Value>);
+    let rows: [(&str, Edit, usize); 3] = [
+        (
+            "no controller",
+            |all| all[0]["controller"] = false.into(),
+            1,
+        ),
+        (
+            "two references, as version 0.2.0 left them",
+            |all| {
+                all.push(all[0].clone());
+                all[0]["controller"] = false.into();
+            },
+            1,
+        ),
+        (
+            "another controller",
+            |all| {
+                all[0]["controller"] = false.into();
+                all.push(json!({"apiVersion": "a.test/v1", "kind": "Database", "name": "d", "uid": "d", "controller": true}));
+            },
+            0,
+        ),
+    ];
+    let policy = |value| json!({"whenDeleted": value});
+    for (name, edit, references) in rows {
+        for replicas in [0, 1] {
+            let (mut world, key) = running(json!({"replicas": 1, "volumeClaimTemplates": claims(),
+                "persistentVolumeClaimRetentionPolicy": policy("Delete")}));
+            world.patch(&key, json!({"spec": {"replicas": replicas}}));
+            steps(&mut world);
+            let claim = Key::new(Kind::PersistentVolumeClaim, "d", "data-w-0");
+            let uid = world.state.get(&key).unwrap().meta().uid.clone();
+            let count = |world: &World| {
+                let owners = world.state.get(&claim).unwrap().meta().owners.iter();
+                owners.filter(|owner| owner.uid == uid).count()
+            };
+            world.change(&claim, |value| {
+                edit(value["metadata"]["ownerReferences"].as_array_mut().unwrap());
+            });
+            steps(&mut world);
+            assert_eq!(count(&world), references, "{name}, {replicas} replicas");
+            let retain = json!({"persistentVolumeClaimRetentionPolicy": policy("Retain")});
+            world.patch(&key, json!({"spec": retain}));
+            assert_eq!(count(&world), 0, "{name}, {replicas} replicas");
+        }
+    }
+}
+
+#[test]
 fn only_pods_that_can_move_are_fenced() {
     let opted_out =
         json!({"template": {"metadata": {"annotations": {"skiff.io/fenced": "false"}}}});
