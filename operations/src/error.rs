@@ -27,11 +27,11 @@ pub enum Error {
     /// Another command still works on the project.
     #[error("a command of {0} still works on the project; see `skiff releases`")]
     Busy(String),
-    /// A migration of an earlier command has not ended.
+    /// A migration of an earlier command has not ended: its pod and namespace.
     #[error(
-        "the migration in pod {0} still runs; wait for it, or end it with `skiff delete pod {0}`"
+        "the migration in pod {0} still runs, or its machine is down; wait for it, or end it with `skiff delete pod {0} -n {1}`. If that machine is off, add `--force --grace-period 0`"
     )]
-    Migrating(String),
+    Migrating(String, String),
     /// This command did not renew its lease in time.
     #[error("another command has taken over the project; see `skiff releases`")]
     TakenOver,
@@ -135,6 +135,9 @@ pub enum Refusal {
         "the image {0} has been replaced since that release; load the former one under that name and deploy it, or go on with --force"
     )]
     ImageReplaced(String),
+    /// The project has no record in this namespace.
+    #[error("the project has no release in namespace {0}; name its namespace with -n")]
+    NoRelease(String),
     /// There is no earlier release.
     #[error("the project has no earlier release that differs; see `skiff releases`")]
     NoEarlierRelease,

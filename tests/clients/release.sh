@@ -2,7 +2,7 @@
 # runs there.
 
 # version NAME [BEHAVIOUR]: writes the source. The behaviour is one of good, 500, no-boot, slow, dies, 500-later,
-# bad-migration, slow-migration and bad-worker.
+# bad-migration, slow-migration, bad-worker and breaking: a migration after which every version answers 500.
 version() {
   cat >main.sh <<END
 b=/busybox; version=$1; behaviour=${2:-good}
@@ -12,7 +12,8 @@ trap exit TERM
 case $1:$behaviour in
   migrate:bad-migration) echo 'relation "orders" does not exist'; exit 1 ;;
   migrate:slow-migration) echo "$version" >>/uploads/migrations; $b sleep 25; exit ;;
-  migrate:*) echo "$version" >>/uploads/migrations; echo "migrated to $version"; exit ;;
+  migrate:breaking) echo '500 Broken' >/uploads/status; exit ;;
+  migrate:*) $b rm -f /uploads/status; echo "$version" >>/uploads/migrations; echo "migrated to $version"; exit ;;
   worker:bad-worker) echo 'no such queue'; exit 1 ;;
   worker:*) $b sleep 9999 & wait; exit ;;
 esac
@@ -28,7 +29,7 @@ esac
 echo "$status" >/status
 $b cat >/www/cgi-bin/index.cgi <<CGI
 #!$b sh
-printf 'Status: %s\r\n\r\n' "\$($b cat /status)"
+printf 'Status: %s\r\n\r\n' "\$($b cat /uploads/status 2>/dev/null || $b cat /status)"
 echo $version$WORD
 CGI
 $b chmod +x /www/cgi-bin/index.cgi

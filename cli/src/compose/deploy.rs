@@ -49,6 +49,9 @@ pub(crate) async fn run(connection: &Connection, args: &DeployArgs) -> Result<()
         variables.extend(given.clone());
         let inherited = basis.inherited().map(|one| one.migrate.clone());
         let migrate = args.migrate.clone().or(inherited).unwrap_or_default();
+        if args.migrate.is_none() {
+            warn_of_dropped_migration(basis, &migrate);
+        }
         let service = service(args, &name, basis, &migrate)?;
         let mut project = Project::single(id.clone(), dir.clone(), service, variables);
         project.migrate = migrate;
@@ -61,6 +64,17 @@ pub(crate) async fn run(connection: &Connection, args: &DeployArgs) -> Result<()
         project: &project,
     };
     Box::pin(request.run(connection)).await
+}
+
+/// A failed release's flags are not kept, and a user who has fixed its migration may not know that.
+fn warn_of_dropped_migration(basis: &Basis, used: &str) {
+    let mut attempts = basis.record.attempts();
+    if let Some(failed) = attempts.find(|one| !one.migrate.is_empty() && one.migrate != used) {
+        print::warning(&format!(
+            "release {} has failed, so its --migrate {:?} does not run; pass the flag again to keep it",
+            failed.number, failed.migrate
+        ));
+    }
 }
 
 fn check_origin(basis: &Basis, name: &str) -> Result<(), CliError> {

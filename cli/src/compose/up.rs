@@ -168,6 +168,14 @@ impl Request<'_> {
         let attempt = Attempt::begin(&project, intent, self.args.release.timeout).await?;
         // Another command may have made the first release meanwhile.
         let is_first = attempt.release.number == 1;
+        if attempt.basis().record.current().is_none()
+            && let Some(other) = project.other_namespace().await
+        {
+            print::warning(&format!(
+                "{} is new in namespace {}; to update the one in {other}, pass -n {other}",
+                project.name, project.namespace
+            ));
+        }
         Ok((attempt, prepared.filter(|_| is_first)))
     }
 

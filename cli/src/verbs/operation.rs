@@ -105,7 +105,7 @@ impl From<Error> for CliError {
                 Self::Timeout { message, code: 1 }
             }
             Error::Busy(_)
-            | Error::Migrating(_)
+            | Error::Migrating(..)
             | Error::Service {
                 fault: Fault::Timeout(..),
                 ..

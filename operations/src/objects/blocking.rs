@@ -30,7 +30,7 @@ pub fn line(problem: &Problem) -> String {
     let mut parts = Vec::from_iter(pod.map(|pod| format!("pod {:?}:", pod.name)));
     parts.push(format!("{:?}: {}", problem.cause, problem.summary));
     parts.extend(problem.evidence.first().cloned());
-    let last = problem.log.last();
+    let last = problem.log.iter().rfind(|line| !line.trim().is_empty());
     parts.extend(last.map(|line| format!("Its last output: {line}")));
     parts.join(" ")
 }

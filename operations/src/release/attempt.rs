@@ -120,7 +120,7 @@ impl Held {
                 break;
             }
             if Instant::now() >= deadline {
-                return Err(Error::Migrating(name.clone()));
+                return Err(Error::Migrating(name.clone(), project.namespace.clone()));
             }
             let waiting =
                 format!("Waiting for the migration {name} of an earlier command to end...");

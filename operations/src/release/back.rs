@@ -57,6 +57,9 @@ pub(super) fn choose(basis: &Basis, goal: Goal) -> Result<Return, Refusal> {
     let record = &basis.record;
     let has_leftovers = basis.has_leftovers();
     let found = match (goal, record.current()) {
+        (Goal::Previous | Goal::Number(_), None) if basis.live.is_empty() => {
+            return Err(Refusal::NoRelease(basis.namespace.clone()));
+        }
         (Goal::Number(number), _) => {
             let found = record.good().find(|one| one.number == number);
             found.ok_or(Refusal::NoSuchRelease(number))?

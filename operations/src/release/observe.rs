@@ -258,11 +258,19 @@ impl Project {
     }
 
     /// Explains an object. Adds the output of `pod` if the explanation has none.
-    pub(super) async fn diagnose(&self, key: Option<&Key>, pod: Option<&Pod>) -> Diagnosis {
-        let explanation: Option<Explanation> = match key {
+    pub(super) async fn diagnose(
+        &self,
+        key: Option<&Key>,
+        pod: Option<&Pod>,
+        is_relevant: impl Fn(&Problem) -> bool,
+    ) -> Diagnosis {
+        let mut explanation: Option<Explanation> = match key {
             Some(key) => self.client.json(about(protocol::WHY, key)).await.ok(),
             None => None,
         };
+        if let Some(found) = &mut explanation {
+            found.problems.retain(is_relevant);
+        }
         let explanation = explanation.filter(|found| !found.problems.is_empty());
         let problem = explanation
             .as_ref()

@@ -85,6 +85,17 @@ impl Project {
         Ok(records.iter().filter_map(name).collect())
     }
 
+    /// Another namespace in which a project of this name has releases, if the caller may see that.
+    pub async fn other_namespace(&self) -> Option<String> {
+        let options = ListOptions::labels(format!("{LABEL}={}", self.name));
+        let listed = self.client.list::<Value>(Kind::ConfigMap, None, &options);
+        let records = listed.await.ok()?.items;
+        let mut namespaces = records.iter().map(skiff_api::json::namespace);
+        namespaces
+            .find(|one| *one != self.namespace)
+            .map(str::to_owned)
+    }
+
     async fn record(&self) -> Result<Record, Error> {
         let key = self.own_key(Kind::ConfigMap);
         match persist(|| self.client.get_opt::<Value>(&key)).await? {

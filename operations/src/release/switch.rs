@@ -1,6 +1,7 @@
 //! The steps Migrate, Switch and Watch: writes each service when its dependencies are met, and follows all of them
 //! until they are ready or one has failed.
 
+mod former;
 mod report;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -57,6 +58,10 @@ pub(super) struct Switch<'a> {
     watched: Vec<&'a Service>,
     /// What the services with a working route had answered before.
     pub(super) grades: BTreeMap<String, Grade>,
+    /// What those that keep running through a migration have answered just before it.
+    before_migration: BTreeMap<&'a str, Grade>,
+    /// The services whose Ingress is written only once they are ready.
+    rerouted: Vec<&'a Service>,
     reports: report::Reports,
     pub(super) judge: Judge,
     pub(super) observed: Observed,
@@ -84,6 +89,8 @@ impl<'a> Switch<'a> {
             checks: BTreeMap::new(),
             watched: Vec::new(),
             grades: BTreeMap::new(),
+            before_migration: BTreeMap::new(),
+            rerouted: Vec::new(),
             reports: report::Reports::default(),
             judge: Judge::default(),
         };
@@ -122,11 +129,9 @@ impl<'a> Switch<'a> {
                 self.watched.push(service);
                 let grade = self.former_answer(service).await;
                 self.grades.insert(name.clone(), grade);
-                // The node asks a version that still runs itself.
-                former = if service.starts_first() {
-                    former
-                } else {
-                    grade
+                former = match service.starts_first() {
+                    true => self.answer_before_migration(service, grade).await,
+                    false => grade,
                 };
             }
         }
@@ -164,22 +169,6 @@ impl<'a> Switch<'a> {
         Ok(())
     }
 
-    /// What the running version has answered at its own release. If it stops first and its pods have started without
-    /// a check, as after a failover, one of them is asked.
-    async fn former_answer(&self, service: &Service) -> Grade {
-        let answers = self.observed.all_pods(&service.name).filter_map(Answer::of);
-        let passed = answers.filter(|answer| answer.has_passed);
-        let grades = passed.map(|answer| answer.grade);
-        let asked = grades.filter(|grade| *grade != Grade::HealthCheck);
-        let check = service.first_answer(&self.live, Grade::NoAnswer);
-        match (asked.max(), check, self.observed.ready_pod(&service.name)) {
-            (None, Some(check), Some(pod)) if !service.starts_first() => {
-                self.project.ask(pod, &check).await
-            }
-            (known, ..) => known.unwrap_or_default(),
-        }
-    }
-
     fn deadline(&self) -> Instant {
         self.began + self.options.timeout
     }
@@ -195,6 +184,7 @@ impl<'a> Switch<'a> {
         self.until_bound().await?;
         loop {
             self.observe(attempt).await?;
+            self.reroute().await?;
             let startable = self.startable();
             for service in &startable {
                 self.start(service, attempt).await?;
@@ -306,7 +296,10 @@ impl<'a> Switch<'a> {
             .filter(|one| service.displaces(one) && !self.target.leaving.contains(&one.0));
         self.delete(displaced.collect()).await?;
         let check = self.checks.get(name);
-        for wanted in &service.objects {
+        let is_rerouted = self.judge.replaced.contains(name) && service.drops_a_host(&self.live);
+        self.rerouted.extend(is_rerouted.then_some(service));
+        let is_due = |wanted: &&Desired| !is_rerouted || wanted.key.kind != Kind::Ingress;
+        for wanted in service.objects.iter().filter(is_due) {
             let check = check.filter(|_| wanted.key.kind == Kind::Deployment);
             let wanted = Desired {
                 first_answer: check.map(|check| json!(check).to_string()),
@@ -315,6 +308,18 @@ impl<'a> Switch<'a> {
             self.write(&wanted).await?;
         }
         self.replace_held_pods(name, check).await
+    }
+
+    /// Writes the Ingresses that were held back, so that a bad version does not cost the site its former host name.
+    async fn reroute(&mut self) -> Result<(), Error> {
+        for service in std::mem::take(&mut self.rerouted) {
+            let is_ready = self.verdicts.get(service.name.as_str()) == Some(&Verdict::Ready);
+            match service.ingress().filter(|_| is_ready) {
+                Some(ingress) => self.write(ingress).await?,
+                None => self.rerouted.push(service),
+            }
+        }
+        Ok(())
     }
 
     /// Deletes the pods of this same version that an earlier attempt holds back with another check.

@@ -128,6 +128,15 @@ impl Service {
         key.kind == Kind::Pod && (view.has_ended() && !is_done || has_changed())
     }
 
+    /// Whether its Ingress lacks a host name that the stored one has.
+    pub(super) fn drops_a_host(&self, live: &[Stored]) -> bool {
+        self.ingress().is_some_and(|ingress| {
+            let wanted = Route::of(&ingress.value).hosts;
+            let stored = find(live, &ingress.key).map(Route::of).unwrap_or_default();
+            stored.hosts.iter().any(|host| !wanted.contains(host))
+        })
+    }
+
     /// Whether writing it starts new pods.
     pub(super) fn starts_pods(&self, live: &[Stored]) -> bool {
         let Some(wanted) = self.workload() else {

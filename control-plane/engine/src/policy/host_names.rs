@@ -96,7 +96,7 @@ pub(crate) fn admit(state: &State, old: Option<&Object>, new: &Object) -> Result
 #[must_use]
 pub fn refusal(host: &str, namespace: &str) -> String {
     format!(
-        "the host name {host} belongs to another namespace than {namespace}; see `skiff gateway hosts`. {}",
+        "the host name {host} belongs to another namespace than {namespace}; check -n, and see `skiff gateway hosts`. {}",
         remedy(host, namespace)
     )
 }

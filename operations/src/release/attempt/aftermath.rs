@@ -42,6 +42,10 @@ pub enum Aftermath {
         to: u32,
         /// The services that keep their new image.
         kept: BTreeSet<String>,
+        /// The services that did not run meanwhile.
+        stopped: Vec<String>,
+        /// A service that ran before the migrations, and fails since.
+        broken: Option<String>,
     },
     /// It serves visitors after a migration, with which the previous release may not work.
     Stays,
@@ -63,10 +67,23 @@ impl Failure {
             Aftermath::First => vec![format!(
                 "Release {number} stays for inspection, because nothing ran before it."
             )],
-            Aftermath::TakenBack { to, kept } if kept.is_empty() => vec![format!(
+            Aftermath::TakenBack {
+                to,
+                broken: Some(service),
+                ..
+            } => vec![format!(
+                "Release {number} was taken back, but {service} of release {to} FAILS since the migration. Deploy a fix, or restore the data."
+            )],
+            Aftermath::TakenBack {
+                to, kept, stopped, ..
+            } if kept.is_empty() && !stopped.is_empty() => vec![format!(
+                "Release {number} was taken back. The previous version keeps serving: release {to}. Down meanwhile: {}.",
+                stopped.join(", ")
+            )],
+            Aftermath::TakenBack { to, kept, .. } if kept.is_empty() => vec![format!(
                 "Release {number} was taken back. The previous version keeps serving: release {to}."
             )],
-            Aftermath::TakenBack { to, kept } => {
+            Aftermath::TakenBack { to, kept, .. } => {
                 let kept = Vec::from_iter(kept.iter().map(String::as_str)).join(", ");
                 vec![
                     format!("Release {number} was taken back to release {to}, except for {kept}."),
@@ -127,7 +144,12 @@ impl Attempt {
             None => Aftermath::First,
             Some(_) if has_migrated && switch.serves_visitors() => Aftermath::Stays,
             Some(to) => match self.return_to(to, switch, options).await {
-                Ok(kept) => Aftermath::TakenBack { to, kept },
+                Ok(kept) => Aftermath::TakenBack {
+                    to,
+                    kept,
+                    stopped: switch.stopped(),
+                    broken: switch.broken_by_migration().await,
+                },
                 Err(error) => Aftermath::NotTakenBack(Box::new(error)),
             },
         };

@@ -7,6 +7,7 @@ use serde_json::Value;
 use skiff_api::Kind;
 use skiff_api::json::annotation;
 use skiff_api::k8s_openapi::api::core::v1::Pod;
+use skiff_diagnosis::Problem;
 use skiff_engine::policy::release::Step;
 use skiff_node_contract::answer::Grade;
 use tokio::time::Instant;
@@ -130,7 +131,17 @@ impl Switch<'_> {
         };
         let subject = subject.map(|one| &one.key);
         let pod = self.observed.worst_pod(&service.name);
-        let diagnosis = self.project.diagnose(subject, pod).await;
+        // An old pod can delay a release, but is never why the new version exits.
+        let own = self.observed.pods(&service.name);
+        let is_own = |name: &String| {
+            own.iter()
+                .any(|pod| pod.metadata.name.as_ref() == Some(name))
+        };
+        let is_relevant = |problem: &Problem| {
+            let mut pods = problem.chain.iter().filter(|one| one.kind == "Pod");
+            fault != Fault::KeepsExiting || pods.all(|pod| is_own(&pod.name))
+        };
+        let diagnosis = self.project.diagnose(subject, pod, &is_relevant).await;
         let problems = diagnosis.explanation.iter();
         let cause = problems.flat_map(|found| &found.problems).next();
         let cause = cause.map(blocking::line);

@@ -91,6 +91,7 @@ impl Ending {
             Some(0) => Self::Succeeded,
             Some(_) if output.contains("of store is current.") => Self::FailedAfterRelease,
             Some(_) if output.contains("The previous version keeps serving") => Self::TakenBack,
+            Some(_) if output.contains("was taken back, but") => Self::TakenBack,
             Some(_) if STAYS.iter().any(|words| output.contains(words)) => Self::Stays,
             Some(_) => Self::Failed,
         }

@@ -82,6 +82,41 @@ mod full {
     }
 
     #[test]
+    fn a_migration_that_breaks_both_versions_fails_the_release_and_is_named() {
+        let developer = released(1);
+        run(
+            &developer,
+            "version v2 breaking; exits 2 'gets 500' skiff compose up --build; cat ~/output
+            grep 'web of release 1 FAILS since the migration' ~/output
+            version v3; skiff compose up --build; serves v3-a",
+        );
+    }
+
+    #[test]
+    fn the_flags_of_a_failed_release_take_no_name_away_and_are_not_dropped_silently() {
+        let developer = released(1);
+        run(
+            &developer,
+            "mv compose.yaml away; skiff deploy --name api --host api.test",
+        );
+        let traffic = super::super::requests(&developer, "api.test");
+        run(
+            &developer,
+            "version v2 500; exits 2 'gets 500' skiff deploy --name api --host new.test
+            version v3; exits 2 'taken back' skiff deploy --name api --migrate '/busybox false'
+            says 'does not run; pass the flag again' skiff deploy --name api
+            exits 1 'no release in namespace other' skiff rollback -p api -n other
+            says 'to update the one in default, pass -n default' skiff deploy --name api -n other",
+        );
+        traffic.assert_no_failure("the failed releases");
+        run(
+            &developer,
+            "version v4; skiff deploy --name api --host new.test
+            says v4 get new.test; fails 404 get api.test",
+        );
+    }
+
+    #[test]
     fn a_site_that_stops_first_is_checked_also_after_its_pod_was_replaced() {
         let developer = released(1);
         run(
