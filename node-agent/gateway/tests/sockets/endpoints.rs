@@ -134,6 +134,25 @@ async fn an_endpoint_that_keeps_returning_503_is_ejected() {
 }
 
 #[tokio::test]
+async fn an_endpoint_whose_clients_give_up_is_ejected() {
+    let frozen = Upstream::start(|_| std::future::pending::<Response<crate::rig::Body>>());
+    let (frozen, good) = (frozen.await, Upstream::saying("good").await);
+    let mut rig = Rig::start().await;
+    rig.objects(&[ingress("a", "web", json!({}))], &[]);
+    rig.services(&[("web", None, &[frozen.address, good.address])])
+        .await;
+    let mut given_up = 0;
+    for _ in 0..60 {
+        let answer = tokio::time::timeout(Duration::from_secs(3), get(rig.http, "h", "/"));
+        given_up += usize::from(answer.await.is_err());
+        // The gateway may notice the third only after it has sent another.
+        assert!(given_up <= 4);
+    }
+    assert!(given_up >= 3, "{given_up}");
+    rig.end().await;
+}
+
+#[tokio::test]
 async fn no_request_goes_to_an_endpoint_after_its_removal_is_acknowledged() {
     let (leaving, staying) = (
         Upstream::saying("leaving").await,

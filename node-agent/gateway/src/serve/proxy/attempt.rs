@@ -141,7 +141,7 @@ impl Attempts<'_> {
     }
 
     fn wait<'a>(
-        &self,
+        &'a self,
         record: &'a mut RequestRecord,
         lease: &'a Lease,
         request: &Request<Payload>,
@@ -150,7 +150,8 @@ impl Attempts<'_> {
     ) -> Waiting<'a> {
         Waiting {
             record: Some(record),
-            endpoint: &lease.endpoint,
+            upstream: self.upstream,
+            lease,
             clock: self.worker.shared.clock,
             began,
             body,
