@@ -131,6 +131,14 @@ pub struct MemoryCheckpoints {
 }
 
 impl MemoryCheckpoints {
+    /// A separate copy of the checkpoints.
+    #[must_use]
+    pub fn snapshot(&self) -> Self {
+        Self {
+            kept: Arc::new(Mutex::new(self.kept().clone())),
+        }
+    }
+
     /// Simulates damage to the newest checkpoint: the next load returns the previous one.
     pub fn corrupt_newest(&self) {
         self.kept().pop();

@@ -48,6 +48,10 @@ pub enum FaultAction {
     Transfer,
     /// A server's machine is lost permanently and is replaced.
     Replace(usize),
+    /// A snapshot of a server's disk is taken.
+    Snapshot(usize),
+    /// A server boots from that snapshot.
+    RollBack(usize),
     /// An agent process crashes.
     KillAgent(usize),
     /// An agent shuts down gracefully.
@@ -154,6 +158,7 @@ fn draw(
         Fault::Replace => (FaultAction::Replace(server), None),
         Fault::Restart if options.nodes > 0 => on_node(FaultAction::EndAgent, rng),
         Fault::Restart => return None,
+        Fault::Rollback => until(FaultAction::Snapshot(server), FaultAction::RollBack(server)),
         Fault::Pause => until(FaultAction::Pause(server), FaultAction::Resume(server)),
     })
 }

@@ -33,11 +33,13 @@ pub enum Fault {
     Replace,
     /// An agent shuts down gracefully and is restarted.
     Restart,
+    /// A follower boots from an earlier snapshot of its disk. With [`Workload::Volume`], so does a copy's node.
+    Rollback,
 }
 
 impl Fault {
     /// All kinds of faults.
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 13] = [
         Self::Crash,
         Self::Partition,
         Self::Loss,
@@ -50,6 +52,7 @@ impl Fault {
         Self::Transfer,
         Self::Replace,
         Self::Restart,
+        Self::Rollback,
     ];
 
     const fn name(self) -> &'static str {
@@ -66,6 +69,7 @@ impl Fault {
             Self::Transfer => "transfer",
             Self::Replace => "replace",
             Self::Restart => "restart",
+            Self::Rollback => "rollback",
         }
     }
 }

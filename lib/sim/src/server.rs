@@ -9,6 +9,7 @@ mod open;
 mod peers;
 mod replication;
 mod requests;
+mod rollback;
 mod watching;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -46,6 +47,7 @@ pub struct Server {
     id: u64,
     disk: MemoryDisk,
     checkpoints: MemoryCheckpoints,
+    snapshot: Option<rollback::Snapshot>,
     /// Incremented on each start and crash, so that events scheduled by an earlier process are ignored.
     incarnation: u64,
     running: Option<Box<ServerProcess>>,
@@ -97,6 +99,7 @@ impl Server {
             id: index as u64 + 1,
             disk: MemoryDisk::new(context.rng.draw()),
             checkpoints: MemoryCheckpoints::default(),
+            snapshot: None,
             incarnation: 0,
             running: None,
             clock_offset: 0,

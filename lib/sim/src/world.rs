@@ -287,12 +287,9 @@ impl World {
             FaultAction::SetClock(server, wrong) => {
                 self.on_server(server, |server, _| server.clock_offset = wrong);
             }
-            FaultAction::Transfer => {
-                let leads = |one: &&mut Server| one.member().is_some_and(|m| m.is_leader());
-                if let Some(server) = self.servers.iter_mut().find(leads) {
-                    server.hand_over(context);
-                }
-            }
+            FaultAction::Transfer => self.transfer(),
+            FaultAction::Snapshot(server) => self.on_server(server, |one, _| one.take_snapshot()),
+            FaultAction::RollBack(server) => self.roll_back(server),
             FaultAction::Replace(index) => {
                 if let Some(server) = self.servers.get_mut(index) {
                     self.operator.replace(context, index, server);
@@ -305,6 +302,20 @@ impl World {
                 context.after(Duration::ZERO, Event::StartAgent(agent))
             }
             FaultAction::Calm(dead) => self.calm(dead),
+        }
+    }
+
+    fn transfer(&mut self) {
+        let leads = |one: &&mut Server| one.member().is_some_and(|m| m.is_leader());
+        if let Some(server) = self.servers.iter_mut().find(leads) {
+            server.hand_over(&mut self.context);
+        }
+    }
+
+    fn roll_back(&mut self, index: usize) {
+        let mut members = self.servers.iter().filter_map(Server::member);
+        if let Some(leader) = members.find(|one| one.is_leader()).map(|one| one.status()) {
+            self.on_server(index, |server, context| server.roll_back(context, &leader));
         }
     }
 

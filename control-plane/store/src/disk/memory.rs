@@ -25,7 +25,7 @@ struct Shared {
     released: Condvar,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Inner {
     /// The current directory entries: path to index in `files`.
     names: BTreeMap<PathBuf, usize>,
@@ -53,7 +53,7 @@ enum NameChange {
     Rename(PathBuf, PathBuf),
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Contents {
     current: Vec<u8>,
     durable: Vec<u8>,
@@ -75,6 +75,16 @@ impl MemoryDisk {
                 released: Condvar::new(),
             }),
         }
+    }
+
+    /// A separate disk with what a power loss would leave of this one now.
+    #[must_use]
+    pub fn snapshot(&self) -> Self {
+        let copy = Self::new(0);
+        *copy.lock() = self.lock().clone();
+        copy.set_capacity_bytes(u64::MAX);
+        copy.crash();
+        copy
     }
 
     /// Lets `operations` more writes, syncs and directory changes succeed, then fails them all until

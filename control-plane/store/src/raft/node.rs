@@ -16,6 +16,7 @@ use crate::log::LogView;
 use crate::snapshot::StateAt;
 
 mod activity;
+mod forgotten;
 mod members;
 mod pacing;
 mod pinned;
@@ -69,6 +70,8 @@ pub(crate) struct Node {
     /// The followers that were active just before the last quorum check. The check resets the activity flags of
     /// raft-rs, so this list stands in for them for a few ticks.
     active_before_check: Vec<u64>,
+    /// How far a leader has said that this member's log had reached, when it was shorter.
+    forgotten: Option<forgotten::LogEnd>,
     pinned: Option<pinned::Pinned>,
 }
 
@@ -119,6 +122,7 @@ impl Node {
             voted,
             voting: None,
             active_before_check: Vec::new(),
+            forgotten: None,
             pinned: seed.map(pinned::Pinned::new),
         };
         node.pin();
@@ -126,7 +130,12 @@ impl Node {
     }
 
     pub(super) fn tick(&mut self) {
-        self.tick_raft();
+        if self.has_forgotten() && self.raw.raft.election_elapsed + 1 >= ELECTION_TICKS {
+            // It must give up on a silent leader, to vote for another, but must not campaign.
+            self.raw.raft.leader_id = raft::INVALID_ID;
+        } else {
+            self.tick_raft();
+        }
         self.expire_pending();
         if let Some(pinned) = &mut self.pinned {
             pinned.tick();
@@ -143,7 +152,7 @@ impl Node {
             );
             return;
         }
-        if let Err(err) = self.raw.step(message) {
+        if let Err(err) = self.step_checked(message) {
             tracing::debug!(%err, "raft rejected a peer's message");
         }
         self.pin();
