@@ -17,7 +17,10 @@ use crate::api::listener;
 use crate::cluster::members::roster::Roster;
 use crate::cluster::members::urls;
 use crate::cluster::peers::{self, Peers};
-use crate::cluster::{self, Cluster, joining, locate::Locator};
+use crate::cluster::{
+    self, Cluster, joining,
+    locate::{self, Locator},
+};
 use crate::findings::{Scanner, alerts};
 use crate::identity::audit::Audit;
 use crate::identity::token::Usage;
@@ -84,11 +87,12 @@ impl Server {
         let (listeners, address) = opening::listen(&config)?;
         let url = format!("https://{}", local_name(address));
         let created_cluster = !joining::holds_cluster(dir) && config.join.servers.is_empty();
-        let (record, me) = naming::resolve_identity(&config, address).await?;
+        let (record, me, former) = naming::resolve_identity(&config, address).await?;
         let (roster, names) = (Roster::new(&record), naming::names(&config, address));
         let (pki, unopened) = opening::read_files(&config, &record, &names).await?;
         let tls = listener::tls_config(&pki)?;
         let dialling = Arc::new(peers::tls_config(&pki)?);
+        locate::check_move(&dialling, &record.founders, former.as_ref(), &me).await?;
         let local_url = naming::kubeconfig_url(&config, address, &url).await;
         let kubeconfig = pki.write_admin_kubeconfig(dir, &local_url, &urls(&roster.members()))?;
         let peers = Peers::new(record.id, dialling.clone(), roster.watch());

@@ -70,7 +70,7 @@ pub(crate) fn new_tokens(
         let terms = TokenTerms {
             usage,
             expires: Some(now.after(TOKEN_LIFE)),
-            description: format!("{} of server {server}", usage.file()),
+            description: token::of_server(server, usage),
         };
         writes.push(token.draft(&terms, stamper).create());
         token.text()

@@ -155,8 +155,16 @@ impl Cluster {
         Ok(leader)
     }
 
-    /// Removes a server from the member list.
+    /// Removes a server from the member list. Its tokens go first, or its machine could join again when it boots.
     pub(super) async fn drop_entry(&self, id: u64) -> Result<(), Status> {
+        let members = self.members();
+        let name = name_of(&members, id);
+        // A server that joins again may already have replaced an earlier attempt of the same name.
+        let is_reused = members.values().any(|one| one.id != id && one.name == name);
+        let tokens = crate::identity::token::revoke_of_server(&self.store().state(), &name);
+        if !is_reused && !tokens.is_empty() {
+            self.propose(tokens).await?;
+        }
         self.change_list(|list, _| {
             let mut members = list.members.clone();
             members.remove(&id);

@@ -1,10 +1,11 @@
 //! Finds servers that have new addresses. The member list changes only with a quorum, and there is none when most
 //! servers have moved. So a server without a leader exchanges addresses directly with each server that it can reach.
 //!
-//! Only a server's statement about itself is believed, and it only changes where this server dials. Membership and the
-//! replicated list are never changed here.
+//! Only a server's statement about itself is believed, and it only changes where this server dials. A server that still
+//! answers at its old address has not moved, but was copied. Membership and the replicated list are never changed here.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
@@ -13,6 +14,7 @@ use axum::response::Response;
 use axum::routing::post;
 use bytes::Bytes;
 use futures_util::future::join_all;
+use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use skiff_api::{Status, protocol};
 use skiff_util::Chain;
@@ -21,6 +23,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::members::admission::{MEMBERS_MAX, check_address};
 use super::members::{Member, roster::Roster};
+use super::request::{ServerRequest, ServerRequestError};
 use super::{Cluster, joining::JoinOptions, refuse};
 use crate::http::failure::{Failure, read};
 use crate::http::response::ok;
@@ -29,6 +32,50 @@ use crate::http::response::ok;
 const INTERVAL: Duration = Duration::from_secs(2);
 /// Timeout for one exchange. Old addresses often do not respond at all.
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(3);
+/// Timeout for asking an old address. It must leave time to answer the exchange that has caused the question.
+const OLD_ADDRESS_TIMEOUT: Duration = Duration::from_millis(1500);
+
+/// The refusal of a second server with a member's identity.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "server {0} still runs at {1}, so this data directory is a copy of its own. To look into a snapshot, keep the \
+     machine away from the cluster's network; to move the server, stop the old one first"
+)]
+pub struct StillRuns(String, String);
+
+/// Refuses a new address of a member while that answers at its `old` one.
+///
+/// # Errors
+/// [`StillRuns`].
+pub(crate) async fn check_move(
+    tls: &Arc<rustls::ClientConfig>,
+    founders: &[u64],
+    old: Option<&Member>,
+    new: &Member,
+) -> Result<(), StillRuns> {
+    let Some(old) = old.filter(|old| old.address != new.address) else {
+        return Ok(());
+    };
+    let request = ServerRequest {
+        address: &old.address,
+        tls: Arc::clone(tls),
+        path: protocol::SERVER_LOCATE,
+        token: None,
+    };
+    // A server learns nothing from its own location.
+    let question = Location {
+        member: old.clone(),
+        founders: founders.to_vec(),
+        others: Vec::new(),
+    };
+    let answer = timeout(OLD_ADDRESS_TIMEOUT, request.post(&question)).await;
+    match answer {
+        Ok(Ok(Location { member, .. })) if member.id == old.id && member.address == old.address => {
+            Err(StillRuns(member.name, member.address))
+        }
+        _ => Ok(()),
+    }
+}
 
 /// The request and the response of an exchange.
 #[derive(Debug, Serialize, Deserialize)]
@@ -109,7 +156,11 @@ impl Locator {
         let path = protocol::SERVER_LOCATE;
         let request = self.cluster.server_request(address, path);
         match timeout(EXCHANGE_TIMEOUT, request.post(own)).await.ok()? {
-            Ok(found) => self.learn(&found).is_ok().then_some(found),
+            Ok(found) => self.learn(&found).await.is_ok().then_some(found),
+            Err(ServerRequestError::Refused(why)) if why.code == StatusCode::CONFLICT.as_u16() => {
+                tracing::warn!(address, %why, "a server has refused this server's address");
+                None
+            }
             Err(error) => {
                 tracing::debug!(address, error = %Chain(&error), "cannot exchange addresses");
                 None
@@ -127,13 +178,25 @@ impl Locator {
         }
     }
 
-    fn learn(&self, found: &Location) -> Result<(), Status> {
+    async fn learn(&self, found: &Location) -> Result<(), Status> {
         let Member { id, address, .. } = &found.member;
         check_address(address).map_err(refuse)?;
         if found.founders != self.cluster.founders() {
             return Err(refuse("this server belongs to a different cluster"));
         }
-        if *id != self.me.id && self.roster.relocate(*id, address) {
+        if *id == self.me.id {
+            return Ok(());
+        }
+        let members = self.roster.members();
+        let tls = &self.cluster.0.tls;
+        let moved = Box::pin(check_move(
+            tls,
+            &found.founders,
+            members.get(id),
+            &found.member,
+        ));
+        moved.await.map_err(|error| refuse(error.to_string()))?;
+        if self.roster.relocate(*id, address) {
             tracing::info!(member = id, address, "a server has a new address");
         }
         Ok(())
@@ -141,6 +204,6 @@ impl Locator {
 }
 
 async fn respond(Shared(locator): Shared<Locator>, body: Bytes) -> Result<Response, Failure> {
-    locator.learn(&read(&body)?)?;
+    locator.learn(&read(&body)?).await?;
     Ok(ok(&locator.own_location()))
 }

@@ -220,6 +220,19 @@ pub(crate) fn sweep(state: &State, now: Millis) -> Vec<Write> {
     old.collect()
 }
 
+/// The description of a token in a server's data directory.
+pub(crate) fn of_server(server: &str, usage: Usage) -> String {
+    format!("{} of server {server}", usage.file())
+}
+
+/// Returns writes that delete the tokens in a server's data directory.
+#[must_use]
+pub(crate) fn revoke_of_server(state: &State, server: &str) -> Vec<Write> {
+    let own = [Usage::Agent, Usage::Server].map(|usage| Some(of_server(server, usage)));
+    let tokens = token_secrets(state).filter(|secret| own.contains(&field(secret, DESCRIPTION)));
+    tokens.map(Write::remove).collect()
+}
+
 /// Returns writes that delete all tokens.
 #[must_use]
 pub(crate) fn revoke_all(state: &State) -> Vec<Write> {

@@ -31,6 +31,9 @@ pub enum ServerError {
         /// The data directory.
         path: PathBuf,
     },
+    /// The data directory is a copy of a running server's.
+    #[error(transparent)]
+    Copied(#[from] crate::cluster::locate::StillRuns),
     /// The data directory belongs to an agent.
     #[error(
         "{path} is an agent's data directory; give the server its own --data-dir, such as /var/lib/skiff"

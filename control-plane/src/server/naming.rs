@@ -20,12 +20,12 @@ use crate::identity::pki::{AlternativeName, ServerNames};
 /// Timeout for resolving the advertised host name. Startup waits for it.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Returns the server's member record, from the data directory or by joining, and the member entry that it should have
-/// now.
+/// Returns the server's member record, from the data directory or by joining, the member entry that it should have now,
+/// and the one that it had.
 pub(super) async fn resolve_identity(
     config: &ServerConfig,
     address: SocketAddr,
-) -> Result<(Record, Member), ServerError> {
+) -> Result<(Record, Member, Option<Member>), ServerError> {
     let applicant = ServerJoinRequest {
         name: config.name.clone().unwrap_or_else(host_name),
         address: advertised(config, address),
@@ -43,9 +43,10 @@ pub(super) async fn resolve_identity(
     };
     // Refresh this server's own entry in the record's member list. The entry is missing if this server creates the
     // cluster, and outdated if its address has changed.
+    let former = record.members.iter().find(|one| one.id == me.id).cloned();
     record.members.retain(|member| member.id != me.id);
     record.members.push(me.clone());
-    Ok((record, me))
+    Ok((record, me, former))
 }
 
 /// `HOST:PORT` at which others reach this server.

@@ -62,3 +62,65 @@ async fn a_new_leader_reports_a_stored_malformed_quantity() {
     .await;
     server.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_of_a_running_server_is_refused_at_its_start_and_by_the_others() {
+    let [a, b, c] = three().await;
+    let listed = || Record::load(b.dir.path()).unwrap().unwrap().members;
+    until(|| listed().len() == 3).await;
+    let copy = copy_of(b.dir.path()).await;
+    let refusal = Server::start(config(copy.path(), "b")).await.err().unwrap();
+    let words = format!("server b still runs at {}", b.address());
+    assert!(refusal.to_string().contains(&words), "{refusal}");
+
+    let moved = json!({"member": {"id": 2, "name": "b", "address": "127.0.0.1:1", "format": FORMAT},
+        "founders": [1], "others": []});
+    let path = skiff_api::protocol::SERVER_LOCATE;
+    refused(a.ask("server", path, Some(moved)).await, 409, &words);
+    for one in [a, b, c] {
+        one.server.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_tokens_of_a_removed_server_are_revoked() {
+    let [a, b, c] = three().await;
+    let gone = json!({"name": "c"});
+    let path = skiff_api::protocol::CLUSTER_REMOVE;
+    a.ask("admin", path, Some(gone)).await.unwrap();
+    for usage in [Usage::Agent, Usage::Server] {
+        let is_stored = |one: &Running| {
+            let key = Token::parse(&one.token(usage)).unwrap().key();
+            a.store().state().get(&key).is_some()
+        };
+        assert_eq!([&a, &b, &c].map(is_stored), [true, true, false]);
+    }
+    for one in [a, b, c] {
+        one.server.stop().await;
+    }
+}
+
+async fn copy_of(dir: &Path) -> TempDir {
+    let copy = tempfile::tempdir().unwrap();
+    let mut cp = tokio::process::Command::new("cp");
+    cp.arg("-aT").arg(dir).arg(copy.path());
+    cp.status().await.unwrap();
+    copy
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_that_starts_from_an_old_copy_catches_up_under_the_same_leader() {
+    let [a, b, c] = three().await;
+    c.server.stop().await;
+    let snapshot = copy_of(c.dir.path()).await;
+    let newer = Server::start(config(c.dir.path(), "c")).await.unwrap();
+    let token = a.make_token(Usage::Agent, i64::from(u32::MAX) * 1000).await;
+    let key = Token::parse(&token).unwrap().key();
+    until(|| newer.store().state().get(&key).is_some()).await;
+    newer.stop().await;
+    let older = Server::start(config(snapshot.path(), "c")).await.unwrap();
+    until(|| older.store().state().get(&key).is_some()).await;
+    for one in [a.server, b.server, older] {
+        one.stop().await;
+    }
+}
