@@ -160,11 +160,8 @@ pub async fn run(
         authorities: authorities.subscribe(),
         warned: false,
     };
-    let name = config.name.clone();
     let (shown, catalog) = watch::channel(Arc::new(Catalog::default()));
-    let mut lasting = JoinSet::new();
-    lasting.spawn(follow_network(client.clone(), shown));
-    lasting.spawn(async move { renewal.run(&name).await });
+    let mut lasting = lasting_tasks(&client, &shown, renewal);
     last_state.save_network(client.clone(), catalog.clone());
     let gateway = gateway::start(gateway, &client, &catalog, &last_state);
     let mut agent = Agent {
@@ -184,6 +181,7 @@ pub async fn run(
         accepted: watch::Sender::new(false),
         servers: watch::Sender::new(Arc::new(servers)),
         catalog,
+        catalog_sender: shown,
         last_state,
         gateway: gateway.as_ref().map(|running| running.applied.clone()),
         pods: None,
@@ -192,6 +190,19 @@ pub async fn run(
     };
     let ended = supervise(&mut agent, &mut lasting, &shutdown).await;
     shut_down(&mut agent, gateway, ended).await
+}
+
+/// Starts the tasks that a change of the machine's address does not restart.
+fn lasting_tasks(
+    client: &Client,
+    catalog: &watch::Sender<Arc<Catalog>>,
+    renewal: renew::Renewal,
+) -> JoinSet<AgentError> {
+    let name = renewal.config.name.clone();
+    let mut tasks = JoinSet::new();
+    tasks.spawn(follow_network(client.clone(), catalog.clone()));
+    tasks.spawn(async move { renewal.run(&name).await });
+    tasks
 }
 
 async fn shut_down(

@@ -69,6 +69,8 @@ pub(crate) struct Network {
     pub(crate) wireguard_key: Option<PrivateKey>,
     /// The current nodes, services and endpoints.
     pub(crate) catalog: watch::Receiver<Arc<Catalog>>,
+    /// Adds the nodes that are cut off to that catalog.
+    pub(crate) catalog_sender: watch::Sender<Arc<Catalog>>,
     /// Publishes the network's status.
     pub(crate) state: watch::Sender<NetworkState>,
     /// Publishes the catalog revision that this node has applied.

@@ -8,6 +8,7 @@ mod snapshot;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
 use std::ops::Bound;
@@ -261,6 +262,8 @@ pub struct Catalog {
     /// Keyed by service, then by slice name.
     slices: OrdMap<(ServiceKey, Arc<str>), Arc<Slice>>,
     nodes: OrdMap<Arc<str>, Arc<Node>>,
+    /// The nodes whose pods this node cannot reach, by its own checks. Their endpoints are used only if no others remain.
+    pub cut_off: BTreeSet<Arc<str>>,
     /// Whether the initial list of every kind has been received.
     pub synced: bool,
     /// The catalog includes all endpoint changes up to this revision.
@@ -342,19 +345,32 @@ impl Catalog {
 
     /// The services whose own fields or endpoints differ from those in an earlier catalog.
     #[must_use]
-    pub fn changed_since(&self, before: &Self) -> std::collections::BTreeSet<ServiceKey> {
+    pub fn changed_since(&self, before: &Self) -> BTreeSet<ServiceKey> {
         let services = before.services.diff(&self.services);
         let services = services.map(|item| changed_key(&item).clone());
         let slices = before.slices.diff(&self.slices);
         let slices = slices.map(|item| changed_key(&item).0.clone());
-        services.chain(slices).collect()
+        let all = (self.cut_off != before.cut_off).then(|| self.services.keys().cloned());
+        services
+            .chain(slices)
+            .chain(all.into_iter().flatten())
+            .collect()
+    }
+
+    pub(crate) fn is_cut_off(&self, endpoint: &Endpoint) -> bool {
+        let node = endpoint.node.as_ref();
+        node.is_some_and(|node| self.cut_off.contains(node))
     }
 
     /// The sorted, distinct backends of a service port. These are the ready, non-terminating endpoints or, if there are
-    /// none, the terminating ones that still serve.
+    /// none, the terminating ones that still serve. Those that are cut off come last.
     #[must_use]
     pub fn backends(&self, service: &ServiceKey, port: &Port) -> Vec<Backend> {
-        self.backends_among(service, port, |_| true)
+        let reachable = self.backends_among(service, port, |one| !self.is_cut_off(one));
+        match reachable.is_empty() {
+            true => self.backends_among(service, port, |_| true),
+            false => reachable,
+        }
     }
 
     /// Like [`Self::backends`], but considers only the endpoints on `node`.

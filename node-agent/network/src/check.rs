@@ -98,6 +98,8 @@ pub struct DnsReplies {
     pub probe: bool,
     /// The query from the host. It is sent only if the probe's query got no response.
     pub host: bool,
+    /// Whether the server has said that none of its upstream servers responds.
+    pub is_upstream_down: bool,
 }
 
 /// The result of the checks.

@@ -17,7 +17,7 @@ const KINDS: [Kind; 3] = [Kind::Service, Kind::EndpointSlice, Kind::Node];
 const QUEUE: usize = 256;
 
 /// Publishes the catalog in `published` until the future is dropped. Nothing is published until all kinds have been listed.
-/// Events that arrive together are published as one update.
+/// Events that arrive together are published as one update. [`Catalog::cut_off`] is left to its own writer.
 pub async fn follow(client: Client, published: watch::Sender<Arc<Catalog>>) {
     let mut watches = Watches::start(&client, &KINDS, ClientError::is_unauthorized);
     let mut catalog = Catalog::default();
@@ -27,7 +27,10 @@ pub async fn follow(client: Client, published: watch::Sender<Arc<Catalog>>) {
     {
         if watches.is_synced() {
             catalog.synced = true;
-            published.send_replace(Arc::new(catalog.clone()));
+            published.send_modify(|current| {
+                catalog.cut_off.clone_from(&current.cut_off);
+                *current = Arc::new(catalog.clone());
+            });
         }
     }
 }

@@ -63,6 +63,8 @@ pub(super) struct Agent {
     pub(super) authorities: watch::Sender<Vec<String>>,
     /// The current nodes, services and endpoints.
     pub(super) catalog: watch::Receiver<Arc<Catalog>>,
+    /// For the result of the network checks.
+    pub(super) catalog_sender: watch::Sender<Arc<Catalog>>,
     /// Saved state that the gateway and the DNS server use until a server responds.
     pub(super) last_state: crate::network::last_state::LastState,
     /// The endpoint revision that the gateway has applied; `None` without a gateway.
@@ -206,6 +208,7 @@ impl Agent {
             overlay: self.overlay,
             wireguard_key,
             catalog: self.catalog.clone(),
+            catalog_sender: self.catalog_sender.clone(),
             state,
             applied,
             enforcement,

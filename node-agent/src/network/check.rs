@@ -1,6 +1,6 @@
 //! Runs the network checks of `skiff_network::check` and publishes their result in the network state.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -48,6 +48,7 @@ pub(super) async fn run_checks(
                 .any(|pod| pod_network.subnet.contains(pod.into()) && Some(pod.to_bits()) >= near)
         };
         let was_full = is_full(&own.borrow());
+        publish_cut_off(network, BTreeSet::new());
         let checks = async {
             if was_full {
                 let why = format!(
@@ -100,6 +101,7 @@ async fn run(
             Err(error) => {
                 let why = Chain(&error).to_string();
                 publish(network, None, Verdict::Unavailable(why));
+                publish_cut_off(network, BTreeSet::new());
                 sleep(RETRY).await;
                 continue;
             }
@@ -112,13 +114,13 @@ async fn run(
         );
         loop {
             let next = Instant::now() + PERIOD;
-            // Skip the round while no server is connected: the stale node list would not show which other nodes are
-            // down.
-            if !network.connected.borrow().is_empty() {
-                if !checker.round(&probe).await {
-                    sleep_until(next).await;
-                    break;
-                }
+            let is_connected = !network.connected.borrow().is_empty();
+            if !checker.round(&probe, is_connected).await {
+                sleep_until(next).await;
+                break;
+            }
+            publish_cut_off(network, checker.monitor.cut_off());
+            if is_connected {
                 publish(
                     network,
                     Some(probe.address),
@@ -147,7 +149,7 @@ impl Checker<'_> {
     }
 
     /// Runs one round of network checks. Returns whether the probe is still attached to the pod bridge.
-    async fn round(&mut self, probe: &Probe) -> bool {
+    async fn round(&mut self, probe: &Probe, is_connected: bool) -> bool {
         let catalog = Arc::clone(&self.network.catalog.borrow());
         let targets = self.monitor.targets(&catalog);
         let before = self.peers().unwrap_or_default();
@@ -165,6 +167,11 @@ impl Checker<'_> {
         let peers = self.peers().unwrap_or_default();
         self.monitor
             .record(&faults(&peers, &replies), diagnose_dns(replies.dns));
+        // Without a server, the node list does not show which peers are down, and no peer could follow a new route.
+        if !is_connected {
+            self.monitor.doubt();
+            return true;
+        }
         // If a route has changed during the round, it is unknown which one the packets took.
         let route = |peers: &PeerRoutes, node: &str| peers.get(node).map(|peer| peer.route);
         replies
@@ -222,6 +229,17 @@ fn faults(peers: &PeerRoutes, replies: &Replies) -> BTreeMap<Arc<str>, PeerFault
         Some((Arc::clone(node), fault))
     });
     faults.collect()
+}
+
+/// Makes Services, DNS and the gateway avoid the pods of these nodes.
+fn publish_cut_off(network: &Network, nodes: BTreeSet<Arc<str>>) {
+    network.catalog_sender.send_if_modified(|catalog| {
+        let is_changed = catalog.cut_off != nodes;
+        if is_changed {
+            Arc::make_mut(catalog).cut_off = nodes;
+        }
+        is_changed
+    });
 }
 
 fn publish_direct(network: &Network, direct: DirectPeers) {

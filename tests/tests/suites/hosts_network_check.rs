@@ -134,7 +134,7 @@ fn firewall_faults_are_reported_with_their_cause_and_clear_by_themselves() {
 }
 
 mod full {
-    use skiff_tests::world::echo;
+    use skiff_tests::world::{EVERYWHERE, PORT, Pod, RequestSource, echo};
 
     use super::*;
 
@@ -153,6 +153,85 @@ mod full {
         let links = world.hosts().run_on(number, "ip -o link show type veth");
         let found = links.lines().find(|link| link.contains("vethsk"));
         found.map(str::to_owned).ok_or(links)
+    }
+
+    /// Waits until twenty requests in a row from a pod succeed, by a cluster IP and by a headless Service's name.
+    fn wait_until_served(from: &Pod, since: Instant) {
+        wait::until("every request succeeds", LIMIT, || {
+            ["virtual", "headless"]
+                .repeat(20)
+                .iter()
+                .try_for_each(|name| {
+                    let url = format!("http://{name}:{PORT}/cgi-bin/name");
+                    // curl would hide an address that fails by trying the next.
+                    let ask = from.shell(&format!("busybox timeout 2 busybox wget -qO- {url}"));
+                    ask.map(drop).map_err(|why| format!("{url}: {why}"))
+                })
+        });
+        println!("{} is served after {:.1?}", from.name, since.elapsed());
+    }
+
+    #[test]
+    fn services_avoid_the_pods_behind_a_cut_path_also_without_a_server() {
+        let mut world = World::new(Hosts::new(NODES), NODES, &[]);
+        let pods = world.pods();
+        for (name, address) in [("virtual", ""), ("headless", "None")] {
+            let service = json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": name},
+                "spec": {"clusterIP": address, "selector": {EVERYWHERE.0: EVERYWHERE.1}, "ports": [{"port": PORT}]}});
+            let services = "/api/v1/namespaces/default/services";
+            world.cluster.api().create(services, &service);
+        }
+        wait_until_all_pass(&world);
+        for has_server in [true, false] {
+            wait::until("p1 uses p2", LIMIT, || {
+                let url = format!("http://virtual:{PORT}/cgi-bin/name");
+                let name = world.curl(RequestSource::Pod(&pods[1]), &url).output()?;
+                (name == "p2").then_some(()).ok_or(name)
+            });
+            if !has_server {
+                world.cluster.process(0).kill();
+            }
+            let began = Instant::now();
+            world.hosts().cut(1, 2);
+            world.hosts().cut(2, 1);
+            wait_until_served(&pods[1], began);
+            wait_until_served(&pods[2], began);
+            world.hosts().mend(1, 2);
+            world.hosts().mend(2, 1);
+        }
+    }
+
+    #[test]
+    fn a_dead_upstream_resolver_is_named_and_delays_no_name_in_the_cluster() {
+        let hosts = Hosts::new(1);
+        let file = tempfile::NamedTempFile::new().expect("a temporary file");
+        std::fs::write(&file, "nameserver 127.0.0.9\nsearch corp.test\n").expect("write it");
+        let path = file.path().to_str().expect("a path");
+        let world = World::new(hosts, 1, &["--resolv-conf", path]);
+        block(&world, 0, "input", "ip daddr 127.0.0.9 udp dport 53");
+        let pod = &world.pods()[0];
+        let resolve = |name: &str| {
+            let mut getent = pod.command("getent");
+            run(getent
+                .env("RES_OPTIONS", "attempts:1")
+                .args(["ahostsv4", name]))
+            .result()
+        };
+        wait::until("status names it", LIMIT, || {
+            assert!(resolve("outside.test.").is_err());
+            let status = world.cluster.skiff("status").out;
+            status
+                .contains("no upstream DNS server")
+                .then_some(())
+                .ok_or(status)
+        });
+        let searched = "kubernetes.default.svc.cluster.local.corp.test";
+        let answer = pod.shell(&format!("busybox nslookup -type=a {searched} 2>&1 || true"));
+        assert!(
+            answer.as_ref().is_ok_and(|text| text.contains("NXDOMAIN")),
+            "{answer:?}"
+        );
+        resolve("kubernetes.default.svc.cluster.local").expect("the name resolves");
     }
 
     #[test]

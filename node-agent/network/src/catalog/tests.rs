@@ -217,3 +217,24 @@ fn a_field_that_routing_does_not_use_cannot_hide_a_service() {
     catalog.apply(Kind::Service, Event::Applied(service));
     assert_eq!(catalog.services().count(), 1);
 }
+
+#[test]
+fn endpoints_that_are_cut_off_are_left_out_while_others_remain() {
+    let mut other = slice("cart-b", "cart", 8, &[(3, true, true, false)]);
+    other["endpoints"][0]["nodeName"] = "n2".into();
+    let slices = vec![slice("cart-a", "cart", 7, &[(2, true, true, false)]), other];
+    let before = catalog(vec![
+        (Kind::Service, Event::Applied(service("cart"))),
+        (Kind::EndpointSlice, Event::Restarted(slices)),
+    ]);
+    let rows: [(&[&str], &[&str]); 2] = [
+        (&["n1"], &["10.42.0.3:8080"]),
+        (&["n1", "n2"], &["10.42.0.2:8080", "10.42.0.3:8080"]),
+    ];
+    for (nodes, expected) in rows {
+        let mut after = before.clone();
+        after.cut_off = nodes.iter().map(|node| (*node).into()).collect();
+        assert_eq!(addresses(&after), expected);
+        assert_eq!(after.changed_since(&before).len(), 1);
+    }
+}

@@ -33,6 +33,8 @@ pub enum DnsFault {
     Blocked,
     /// The DNS server does not respond at all.
     ServerDown,
+    /// The DNS server responds, but its upstream servers do not.
+    UpstreamDown,
 }
 
 /// The details of this node that appear in fault messages.
@@ -81,6 +83,7 @@ pub fn diagnose_peer(
 #[must_use]
 pub const fn diagnose_dns(replies: DnsReplies) -> Option<DnsFault> {
     match (replies.probe, replies.host) {
+        (true, _) if replies.is_upstream_down => Some(DnsFault::UpstreamDown),
         (true, _) => None,
         (false, true) => Some(DnsFault::Blocked),
         (false, false) => Some(DnsFault::ServerDown),
@@ -148,6 +151,7 @@ impl DnsFault {
         match self {
             Self::Blocked => "DNSBlocked",
             Self::ServerDown => "DNSServerDown",
+            Self::UpstreamDown => "UpstreamDNSDown",
         }
     }
 
@@ -164,6 +168,9 @@ impl DnsFault {
                      port 53 (`ss -ulpn sport = :53`): stop it or bind it to its own address. The agent's log \
                      has the error."
             ),
+            Self::UpstreamDown => "Pods cannot resolve names outside the cluster: no upstream DNS server has answered \
+                their queries. Check the name servers in the host's /etc/resolv.conf, or in the file of --resolv-conf."
+                .to_owned(),
         }
     }
 }

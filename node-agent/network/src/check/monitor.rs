@@ -1,6 +1,6 @@
 //! Chooses the peers of each round, and decides when faults are reported and cleared. Pure.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
@@ -73,6 +73,8 @@ pub struct Monitor {
     dns: History<DnsFault>,
     /// Whether any round has found no fault. Until then, a restarted agent must not clear the fault on its Node.
     has_passed: bool,
+    /// The rounds until the servers have had time to name the peers that are down.
+    doubtful_rounds: u32,
 }
 
 impl Monitor {
@@ -85,6 +87,7 @@ impl Monitor {
             failing: BTreeMap::new(),
             dns: History::NEW,
             has_passed: false,
+            doubtful_rounds: 0,
         }
     }
 
@@ -117,7 +120,25 @@ impl Monitor {
             !history.is_good()
         });
         self.dns.record(dns);
+        self.doubtful_rounds = self.doubtful_rounds.saturating_sub(1);
         self.has_passed |= peers.is_empty() && dns.is_none();
+    }
+
+    /// The peers with a reported fault.
+    #[must_use]
+    pub fn cut_off(&self) -> BTreeSet<Arc<str>> {
+        let reported = self
+            .failing
+            .iter()
+            .filter(|(_, one)| one.reported.is_some());
+        reported.map(|(name, _)| Arc::clone(name)).collect()
+    }
+
+    /// Notes that the last round had no current list of nodes, so that a failing peer may simply be down.
+    pub fn doubt(&mut self) {
+        if !self.failing.is_empty() {
+            self.doubtful_rounds = ROUNDS_TO_CLEAR + ROUNDS_TO_REPORT;
+        }
     }
 
     /// The result of the network checks so far. The verdict holds no counts or times, so it changes only when a fault
@@ -137,6 +158,7 @@ impl Monitor {
         let dns = dns.map(|fault| (fault.reason(), fault.message(context)));
         let (reasons, messages): (Vec<_>, Vec<_>) = peers.chain(dns).unzip();
         match reasons.first() {
+            Some(_) if self.doubtful_rounds > 0 => Verdict::Pending,
             Some(reason) => Verdict::Failed {
                 reason,
                 message: messages.join(" "),

@@ -149,8 +149,13 @@ impl Probe {
             for _ in 0..POLLS {
                 tokio::time::sleep(POLL).await;
                 self.receive(id, pings);
-                dns.host |= host.as_ref().is_some_and(|host| is_answered(host, id));
-                dns.probe |= is_answered(socket, id);
+                dns.host |= host
+                    .as_ref()
+                    .is_some_and(|host| response(host, id).is_some());
+                if let Some(response) = response(socket, id) {
+                    dns.probe = true;
+                    dns.is_upstream_down = !response.additionals.is_empty();
+                }
                 if dns.probe && pings.iter().all(|ping| ping.answered || !ping.is_awaited) {
                     return Ok(dns);
                 }
@@ -187,7 +192,7 @@ fn send(id: u16, pings: &[Ping<'_>]) -> io::Result<()> {
     Ok(())
 }
 
-/// A query that the node's DNS server answers without an upstream server.
+/// A query that the node's DNS server answers without an upstream server. It adds a record if those are down.
 fn query(id: u16, domain: &str) -> io::Result<Vec<u8>> {
     let name = Name::from_ascii(format!("dns-version.{domain}")).map_err(io::Error::other)?;
     let mut message = Message::new(id, MessageType::Query, OpCode::Query);
@@ -195,12 +200,14 @@ fn query(id: u16, domain: &str) -> io::Result<Vec<u8>> {
     message.to_vec().map_err(io::Error::other)
 }
 
-fn is_answered(socket: &UdpSocket, id: u16) -> bool {
-    let mut answered = false;
+fn response(socket: &UdpSocket, id: u16) -> Option<Message> {
+    let mut found = None;
     drain(socket, |reply| {
-        answered |= reply.starts_with(&id.to_be_bytes());
+        if reply.starts_with(&id.to_be_bytes()) {
+            found = Message::from_vec(reply).ok();
+        }
     });
-    answered
+    found
 }
 
 /// Reads the queued packets and passes the start of each to `take`.

@@ -81,12 +81,20 @@ fn replies_point_to_a_cause() {
         assert_eq!(fault, Some(expected), "{trial:?}");
     }
     let cases = [
-        (true, false, None),
-        (false, true, Some(DnsFault::Blocked)),
-        (false, false, Some(DnsFault::ServerDown)),
+        (true, false, false, None),
+        (true, false, true, Some(DnsFault::UpstreamDown)),
+        (false, true, false, Some(DnsFault::Blocked)),
+        (false, false, false, Some(DnsFault::ServerDown)),
     ];
-    for (probe, host, expected) in cases {
-        assert_eq!(diagnose_dns(DnsReplies { probe, host }), expected);
+    for (probe, host, is_upstream_down, expected) in cases {
+        assert_eq!(
+            diagnose_dns(DnsReplies {
+                probe,
+                host,
+                is_upstream_down
+            }),
+            expected
+        );
     }
 }
 

@@ -53,7 +53,10 @@ pub enum Decision {
 pub fn answer(records: &Records, settings: &Settings, query: &Query, rotation: usize) -> Decision {
     let parsed = labels::read(query.name(), settings);
     if parsed == ParsedName::External {
-        return Decision::Forward;
+        return match has_search_domain(records, settings, query.name()) {
+            true => Decision::Answer(Answer::code(ResponseCode::NXDomain)),
+            false => Decision::Forward,
+        };
     }
     let kind = query.query_type();
     if query.query_class() != DNSClass::IN || matches!(kind, RecordType::AXFR | RecordType::IXFR) {
@@ -72,6 +75,21 @@ pub fn answer(records: &Records, settings: &Settings, query: &Query, rotation: u
         links: 0,
     };
     lookup.decide(parsed)
+}
+
+/// Whether a name is a service's full name, to which a client has appended a search domain of its host. Clients try that
+/// before the name itself, so forwarding it would make names in the cluster wait for the upstream servers.
+fn has_search_domain(records: &Records, settings: &Settings, name: &Name) -> bool {
+    let mut prefixes =
+        (1..name.iter().len()).filter_map(|count| Name::from_labels(name.iter().take(count)).ok());
+    prefixes.any(|prefix| {
+        let (ParsedName::Service(namespace, service) | ParsedName::Below(namespace, service, _)) =
+            labels::read(&prefix, settings)
+        else {
+            return false;
+        };
+        records.service(&namespace, &service).is_some()
+    })
 }
 
 impl Answer {
@@ -160,11 +178,11 @@ impl Lookup<'_> {
         let answer = match &entry.leads {
             ResolvesTo::Addresses { ips, .. } => self.addresses(ips.iter().copied()),
             ResolvesTo::Endpoints => {
-                let endpoints = entry.endpoints();
-                if endpoints.is_empty() {
+                let addresses = entry.usable_addresses();
+                if addresses.is_empty() {
                     self.nx_domain()
                 } else {
-                    self.addresses(endpoints.into_iter().map(|endpoint| endpoint.ip))
+                    self.addresses(addresses)
                 }
             }
             ResolvesTo::Name(target) => return self.alias(target),

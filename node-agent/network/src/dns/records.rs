@@ -71,6 +71,9 @@ pub struct Endpoint {
     /// The endpoint's hostname, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hostname: Option<Arc<str>>,
+    /// Whether this node cannot reach it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_cut_off: bool,
 }
 
 impl Endpoint {
@@ -106,6 +109,8 @@ impl Entry {
                 .map(|endpoint| Endpoint {
                     ip: endpoint.address,
                     hostname: endpoint.hostname.clone(),
+                    // The members of a cluster find each other through such a service, and must see all.
+                    is_cut_off: catalog.is_cut_off(endpoint) && !service.publish_not_ready,
                 })
                 .collect();
             Group {
@@ -130,6 +135,15 @@ impl Entry {
             .iter()
             .flat_map(|group| &group.endpoints)
             .collect()
+    }
+
+    /// The addresses for the name of a headless service. Those that are cut off count only if no others remain.
+    pub(super) fn usable_addresses(&self) -> Vec<IpAddr> {
+        let mut endpoints = self.endpoints();
+        if endpoints.iter().any(|endpoint| !endpoint.is_cut_off) {
+            endpoints.retain(|endpoint| !endpoint.is_cut_off);
+        }
+        endpoints.into_iter().map(|endpoint| endpoint.ip).collect()
     }
 
     fn addresses(&self) -> impl Iterator<Item = IpAddr> {
@@ -245,7 +259,7 @@ impl Records {
             .filter_map(|name| self.service(namespace, name));
         let addresses = entries.flat_map(|entry| match &entry.leads {
             ResolvesTo::Addresses { ips, .. } => ips.clone(),
-            ResolvesTo::Endpoints => entry.addresses().collect(),
+            ResolvesTo::Endpoints => entry.usable_addresses(),
             ResolvesTo::Name(_) => Vec::new(),
         });
         addresses.collect()

@@ -4,9 +4,11 @@
 use std::io;
 use std::net::IpAddr;
 use std::sync::{Arc, PoisonError, RwLock};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use hickory_proto::op::{Query, ResponseCode};
+use hickory_proto::rr::rdata::TXT;
+use hickory_proto::rr::{RData, Record, RecordType};
 use skiff_conn_limit::{ConnectionLimiter, Limits};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
@@ -14,6 +16,7 @@ use tokio::time::timeout;
 
 use super::Settings;
 use super::answer::{Answer, Decision, answer};
+use super::labels::{self, ParsedName};
 use super::records::Records;
 use super::upstream::Upstream;
 use super::wire::{DnsRequest, InvalidPacket, Transport, read};
@@ -84,7 +87,12 @@ impl Resolver {
             answer(&records, &self.settings, &request.query, rotation)
         };
         match decision {
-            Decision::Answer(answer) => LocalResult::Ready(encode(&request, answer, true)),
+            Decision::Answer(mut answer) => {
+                answer
+                    .additionals
+                    .extend(self.upstream_status(&request.query));
+                LocalResult::Ready(encode(&request, answer, true))
+            }
             Decision::Forward => {
                 let query = request.query.clone();
                 let partial = Answer::code(ResponseCode::NoError);
@@ -96,6 +104,16 @@ impl Resolver {
                 LocalResult::Upstream(Box::new(request), query, partial)
             }
         }
+    }
+
+    /// The record that tells the agent's check, which asks for the version, that no upstream server responds.
+    fn upstream_status(&self, query: &Query) -> Option<Record> {
+        let is_check = query.query_type() == RecordType::TXT
+            && labels::read(query.name(), &self.settings) == ParsedName::Version;
+        (is_check && self.upstream.is_down(Instant::now())).then(|| {
+            let text = RData::TXT(TXT::new(vec!["no upstream server responds".into()]));
+            Record::from_rdata(query.name().clone(), 0, text)
+        })
     }
 
     async fn finish(

@@ -34,10 +34,16 @@ fn slice(of: &str, ports: &Value, endpoints: &Value) -> Value {
 }
 
 fn records() -> Records {
+    records_without(&[])
+}
+
+/// The records of a node that cannot reach some others.
+fn records_without(cut_off: &[&str]) -> Records {
     let http = json!([{"name": "http", "port": 80, "protocol": "TCP"},
         {"name": "gossip", "port": 7946, "protocol": "UDP"}]);
-    let at = |ip: &str, ready: bool| json!({"addresses": [ip], "conditions": {"ready": ready}});
-    let named = |ip: &str, name: &str| json!({"addresses": [ip], "hostname": name});
+    let at = |ip: &str, ready: bool| json!({"addresses": [ip], "nodeName": "n1", "conditions": {"ready": ready}});
+    let named =
+        |ip: &str, name: &str| json!({"addresses": [ip], "nodeName": "n2", "hostname": name});
     let web = json!([{"name": "web", "port": 8080}]);
     let services = vec![
         service("cart", json!({"clusterIP": "10.43.0.9", "ports": http})),
@@ -86,6 +92,7 @@ fn records() -> Records {
     catalog.apply(Kind::Service, Event::Restarted(services));
     catalog.apply(Kind::EndpointSlice, Event::Restarted(slices));
     catalog.synced = true;
+    catalog.cut_off = cut_off.iter().map(|node| (*node).into()).collect();
     Records::of(&catalog)
 }
 
@@ -166,6 +173,9 @@ an alias below a service        | x.db.SVC A                          | A 10.42.
 an alias of two services        | both.SVC A                          | A 10.42.0.8, A 10.43.0.9
 an alias in another namespace   | shop_db.other.svc.cluster.local. A  | no such name
 an alias outside the cluster    | xmpp.meet.test. A                   | forward
+with the host's search domain   | db.SVCexample.com. A                | no such name
+an endpoint with that domain    | db-0.db.SVCexample.com. A           | no such name
+only like such a name           | user.SVCexample.com. A              | forward
 an endpoint by name             | db-0.db.SVC A                       | A 10.42.0.2
 an endpoint by address          | 10-42-0-3.db.SVC A                  | A 10.42.0.3
 by address though named         | 10-42-0-2.db.SVC A                  | A 10.42.0.2
@@ -401,5 +411,17 @@ fn no_packet_panics_the_parser() {
                 }
             }
         }
+    }
+}
+
+#[test]
+fn a_headless_service_leaves_out_what_is_cut_off_while_others_remain() {
+    let rows: [(&[&str], _, _); 3] = [
+        (&["n2"], "db.SVC A", "A 10.42.0.3"),
+        (&["n2"], "db-0.db.SVC A", "A 10.42.0.2"),
+        (&["n1", "n2"], "db.SVC A", "A 10.42.0.2, A 10.42.0.3"),
+    ];
+    for (cut_off, line, expected) in rows {
+        assert_eq!(ask(&records_without(cut_off), line), expected);
     }
 }

@@ -35,6 +35,12 @@ const SERVERS_MAX: usize = 3;
 /// For this long after a failure, a server is tried after the others.
 const FAILURE_PENALTY: Duration = Duration::from_secs(10);
 
+/// A server is down once it has failed for this long without one response: longer than a single query takes.
+const DOWN_AFTER: Duration = Duration::from_secs(5);
+
+/// A server that has not been asked for this long is no longer known to be down.
+const DOWN_MAX: Duration = Duration::from_secs(120);
+
 /// Forwards queries to upstream servers and caches the responses.
 pub struct Upstream {
     own: IpAddr,
@@ -81,6 +87,15 @@ struct Server {
     address: SocketAddr,
     /// When the server last failed. `None` if its last query succeeded.
     failed_at: Option<Instant>,
+    /// The first of its failures in a row.
+    failing_since: Option<Instant>,
+}
+
+impl Server {
+    fn is_down(&self, now: Instant) -> bool {
+        let failures = self.failing_since.zip(self.failed_at);
+        failures.is_some_and(|(first, last)| first + DOWN_AFTER <= last && now < last + DOWN_MAX)
+    }
 }
 
 /// Why an upstream server gave no usable response.
@@ -120,6 +135,7 @@ impl Upstream {
             same.cloned().unwrap_or(Server {
                 address,
                 failed_at: None,
+                failing_since: None,
             })
         });
         state.servers = servers.collect();
@@ -256,7 +272,17 @@ impl Upstream {
             }
             (Some(_), Some(_)) | (None, None) => {}
         }
-        server.failed_at = error.map(|_| Instant::now());
+        let now = Instant::now();
+        let is_continued = server.failed_at.is_some_and(|last| now < last + DOWN_MAX);
+        let first = server.failing_since.filter(|_| is_continued);
+        server.failed_at = error.map(|_| now);
+        server.failing_since = error.map(|_| first.unwrap_or(now));
+    }
+
+    /// Whether there are upstream servers, and recent queries show that none responds.
+    pub fn is_down(&self, now: Instant) -> bool {
+        let servers = &self.state().servers;
+        !servers.is_empty() && servers.iter().all(|server| server.is_down(now))
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

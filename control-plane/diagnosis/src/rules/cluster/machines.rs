@@ -195,8 +195,18 @@ fn network(node: &Object, value: &Value, now: Millis) -> Option<Finding> {
     if text(found, "/reason") == "PodNetworkMissing" && is_recent(found, now) {
         return None;
     }
+    let advice = match text(found, "/reason") {
+        "UpstreamDNSDown" => "Repair or replace the machine's name servers.",
+        "DNSBlocked" | "DNSServerDown" | "PodNetworkMissing" | "LinkSilent" => {
+            "Check the firewalls on and between the nodes."
+        }
+        _ => {
+            "Check the firewalls on and between the nodes. Services avoid the pods that a node cannot reach; if one has \
+             no others, `skiff drain` one of the two nodes."
+        }
+    };
     let remedy = format!(
-        "Check the firewalls on and between the nodes. The full message is in: {}",
+        "{advice} The full message is in: {}",
         command("describe", node.key())
     );
     Some(of_condition(Cause::NetworkCheckFailed, node, found, remedy))

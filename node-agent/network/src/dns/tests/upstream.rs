@@ -127,3 +127,19 @@ async fn a_slow_response_is_used() {
     let answer = Fixture::new().await.resolve(2, "slow.example.").await;
     assert_eq!(answer.expect("an answer").answers.len(), 1);
 }
+
+#[tokio::test]
+async fn a_server_is_down_from_its_second_unanswered_query_to_its_next_response() {
+    let fixture = Fixture::new().await;
+    let is_down = |after| {
+        fixture
+            .upstream
+            .is_down(Instant::now() + Duration::from_secs(after))
+    };
+    fixture.resolve(2, "dead1.example.").await;
+    assert!(!is_down(0));
+    fixture.resolve(2, "dead2.example.").await;
+    assert!(is_down(0) && !is_down(120));
+    fixture.resolve(2, "good.example.").await;
+    assert!(!is_down(0));
+}
