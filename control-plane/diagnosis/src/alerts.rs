@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use skiff_api::alert::Target;
 use skiff_api::finding::{Cause, Finding, Reference};
 use skiff_api::json::{map_at, text};
-use skiff_api::{Key, Kind, Millis, Object};
+use skiff_api::{BadTime, Key, Kind, Millis, Object};
 use skiff_engine::{Draft, Stamper, State, Write};
 
 use crate::problem::warning;
@@ -133,11 +133,13 @@ struct Entry {
     cause: Cause,
     subject: Reference,
     seen_millis: i64,
+    /// How long the finding has been present. `None` in a ledger of version 0.2.0.
+    present: Option<BadTime>,
     is_sent: bool,
     /// Whether its alert has been due. Its end is then reported even if the alert was never delivered.
     #[serde(default)]
     was_due: bool,
-    /// Since when a finding that was due has been gone.
+    /// Since when the finding has been gone.
     gone_millis: Option<i64>,
 }
 
@@ -201,19 +203,11 @@ impl Ledger {
         let current: Current<'_> = problems
             .map(|one| ((one.cause, one.subject()), one))
             .collect();
-        self.track(findings, &current, now);
+        self.track(findings, &current, delay, now);
         let mut groups: BTreeMap<(Transition, Cause), Vec<(Millis, &Entry)>> = BTreeMap::new();
         for entry in &self.entries {
-            let is_present = current.contains_key(&(entry.cause, &entry.subject));
-            let (transition, due) = match (entry.is_sent, entry.gone_millis) {
-                (false, None) if is_present => {
-                    (Transition::Firing, Millis(entry.seen_millis).after(delay))
-                }
-                (_, Some(gone)) => (
-                    Transition::Resolved,
-                    Millis(gone).after(delay.min(RECOVERY_WAIT)),
-                ),
-                (_, None) => continue,
+            let Some((transition, due)) = entry.next(delay) else {
+                continue;
             };
             groups
                 .entry((transition, entry.cause))
@@ -244,7 +238,7 @@ impl Ledger {
         due
     }
 
-    fn track(&mut self, findings: &[Finding], current: &Current<'_>, now: Millis) {
+    fn track(&mut self, findings: &[Finding], current: &Current<'_>, delay: Duration, now: Millis) {
         // A machine that is down reports nothing, which does not mean that its other problems are over.
         let is_down = |one: &&Finding| {
             matches!(
@@ -274,8 +268,16 @@ impl Ledger {
                 );
             let gone = entry.gone_millis.map_or(now.0, |gone| gone.min(now.0));
             entry.gone_millis = (!is_present && !is_unknown).then_some(gone);
-            is_present || entry.is_sent || entry.was_due
+            let present = entry
+                .present
+                .get_or_insert(BadTime::since(Millis(entry.seen_millis)));
+            present.record(is_present, delay, now);
+            is_present || entry.is_sent || entry.was_due || !present.sum(now).is_zero()
         });
+        self.add_new(current, now);
+    }
+
+    fn add_new(&mut self, current: &Current<'_>, now: Millis) {
         let mut tracked: BTreeMap<Cause, BTreeSet<Reference>> = BTreeMap::new();
         for entry in &self.entries {
             tracked
@@ -290,6 +292,7 @@ impl Ledger {
                     cause,
                     subject: subject.clone(),
                     seen_millis: now.0,
+                    present: Some(BadTime::since(now)),
                     is_sent: false,
                     was_due: false,
                     gone_millis: None,
@@ -309,6 +312,18 @@ impl Ledger {
 }
 
 impl Entry {
+    /// The next message about this finding, and when it is due if nothing changes.
+    fn next(&self, delay: Duration) -> Option<(Transition, Millis)> {
+        match self.gone_millis {
+            Some(gone) if self.is_sent || self.was_due => Some((
+                Transition::Resolved,
+                Millis(gone).after(delay.min(RECOVERY_WAIT)),
+            )),
+            None if !self.is_sent => Some((Transition::Firing, self.present?.reaches(delay)?)),
+            Some(_) | None => None,
+        }
+    }
+
     fn is_in(&self, notification: &Notification) -> bool {
         let mut alerts = notification.alerts.iter();
         self.cause == notification.cause && alerts.any(|one| one.subject == self.subject)
@@ -365,6 +380,30 @@ mod tests {
         assert!(slack_text(&due).contains("could not be delivered"));
         ledger.delivered(&due);
         assert_eq!(ledger, Ledger::default());
+    }
+
+    #[test]
+    fn a_fault_that_comes_and_goes_is_sent_once_and_a_single_short_one_never() {
+        let messages = |is_down: fn(i64) -> bool| {
+            let mut ledger = Ledger::default();
+            let mut sent = Vec::new();
+            for second in 0..600 {
+                let findings = Vec::from_iter(is_down(second).then(|| problem("a", "")));
+                for due in ledger.advance(&findings, Duration::from_secs(60), Millis(second * 1000))
+                {
+                    ledger.delivered(&due);
+                    sent.push((due.transition, second));
+                }
+            }
+            assert_eq!(ledger, Ledger::default());
+            sent
+        };
+        let flapping = messages(|second| second < 220 && second % 55 < 40);
+        assert_eq!(
+            flapping,
+            [(Transition::Firing, 79), (Transition::Resolved, 235)]
+        );
+        assert_eq!(messages(|second| second < 59), []);
     }
 
     #[test]

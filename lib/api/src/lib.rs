@@ -4,6 +4,7 @@
 pub mod address;
 pub mod alert;
 pub mod autoscaler;
+mod bad_time;
 pub mod canary;
 pub mod definition;
 pub mod duration;
@@ -47,6 +48,7 @@ mod view;
 pub mod volume;
 pub mod webhook;
 
+pub use bad_time::BadTime;
 pub use key::{Key, Revision, Uid};
 pub use kind::{CustomKind, Kind, KindInfo, Scope, Subresource};
 pub use labels::Labels;

@@ -467,10 +467,11 @@ fn notifications(findings: impl Fn(u64) -> Vec<Finding>) -> Vec<(u64, Transition
 fn alerts_are_delayed_grouped_and_sent_once() {
     use Transition::{Firing, Resolved};
     let cases = [
+        ("shorter than the delay", vec![("a", 0..59)], vec![]),
         (
-            "shorter than the delay",
+            "as long in two parts",
             vec![("a", 0..59), ("a", 61..120)],
-            vec![],
+            vec![(63, Firing, 1), (150, Resolved, 1)],
         ),
         (
             "lasting",
