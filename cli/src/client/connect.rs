@@ -195,8 +195,8 @@ fn expired(identity: &Identity) -> Option<String> {
     );
     (until < age::now()).then(|| {
         format!(
-            "the client certificate of this kubeconfig expired on {} and will be rejected; copy a new \
-                 {ADMIN} from a server's data directory",
+            "the client certificate of this kubeconfig expired on {} and will be rejected; an administrator makes \
+             a new one with `skiff user add`. Each server renews its own {ADMIN}",
             until.rfc3339()
         )
     })
