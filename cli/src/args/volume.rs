@@ -71,11 +71,11 @@ pub(crate) enum VolumeCommand {
         #[arg(long, value_name = "NODE")]
         keep: Option<String>,
     },
-    /// Serve a replicated claim from a stale copy, and lose the writes that it lacks
+    /// Serve a replicated claim from a stale or diverged copy, and lose the writes that it lacks
     Promote {
         /// Name of the PersistentVolumeClaim
         claim: String,
-        /// Node of the stale copy
+        /// Node of that copy
         node: String,
         /// Accept the loss; without this flag, the command only describes it
         #[arg(long)]

@@ -53,6 +53,7 @@ struct Poller {
 /// What the loop remembers while replicated volumes exist.
 struct Session {
     transfer: Transfer,
+    began: Instant,
     seen: Observations,
     pollers: BTreeMap<String, Poller>,
     answers: mpsc::Sender<(String, Answer)>,
@@ -88,6 +89,7 @@ impl Session {
         let (answers, mut inbox) = mpsc::channel(QUEUE);
         let mut session = Self {
             transfer,
+            began: Instant::now(),
             seen: Observations::default(),
             pollers: BTreeMap::new(),
             answers,
@@ -165,6 +167,7 @@ impl Session {
             report.age = answered.map_or(Duration::MAX, |at| at.elapsed());
             answered.is_some()
         });
+        self.seen.age = self.began.elapsed();
         self.seen.is_upgrading = members::write_format(&members::of(state)) < replicated::SINCE;
         replication::reconcile(state, &self.seen, &mut stamper())
     }

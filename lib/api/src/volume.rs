@@ -1,6 +1,7 @@
 //! Constants and accessors for claims and persistent volumes, shared by servers, agents and the CLI.
 
 pub mod health;
+pub mod history;
 pub mod inventory;
 pub mod replicated;
 pub mod replication;

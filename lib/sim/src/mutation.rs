@@ -64,11 +64,13 @@ pub enum Mutation {
     ConfirmOldEpoch,
     /// A resync overlooks some blocks that differ.
     SkipResyncBlock,
+    /// A volume's copies do not compare how far they have been written.
+    IgnoreVolumeHistory,
 }
 
 impl Mutation {
     /// All mutations.
-    pub const ALL: [Self; 25] = [
+    pub const ALL: [Self; 26] = [
         Self::AcknowledgeBeforeSync,
         Self::ForgetVote,
         Self::ForgetDisk,
@@ -94,6 +96,7 @@ impl Mutation {
         Self::SkipVolumeSync,
         Self::ConfirmOldEpoch,
         Self::SkipResyncBlock,
+        Self::IgnoreVolumeHistory,
     ];
 }
 
@@ -108,6 +111,7 @@ impl Mutation {
             Self::SkipVolumeSync => Some(Bug::SkipSync),
             Self::ConfirmOldEpoch => Some(Bug::ConfirmOldEpoch),
             Self::SkipResyncBlock => Some(Bug::SkipBlock),
+            Self::IgnoreVolumeHistory => Some(Bug::IgnoreHistory),
             _ => None,
         }
     }

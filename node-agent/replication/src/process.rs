@@ -18,18 +18,19 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use skiff_api::volume::history::History;
 use skiff_api::volume::replication::{Assignment, ImageId, RunId};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::time::{Instant, sleep};
 
 use self::image::{Files, Image};
-use self::record::{Record, RecordFile};
+use self::record::{Record, RecordFile, SharedRecord};
 use self::volume::Volume;
 use crate::control::{
     CONTROL_SOCKET, Desired, PEER_SOCKET, Status, blocking, socket_path, write_line,
 };
-use crate::protocol::{Disk as _, Replica, Sizes, TICK};
+use crate::protocol::{Disk as _, Replica, Sizes, Stored, TICK};
 
 /// The longest time between two statuses. The agent takes a longer silence for a frozen process.
 const HEARTBEAT: Duration = Duration::from_secs(1);
@@ -116,8 +117,9 @@ struct Process {
 struct LocalCopy {
     volume: Volume,
     files: Arc<Files>,
-    record: Record,
-    record_file: Arc<RecordFile>,
+    /// The newest assignment in the record.
+    assignment: Assignment,
+    record: Arc<SharedRecord>,
     /// Created on first use, since a secondary rarely needs it.
     mount: Option<fuse::Mount>,
 }
@@ -193,6 +195,7 @@ impl LocalCopy {
                     image: ImageId(rand::random()),
                     assignment,
                     has_map: false,
+                    history: History::default(),
                 }
             }
         };
@@ -203,24 +206,24 @@ impl LocalCopy {
         let mut directories = dir.ancestors().take(3).filter(|dir| dir.exists());
         directories.try_for_each(|dir| File::open(dir)?.sync_all())?;
         let files = Arc::clone(&image.files);
-        let (run, placement) = (RunId(rand::random()), record.assignment.placement.clone());
-        let replica = Replica::new(
-            &desired.node,
-            record.image,
-            run,
-            placement,
-            image,
-            Sizes::REAL,
-        );
+        let assignment = record.assignment.clone();
+        let stored = Stored {
+            image: record.image,
+            placement: assignment.placement.clone(),
+            history: record.history.clone(),
+        };
+        let run = RunId(rand::random());
+        let replica = Replica::new(&desired.node, run, stored, image, Sizes::REAL);
+        let record = Arc::new(SharedRecord::new(record_file, record));
         let peers = listen(dir, PEER_SOCKET)?;
-        let volume = Volume::start(replica)?;
+        let volume = Volume::start(replica, Arc::clone(&record))?;
         tokio::spawn(link::accept_all(peers, volume.clone()));
         tokio::spawn(probe::watch(dir.join("record"), volume.clone()));
         Ok(Self {
             volume,
             files,
+            assignment,
             record,
-            record_file: Arc::new(record_file),
             mount: None,
         })
     }
@@ -240,7 +243,7 @@ impl LocalCopy {
                 }
             }
         }
-        let assignment = &self.record.assignment;
+        let assignment = &self.assignment;
         self.volume.with(|core| {
             if desired.damaged.is_some() && desired.damaged == core.opened {
                 core.replica.fail(&io::Error::other(
@@ -272,22 +275,20 @@ impl LocalCopy {
     }
 
     async fn store(&mut self, assignment: &Assignment) -> io::Result<()> {
-        let (new, old) = (&assignment.placement, &self.record.assignment.placement);
-        if new.version > old.version || (new == old && *assignment != self.record.assignment) {
+        let (new, old) = (&assignment.placement, &self.assignment.placement);
+        if new.version > old.version || (new == old && *assignment != self.assignment) {
             tracing::info!(volume = assignment.name, placement = ?new, "the placement has changed");
-            let file = Arc::clone(&self.record_file);
-            let record = Record {
-                assignment: assignment.clone(),
-                ..self.record
-            };
-            self.record = blocking(move || file.save(&record).map(|()| record)).await?;
+            let record = Arc::clone(&self.record);
+            let saved = assignment.clone();
+            blocking(move || record.change(|record| record.assignment = saved)).await?;
+            self.assignment = assignment.clone();
         }
         Ok(())
     }
 
     /// Reserves the volume's current size first, so that an expansion that does not fit leaves the copy usable.
     async fn reserve(&self) -> io::Result<()> {
-        let assignment = &self.record.assignment;
+        let assignment = &self.assignment;
         for wanted in [assignment.placement.size_bytes, assignment.reserve_bytes] {
             let reserved = self.volume.with(|core| core.replica.disk().size_bytes);
             if wanted > reserved {

@@ -15,6 +15,7 @@ mod resync;
 mod scrub;
 mod secondary;
 pub mod simulated;
+mod steps;
 #[cfg(test)]
 mod tests;
 
@@ -22,12 +23,15 @@ use std::collections::VecDeque;
 use std::io;
 use std::time::Duration;
 
+use skiff_api::volume::history::History;
+
 pub(crate) use checksum::CHECKSUM_BYTES;
 pub use checksum::{Checksum, Integrity};
 pub(crate) use intents::UNMARKED;
 use map::MappedDisk;
 pub use message::Message;
-pub use replica::{ReadError, Replica};
+pub use replica::{ReadError, Replica, Stored};
+use steps::StoredHistory;
 
 /// The interval at which [`Replica::tick`] must be called. Timeouts count ticks, so a process that was frozen does not
 /// blame its peers.
@@ -147,6 +151,8 @@ pub enum Action {
     Sync(&'static [Area]),
     /// Syncs [`Area::Intents`], and then calls [`Replica::marked`]. It must not wait for an [`Action::Sync`].
     SyncIntents,
+    /// Stores the history durably, and then calls [`Replica::stored`].
+    Store(History),
     /// Completes a request.
     Complete(RequestId),
     /// Fails a request, because this copy is not the writer.
@@ -157,6 +163,7 @@ pub enum Action {
 #[derive(Debug)]
 struct Shared<D> {
     map: MappedDisk<D>,
+    history: StoredHistory,
     sizes: Sizes,
     actions: VecDeque<Action>,
     links: u64,
@@ -196,8 +203,11 @@ impl<D: Disk> Shared<D> {
         is_idle
     }
 
-    /// Starts the syncs that the map waits for.
-    fn sync_map(&mut self) {
+    /// Starts the syncs that the history and the map wait for.
+    fn sync_metadata(&mut self) {
+        if let Some(history) = self.history.begin_storing() {
+            self.push(Action::Store(history));
+        }
         if self.map.wants_sync() {
             self.try_sync();
         }

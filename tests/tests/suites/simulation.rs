@@ -86,6 +86,13 @@ mod full {
     use super::*;
 
     #[test]
+    fn servers_and_copies_that_boot_from_snapshots_lose_nothing() {
+        for workload in ["shop", "volume"] {
+            seeds_find_nothing(workload, "1..21 --faults rollback");
+        }
+    }
+
+    #[test]
     fn pods_must_be_left_alone_and_not_forgotten() {
         is_noticed("ForgetTolerations", "", &["outage that it tolerates"]);
         is_noticed("ForgetWakeUp", "", &[HEALED]);
@@ -174,6 +181,11 @@ mod full {
                 "a volume never has two writers",
             ),
             ("SkipResyncBlock", "crash", "called in sync is identical"),
+            (
+                "IgnoreVolumeHistory",
+                "rollback,crash",
+                "a disk snapshot lacks",
+            ),
         ] {
             is_noticed(
                 mistake,

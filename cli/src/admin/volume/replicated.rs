@@ -79,8 +79,7 @@ impl Claim<'_> {
             } = &self.key;
             CliError::Failed(format!("{why}; see `skiff why pvc/{name} -n {namespace}`"))
         })?;
-        let holders = record.copies.keys().map(String::as_str);
-        let others: Vec<_> = holders.filter(|other| *other != node).collect();
+        let others = record.given_up_for(&node);
         print::line(&format!(
             "{loss}\nThe data on {} will be overwritten or deleted when it is reachable again.",
             others.join(" and ")

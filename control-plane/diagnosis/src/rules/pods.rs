@@ -139,7 +139,10 @@ impl Classifier<'_> {
         found.retain(|one| {
             matches!(
                 one.cause,
-                Cause::VolumeFull | Cause::VolumeUnavailable | Cause::VolumeDamaged
+                Cause::VolumeFull
+                    | Cause::VolumeUnavailable
+                    | Cause::VolumeDamaged
+                    | Cause::VolumeDiverged
             )
         });
         found.extend(pod.impaired_containers());

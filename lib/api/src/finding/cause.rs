@@ -54,6 +54,8 @@ pub enum Cause {
     VolumeRebuilding,
     /// No copy of some data of a replicated volume is proven right.
     VolumeDamaged,
+    /// A copy of a replicated volume has writes that its primary lacks.
+    VolumeDiverged,
     /// A copy of a replicated volume keeps no checksums.
     VolumeUnchecked,
     /// A volume holds nearly as much as its capacity, or more.
@@ -315,6 +317,7 @@ impl Cause {
             Self::VolumeDegraded => "Volume degraded",
             Self::VolumeRebuilding => "Volume rebuilding",
             Self::VolumeDamaged => "Volume damaged",
+            Self::VolumeDiverged => "Volume diverged",
             Self::VolumeUnchecked => "Volume without checksums",
             Self::VolumeFilling => "Volume filling up",
             Self::VolumeReadOnly => "Volume read-only",

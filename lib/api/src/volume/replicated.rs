@@ -1,6 +1,6 @@
 //! What a PersistentVolume of the class `replicated` records about its copies, and an administrator's requests for it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use super::replication::{ImageId, Placement};
 use super::scrub::ScrubStatus;
+use crate::BadTime;
 use crate::json::{annotation, text};
 
 /// The provisioner and CSI driver name of replicated volumes.
@@ -52,6 +53,9 @@ pub struct Record {
     /// The node whose copy an administrator has asked to promote. The leader's next pass does that or drops the request.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub promoting: Option<String>,
+    /// The nodes whose newer writes an administrator has given up by a promotion, until they have lost them.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub given_up: BTreeSet<String>,
     /// The number of working copies that the volume should have.
     #[serde(default = "default_copies")]
     pub wanted_copies: usize,
@@ -89,6 +93,8 @@ pub struct CopyStatus {
     pub state: CopyState,
     /// When `state` last changed, in milliseconds since the Unix epoch.
     pub since_millis: i64,
+    /// How long it has been away, which a short return does not reset.
+    pub away: BadTime,
     /// The progress of a rebuild.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub percent: Option<u64>,
@@ -104,6 +110,12 @@ pub struct CopyStatus {
     /// Its volume process keeps no checksums, so damage is not noticed.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_unchecked: bool,
+    /// Its disk has gone back to an earlier state, and no resync has begun since.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_rolled_back: bool,
+    /// It has writes that the primary lacks. It has left the placement, and stays as it is until a promotion.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_kept: bool,
     /// The cause of `state`, as a node reported it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
@@ -173,6 +185,7 @@ impl Record {
             moving_to: None,
             moving_from: None,
             promoting: None,
+            given_up: BTreeSet::new(),
             wanted_copies: DEFAULT_COPIES,
             scrub: ScrubStatus::new(),
             updated_millis: 0,
@@ -211,6 +224,29 @@ impl Record {
         copies.map(|(node, _)| node.as_str())
     }
 
+    /// The nodes whose copies are kept, because they have writes that the primary lacks.
+    pub fn kept(&self) -> impl Iterator<Item = &str> {
+        let copies = self.copies.iter().filter(|(_, copy)| copy.is_kept);
+        copies.map(|(node, _)| node.as_str())
+    }
+
+    /// Whether promoting the copy on `node` only confirms the primary against the kept copies.
+    #[must_use]
+    pub fn is_confirmation(&self, node: &str) -> bool {
+        let is_working = node == self.placement.primary && self.state(node) == CopyState::InSync;
+        is_working && !self.is_unconfirmed && self.kept().next().is_some()
+    }
+
+    /// The nodes whose data is given up if the copy on `node` is promoted.
+    #[must_use]
+    pub fn given_up_for(&self, node: &str) -> Vec<&str> {
+        if self.is_confirmation(node) {
+            return self.kept().collect();
+        }
+        let holders = self.copies.keys().map(String::as_str);
+        holders.filter(|other| *other != node).collect()
+    }
+
     /// The progress of the most advanced rebuild.
     #[must_use]
     pub fn percent(&self) -> Option<u64> {
@@ -244,6 +280,15 @@ impl Record {
         let missing =
             || format!("node {node} has no copy of the volume; its copies are on {nodes}");
         let copy = self.copies.get(node).ok_or_else(missing)?;
+        if copy.is_kept {
+            let primary = &self.placement.primary;
+            return Ok(format!(
+                "Everything written on {primary} since the copies diverged will be lost."
+            ));
+        }
+        if self.is_confirmation(node) {
+            return Ok("The writes that this copy lacks will be lost.".into());
+        }
         if let Some(good) = self.healthy().next().filter(|_| !self.is_unconfirmed) {
             return Err(format!(
                 "the copy on {good} is in sync, so no promotion is needed; the volume follows its pod"
@@ -253,6 +298,9 @@ impl Record {
             return Err(format!("the copy on {node} {copy}"));
         }
         let loss = match &copy.stale_since {
+            _ if copy.is_rolled_back => {
+                "Everything written after the snapshot of its disk will be lost.".into()
+            }
             Some(time) => format!("Everything written after {time} will be lost."),
             None if self.is_unconfirmed => {
                 "If the volume was written while this copy was disconnected, those writes will be lost.".into()
@@ -275,6 +323,8 @@ impl Record {
 impl fmt::Display for CopyStatus {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self.state {
+            _ if self.is_kept => "has writes that the primary lacks, and is kept",
+            _ if self.is_rolled_back => "has gone back to an earlier state of its disk",
             CopyState::InSync => "is in sync",
             CopyState::Rebuilding => "is being rebuilt",
             CopyState::Creating => "is being created",

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 
+use super::history::History;
 use super::scrub::{ScrubReport, ScrubRequest};
 
 /// The subdirectory of an agent's data directory that holds the images of replicated volumes.
@@ -127,6 +128,22 @@ pub struct Report {
     pub has_checksums: bool,
     /// From a primary with checksums: what its checks have found.
     pub scrub: Option<ScrubReport>,
+    /// How far the copy has been written. `None` from a process of version 0.2.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub history: Option<History>,
+}
+
+impl Report {
+    /// Whether this copy is proven to lack writes that the other one has.
+    #[must_use]
+    pub fn lacks_writes_of(&self, other: &Self) -> bool {
+        let (Some(ours), Some(theirs)) = (&self.history, &other.history) else {
+            return false;
+        };
+        // Steps of this run show only that the other report is more recent.
+        let writer = theirs.writers().last().map(|(writer, _)| *writer);
+        writer != self.run && theirs.is_ahead_of(ours)
+    }
 }
 
 /// The primary's view of another copy.

@@ -26,6 +26,7 @@ const MOVES_PER_MILLE: u64 = 15;
 /// The replication loop of one leader.
 #[derive(Debug, Default)]
 pub(super) struct ReplicationLoop {
+    began: Option<Time>,
     seen: Observations,
     answered: BTreeMap<String, Time>,
     sent: BTreeMap<usize, (Time, Vec<Instruction>)>,
@@ -57,6 +58,7 @@ impl ReplicationLoop {
             return false;
         }
         self.due = context.now + HEALTH_INTERVAL;
+        self.seen.age = context.now.since(*self.began.get_or_insert(context.now));
         for (report, at) in self.seen.nodes.values_mut().zip(self.answered.values()) {
             report.age = context.now.since(*at);
         }

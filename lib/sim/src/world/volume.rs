@@ -27,6 +27,8 @@ const STEP: Duration = Duration::from_millis(20);
 const FAULTS_PER_MILLE: (u64, u64) = (2, 12);
 /// Steps per thousand that start an outage of the primary's node, while the volume is redundant.
 const OUTAGES_PER_MILLE: u64 = 2;
+/// Steps per thousand that take a snapshot of a node's disk, or restore it.
+const SNAPSHOTS_PER_MILLE: u64 = 2;
 
 /// The workload's volume, and the agents' part in its replication.
 #[derive(Debug)]
@@ -188,6 +190,12 @@ impl ClusterVolume {
         };
         if context.options.has(Fault::Crash) && context.rng.per_mille(rate) {
             context.log(format_args!("fault: volume {}", self.volume.inject_fault()));
+        }
+        if context.options.has(Fault::Rollback)
+            && context.rng.per_mille(SNAPSHOTS_PER_MILLE)
+            && let Some(described) = self.volume.snapshot_or_roll_back()
+        {
+            context.log(format_args!("fault: volume: {described}"));
         }
         if record.health != Health::InSync || !context.rng.per_mille(OUTAGES_PER_MILLE) {
             return None;

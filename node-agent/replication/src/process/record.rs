@@ -1,12 +1,14 @@
-//! The file `record`: the image's id and its newest assignment. It has two slots, each a CRC-32 and JSON padded with
+//! The file `record`: the image's id, its newest assignment and its history. It has two slots, each a CRC-32 and JSON padded with
 //! spaces, which are overwritten in turn. So saving survives a power cut, and never needs free space.
 
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
+use std::sync::{Mutex, PoisonError};
 
 use serde::{Deserialize, Serialize};
+use skiff_api::volume::history::History;
 use skiff_api::volume::replication::{Assignment, ImageId};
 
 /// Enough for four nodes with the longest names.
@@ -20,6 +22,9 @@ pub(super) struct Record {
     /// Whether the extent map has seen every write. A release without maps drops this field before its first write.
     #[serde(default)]
     pub(super) has_map: bool,
+    /// A release without histories drops this field likewise.
+    #[serde(default)]
+    pub(super) history: History,
 }
 
 impl Record {
@@ -72,11 +77,66 @@ impl RecordFile {
     }
 }
 
+/// The record of a running copy, which two threads change.
+pub(super) struct SharedRecord {
+    file: RecordFile,
+    latest: Mutex<Record>,
+}
+
+impl SharedRecord {
+    pub(super) const fn new(file: RecordFile, latest: Record) -> Self {
+        Self {
+            file,
+            latest: Mutex::new(latest),
+        }
+    }
+
+    /// Changes and saves the record. It waits for the disk.
+    pub(super) fn change(&self, change: impl FnOnce(&mut Record)) -> io::Result<()> {
+        let mut latest = self.latest.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut next = latest.clone();
+        change(&mut next);
+        self.file.save(&next)?;
+        *latest = next;
+        Ok(())
+    }
+}
+
 #[cfg(test)]
 mod tests {
-    use skiff_api::volume::replication::Placement;
+    use skiff_api::volume::replication::{MAX_COPIES, Peer, Placement, RunId};
 
     use super::*;
+
+    #[test]
+    fn the_largest_record_fits() {
+        let nodes = Vec::from_iter((0..MAX_COPIES).map(|number| format!("{number:0253}")));
+        let mut placement = Placement::new(&nodes[0], u64::MAX);
+        placement.version = u64::MAX;
+        placement.epoch = u64::MAX;
+        placement.writer = Some(RunId(u64::MAX));
+        let copy = |node: &String| (node.clone(), Some(ImageId(u64::MAX)));
+        placement.copies = nodes.iter().map(copy).collect();
+        let peer = Peer {
+            address: ([0xffff; 8], u16::MAX).into(),
+            key_hash: "0".repeat(2 * 64 + 1),
+        };
+        let peers = nodes[1..].iter().map(|node| (node.clone(), peer.clone()));
+        let record = Record {
+            image: ImageId(u64::MAX),
+            has_map: false,
+            history: vec![(RunId(u64::MAX), u64::MAX); 100].into(),
+            assignment: Assignment {
+                name: "v".repeat(253),
+                placement,
+                reserve_bytes: u64::MAX,
+                peers: peers.collect(),
+            },
+        };
+        let dir = tempfile::tempdir().unwrap();
+        let (file, _) = RecordFile::open(&dir.path().join("record")).unwrap();
+        file.save(&record).unwrap();
+    }
 
     #[test]
     fn either_slot_alone_gives_the_newest_record() {
@@ -85,6 +145,7 @@ mod tests {
         let record = |id| Record {
             image: ImageId(id),
             has_map: true,
+            history: History::default(),
             assignment: Assignment {
                 name: "v".into(),
                 placement: Placement::new("a", 1),

@@ -7,10 +7,12 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, mpsc};
 
 use fuser::{Errno, ReplyEmpty, ReplyWrite};
+use skiff_api::volume::history::History;
 use tokio::runtime::Handle;
 
 use super::image::Image;
 use super::link::{self, Link};
+use super::record::SharedRecord;
 use super::snapshot::Snapshot;
 use super::tls::Credentials;
 use crate::protocol::{Action, Area, LinkId, Replica, RequestId, TICK};
@@ -31,6 +33,7 @@ pub(super) struct Core {
     requests: u64,
     syncs: mpsc::Sender<&'static [Area]>,
     intent_syncs: mpsc::Sender<&'static [Area]>,
+    stores: mpsc::Sender<History>,
     runtime: Handle,
 }
 
@@ -39,7 +42,12 @@ pub(super) struct Volume(Arc<Mutex<Core>>);
 
 impl Volume {
     /// Starts the threads that sync and the task that ticks.
-    pub(super) fn start(replica: Replica<Image>) -> io::Result<Self> {
+    pub(super) fn start(
+        mut replica: Replica<Image>,
+        record: Arc<SharedRecord>,
+    ) -> io::Result<Self> {
+        let files = Arc::clone(&replica.disk().files);
+        let (stores, requested_stores) = mpsc::channel();
         let (syncs, requested_syncs) = mpsc::channel();
         let (intent_syncs, requested_intent_syncs) = mpsc::channel();
         let volume = Self(Arc::new(Mutex::new(Core {
@@ -51,10 +59,14 @@ impl Volume {
             requests: 0,
             syncs,
             intent_syncs,
+            stores,
             runtime: Handle::current(),
         })));
-        volume.start_syncing(requested_syncs, Replica::synced)?;
-        volume.start_syncing(requested_intent_syncs, Replica::marked)?;
+        let sync = move |areas: &'static [Area]| files.sync(areas);
+        volume.start_syncing(requested_syncs, sync.clone(), Replica::synced)?;
+        volume.start_syncing(requested_intent_syncs, sync, Replica::marked)?;
+        let store = move |history| record.change(|record| record.history = history);
+        volume.start_syncing(requested_stores, store, Replica::stored)?;
         let ticking = volume.clone();
         tokio::spawn(async move {
             loop {
@@ -65,17 +77,17 @@ impl Volume {
         Ok(volume)
     }
 
-    fn start_syncing(
+    fn start_syncing<T: Send + 'static>(
         &self,
-        requests: mpsc::Receiver<&'static [Area]>,
+        requests: mpsc::Receiver<T>,
+        sync: impl Fn(T) -> io::Result<()> + Send + 'static,
         done: fn(&mut Replica<Image>),
     ) -> io::Result<()> {
-        let files = self.with(|core| Arc::clone(&core.replica.disk().files));
         let volume = self.clone();
         let thread = std::thread::Builder::new().name("fsync".into());
         thread.spawn(move || {
-            for areas in requests {
-                let outcome = files.sync(areas);
+            for request in requests {
+                let outcome = sync(request);
                 volume.with(|core| match outcome {
                     Ok(()) => done(&mut core.replica),
                     Err(error) => core.replica.fail(&error),
@@ -123,6 +135,7 @@ impl Volume {
             Action::Disconnect(id) => drop(core.links.remove(&id)),
             Action::Sync(areas) => drop(core.syncs.send(areas)),
             Action::SyncIntents => drop(core.intent_syncs.send(&[Area::Intents])),
+            Action::Store(history) => drop(core.stores.send(history)),
             Action::Complete(request) => match core.replies.remove(&request) {
                 Some(Reply::Write(reply, length)) => reply.written(length),
                 Some(Reply::Flush(reply)) => reply.ok(),

@@ -1,9 +1,10 @@
 //! The messages between two copies, and their encoding: a 32-bit length, a tag and big-endian fields. Volume processes
 //! of different releases talk to each other, so the encoding must never change. The messages after [`Message::Ping`]
-//! are sent only if the greetings have shown that both copies have an extent map.
+//! are sent only if the greetings have shown that both copies have an extent map, or for the last two a history.
 
 use bytes::{Buf as _, BufMut as _, Bytes};
-use skiff_api::volume::replication::ImageId;
+use skiff_api::volume::history::History;
+use skiff_api::volume::replication::{ImageId, RunId};
 
 use super::Checksum;
 
@@ -19,9 +20,14 @@ pub enum Message {
         epoch: u64,
         version: u64,
         has_map: bool,
+        history: Option<History>,
     },
     /// Accepts the primary, names the copy's image, and says whether both have a map.
-    Welcome { image: ImageId, has_maps: bool },
+    Welcome {
+        image: ImageId,
+        has_maps: bool,
+        history: Option<History>,
+    },
     /// Refuses the primary, with the reason.
     Refuse(String),
     /// Data to write.
@@ -60,11 +66,44 @@ pub enum Message {
     Dispute(u64),
     /// Asks the primary to check the extent at this offset, because a read has met damage there.
     Suspect(u64),
+    /// The history to store. The copy has synced the data that it stands for.
+    History(History),
+    /// The history is durable up to this step.
+    Stored(u64),
 }
 
-/// A flag at the end of a greeting. Releases without extent maps neither send nor read it.
-const fn flag(is_set: bool) -> &'static [u8] {
-    if is_set { &[1] } else { &[] }
+/// The end of a greeting: a flag for the map, and the history. Older releases send neither, or only a flag that is set.
+fn encode_features(has_map: bool, history: Option<&History>) -> Vec<u8> {
+    match history {
+        Some(history) => [vec![has_map.into()], encode_history(history)].concat(),
+        None => Vec::from_iter(has_map.then_some(1)),
+    }
+}
+
+fn decode_features(mut from: Bytes) -> Option<(bool, Option<History>)> {
+    let has_map = from.try_get_u8() == Ok(1);
+    match from.is_empty() {
+        true => Some((has_map, None)),
+        false => Some((has_map, Some(decode_history(from)?))),
+    }
+}
+
+fn encode_history(history: &History) -> Vec<u8> {
+    let mut bytes = vec![u8::try_from(history.writers().len()).unwrap_or(u8::MAX)];
+    for (writer, step) in history.writers() {
+        bytes.put_u64(writer.0);
+        bytes.put_u64(*step);
+    }
+    bytes
+}
+
+fn decode_history(mut from: Bytes) -> Option<History> {
+    let mut writers = Vec::new();
+    for _ in 0..from.try_get_u8().ok()? {
+        let writer = RunId(from.try_get_u64().ok()?);
+        writers.push((writer, from.try_get_u64().ok()?));
+    }
+    Some(writers.into())
 }
 
 impl Message {
@@ -86,7 +125,9 @@ impl Message {
             | Self::Ping
             | Self::Checked
             | Self::Dispute(_)
-            | Self::Suspect(_) => &[],
+            | Self::Suspect(_)
+            | Self::History(_)
+            | Self::Stored(_) => &[],
         }
     }
 
@@ -103,11 +144,22 @@ impl Message {
                 epoch,
                 version,
                 has_map,
-            } => put(
-                1,
-                &[&epoch.to_be_bytes(), &version.to_be_bytes(), flag(*has_map)],
-            ),
-            Self::Welcome { image, has_maps } => put(2, &[&image.0.to_be_bytes(), flag(*has_maps)]),
+                history,
+            } => {
+                let features = encode_features(*has_map, history.as_ref());
+                put(
+                    1,
+                    &[&epoch.to_be_bytes(), &version.to_be_bytes(), &features],
+                );
+            }
+            Self::Welcome {
+                image,
+                has_maps,
+                history,
+            } => {
+                let features = encode_features(*has_maps, history.as_ref());
+                put(2, &[&image.0.to_be_bytes(), &features]);
+            }
             Self::Refuse(reason) => put(3, &[reason.as_bytes()]),
             Self::Write { offset, data } => put(4, &[&offset.to_be_bytes(), data]),
             Self::Flush(position) => put(5, &[&position.to_be_bytes()]),
@@ -136,6 +188,8 @@ impl Message {
             Self::Checked => put(13, &[]),
             Self::Dispute(offset) => put(14, &[&offset.to_be_bytes()]),
             Self::Suspect(offset) => put(15, &[&offset.to_be_bytes()]),
+            Self::History(history) => put(16, &[&encode_history(history)]),
+            Self::Stored(step) => put(17, &[&step.to_be_bytes()]),
         }
     }
 
@@ -143,15 +197,8 @@ impl Message {
     #[must_use]
     pub fn decode(mut from: Bytes) -> Option<Self> {
         Some(match from.try_get_u8().ok()? {
-            1 => Self::Hello {
-                epoch: from.try_get_u64().ok()?,
-                version: from.try_get_u64().ok()?,
-                has_map: from.starts_with(flag(true)),
-            },
-            2 => Self::Welcome {
-                image: ImageId(from.try_get_u64().ok()?),
-                has_maps: from.starts_with(flag(true)),
-            },
+            1 => Self::decode_hello(from)?,
+            2 => Self::decode_welcome(from)?,
             3 => {
                 from.truncate(MAX_REASON_BYTES);
                 Self::Refuse(String::from_utf8_lossy(&from).replace(char::is_control, " "))
@@ -186,7 +233,31 @@ impl Message {
             13 => Self::Checked,
             14 => Self::Dispute(from.try_get_u64().ok()?),
             15 => Self::Suspect(from.try_get_u64().ok()?),
+            16 => Self::History(decode_history(from)?),
+            17 => Self::Stored(from.try_get_u64().ok()?),
             _ => return None,
+        })
+    }
+
+    fn decode_hello(mut from: Bytes) -> Option<Self> {
+        let epoch = from.try_get_u64().ok()?;
+        let version = from.try_get_u64().ok()?;
+        let (has_map, history) = decode_features(from)?;
+        Some(Self::Hello {
+            epoch,
+            version,
+            has_map,
+            history,
+        })
+    }
+
+    fn decode_welcome(mut from: Bytes) -> Option<Self> {
+        let image = ImageId(from.try_get_u64().ok()?);
+        let (has_maps, history) = decode_features(from)?;
+        Some(Self::Welcome {
+            image,
+            has_maps,
+            history,
         })
     }
 }
@@ -204,6 +275,7 @@ mod tests {
                     epoch: 1,
                     version: 2,
                     has_map: false,
+                    history: None,
                 },
                 "000000110100000000000000010000000000000002",
             ),
@@ -211,6 +283,7 @@ mod tests {
                 Message::Welcome {
                     image: ImageId(3),
                     has_maps: false,
+                    history: None,
                 },
                 "00000009020000000000000003",
             ),
@@ -250,6 +323,7 @@ mod tests {
                     epoch: 1,
                     version: 2,
                     has_map: true,
+                    history: None,
                 },
                 "00000012010000000000000001000000000000000201",
             ),
@@ -257,6 +331,7 @@ mod tests {
                 Message::Welcome {
                     image: ImageId(3),
                     has_maps: true,
+                    history: None,
                 },
                 "0000000a02000000000000000301",
             ),
@@ -286,6 +361,35 @@ mod tests {
             (Message::Checked, "000000010d"),
             (Message::Dispute(5), "000000090e0000000000000005"),
             (Message::Suspect(6), "000000090f0000000000000006"),
+        ]);
+    }
+
+    #[test]
+    fn so_is_that_of_histories() {
+        let history = History::from(vec![(RunId(7), 8)]);
+        assert_encodings([
+            (
+                Message::Hello {
+                    epoch: 1,
+                    version: 2,
+                    has_map: false,
+                    history: Some(History::default()),
+                },
+                "0000001301000000000000000100000000000000020000",
+            ),
+            (
+                Message::Welcome {
+                    image: ImageId(3),
+                    has_maps: true,
+                    history: Some(history.clone()),
+                },
+                "0000001b020000000000000003010100000000000000070000000000000008",
+            ),
+            (
+                Message::History(history),
+                "00000012100100000000000000070000000000000008",
+            ),
+            (Message::Stored(8), "00000009110000000000000008"),
         ]);
     }
 

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use std::io;
 
 use bytes::Bytes;
+use skiff_api::volume::history::History;
 use skiff_api::volume::replication::{ImageId, LinkReport, Placement, Proposal};
 
 use super::map::Pages;
@@ -62,6 +63,12 @@ pub(super) struct Peer {
     unrequested_bytes: usize,
     requested: u64,
     flushed: u64,
+    /// Whether the copy's process is too old to keep a history.
+    has_no_history: bool,
+    /// The latest step that was sent on this link.
+    sent_step: Option<u64>,
+    /// The latest step that the copy has stored.
+    stored_step: Option<u64>,
     /// Ticks since the last message on a welcomed link.
     silent_ticks: u32,
     /// Ticks since the link was opened, closed or heard from.
@@ -81,6 +88,11 @@ impl Peer {
     /// Whether a flush up to `position` must still wait for this copy.
     pub(super) const fn holds_up(&self, position: u64) -> bool {
         self.is_required() && self.flushed < position
+    }
+
+    /// Whether the step after this one must still wait for this copy.
+    pub(super) fn lacks_step(&self, step: u64) -> bool {
+        self.is_required() && !self.has_no_history && self.stored_step != Some(step)
     }
 
     /// The link over which this copy takes part in checks.
@@ -112,6 +124,7 @@ impl Peer {
                 self.reset(shared);
                 self.phase = Phase::InSync(image);
                 self.flushed = positions.latest;
+                self.stored_step = Some(shared.history.latest.steps());
             }
             (Phase::InSync(_), None) => self.reset(shared),
             // The copy may lack the new space, which it checks when it is connected to.
@@ -168,6 +181,12 @@ impl Peer {
         }
     }
 
+    fn owes_answer(&self) -> bool {
+        self.requested > self.flushed
+            || self.sent_step > self.stored_step
+            || matches!(self.phase, Phase::Resyncing(..))
+    }
+
     pub(super) fn tick(
         &mut self,
         node: &str,
@@ -176,24 +195,21 @@ impl Peer {
     ) {
         self.silent_ticks = self.silent_ticks.saturating_add(1);
         self.link_ticks += 1;
-        if self.requested > self.flushed || matches!(self.phase, Phase::Resyncing(..)) {
+        if self.owes_answer() {
             self.stalled_ticks = self.stalled_ticks.saturating_add(1);
         }
         if self.link.is_none() {
             if self.silent_ticks < UNREACHABLE_TICKS || self.link_ticks >= RETRY_TICKS {
                 let link = *self.link.insert(shared.new_link());
                 self.link_ticks = 0;
-                let Placement { epoch, version, .. } = *placement;
                 shared.push(Action::Connect(link, node.into()));
-                let has_map = shared.map.disk.has_map();
-                shared.send(
-                    link,
-                    Message::Hello {
-                        epoch,
-                        version,
-                        has_map,
-                    },
-                );
+                let hello = Message::Hello {
+                    epoch: placement.epoch,
+                    version: placement.version,
+                    has_map: shared.map.disk.has_map(),
+                    history: Some(shared.history.latest.clone()),
+                };
+                shared.send(link, hello);
             }
         } else if self.link_ticks >= UNREACHABLE_TICKS {
             self.disconnect("the node does not answer on its replication port", shared);
@@ -212,9 +228,16 @@ impl Peer {
         shared: &mut Shared<impl Disk>,
     ) -> io::Result<()> {
         match (self.is_welcomed, message) {
-            (false, Message::Welcome { image, has_maps }) => {
+            (
+                false,
+                Message::Welcome {
+                    image,
+                    has_maps,
+                    history,
+                },
+            ) => {
                 self.has_maps = has_maps && shared.map.disk.has_map();
-                self.welcome(image, size_bytes, shared);
+                self.welcome(image, history.as_ref(), size_bytes, shared);
             }
             (_, Message::Refuse(reason)) => self.disconnect(&reason, shared),
             (true, Message::Flushed(position)) if position <= self.requested => {
@@ -226,6 +249,12 @@ impl Peer {
                 self.log_bytes -= freed.sum::<usize>();
                 self.repairs.retain(|at| *at > position);
             }
+            (true, Message::Stored(step)) if Some(step) <= self.sent_step => {
+                self.stored_step = Some(step);
+                if !self.owes_answer() {
+                    self.stalled_ticks = 0;
+                }
+            }
             (true, Message::Differences(blocks)) => self.repair(blocks, positions, shared)?,
             (true, Message::Ping) => {}
             _ => self.disconnect("the node sent an unexpected message", shared),
@@ -236,13 +265,26 @@ impl Peer {
         Ok(())
     }
 
-    fn welcome<D>(&mut self, image: ImageId, size_bytes: u64, shared: &mut Shared<D>) {
+    fn welcome<D>(
+        &mut self,
+        image: ImageId,
+        history: Option<&History>,
+        size_bytes: u64,
+        shared: &mut Shared<D>,
+    ) {
         self.is_welcomed = true;
         self.problem = None;
+        self.has_no_history = history.is_none();
+        self.sent_step = None;
+        let is_behind = history.is_some_and(|theirs| shared.history.latest.is_ahead_of(theirs));
         match self.phase {
             Phase::Proposed(expected) | Phase::InSync(expected) if expected != image => {
                 self.has_lost_image = true;
                 self.disconnect("the node has lost its image", shared);
+            }
+            Phase::Proposed(_) | Phase::InSync(_) if is_behind => {
+                self.has_lost_image = true;
+                self.disconnect("the node's disk has gone back to an earlier state", shared);
             }
             Phase::Proposed(_) | Phase::InSync(_) => {
                 for (_, offset, data) in self.log.iter().cloned() {
@@ -374,6 +416,7 @@ impl Peer {
         }
         if let Phase::Verified(image, position) = self.phase
             && self.flushed.min(positions.synced) >= position
+            && (self.has_no_history || self.stored_step.is_some())
         {
             self.phase = Phase::Proposed(image);
         }
@@ -386,6 +429,20 @@ impl Peer {
         if is_wanted || self.unrequested_bytes > shared.sizes.log_bytes / 4 {
             (self.requested, self.unrequested_bytes) = (positions.latest, 0);
             self.send(Message::Flush(self.requested), shared);
+        }
+    }
+
+    /// Sends the latest step, once the copy has synced the data that the history stands for.
+    pub(super) fn send_history<D>(&mut self, shared: &mut Shared<D>) {
+        let has_data = match self.phase {
+            Phase::Stale | Phase::Resyncing(..) => false,
+            Phase::Verified(_, position) => self.flushed >= position,
+            Phase::Proposed(_) | Phase::InSync(_) => true,
+        };
+        let step = Some(shared.history.latest.steps());
+        if has_data && self.is_welcomed && !self.has_no_history && self.sent_step != step {
+            self.sent_step = step;
+            self.send(Message::History(shared.history.latest.clone()), shared);
         }
     }
 

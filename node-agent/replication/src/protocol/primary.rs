@@ -9,12 +9,14 @@ use skiff_api::volume::replication::{Placement, Proposal};
 
 use super::peer::{Peer, Positions};
 use super::scrub::{Copies, Scrub};
+use super::steps::Steps;
 use super::{Action, Disk, LinkId, Message, RequestId, Shared};
 
 #[derive(Debug)]
 pub(super) struct Primary {
     pub(super) peers: BTreeMap<String, Peer>,
     pub(super) scrub: Scrub,
+    pub(super) steps: Steps,
     positions: Positions,
     size_bytes: u64,
     /// The position of the pod's latest write.
@@ -34,6 +36,7 @@ impl Primary {
         Self {
             peers: BTreeMap::new(),
             scrub: Scrub::default(),
+            steps: Steps::after(1),
             positions: Positions {
                 latest: 1,
                 wanted: 1,
@@ -148,9 +151,9 @@ impl Primary {
                 shared,
             })?;
         }
-        if wants_close && self.writes.is_empty() {
+        let is_finishing = wants_close && self.writes.is_empty();
+        if is_finishing {
             self.positions.wanted = self.positions.wanted.max(self.written);
-            self.is_closing |= self.is_durable(self.written);
         }
         for peer in self.peers.values_mut() {
             peer.request_flush(&self.positions, shared);
@@ -162,9 +165,28 @@ impl Primary {
             && self.is_durable(position)
         {
             self.flushes.pop_front();
+            self.steps.acknowledge(position);
             shared.push(Action::Complete(request));
         }
+        self.advance_history(is_finishing && self.is_durable(self.written), shared);
         Ok(())
+    }
+
+    /// Takes the next step. A volume whose writes have ended takes them at once, and closes after the last.
+    fn advance_history<D>(&mut self, has_ended: bool, shared: &mut Shared<D>) {
+        if has_ended {
+            self.steps.acknowledge(self.written);
+        }
+        let steps = shared.history.latest.steps();
+        let is_stored =
+            shared.history.is_stored() && !self.peers.values().any(|peer| peer.lacks_step(steps));
+        self.is_closing |= has_ended && is_stored && self.steps.owed == 0;
+        if is_stored && (has_ended || self.steps.is_due()) {
+            self.steps.take(&mut shared.history);
+        }
+        for peer in self.peers.values_mut() {
+            peer.send_history(shared);
+        }
     }
 
     pub(super) fn proposal(&self, is_writer: bool) -> Option<Proposal> {

@@ -5,12 +5,14 @@ use std::collections::VecDeque;
 use std::io;
 
 use bytes::Bytes;
+use skiff_api::volume::history::History;
 use skiff_api::volume::replication::{ImageId, Placement, Proposal, Report, RunId};
 use skiff_api::volume::scrub::ScrubRequest;
 
 use super::map::MappedDisk;
 use super::primary::Primary;
 use super::secondary::Secondary;
+use super::steps::StoredHistory;
 use super::{
     Action, Disk, Integrity, LinkId, MAX_WRITE_BYTES, Message, RequestId, STALLED_TICKS, Shared,
     Sizes, UNREACHABLE_TICKS, fits,
@@ -35,6 +37,17 @@ pub enum ReadError {
     Failed,
 }
 
+/// What a node has stored durably about its image.
+#[derive(Debug)]
+pub struct Stored {
+    /// The image's id.
+    pub image: ImageId,
+    /// The newest placement.
+    pub placement: Placement,
+    /// How far the image has been written.
+    pub history: History,
+}
+
 /// The state machine of one copy. After each call, perform all actions from [`Replica::next_action`].
 #[derive(Debug)]
 pub struct Replica<D> {
@@ -48,17 +61,11 @@ pub struct Replica<D> {
 }
 
 impl<D: Disk> Replica<D> {
-    /// Starts a run with the newest placement that the node has stored durably.
-    pub fn new(
-        node: &str,
-        image: ImageId,
-        run: RunId,
-        placement: Placement,
-        disk: D,
-        sizes: Sizes,
-    ) -> Self {
+    /// Starts a run.
+    pub fn new(node: &str, run: RunId, stored: Stored, disk: D, sizes: Sizes) -> Self {
         let shared = Shared {
             map: MappedDisk::new(disk, sizes),
+            history: StoredHistory::new(stored.history, run),
             sizes,
             actions: VecDeque::new(),
             links: 0,
@@ -67,9 +74,9 @@ impl<D: Disk> Replica<D> {
         };
         let mut replica = Self {
             node: node.into(),
-            image,
+            image: stored.image,
             run,
-            placement,
+            placement: stored.placement,
             role: Role::Waiting,
             wants_open: false,
             shared,
@@ -147,7 +154,7 @@ impl<D: Disk> Replica<D> {
             Role::Failed(_) => return,
         };
         match outcome {
-            Ok(()) => self.shared.sync_map(),
+            Ok(()) => self.shared.sync_metadata(),
             Err(error) => self.fail(&error),
         }
     }
@@ -265,6 +272,12 @@ impl<D: Disk> Replica<D> {
         self.advance();
     }
 
+    /// Reports that an [`Action::Store`] has succeeded.
+    pub fn stored(&mut self) {
+        self.shared.history.storing_ticks = None;
+        self.advance();
+    }
+
     /// Takes a connection from the authenticated `node`, with its first message. It replaces any earlier one.
     pub fn accept(&mut self, node: &str, first: &Message) -> LinkId {
         let link = self.shared.new_link();
@@ -275,16 +288,39 @@ impl<D: Disk> Replica<D> {
             let has_maps = matches!(first, Message::Hello { has_map: true, .. })
                 && self.shared.map.disk.has_map();
             self.set_role(Role::Secondary(Secondary::new(link, has_maps)));
-            let image = self.image;
-            self.shared.send(link, Message::Welcome { image, has_maps });
+            let has_histories = matches!(
+                first,
+                Message::Hello {
+                    history: Some(_),
+                    ..
+                }
+            );
+            if !has_histories {
+                // This primary writes without steps, so the history would no longer describe the data.
+                self.shared.history.set(History::default());
+            }
+            let welcome = Message::Welcome {
+                image: self.image,
+                has_maps,
+                history: has_histories.then(|| self.shared.history.latest.clone()),
+            };
+            self.shared.send(link, welcome);
+            self.advance();
         }
         link
     }
 
     fn refusal(&self, node: &str, first: &Message) -> Option<&str> {
-        let Message::Hello { epoch, version, .. } = *first else {
+        let Message::Hello {
+            epoch,
+            version,
+            ref history,
+            ..
+        } = *first
+        else {
             return Some("the first message is not a greeting");
         };
+        let is_behind = |theirs| self.shared.history.latest.is_ahead_of(theirs);
         if let Role::Failed(reason) = &self.role {
             Some(reason)
         } else if version > self.placement.version {
@@ -295,6 +331,8 @@ impl<D: Disk> Replica<D> {
             || node == self.node
         {
             Some("the volume has a newer primary")
+        } else if history.as_ref().is_some_and(is_behind) {
+            Some("it has writes that the primary lacks")
         } else if self.shared.map.disk.size_bytes() < self.placement.size_bytes {
             Some("the node has no space for the volume")
         } else {
@@ -340,7 +378,11 @@ impl<D: Disk> Replica<D> {
 
     /// Lets one [`super::TICK`] pass.
     pub fn tick(&mut self) {
-        let running = [&mut self.shared.sync_ticks, &mut self.shared.marking_ticks];
+        let running = [
+            &mut self.shared.sync_ticks,
+            &mut self.shared.marking_ticks,
+            &mut self.shared.history.storing_ticks,
+        ];
         for ticks in running.into_iter().flatten() {
             *ticks = ticks.saturating_add(1);
         }
@@ -348,6 +390,7 @@ impl<D: Disk> Replica<D> {
         match &mut self.role {
             Role::Primary(primary) => {
                 primary.scrub.tick(self.shared.sizes);
+                primary.steps.tick();
                 for (node, peer) in &mut primary.peers {
                     peer.tick(node, &self.placement, &mut self.shared);
                 }
@@ -368,6 +411,7 @@ impl<D: Disk> Replica<D> {
         report.placement = Some(self.placement.clone());
         report.image = Some(self.image);
         report.run = Some(self.run);
+        report.history = Some(self.shared.history.latest.clone());
         report.reserved_bytes = self.shared.map.disk.size_bytes();
         report.has_checksums = self.shared.map.disk.has_map();
         report.is_failed = report.reserved_bytes < self.placement.size_bytes;
@@ -375,8 +419,8 @@ impl<D: Disk> Replica<D> {
         match &self.role {
             Role::Primary(primary) => {
                 // The leader fails over if it can. Otherwise writes go on waiting.
-                if self.shared.sync_ticks.max(self.shared.marking_ticks) >= Some(2 * STALLED_TICKS)
-                {
+                let syncing = self.shared.sync_ticks.max(self.shared.marking_ticks);
+                if syncing.max(self.shared.history.storing_ticks) >= Some(2 * STALLED_TICKS) {
                     report.is_failed = true;
                     report.problem = Some("the disk has not completed a sync for a minute".into());
                 }

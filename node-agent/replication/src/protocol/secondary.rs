@@ -26,6 +26,8 @@ pub(super) struct Secondary {
     requested: Option<u64>,
     /// The flush that the running sync covers.
     syncing: Option<u64>,
+    /// Whether the primary waits for its history to be stored.
+    is_storing: bool,
 }
 
 impl Secondary {
@@ -38,6 +40,7 @@ impl Secondary {
             inbox_bytes: 0,
             requested: None,
             syncing: None,
+            is_storing: false,
         }
     }
 
@@ -73,7 +76,7 @@ impl Secondary {
             Message::Compare { offset, length, .. } => {
                 is_part(offset, length as usize, sizes.extent_bytes())
             }
-            Message::Flush(_) | Message::Ping => true,
+            Message::Flush(_) | Message::Ping | Message::History(_) => true,
             _ if !self.has_maps => false,
             Message::Summary { offset, length, .. } => {
                 is_part(offset, length as usize, Unit::Extent.range_bytes(sizes))
@@ -93,6 +96,7 @@ impl Secondary {
             | Message::Welcome { .. }
             | Message::Refuse(_)
             | Message::Flushed(_)
+            | Message::Stored(_)
             | Message::Differences(_)
             | Message::Checked
             | Message::Suspect(_) => false,
@@ -126,11 +130,16 @@ impl Secondary {
             }
             Message::Check { offset, evidence } => self.check(offset, &evidence, shared)?,
             Message::Flush(position) => self.requested = Some(position),
+            Message::History(history) => {
+                shared.history.set(history);
+                self.is_storing = true;
+            }
             Message::Ping
             | Message::Hello { .. }
             | Message::Welcome { .. }
             | Message::Refuse(_)
             | Message::Flushed(_)
+            | Message::Stored(_)
             | Message::Differences(_)
             | Message::Checked
             | Message::Suspect(_) => {}
@@ -189,6 +198,10 @@ impl Secondary {
             if self.has_maps {
                 shared.send(self.link, Message::Suspect(offset));
             }
+        }
+        if self.is_storing && shared.history.is_stored() {
+            self.is_storing = false;
+            shared.send(self.link, Message::Stored(shared.history.latest.steps()));
         }
         if self.requested.is_some() && shared.try_sync() {
             self.syncing = self.requested.take();

@@ -11,6 +11,7 @@ mod disk;
 mod faults;
 mod network;
 mod pod;
+mod rollback;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -19,15 +20,16 @@ use std::time::Duration;
 use skiff_api::volume::replication::{ImageId, Placement, Report, RunId};
 use skiff_api::volume::scrub::ScrubRequest;
 
-use super::{Action, Area, LinkId, Replica, Sizes, TICK};
+use super::{Action, Area, LinkId, Replica, Sizes, Stored, TICK};
 use checks::Checks;
-pub use checks::{Coverage, DURABLE, IDENTICAL, ONE_WRITER, PRESERVED, VERIFIED};
+pub use checks::{Coverage, DURABLE, IDENTICAL, KEPT, ONE_WRITER, PRESERVED, VERIFIED};
 use disk::Image;
 pub use disk::SECTOR_BYTES;
 pub use faults::Bug;
 use faults::Fault;
 use network::Socket;
 use pod::Mount;
+use rollback::{Rollback, Snapshot};
 
 /// Small enough that logs fill up, and that a resync of a few dozen sectors has several ranges.
 const SIZES: Sizes = Sizes {
@@ -77,6 +79,8 @@ enum Task {
     Synced(usize, usize),
     /// The same for the marks.
     Marked(usize),
+    /// The history is stored.
+    Stored,
 }
 
 #[derive(Debug, Default)]
@@ -116,6 +120,8 @@ pub struct Volume {
     pub(super) has_all_maps: bool,
     /// The images that a fault has destroyed.
     wiped: BTreeSet<u64>,
+    snapshot: Option<Snapshot>,
+    rollback: Option<Rollback>,
     checks: Checks,
 }
 
@@ -140,6 +146,8 @@ impl Volume {
                 .collect(),
             sockets: Vec::new(),
             wiped: BTreeSet::new(),
+            snapshot: None,
+            rollback: None,
             checks: Checks::default(),
         }
     }
@@ -198,11 +206,16 @@ impl Volume {
             .process
             .as_ref()
             .filter(|_| !self.is_silent(node));
-        Some(
-            process
-                .map(|process| process.replica.report())
-                .unwrap_or_default(),
-        )
+        let report = process.map(|process| process.replica.report());
+        let mut report = report.unwrap_or_default();
+        report.history.take_if(|_| self.hides_history(node));
+        Some(report)
+    }
+
+    /// Whether a node behaves like a release without histories.
+    fn hides_history(&self, node: usize) -> bool {
+        let stored = self.nodes[node].stored.as_ref();
+        self.bug == Some(Bug::IgnoreHistory) || stored.is_some_and(|(image, _)| !image.has_map)
     }
 
     /// Sets whether the node has a pod that writes whenever it can. No lease stops that pod.
@@ -247,8 +260,12 @@ impl Volume {
             ..
         } = &mut self.nodes[node]
         {
-            let replica =
-                Replica::new(name, image.id, run, placement.clone(), image.clone(), SIZES);
+            let stored = Stored {
+                image: image.id,
+                placement: placement.clone(),
+                history: image.history_at_start(&mut self.rng),
+            };
+            let replica = Replica::new(name, run, stored, image.clone(), SIZES);
             *process = Some(Process {
                 run,
                 replica,
@@ -283,15 +300,23 @@ impl Volume {
                 let pause = self.run_pod(node);
                 self.after(pause, again);
             }
-            Task::Synced(..) | Task::Marked(_) if self.has(node, Fault::StalledDisk) => {
+            Task::Synced(..) | Task::Marked(_) | Task::Stored
+                if self.has(node, Fault::StalledDisk) =>
+            {
                 self.after(TICK, again)
             }
-            Task::Synced(..) | Task::Marked(_) if self.has(node, Fault::FailingDisk) => {
+            Task::Synced(..) | Task::Marked(_) | Task::Stored
+                if self.has(node, Fault::FailingDisk) =>
+            {
                 self.call(node, |replica| {
                     replica.fail(&io::Error::other("sync failed"))
                 });
                 self.lose_cache(node);
             }
+            Task::Stored => self.call(node, |replica| {
+                replica.disk().files().store_history();
+                replica.stored();
+            }),
             Task::Marked(count) => {
                 let count = if self.bug == Some(Bug::SkipIntentSync) {
                     0
@@ -355,6 +380,10 @@ impl Volume {
                     let task = Task::Marked(image.files().intents.unsynced.len());
                     self.after_sync(Event::Process(node, process.run, task));
                 }
+                Action::Store(history) => {
+                    image.files().storing = Some(history);
+                    self.after_sync(Event::Process(node, process.run, Task::Stored));
+                }
                 Action::Complete(request) => {
                     if let Some(mount) = &mut process.mount {
                         mount.complete(request, &mut self.checks);
@@ -367,6 +396,7 @@ impl Volume {
                 ),
             }
         }
+        self.checks.has_diverged |= self.is_rolled_back(node) && process.replica.is_open();
         process.update_mount(&mut self.checks);
         self.nodes[node].process = Some(process);
         if has_changed {

@@ -10,7 +10,8 @@ use skiff_api::volume::replication::{Placement, Report};
 use skiff_api::volume::scrub::ScrubStatus;
 
 use super::simulated::{
-    Bug, Coverage, DURABLE, IDENTICAL, ONE_WRITER, PRESERVED, Rng, SECTOR_BYTES, VERIFIED, Volume,
+    Bug, Coverage, DURABLE, IDENTICAL, KEPT, ONE_WRITER, PRESERVED, Rng, SECTOR_BYTES, VERIFIED,
+    Volume,
 };
 
 const NODES: [&str; 4] = ["a", "b", "c", "d"];
@@ -26,6 +27,7 @@ enum Delivery {
 
 struct Schedule {
     rng: Rng,
+    has_rollback: bool,
     now: Duration,
     volume: Volume,
     placement: Placement,
@@ -48,6 +50,7 @@ impl Schedule {
         (0..NODES.len()).for_each(|node| volume.want_open(node, true));
         Self {
             rng,
+            has_rollback: seed % 5 == 4,
             now: Duration::ZERO,
             volume,
             reserve_bytes: placement.size_bytes,
@@ -119,6 +122,10 @@ impl Schedule {
             25..40 => self.volume.want_open(node, self.rng.below(3) > 0),
             40..42 => self.cut_until[node] = self.now + self.rng.millis(&[8000]),
             48 => self.scrub.restart(None, 0),
+            49..55 if self.has_rollback => {
+                let described = self.volume.snapshot_or_roll_back();
+                self.trace.extend(described.map(|line| (self.now, line)));
+            }
             42 => self.reserve_bytes += SECTOR,
             43..48 => {
                 let reserved = |name: &str| {
@@ -181,7 +188,8 @@ impl Schedule {
 }
 
 fn schedules_find_nothing(seeds: std::ops::Range<u64>) {
-    let (mut runs, mut destroyed) = (Vec::new(), 0);
+    let mut runs = Vec::new();
+    let mut healed = Vec::new();
     for seed in seeds {
         let mut schedule = Schedule::new(seed, None);
         if let Err((invariant, details)) = schedule.run() {
@@ -195,11 +203,15 @@ fn schedules_find_nothing(seeds: std::ops::Range<u64>) {
             );
         }
         runs.push(schedule.volume.coverage());
-        destroyed += usize::from(schedule.volume.is_destroyed());
+        healed.extend((!schedule.volume.is_destroyed()).then(|| schedule.volume.coverage()));
     }
     let reached = |count: fn(&Coverage) -> u64| runs.iter().filter(|run| count(run) > 0).count();
+    let repaired = healed.iter().filter(|run| run.rollbacks > 0).count();
+    let diverged = reached(|run| run.rollbacks) - repaired;
     for (name, count, least_percent) in [
-        ("healing", runs.len() - destroyed, 95),
+        ("healing", healed.len() + diverged, 95),
+        ("repaired rollbacks", repaired, 2),
+        ("diverged copies", diverged, 2),
         ("failovers", reached(|run| run.failovers), 30),
         ("handovers", reached(|run| run.handovers), 10),
         ("resyncs", reached(|run| run.resyncs), 80),
@@ -229,6 +241,7 @@ fn each_invariant_catches_its_planted_bug() {
         (Bug::SkipBlock, IDENTICAL),
         (Bug::TrustPrimary, PRESERVED),
         (Bug::SkipIntentSync, VERIFIED),
+        (Bug::IgnoreHistory, KEPT),
     ] {
         let mut found = (0..200).filter_map(|seed| Schedule::new(seed, Some(bug)).run().err());
         assert!(found.any(|(violated, _)| violated == invariant), "{bug:?}");

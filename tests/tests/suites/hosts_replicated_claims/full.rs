@@ -1,5 +1,7 @@
 //! Replicated volumes that half work: damaged, full, or on a dead disk.
 
+mod snapshots;
+
 use rustix::process::{Signal, kill_process};
 use skiff_tests::cluster::copies;
 

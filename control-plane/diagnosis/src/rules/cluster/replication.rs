@@ -16,7 +16,9 @@ pub(super) fn find(state: &State) -> Vec<Finding> {
     for (_, volume, record) in replicated::volumes(state) {
         if let Some(claim) = bound_claim(state, &volume) {
             found.extend(damage(state, claim.key(), &record));
-            found.extend(redundancy(claim.key(), &record));
+            // A kept copy is also the cause of missing redundancy.
+            let diverged = divergence(claim.key(), &record);
+            found.extend(diverged.or_else(|| redundancy(claim.key(), &record)));
             found.extend(unchecked(claim.key(), &record));
         }
     }
@@ -55,6 +57,26 @@ fn redundancy(claim: &Key, record: &Record) -> Option<Finding> {
         severity,
         since: since.map(|since| Millis(since).rfc3339()),
         ..warning(cause, claim.into(), &evidence, remedy)
+    })
+}
+
+fn divergence(claim: &Key, record: &Record) -> Option<Finding> {
+    let (node, copy) = record.copies.iter().find(|(_, copy)| copy.is_kept)?;
+    let primary = &record.placement.primary;
+    let problem = record.problem.as_deref().unwrap_or_default();
+    let evidence = format!(
+        "The data on {primary} has gone back in time, as after a restore of a disk snapshot. The volume is {}. {problem}",
+        record.summary(),
+    );
+    let remedy = format!(
+        "Choose the data to keep. `skiff volume promote {0} {node} -n {1}` returns to the kept copy, and \
+         `skiff volume promote {0} {primary} -n {1}` deletes it. Each first says what is lost.",
+        claim.name, claim.namespace
+    );
+    Some(Finding {
+        severity: Severity::Critical,
+        since: Some(Millis(copy.since_millis).rfc3339()),
+        ..warning(Cause::VolumeDiverged, claim.into(), &evidence, remedy)
     })
 }
 

@@ -2,6 +2,7 @@
 //! are. It never promotes a stale copy by itself, and tells nodes only placements that are already committed.
 
 mod handover;
+mod histories;
 mod nodes;
 pub mod operations;
 mod pods;
@@ -39,6 +40,8 @@ const STATUS_INTERVAL: Duration = Duration::from_secs(1);
 pub struct Observations {
     /// The latest answer of each node.
     pub nodes: BTreeMap<String, NodeReport>,
+    /// For how long this leader has asked the nodes.
+    pub age: Duration,
     /// Whether a server that cannot manage replicated volumes may still become the leader.
     pub is_upgrading: bool,
 }
@@ -151,6 +154,7 @@ impl<'a> Volume<'a> {
         self.adopt_newer_placement();
         self.observe(nodes);
         self.promote_by_request();
+        self.follow_given_up();
         self.follow_wanted_copies();
         if self.record.is_unconfirmed {
             self.confirm();
@@ -160,9 +164,11 @@ impl<'a> Volume<'a> {
             self.depose_former_writers(plan);
             self.delete_surplus_images(plan);
             plan.writes.extend(self.replace_pods(stamper));
-            // One transition for each pass. Proposals come first, because a write may be waiting for one.
+            // One transition for each pass. Proposals come early, because a write may be waiting for one.
             let next = self
-                .proposed()
+                .leave_rolled_back_primary()
+                .or_else(|| self.set_aside())
+                .or_else(|| self.proposed())
                 .or_else(|| self.fail_over())
                 .or_else(|| self.leave_broken_node())
                 .or_else(|| self.follow_pod())
@@ -199,6 +205,12 @@ impl<'a> Volume<'a> {
         self.report(node).filter(|report| {
             is_current && report.placement.is_some() && self.placement().can_serve(node, report)
         })
+    }
+
+    /// The same, if no other in-sync copy has proved to be newer.
+    fn promotable(&self, node: &str) -> Option<&'a Report> {
+        self.serving(node)
+            .filter(|_| self.newer_copy(node).is_none())
     }
 
     /// Whether the volume must stay empty, because a future leader might not manage it.
@@ -304,7 +316,8 @@ impl<'a> Volume<'a> {
             let known = report.placement.as_ref();
             let is_superseded =
                 known.map_or(report.is_failed, |known| known.version <= placement.version);
-            if !placement.copies.contains_key(node) && is_superseded {
+            let is_kept = self.record.kept().any(|kept| kept == node);
+            if !placement.copies.contains_key(node) && is_superseded && !is_kept {
                 plan.removals.insert((node.into(), self.image.into()));
             }
         }
@@ -321,7 +334,7 @@ impl<'a> Volume<'a> {
             find_node(self.state, node).is_none()
                 || answer.is_some_and(|answer| !answer.images.contains_key(self.image))
         };
-        if self.record.nodes().all(is_clean) {
+        if self.record.nodes().chain(self.record.kept()).all(is_clean) {
             plan.writes.push(tasks::removed(self.object));
         }
     }

@@ -19,6 +19,8 @@ pub const IDENTICAL: &str = "a copy that is called in sync is identical";
 pub const PRESERVED: &str = "a repair or a resync never replaces right data with wrong data";
 /// A pod reads what it wrote. A read fails only if the primary's disk has damaged that data.
 pub const VERIFIED: &str = "a read returns the right data, or fails because of damage";
+/// If a copy that has gone back in time serves, the other invariants no longer hold, but this one does.
+pub const KEPT: &str = "the writes that a disk snapshot lacks are never overwritten or deleted";
 
 /// A sector's value is its writer's epoch above this bit and a counter below, so that later writes are greater.
 const EPOCH_SHIFT: u32 = 32;
@@ -44,6 +46,8 @@ pub struct Coverage {
     pub damages: u64,
     /// Damaged sectors that got their right value back.
     pub repairs: u64,
+    /// Disks that went back to a snapshot.
+    pub rollbacks: u64,
 }
 
 impl fmt::Display for Coverage {
@@ -57,11 +61,13 @@ impl fmt::Display for Coverage {
             expansions,
             damages,
             repairs,
+            rollbacks,
         } = self;
         write!(
             f,
             "{flushes} flushes, {failovers} failovers, {handovers} handovers, {resyncs} resyncs, \
-             {resync_faults} faults during resyncs, {expansions} expansions, {repairs} of {damages} damaged sectors repaired"
+             {resync_faults} faults during resyncs, {expansions} expansions, {rollbacks} rollbacks, \
+             {repairs} of {damages} damaged sectors repaired"
         )
     }
 }
@@ -77,7 +83,9 @@ pub(super) struct Checks {
     /// The greatest value that was written to each sector.
     written: Vec<u64>,
     /// The greatest value that was acknowledged for each sector.
-    acknowledged: Vec<u64>,
+    pub(super) acknowledged: Vec<u64>,
+    /// Whether the volume has gone on from a disk snapshot.
+    pub(super) has_diverged: bool,
     /// The placement's version and the contents at the newest opening.
     opened: (u64, Vec<u64>),
     violation: Option<Violation>,
@@ -85,7 +93,9 @@ pub(super) struct Checks {
 
 impl Checks {
     pub(super) fn fail(&mut self, invariant: &'static str, details: String) {
-        self.violation.get_or_insert((invariant, details));
+        if !self.has_diverged || invariant == KEPT {
+            self.violation.get_or_insert((invariant, details));
+        }
     }
 
     pub(super) fn new_value(&mut self, epoch: u64, sector: usize) -> u64 {
@@ -210,6 +220,9 @@ impl Volume {
 
     /// Tells the checks, but no node, that a placement was committed.
     pub fn commit(&mut self, next: &Placement) {
+        let has_more_copies = |last: &Placement| next.in_sync().count() > last.in_sync().count();
+        self.checks.has_diverged |=
+            self.is_led_by_snapshot(next) && self.placement().is_some_and(has_more_copies);
         let Checks {
             committed,
             coverage,
@@ -226,7 +239,7 @@ impl Volume {
             let has_moved = last.primary != next.primary;
             coverage.failovers += u64::from(has_moved && last.writer.is_some());
             coverage.handovers += u64::from(has_moved && last.writer.is_none());
-            coverage.resyncs += u64::from(next.in_sync().count() > last.in_sync().count());
+            coverage.resyncs += u64::from(has_more_copies(&last));
             coverage.expansions += u64::from(next.size_bytes > last.size_bytes);
         }
         self.check();
@@ -238,19 +251,23 @@ impl Volume {
     }
 
     fn intact_copy(&self, node: usize) -> Option<(&str, &Image)> {
-        let node = &self.nodes[node];
+        let node = self
+            .nodes
+            .get(node)
+            .filter(|_| !self.is_rolled_back(node))?;
         let (image, _) = node.stored.as_ref()?;
         (self.placement()?.in_sync_image(&node.name)? == image.id).then_some((&node.name, image))
     }
 
-    /// Whether a fault has wiped the last in-sync copy, so that the volume must wait for an administrator.
+    /// Whether a fault has wiped the last in-sync copy, or a disk snapshot has replaced it, so that the volume must wait for an administrator.
     #[must_use]
     pub fn is_destroyed(&self) -> bool {
         let mut images = self
             .placement()
             .into_iter()
             .flat_map(|placement| placement.copies.values().flatten());
-        self.intact().next().is_none() && images.any(|image| self.wiped.contains(&image.0))
+        let is_wiped = images.any(|image| self.wiped.contains(&image.0));
+        self.checks.has_diverged || (is_wiped && self.intact().next().is_none())
     }
 
     /// Why the volume is not both redundant and serving a pod.
@@ -275,6 +292,7 @@ impl Volume {
     }
 
     pub(super) fn check(&mut self) {
+        self.check_rollback();
         if let Some(Err((invariant, details))) = self
             .placement()
             .map(|placement| self.check_copies(placement))

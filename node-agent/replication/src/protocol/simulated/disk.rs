@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::rc::Rc;
 
+use skiff_api::volume::history::History;
 use skiff_api::volume::replication::ImageId;
 
 use super::{Rng, SIZES};
@@ -30,16 +31,19 @@ pub(super) const fn undamaged(value: u64) -> u64 {
 #[derive(Clone, Debug)]
 pub(super) struct Image {
     pub(super) id: ImageId,
-    has_map: bool,
+    pub(super) has_map: bool,
     files: Rc<RefCell<Files>>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Files {
     pub(super) data: Sectors,
     pub(super) checksums: Sectors,
     /// One number for each byte.
     pub(super) intents: Sectors,
+    pub(super) history: History,
+    /// The history that is being stored.
+    pub(super) storing: Option<History>,
     /// The sectors whose checksums the running process has yet to recompute.
     pub(super) unproven: BTreeSet<usize>,
     /// A sector in which a write has replaced the right value by a damaged one.
@@ -50,7 +54,7 @@ pub(super) struct Files {
     pub(super) has_changed: bool,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Sectors {
     pub(super) cached: Vec<u64>,
     pub(super) durable: Vec<u64>,
@@ -106,6 +110,13 @@ impl Files {
         }
     }
 
+    pub(super) fn store_history(&mut self) {
+        if let Some(history) = self.storing.take() {
+            self.history = history;
+            self.has_changed = true;
+        }
+    }
+
     fn observe_write(&mut self, area: Area, sector: usize, new: u64) {
         match area {
             Area::Data => {
@@ -137,6 +148,14 @@ impl Image {
 
     pub(super) fn sectors(&self) -> RefMut<'_, Sectors> {
         RefMut::map(self.files(), |files| &mut files.data)
+    }
+
+    /// A store that the end of the last process has interrupted may or may not have succeeded.
+    pub(super) fn history_at_start(&self, rng: &mut Rng) -> History {
+        let mut files = self.files();
+        files.storing.take_if(|_| rng.below(2) == 0);
+        files.store_history();
+        files.history.clone()
     }
 
     pub(super) fn reserve(&self, bytes: u64) {

@@ -17,6 +17,8 @@ pub enum Bug {
     TrustPrimary,
     /// A write-intent mark counts as durable without a sync.
     SkipIntentSync,
+    /// Copies tell neither each other nor the leader how far they have been written.
+    IgnoreHistory,
 }
 
 /// A fault of one node.
@@ -56,7 +58,9 @@ impl Volume {
                 .iter()
                 .map(|node| (*node, Fault::PowerLoss))
                 .collect(),
-            7 if self.intact().any(|intact| intact != node) => vec![(node, Fault::WipedDisk)],
+            7 if self.rollback.is_none() && self.intact().any(|intact| intact != node) => {
+                vec![(node, Fault::WipedDisk)]
+            }
             8 => vec![(node, Fault::FailingDisk)],
             9 => vec![(node, Fault::StalledDisk)],
             10 => vec![(node, Fault::FullDisk)],
@@ -84,7 +88,7 @@ impl Volume {
         )
     }
 
-    fn inject(&mut self, node: usize, fault: Fault, length: Duration) {
+    pub(super) fn inject(&mut self, node: usize, fault: Fault, length: Duration) {
         self.nodes[node].faults.insert(fault, self.now + length);
         match fault {
             Fault::Killed => self.kill(node),

@@ -89,6 +89,11 @@ impl Volume {
                 data: data.clone(),
             });
         }
+        if let Some(Message::Hello { history, .. } | Message::Welcome { history, .. }) =
+            &mut message
+        {
+            history.take_if(|_| self.hides_history(from) || self.hides_history(node));
+        }
         if let Some(answer) = self.answer_old_epoch(from, node, message.as_ref()) {
             return self.send(socket, Some(answer));
         }
@@ -126,6 +131,7 @@ impl Volume {
             Some(Message::Hello { .. }) => Some(Message::Welcome {
                 image: image.id,
                 has_maps: false,
+                history: None,
             }),
             Some(Message::Flush(position)) => Some(Message::Flushed(*position)),
             Some(Message::Write { .. } | Message::Ping) => Some(Message::Ping),

@@ -48,7 +48,7 @@ impl<'a> Volume<'a> {
             view.is_some_and(|view| view.ready && !view.disk_pressure && !view.unschedulable)
         };
         let mut others = self.record.nodes().skip(1).filter(takes_pods);
-        others.find_map(|node| Some((node, self.serving(node)?)))
+        others.find_map(|node| Some((node, self.promotable(node)?)))
     }
 
     /// Promotes the successor once the broken primary has closed the volume, or has failed to.

@@ -78,14 +78,14 @@ impl Volume<'_> {
             return;
         };
         let promoted = self.record.promotion_loss(&node).and_then(|loss| {
-            let later = self.later_holders().find(|(holder, _)| *holder == node);
-            let placement = later.map_or(self.placement(), |(_, known)| known);
-            let report = self.report(&node);
-            let next = report.and_then(|report| placement.promote_stale(&node, report));
+            let next = self.forced_placement(&node);
             Ok((next.ok_or("its node has not reported it")?, loss))
         });
         let (reason, message) = match promoted {
             Ok((mut next, loss)) => {
+                let others = self.record.given_up_for(&node).into_iter();
+                let others = Vec::from_iter(others.map(str::to_owned));
+                self.record.given_up.extend(others);
                 if std::mem::take(&mut self.record.is_unconfirmed) {
                     next.version = self.past_lost_history(next.version);
                     next.epoch = self.past_lost_history(next.epoch);
@@ -102,11 +102,30 @@ impl Volume<'_> {
         self.events.push((Severity::Warning, reason, message));
     }
 
+    /// The placement in which an administrator has made `node` the primary.
+    fn forced_placement(&self, node: &str) -> Option<Placement> {
+        let report = self.report(node)?;
+        if self.record.is_confirmation(node) {
+            return Some(self.placement().clone());
+        }
+        let later = self.later_holders().find(|(holder, _)| *holder == node);
+        let placement = later.map_or(self.placement(), |(_, known)| known);
+        match placement.copies.contains_key(node) {
+            true => placement.promote_stale(node, report),
+            false => placement.add_copy(node)?.promote_stale(node, report),
+        }
+    }
+
     /// The placement after the primary's proposal.
     pub(super) fn proposed(&self) -> Option<Placement> {
         let primary = &self.placement().primary;
-        self.placement()
-            .after_report(primary, self.report(primary)?)
+        let report = self.report(primary)?;
+        let is_held = report
+            .proposal
+            .as_ref()
+            .is_some_and(|one| self.must_wait(one));
+        let next = self.placement().after_report(primary, report);
+        next.filter(|_| !is_held)
     }
 
     /// Replaces a primary that cannot serve by an in-sync copy.
@@ -124,7 +143,7 @@ impl Volume<'_> {
         };
         let others = self.record.nodes().skip(1).filter(|_| is_down);
         let (node, report) = others
-            .filter_map(|node| Some((node, self.serving(node)?)))
+            .filter_map(|node| Some((node, self.promotable(node)?)))
             .min_by_key(|(node, _)| !self.is_used_on(node))?;
         // The primary may only be cut off from the servers. A failover would then stop a pod that nothing replaces.
         if status.state != CopyState::Failed
@@ -153,6 +172,6 @@ impl Volume<'_> {
         if placement.writer.is_some() || self.is_used_on(&placement.primary) {
             return None;
         }
-        placement.promote(node, self.serving(node)?)
+        placement.promote(node, self.promotable(node)?)
     }
 }

@@ -65,7 +65,12 @@ impl Volume<'_> {
             CopyState::InSync | CopyState::Rebuilding | CopyState::Creating => true,
             CopyState::Failed => false,
             CopyState::Stale | CopyState::Unresponsive | CopyState::Unreachable | _ => {
-                self.unchanged_for(node) < rebuild_delay(&self.claim_value)
+                let away = self
+                    .record
+                    .copies
+                    .get(node)
+                    .map(|copy| copy.away.sum(self.now));
+                away.unwrap_or_default() < rebuild_delay(&self.claim_value)
             }
         }
     }
@@ -224,6 +229,8 @@ impl Volume<'_> {
         let is_chosen = self.record.moving_to.as_deref() == Some(name) || self.is_used_on(name);
         if !view.ready || answer.is_some_and(|answer| answer.age > CANDIDATE_AGE_MAX) {
             Some("is not ready")
+        } else if self.record.kept().any(|kept| kept == name) {
+            Some("holds the kept copy")
         } else if !nodes.is_capable(name) {
             Some(INCAPABLE)
         } else if view.disk_pressure || !nodes.has_room(name, self.placement().size_bytes) {

@@ -28,6 +28,12 @@ pub(super) fn is_unreachable(state: &State, node: &str) -> bool {
     taints.any(|taint| &*taint.key == UNREACHABLE && taint.effect == Effect::NoExecute)
 }
 
+/// Whether a copy's time counts towards its replacement. A resync that keeps failing must not postpone that for ever.
+fn is_away(status: &CopyStatus) -> bool {
+    let is_resyncing = status.state == CopyState::Rebuilding && status.stale_since.is_some();
+    is_resyncing || status.state > CopyState::Creating
+}
+
 impl<'a> Volume<'a> {
     /// How long a copy has been in its current state.
     pub(super) fn unchanged_for(&self, node: &str) -> Duration {
@@ -48,7 +54,7 @@ impl<'a> Volume<'a> {
                 Some("by its own account, which is newer than the restored record".into());
             (node.to_owned(), status)
         });
-        self.record.copies = copies.chain(later).collect();
+        self.record.copies = copies.chain(later).chain(self.kept_copies()).collect();
     }
 
     fn status(&self, nodes: &Nodes<'_>, node: &str) -> CopyStatus {
@@ -97,7 +103,12 @@ impl<'a> Volume<'a> {
             .take()
             .unwrap_or_else(|| self.now.rfc3339());
         status.stale_since = (!is_in_sync && kept.is_some()).then_some(since);
+        status.is_kept = false;
+        status.is_rolled_back =
+            state >= CopyState::Stale && (status.is_rolled_back || self.is_rolled_back(node));
         (status.state, status.problem) = (state, problem);
+        let delay = rebuild_delay(&self.claim_value);
+        status.away.record(is_away(&status), delay, self.now);
         status
     }
 
@@ -119,6 +130,8 @@ impl<'a> Volume<'a> {
             (CopyState::Failed, problem)
         } else if image.is_some() && running.is_some_and(|report| report.image != image) {
             (CopyState::Failed, Some("the node has lost the image"))
+        } else if self.is_rolled_back(node) {
+            (CopyState::Stale, None)
         } else if !has_answered && is_unreachable(self.state, node) {
             (CopyState::Unreachable, None)
         } else if link.is_some_and(|link| link.is_connected) {
@@ -144,7 +157,7 @@ impl<'a> Volume<'a> {
 
     /// Sets the health and the problem.
     pub(super) fn summarize(&mut self) {
-        let is_held = self.record.is_unconfirmed || self.awaits_upgrade();
+        let is_held = self.record.is_unconfirmed || self.awaits_upgrade() || self.awaits_choice();
         let record = &mut self.record;
         let is_building = |node| {
             matches!(
@@ -188,6 +201,10 @@ impl<'a> Volume<'a> {
                 self.unconfirmed_nodes().join(" and ")
             ));
         }
+        if self.awaits_choice() {
+            let why = "The claim waits until you choose a copy with `skiff volume promote`.";
+            sentences.push(why.into());
+        }
         let has_no_data = record.healthy().next().is_none() && !record.placement.is_new();
         if record.health == Health::Unavailable && (has_no_data || record.is_unconfirmed) {
             sentences.extend(self.last_resort());
@@ -201,14 +218,12 @@ impl<'a> Volume<'a> {
                 .copies
                 .iter()
                 .filter(|(node, copy)| copy.state > CopyState::Creating && self.is_viable(node));
+            let delay = rebuild_delay(&self.claim_value);
+            let due = awaited
+                .filter_map(|(_, copy)| copy.away.reaches(delay))
+                .max();
             sentences.extend(
-                awaited
-                    .map(|(_, copy)| copy.since_millis)
-                    .max()
-                    .map(|since| {
-                        let due = Millis(since).after(rebuild_delay(&self.claim_value));
-                        format!("Unless it recovers, it is replaced at {}.", due.rfc3339())
-                    }),
+                due.map(|due| format!("Unless it recovers, it is replaced at {}.", due.rfc3339())),
             );
         }
         sentences

@@ -1,6 +1,7 @@
 //! Tests of failover, rebuilds and the placement of pods.
 
 mod commands;
+mod rollbacks;
 mod scrubs;
 mod site;
 
@@ -46,6 +47,22 @@ fn a_workload_fails_over_and_the_lost_copy_is_rebuilt_after_the_delay() {
         site.power_on("n1");
         site.run(2);
         assert_eq!(site.node("n1").images.len(), 0);
+    }
+}
+
+#[test]
+fn a_copy_that_keeps_leaving_is_rebuilt_whether_or_not_its_resyncs_end() {
+    for is_slow in [false, true] {
+        let mut site = Site::running();
+        site.is_slow = is_slow;
+        for _ in 0..9 {
+            site.power_on("n2");
+            site.run(10);
+            site.off.insert("n2");
+            site.run(45);
+        }
+        let copies = site.record("c").placement.copies;
+        assert!(copies.contains_key("n3"), "{}", site.show("c"));
     }
 }
 

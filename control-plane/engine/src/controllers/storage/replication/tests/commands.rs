@@ -13,7 +13,7 @@ use crate::controllers::storage::copies;
 use crate::policy::replicated::restored;
 use crate::{Stamp, Write};
 
-fn promote(site: &mut Site, node: &str) -> Result<String, String> {
+pub(super) fn promote(site: &mut Site, node: &str) -> Result<String, String> {
     let (node, version) = (node.into(), site.record("c").placement.version);
     site.operate("c", &Operation::Promote { node, version })
 }

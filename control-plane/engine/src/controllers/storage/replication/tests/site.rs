@@ -194,6 +194,7 @@ impl Site {
 
     pub(super) fn tick(&mut self) {
         self.world.now = self.world.now.after(TICK);
+        self.seen.age += TICK;
         let (mut heartbeats, stamper) = (Heartbeats::default(), &mut self.world.stamper());
         for (name, node) in &mut self.seen.nodes {
             node.age = if self.off.contains(name.as_str()) {
@@ -265,6 +266,7 @@ impl Site {
         report.placement = Some(placement.clone());
         report.reserved_bytes = assignment.reserve_bytes;
         report.has_checksums = true;
+        let history = report.history.get_or_insert_default().clone();
         let scrub = report.scrub.take().unwrap_or_default();
         report.scrub = (placement.primary == node).then(|| self.scrub(instruction, scrub));
         (report.proposal, report.links) = (None, BTreeMap::new());
@@ -277,6 +279,7 @@ impl Site {
                 !other.is_failed
                     && !self.off.contains(peer.as_str())
                     && assignment.peers.contains_key(peer)
+                    && !other.history.as_ref().unwrap().is_ahead_of(&history)
             });
             let link = report.links.entry(peer.clone()).or_default();
             link.is_connected = other.is_some();
@@ -293,13 +296,35 @@ impl Site {
         let is_used = claims
             .iter()
             .any(|claim| image(&self.volume(&claim.name).to_value()) == Some(name));
-        if placement.is_new() || is_used != placement.writer.is_some() {
+        let is_written = placement.writer == report.run;
+        let is_unclean = placement.is_new() || (placement.writer.is_some() && !is_written);
+        if is_unclean || is_used != is_written {
             report.proposal = Some(if is_used {
                 Proposal::Open
             } else {
                 Proposal::Close
             });
         }
+        if placement.primary == node {
+            self.write(name, &mut report);
+        }
         self.node(node).images.insert(name.clone(), report);
+    }
+
+    /// Takes a step if it can write, and gives the history to the copies that are or become in sync.
+    fn write(&mut self, image: &str, primary: &mut Report) {
+        let placement = primary.placement.clone().unwrap();
+        let history = primary.history.as_mut().unwrap();
+        let is_in_sync = |peer: &str| placement.in_sync_image(peer).is_some();
+        let mut links = primary.links.iter();
+        let is_open = placement.writer == primary.run;
+        if is_open && links.all(|(peer, link)| link.is_connected || !is_in_sync(peer)) {
+            *history = history.after_step(primary.run.unwrap());
+        }
+        for (peer, link) in &primary.links {
+            if link.is_connected && link.verified_bytes.is_none() {
+                self.node(peer).images.get_mut(image).unwrap().history = Some(history.clone());
+            }
+        }
     }
 }
