@@ -31,7 +31,8 @@ impl Developer {
         let mut world = World::with_daemons(cluster, &[Version::Newest; HOST + 1]);
         for &host in containerd {
             // The daemons may share this machine's containerd.
-            let namespace = format!("skiff-test-{}-{host}", std::process::id());
+            let address = world.hosts().address(host);
+            let namespace = format!("skiff-test-{}-{address}", std::process::id());
             let config = json!({"features": {"containerd-snapshotter": true}, "containerd-namespace": namespace});
             world.dockerd(host).configure(&config.to_string());
             world.dockerd(host).restart_as(Version::Newest);

@@ -34,11 +34,12 @@ impl Hosts {
     #[must_use]
     pub fn with_far(count: usize, far: usize) -> Self {
         let id = std::process::id();
+        let subnet = claim::subnet();
         let hosts = Self {
-            // Interface names are limited to 15 characters.
-            prefix: format!("k{:x}", id & 0xff_ffff),
+            // Interface names are limited to 15 characters. One process may have several sets of hosts.
+            prefix: format!("k{:x}n{subnet:x}", id & 0xff_ffff),
             count,
-            subnet: claim::subnet(),
+            subnet,
             far,
         };
         hosts.build();

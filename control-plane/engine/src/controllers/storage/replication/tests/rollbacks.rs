@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use skiff_api::volume::history::History;
 use skiff_api::volume::replicated::Health;
 use skiff_api::volume::replication::{Report, RunId};
 
@@ -35,9 +36,24 @@ fn elect_without(site: &mut Site, node: &'static str) -> Disk {
     std::mem::take(&mut site.node(node).images)
 }
 
+fn history(site: &mut Site, node: &str) -> Option<History> {
+    site.node(node).images.values().next()?.history.clone()
+}
+
 fn steps(site: &mut Site, node: &str) -> Option<u64> {
-    let report = site.node(node).images.values().next()?;
-    Some(report.history.as_ref()?.steps())
+    history(site, node).as_ref().map(History::steps)
+}
+
+/// Asserts that the volume is in sync, and has all writes of an earlier history.
+#[track_caller]
+fn assert_continues(site: &mut Site, newer: &History) {
+    let record = site.record("c");
+    assert_eq!(record.health, Health::InSync);
+    for node in record.nodes() {
+        assert!(!newer.is_ahead_of(&history(site, node).unwrap()), "{node}");
+    }
+    let events = site.world.event_messages("Failover").concat();
+    assert!(events.contains("n1 has gone back"), "{events}");
 }
 
 #[test]
@@ -46,11 +62,10 @@ fn the_newer_copy_serves_whether_the_volume_was_open_or_closed() {
         let mut site = Site::running();
         let disk = snapshot(&mut site, "n1");
         site.scale(replicas);
+        let newer = history(&mut site, "n2").unwrap();
         boot_from(&mut site, "n1", disk);
         site.run(10);
-        assert_eq!(site.show("c"), "in sync: n2 n1", "{replicas} replicas");
-        let events = site.world.event_messages("Failover").concat();
-        assert!(events.contains("n1 has gone back"), "{events}");
+        assert_continues(&mut site, &newer);
     }
 }
 
@@ -58,13 +73,14 @@ fn the_newer_copy_serves_whether_the_volume_was_open_or_closed() {
 fn a_primary_waits_a_moment_for_a_copy_that_boots_later() {
     let mut site = Site::running();
     let disk = snapshot(&mut site, "n1");
-    let newer = elect_without(&mut site, "n2");
+    let newer = history(&mut site, "n2").unwrap();
+    let images = elect_without(&mut site, "n2");
     boot_from(&mut site, "n1", disk);
     site.run(8);
-    site.node("n2").images = newer;
+    site.node("n2").images = images;
     site.power_on("n2");
     site.run(10);
-    assert_eq!(site.show("c"), "in sync: n2 n1");
+    assert_continues(&mut site, &newer);
 }
 
 #[test]
