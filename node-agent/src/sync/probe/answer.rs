@@ -8,10 +8,10 @@ use futures_util::future::join_all;
 use skiff_network::ServiceKey;
 use skiff_node_contract::answer::{Answer, Check, Grade, PORT};
 
-use super::Prober;
+use super::{INITIAL_RETRY_DELAYS, Prober};
 use crate::sync::handler::visit;
 
-/// The pause after an answer that does not pass.
+/// The pause after an answer that does not pass. The first ones are shorter, as for a probe.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// How many pods of the running version are asked, in case one of them is broken.
 const RUNNING_ASKED_MAX: usize = 3;
@@ -34,6 +34,7 @@ impl Prober {
         }
         // The best answer counts, so that an outage during the release lets no bad version through.
         let mut running = check.former;
+        let mut delays = INITIAL_RETRY_DELAYS.into_iter();
         loop {
             let others = self.running_version(&mut check);
             let (grade, message) = visit::grade(&check, address).await;
@@ -47,7 +48,7 @@ impl Prober {
             if has_passed {
                 return;
             }
-            tokio::time::sleep(RETRY_DELAY).await;
+            tokio::time::sleep(delays.next().unwrap_or(RETRY_DELAY)).await;
         }
     }
 
