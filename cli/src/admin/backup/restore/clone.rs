@@ -29,11 +29,18 @@ pub(in crate::admin::backup) enum Purpose {
 }
 
 pub(crate) async fn run(connection: &Connection, args: &CloneArgs) -> Result<(), CliError> {
-    let report = Box::pin(create(&connect::connect(connection)?, args, Purpose::Use)).await?;
+    let cluster = connect::connect(connection)?;
     let new = &args.new;
-    let advice = format!(
-        "the clone is incomplete; repair the causes, run `skiff delete namespace {new}`, and clone again"
-    );
+    let remedy = format!("run `skiff delete namespace {new}`, and clone again");
+    // Before this check, the namespace may be somebody else's.
+    check_names(&cluster.client, args).await?;
+    let report = tokio::select! {
+        report = Box::pin(fill(&cluster, args, Purpose::Use)) => report?,
+        Ok(()) = crate::process::until_stopped() => {
+            return Err(CliError::Failed(format!("the clone was interrupted; {remedy}")));
+        }
+    };
+    let advice = format!("the clone is incomplete; repair the causes, {remedy}");
     report.print(args.output, &advice)?;
     print::note(&format!(
         "Namespace {new} and its data will be deleted in {}",
@@ -47,8 +54,12 @@ pub(in crate::admin::backup) async fn create(
     args: &CloneArgs,
     purpose: Purpose,
 ) -> Result<Report, CliError> {
+    check_names(&cluster.client, args).await?;
+    fill(cluster, args, purpose).await
+}
+
+async fn fill(cluster: &Cluster, args: &CloneArgs, purpose: Purpose) -> Result<Report, CliError> {
     let client = &cluster.client;
-    check_names(client, args).await?;
     let network = Key::new(Kind::ConfigMap, CONFIG_NAMESPACE, CONFIG_NAME);
     let network: Value = client.get_opt(&network).await?.unwrap_or_default();
     let confinement = Confinement {
