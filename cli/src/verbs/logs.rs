@@ -79,7 +79,8 @@ pub(crate) async fn run(cluster: &Cluster, args: &LogsArgs) -> Result<(), CliErr
     let shown = match group {
         Some(group) if follows => Box::pin(follow::group(cluster, args, group, pods)).await,
         Some(group) if group.owner.is_some() && !args.all_pods => {
-            existing(cluster, args, pick(cluster, group, &pods).as_slice()).await
+            let picked = pick(cluster, group, &pods).await;
+            existing(cluster, args, picked.as_slice()).await
         }
         Some(_) | None => existing(cluster, args, &pods).await,
     };
@@ -171,12 +172,12 @@ fn report_error(
 }
 
 /// Picks one pod of a workload as kubectl does, preferring a ready one. Of a CronJob, it picks the newest.
-fn pick(cluster: &Cluster, group: &Group, pods: &[Value]) -> Option<Value> {
+async fn pick(cluster: &Cluster, group: &Group, pods: &[Value]) -> Option<Value> {
     let is_cron_job = group.kind() == Some(Kind::CronJob);
     let created = |pod: &&Value| json::text(pod, "/metadata/creationTimestamp").to_owned();
     let pod = match is_cron_job {
         true => pods.iter().max_by_key(created)?,
-        false => session::best_pod(pods).or(pods.first())?,
+        false => session::best_pod(cluster, pods).await.or(pods.first())?,
     };
     if pods.len() > 1 {
         let all = match is_cron_job {

@@ -220,6 +220,10 @@ impl Tunnel {
         }
         let pod = view.desired.pods.get(&*request.uid);
         let pod = pod.ok_or_else(|| Status::not_found(Kind::Pod, &request.name))?;
+        if view.is_docker_down {
+            let message = "Docker does not respond on the pod's node, so its log cannot be read; see `skiff status`";
+            return Err(Status::failure(Reason::ServiceUnavailable, message));
+        }
         let missing = ObservedPod::empty(pod.pod.clone());
         let observed = view.observed_pods.get(&*request.uid).unwrap_or(&missing);
         Ok(self.runtime.logs(&request.choose(pod, observed)?, options))

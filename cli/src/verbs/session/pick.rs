@@ -1,8 +1,10 @@
 //! Resolves command-line arguments to a pod and a container.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use skiff_api::k8s_openapi::api::core::v1::Node;
 use skiff_api::{Kind, LabelSelector};
 use skiff_client::ListOptions;
 use tokio::time::{Instant, sleep};
@@ -46,7 +48,7 @@ pub(super) async fn pod(
     let (options, began) = (ListOptions::labels(selector.to_string()), Instant::now());
     loop {
         let pods = cluster.list(Kind::Pod, scope, &options).await?;
-        if let Some(pod) = best(&pods) {
+        if let Some(pod) = best(cluster, &pods).await {
             return Ok(pod.clone());
         }
         // A finished Job creates no more pods, so return its last one. Callers that need a running pod check for that.
@@ -63,8 +65,29 @@ pub(super) async fn pod(
     }
 }
 
-/// The running pod that has been ready the longest, preferring pods that are not terminating.
-pub(crate) fn best(pods: &[Value]) -> Option<&Value> {
+/// The running pod that has been ready the longest, preferring those that are not terminating and whose node is ready.
+pub(crate) async fn best<'a>(cluster: &Cluster, pods: &'a [Value]) -> Option<&'a Value> {
+    let broken = match pods.len() > 1 {
+        true => unready_nodes(cluster).await,
+        false => BTreeSet::new(),
+    };
+    best_of(pods, &broken)
+}
+
+/// A pod stays ready for a while on a node without Docker. A user who may not list nodes gets none.
+async fn unready_nodes(cluster: &Cluster) -> BTreeSet<String> {
+    let all = ListOptions::default();
+    let listed = cluster.client.list::<Node>(Kind::Node, None, &all).await;
+    let nodes = listed.map(|list| list.items).unwrap_or_default();
+    let unready = |node: Node| {
+        let mut conditions = node.status?.conditions?.into_iter();
+        conditions.find(|one| one.type_ == "Ready" && one.status != "True")?;
+        node.metadata.name
+    };
+    nodes.into_iter().filter_map(unready).collect()
+}
+
+fn best_of<'a>(pods: &'a [Value], broken: &BTreeSet<String>) -> Option<&'a Value> {
     let running = pods
         .iter()
         .filter(|pod| text(pod, "/status/phase") == "Running");
@@ -72,7 +95,8 @@ pub(crate) fn best(pods: &[Value]) -> Option<&Value> {
         let ready = field::condition(pod, "Ready").filter(|ready| text(ready, "/status") == "True");
         let is_leaving = !at(pod, "/metadata/deletionTimestamp").is_null();
         let ready_since = ready.map(|ready| text(ready, "/lastTransitionTime"));
-        (is_leaving, ready.is_none(), ready_since)
+        let is_stranded = broken.contains(text(pod, "/spec/nodeName"));
+        (is_stranded, is_leaving, ready.is_none(), ready_since)
     })
 }
 
@@ -108,18 +132,20 @@ mod tests {
     #[test]
     fn the_pod_that_has_been_ready_for_longest_is_taken() {
         let worst_first = [
-            ("Pending", "True", "1"),
-            ("Running", "False", "1"),
-            ("Running", "True", "3"),
-            ("Running", "True", "2"),
+            ("Pending", "True", "1", "n1"),
+            ("Running", "True", "0", "broken"),
+            ("Running", "False", "1", "n1"),
+            ("Running", "True", "3", "n1"),
+            ("Running", "True", "2", "n1"),
         ];
-        let pods = worst_first.map(|(phase, ready, since)| {
+        let pods = worst_first.map(|(phase, ready, since, node)| {
             let ready = json!({"type": "Ready", "status": ready, "lastTransitionTime": since});
-            json!({"status": {"phase": phase, "conditions": [ready]}})
+            json!({"spec": {"nodeName": node}, "status": {"phase": phase, "conditions": [ready]}})
         });
-        assert_eq!(best(&pods[..1]), None);
+        let broken = BTreeSet::from(["broken".to_owned()]);
+        assert_eq!(best_of(&pods[..1], &broken), None);
         for last in 1..pods.len() {
-            assert_eq!(best(&pods[..=last]), Some(&pods[last]));
+            assert_eq!(best_of(&pods[..=last], &broken), Some(&pods[last]));
         }
     }
 }
