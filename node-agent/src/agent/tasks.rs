@@ -271,7 +271,7 @@ impl Agent {
             network_recheck: Arc::clone(&self.network_recheck),
             hooks: probes.hooks(),
             pending_restarts: PendingRestarts::default(),
-            names: self.start_dns_server(&inputs.isolation),
+            names: self.start_dns_server(&inputs.isolation, &inputs.network),
             catalog: self.catalog.clone(),
             clock: Arc::new(wall_clock),
             network: inputs.network,
@@ -349,7 +349,11 @@ impl Agent {
     }
 
     /// Starts the task that manages the node's DNS server. Pods can use the server as soon as it has an address.
-    fn start_dns_server(&mut self, isolation: &Isolation) -> NameResolution {
+    fn start_dns_server(
+        &mut self,
+        isolation: &Isolation,
+        network: &watch::Receiver<NetworkState>,
+    ) -> NameResolution {
         let (shown, cluster) = watch::channel(None);
         let manager = dns_server::DnsServerManager {
             client: self.client.clone(),
@@ -360,7 +364,8 @@ impl Agent {
             resolv_conf: self.config.resolv_conf.clone(),
             catalog: self.catalog.clone(),
             shown,
-            policies: isolation.policies.clone(),
+            isolation: isolation.clone(),
+            network: network.clone(),
             accepted: self.accepted.subscribe(),
             last_state: self.last_state.clone(),
         };

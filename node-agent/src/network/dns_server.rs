@@ -3,7 +3,7 @@
 //!
 //! The process outlives the agent, and the next agent adopts it. A process that runs a different binary is replaced
 //! without dropping queries. If the process has died and no API server responds, a new one is started from the state
-//! saved on disk.
+//! saved on disk. After a boot, none starts before the rules that keep other machines away from it.
 
 mod child;
 
@@ -18,7 +18,6 @@ use skiff_client::Client;
 use skiff_network::Catalog;
 use skiff_network::dns::feed::{self, Hello, Line};
 use skiff_network::dns::process::ProcessConfig;
-use skiff_network::rules::Policies;
 use skiff_util::Chain;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::UnixStream;
@@ -27,7 +26,7 @@ use tokio::time::{sleep, timeout};
 
 use self::child::DnsProcess;
 use crate::network::last_state::{LastState, SERVERS_WAIT};
-use crate::network::{Settings, settings};
+use crate::network::{Isolation, NetworkState, Settings, settings};
 use crate::pod::resolv_conf::ClusterDns;
 
 /// The DNS server's directory within the agent's data directory.
@@ -88,8 +87,10 @@ pub(crate) struct DnsServerManager {
     pub(crate) resolv_conf: PathBuf,
     /// The current nodes, services and endpoints.
     pub(crate) catalog: watch::Receiver<Arc<Catalog>>,
-    /// The host ports, which the same process relays, and who may use them.
-    pub(crate) policies: watch::Receiver<Arc<Policies>>,
+    /// Its policies have the host ports, which the same process relays, and who may use them.
+    pub(crate) isolation: Isolation,
+    /// The status of the pod network.
+    pub(crate) network: watch::Receiver<NetworkState>,
     /// Publishes the DNS settings for pods.
     pub(crate) shown: watch::Sender<Option<ClusterDns>>,
     /// Whether an API server has accepted this agent. Until then, a running DNS server is left alone.
@@ -107,6 +108,7 @@ impl DnsServerManager {
             never = self.serve_last_state(&mut child) => match never {},
         };
         let Some(settings) = settings else { return };
+        self.isolation.until_installed(self.network.clone()).await;
         let mut failing = false;
         while let Some(address) = self.await_address().await {
             self.shown.send_replace(Some(ClusterDns {
@@ -152,6 +154,8 @@ impl DnsServerManager {
     /// alone, since its data is at least as recent.
     async fn serve_last_state(&self, child: &mut DnsProcess) -> Infallible {
         sleep(SERVERS_WAIT).await;
+        // No pod runs after a reboot, and no rule protects the pod network that Docker has restored.
+        self.isolation.until_a_container_runs().await;
         let saved = self.last_state.network().await;
         let found = saved.and_then(|(settings, catalog)| {
             let address = range_address(&catalog, &self.node)?;
@@ -162,8 +166,7 @@ impl DnsServerManager {
         };
         let mut failing = false;
         loop {
-            // The bind fails if a DNS server is running, or if the pod network that owns the address is missing, as
-            // after a reboot. No pod runs without that network, so no DNS server is needed then.
+            // The bind fails if a DNS server is running, or if the pod network that owns the address is missing.
             if UdpSocket::bind(config.listen).is_ok() {
                 let started = start_with(child, &config, &lines).await;
                 if let Some(error) = started.as_ref().err().filter(|_| !failing) {
@@ -241,7 +244,8 @@ impl DnsServerManager {
             return;
         }
         let mut catalog = self.catalog.clone();
-        self.policies
+        self.isolation
+            .policies
             .clone()
             .wait_for(|policies| policies.is_known())
             .await
@@ -255,7 +259,7 @@ impl DnsServerManager {
     async fn send_updates(&self, mut stream: BufReader<UnixStream>) -> io::Result<Infallible> {
         let mut catalog = self.catalog.clone();
         let mut before: Option<Arc<Catalog>> = None;
-        let mut policies = self.policies.clone();
+        let mut policies = self.isolation.policies.clone();
         let mut relayed = None;
         loop {
             let current = Arc::clone(&policies.borrow_and_update());

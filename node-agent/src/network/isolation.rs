@@ -14,6 +14,7 @@ use skiff_network::rules::{OwnPod, OwnPods, Policies, follow_policies};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
+use super::state::{NetworkComponent, NetworkState};
 use crate::pod::container_config::host_ports;
 use crate::pod::observed::ObservedPods;
 use crate::pod::{DesiredPod, Pods, Role};
@@ -27,6 +28,8 @@ const WAIT_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct Isolation {
     own: watch::Sender<OwnPods>,
     listed: watch::Sender<bool>,
+    /// Whether a container of a pod runs.
+    is_in_use: watch::Sender<bool>,
     pub(crate) policies: watch::Receiver<Arc<Policies>>,
     enforced: watch::Receiver<Option<Arc<Policies>>>,
 }
@@ -71,6 +74,7 @@ impl Isolation {
         let isolation = Self {
             own,
             listed,
+            is_in_use: watch::Sender::new(false),
             policies,
             enforced,
         };
@@ -107,6 +111,28 @@ impl Isolation {
             differs
         });
         self.listed.send_replace(true);
+    }
+
+    /// Records whether any container runs. That is known without a server.
+    pub(crate) fn observe(&self, pods: &ObservedPods) {
+        let runs = pods.values().any(|pod| pod.running_ids().next().is_some());
+        self.is_in_use.send_replace(runs);
+    }
+
+    /// Waits until a container of a pod runs. An agent has then installed the rules since the machine has booted.
+    pub(crate) async fn until_a_container_runs(&self) {
+        self.is_in_use.subscribe().wait_for(|runs| *runs).await.ok();
+    }
+
+    /// Waits until this agent has installed its rules, or has failed to.
+    pub(crate) async fn until_installed(&self, mut network: watch::Receiver<NetworkState>) {
+        let mut enforced = self.enforced.clone();
+        let has_failed = |state: &NetworkState| state.errors.contains_key(&NetworkComponent::Rules);
+        tokio::select! {
+            _ = enforced.wait_for(Option::is_some) => {}
+            _ = network.wait_for(has_failed) => {}
+            () = tokio::time::sleep(WAIT_TIMEOUT) => {}
+        }
     }
 
     /// Registers the address of a pod's new sandbox.

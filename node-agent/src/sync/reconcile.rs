@@ -160,6 +160,7 @@ impl Reconciler {
         self.mark_faults(state, &mut desired, &mut observed_pods);
         resize::admit(&mut desired.pods, &self.tools.node);
         let now = (self.tools.clock)();
+        self.tools.isolation.observe(&observed_pods);
         if desired.synced {
             self.tools.runs.observe(&desired.pods, &observed_pods);
             let busy = |uid: &str| state.tasks.is_running(uid);
