@@ -142,8 +142,9 @@ impl Copies {
                 .json::<Sources>(request.map_err(io::Error::other)?)
                 .await;
             let sources = sources.map_err(io::Error::other)?;
+            let mut failed = BTreeSet::new();
             for blob in missing {
-                self.fetch_blob(blob, &sources).await?;
+                self.fetch_blob(blob, &sources, &mut failed).await?;
             }
         }
         let record = record.clone();
@@ -152,9 +153,17 @@ impl Copies {
         Ok(())
     }
 
-    async fn fetch_blob(&self, blob: &Blob, sources: &Sources) -> io::Result<()> {
+    /// The nodes in `failed` are asked last, because one that hangs would delay each blob.
+    async fn fetch_blob<'a>(
+        &self,
+        blob: &Blob,
+        sources: &'a Sources,
+        failed: &mut BTreeSet<&'a String>,
+    ) -> io::Result<()> {
         let mut why = format!("no ready node has its part {}", blob.digest.short());
-        for node in sources.get(&blob.digest).into_iter().flatten() {
+        let mut nodes = Vec::from_iter(sources.get(&blob.digest).into_iter().flatten());
+        nodes.sort_by_key(|node| failed.contains(node));
+        for node in nodes {
             let Err(error) = self.fetch_from(node, blob).await else {
                 return Ok(());
             };
@@ -164,6 +173,7 @@ impl Copies {
                 Chain(&error)
             );
             tracing::warn!(why, "cannot fetch an image from a node");
+            failed.insert(node);
         }
         Err(io::Error::other(why))
     }
