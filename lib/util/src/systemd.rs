@@ -1,5 +1,5 @@
-//! The service side of systemd's protocols: the readiness notification, and the file descriptor store, which keeps
-//! listening sockets open while the service restarts. Outside a `Type=notify` unit, nothing here has an effect.
+//! The service side of systemd's protocols: the readiness notification, the watchdog, and the file descriptor store,
+//! which keeps listening sockets open while the service restarts. Outside a `Type=notify` unit, nothing here has an effect.
 
 use std::ffi::OsStr;
 use std::io::{self, IoSlice, Read as _};
@@ -20,6 +20,11 @@ const VARIABLES: [&str; 4] = [NOTIFY_SOCKET, "LISTEN_PID", "LISTEN_FDS", "LISTEN
 
 /// Timeout for systemd to receive a notification, and to process it.
 const NOTIFY_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// systemd restarts a process that has been frozen for this long. A busy machine never delays a task that much.
+const WATCHDOG_TIMEOUT: Duration = Duration::from_secs(30);
+/// The interval between the signs of life for that watchdog.
+const WATCHDOG_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Global, because the inherited file descriptors are.
 static SOCKETS: Mutex<Sockets> = Mutex::new(Sockets {
@@ -122,10 +127,28 @@ pub fn has_inherited_sockets() -> bool {
     sockets().has_inherited
 }
 
-/// Tells systemd that startup has finished. Only the first call has an effect.
+/// Tells systemd that startup has finished, and turns its watchdog on. Only the first call has an effect. Call it within
+/// the async runtime.
 pub fn ready() {
     static SENT: Once = Once::new();
-    SENT.call_once(|| notify("READY=1", None));
+    SENT.call_once(|| {
+        if is_service() {
+            notify("READY=1", None);
+            tokio::spawn(feed_watchdog());
+        }
+    });
+}
+
+/// The process sets the timeout, and not the unit: after a rollback, the unit may start a version that sends no sign of life.
+async fn feed_watchdog() {
+    notify(
+        &format!("WATCHDOG_USEC={}", WATCHDOG_TIMEOUT.as_micros()),
+        None,
+    );
+    loop {
+        tokio::time::sleep(WATCHDOG_INTERVAL).await;
+        notify("WATCHDOG=1", None);
+    }
 }
 
 /// Asks for this much time from now to finish stopping, beyond the unit's own limit.
