@@ -105,6 +105,10 @@ pub(super) fn undecided(state: &State, active: &[Object], now: Millis) -> Vec<Re
     let pair = |(replacement, pod): (usize, &Object)| {
         let original = *indexes.get(&*original(pod)?)?;
         let node = active.get(original)?.pod()?.node.clone()?;
+        // A replacement on the same node would be lost with the original, and each outage would add another.
+        if pod.pod()?.node.as_ref() == Some(&node) {
+            return None;
+        }
         let until = unsettled_until(state, &node, now)?;
         Some(ReplacementPair {
             original,

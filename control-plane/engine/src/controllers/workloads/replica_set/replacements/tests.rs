@@ -204,6 +204,16 @@ fn a_pod_and_its_replacement_count_as_one_replica() {
 }
 
 #[test]
+fn a_replacement_on_the_node_that_came_back_is_not_kept() {
+    let mut fixture = Fixture::new(1);
+    let pod = fixture.first[0].clone();
+    fixture.lose(&pod);
+    assert_eq!(fixture.others().len(), 1);
+    fixture.find(&pod, true);
+    assert!(fixture.is_as_before());
+}
+
+#[test]
 fn a_flapping_node_causes_one_replacement() {
     let mut fixture = Fixture::new(3);
     let lost = fixture.first[1].clone();
